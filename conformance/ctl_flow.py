@@ -86,6 +86,9 @@ def f10_groups_are_listed_given_exceptions_and_purged(rig: Rig) -> None:
     out, err = rig.run("purge_group", "tenants", ODD_KEY)
     check(out.startswith("purged 2 messages from group") and "This will" in err and "\x1b" not in out + err, out + err)
     until(lambda: rig.json("list_queues", "--name", "tenants", "groups") == [{"groups": 1}], "one group is left")
+    declare(rig, "dots", ["..", "other"])   # In a URL, this key could name the whole queue.
+    contains(rig.run("purge_group", "dots", "..")[0], "purged 1 message")
+    check([group["key"] for group in rig.json("list_groups", "dots")] == ["other"], "the purge of '..'")
 
 
 def f13_halted_messages_are_listed_and_selected(rig: Rig) -> None:

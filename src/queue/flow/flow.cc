@@ -171,11 +171,13 @@ Fetch Flow::next(ConnectionId connection, Pick& pick) {
   const Access access =
       settings().isolate_suspects ? suspects_.access_of(connection, suspect) : Access::all;
   if (access == Access::none) return Fetch::none;
-  if (suspect && access == Access::all) {
-    if (const Fetch fetch = find(Want::suspect, pick); fetch != Fetch::none) return fetch;
-  }
-  if (!breaker_.is_open()) return find(streak_.empty() ? Want::usual : Want::new_first, pick);
-  return find(breaker_.probes_newest() ? Want::newest_new : Want::oldest_new, pick);
+  Want first = streak_.empty() ? Want::usual : Want::new_first, second = Want::suspect;
+  if (breaker_.is_open()) first = breaker_.probes_newest() ? Want::newest_new : Want::oldest_new;
+  if (!suspect || access != Access::all) return find(first, pick);
+  // A full disk cannot count a loss, so a message that kills the worker would block all others.
+  if (!queue_.disk_refuses()) std::swap(first, second);
+  const Fetch fetch = find(first, pick);
+  return fetch == Fetch::none ? find(second, pick) : fetch;
 }
 
 Fetch Flow::find(Want want, Pick& pick) {

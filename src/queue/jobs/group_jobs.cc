@@ -78,6 +78,14 @@ class GroupListing final : public GroupJob {
       largest.insert(std::ranges::lower_bound(largest, *look, larger), std::move(*look));
       if (largest.size() > most) largest.pop_back();
     }
+    // Otherwise an operator could not find a paused key that has no messages.
+    const auto& exceptions = queue_.flow->settings().exceptions;
+    if (!exceptions || query_.state != GroupState::paused) return true;
+    for (const auto& [key, exception] : *exceptions) {
+      if (!exception.paused || largest.size() == most) continue;
+      if (GroupLook look = turns.look_at(key); size_of(look) == 0)
+        largest.push_back(std::move(look));
+    }
     return true;
   }
 

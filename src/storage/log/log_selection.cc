@@ -40,15 +40,14 @@ Fetch LogReader::next_live(Position& from, bool only_out, Fetched& out) {
 }
 
 Fetch LogReader::read_scattered(const Position& position, uint32_t body_bytes, Fetched& out) {
-  constexpr uint32_t kNearRecords = 16, kUsualHeadBytes = 1024;
+  constexpr uint32_t kNearRecords = 16;
   const Position last = std::exchange(last_scattered_, position);
   const bool near =
       last.segment == position.segment && position.ordinal - last.ordinal <= kNearRecords;
   Segment* segment = near || position.offset == 0 ? nullptr : log_.find(position.segment);
   LocatedRecord at;
   if (!segment || segment->is_gone(position.ordinal) || segment->errors.has(position.ordinal) ||
-      !windows_.locate_alone(*segment, position, body_bytes + kUsualHeadBytes, at) ||
-      at.head.has_body_file())
+      !windows_.locate_alone(*segment, position, body_bytes, at) || at.head.has_body_file())
     return read(position, out);
   fill(*segment, position.ordinal, position.offset, at, out);
   return Fetch::ok;

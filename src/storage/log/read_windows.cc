@@ -162,18 +162,23 @@ Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t o
   return Fetch::none;
 }
 
-bool ReadWindows::locate_alone(Segment& segment, const Position& position, uint32_t bytes,
+bool ReadWindows::locate_alone(Segment& segment, const Position& position, uint32_t body_bytes,
                                LocatedRecord& out) {
   const uint32_t offset = position.offset;
   LogStream& stream = segment.files->records();
-  if (offset >= segment.published_offset || bytes >= kOtherWindowBytes || !stream.is_open(offset) ||
-      process_memory.read_windows.left() == 0 || segment.find_chunk(offset))
+  if (offset >= segment.published_offset || body_bytes >= kOtherWindowBytes ||
+      !stream.is_open(offset) || process_memory.read_windows.left() == 0 ||
+      segment.find_chunk(offset))
     return false;
   const uint64_t end = std::min<uint64_t>(segment.published_offset, stream.part_end(offset));
-  bytes = static_cast<uint32_t>(std::min<uint64_t>(bytes, end - offset));
+  const auto bytes =
+      static_cast<uint32_t>(std::min<uint64_t>(body_bytes + head_bytes_, end - offset));
   auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
   const auto read = stream.read_nowait({data.get(), bytes}, offset);
-  const auto head = read ? check_record({data.get(), *read}, segment.files->seed()) : std::nullopt;
+  if (!read || *read < kHeadBytes) return false;
+  const uint32_t length = std::clamp(load_head(data.get()).length, body_bytes, kOtherWindowBytes);
+  head_bytes_ = std::max(head_bytes_ - 1, length - body_bytes + uint32_t{kHeadBytes});
+  const auto head = check_record({data.get(), *read}, segment.files->seed());
   if (!head || head->kind != RecordKind::record || head->ordinal != position.ordinal) return false;
   out = {data.get(), *head};
   lent_.push_back({std::move(data), segment.number, offset, bytes});

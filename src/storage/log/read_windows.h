@@ -75,8 +75,9 @@ class ReadWindows {
   Fetch locate(Segment& segment, uint32_t ordinal, uint32_t offset, Use use, LocatedRecord& out);
   Fetch locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offset, Use use,
                        LocatedRecord& out);
-  /// Reads only these bytes, if the kernel has them in memory. They are lent for this turn.
-  bool locate_alone(Segment& segment, const Position& position, uint32_t bytes, LocatedRecord& out);
+  /// Reads only this record, if the kernel has it in memory. It is lent for this turn.
+  bool locate_alone(Segment& segment, const Position& position, uint32_t body_bytes,
+                    LocatedRecord& out);
   /// What was read of the segment is no longer to be relied on.
   void forget(Segment& segment);
   void sweep();
@@ -99,6 +100,7 @@ class ReadWindows {
   ReadWindow window_;                // at the cursor
   std::vector<ReadWindow> windows_;  // elsewhere, newest first
   std::vector<ReadWindow> lent_;     // replaced, but lent out until the turn's end
+  uint32_t head_bytes_ = kHeadBytes;  // what recent records had besides their bodies
   bool ticked_ = false;              // since the last sweep
 };
 

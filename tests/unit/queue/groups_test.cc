@@ -218,6 +218,7 @@ TEST_F(Grouped, F10_AnExceptionReplacesOnlyWhatItSets) {
   except("d", {.rate = Rate{1, 1000, 9}});
   apply();
   EXPECT_EQ(state("c"), GroupState::paused);
+  EXPECT_EQ(groups({.state = GroupState::paused}).groups.at(0).key, "c");
   EXPECT_EQ(group("a").exception, (GroupException{.limit = 9}));
   EXPECT_EQ(figure(Figure::groups), 0u);
   send("a1 a2 a3 a4 b1 b2 b3 c1 d1 d2 e1 e2");

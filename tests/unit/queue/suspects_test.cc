@@ -43,6 +43,14 @@ TEST_P(Suspected, F26_AKillerDiesAfterTheLimitPlusTwoAndTheOthersKeepTheirCounte
   EXPECT_EQ(suspects(), 1u);
 }
 
+TEST_P(Suspected, F28_OnAFullDiskTheOthersGoFirst) {
+  apply();
+  send("a1 b1 c1");
+  end(Outcome::channel_closed, gets(1));
+  fill_disk();
+  EXPECT_EQ(drain(), "b1 c1 a1/0");
+}
+
 TEST_P(Suspected, F26_ATimeoutIsALossEvenAtTheLimitButARecoverIsNone) {
   settings_.delivery_limit = 1;
   apply();
