@@ -63,7 +63,12 @@ void Flow::configure() {
   const FlowSettings before = previous ? *previous : FlowSettings{};
   const FlowSettings& now = settings();
   if (now.breaker_failures == 0) close_breaker();
-  if (now.isolate_suspects != before.isolate_suspects) suspects_.reset(now.isolate_suspects);
+  if (now.isolate_suspects != before.isolate_suspects) {
+    suspects_.ready().for_each([this](uint64_t message, char) {  // Their groups have to know.
+      lanes_.at(lane_of_message(message)).changes->push_back({position_of_message(message), 1});
+    });
+    suspects_.reset(now.isolate_suspects);
+  }
   const auto ordered = [](const FlowSettings& one) { return one.group_order != GroupOrder::none; };
   if (now.group_by != before.group_by || ordered(now) != ordered(before)) {
     start_index();
