@@ -99,6 +99,7 @@ class Model {
   bool apply_settlements(int request, int queue);
   void note_delivery(Copy& copy) const;
   void settle(Copy& copy);
+  void park(Copy& copy);
   int retry_delay(const Copy& copy, int attempt) const;
   bool come_due(int copy, int);
   bool die(int copy, int reason);
@@ -221,6 +222,12 @@ class Model {
   }
   static bool is_borrowed(const Copy& copy) {
     return copy.place > Place::waiting && !copy.delivered;
+  }
+  /// What was requeued before a restart, or passed by a redrive, may count as requeued or as new.
+  static constexpr int kReadings = 4;
+  static bool is_requeued(const Copy& copy, int reading) {
+    return copy.taken || ((reading & 1) != 0 && copy.redelivered) ||
+           ((reading & 2) != 0 && copy.passed);
   }
   static int breaker_bit(int slot) { return slot == kWhole ? 2 : 1; }
   static Leave strongest(const Offers& offers) {

@@ -21,7 +21,8 @@ void change_rate(Gate& gate, int rate, int now) {
     const auto scaled = [&](int from, int until) {
       return from + std::max(until - from, 0) * kRates[rate].ms / kRates[gate.rate].ms;
     };
-    gate.earliest = std::min(scaled(now, gate.earliest), scaled(gate.sent, gate.earliest)) - 1;
+    const int early = gate.earliest - kRateSlackMs;
+    gate.earliest = std::min(scaled(now, early), scaled(gate.sent, early)) - 1;
     gate.latest = std::max(scaled(now, gate.latest), scaled(gate.sent, gate.latest)) + 1;
   }
   gate.rate = rate;
@@ -178,12 +179,12 @@ Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) con
   }
   const bool streak =
       own.streak > 0 || (whole.streak > 0 && asked == Asked::next);  // flow-spec 8 and 20
-  offer_first(ready, [&](const Copy& c) {
-    const bool requeued = c.redelivered || (c.taken && !grouped(queue));
-    return suspects ? Position() : position(c, requeued, streak && is_new(c));
-  });
-  if (!grouped(queue) && !suspects)  // as in heads()
-    offer_first(ready, [&](const Copy& c) { return position(c, c.taken, streak && is_new(c)); });
+  for (int reading = 0; reading < (grouped(queue) ? 1 : kReadings); ++reading) {
+    offer_first(ready, [&](const Copy& c) {
+      const bool requeued = grouped(queue) ? c.redelivered : is_requeued(c, reading);
+      return suspects ? Position() : position(c, requeued, streak && is_new(c));
+    });
+  }
   return offers;
 }
 
@@ -243,7 +244,8 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
       Offers probes = gate(queue, kWhole).opened != 0 ? found : Offers();
       if (probes.empty() && gate(queue, group).opened != 0)
         probes = group_offers(queue, group, at, Asked::next);
-      if (!probes.empty()) offer.leave = Leave::allowed;
+      const bool syncs = !found.empty() && now() < gate(queue, group).syncs_until;
+      if (!probes.empty() || syncs) offer.leave = Leave::allowed;
       if (!has_new(probes)) suspects.push_back(offer);
     }
   }
@@ -331,7 +333,9 @@ void Model::doubt_place(int queue, int group) {
 /// A group may wait until the end or the raised counter of a message is durable (flow-spec 14).
 void Model::note_sync(const Copy& copy, bool ends) {
   if (!grouped(copy.queue) || (ends && !ordered(copy.queue, key_of(copy)))) return;
-  gate(copy.queue, kWhole).syncs_until = now() + kLazyWriteMs;
+  Gate& whole = gate(copy.queue, kWhole);
+  whole.syncs_again |= ends && !copy.taken && now() < whole.syncs_until;
+  whole.syncs_until = now() + kLazyWriteMs;
   if (!ends && counts(copy.queue))
     gate(copy.queue, key_of(copy)).syncs_until = now() + kLazyWriteMs;
   doubt_place(copy.queue, key_of(copy));
@@ -373,7 +377,7 @@ void Model::update_gates(int queue, bool round_ends) {
     if ((!certain && own.firm) || now() < own.syncs_until) doubt_place(queue, group);
     own.firm = certain && (own.firm || round_ends);
   }
-  if (round_ends) whole.sorting = 0;
+  if (round_ends) whole.sorting = whole.syncs_again = 0;
 }
 
 /// After a purge, a start or a change of the grouping, the groups begin anew.

@@ -171,10 +171,8 @@ bool Model::redrive(int index, int) {
   if (order.has(Option::paced)) queue.redrive_next += kRedrivePaceMs;
   copy.place = Place::leaving;
   copy.trip = Trip::redrive;
-  for (Copy& passed : copies_) {  // what it passes over or brings back stands with the requeued
-    passed.taken |= had_flow(copy.queue) && passed.queue == copy.queue &&
-                    passed.priority == copy.priority && passed.order <= copy.order;
-  }
+  for (Copy& other : copies_)
+    other.passed |= had_flow(copy.queue) && other.queue == copy.queue && other.order <= copy.order;
   copy.destination = redrive_target(copy, order);
   copy.kept_counter = order.has(Option::keep_budget) ? message(copy).delivery_count : 0;
   return true;

@@ -88,15 +88,14 @@ Model::Position Model::position(const Copy& copy, bool requeued, bool preferred)
           copy.order,     copy.rank};
 }
 
-/// A message that was requeued before a restart may count as requeued or as new.
 std::vector<int> Model::heads(int queue) const {
-  const auto ready = [&](const Copy& c) { return is_in(c, queue, Place::ready); };
-  std::vector<int> found =
-      smallest(copies_, ready, [&](const Copy& c) { return position(c, c.taken); });
-  if (!had_flow(queue)) return found;
-  for (int copy : smallest(copies_, ready,
-                           [&](const Copy& c) { return position(c, c.taken || c.redelivered); })) {
-    if (std::count(found.begin(), found.end(), copy) == 0) found.push_back(copy);
+  std::vector<int> found;
+  for (int reading = 0; reading < (had_flow(queue) ? kReadings : 1); ++reading) {
+    for (int copy : smallest(
+             copies_, [&](const Copy& c) { return is_in(c, queue, Place::ready); },
+             [&](const Copy& c) { return position(c, is_requeued(c, reading)); })) {
+      if (std::count(found.begin(), found.end(), copy) == 0) found.push_back(copy);
+    }
   }
   return found;
 }
@@ -277,6 +276,7 @@ void Model::settle(Copy& copy) {
   if (!fails) return note_sync(copy, false);
   copy.stored_counter = copy.counter;
   copy.place = Place::waiting;
+  copy.period = delay;
   if (const bool too_old = now() - copy.since > setting(queue, Option::max_age);
       too_old || expiry(copy) <= now()) {
     // It counts as waiting for the moment in which the broker reads its age from the disk.
@@ -284,10 +284,14 @@ void Model::settle(Copy& copy) {
     copy.reason = too_old ? kMaxAge : kExpired;
     return;
   }
-  copy.period = delay;
-  copy.due = now() + delay;
-  ++queues_[queue].counters.scheduled;
-  queues_[queue].companion_removed = 0;
+  park(copy);
+}
+
+void Model::park(Copy& copy) {
+  copy.due = now() + copy.period;
+  copy.reason = 0;
+  ++queues_[copy.queue].counters.scheduled;
+  queues_[copy.queue].companion_removed = 0;
 }
 
 /// See retry-spec 1, 2 and 35.
@@ -330,6 +334,12 @@ bool Model::come_due(int index, int) {
 
 bool Model::die(int copy, int reason) {
   copies_[copy].request = kUnset;
+  // The maximum age may have been lifted while the record was read.
+  if (reason == kMaxAge && !round().starts_broker &&
+      now() - copies_[copy].since <= setting(copies_[copy].queue, Option::max_age)) {
+    park(copies_[copy]);
+    return true;
+  }
   // If a crash undoes the death, the broker cannot tell it from a delivery.
   const int redelivered = std::exchange(copies_[copy].redelivered, 1);
   if (reason != kExpired || definition(copies_[copy].queue).policy != 0)

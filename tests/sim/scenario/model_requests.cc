@@ -222,7 +222,9 @@ bool Model::get(int number, int copy) {
   const bool saw_more = progress.succeeded < std::ssize(sent.got);
   if (wants_more) queues_[step.queue].last_use = now();
   if (copy == kUnset) {
-    if (wants_more && strongest(offers_to_get(step)) == Leave::owed) return false;
+    const bool may_miss = grouped(step.queue) && gate(step.queue, kWhole).syncs_again &&
+                          step.verdict() != Verdict::put_back;
+    if (wants_more && !may_miss && strongest(offers_to_get(step)) == Leave::owed) return false;
     if (saw_more) return contradicts([] { return "a get to find nothing"; });
     if (step.actor != kOperator) return answer(number, "ok");
     progress.phase = 2;

@@ -124,6 +124,12 @@ TEST_F(Regression, ALetterDoesNotShowACountThatItsLastDeliveryLacked) {
        step(get), step(set_override, 0, {{min, 300}}), step(kill, 0, {{ms, 9000}})});
 }
 
+TEST_F(Regression, F42_AFormerSuspectWaitsForItsTurn) {
+  expect_agreement({step(declare, 0, {{group_by, kByHeader}}), step(set_flow, 0, {isolate}),
+                    step(publish, 0, {{key, 1}}), step(publish), step(get), step(settle), step(get),
+                    step(cut), step(set_flow)});
+}
+
 TEST_F(Regression, AHeldDelayedMessageIsDroppedOnceItIsUnroutable) {
   expect_agreement({step(declare, 0, {{max_length, 0}, {overflow, kRejectPublish}}),
                     step(bind, 0, {{exchange, kDelayedFanout}}),

@@ -43,6 +43,7 @@ struct Copy {
   int taken = 0;      // it has been out since the broker started
   int delivered = 0;  // it is out, and not merely for an inspection
   int hid_count = 0;  // it went out while its queue did not count
+  int passed = 0;     // a redrive has read past it
   int suspect = 0;
   int leads = 0;              // it has shown itself to be the oldest of its ordered group
   int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue
@@ -115,8 +116,9 @@ struct Gate {
   int syncs_until = 0;        // a delivery may have to wait for a sync until then
   // These are for the whole queue.
   int source = kUnset, order = kNoOrder;
-  int reorders = 0;  // it has had groups or suspects, so its due retries may be in any order
-  int sorting = 0;   // deliveries may have had to wait in this round
+  int reorders = 0;     // it has had groups or suspects, so its due retries may be in any order
+  int syncs_again = 0;  // a group may need a second sync in this round, and a get waits for one
+  int sorting = 0;      // deliveries may have had to wait in this round
 };
 
 struct Consumer {
