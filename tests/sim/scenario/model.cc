@@ -132,7 +132,8 @@ Model::Events Model::events() const {
            setting(queue, Option::max_bytes) == kNever;
   };
   for (const Event& event : events) {
-    if (stable && event.required && (event.run == &Model::route || event.run == &Model::end_move))
+    if (stable && event.required && (event.run == &Model::route || event.run == &Model::end_move) &&
+        !(round().starts_broker && copies_[event.first].trip == Trip::forced))
       return {event};
     if (!calm || !event.required) continue;
     if (event.run == &Model::die && passive(copies_[event.first].queue) && !round().starts_broker)

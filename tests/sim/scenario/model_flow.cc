@@ -353,6 +353,11 @@ void Model::update_gates(int queue, bool round_ends) {
     forget_groups(queue);
   whole.source = source;
   whole.order = order;
+  if (!std::exchange(whole.counted, counts(queue)) && whole.counted && !round().starts_broker) {
+    for (const Copy& copy : copies_) {  // retry-spec 44
+      if (is_in(copy, queue, Place::ready) && copy.counter > 0) note_sync(copy, false);
+    }
+  }
   const bool isolates = flow_setting(queue, isolate) > 0;
   whole.reorders |= isolates || source != kUnset;
   for (Copy& copy : copies_) copy.suspect &= isolates || copy.queue != queue;

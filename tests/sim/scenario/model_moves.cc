@@ -8,6 +8,9 @@ namespace tarry::scenario {
 void Model::offer_move(int index, Events& events) const {
   const Copy& copy = copies_[index];
   if (copy.place == Place::leaving) events.push_back({&Model::route, index});
+  if (copy.place == Place::leaving && copy.trip == Trip::forced && round().starts_broker &&
+      copy.counter >= setting(copy.queue, Option::limit))
+    events.push_back({&Model::route, index, kDeliveryLimit, false});
   for (int queue = 0; queue < kQueues && copy.place == Place::held && alive(copy); ++queue) {
     if ((targets_of(copy) >> queue & 1) != 0 && (may_accept(queue, copy) || passes_on(queue)))
       events.push_back({&Model::retry_held, index, queue, copy.try_by <= now()});
@@ -93,8 +96,10 @@ bool Model::has_lost_its_way(const Copy& copy) const {
   return copy.trip == Trip::release && targets_of(copy) == 0;
 }
 
-bool Model::route(int index, int) {
+/// A start may infer another reason for a waiting message that the operator has dead-lettered.
+bool Model::route(int index, int inferred_reason) {
   Copy& copy = copies_[index];
+  if (inferred_reason != 0) copy.reason = inferred_reason;
   copy.place = Place::routed;
   copy.targets = targets_of(copy);
   copy.found_full = 0;

@@ -113,7 +113,6 @@ void Model::store_counters() {
         !counts(copy.queue))
       continue;
     allow_version(copy.lineage);
-    note_sync(copy, false);
     copy.stored_counter = copy.counter;
   }
 }

@@ -116,6 +116,7 @@ struct Gate {
   int syncs_until = 0;        // a delivery may have to wait for a sync until then
   // These are for the whole queue.
   int source = kUnset, order = kNoOrder;
+  int counted = 0;      // the queue counts deliveries
   int reorders = 0;     // it has had groups or suspects, so its due retries may be in any order
   int syncs_again = 0;  // a group may need a second sync in this round, and a get waits for one
   int sorting = 0;      // deliveries may have had to wait in this round
