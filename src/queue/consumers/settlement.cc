@@ -232,7 +232,7 @@ void Settlement::put_back(Lane& lane, const SettleRun& settled) {
   lane.log->requeue(settled.run, counter, false);
   const bool maybe_paced = lane.paced && lane.paced->in_use();
   if (!maybe_paced && !lane.may_be_return(counter)) {
-    lane.log->note_no_delivery(settled.run, counter);
+    lanes_.note_no_delivery(lane, settled.run, counter);
     return put_back_requeued(lane, settled.run, counter, settled.body_bytes);
   }
   const uint64_t each = settled.body_bytes / settled.run.count;
@@ -242,7 +242,7 @@ void Settlement::put_back(Lane& lane, const SettleRun& settled) {
       expiry_.watch_requeued(lane, {position, 1});
       continue;
     }
-    lane.log->note_no_delivery({position, 1}, counter);
+    lanes_.note_no_delivery(lane, {position, 1}, counter);
     const auto out = lane.returns_out.find(position_key(position));
     if (out == lane.returns_out.end()) {
       put_back_requeued(lane, {position, 1}, counter, each);

@@ -378,7 +378,7 @@ bool Redriving::take_out(Candidate& candidate, Flight& flight) {
   flight.fresh = candidate.fresh;
   if (candidate.fresh) {
     if (!lane.log->take_fresh(position, flight.body_bytes)) return false;
-    lane.log->note_no_delivery({position, 1}, flight.counter);
+    lanes_.note_no_delivery(lane, {position, 1}, flight.counter);
     return true;
   }
   if (candidate.due_ms > 0) {

@@ -237,7 +237,7 @@ void Lanes::hand_out(Lane& lane, Head& head, bool peek) {
   if (head.from == Head::From::paced) return;  // It has been delivered with this counter before.
   const Position& position = head.fetched.position;
   if (peek) {
-    lane.log->note_no_delivery({position, 1}, head.counter);
+    note_no_delivery(lane, {position, 1}, head.counter);
   } else if (head.from != Head::From::fresh || head.counter > 0 ||
              lane.log->wants_notes_from(position)) {
     note_delivery(lane, position, head.counter);
@@ -250,6 +250,12 @@ void Lanes::remove_head(Lane& lane, Head& head) {
   if (head.from == Head::From::returned || head.from == Head::From::among_returned)
     lane.returns_out.erase(position_key(position));
   if (head.from == Head::From::paced) lane.paced->forget({position, 1});
+}
+
+/// A count that no delivery has noted needs no correction, which would erase the note of a first
+/// delivery ahead of the cursor.
+void Lanes::note_no_delivery(Lane& lane, const Run& run, uint32_t counter) const {
+  if (counter == 0 || queue_.counts_deliveries()) lane.log->note_no_delivery(run, counter);
 }
 
 void Lanes::note_delivery(Lane& lane, const Position& position, uint32_t counter) const {

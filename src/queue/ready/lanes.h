@@ -106,6 +106,7 @@ class Lanes {
   void remove_head(Lane& lane, Head& head);
   /// Tells the log that a message was delivered with this counter.
   void note_delivery(Lane& lane, const Position& position, uint32_t counter) const;
+  void note_no_delivery(Lane& lane, const Run& run, uint32_t counter) const;
   /// Returns the x-delivery-count of the last delivery of a message whose counter is now `counter`.
   uint32_t last_shown(const Lane& lane, const Position& position, uint32_t counter) const;
   /// Removes all ready messages.

@@ -130,6 +130,12 @@ TEST_F(Regression, F42_AFormerSuspectWaitsForItsTurn) {
                     step(cut), step(set_flow)});
 }
 
+TEST_F(Regression, APeekLeavesTheFlagOfAMessageThatHasOvertakenOthers) {
+  expect_agreement({step(declare, 0, {{group_by, kByHeader}}), step(publish, 0, {{count, 3}}),
+                    step(publish, 0, {{key, 1}}), step(get, 0, {{count, 2}}, kOperator),
+                    step(get, 0, {{count, 3}, Verdict::put_back}, kOperator), step(power_cut)});
+}
+
 TEST_F(Regression, AHeldDelayedMessageIsDroppedOnceItIsUnroutable) {
   expect_agreement({step(declare, 0, {{max_length, 0}, {overflow, kRejectPublish}}),
                     step(bind, 0, {{exchange, kDelayedFanout}}),
