@@ -100,10 +100,11 @@ def largest_message(broker: Broker) -> str:
     raise AssertionError("not even a message of 1 MiB gets through")
 
 
-def grouped_backlog(broker: Broker, count: int, keys: int, order: str) -> dict[str, float]:
+def grouped_backlog(broker: Broker, count: int, keys: int, order: str, *more: str) -> dict[str, float]:
     """Fills a queue with groups, kills the broker, lets it sort again, and takes every message in its key's order."""
     arguments = ["backlog", "--count", str(count), "--size", "100", "--keys", str(keys), "--prefetch", "1000",
-                 "--ack-batch", "100", *PERSISTENT, "--queue-args", "x-group-by=header:key", f"x-group-order={order}"]
+                 "--ack-batch", "100", *PERSISTENT, *more, "--queue-args", "x-group-by=header:key",
+                 f"x-group-order={order}"]
 
     def seconds_until_sorted(since: float) -> float:
         def is_sorted() -> bool:

@@ -18,6 +18,7 @@ Consumer::Consumer(const Options& options, uint32_t index, uint32_t publishers, 
       ledger_(findings.ledgers[index % options.queues % findings.ledgers.size()]),
       size_bytes_(options.size_bytes),
       keys_(std::max(options.keys, 1u)),
+      keys_in_turn_(options.keys_in_turn),
       last_(size_t{publishers} * keys_, -1) {
   // A batch that the prefetch does not allow to fill would wait for ever.
   ack_batch_ = options.ack_batch;
@@ -77,7 +78,7 @@ void Consumer::note(uint64_t number) {
   }
   auto sequence = static_cast<int64_t>(MessageNumber::sequence(number));
   size_t stream = size_t{MessageNumber::publisher(number)} * keys_;
-  if (keys_ > 1) stream += MessageNumber::key(number, keys_);
+  if (keys_ > 1) stream += MessageNumber::key(number, keys_, keys_in_turn_);
   if (stream >= last_.size()) return;  // counted by the ledger
   if (sequence <= last_[stream]) ++findings_.out_of_order;
   last_[stream] = sequence;

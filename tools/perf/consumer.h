@@ -51,6 +51,7 @@ class Consumer {
   uint64_t body_bytes_ = 0, body_left_ = 0, received_ = 0;
   bool redelivered_ = false;
   const uint32_t keys_;
+  const bool keys_in_turn_;
   std::vector<int64_t> last_;  // the latest sequence of each publisher and key
 };
 

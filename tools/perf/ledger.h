@@ -15,8 +15,9 @@ struct MessageNumber {
   static constexpr uint32_t publisher(uint64_t number) {
     return static_cast<uint32_t>(number >> kPublisherShift);
   }
-  /// Returns one of `keys` values, which looks random.
-  static constexpr uint64_t key(uint64_t number, uint32_t keys) {
+  /// Returns one of `keys` values, which looks random unless they are used in turn.
+  static constexpr uint64_t key(uint64_t number, uint32_t keys, bool in_turn) {
+    if (in_turn) return number % keys;
     number = (number ^ number >> 30) * 0xbf58476d1ce4e5b9;
     number = (number ^ number >> 27) * 0x94d049bb133111eb;
     return (number >> 32) * keys >> 32;

@@ -189,6 +189,7 @@ int main(int argc, char** argv) {
   app.add_option("--keys", options.keys,
                  "Give each message a header named key, with one of this many values at random; "
                  "order is then checked for each key");
+  app.add_flag("--keys-in-turn", options.keys_in_turn, "Use the keys in turn, and not at random");
   app.add_option("--queue-args", queue_arguments, "Arguments for the queues, each as key=value");
   app.add_option("--queue-prefix", options.queue_prefix,
                  "Name the queues PREFIX.0, PREFIX.1 and so on (default tarrymqperf)");

@@ -21,6 +21,7 @@ struct Options {
   uint32_t confirm_window = 0, ack_batch = 0, prefetch = 0;
   uint64_t rate = 0;
   uint32_t keys = 0;
+  bool keys_in_turn = false;
   std::vector<std::pair<std::string, std::string>> queue_arguments;
   std::string queue_prefix = "tarrymqperf";
   double drain_seconds = 30;

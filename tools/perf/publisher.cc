@@ -21,6 +21,7 @@ Publisher::Publisher(const Options& options, uint32_t index, uint64_t count, Cou
       index_(index),
       window_(options.confirm_window),
       keys_(options.keys),
+      keys_in_turn_(options.keys_in_turn),
       count_(count),
       rate_(options.rate),
       numbered_(options.size_bytes >= kNumberBytes),
@@ -64,7 +65,7 @@ bool Publisher::begin_batch(int64_t now) {
   }
   for (uint64_t i = 0; keys_ > 0 && i < n; ++i) {
     store64(batch_.data() + i * stride_ + key_offset_,
-            MessageNumber::key(MessageNumber::make(index_, sequence_ + i), keys_));
+            MessageNumber::key(MessageNumber::make(index_, sequence_ + i), keys_, keys_in_turn_));
   }
   sequence_ += n;
   if (window_ > 0) unconfirmed_.push_back({sequence_, now_ns()});

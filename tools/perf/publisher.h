@@ -54,6 +54,7 @@ class Publisher {
   Link link_;
   Counters& counters_;
   const uint32_t index_, window_, keys_;
+  const bool keys_in_turn_;
   const uint64_t count_, rate_;
   std::string batch_;  // of kept messages, each `stride_` long
   size_t stride_ = 0, body_offset_ = 0, key_offset_ = 0;

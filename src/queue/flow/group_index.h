@@ -76,7 +76,8 @@ class GroupIndex {
 
   Member& member(Ref ref) { return edit<Member>(ref); }
   Group& group(Ref ref) { return edit<Group>(ref); }
-  /// This saves writing the page again.
+  /// These two save writing the page again.
+  const Member& see_member(Ref ref) { return read<Member>(ref); }
   const Group& see_group(Ref ref) { return read<Group>(ref); }
 
   // -- Members

@@ -67,7 +67,7 @@ GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
   if (exception && exception->paused) return {GroupState::paused};
   const uint32_t unacked = group.count(Member::unacked);
   if (is_ordered(group)) {
-    if (group.first && index_.member(group.first).state >= Member::waiting)
+    if (group.first && index_.see_member(group.first).state >= Member::waiting)
       return {GroupState::retrying};
     if (unacked > 0) return {GroupState::busy};
   } else if (group.key_bytes > 0) {
@@ -85,8 +85,8 @@ GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
 /// Returns the member that a group gives for `want`, or 0. Nothing may hold the group back.
 Ref GroupTurns::next_of(const Group& group, Want want) {
   Ref next = group.first;
-  if (want == Want::suspect) return index_.member(next).suspect ? next : 0;
-  if (index_.member(next).suspect) next = index_.member(next).next_list;
+  if (want == Want::suspect) return index_.see_member(next).suspect ? next : 0;
+  if (index_.see_member(next).suspect) next = index_.see_member(next).next_list;
   if (next == 0 || is_ordered(group)) return next;
   if (breaker_is_open(group)) {
     want = group.breaker.probes_newest() ? Want::newest_new : Want::oldest_new;
@@ -94,9 +94,9 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
     want = Want::new_first;
   }
   if (want == Want::usual) return next;
-  const int priority = index_.member(next).rank / 4;
-  for (Ref list = next; list != 0; list = index_.member(list).next_list) {
-    const Member& first = index_.member(list);
+  const int priority = index_.see_member(next).rank / 4;
+  for (Ref list = next; list != 0; list = index_.see_member(list).next_list) {
+    const Member& first = index_.see_member(list);
     if (want == Want::new_first && first.rank / 4 != priority) break;
     if (first.rank % 4 == kNewKind) return want == Want::newest_new ? first.previous : list;
   }
@@ -116,9 +116,10 @@ void GroupTurns::review(Ref ref) {
   bool with_suspects = false;
   if (hold.state == GroupState::ready) {
     const Ref next = next_of(group, Want::usual), suspect = next_of(group, Want::suspect);
-    if (const Member* one = next ? &index_.member(next) : nullptr; one && !one->away)
+    if (const Member* one = next ? &index_.see_member(next) : nullptr; one && !one->away)
       line = one->paced ? Line::paced : one->is_new ? Line::fresh : Line::again;
-    with_suspects = suspect && !index_.member(suspect).away && !(next && breaker_is_open(group));
+    with_suspects =
+        suspect && !index_.see_member(suspect).away && !(next && breaker_is_open(group));
   }
   index_.stand_in(ref, line);
   index_.stand_with_suspects(ref, with_suspects);
@@ -234,7 +235,7 @@ Ref GroupTurns::next(Want want) {
     }
     const Group& group = index_.group(ref);
     const Ref next = next_of(group, want);
-    return index_.member(next).away ? next_of(group, Want::usual) : next;
+    return index_.see_member(next).away ? next_of(group, Want::usual) : next;
   }
   return 0;
 }

@@ -15,7 +15,7 @@
 namespace tarry {
 
 /// Reading a scratch page counts as this much background work.
-inline constexpr uint64_t kStepsPerScratchLoad = 4;
+inline constexpr uint64_t kStepsPerScratchLoad = 16;
 
 // The lists of a group without order, first to last (flow-spec 8): suspects, then for each priority
 // due retries, requeued messages and new ones, and paced ones. An ordered group has one list.

@@ -64,7 +64,7 @@ void Groups::add(Lane& lane, const Fetched& fetched) {
     added.persistent = fetched.record.persistent;
     added.is_new = !fetched.redelivered;
   }
-  const bool ordered = turns_.is_ordered(index_.see_group(index_.member(ref).group));
+  const bool ordered = turns_.is_ordered(index_.see_group(index_.see_member(ref).group));
   if (ordered && deliveries_counted_) index_.link(ref, 0, true);
   update(lane, fetched.position, ref);
 }

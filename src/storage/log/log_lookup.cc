@@ -7,13 +7,13 @@
 namespace tarry {
 
 /// A record is given up only after a second look that goes to the disk: giving up loses a message.
-Fetch LogReader::read(const Position& position, Fetched& out) {
+Fetch LogReader::read(const Position& position, Fetched& out, Use use) {
   Segment* segment = log_.find(position.segment);
   if (!segment || position.ordinal >= segment->count || segment->is_gone(position.ordinal))
     return Fetch::none;
   uint32_t offset = 0;
   LocatedRecord at;
-  Fetch result = find_record(*segment, position, offset, at);
+  Fetch result = find_record(*segment, position, offset, at, use);
   if (result == Fetch::none && segment->compaction && segment->compaction->running)
     return Fetch::pending;
   const auto doubt = std::find(doubted_.begin(), doubted_.end(), position);
@@ -44,11 +44,11 @@ Fetch LogReader::read(const Position& position, Fetched& out) {
 }
 
 Fetch LogReader::find_record(Segment& segment, const Position& position, uint32_t& offset,
-                             LocatedRecord& at) {
+                             LocatedRecord& at, Use use) {
   offset = position.offset;
   const Fetch result = offset == 0 ? resolve(segment, position.ordinal, offset) : Fetch::ok;
   if (result != Fetch::ok) return result;
-  const Fetch found = windows_.locate(segment, position.ordinal, offset, Use::elsewhere, at);
+  const Fetch found = windows_.locate(segment, position.ordinal, offset, use, at);
   // The record was settled and its space given back, but the ack log does not say so.
   return found == Fetch::ok && at.head.kind == RecordKind::skip ? Fetch::none : found;
 }

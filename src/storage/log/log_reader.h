@@ -33,7 +33,8 @@ class LogReader {
 
   // -- Records out of their turn (log_lookup.cc)
 
-  Fetch read(const Position& position, Fetched& out);
+  Fetch read(const Position& position, Fetched& out,
+             ReadWindows::Use use = ReadWindows::Use::elsewhere);
   bool is_fresh(const Position& position) const;
   bool take_fresh(const Position& position, uint32_t body_bytes);
   bool restore_fresh(const Position& position, uint32_t body_bytes);
@@ -79,8 +80,8 @@ class LogReader {
                           uint32_t offset);
   bool awaits_repair(const Segment& segment, uint32_t offset);
 
-  Fetch find_record(Segment& segment, const Position& position, uint32_t& offset,
-                    LocatedRecord& at);
+  Fetch find_record(Segment& segment, const Position& position, uint32_t& offset, LocatedRecord& at,
+                    Use use = Use::elsewhere);
   Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset);
   Fetch pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset);
   void hide_from_cursor(Segment& segment, uint32_t ordinal, uint32_t body_bytes);

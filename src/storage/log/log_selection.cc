@@ -48,7 +48,7 @@ Fetch LogReader::read_scattered(const Position& position, uint32_t body_bytes, F
   LocatedRecord at;
   if (!segment || segment->is_gone(position.ordinal) || segment->errors.has(position.ordinal) ||
       !windows_.locate_alone(*segment, position, body_bytes, at) || at.head.has_body_file())
-    return read(position, out);
+    return read(position, out, segment ? Use::alone : Use::elsewhere);
   fill(*segment, position.ordinal, position.offset, at, out);
   return Fetch::ok;
 }

@@ -201,8 +201,9 @@ Fetch ReadWindows::load(Segment& segment, uint32_t offset, uint32_t needed, Use 
   if (end < uint64_t{offset} + kHeadBytes) return Fetch::none;  // no record fits there
   const uint32_t usual = use == Use::walk ? kOtherWindowBytes : window_bytes(use == Use::at_cursor);
   const bool is_long = needed > std::max(usual, kPageBytes) && use != Use::walk;
+  const uint32_t least = use == Use::alone ? std::min(usual, kPageBytes) : usual;
   const auto bytes =
-      static_cast<uint32_t>(std::min<uint64_t>(std::max(needed, usual), end - offset));
+      static_cast<uint32_t>(std::min<uint64_t>(std::max(needed, least), end - offset));
   if (is_long && !log_.shard.long_reads().admit(log_, bytes)) return Fetch::pending;
   // Windows are freed only at the end of a turn, so a reader that holds many has to wait for one.
   if (process_memory.read_windows.left() == 0 && use != Use::walk) {

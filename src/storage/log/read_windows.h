@@ -66,8 +66,9 @@ struct LocatedRecord {
 /// Finds the bytes of records for one reader, and keeps those that it had to read from the disk.
 class ReadWindows {
  public:
-  /// A walk from the start of a segment cannot be resumed, so it ignores the pool.
-  enum class Use : uint8_t { at_cursor, elsewhere, walk };
+  /// A walk from the start of a segment cannot be resumed, so it ignores the pool. The neighbours
+  /// of a record that is read alone are not going to be needed.
+  enum class Use : uint8_t { at_cursor, elsewhere, alone, walk };
 
   ReadWindows(LogContext& log, const LogCursor& cursor) : log_(log), cursor_(cursor) {}
 
