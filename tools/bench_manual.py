@@ -206,16 +206,17 @@ class Manual:
         yield head("Workload", "With groups", "Plain queue")
         yield row("1,000 groups, one publisher and one consumer", speed("G1"), speed("G1 plain"))
         plain = speed("G2 plain", "drain_per_s")
-        yield row("Consuming a backlog of 1,000 groups whose messages arrived in turn", speed("G2", "drain_per_s"), plain)
+        yield row("Consuming a backlog of 1,000 groups that arrived in turn", speed("G2", "drain_per_s"), plain)
         yield row("The same if they arrived at random", speed("G2 random", "drain_per_s"), plain)
         yield row("10,000 groups with order, four consumers", speed("G3"), "")
         count = int(10_000_000 * self.options.scale)
         cells = cell("fill_per_s"), cell("sorted_per_s"), cell("drain_per_s"), cell("peak_bytes", size)
         yield head("In 128 MiB", "Publishing", "Sorting after a start", "Consuming", "Peak memory")
-        for title, *arguments in (
-                (f"{count:,} messages in one group", count, 1, "none"),
-                (f"{count:,} in {count // 10:,} ordered groups, in turn", count, count // 10, "keep", "--keys-in-turn"),
-                (f"{count // 10:,} in {count // 100:,} ordered groups, at random", count // 10, count // 100, "keep")):
+        backlogs: tuple[tuple[Any, ...], ...] = (
+            (f"{count:,} messages in one group", count, 1, "none"),
+            (f"{count:,} in {count // 10:,} ordered groups, in turn", count, count // 10, "keep", "--keys-in-turn"),
+            (f"{count // 10:,} in {count // 100:,} ordered groups, at random", count // 10, count // 100, "keep"))
+        for title, *arguments in backlogs:
             found = attempt(confined, *arguments)
             yield row(title, *(form(found) if found else FAILED for form in cells))
 
