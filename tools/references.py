@@ -1,6 +1,6 @@
 """Finds references that lead nowhere, for tools/check_style.
 
-It checks citations of the retry specification, paths of Markdown files in any text, and the links of Markdown files.
+It checks citations of the specifications, paths of Markdown files in any text, and the links of Markdown files.
 """
 import os
 import posixpath
@@ -9,6 +9,7 @@ import urllib.parse
 from typing import Iterator
 
 RULES_PAGE = "docs/internals/retry-specification.md"
+FLOW_PAGE = "docs/internals/flow-specification.md"
 # These two files have to spell out what the check refuses.
 UNCHECKED = {"tools/references.py", "tools/references_test.py"}
 FORMER_NAMES = {"design-notes": "docs/internals/crash-safety.md", "http-api H": "docs/reference/http-api.md"}
@@ -18,7 +19,7 @@ GAP = r"(?:[ \t]*\n[ \t]*(?://[/!]?|#|\*(?!/))?[ \t]*|[ \t]+)"
 JOIN = rf"(?:,?{GAP}(?:and|or|to){GAP}|,{GAP}|-)"
 KIND = rf"(?:(?:rule|section)s?{GAP})"
 NUMBERS = rf"(?:,?{GAP}(?={KIND})|{GAP})({KIND}?\d+(?:{JOIN}{KIND}?\d+)*)\b"
-CITATION = re.compile(rf"retry-spec(?:ification\.md)?{NUMBERS}")
+CITATION = re.compile(rf"(?:retry|flow)-spec(?:ification\.md)?{NUMBERS}")
 # "retry-rules" is also a route of the HTTP API, so it is refused only in front of a number.
 FORMER_CITATION = re.compile(rf"retry-rules{NUMBERS}")
 TEST_NAME = re.compile(r"\bRules?(\d+(?:(?:And|To)\d+)*)_")
@@ -58,18 +59,18 @@ class Tree:
         self.files = set(texts)
         self.directories = {"."} | {path[:at] for path in texts for at, char in enumerate(path) if char == "/"}
         self.anchors = {path: anchors_of(text) for path, text in texts.items() if path.endswith(".md")}
-        rules = texts.get(RULES_PAGE, "")
-        self.numbers = {"rule": set(re.findall(r"^(\d+)\. ", rules, re.M)),
-                        "section": set(re.findall(r"^## (\d+)\. ", rules, re.M))}
+        self.numbers = {page: {"rule": set(re.findall(r"^(\d+)\. ", texts.get(page, ""), re.M)),
+                               "section": set(re.findall(r"^## (\d+)\. ", texts.get(page, ""), re.M))}
+                        for page in (RULES_PAGE, FLOW_PAGE)}
 
     def citations(self, text: str) -> Iterator[Finding]:
         for match in [*CITATION.finditer(text), *TEST_NAME.finditer(text)]:
-            kind = "rule"
+            kind, page = "rule", FLOW_PAGE if match.group().startswith("flow") else RULES_PAGE
             for word in re.findall(r"rule|section|\d+", match.group(1)):
                 if not word.isdigit():
                     kind = word
-                elif word not in self.numbers[kind]:
-                    yield match.start(), f"{RULES_PAGE} has no {kind} {word}"
+                elif word not in self.numbers[page][kind]:
+                    yield match.start(), f"{page} has no {kind} {word}"
 
     def links(self, path: str, text: str) -> Iterator[Finding]:
         for match in LINK.finditer(blanked(CODE_SPAN, blanked(FENCED, text))):

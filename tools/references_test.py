@@ -14,6 +14,7 @@ CASES = [
     (CODE, "// retry-spec 1, 2 and 3; retry-spec 1 to 3 and section 2; retry-spec, sections 1 and 2", ""),
     (CODE, "// retry-spec 3. 100 ms later, GET /api/retry-rules answers 404.", ""),
     (CODE, "// retry-spec 4", "no rule 4"),
+    (CODE, "// flow-spec 1", "flow-specification.md has no rule 1"),
     (CODE, "// retry-spec 1, 2, 9", "no rule 9"),
     (CODE, "// retry-spec 1, 2, and 9", "no rule 9"),
     (CODE, "// retry-spec 2 to 9", "no rule 9"),

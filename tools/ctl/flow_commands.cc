@@ -1,4 +1,4 @@
-// Flow settings, pauses, breakers and groups (flow-spec, section 10).
+// Flow settings, pauses, breakers and groups.
 #include <iostream>
 
 #include "ctl/command.h"

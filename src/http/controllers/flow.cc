@@ -1,4 +1,4 @@
-// A queue's flow settings, pause, breakers and groups (flow-spec, section 10).
+// A queue's flow settings, pause, breakers and groups.
 #include "http/api/common.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/broker/management/flows.h"
