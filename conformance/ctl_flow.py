@@ -51,6 +51,7 @@ def f3_an_override_is_set_shown_and_cleared(rig: Rig) -> None:
         "breaker_probe_max": 3000, "breaker_hold_max": 5000, "isolate_suspects": False}, "the override")
     contains(rig.run("flow", "over")[0], "declared: group_by=header:k isolate_suspects=true\n", " rate=override",
              "breaker: closed\n")
+    contains(rig.run("flow_set", "over", "--rate", "8")[1], "group_limit=2 is no longer set")
     rig.run("flow_clear", "over")
     contains(rig.run("flow", "over")[0], "override: none\n")
 
@@ -81,11 +82,16 @@ def f10_groups_are_listed_given_exceptions_and_purged(rig: Rig) -> None:
     out, _ = rig.run("list_groups", "tenants", "-n", "1")
     check("\\x1b[2J\u00e4  paused  2" in out and "small" not in out, out)
     check([group["key"] for group in rig.json("list_groups", "tenants", "--state", "ready")] == ["small"], "--state")
+    contains(rig.run("flow", "tenants")[0], "1 group is paused.\n", "without_key: 0\n")
+    contains(rig.run("group_set", "tenants", ODD_KEY, "--limit", "3")[1], "paused=true is no longer set")
     rig.run("group_clear", "tenants", ODD_KEY)
     contains(rig.run("group", "tenants", ODD_KEY)[0], "state: ready\n")
     out, err = rig.run("purge_group", "tenants", ODD_KEY)
     check(out.startswith("purged 2 messages from group") and "This will" in err and "\x1b" not in out + err, out + err)
     until(lambda: rig.json("list_queues", "--name", "tenants", "groups") == [{"groups": 1}], "one group is left")
+    declare(rig, "spaces", ["a"], group_by="header: k ")
+    rig.run("publish", "spaces", "no key")
+    until(lambda: rig.json("flow", "spaces")["without_key"] == 1, "one message has no key")
     declare(rig, "dots", ["..", "other"])   # In a URL, this key could name the whole queue.
     contains(rig.run("purge_group", "dots", "..")[0], "purged 1 message")
     check([group["key"] for group in rig.json("list_groups", "dots")] == ["other"], "the purge of '..'")
@@ -118,6 +124,7 @@ def mistakes_are_named(rig: Rig) -> None:
             (REFUSED, "flow_set plain --rate fast", "fast"), (REFUSED, "flow_set plain --group-limit 1", "group_by"),
             (NOT_FOUND, "flow absent", "absent"), (REFUSED, "pause_queue plain --for soon", "duration"),
             (REFUSED, "list_groups plain", "group"), (USAGE, "list_groups plain --state haltd", "'halted'"),
+            (USAGE, "pause_queue plain --for 30", "unit"),
             (USAGE, "group_set plain k", "--paused"), (USAGE, "purge_group plain ''", "empty"),
             (USAGE, "delayed_drop plain --all --halted", "exactly one"),
             (USAGE, "delayed_drop plain --group=", "empty")):

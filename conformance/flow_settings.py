@@ -90,6 +90,7 @@ def test_f1_a_wrong_or_misspelt_argument_is_named_and_creates_nothing(api: Api) 
             ("x-rate-limit", 1_000_001, "10/s"), ("x-group-rate", "5/week", "10/s"),
             ("x-breaker-failures", 101, "1 to 100"), ("x-isolate-suspects", 1, "boolean"),
             ("x-group-limt", 2, "did you mean x-group-limit?"), ("x-breaker-failure", 2, "x-breaker-failures?"),
+            ("x-ratelimit", 2, "did you mean x-rate-limit?"), ("x-isolate-suspect", True, "x-isolate-suspects?"),
             ("x_rate_limit", 2, "did you mean x-rate-limit?")]:
         text = refusal(api, {**BY, **RETRY, name: value})
         assert f"'{name}'" in text and words in text

@@ -35,7 +35,7 @@ void show_flow(Session& session, const FlowCall& call) {
   for (const char* key : {"declared", "override", "effective", "sources"})
     std::cout << key << ": " << settings_text(flow[key]) << "\n";
   for (const char* key : {"paused", "groups", "groups_halted", "groups_breaker_open", "exceptions",
-                          "unsorted", "suspects"})
+                          "without_key", "unsorted", "suspects"})
     std::cout << key << ": " << cell(flow[key]) << "\n";
   Json& breaker = flow["breaker"];
   spell_out_times(breaker);
@@ -44,10 +44,20 @@ void show_flow(Session& session, const FlowCall& call) {
   say_skipped_settings(session, flow);
 }
 
+/// Replaces what is at `route`, and names the values of its field `field` that this has removed.
+void replace(Session& session, const std::string& route, const char* field, const Json& body) {
+  const Json before = at_path(session.client().try_get(route), field);
+  session.client().send("PUT", route, body);
+  for (const auto& [name, value] : before.items()) {
+    if (body.contains(name) || value.is_null() || value == false) continue;
+    session.say("tarrymqctl: warning: " + name + "=" + cell(value) + " is no longer set");
+  }
+}
+
 void set_flow(Session& session, const FlowCall& call) {
   if (call.body.empty())
     throw Failure{kExitUsage, "flow_set needs at least one setting; flow_clear removes them all"};
-  session.client().send("PUT", call.at("/flow"), call.body);
+  replace(session, call.at("/flow"), "override", call.body);
   say_skipped_settings(session, session.client().try_get(call.at("/flow")));
 }
 
@@ -61,7 +71,7 @@ void list_groups(Session& session, const FlowCall& call) {
 void set_group(Session& session, const FlowCall& call) {
   if (call.body.empty())
     throw Failure{kExitUsage, "group_set needs at least one of --limit, --rate, --paused"};
-  session.client().send("PUT", call.group_at(), call.body);
+  replace(session, call.group_at(), "exception", call.body);
 }
 
 void purge_group(Session& session, const FlowCall& call) {
@@ -106,6 +116,8 @@ void add_flow_commands(CLI::App& app, Session& session) {
   CLI::App* pause =
       add("pause_queue", "Stops the deliveries of a queue, which still takes messages",
           [](Session& s, const FlowCall& call) {
+            if (at_path(call.body, "duration").is_number())
+              throw Failure{kExitUsage, "--for needs a unit, as in 90s, 30m or 2h"};
             s.client().send("PUT", call.at("/pause"), call.body);
           });
   pause->add_option_function<std::string>(

@@ -70,6 +70,7 @@ struct BreakerLook {
 struct FlowLook {
   bool rate_reached = false;  // Ready messages wait for the queue's rate.
   BreakerLook breaker{};
+  uint64_t without_key = 0;  // Messages of a queue with groups. Many suggest a wrong `group_by`.
 };
 
 /// A group has the first of these states that applies.

@@ -42,6 +42,10 @@ Result<void, PeerError> check_flow_override(const QueueEntry& entry, const FlowV
 FlowInfo flow_info(const QueueEntry& entry, const Clock& clock) {
   const QueueFlow& flow = entry.flow();
   MergedFlow merged = merge_flow(entry.identity(), entry);
+  size_t paused_keys = 0;
+  if (flow.exceptions && merged.values.find("group_by")) {
+    for (const auto& [key, exception] : *flow.exceptions) paused_keys += exception.paused;
+  }
   return {flow.changes,
           flow.declared,
           flow.rule_values(),
@@ -50,6 +54,7 @@ FlowInfo flow_info(const QueueEntry& entry, const Clock& clock) {
           std::move(merged.skipped),
           clock.wall_now().floor_ms() < flow.pause_ends_ms ? flow.pause : std::nullopt,
           flow.exceptions ? flow.exceptions->size() : 0,
+          paused_keys,
           {},
           {}};
 }

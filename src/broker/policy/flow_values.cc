@@ -17,9 +17,15 @@ constexpr std::string_view kOrders[] = {"none", "keep", "strict"};
 constexpr std::string_view kSources[] = {"header:", "routing-key", "correlation-id", "user-id",
                                          "queue"};
 
+std::string_view without_spaces(std::string_view text) {
+  while (text.starts_with(' ')) text.remove_prefix(1);
+  while (text.ends_with(' ')) text.remove_suffix(1);
+  return text;
+}
+
 std::optional<GroupBy> parse_group_by(std::string_view text) {
   const std::string_view header =
-      text.starts_with(kSources[0]) ? text.substr(kSources[0].size()) : "";
+      text.starts_with(kSources[0]) ? without_spaces(text.substr(kSources[0].size())) : "";
   if (!header.empty() && header.size() <= kNameBytesMax)
     return GroupBy{GroupBy::Source::header, std::string(header)};
   const auto* source = std::find(kSources + 1, std::end(kSources), text);
@@ -29,8 +35,7 @@ std::optional<GroupBy> parse_group_by(std::string_view text) {
 
 /// Returns 0 unless the text is a number from 1 to kRateCountMax. Spaces around it are ignored.
 uint32_t parse_count(std::string_view text) {
-  while (text.starts_with(' ')) text.remove_prefix(1);
-  while (text.ends_with(' ')) text.remove_suffix(1);
+  text = without_spaces(text);
   uint32_t count = 0;
   const char* end = text.data() + text.size();
   return std::from_chars(text.data(), end, count).ptr == end && count <= kRateCountMax ? count : 0;
@@ -94,8 +99,10 @@ std::string expected_instead(const FlowKey& key, const FieldValue& value) {
       break;
   }
   if (value.integer() >= 1 && value.integer() <= key.max) return "";
-  return key.max == INT64_MAX ? "an integer >= 1"
-                              : "an integer from 1 to " + std::to_string(key.max);
+  return key.max == INT64_MAX
+             ? (std::string_view(key.name).ends_with("_max") ? "an integer >= 1 (milliseconds)"
+                                                             : "an integer >= 1")
+             : "an integer from 1 to " + std::to_string(key.max);
 }
 
 }  // namespace flow_table
@@ -173,7 +180,7 @@ std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, b
     } else if (is_order && has_priorities) {
       drop("cannot be combined with x-max-priority");
     } else if (is_order && *value->text() == "strict" && !has_retries) {
-      skipped.push_back({&key, "requires retries to be strict"});
+      skipped.push_back({&key, "requires retries for the value strict"});
       *value = FieldValue::text("keep");
     } else if (key.store == flow_table::store_failures && !has_retries) {
       drop("requires retries");

@@ -71,9 +71,9 @@ std::optional<std::string> flow_hint(std::string_view argument, std::string_view
   if (!argument.starts_with('x') && !argument.starts_with('X')) return std::nullopt;
   const auto keys = flow_keys();
   const bool has_prefix = argument.starts_with("x-group-") || argument.starts_with("x-breaker-");
-  if (!has_prefix && std::ranges::count(keys, name, &FlowKey::argument) == 0) return std::nullopt;
   const FlowKey nearest = std::ranges::min(
       keys, {}, [name](const FlowKey& key) { return edit_distance(name, key.argument); });
+  if (!has_prefix && edit_distance(name, nearest.argument) > 1) return std::nullopt;
   return "unknown flow argument; did you mean " + std::string(nearest.argument) + "?";
 }
 

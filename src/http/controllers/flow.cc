@@ -46,6 +46,9 @@ Json held_json(const FlowInfo& info, TimeOfDay day) {
            " halted until an operator redelivers or removes the message that failed.";
   if (info.numbers[Figure::groups_breaker_open] > 0)
     return groups(Figure::groups_breaker_open) + " held by an open breaker until a probe succeeds.";
+  if (info.paused_keys > 0)
+    return std::to_string(info.paused_keys) +
+           (info.paused_keys == 1 ? " group is" : " groups are") + " paused.";
   return {};
 }
 
@@ -76,6 +79,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
            {"groups", info.numbers[Figure::groups]},
            {"groups_halted", info.numbers[Figure::groups_halted]},
            {"groups_breaker_open", info.numbers[Figure::groups_breaker_open]},
+           {"without_key", info.look.without_key},
            {"unsorted", info.numbers[Figure::unsorted]},
            {"suspects", info.numbers[Figure::suspects]},
            {"exceptions", info.exceptions},

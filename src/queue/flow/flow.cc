@@ -281,6 +281,7 @@ void Flow::note_halt(std::string_view key) {
 
 FlowLook Flow::look() const {
   FlowLook look{.rate_reached = rate_wait_ms() != 0 && lanes_.ready() > 0};
+  if (groups_) look.without_key = groups_->turns().counts().without_key;
   if (!breaker_.is_open()) return look;
   look.breaker = {true, breaker_.opened_ms(), breaker_.next_probe_ms(settings()),
                   breaker_.spares(settings(), queue_.now_ms()), last_error_};

@@ -51,6 +51,7 @@ void GroupTurns::set_state(Member& member, Member::State state) {
   Group& group = index_.group(member.group);
   const auto tally = [&](uint64_t sign) {
     counts_.groups += sign * (group.key_bytes > 0 && group.messages() > 0);
+    counts_.without_key += sign * (group.key_bytes == 0 ? group.messages() : 0);
     counts_.halted += sign * (group.key_bytes > 0 && group.count(Member::halted) > 0);
   };
   tally(UINT64_MAX);

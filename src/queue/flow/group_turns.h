@@ -36,7 +36,7 @@ class GroupTurns {
     std::optional<std::string> failed_first_probe{};  // the group's key
   };
   struct Counts {
-    uint64_t groups = 0, halted = 0, breakers_open = 0;
+    uint64_t groups = 0, halted = 0, breakers_open = 0, without_key = 0;
   };
 
   GroupTurns(QueueContext& queue, WorkShare& work, ScratchPages& pages, GroupIndex& index)

@@ -11,7 +11,7 @@ struct FlowInfo {
   std::string rule;  // name, "" if none
   std::vector<SkippedSetting> skipped;
   std::optional<Pause> pause;  // It has not ended.
-  size_t exceptions = 0;
+  size_t exceptions = 0, paused_keys = 0;
   QueueNumbers numbers;
   FlowLook look;
 };

@@ -80,6 +80,7 @@ function State({ q, data }) {
     ['Halted groups', groups(data.groups_halted, 'halted')],
     ['Open group breakers', groups(data.groups_breaker_open, 'breaker')],
     ['Keys with exceptions', data.exceptions > 0 && count(data.exceptions)],
+    ['Messages without a key', effective.group_by && count(data.without_key)],
     ['Unsorted messages', effective.group_by && count(data.unsorted)],
     ['Suspects', effective.isolate_suspects && count(data.suspects)],
   ]} />`;
