@@ -45,6 +45,7 @@ function remedy(q, data, changed) {
   if (data.breaker.state === 'open') return html`<button onClick=${close_breakers}>Close the breaker …</button>`;
   if (data.rate_reached) return html`<a href=${tab_link(q, { tab: 'flow' })}>Show the flow settings</a>`;
   if (data.groups_halted > 0) return html`<a href=${tab_link(q, { tab: 'waiting', page: halted_page(q) })}>Show halted messages</a>`;
+  if (data.groups_breaker_open === 0) return html`<a href=${tab_link(q, { tab: 'groups', state: 'paused' })}>Show these groups</a>`;
   return html`<a href=${tab_link(q, { tab: 'groups', state: 'breaker' })}>Show these groups</a>
     <button onClick=${close_breakers}>Close the breakers …</button>`;
 }
