@@ -16,10 +16,11 @@ namespace tarry::test {
 namespace {
 
 class SmallIndex : public QueueWorld {
- protected:
+ public:
   SmallIndex() { process_memory.sizes.scratch_bytes = 8 * ScratchPages::kPageBytes; }
   ~SmallIndex() override { process_memory.sizes = {}; }
 
+ protected:
   /// Returns the way to the scratch file, which has no name, or "" if it is not open.
   std::string scratch_file() {
     for (const auto& entry : std::filesystem::directory_iterator("/proc/self/fd")) {
