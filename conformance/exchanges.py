@@ -316,15 +316,19 @@ def inner_types_and_keys(c):
     c.bind(other, "d-topic", "x.*")
     c.bind(hidden, "d-topic", "y")
     c.send_headers("d-topic", "a.b", {"x-delay": 50, "CC": ["x.1"], "BCC": ["y"]}, b"cc")
+
+    def expect(body, at):
+        d = c.next(Delivery)
+        check((d.body, d.consumer) == (body, at), "%s at %s" % (d, at))
+        check("BCC" not in d.headers, "BCC is shown: %s" % d.headers)
+    for q in (queue, other, hidden):
+        c.consume(1, q, q, no_ack=True)
+        expect(b"cc", q)
+    # Two exchanges wait on their own, so after a stall their messages could arrive in either order.
     delayed(c, "d-headers", "headers")
     c.bind(queue, "d-headers", "", {"x-match": "all", "v": "1"})
     c.send_headers("d-headers", "", {"x-delay": 100, "v": "1"}, b"headers")
-    for q, bodies in ((queue, [b"cc", b"headers"]), (other, [b"cc"]), (hidden, [b"cc"])):
-        c.consume(1, q, q, no_ack=True)
-        for body in bodies:
-            d = c.next(Delivery)
-            check((d.body, d.consumer) == (body, q), "%s at %s" % (d, q))
-            check("BCC" not in d.headers, "BCC is shown: %s" % d.headers)
+    expect(b"headers", queue)
     sent = {"routing_key": "a.b", "payload": "http", "payload_encoding": "string",
             "properties": {"headers": {"x-delay": 50, "CC": ["x.1"], "BCC": ["y"]}}}
     began = time.monotonic()
