@@ -8,6 +8,8 @@
 #include <string_view>
 #include <utility>
 
+#include "tarrymq/runtime/spaces.h"
+
 // Durations as users write them, such as "250ms" and "15m" (flow-spec 1).
 namespace tarry {
 
@@ -22,8 +24,7 @@ inline constexpr std::array<std::pair<std::string_view, uint64_t>, 5> kDurationU
 
 /// Returns nothing unless `text` has the form kDurationForm. Spaces around it are ignored.
 inline std::optional<uint64_t> parse_duration_ms(std::string_view text) {
-  while (text.starts_with(' ')) text.remove_prefix(1);
-  while (text.ends_with(' ')) text.remove_suffix(1);
+  text = without_spaces(text);
   uint64_t count = 0;  // It stays 0 if there is no number or if that is too large.
   const char* end = std::from_chars(text.data(), text.data() + text.size(), count).ptr;
   text.remove_prefix(static_cast<size_t>(end - text.data()));

@@ -5,6 +5,7 @@
 
 #include "broker/wording.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/spaces.h"
 
 namespace tarry {
 namespace flow_table {
@@ -16,12 +17,6 @@ constexpr uint32_t kRateCountMax = 1'000'000;
 constexpr std::string_view kOrders[] = {"none", "keep", "strict"};
 constexpr std::string_view kSources[] = {"header:", "routing-key", "correlation-id", "user-id",
                                          "queue"};
-
-std::string_view without_spaces(std::string_view text) {
-  while (text.starts_with(' ')) text.remove_prefix(1);
-  while (text.ends_with(' ')) text.remove_suffix(1);
-  return text;
-}
 
 std::optional<GroupBy> parse_group_by(std::string_view text) {
   const std::string_view header =
@@ -150,7 +145,7 @@ std::optional<Rate> parse_rate(std::string_view text) {
     rate.burst = flow_table::parse_count(text.substr(burst + kBurst.size()));
     text = text.substr(0, burst);
   }
-  while (text.starts_with(' ')) text.remove_prefix(1);
+  text = without_spaces(text);
   const auto period_ms = parse_duration_ms((text >= "a" ? "1" : "") + std::string(text));
   if (!period_ms || rate.count == 0 || rate.burst == 0) return std::nullopt;
   rate.period_ms = static_cast<uint32_t>(*period_ms);

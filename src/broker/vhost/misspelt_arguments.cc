@@ -71,6 +71,8 @@ std::optional<std::string> flow_hint(std::string_view argument, std::string_view
   if (!argument.starts_with('x') && !argument.starts_with('X')) return std::nullopt;
   const auto keys = flow_keys();
   const bool has_prefix = argument.starts_with("x-group-") || argument.starts_with("x-breaker-");
+  constexpr size_t kNearBytesMax = 24;  // A longer name is far from all, and costly to compare.
+  if (!has_prefix && name.size() > kNearBytesMax) return std::nullopt;
   const FlowKey nearest = std::ranges::min(
       keys, {}, [name](const FlowKey& key) { return edit_distance(name, key.argument); });
   if (!has_prefix && edit_distance(name, nearest.argument) > 1) return std::nullopt;

@@ -12,7 +12,7 @@ namespace {
 constexpr const char* kRetryMin = "x-delayed-retry-min";
 constexpr const char* kRetryType = "x-delayed-retry-type";
 constexpr const char* kNeedsRetryMin =
-    "requires x-delayed-retry-min, which is missing, or x-delayed-retry-delays";
+    "requires x-delayed-retry-min or x-delayed-retry-delays, and both are missing";
 
 RetryValue as_retry_value(const FieldValue& value) {
   if (const auto number = value.integer()) return *number;

@@ -60,8 +60,8 @@ struct Consumer {
 };
 
 /// Decides which consumer gets the next message. Those of the highest priority that have capacity
-/// take turns, unless the queue has a single active consumer. Only infos() and take_all() look at
-/// all consumers; every other step is O(1) or O(log n).
+/// take turns, unless the queue has a single active consumer. Only infos(), take_all() and the
+/// callers of all() look at every consumer; any other step is O(1) or O(log n).
 class Consumers {
  public:
   /// With `preemptive`, a consumer of a higher priority takes over from the single active one.
