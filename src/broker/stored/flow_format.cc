@@ -2,14 +2,12 @@
 
 #include <algorithm>
 
+#include "broker/stored/formats.h"
+
 namespace tarry {
 
 Result<void, PeerError> check_flow_format(const Core& core) {
-  constexpr uint32_t kFlowFormat = 6;
-  if (!core.options.cluster_format || core.options.cluster_format() >= kFlowFormat) return {};
-  return PeerError::precondition_failed(
-      "flow settings, pauses and lists of delays need a newer format than the cluster uses: "
-      "upgrade all nodes and run tarrymqctl cluster finish-upgrade");
+  return check_format(core, kFlowFormat, "flow settings, pauses and lists of delays");
 }
 
 bool needs_flow_format(std::string_view argument) {

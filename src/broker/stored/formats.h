@@ -1,0 +1,19 @@
+#pragma once
+
+// The storage formats that added definitions (docs/internals/storage-versions.md).
+
+#include <cstdint>
+#include <string_view>
+
+#include "broker/core.h"
+
+namespace tarry {
+
+inline constexpr uint32_t kFlowFormat = 6;
+inline constexpr uint32_t kRedriveFilterFormat = 7;
+
+/// Returns 406 in a cluster that may still have a node that does not know `format`. `what` is a
+/// plural, such as "lists of delays".
+Result<void, PeerError> check_format(const Core& core, uint32_t format, std::string_view what);
+
+}  // namespace tarry
