@@ -5,7 +5,7 @@ Run it with `tools/test conformance/ctl_retry_rules.py`.
 import subprocess
 
 import pytest
-from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, USAGE, Rig
+from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, USAGE, WELL, Rig
 from harness import DEADLINE_S, Broker, check, steps, until
 
 pytestmark = pytest.mark.clients
@@ -41,7 +41,7 @@ def a_dry_run_names_the_queues_and_changes_nothing(rig: Rig) -> None:
 def a_rule_is_set_replaced_shown_and_listed(rig: Rig) -> None:
     totals = ("skipped queues (1):\n  shop.unique: ", "the rule covers 3 queues and skips 1\n",
               "without a dead-letter exchange: 1; their messages are dropped at the limit\n")
-    contains(rig.run(*SHOP)[0], "created retry rule 'shop' in vhost '/'\n", *totals)
+    contains(rig.run(*SHOP)[0], "created retry rule 'shop' in vhost '/'\nretry 1: 0:10:00 later", *totals)
     contains(rig.run(*SHOP, "--jitter", "0")[0], "replaced retry rule 'shop' in vhost '/'\n", *totals)
     contains(rig.run("retry_rule", "shop")[0], "pattern: ^shop\\.\n", "jitter=0 limit=2 min=600000\n", *totals)
     check(rig.json(*SHOP) == rig.json("retry_rule_show", "shop") == rig.api("GET", "retry-rules/%2F/shop"), "JSON")
@@ -54,7 +54,10 @@ def a_rule_is_set_replaced_shown_and_listed(rig: Rig) -> None:
 
 
 def retry_shows_where_each_value_comes_from(rig: Rig) -> None:
-    check(rig.run("retry_set", "shop.safe", "--max", "700000") == ("", (
+    check(rig.run("retry_set", "shop.safe", "--max", "700s") == ((
+        "retry 1: 0:10:00 later, 0:10:00 after the first rejection\n"
+        "retries 2 to 7: each 0:11:40 later, until 1:20:00 after the first rejection\n"
+        "maximum deliveries: 8, total delay: 1:20:00\n"), (
         "tarrymqctl: warning: The queue's arguments take precedence over these settings of retry rule 'shop': limit.\n"
     )), "another remark although retries were on")
     out, _ = rig.run("retry", "shop.safe")
@@ -135,6 +138,81 @@ def rules_travel_in_definitions_and_can_be_removed(rig: Rig) -> None:
     check(rig.json("retry_rule", "shop")["queues"] == 3, "the imported rule")
 
 
+def durations_take_units(rig: Rig) -> None:
+    wanted = {"min": 30_000, "max": 3_600_000, "max_age": 86_400_000}
+    shown = rig.json("retry_set", "plain", "--min", "30s", "--max", "1h", "--max-age", "1d")
+    check(shown["override"] == wanted, shown)
+    texts = {"min": "30s", "max": "1h", "max_age": "1d"}
+    rig.api("PUT", "queues/%2F/plain/retry", texts)
+    check(rig.json("retry", "plain")["override"] == wanted, "the override over HTTP")
+    rule = rig.api("PUT", "retry-rules/%2F/units", {"pattern": "^x", "dry_run": True, **texts})
+    check(wanted.items() <= rule.items(), rule)
+    check(rig.api("GET", "retry-preview?min=2s&limit=2")["schedule"] == [2000, 4000], "the preview over HTTP")
+    rig.run("--timeout", "2m", "check", "retries", "30s")
+    for wrong in "1.5s", "30sec", "0s", "50d", "s":
+        contains(rig.run("retry_set", "plain", "--min", wrong, status=USAGE)[1], "--min", "ms, s, m, h or d")
+
+
+def safe_rule(rig: Rig, vhost: str, pattern: str, *more: str, status: int = WELL) -> tuple[str, str]:
+    return rig.run("-p", vhost, "retry_rule_set", "r", pattern, "--min", "1h", "--limit", "0", *more, status=status)
+
+
+def fail_once(rig: Rig, vhost: str, queue: str, target: str) -> None:
+    rig.run("-p", vhost, "publish", queue, "from " + queue)
+    rig.run("-p", vhost, "get", queue, "--mode", "reject")
+    until(lambda: "from " + queue in rig.run("-p", vhost, "get", target, "-n", "9")[0], f"the letter is in {target}")
+
+
+def one_command_sets_up_a_dead_letter_queue(rig: Rig) -> None:
+    rig.run("add_vhost", "safe")
+    own = {"x-dead-letter-exchange": "amq.direct"}
+    for name, arguments in ("a.work", {}), ("a.own", own), ("b.work", {}), ("elsewhere", {}):
+        rig.api("PUT", f"queues/safe/{name}", {"durable": True, "arguments": arguments})
+    rig.run("-p", "safe", "bind", "amq.direct", "elsewhere", "a.own")
+    before, option = rig.api("GET", "definitions"), ("--dead-letter-queue", "a.dead")
+    out, err = safe_rule(rig, "safe", r"^a\.", *option, "--dry-run")
+    contains(out, "would cover 2 queues", "would go to queue 'a.dead'", "without a dead-letter exchange: 0\n")
+    contains(err, "in the arguments of queue 'a.own' takes precedence")
+    check(rig.api("GET", "definitions") == before, "the dry run changed something")
+    contains(safe_rule(rig, "safe", r"^a\.", *option)[0], "covers 2 queues", "leaves out the dead-letter queue")
+    after = rig.api("GET", "definitions")
+    safe_rule(rig, "safe", r"^a\.", *option)
+    check(rig.api("GET", "definitions") == after, "a repetition changed something")
+    dead = rig.api("GET", "queues/safe/a.dead")
+    check(dead["durable"] and not dead["retry_rule"] and not dead.get("policy"), dead)
+    strategy = rig.api("GET", "queues/safe/a.work")["effective_policy_definition"]["dead-letter-strategy"]
+    check(strategy == "at-least-once", strategy)
+    fail_once(rig, "safe", "a.work", "a.dead")
+    fail_once(rig, "safe", "a.own", "elsewhere")
+    safe_rule(rig, "safe", "work$")
+    fail_once(rig, "safe", "b.work", "a.dead")
+    contains(rig.run("-p", "safe", "retry_rule", "r")[0], "dead letters go to queue 'a.dead'")
+    contains(rig.run("-p", "safe", "retry_rule_clear", "r")[1], "also removed policy 'tarry.rule.r'")
+    check(rig.api("GET", "policies/safe") == [] == rig.api("GET", "retry-rules/safe"), "something is left")
+    check(len(rig.json("-p", "safe", "get", "a.dead", "-n", "9")) == 2, "the dead letters are gone")
+
+
+def the_dead_letter_queue_respects_other_policies(rig: Rig) -> None:
+    rig.run("add_vhost", "ruled")
+    for words in ("long",), ("short",), ("brief", "--transient"):
+        rig.run("-p", "ruled", "declare_queue", *words)
+    rig.run("-p", "ruled", "set_policy", "limits", "^short", '{"max-length": 5}')
+    before, option = rig.api("GET", "definitions"), ("--dead-letter-queue", "dead")
+    contains(safe_rule(rig, "ruled", "long", "--dead-letter-queue", "brief", status=REFUSED)[1], "transient")
+    for more in (), ("--dry-run",):
+        _, err = safe_rule(rig, "ruled", "", *option, *more, status=REFUSED)
+        contains(err, "policy 'limits' applies to queue 'short'", "nothing was changed")
+    check(rig.api("GET", "definitions") == before, "a refused command changed something")
+    keys = err[err.index("{"):err.index("}")]
+    rig.run("-p", "ruled", "set_policy", "limits", "^short", keys + ', "max-length": 5}')
+    check(safe_rule(rig, "ruled", "", *option)[1] == "", "a warning although the policy has the keys")
+    check(rig.api("GET", "queues/ruled/short")["policy"] == "limits", "the policy was defeated")
+    for queue in "long", "short":
+        fail_once(rig, "ruled", queue, "dead")
+    contains(rig.run("-p", "ruled", "set_policy", "later", "^long", '{"max-length": 5}')[1],
+             "retry rule 'r' now drops the messages of 1 queue")
+
+
 def options_are_completed_after_an_alias(rig: Rig) -> None:
     script = rig.run("completion", "bash")[0]
     script += 'COMP_WORDS=(tarrymqctl set_retry_rule --dr); COMP_CWORD=2; _tarrymqctl; echo "${COMPREPLY[@]}"'
@@ -155,7 +233,8 @@ def rig():
     a_dry_run_names_the_queues_and_changes_nothing, a_rule_is_set_replaced_shown_and_listed,
     retry_shows_where_each_value_comes_from, a_defeated_override_is_reported, an_override_turns_retries_on_and_off,
     migrate_waiting_accepts_a_queue_that_a_rule_covers, mistakes_are_named, names_cannot_control_the_terminal,
-    rules_travel_in_definitions_and_can_be_removed, options_are_completed_after_an_alias,
+    rules_travel_in_definitions_and_can_be_removed, options_are_completed_after_an_alias, durations_take_units,
+    one_command_sets_up_a_dead_letter_queue, the_dead_letter_queue_respects_other_policies,
 ])
 def test(case, rig):
     case(rig)

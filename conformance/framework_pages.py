@@ -46,8 +46,8 @@ def run_rule_commands(rig: Rig, page: str) -> None:
 
 def check_coverage(rig: Rig, work_queues: set[str]) -> None:
     queues = rig.queues()
-    for field in ("retry_rule", "policy"):
-        covered = {name for name, queue in queues.items() if queue.get(field) == "work"}
+    for field, value in ("retry_rule", "work"), ("policy", "tarry.rule.work"):
+        covered = {name for name, queue in queues.items() if queue.get(field) == value}
         check(covered == work_queues, f"the {field} covers {covered} of {list(queues)}")
 
 
@@ -59,6 +59,7 @@ class Framework:
 
     def __init__(self, rig: Rig) -> None:
         self.rig = rig
+        self.sends_errors = False  # Whether start() makes the change of the section "Sending the error".
 
     def example(self, name: str) -> str:
         return example(f"{self.page}-{name}", FRAMEWORK_PAGES)
@@ -104,6 +105,7 @@ class Framework:
             ("the rule and the policy cover only the work queue of a running worker", cls.set_rule),
             ("retries are counted and never early, and the limit dead-letters", cls.retries),
             *cls.own_checks(),
+            ("a worker that sends its errors keeps the schedule, and the dead letter has the text", cls.errors),
             ("a killed worker's message is requeued at once and counted, and the worker can declare again", cls.crash),
             ("on a new queue of the type all, a killed worker's message waits", cls.crash_with_type),
         ]
@@ -125,6 +127,14 @@ class Framework:
         check_schedule(self.rig.calls("flaky", 3), 3)
         self.check_dead_letter("hopeless", "delivery_limit")
         self.rig.expect("failed-messages", messages=0)
+
+    def errors(self) -> None:
+        self.sends_errors = True
+        self.start()
+        self.sends_errors = False
+        check_schedule(self.run_to_the_end("hopeless-with-text", 4), 4)
+        error = self.rig.take("failed-messages")[0]["x-last-error"]
+        check("the bank does not answer" in error, f"the error is {error!r}")
 
     def crash(self) -> None:
         scheduled = self.scheduled()
@@ -160,6 +170,9 @@ class Pika(Framework):
         if with_type:
             text = replaced(text, 'channel.queue_declare("orders", durable=True, arguments={"x-max-priority": 5})\n',
                             self.example("type"))
+        if self.sends_errors:
+            text = "import traceback\n" + replaced(text, " " * 8 + "channel.basic_nack(method.delivery_tag)\n",
+                                                   textwrap.indent(self.example("error"), " " * 8))
         self.rig.write("worker.py", text)
         self.rig.start_worker([sys.executable, "worker.py"])
 
@@ -173,6 +186,8 @@ class Amqplib(Framework):
         if with_type:
             text = replaced(text, "await channel.assertQueue('orders', {durable: true, maxPriority: 5});\n",
                             self.example("type"))
+        if self.sends_errors:
+            text = replaced(text, "catch {\n      channel.nack(message);\n    }\n", self.example("error"))
         self.rig.write("worker.js", text)
         self.rig.start_worker(["node", "worker.js"])
 
@@ -188,7 +203,10 @@ class NestGolevelup(Framework):
         text = self.source()
         if with_type:
             text = replaced(text, "queueOptions: {durable: true},\n", self.example("type"))
-        self.start_source(text)
+        self.start_source(self.with_retry(text) + self.example("error") if self.sends_errors else text)
+
+    def with_retry(self, text: str) -> str:
+        return replaced(text, "queue: 'orders',", "queue: 'orders', errorHandler: retry,")
 
     def start_source(self, text: str) -> None:
         self.rig.write("worker.js", text)
@@ -221,6 +239,10 @@ class NestMicroservice(NestGolevelup):
     def source(self, service: str = "") -> str:
         return replaced(self.program("nestjs_microservice.js"), "// EXAMPLES", service or self.example("service"))
 
+    def with_retry(self, text: str) -> str:
+        return replaced(text, "error: () => channel.nack(message, false, !message.properties.replyTo),\n",
+                        self.example("intercept"))
+
     @classmethod
     def checks(cls) -> list[Check]:
         return [*super().checks(), ("with the default of noAck, a rule retries nothing", cls.defaults)]
@@ -247,6 +269,7 @@ class Celery(Framework):
 
     def start(self, with_type: bool = False) -> None:
         setup = self.example("settings") + self.example("class") + "order_base = RequeueOnError\n"
+        setup += self.example("error") if self.sends_errors else ""
         self.start_with(setup + (self.example("type") if with_type else ""))
 
     def start_with(self, setup: str) -> None:
@@ -333,7 +356,11 @@ class Symfony(Framework):
 
     def start_with(self, settings: str) -> None:
         self.rig.write("messenger.yaml", settings)
-        self.rig.write("RequeueTransportFactory.php", self.example("class"))
+        transport = self.example("class")
+        if self.sends_errors:
+            nack = "$this->amqp->nack($received->getAmqpEnvelope(), $received->getQueueName(), \\AMQP_REQUEUE);"
+            transport = replaced(transport, nack, self.example("error"))
+        self.rig.write("RequeueTransportFactory.php", transport)
         self.rig.write("console.php", self.program("symfony_console.php"))
         self.rig.start_worker(["php", "console.php", "messenger:consume", "async", "--sleep=0.02"])
 

@@ -5,7 +5,7 @@ target_link_libraries(tarrymqperf PRIVATE CLI11::CLI11 Threads::Threads OpenSSL:
 target_include_directories(tarrymqperf PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 tarry_compile(tarrymqperf)
 # Operations over the HTTP API.
-file(GLOB ctl_sources CONFIGURE_DEPENDS ctl/*.cc)
+file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS ctl/*.cc)
 add_executable(tarrymqctl ${ctl_sources})
 target_link_libraries(tarrymqctl PRIVATE tarry_settings CLI11::CLI11 CURL::libcurl nlohmann_json::nlohmann_json rabbitmq)
 target_include_directories(tarrymqctl PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})

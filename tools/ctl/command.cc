@@ -10,6 +10,7 @@
 #include "ctl/spelling.h"
 #include "ctl/terminal.h"
 #include "tarrymq/broker/json_syntax.h"
+#include "tarrymq/runtime/duration.h"
 
 namespace ctl {
 namespace {
@@ -142,6 +143,25 @@ CLI::App* add_command_naming_vhost(CLI::App& app, const std::string& group, cons
 CLI::Validator not_empty() {
   return {[](const std::string& value) {
             return std::string(value.empty() ? "the value must not be empty" : "");
+          },
+          ""};
+}
+
+CLI::Validator with_unit() {
+  return {[](const std::string& value) {
+            if (tarry::parse_duration_ms(value)) return std::string();
+            return "got '" + value + "', expected " + std::string(tarry::kDurationForm);
+          },
+          ""};
+}
+
+CLI::Validator duration_in(uint64_t unit_ms) {
+  return {[unit_ms](std::string& value) {
+            if (value.find_first_not_of("+-0123456789") == std::string::npos) return std::string();
+            const auto ms = tarry::parse_duration_ms(value);
+            if (!ms) return with_unit()(value);
+            value = std::to_string((*ms + unit_ms - 1) / unit_ms);
+            return std::string();
           },
           ""};
 }

@@ -72,6 +72,11 @@ void add_example(CLI::App& command, const std::string& lines);
 /// Refuses an empty value. Use it for options that narrow a selection, where an unset shell
 /// variable would otherwise select everything.
 CLI::Validator not_empty();
+/// Converts a duration such as 30s to a number of units of `unit_ms`, rounding up. It leaves a
+/// plain number as it is. Pass it to Option::transform.
+CLI::Validator duration_in(uint64_t unit_ms);
+/// Accepts only a duration with a unit, for options where a plain number would be ambiguous.
+CLI::Validator with_unit();
 /// Accepts only these words, and suggests the nearest one for any other.
 CLI::Validator one_of(const std::vector<std::string>& words);
 /// Reads "3", "true", "{...}" and the like as JSON; what is none is text. For values of policies

@@ -57,7 +57,9 @@ void add_options(CLI::App& app, ctl::Session& session) {
   app.add_flag("--no-truncate", session.no_truncate,
                "Do not cut long texts in lists to the width of the terminal");
   app.add_option("--timeout", session.target.timeout_s,
-                 "Seconds to wait for each response, or for a cluster to reach the requested state")
+                 "How long to wait for each response, or for a cluster to reach the requested "
+                 "state, in seconds or such as 5m")
+      ->transform(ctl::duration_in(1000))
       ->check(CLI::Range(1, 86400))
       ->capture_default_str();
 }

@@ -424,10 +424,13 @@ void add_migrate_commands(CLI::App& app, Session& session) {
       ->required();
   command->add_option("--from", o->from, "Source broker: amqp://user:password@host:port/vhost")
       ->capture_default_str();
-  command->add_option(
-      "--ttl", o->ttl_ms,
-      "Delay of the wait queues in ms; by default it is read from the queue name (retry.30s). The "
-      "expiration of a message applies if it is shorter or no delay is known");
+  command
+      ->add_option(
+          "--ttl", o->ttl_ms,
+          "Delay of the wait queues, in ms or such as 30s; by default it is read from the queue "
+          "name "
+          "(retry.30s). The expiration of a message applies if it is shorter or no delay is known")
+      ->transform(duration_in(1));
   command->add_option("--main-queue", o->main_queue,
                       "Queue on the source broker that the messages return to; by default it has "
                       "the name of the target queue");

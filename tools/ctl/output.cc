@@ -99,6 +99,11 @@ uint64_t number_at(const Json& object, const std::string& path) {
   return value.is_number() ? value.get<uint64_t>() : 0;
 }
 
+std::string text_at(const Json& object, const std::string& path) {
+  const Json value = at_path(object, path);
+  return value.is_string() ? value.get<std::string>() : "";
+}
+
 std::string counted(uint64_t count, const std::string& noun) {
   return std::to_string(count) + " " + noun + (count == 1 ? "" : "s");
 }

@@ -20,6 +20,8 @@ Json at_path(const Json& object, const std::string& path);
 bool has_path(const Json& object, const std::string& path);
 /// Returns the number in a field of an object, or 0 if there is none.
 uint64_t number_at(const Json& object, const std::string& path);
+/// Returns the text in a field of an object as it is, or "" if there is none.
+std::string text_at(const Json& object, const std::string& path);
 /// Returns words such as "1 queue" or "2 queues".
 std::string counted(uint64_t count, const std::string& noun);
 /// Returns a size such as "1.5 MB".

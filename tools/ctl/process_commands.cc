@@ -72,7 +72,9 @@ void add_process_commands(CLI::App& app, Session& session) {
                                 [=, &session] { drain(session, o->timeout_s, !o->no_wait); });
   leave
       ->add_option("--timeout", o->timeout_s,
-                   "Seconds to wait for clients to disconnect before they are closed")
+                   "How long to wait for clients to disconnect before they are closed, in seconds "
+                   "or such as 5m")
+      ->transform(duration_in(1000))
       ->capture_default_str()
       ->check(CLI::Range(0, 86400));
   leave->add_flag("--no-wait", o->no_wait,

@@ -92,6 +92,11 @@ void set_override(Session& session, const std::string& vhost, const std::string&
   session.client().send("PUT", at, settings);
   const Json retry = session.client().try_get(at);
   if (!has_retries(retry)) return;
+  if (session.format() == Format::json)
+    print_object(retry, Format::json);
+  else if (!session.quiet)
+    print_schedule(retry);
+  std::cout.flush();
   if (!had_retries) session.say("retries are now on for queue '" + queue + "'");
   say_warnings(session, retry);
   const std::string gap = dead_letter_gap(retry);
@@ -145,11 +150,7 @@ void add_schedules(CLI::App& app, Session& session) {
   CLI::App* preview =
       add_command(app, kRetryGroup, "retry_preview",
                   "Shows the schedule that the given retry settings would produce", [=, &session] {
-                    Query query;
-                    const Json settings = o->settings.given();
-                    for (const auto& [name, value] : settings.items())
-                      query.emplace_back(name, cell(value));
-                    const Json answer = session.client().get("/api/retry-preview", query);
+                    const Json answer = preview_schedule(session, o->settings.given());
                     if (session.format() == Format::json)
                       print_object(answer, Format::json);
                     else

@@ -4,13 +4,14 @@
 
 #include "ctl/command.h"
 #include "ctl/display_text.h"
+#include "ctl/failures/dead_letter_setup.h"
 #include "ctl/retry_settings.h"
 
 namespace ctl {
 namespace {
 
 struct RuleOptions {
-  std::string name, pattern;
+  std::string name, pattern, dead_letter_queue;
   int64_t priority = 0;
   RetryOptions settings;
   Json flow = Json::object();
@@ -58,6 +59,11 @@ void print_rule_totals(const Json& rule, bool dry_run) {
   const uint64_t dropping = number_at(rule, "without_dead_letter_exchange");
   std::cout << "the rule " << (dry_run ? "would cover " : "covers ") << counted(covered, "queue")
             << (dry_run ? " and skip " : " and skips ") << at_path(rule, "skipped").size() << "\n";
+  if (rule.contains("dead_letter_queue")) {
+    std::cout << "dead letters " << (dry_run ? "would go" : "go") << " to queue '"
+              << cell(rule.at("dead_letter_queue")) << "', at least once, by policy '"
+              << cell(rule.at("dead_letter_policy")) << "'\n";
+  }
   if (covered == 0 || !gives_retries(rule)) return;
   std::cout << "covered queues without a dead-letter exchange: " << dropping;
   if (dropping > 0)
@@ -83,6 +89,16 @@ void print_rule_dry_run(const Json& rule) {
   std::cout << "this was a dry run, and nothing was changed\n";
 }
 
+void add_dead_letter_fields(Json& rule, const DeadLetterSetup& setup, const std::string& queue) {
+  if (queue.empty()) return;
+  rule["dead_letter_queue"] = queue;
+  rule["dead_letter_policy"] = setup.policy();
+  if (!rule.contains("dry_run")) return;
+  // The broker's preview does not know of the policy, which gives each of these an exchange.
+  rule["without_dead_letter_exchange"] = 0;
+  rule["queue_names_without_dead_letter_exchange"] = Json::array();
+}
+
 void set_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
   Json body = o.settings.given();
   body.update(o.flow);
@@ -90,15 +106,24 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
     throw Failure{kExitUsage, "retry_rule_set needs --min, --delays or a flow setting"};
   body["pattern"] = o.pattern;
   body["priority"] = o.priority;
+  // A rule keeps its dead-letter queue, so that the policy follows a new pattern.
+  const DeadLetterSetup setup(session, vhost, o.name);
+  const std::string dead =
+      o.dead_letter_queue.empty() ? setup.present_queue() : o.dead_letter_queue;
+  if (!dead.empty()) setup.apply(dead, body, o.dry_run);
   if (o.dry_run) body["dry_run"] = true;
   const std::string at = path("retry-rules", vhost, o.name);
   Json rule = session.client().send("PUT", at, body);
   const bool replaced = rule.is_null();  // The broker then answers without a body.
   if (replaced) rule = session.client().get(at);
+  add_dead_letter_fields(rule, setup, dead);
   if (session.format() == Format::json) return print_object(rule, Format::json);
   if (o.dry_run) return print_rule_dry_run(rule);
   std::cout << (replaced ? "replaced" : "created") << " retry rule '" << printable(o.name)
             << "' in vhost '" << printable(vhost) << "'\n";
+  if (body["pattern"] != o.pattern)
+    std::cout << "the pattern leaves out the dead-letter queue: " << cell(body["pattern"]) << "\n";
+  if (gives_retries(rule)) print_schedule(preview_schedule(session, o.settings.given()));
   print_notable_queues(rule);
   print_rule_totals(rule, false);
   if (number_at(rule, "queues") == 0)
@@ -106,13 +131,28 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
 }
 
 void show_retry_rule(Session& session, const std::string& vhost, const std::string& name) {
-  const Json rule = session.client().get(path("retry-rules", vhost, name));
+  Json rule = session.client().get(path("retry-rules", vhost, name));
+  const DeadLetterSetup setup(session, vhost, name);
+  add_dead_letter_fields(rule, setup, setup.present_queue());
   if (session.format() == Format::json) return print_object(rule, Format::json);
   for (const char* key : {"name", "pattern", "priority"})
     std::cout << key << ": " << cell(rule.at(key)) << "\n";
   std::cout << "settings: " << settings_text(rule) << "\n";
   print_notable_queues(rule);
   print_rule_totals(rule, false);
+}
+
+void clear_retry_rule(Session& session, const std::string& vhost, const std::string& name) {
+  const DeadLetterSetup setup(session, vhost, name);
+  const std::string dead = setup.present_queue(), at = path("retry-rules", vhost, name);
+  // The policy outlives a rule that was deleted over HTTP.
+  if (dead.empty() || session.client().try_call("GET", at).status != 404)
+    session.client().remove(at);
+  if (dead.empty()) return;
+  session.client().remove(path("policies", vhost, setup.policy()));
+  session.say("also removed policy '" + setup.policy() +
+              "', so no more dead letters go to queue '" + dead +
+              "' by it; that queue and its messages stay");
 }
 
 }  // namespace
@@ -130,10 +170,9 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   set->alias("set_retry_rule");
   CLI::App* clear = add_command_in_vhost(
       app, session, kRetryGroup, "retry_rule_clear",
-      "Removes a retry rule; waiting messages still come back at their due time",
-      [=, &session](const std::string& vhost) {
-        session.client().remove(path("retry-rules", vhost, o->name));
-      });
+      "Removes a retry rule and the policy of its --dead-letter-queue; waiting messages still come "
+      "back at their due time",
+      [=, &session](const std::string& vhost) { clear_retry_rule(session, vhost, o->name); });
   clear->alias("clear_retry_rule")->alias("retry_rule_delete");
   for (CLI::App* command : {show, set, clear})
     command->add_option("name", o->name, "Name of the rule")->required()->check(not_empty());
@@ -145,12 +184,16 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   set->add_option("--priority", o->priority,
                   "If several rules match, the one with the highest priority applies")
       ->capture_default_str();
+  set->add_option("--dead-letter-queue", o->dead_letter_queue,
+                  "Keep the messages that use up their retries in this durable queue, which is "
+                  "declared if it is missing. The rule keeps it when you change other settings")
+      ->check(not_empty());
   set->add_flag("--dry-run", o->dry_run,
                 "Name the queues that the rule would cover or skip, without setting it");
   add_example(
       *set,
-      "  tarrymqctl retry_rule_set shop '^orders' --min 500 --multiplier 2 --dry-run\n"
-      "  tarrymqctl retry_rule_set shop '^orders' --min 500 --multiplier 2\n"
+      "  tarrymqctl retry_rule_set shop '^orders' --min 30s --max 1h --dry-run\n"
+      "  tarrymqctl retry_rule_set shop '^orders' --min 30s --max 1h --dead-letter-queue failed\n"
       "  tarrymqctl retry_rule_set shop '^orders' --delays 1s,1m,1h --group-by header:order "
       "--group-order keep");
 }

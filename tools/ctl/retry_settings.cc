@@ -4,8 +4,6 @@
 #include <cstdio>
 #include <iostream>
 
-#include "tarrymq/runtime/duration.h"
-
 namespace ctl {
 namespace {
 
@@ -40,18 +38,20 @@ std::string in_seconds(int64_t ms) {
 
 void RetryOptions::add_to(CLI::App& command) {
   const auto add = [&command](const char* name, auto& value, const char* help) {
-    command.add_option(name, value, help)->check(not_empty());
+    return command.add_option(name, value, help)->check(not_empty());
   };
-  add("--min", min, "First delay in ms");
+  add("--min", min, "First delay, in ms or such as 30s")->transform(duration_in(1));
   add("--multiplier", multiplier,
       "Growth of the delay: 1 is constant, 2 or more is exponential; without a multiplier it is "
       "linear");
   add("--delays", delays,
       "The delay of each retry, such as 1s,10s,1m,1h, instead of --min and --multiplier");
-  add("--max", max, "Maximum length of one delay in ms");
+  add("--max", max, "Maximum length of one delay, in ms or such as 1h")->transform(duration_in(1));
   add("--limit", limit, "Maximum number of redeliveries");
   add("--jitter", jitter, "Random variation of each delay, in percent (0 to 100)");
-  add("--max-age", max_age, "Dead-letter a rejected message that is older than this many ms");
+  add("--max-age", max_age,
+      "Dead-letter a rejected message that is older than this, in ms or such as 1d")
+      ->transform(duration_in(1));
 }
 
 Json RetryOptions::given() const {
@@ -68,10 +68,7 @@ Json RetryOptions::given() const {
 void add_value_option(CLI::App& command, const std::string& name, Json& body, const char* key,
                       const char* help) {
   const auto store = [&body, key](const std::string& text) {
-    // The API takes the longest times only in milliseconds.
-    const auto ms =
-        std::string_view(key).ends_with("_max") ? tarry::parse_duration_ms(text) : std::nullopt;
-    const Json value = ms ? Json(*ms) : json_or_text(text);
+    const Json value = json_or_text(text);
     body[key] = value.is_number() ? value : Json(text);
   };
   command.add_option_function<std::string>(name, store, help)->check(not_empty());
@@ -110,13 +107,25 @@ std::string settings_text(const Json& settings) {
   return text.empty() ? "none" : text;
 }
 
+Json preview_schedule(Session& session, const Json& settings) {
+  Query query;
+  for (const auto& [name, value] : settings.items()) query.emplace_back(name, cell(value));
+  return session.client().get("/api/retry-preview", query);
+}
+
 void print_schedule(const Json& answer) {
+  const std::vector<int64_t> delays = answer.value("schedule", Json::array());
   int64_t after = 0;
-  int attempt = 0;
-  for (const Json& delay : answer.value("schedule", Json::array())) {
-    after += delay.get<int64_t>();
-    std::cout << "retry " << ++attempt << ": " << in_seconds(delay.get<int64_t>()) << " later, "
-              << in_seconds(after) << " after the first rejection\n";
+  for (size_t done = 0, equal = 0; done < delays.size(); done += equal) {
+    const int64_t delay = delays[done];
+    for (equal = 1; done + equal < delays.size() && delays[done + equal] == delay;) ++equal;
+    after += delay * static_cast<int64_t>(equal);
+    if (equal == 1)
+      std::cout << "retry " << done + 1 << ": " << in_seconds(delay) << " later, ";
+    else
+      std::cout << "retries " << done + 1 << " to " << done + equal << ": each "
+                << in_seconds(delay) << " later, until ";
+    std::cout << in_seconds(after) << " after the first rejection\n";
   }
   if (answer.value("schedule_truncated", false)) std::cout << "... and so on\n";
   const Json most = answer.value("deliveries_max", Json());

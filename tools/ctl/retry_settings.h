@@ -37,6 +37,8 @@ std::vector<std::string> flow_keys();
 
 /// Returns the retry and flow settings in an object as text such as "limit=5 min=500", or "none".
 std::string settings_text(const Json& settings);
+/// Asks the broker for the schedule that these retry settings give.
+Json preview_schedule(Session& session, const Json& settings);
 /// Prints the delays in an answer that has the fields schedule, total_ms and deliveries_max.
 void print_schedule(const Json& answer);
 

@@ -180,13 +180,15 @@ void add_check(CLI::App& app, Session& session) {
       });
   check
       ->add_option("what", options->what,
-                   "Check to run; port takes a port number, retries takes a limit in ms, and "
+                   "Check to run; port takes a port number, retries takes a duration, and "
                    "quorum passes if the cluster can go on without this node")
       ->required()
       ->check(one_of({"alive", "ready", "alarms", "port", "retries", "quorum"}));
-  check->add_option("argument", options->argument,
-                    "For port, the port that must have a listener. For retries, how many ms a due "
-                    "message may be late (default 60000)");
+  check
+      ->add_option("argument", options->argument,
+                   "For port, the port that must have a listener. For retries, how late a due "
+                   "message may be, in ms or such as 30s (default 1m)")
+      ->transform(duration_in(1));
 }
 
 /// Without a log-in nothing is refused, and so nothing logged: for who asks every few seconds.

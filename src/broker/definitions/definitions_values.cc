@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "tarrymq/broker/json_values.h"
+#include "tarrymq/runtime/duration.h"
 
 namespace tarry {
 namespace {
@@ -23,10 +24,20 @@ RetryValue argument_from_json(const json& value) {
          value.dump(-1, ' ', false, json::error_handler_t::replace);
 }
 
+/// Turns a text such as "30s" into milliseconds if the setting is a duration.
+json with_units_resolved(std::string_view key, const json& value) {
+  const bool is_duration =
+      key == "min" || key == "max" || key == "max_age" || key.ends_with("_max");
+  if (!is_duration || !value.is_string()) return value;
+  const auto ms = parse_duration_ms(value.get_ref<const std::string&>());
+  return ms ? json(*ms) : value;
+}
+
 /// `name` is what the error calls the setting.
 Result<void, std::string> set_from_json(const FlowKey& key, const std::string& name, json value,
                                         FlowValues& out) {
   if (value.is_null()) return {};
+  value = with_units_resolved(key.name, value);
   if (const auto flag = flag_from_json(value)) value = *flag;
   if (const auto number = integer_from_json(value)) value = *number;
   const auto field = value_from_json(value);
@@ -132,8 +143,11 @@ Result<RetryOverride, std::string> retry_override_from_json(const json& object) 
   RetryOverride changes;
   for (const auto& [key, value] : object.items()) {
     if (key == kRetryDelaysKey) continue;
-    if (auto set = set_retry_value(changes, key, argument_from_json(value)); !set)
-      return set.error();
+    const auto set =
+        set_retry_value(changes, key, argument_from_json(with_units_resolved(key, value)));
+    if (set) continue;
+    const bool lacks_unit = value.is_string() && set.error().ends_with("(milliseconds)");
+    return set.error() + (lacks_unit ? ", or " + std::string(kDurationForm) : "");
   }
   if (const auto list = object.find(kRetryDelaysKey); list != object.end()) {
     if (!list->is_string()) {

@@ -58,7 +58,9 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
   const RetryOverride before = broker.retry_info.changes;
   const std::pair<const char*, const char*> cases[] = {
       {R"({"min": 0})", "min: got 0, expected an integer >= 1 (milliseconds)"},
-      {R"({"min": "500"})", "min: got string \"500\", expected an integer >= 1 (milliseconds)"},
+      {R"({"min": "500"})",
+       "min: got string \"500\", expected an integer >= 1 (milliseconds), or a whole number with "
+       "ms, s, m, h or d, from 1ms to 4294967295ms (49 days)"},
       {R"({"multiplier": 1.5})", "multiplier: got number 1.5, expected an integer >= 1"},
       {R"({"limit": null})", "limit: got null, expected an integer >= 0"},
       {R"({"type": "all"})",
@@ -108,7 +110,7 @@ TEST_F(RetryApi, Rule36_ABadPreviewSaysWhatIsAllowed) {
       {"?limit=5",
        "min is missing: it sets the first delay in milliseconds, unless delays lists them all"},
       {"?min=0", "min: got 0, expected an integer >= 1 (milliseconds)"},
-      {"?min=5s", "min: got string \"5s\", expected an integer >= 1 (milliseconds)"},
+      {"?min=5&limit=5s", "limit: got string \"5s\", expected an integer >= 0"},
       {"?min=5&type=never", "type: got 'never', expected all, failed or returned"}};
   for (const auto& [query, reason] : cases) {
     const auto reply = client->call("GET", std::string("/api/retry-preview") + query);
