@@ -108,6 +108,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
   add_page_routes(router_, context_);
   add_overview_routes(router_, context_);
+  add_attention_routes(router_, context_);
   add_node_routes(router_, context_);
   add_cluster_routes(router_, context_.cluster);
   add_health_routes(router_, context_);

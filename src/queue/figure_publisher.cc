@@ -31,11 +31,14 @@ void FigurePublisher::publish(const QueueParts& parts) {
   figures.set(Figure::persistent, parts.lanes.persistent_share(ready + unacked + delayed));
   figures.set(Figure::delayed, delayed);
   figures.set(Figure::delayed_bytes, companion ? companion->body_bytes() : 0);
+  figures.set(Figure::halted, companion ? companion->halted() : 0);
   figures.set(Figure::next_due_ms, companion ? companion->next_due_ms().value_or(0) : 0);
   figures.set(Figure::last_due_ms, companion ? companion->last_due_ms().value_or(0) : 0);
   figures.set(Figure::owed_since_ms, parts.waiting.owed_since_ms());
   figures.set(Figure::dead_lettering, parts.dead_letters.count());
   figures.set(Figure::consumers, consumers);
+  const QueueSettings& settings = queue.settings();
+  figures.set(Figure::expires_onward, settings.message_ttl_ms && settings.dead_letter_exchange);
   const uint64_t activity = activity_of(queue.counts, ready + delayed, consumers);
   if (std::exchange(last_activity_, activity) != activity)
     figures.set(Figure::active_at_ns, static_cast<uint64_t>(queue.time().ns));
@@ -53,6 +56,8 @@ void FigurePublisher::publish_consumer_use(const QueueContext& queue, const Cons
   if (some == had_consumers_ && able == use_.able) return;
   const int64_t now_ns = queue.time().ns;
   use_ = had_consumers_ ? use_.changed_to(able, now_ns) : ConsumerUse::begun(able, now_ns);
+  if (some != had_consumers_)
+    queue.figures().set(Figure::consumer_left_ms, some ? 0 : queue.now_ms());
   had_consumers_ = some;
   queue.figures().publish(use_);
 }

@@ -75,6 +75,7 @@ class Companion {
   /// Waiting messages, and the sum of their bodies. Stale entries count until they are drained.
   uint64_t count() const { return index_->size() + gated_.size(); }
   uint64_t body_bytes() const { return body_bytes_; }
+  uint64_t halted() const { return halted_; }
   /// Broker time in ms; none if nothing waits. Halted messages do not count, except that their
   /// expiry may show while a retry waits beside them.
   std::optional<uint64_t> next_due_ms() const;

@@ -28,6 +28,12 @@ class PermissionManager final : public PermissionOperations {
     return found && found->rights.contains(user);
   }
 
+  bool may_read(const Login& login, std::string_view vhost, std::string_view queue) override {
+    std::shared_lock lock(core_.registry.mutex);
+    auto found = core_.registry.find_vhost(vhost);
+    return found && check_right(*found, &login, Right::read, "queue", queue);
+  }
+
   Result<void, PeerError> may_write_to(const Login& login, std::string_view vhost,
                                        std::string_view exchange) override {
     std::shared_lock lock(core_.registry.mutex);

@@ -72,6 +72,7 @@ bool get_only_looks(const Request& request);
 
 // One controller a resource; each adds its routes. `context` outlives the router.
 void add_overview_routes(Router& router, Context& context);
+void add_attention_routes(Router& router, Context& context);
 void add_node_routes(Router& router, Context& context);
 void add_health_routes(Router& router, Context& context);
 void add_vhost_routes(Router& router, Context& context);

@@ -219,6 +219,8 @@ double HistoryBook::View::rate(size_t i) const {
   return rate_since(base_, *thing_, i, now_values_[i], now_ms_);
 }
 
+int64_t HistoryBook::View::age_ms() const { return now_ms_ - thing_->first_ms; }
+
 std::vector<HistoryBook::Sample> HistoryBook::View::samples(size_t i, HistoryRange range) const {
   std::vector<Sample> out;
   if (!range.wanted()) return out;

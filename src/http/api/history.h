@@ -55,6 +55,8 @@ class HistoryBook {
     /// Newest first: at the last round, then every `incr_s` back; what is older than the thing is
     /// its first value.
     std::vector<Sample> samples(size_t i, HistoryRange range) const;
+    /// Returns how long before the look the thing was first seen.
+    int64_t age_ms() const;
 
    private:
     friend class HistoryBook;

@@ -143,6 +143,7 @@ Json details_json(const HistoryBook::View& view, size_t value, HistoryRange rang
   out["avg"] = sum / static_cast<double>(found.size());
   out["avg_rate"] =
       passed_s > 0 ? static_cast<double>(found.front().value - found.back().value) / passed_s : 0.0;
+  out["since"] = now_ms - view.age_ms();
   out["samples"] = std::move(samples);
   return out;
 }

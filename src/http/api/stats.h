@@ -100,7 +100,7 @@ struct StatsRange {
 };
 
 /// `{"rate": 2.0}`, and with a range `samples` (newest first: {"sample", "timestamp"} with ms since
-/// 1970), `avg`, `avg_rate`.
+/// 1970), `avg`, `avg_rate`, and `since` for the beginning of the history.
 Json details_json(const HistoryBook::View& view, size_t value, HistoryRange range);
 /// Returns the details of a queue figure that has a history.
 Json details_json(const HistoryBook::View& view, Figure figure, HistoryRange range);

@@ -97,9 +97,10 @@ std::optional<SortKey> sort_key(Context& context, const std::string& path) {
 /// Has the name and the sort key of each queue that is still a candidate for the answer.
 class Candidates {
  public:
-  Candidates(Management& broker, const Scope& scope, const SortKey& key) {
+  Candidates(Management& broker, const Scope& scope, const SortKey& key, bool hide_companions) {
     std::string_view last_vhost;
     broker.queues->each(scope, [&](const QueueSummary& queue) {
+      if (hide_companions && is_companion_name(queue.name)) return;
       if (last_vhost != queue.vhost) last_vhost = keep(queue.vhost);
       rows_.push_back({key.number ? key.number(queue) : 0,
                        key.text ? keep(key.text(queue)) : std::string_view(), last_vhost,
@@ -172,15 +173,18 @@ class Candidates {
 }  // namespace
 
 QueueSelection select_queues(Context& context, const Caller& caller, const std::string& vhost,
-                             ListQuery& query) {
+                             ListQuery& query, bool hide_companions) {
   VhostFilter visible(context, caller);
   const std::optional<SortKey> key = query.page ? sort_key(context, query.sort) : std::nullopt;
   if (!key && !query.filter) {
     std::vector<QueueInfo> all = context.broker.queues->list(visible.scope(vhost));
-    std::erase_if(all, [&](const QueueInfo& queue) { return !visible(queue.vhost); });
+    std::erase_if(all, [&](const QueueInfo& queue) {
+      return !visible(queue.vhost) || (hide_companions && is_companion_name(queue.name));
+    });
     return {std::move(all), {}};
   }
-  Candidates candidates(context.broker, visible.scope(vhost), key.value_or(SortKey{}));
+  Candidates candidates(context.broker, visible.scope(vhost), key.value_or(SortKey{}),
+                        hide_companions);
   if (!visible.sees_all()) candidates.keep_visible(visible);
   if (query.filter) candidates.keep_matching(*query.filter);
   if (key) candidates.keep_page(*query.page, query.page_size, query.sort_reverse);

@@ -18,6 +18,6 @@ struct QueueSelection {
 /// Returns the queues of `vhost` ("" for all vhosts) that the caller may see. As far as possible it
 /// applies the query's filter and page first, so that it does not copy every queue for one page.
 QueueSelection select_queues(Context& context, const Caller& caller, const std::string& vhost,
-                             ListQuery& query);
+                             ListQuery& query, bool hide_companions);
 
 }  // namespace tarry::http

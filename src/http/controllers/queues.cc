@@ -31,8 +31,8 @@ void list_queues(Context& context, std::shared_ptr<Request> request, Responder r
   if (!range) return responder.send(Response::bad_request(range.error()));
   auto query = ListQuery::parse(*request);
   if (!query) return responder.send(Response::bad_request(query.error()));
-  const auto all = std::make_shared<const QueueSelection>(
-      select_queues(context, request->caller, *vhost, *query));
+  const auto all = std::make_shared<const QueueSelection>(select_queues(
+      context, request->caller, *vhost, *query, request->query_flag("hide_companions")));
   if (const auto failure = query->filter_failure())
     return responder.send(Response::bad_request(*failure));
   std::vector<const QueueInfo*> order;

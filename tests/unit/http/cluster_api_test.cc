@@ -194,6 +194,25 @@ TEST_F(ClusterHttp, TheStatusHasTheMembersUnderTheirOwnNames) {
   EXPECT_EQ(status["members"][2]["lag_bytes"], 42);
 }
 
+TEST_F(ClusterHttp, ADegradedClusterNeedsAttention) {
+  const auto items = [&](std::string_view user) {
+    return call("GET", "/api/attention", "", user).json()["items"];
+  };
+  EXPECT_EQ(items(TestClient::kGuest).size(), 0u);
+  cluster.lose(2);
+  cluster.change([](ClusterStatus& status) { status.members[0].in_sync = false; });
+  const auto seen = items(TestClient::kWatcher);
+  ASSERT_EQ(seen.size(), 2u);
+  EXPECT_EQ(seen[0]["text"], "Node c is down.");
+  EXPECT_EQ(seen[0]["level"], "action");
+  EXPECT_EQ(seen[1]["text"], "Node a is catching up.");
+  EXPECT_EQ(seen[1]["level"], "notice");
+  EXPECT_EQ(items(TestClient::kTenant).size(), 0u);
+  cluster.change([](ClusterStatus& status) { status.confirming = false; });
+  EXPECT_EQ(items(TestClient::kTenant).at(0)["text"],
+            "The cluster cannot confirm messages, so publishers wait.");
+}
+
 TEST_F(ClusterHttp, CommandsReachTheCluster) {
   EXPECT_EQ(call("POST", "/api/cluster/hand-over").json()["message"], "did hand over ");
   EXPECT_EQ(call("POST", "/api/cluster/hand-over", R"({"node": "tarrymq@a"})").status, 200);

@@ -5,6 +5,7 @@
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/definitions.h"
 #include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/parameters.h"
 #include "tarrymq/broker/management/permissions.h"
@@ -34,6 +35,7 @@ struct FakeState {
                                               {"tenant", "tenant", ".*", ".*", ".*"}};
   std::vector<VhostInfo> vhost_list{{.name = "/"}, {.name = "tenant"}};
   std::vector<QueueInfo> queue_list;
+  std::vector<CauseRow> cause_list;
   std::vector<BindingInfo> binding_list;
   std::vector<PolicyInfo> policy_list;
   std::vector<std::shared_ptr<const ConnectionFigures>> connection_list;
@@ -128,6 +130,9 @@ struct FakePermissionOperations : PermissionOperations, virtual FakeState {
       if (p.user == name && p.vhost == vhost) return true;
     }
     return false;
+  }
+  bool may_read(const Login& login, std::string_view vhost, std::string_view queue) override {
+    return may_access(login.user, vhost) && queue != "secret";
   }
   Result<void, PeerError> may_write_to(const Login& login, std::string_view,
                                        std::string_view exchange) override {
@@ -408,6 +413,13 @@ struct FakeRetryOperations : RetryOperations, virtual FakeState {
   void cancel_redrive(const Login&, uint64_t, Answer<void> answer) override { give(answer); }
 };
 
+struct FakeFailureOperations : FailureOperations, virtual FakeState {
+  void causes(const Login&, std::string, std::string,
+              Answer<std::vector<CauseRow>> answer) override {
+    answer(cause_list);
+  }
+};
+
 struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
   std::vector<RetryRuleState> list(const std::string&) override { return {}; }
   std::optional<RetryRuleState> find(const std::string&, const std::string&) override {
@@ -433,6 +445,7 @@ struct FakeManagement : Management,
                         FakeParameterOperations,
                         FakeDefinitionOperations,
                         FakeRetryOperations,
+                        FakeFailureOperations,
                         FakeRetryRuleOperations {
   FakeManagement() {
     const std::shared_ptr<FakeManagement> self(this, [](const FakeManagement*) {});
@@ -447,6 +460,7 @@ struct FakeManagement : Management,
     parameters = self;
     definitions = self;
     retries = self;
+    failures = self;
     retry_rules = self;
   }
 };

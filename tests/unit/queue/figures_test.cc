@@ -60,6 +60,19 @@ TEST_F(Figures, WhoComesAfterAllHaveGoneBeginsAnew) {
   EXPECT_EQ(use(), 1.0);
 }
 
+TEST_F(Figures, AQueueRemembersWhenItsLastConsumerLeft) {
+  declare();
+  consume(1);
+  EXPECT_EQ(figure(Figure::consumer_left_ms), 0u);
+  on_shard([&] { queue_->cancel(ConsumerId(1), here(), ++token_); });
+  const uint64_t left_ms = shard_->now().floor_ms();
+  rest();
+  publish({"a"});
+  EXPECT_EQ(figure(Figure::consumer_left_ms), left_ms);
+  consume(2);
+  EXPECT_EQ(figure(Figure::consumer_left_ms), 0u);
+}
+
 TEST_F(Figures, TheLastActivityIsRememberedAndALookIsNone) {
   declare();
   publish({"a"});

@@ -287,9 +287,11 @@ TEST_F(Strict, F13_TheLogNamesAHaltAtMostOnceASecond) {
 TEST_F(Strict, F13_ARedeliveredMessageThatFailsHaltsAgain) {
   halt_a1();
   work(1);
+  EXPECT_EQ(figure(Figure::halted), 1u);
   EXPECT_EQ(act({WaitingAct::redeliver}), 1u);
   EXPECT_EQ(seen(), "a1/1");
   EXPECT_EQ(figure(Figure::groups_halted), 0u);
+  EXPECT_EQ(figure(Figure::halted), 0u);
   nack("a1");
   EXPECT_EQ(waits(), "a1/2!");
   EXPECT_EQ(act({WaitingAct::redeliver, {waiting().messages.at(0).id}}), 1u);

@@ -9,6 +9,7 @@ class PermissionOperations {
   virtual ~PermissionOperations() = default;
   virtual bool may_access(std::string_view user,
                           std::string_view vhost) = 0;  // has permissions there
+  virtual bool may_read(const Login& login, std::string_view vhost, std::string_view queue) = 0;
   /// Errors: 403 in RabbitMQ's words, 404 without the vhost.
   virtual Result<void, PeerError> may_write_to(const Login& login, std::string_view vhost,
                                                std::string_view exchange) = 0;

@@ -1,0 +1,319 @@
+// What is wrong at present, in the words that the pages and tarrymqctl both show.
+#include <algorithm>
+#include <map>
+
+#include "http/api/common.h"
+#include "http/json/cluster_view.h"
+#include "tarrymq/broker/management/failures.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/queues.h"
+
+namespace tarry::http {
+namespace {
+
+constexpr size_t kConcernsMax = 100;
+/// A failure or a death is recent for this long.
+constexpr uint64_t kRecentFailureMs = 15 * 60'000;
+/// Fewer waiting retries than this are never a reason to act.
+constexpr uint64_t kFailingMin = 10;
+
+/// The most urgent kind comes first.
+enum class ConcernKind : uint8_t {
+  alarm,
+  cluster,
+  breaker,
+  halted,
+  dead_letters,
+  no_consumer,
+  failing,
+  paused
+};
+constexpr std::array kConcernNames{"alarm",        "cluster",     "breaker", "halted",
+                                   "dead_letters", "no_consumer", "failing", "paused"};
+
+struct Concern {
+  ConcernKind kind = ConcernKind::alarm;
+  bool needs_action = false;
+  std::string text{};
+  uint64_t size = 0;  // Of two concerns of one kind, the larger comes first.
+  const CauseRow* cause = nullptr;
+  uint64_t since_ms = 0;
+  std::string vhost{}, queue{};
+
+  bool operator<(const Concern& other) const {
+    return std::tie(other.needs_action, kind, other.size, vhost, queue, text) <
+           std::tie(needs_action, other.kind, size, other.vhost, other.queue, other.text);
+  }
+};
+
+/// Returns a phrase such as "1 message is" or "1,050 messages are".
+std::string amount_of(uint64_t count, std::string_view one, std::string_view more) {
+  std::string text = std::to_string(count);
+  for (size_t end = text.size(); end > 3; end -= 3) text.insert(end - 3, ",");
+  return text.append(" ").append(count == 1 ? one : more);
+}
+
+/// Sums up the waiting messages or the dead letters of one queue.
+struct FailureSum {
+  uint64_t count = 0, top_count = 0, first_ms = 0, last_ms = 0;
+  const CauseRow* top = nullptr;
+  bool top_is_recent = false;
+
+  /// A cause that still occurs is a better lead than a larger one that has stopped.
+  void add(const CauseRow& row, uint64_t more, uint64_t latest_ms, uint64_t now_ms) {
+    if (more == 0) return;
+    count += more;
+    last_ms = std::max(last_ms, latest_ms);
+    if (row.first_ms != 0 && (first_ms == 0 || row.first_ms < first_ms)) first_ms = row.first_ms;
+    const bool recent = latest_ms != 0 && latest_ms + kRecentFailureMs > now_ms;
+    if (std::tie(recent, more) <= std::tie(top_is_recent, top_count)) return;
+    top = &row;
+    top_count = more;
+    top_is_recent = recent;
+  }
+};
+
+/// What the counts of causes tell about one queue.
+struct QueueFailures {
+  FailureSum waiting, dead;
+  bool holds_dead = false;    // It stores dead letters.
+  bool holds_failed = false;  // Not all of them have merely expired.
+};
+
+/// Gathers the concerns of one request, and keeps only the most urgent ones.
+class Attention {
+ public:
+  Attention(Context& context, const Request& request)
+      : context_(context),
+        caller_(request.caller),
+        login_(login_of(request)),
+        now_ms_(context.broker.node->now().floor_ms()) {}
+
+  /// `causes` must outlive this object.
+  Json survey(const std::string& vhost, const std::vector<CauseRow>& causes) {
+    add_alarms(context_.broker.node->status());
+    if (context_.cluster != nullptr) add_cluster(context_.cluster->status());
+    for (const CauseRow& row : causes) count_cause(row);
+    context_.broker.queues->each({vhost, caller_.user}, [this](const QueueSummary& queue) {
+      if (!queue.internal) add_queue(queue);
+    });
+    // Dead letters outlive the queue in which they failed, so each() does not lead to all of them.
+    for (const auto& [name, failures] : failures_) add_dead_letters(name, failures.dead);
+    std::sort_heap(kept_.begin(), kept_.end());
+    Json items = Json::array();
+    for (const Concern& concern : kept_) items.push_back(json_of(concern));
+    return Json{{"items", std::move(items)}, {"more", total_ - kept_.size()}};
+  }
+
+ private:
+  using Name = std::pair<std::string_view, std::string_view>;  // of a vhost and a queue
+
+  void add(Concern concern) {
+    ++total_;
+    if (kept_.size() == kConcernsMax) {
+      if (!(concern < kept_.front())) return;
+      std::pop_heap(kept_.begin(), kept_.end());
+      kept_.pop_back();
+    }
+    kept_.push_back(std::move(concern));
+    std::push_heap(kept_.begin(), kept_.end());
+  }
+
+  void add(const Name& name, Concern concern) {
+    concern.vhost = name.first;
+    concern.queue = name.second;
+    add(std::move(concern));
+  }
+
+  void add_if_readable(const QueueSummary& queue, Concern concern) {
+    if (context_.broker.permissions->may_read(login_, queue.vhost, queue.name))
+      add({queue.vhost, queue.name}, std::move(concern));
+  }
+
+  void add_alarms(const OverviewInfo& node) {
+    const auto alarm = [this](std::string text) {
+      add({ConcernKind::alarm, true, std::move(text)});
+    };
+    if (node.disk_alarm) {
+      const std::string& why = node.disk_alarm_reason;
+      alarm("The disk is nearly full or failing" + (why.empty() ? "" : " (" + why + ")") +
+            ". Publishers are blocked until it recovers, and nothing is lost.");
+    }
+    if (node.memory_alarm) {
+      alarm(
+          "Memory use is over its limit, so publishers are blocked until it drops. Consumers keep "
+          "running, and adding more of them helps.");
+    }
+    if (!node.read_alarm.empty()) {
+      alarm("Some messages cannot be read: " + node.read_alarm +
+            ". They are kept, and the broker will try again.");
+    }
+    // Any other user could use an open login to become an administrator.
+    if (caller_.administrator() && !node.login_warning.empty())
+      alarm("The " + node.login_warning + ".");
+  }
+
+  void add_cluster(const ClusterStatus& status) {
+    const auto trouble = [this](bool needs_action, std::string text, uint64_t weight = 0) {
+      add({ConcernKind::cluster, needs_action, std::move(text), weight});
+    };
+    if (!status.confirming) {
+      const std::string why = caller_.monitoring() ? " " + why_not_confirming(status) : "";
+      trouble(true, "The cluster cannot confirm messages, so publishers wait." + why, 1);
+    }
+    if (!caller_.monitoring()) return;
+    if (status.confirming && !status.waiting_for.empty()) trouble(true, status.waiting_for);
+    if (!status.coordinator_reachable)
+      trouble(true, "The leader cannot reach etcd, so a node that fails cannot be replaced.");
+    if (!status.etcd.problem.empty()) trouble(status.etcd.critical, status.etcd.problem);
+    for (const ClusterMember& member : status.members) {
+      const std::string node = "Node " + member.name;
+      if (!member.running) {
+        trouble(true, node + " is down.");
+      } else if (!member.trouble.empty()) {
+        trouble(true, node + " has a problem: " + member.trouble);
+      } else if (member.name != status.node && !member.connected) {
+        trouble(true, node + " is not connected to the leader.");
+      } else if (!member.in_sync) {
+        trouble(false, node + " is catching up.");
+      }
+    }
+  }
+
+  void count_cause(const CauseRow& row) {
+    QueueFailures& origin = failures_[{row.vhost, row.queue}];
+    origin.waiting.add(row, row.waiting, row.last_ms, now_ms_);
+    origin.dead.add(row, row.dead, row.last_dead_ms, now_ms_);
+    const bool failed = row.reasons.size() > row.reasons.count("expired");
+    for (const auto& stored : row.stored_in) {
+      QueueFailures& holder = failures_[{row.vhost, stored.first}];
+      holder.holds_dead = true;
+      holder.holds_failed |= failed;
+    }
+  }
+
+  void add_queue(const QueueSummary& queue) {
+    const QueueNumbers& numbers = queue.numbers;
+    const QueueFailures none;
+    const auto found = failures_.find({queue.vhost, queue.name});
+    const QueueFailures& failures = found == failures_.end() ? none : found->second;
+    add_holds(queue, failures.waiting.top);
+    if (failures.waiting.count > numbers[Figure::halted]) add_failing(queue, failures.waiting);
+    if (numbers[Figure::consumers] > 0) return;
+    const uint64_t ready = numbers[Figure::ready], left_ms = numbers[Figure::consumer_left_ms];
+    // Messages are meant to expire in a wait queue, and to stay in a dead-letter queue.
+    const bool expires = numbers[Figure::expires_onward] != 0 ||
+                         numbers.of_reason(Figure::dead_lettered, DeathReason::expired) > 0;
+    if (ready == 0 || failures.holds_failed) return;
+    if (left_ms == 0 && (expires || failures.holds_dead)) return;
+    const char* rest =
+        left_ms != 0 ? " ready, and the last consumer has left." : " ready, and nobody consumes.";
+    add_if_readable(
+        queue, {ConcernKind::no_consumer, left_ms != 0,
+                amount_of(ready, "message is", "messages are") + rest, ready, nullptr, left_ms});
+  }
+
+  void add_holds(const QueueSummary& queue, const CauseRow* cause) {
+    const QueueNumbers& numbers = queue.numbers;
+    const uint64_t held = numbers[Figure::ready] + numbers[Figure::delayed];
+    if (numbers[Figure::breaker_open] != 0) {
+      add_if_readable(
+          queue, {ConcernKind::breaker, true,
+                  "The breaker is open and holds back " + amount_of(held, "message.", "messages."),
+                  held, cause});
+    } else if (const uint64_t groups = numbers[Figure::groups_breaker_open]) {
+      add_if_readable(queue, {ConcernKind::breaker, true,
+                              amount_of(groups, "group has", "groups have") + " an open breaker.",
+                              groups, cause});
+    }
+    if (const uint64_t halted = numbers[Figure::halted]) {
+      add_if_readable(
+          queue,
+          {ConcernKind::halted, true,
+           amount_of(halted, "message is halted and stays", "messages are halted and stay") +
+               " until somebody retries, dead-letters or drops " + (halted == 1 ? "it." : "them."),
+           halted});
+    }
+    if (numbers[Figure::paused] != 0) {
+      const uint64_t ready = numbers[Figure::ready];
+      add_if_readable(queue, {ConcernKind::paused, false,
+                              "Deliveries are paused, and " +
+                                  amount_of(ready, "message is", "messages are") + " ready.",
+                              ready});
+    }
+  }
+
+  /// Retries are normal. They need action if more wait than the queue completes in a minute.
+  void add_failing(const QueueSummary& queue, const FailureSum& waiting) {
+    const uint64_t count = waiting.count - queue.numbers[Figure::halted];
+    const auto acked_lately = [&] {
+      const auto view = context_.history.look(queue.id, queue_values(queue.numbers), stats_now());
+      const auto before = view.samples(history_position(Figure::acked), {60, 60}).back();
+      return queue.numbers[Figure::acked] - static_cast<uint64_t>(before.value);
+    };
+    const bool urgent = waiting.top_is_recent && count >= kFailingMin && count > acked_lately();
+    add({queue.vhost, queue.name},
+        {ConcernKind::failing, urgent,
+         amount_of(count, "message has failed and waits", "messages have failed and wait") +
+             " for a retry.",
+         count, waiting.top, waiting.first_ms});
+  }
+
+  void add_dead_letters(const Name& name, const FailureSum& dead) {
+    if (dead.count == 0) return;
+    const char* rest = dead.top_is_recent ? " stored, with new ones in the last 15 minutes."
+                                          : " stored, with no new ones in the last 15 minutes.";
+    add(name, {ConcernKind::dead_letters, dead.top_is_recent,
+               amount_of(dead.count, "dead letter is", "dead letters are") + rest, dead.count,
+               dead.top, dead.first_ms});
+  }
+
+  Json json_of(const Concern& concern) const {
+    const auto or_null = [](const std::string& text) { return text.empty() ? Json() : Json(text); };
+    const TimeOfDay day = context_.broker.node->time_of_day();
+    return Json{{"kind", kConcernNames.at(static_cast<size_t>(concern.kind))},
+                {"level", concern.needs_action ? "action" : "notice"},
+                {"vhost", or_null(concern.vhost)},
+                {"queue", or_null(concern.queue)},
+                {"text", concern.text},
+                {"cause", concern.cause ? Json(concern.cause->cause) : Json()},
+                {"cause_id", concern.cause ? or_null(concern.cause->id) : Json()},
+                {"since", concern.since_ms ? Json(day.from_broker_ms(concern.since_ms)) : Json()}};
+  }
+
+  Context& context_;
+  const Caller& caller_;
+  const Login login_;
+  const uint64_t now_ms_;
+  std::map<Name, QueueFailures> failures_;
+  std::vector<Concern> kept_;  // a heap with the least urgent one on top
+  size_t total_ = 0;
+};
+
+void get_attention(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto vhost = listed_vhost(context, *request, request->caller.monitoring());
+  if (!vhost) return responder.send(vhost.error());
+  const auto answer = [&context, request, responder,
+                       vhost = *vhost](Result<std::vector<CauseRow>, PeerError> causes) {
+    // Whoever monitors a vhost without permissions there still learns of the alarms.
+    if (!causes && causes.error().code != 403)
+      return responder.send(error_response(causes.error()));
+    responder.send_later(
+        [&context, request, vhost, rows = causes ? std::move(*causes) : std::vector<CauseRow>()] {
+          return Response::json(Attention(context, *request).survey(vhost, rows));
+        });
+  };
+  if (!context.broker.failures) return answer(std::vector<CauseRow>());
+  context.broker.failures->causes(login_of(*request), *vhost, "", answer);
+}
+
+}  // namespace
+
+void add_attention_routes(Router& router, Context& context) {
+  for (const char* pattern : {"/api/attention", "/api/attention/{vhost}"})
+    router.add(Method::get, pattern, Access::management, Work::survey,
+               bound(context, get_attention));
+}
+
+}  // namespace tarry::http
