@@ -37,6 +37,22 @@ check('figures are written as people read them', async () => {
   for (const text of ['', 'soon', '-5', '5 parsecs', '1e3']) equal(Number.isNaN(f.parse_duration(text)), true, `"${text}"`);
 });
 
+check('characters that hide or turn a text are spelt out', async () => {
+  const { visible } = await load('format.js');
+  equal(visible('abc\u202egnp.exe \x1b[31m\u009b'), 'abc\\u202egnp.exe \\u001b[31m\\u009b', 'odd');
+  equal(visible('größe\t1\r\nשלום'), 'größe\t1\r\nשלום', 'ordinary');
+});
+
+check('the value axis of a chart has round steps', async () => {
+  const { value_marks } = await load('chart.js');
+  equal(value_marks(0, true), [0, 1], 'no messages');
+  equal(value_marks(null, true), [0, 1], 'no values');
+  equal(value_marks(3, true), [0, 1, 2, 3], 'a few messages');
+  equal(value_marks(201050, true), [0, 50000, 100000, 150000, 200000, 250000], 'many messages');
+  equal(value_marks(0.6, false), [0, 0.2, 0.4, 0.6], 'a low rate');
+  equal(value_marks(117, false), [0, 50, 100, 150], 'a rate');
+});
+
 check('rows of a form become the table that they say', async () => {
   const { object_of, rows_of } = await load('form.js');
   const row = (key, value, kind = 'auto') => ({ key, value, kind });

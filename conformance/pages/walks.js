@@ -45,7 +45,7 @@ check('a user without a tag is told why it may not look', async ({ browser, base
   await page.getByText('Not management user').waitFor();
 });
 
-check('the log-in lasts for the tab, and is forgotten after it', async ({ browser, base }) => {
+check('the log-in lasts for the tab, and nothing keeps it after a log-out', async ({ browser, base }) => {
   const { context, page, troubles } = await open(browser, base);
   await log_in(page, base);
   await visit(page, base, 'queues');
@@ -53,9 +53,6 @@ check('the log-in lasts for the tab, and is forgotten after it', async ({ browse
   await reached(page, 'Queues');
   equal(await context.cookies(), [], 'cookies');
   equal(await page.evaluate(() => Object.keys(localStorage).filter((k) => /auth|pass|user/i.test(k))), [], 'kept beyond the tab');
-  const other = await context.newPage();
-  await other.goto(base + '/');
-  await other.getByLabel('User').waitFor();
   await page.getByRole('button', { name: 'Log out' }).click();
   await page.getByLabel('User').waitFor();
   equal(await page.evaluate(() => sessionStorage.getItem('tarrymq.authorization')), null, 'kept after the log-out');
@@ -65,6 +62,39 @@ check('the log-in lasts for the tab, and is forgotten after it', async ({ browse
     return get('overview').catch((error) => error.message);
   });
   equal(late, 'You are logged out.', 'a call after the log-out');
+  none(troubles);
+});
+
+check('a new tab needs no login while another is open, and a log-out ends all tabs', async ({ browser, base }) => {
+  const { context, page, troubles } = await open(browser, base);
+  await log_in(page, base);
+  const new_tab = async () => {
+    const tab = await context.newPage();
+    await tab.goto(base + '/#/queues');
+    return tab;
+  };
+  const [second, away] = [await new_tab(), await new_tab()];
+  for (const tab of [second, away]) await reached(tab, 'Queues');
+  await away.goto(base + '/api/version');
+  await second.getByRole('button', { name: 'Log out' }).click();
+  await page.getByLabel('User').waitFor();
+  await away.goBack();
+  await away.getByLabel('User').waitFor();
+  for (const tab of [page, second, away]) equal(await tab.evaluate(() => sessionStorage.getItem('tarrymq.authorization')), null, 'kept after the log-out');
+
+  await log_in(page, base);
+  await reached(second, 'Queues');
+  for (const tab of [page, second, away]) await tab.close();
+  await (await new_tab()).getByLabel('User').waitFor();
+  none(troubles);
+});
+
+check('the earlier address of the failures leads to them', async ({ browser, base }) => {
+  const { page, troubles } = await open(browser, base);
+  await log_in(page, base);
+  await visit(page, base, 'dead-letters?tab=redrives');
+  equal(new URL(page.url()).hash, '#/failures?tab=redrives', 'the address');
+  equal(await page.locator('.menu [aria-current]').textContent(), 'Failures', 'the page');
   none(troubles);
 });
 
@@ -78,7 +108,7 @@ check('a password that is changed meanwhile ends the session with a word', async
 });
 
 check('what the tags do not allow is not shown', async ({ browser, base }) => {
-  const all = ['Overview', 'Connections', 'Channels', 'Consumers', 'Exchanges', 'Queues', 'Retries', 'Dead letters', 'Policies', 'Users', 'Vhosts', 'Cluster', 'Logs'];
+  const all = ['Overview', 'Queues', 'Failures', 'Retries', 'Audit', 'Connections', 'Channels', 'Consumers', 'Exchanges', 'Policies', 'Vhosts', 'Users', 'Cluster', 'Logs'];
   for (const [user, missing] of [['guest', []], ['maker', ['Users', 'Cluster', 'Logs']], ['watcher', ['Users']], ['tenant', ['Users', 'Cluster', 'Logs']]]) {
     const { page, context, troubles } = await open(browser, base);
     await log_in(page, base, user, user === 'guest' ? 'guest' : 'secret');

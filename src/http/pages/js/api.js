@@ -11,6 +11,14 @@ export class ApiError extends Error {
   }
 }
 
+// Only open tabs have the password, and they pass it on to new ones. A proxy may serve other brokers under other paths.
+const tabs = new BroadcastChannel('tarrymq ' + location.pathname);
+/** The log-in form appears if no other tab has answered by then. A later answer still counts. */
+const OTHER_TABS_MS = 250;
+/** A tab that was asleep or on another site during a log-out learns of it from this mark. */
+const last_log_out = () => keep.get(localStorage, 'log-out ' + location.pathname) ?? '';
+
+if ((keep.get(sessionStorage, 'log-out') ?? '') !== last_log_out()) keep.set(sessionStorage, 'authorization', null);
 let authorization = keep.get(sessionStorage, 'authorization');
 
 /** Who is logged in ({name, tags}), or null. */
@@ -118,26 +126,60 @@ export const put = (target, body = {}) => call('PUT', target, body);
 export const post = (target, body = {}) => call('POST', target, body);
 export const del = (target, headers) => call('DELETE', target, undefined, { headers });
 
+function remember(field) {
+  authorization = field;
+  keep.set(sessionStorage, 'authorization', field);
+  keep.set(sessionStorage, 'log-out', last_log_out());
+}
+
 /** Throws ApiError. */
 export async function log_in(user, password) {
   const bytes = new TextEncoder().encode(user + ':' + password);
   const field = 'Basic ' + btoa(Array.from(bytes, (b) => String.fromCharCode(b)).join(''));
   const who = await get('whoami', { as: field });
-  authorization = field;
-  keep.set(sessionStorage, 'authorization', field);
+  remember(field);
   farewell.write('');
   session.write(who);
+  tabs.postMessage({ field });
 }
 
-/** After a reload of the page: the tab still knows. */
-export async function resume() {
-  if (!authorization) return;
+async function check_login() {
+  const field = authorization;
   try {
-    session.write(await get('whoami'));
+    const who = await get('whoami');
+    if (field === authorization) session.write(who);
   } catch (error) {
+    if (field !== authorization) return;
     if (error.status === 401 || error.status === 403) log_out('');
     else farewell.write(error.message);
   }
+}
+
+let checking = null;   // the check of a login that another tab has passed on
+
+tabs.onmessage = ({ data }) => {
+  if (data === 'log out') {
+    log_out('');
+  } else if (data === 'ask') {
+    if (session.read()) tabs.postMessage({ field: authorization });
+  } else if (!authorization) {
+    remember(data.field);
+    checking = check_login();
+  }
+};
+
+/** After a reload the tab still knows the login, and a new tab asks the others for it. */
+export async function resume() {
+  if (authorization) return check_login();
+  tabs.postMessage('ask');
+  await new Promise((go) => { setTimeout(go, OTHER_TABS_MS); });
+  return checking;
+}
+
+export function log_out_everywhere() {
+  keep.set(localStorage, 'log-out ' + location.pathname, String(Date.now()));
+  tabs.postMessage('log out');
+  log_out('');
 }
 
 export function log_out(why = '') {

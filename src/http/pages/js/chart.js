@@ -5,6 +5,9 @@ import { theme } from './theme_switch.js';
 import { useStore } from './use.js';
 
 const HEIGHT = 190;
+/** The seconds that may lie between two marks of the time axis. */
+const TIME_STEPS = [0.01, 0.1, 0.5, ...[1, 60].flatMap((unit) => [1, 2, 5, 10, 15, 30].map((n) => n * unit)),
+  ...[1, 2, 3, 6, 12, 24, 48, 168, 336].map((hours) => hours * 3600)];
 const two = (n) => String(n).padStart(2, '0');
 
 function colour_of(element, name) {
@@ -25,17 +28,31 @@ function time_marks(_, splits, __, ___, step) {
   });
 }
 
-function options(width, lines, colours, { unit, bars }) {
+/** The marks of the value axis: from 0 past `high`, in at most five steps of 1, 2 or 5 times a power of ten. */
+export function value_marks(high, whole) {
+  const least = Math.max((high > 0 ? high : 1) / 5, whole ? 1 : 0.01);
+  const power = 10 ** Math.floor(Math.log10(least));
+  const step = [1, 2, 5, 10].map((n) => n * power).find((n) => n >= least);
+  const steps = Math.ceil((high > 0 ? high : 1) / step - 1e-9);
+  return Array.from({ length: steps + 1 }, (_, i) => Number((i * step).toPrecision(12)));
+}
+
+function options(width, lines, colours, { unit, bars, whole }) {
+  let marks = [0, 1];
+  const range = (_, __, high) => {
+    marks = value_marks(high, whole || bars);
+    return [0, marks.at(-1)];
+  };
   const axis = { stroke: colours.quiet, grid: { stroke: colours.line, width: 1 }, ticks: { show: false }, font: '12px system-ui' };
   return {
     width,
     height: HEIGHT,
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
-    scales: { x: { time: true }, y: { range: (_, low, high) => [Math.min(0, low), high > 0 ? high * 1.1 : 1] } },
+    scales: { x: { time: true }, y: { range } },
     axes: [
-      { ...axis, values: time_marks, space: 70, size: 30, grid: { show: false } },
-      { ...axis, size: 52, values: (_, ticks) => ticks.map((v) => (bars && v % 1 !== 0 ? '' : short_count(v) + (unit && v !== 0 ? unit : ''))) },
+      { ...axis, values: time_marks, incrs: TIME_STEPS, space: 70, size: 30, grid: { show: false } },
+      { ...axis, size: 46, splits: () => marks, values: (_, ticks) => ticks.map((v) => short_count(v) + (v === 0 ? '' : unit)) },
     ],
     series: [{}, ...lines.map((line, i) => ({
       label: line.label, stroke: colours.lines[i], width: 1.75, points: { show: false }, spanGaps: false,
@@ -47,9 +64,9 @@ function options(width, lines, colours, { unit, bars }) {
 
 /**
  * times: ms, ascending. lines: [{label, colour, values, dash?}], `colour` a name of the style sheet. `say(v)`: a value
- * as text. Below it a legend with the value under the pointer, else the last one.
+ * as text. `whole`: the values are counts. Below it a legend with the value under the pointer, else the last one.
  */
-export function Chart({ title, times, lines, unit = '', say, bars = false, none }) {
+export function Chart({ title, times, lines, unit = '', say, bars = false, whole = false, none }) {
   const frame = useRef(null);
   const plot = useRef(null);
   const [at, set_at] = useState(null);
@@ -67,7 +84,7 @@ export function Chart({ title, times, lines, unit = '', say, bars = false, none 
       quiet: colour_of(element, 'quiet'), line: colour_of(element, 'line'), lines: lines.map((l) => colour_of(element, l.colour)),
     };
     const made = new window.uPlot({
-      ...options(element.clientWidth, lines, found, { unit, bars }),
+      ...options(element.clientWidth, lines, found, { unit, bars, whole }),
       hooks: { setCursor: [(u) => set_at(u.cursor.idx ?? null)] },
     }, latest.current, element);
     plot.current = made;
@@ -80,7 +97,7 @@ export function Chart({ title, times, lines, unit = '', say, bars = false, none 
       made.destroy();
       plot.current = null;
     };
-  }, [names, colours, enough, unit, bars]);
+  }, [names, colours, enough, unit, bars, whole]);
   useEffect(() => plot.current?.setData(latest.current), [times, ...lines.map((l) => l.values)]);
 
   const shown = at !== null && at < times.length ? at : times.length - 1;

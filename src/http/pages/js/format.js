@@ -88,6 +88,10 @@ export const instant = (t) => (!known(t) || Math.abs(t) > 8.64e15 ? undefined : 
 /** An AMQP timestamp as a time, or as it is if no calendar has it. */
 export const timestamp_text = (t) => (t === undefined || instant(t) !== undefined ? clock(instant(t)) : value_text(t));
 
+/** Spells out the characters that are invisible or turn the text around, as in "abc\u202e". Tabs and line ends stay. */
+export const visible = (text) => (typeof text !== 'string' ? text
+  : text.replace(/(?![\t\r\n])[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, (c) => '\\u' + c.charCodeAt(0).toString(16).padStart(4, '0')));
+
 /** A value of a table of arguments or headers. */
 export const value_text = (value) => (typeof value === 'string' ? value : JSON.stringify(value, null, 1).replace(/\n\s*/g, ' '));
 

@@ -25,10 +25,10 @@ function remember(key, at, values) {
   return list;
 }
 
-/** Ascending [{at, value}] of a `..._details`, or null if it holds no samples. */
+/** Ascending [{at, value}] of a `..._details` since its object has existed, or null if they are too few for a line of rates. */
 function samples_of(details) {
-  if (!Array.isArray(details?.samples) || details.samples.length < 2) return null;
-  return details.samples.map((s) => ({ at: s.timestamp, value: s.sample })).sort((a, b) => a.at - b.at);
+  const samples = (details?.samples ?? []).filter((s) => s.timestamp >= details.since);
+  return samples.length < 3 ? null : samples.map((s) => ({ at: s.timestamp, value: s.sample })).sort((a, b) => a.at - b.at);
 }
 
 /** Per second, from a counter that only grows but at a restart. */

@@ -1,5 +1,5 @@
 // The frame of every page: name, menu, vhost, refresh, light or dark, who is logged in.
-import { log_out, may, reach, session } from './api.js';
+import { log_out_everywhere, may, reach, session } from './api.js';
 import { Dialogs, ask } from './dialog.js';
 import { clock } from './format.js';
 import { html, useEffect, useState } from './lib.js';
@@ -8,29 +8,21 @@ import { link, route } from './route.js';
 import { choice } from './theme_switch.js';
 import { useNarrow, useStore } from './use.js';
 
-/** [first part of the address, name, key after g, shown to whom] */
+/** [heading, pages]. A page is [first part of the address, name, key after g, shown to whom]. */
 const MENU = [
-  ['', 'Overview', 'o'],
-  ['connections', 'Connections', 'c'],
-  ['channels', 'Channels', 'h'],
-  ['consumers', 'Consumers', 'n'],
-  ['exchanges', 'Exchanges', 'e'],
-  ['queues', 'Queues', 'q'],
-  ['retries', 'Retries', 'r'],
-  ['dead-letters', 'Dead letters', 'd'],
-  ['policies', 'Policies', 'p'],
-  ['users', 'Users', 'u', (can) => can.administrator],
-  ['vhosts', 'Vhosts', 'v'],
-  ['cluster', 'Cluster', 't', (can) => can.monitoring],
-  ['logs', 'Logs', 'l', (can) => can.monitoring],
+  ['', [['', 'Overview', 'o'], ['queues', 'Queues', 'q'], ['failures', 'Failures', 'f'], ['retries', 'Retries', 'r'], ['audit', 'Audit', 'a']]],
+  ['Clients', [['connections', 'Connections', 'c'], ['channels', 'Channels', 'h'], ['consumers', 'Consumers', 'n']]],
+  ['Setup', [['exchanges', 'Exchanges', 'e'], ['policies', 'Policies', 'p'], ['vhosts', 'Vhosts', 'v'], ['users', 'Users', 'u', 'administrator']]],
+  ['Broker', [['cluster', 'Cluster', 't', 'monitoring'], ['logs', 'Logs', 'l', 'monitoring']]],
 ];
-const menu_of = (can) => MENU.filter(([, , , shown]) => !shown || shown(can));
+const allowed = (pages) => pages.filter(([, , , tag]) => !tag || may()[tag]);
+const all_pages = () => allowed(MENU.flatMap(([, pages]) => pages));
 
 function help() {
   return ask('Keyboard shortcuts', () => html`
     <dl class="keys">
       <div><dt><kbd>/</kbd></dt><dd>Filter the list</dd></div>
-      ${menu_of(may()).map(([way, name, key]) => html`<div key=${way}><dt><kbd>g</kbd> <kbd>${key}</kbd></dt><dd>${name}</dd></div>`)}
+      ${all_pages().map(([way, name, key]) => html`<div key=${way}><dt><kbd>g</kbd> <kbd>${key}</kbd></dt><dd>${name}</dd></div>`)}
       <div><dt><kbd>Esc</kbd></dt><dd>Close a dialog</dd></div>
       <div><dt><kbd>?</kbd></dt><dd>Show this list</dd></div>
     </dl>
@@ -53,7 +45,7 @@ function useKeys() {
         after_g = Date.now();
       } else if (Date.now() - after_g < 1500) {
         after_g = 0;
-        const found = menu_of(may()).find(([, , key]) => key === event.key);
+        const found = all_pages().find(([, , key]) => key === event.key);
         if (found) location.hash = link([found[0]]);
       }
     }
@@ -65,8 +57,12 @@ function useKeys() {
 function Menu({ here, folded }) {
   return html`
     <nav class="menu" id="menu" aria-label="Pages" hidden=${folded}>
-      ${menu_of(may()).map(([way, name]) => html`
-        <a key=${way} href=${link([way])} aria-current=${here === way ? 'page' : undefined}>${name}</a>`)}
+      ${MENU.map(([heading, pages]) => allowed(pages).length > 0 && html`
+        <div key=${heading} role="group" aria-label=${heading || undefined}>
+          ${heading && html`<span aria-hidden="true">${heading}</span>`}
+          ${allowed(pages).map(([way, name]) => html`
+            <a key=${way} href=${link([way])} aria-current=${here === way ? 'page' : undefined}>${name}</a>`)}
+        </div>`)}
     </nav>`;
 }
 
@@ -128,7 +124,7 @@ function ClusterAlarm() {
 }
 
 /** The pages that list what is in vhosts, by the first part of their address. */
-const CONTENTS = ['', 'exchanges', 'queues', 'retries', 'dead-letters', 'policies'];
+const CONTENTS = ['', 'exchanges', 'queues', 'retries', 'failures', 'policies'];
 
 /** The tag monitoring sees the totals of all vhosts, so it has to know why a list shows less. */
 function OwnVhostsOnly({ parts }) {
@@ -154,7 +150,7 @@ export function Layout({ children }) {
       ${(!narrow || unfolded) && html`<${RefreshChoice} /><${ThemeChoice} />
         <button class="plain" onClick=${help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button>`}
       <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${who.name}</span>
-        <button onClick=${() => log_out('')}>Log out</button></span>
+        <button onClick=${log_out_everywhere}>Log out</button></span>
     </header>
     <div class="body">
       <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} />

@@ -32,7 +32,7 @@ const PAGES = {
   exchanges: ['Exchanges', Exchanges, Exchange, 2],
   queues: ['Queues', Queues, Queue, 2],
   retries: ['Retries', Retries],
-  'dead-letters': ['Dead letters', DeadLetters],
+  failures: ['Failures', DeadLetters],
   policies: ['Policies', Policies],
   users: ['Users', Users],
   vhosts: ['Vhosts', Vhosts],

@@ -1,5 +1,5 @@
 // Small things that every page is made of.
-import { DASH, bytes, clock, count, from_now, rate, utc, value_text } from './format.js';
+import { DASH, bytes, clock, count, from_now, rate, utc, value_text, visible } from './format.js';
 import { html } from './lib.js';
 import { link } from './route.js';
 import { useNow } from './use.js';
@@ -35,7 +35,7 @@ export function Loaded({ live, children, missing }) {
 
 /** A name, which may be long or empty, never cut: it wraps. */
 export const Name = ({ to, children }) => {
-  const text = children === '' ? '(empty)' : children;
+  const text = children === '' ? '(empty)' : visible(children);
   return to ? html`<a class="name" href=${to}>${text}</a>` : html`<span class="name">${text}</span>`;
 };
 
@@ -89,7 +89,7 @@ export function QueueFeatures({ queue, all = false }) {
     ${queue.auto_delete && html`<${Badge} title="Deleted when its last consumer unsubscribes">auto-delete<//>`}
     ${queue.exclusive && html`<${Badge} title="Belongs to one connection and is deleted when it closes">exclusive<//>`}
     ${queue.type && queue.type !== 'classic' && html`<${Badge}>${queue.type}<//>`}
-    ${queue.retry_enabled && html`<${Badge} kind="wait" title=${`Rejected messages are redelivered after a delay${queue.retry_rule ? ` (retry rule "${queue.retry_rule}")` : ''}`}>retries<//>`}
+    ${queue.retry_enabled && html`<${Badge} title=${`Rejected messages are redelivered after a delay${queue.retry_rule ? ` (retry rule "${queue.retry_rule}")` : ''}`}>retries<//>`}
     ${a['x-dead-letter-exchange'] !== undefined && html`<${Badge} title=${`Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
     ${a['x-message-ttl'] !== undefined && html`<${Badge} title=${`Messages expire after ${a['x-message-ttl']} ms`}>TTL<//>`}
     ${a['x-max-priority'] !== undefined && html`<${Badge} title=${`Priorities 0 to ${a['x-max-priority']}`}>priorities<//>`}

@@ -3,6 +3,8 @@
 import { store } from './lib.js';
 
 function parse() {
+  // Bookmarks may still have the earlier address of the failures.
+  if (/^#\/?dead-letters($|\?)/.test(location.hash)) history.replaceState(null, '', location.hash.replace('dead-letters', 'failures'));
   const text = location.hash.replace(/^#\/?/, '');
   const [way, search = ''] = text.split(/\?(.*)/s);
   const decode = (part) => {

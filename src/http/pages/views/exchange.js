@@ -87,7 +87,7 @@ export function Exchange({ of: [vhost, name] }) {
     <${Title} note="exchange in vhost ${vhost}" tools=${live.data && html`
         <button onClick=${publish} disabled=${live.data.internal}>Publish …</button>
         ${!is_default && html`<button onClick=${bind}>Bind …</button>`}
-        ${own && html`<button class="danger" onClick=${remove}>Delete …</button>`}`}>
+        ${own && html`<button onClick=${remove}>Delete …</button>`}`}>
       <span class="name">${is_default ? '(default)' : name}</span><//>
     <${Loaded} live=${live} missing=${html`This exchange does not exist. <a href="#/exchanges">All exchanges</a>`}>${(x) => html`
       <${Figures}>

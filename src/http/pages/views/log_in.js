@@ -38,7 +38,7 @@ export function LogIn() {
             value=${password} onInput=${(e) => set_password(e.target.value)} /></div>
         ${problem && html`<p class="problem" role="alert">${problem}</p>`}
         <button class="primary" disabled=${busy}>Log in</button>
-        <p class="quiet">You stay logged in until you close this tab.</p>
+        <p class="quiet">You stay logged in until you close the last tab of these pages.</p>
       </form>
     </main>`;
 }

@@ -93,7 +93,7 @@ export function Queue({ of: [vhost, name] }) {
 
   const publish = () => ask(`Publish to ${name}`, (close) => html`<${Publish} close=${close} vhost=${vhost} queue=${name} />`).then(live.again);
   const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} move />`)
-    .then((id) => { if (id) { done('The move has started. Its progress is shown under Dead letters.'); go(['dead-letters'], { tab: 'redrives' }); } });
+    .then((id) => { if (id) { done('The move has started. Its progress is shown under Failures.'); go(['failures'], { tab: 'redrives' }); } });
   const purge = async () => {
     const n = (q.messages_ready ?? 0) + (q.messages_delayed ?? 0);
     const sure = await confirm({ title: `Purge ${name}?`, action: 'Purge',
@@ -113,7 +113,7 @@ export function Queue({ of: [vhost, name] }) {
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button><button onClick=${move}>Move …</button>`}
     ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
-    <button onClick=${purge}>Purge …</button><button class="danger" onClick=${remove}>Delete …</button>`;
+    <button onClick=${purge}>Purge …</button><button onClick=${remove}>Delete …</button>`;
   const tabs = own ? [['', 'Status'], ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_delayed]] : []),
     ['retry', 'Retry schedule'], ['flow', 'Flow'], ...(flow.data?.effective.group_by ? [['groups', 'Groups', flow.data.groups]] : []),
     ['messages', 'Messages'], ['dead', 'Dead letters'], ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];

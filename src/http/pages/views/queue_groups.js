@@ -19,9 +19,9 @@ const STATES = {
   paused: ['warn', 'An operator has paused this key'],
   halted: ['bad', 'Its oldest message has failed for good, and waits for an operator'],
   breaker: ['bad', 'Its breaker is open, so it delivers only probes'],
-  retrying: ['wait', 'Its oldest message waits for a retry'],
+  retrying: ['', 'Its oldest message waits for a retry'],
   busy: ['', 'It has as many unacknowledged deliveries as it may'],
-  rate: ['wait', 'It has reached its rate'],
+  rate: ['', 'It has reached its rate'],
   ready: ['good', 'It delivers when it has its turn'],
   idle: ['', 'It has no ready messages'],
 };

@@ -42,7 +42,7 @@ export function QueueMessages({ vhost, name, q, done }) {
         <${Text} label="How many" type="number" min="1" max="1000" value=${v.count} onChange=${(n) => change({ count: n })} required />
         <${Choice} label="Action" value=${v.mode} onChange=${(mode) => change({ mode })} options=${MODES} />
         <${Choice} label="Payload" value=${v.encoding} onChange=${(encoding) => change({ encoding })} options=${[['auto', 'as text if possible'], ['base64', 'as base64']]} />
-        <button class=${ASKED[v.mode] ? 'danger' : 'primary'} disabled=${busy}>${ASKED[v.mode] ? 'Get …' : 'Get'}</button>
+        <button class="primary" disabled=${busy}>${ASKED[v.mode] ? 'Get …' : 'Get'}</button>
       </form>
       <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready).${q.messages_delayed > 0 && ' Messages waiting for retry are in the Waiting tab.'}</p>
     <//>

@@ -81,7 +81,7 @@ export function Queues() {
   const tools = picked.size > 0 && html`
     <span>${count(picked.size)} selected</span>
     <button onClick=${() => each('Purge', 'All messages that are ready or waiting for retry will be lost.', (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
-    <button class="danger" onClick=${() => each('Delete', 'The queues, their bindings and all their messages will be lost.', (v, n) => del(path`queues/${v}/${n}`), 'deleted')}>Delete …</button>
+    <button onClick=${() => each('Delete', 'The queues, their bindings and all their messages will be lost.', (v, n) => del(path`queues/${v}/${n}`), 'deleted')}>Delete …</button>
     <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`;
   return html`
     <${Title} tools=${html`<button onClick=${declare}>Declare a queue …</button>`}>Queues<//>

@@ -55,7 +55,7 @@ export function RateCharts({ id, live, range, totals = false }) {
   const moves = useHistory(id + ' moves', live, range, MOVES);
   return html`
     <div class="columns even">
-      <${Panel}><${Chart} title="Messages" times=${depth.times} lines=${lines_of(gauges, depth)} say=${count} /><//>
+      <${Panel}><${Chart} title="Messages" times=${depth.times} lines=${lines_of(gauges, depth)} say=${count} whole /><//>
       <${Panel}><${Chart} title="Messages per second" times=${moves.times} lines=${lines_of(MOVES, moves)} say=${(v) => rate(v) + '/s'} /><//>
     </div>`;
 }
