@@ -34,6 +34,7 @@ class BrokerImpl final : public Broker {
  public:
   BrokerImpl(BrokerOptions options, Store& store, const Clock& clock, std::vector<Shard*> shards)
       : core_(std::move(options), store, clock, std::move(shards)), access_(core_) {
+    management_.audit = make_audit_manager(core_);
     management_.users = make_user_manager(core_);
     management_.permissions = make_permission_manager(core_);
     management_.vhosts = make_vhost_manager(core_);
@@ -58,6 +59,7 @@ class BrokerImpl final : public Broker {
       std::shared_lock lock(core_.registry.mutex);
       for (const auto& [name, user] : core_.registry.users) core_.open_logins.note(core_, user);
     }
+    core_.audit->flush();
     core_.redrives->resume();
     core_.definitions.when_queue_id([] {});  // reserved ahead of the first declaration
     core_.store.on_disk_alarm([this](bool on, const std::string& why) { disk_alarm(on, why); });
@@ -107,6 +109,7 @@ void BrokerImpl::disk_alarm(bool on, const std::string& why) {
   else
     log_for("broker")->info("disk alarm is over");
   core_.connections.set_blocked(on, "low on disk");
+  if (!on) core_.shards[0]->post([this] { core_.audit->flush(); });
 }
 
 void BrokerImpl::close_connections() {
@@ -131,7 +134,9 @@ void BrokerImpl::flush_shards(const std::function<void()>& done) {
   for (size_t i = 0; i < core_.shards.size(); ++i) {
     core_.shards[i]->post([this, i, left, done] {
       core_.queue_shards[i]->flush([this, left, done] {
-        if (--*left == 0) core_.when_durable(done);
+        if (--*left > 0) return;
+        core_.audit->flush();
+        core_.when_durable(done);
       });
     });
   }

@@ -11,6 +11,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "broker/audit_port.h"
 #include "broker/auth/login_book.h"
 #include "broker/auth/open_logins.h"
 #include "broker/auth/slow_hashes.h"
@@ -84,6 +85,7 @@ struct Core {
   SlowHashes slow_hashes;
   LoginGuard login_guard{options.login_failures_per_minute};
   LoginBook login_book;
+  std::shared_ptr<AuditPort> audit;
 
   std::atomic<uint64_t> connections_opened{0}, connections_closed{0}, queues_created{0},
       queues_redeclared{0}, queues_deleted{0};

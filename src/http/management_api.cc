@@ -131,6 +131,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_login_attempt_routes(router_, context_);
   add_permission_routes(router_, context_);
   add_limit_routes(router_, context_);
+  add_audit_routes(router_, context_);
   add_log_routes(router_, context_);
   add_metrics_routes(router_, context_, Access::monitoring);
   add_process_routes(router_, context_);
@@ -235,6 +236,7 @@ void ManagementApi::sample_in_background() {
 void ManagementApi::stop_workers() {
   listing_workers_.stop();
   bulk_worker_.stop();
+  auditor_.stop();
 }
 
 Places* ManagementApi::places_for(Work work) {
@@ -276,13 +278,13 @@ void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder)
   if (is_change && lead_check_ != nullptr)
     responder = prove_lead_first(*lead_check_, request, std::move(responder));
   if (work == Work::quick && !large)
-    return route->handler(std::move(request), std::move(responder));
+    return auditor_.serve(*route, std::move(request), std::move(responder));
   const bool bulky = large || work == Work::bulk || work == Work::exporting;
   responder = (bulky ? bulk_worker_ : listing_workers_).adopt(std::move(responder));
-  const auto begin = [route, work, request, responder](std::shared_ptr<void> place) {
+  const auto begin = [this, route, work, request, responder](std::shared_ptr<void> place) {
     // The broker keeps the messages in memory until their removal is stored.
     if (work == Work::taking) request->held.push_back(std::move(place));
-    route->handler(request, responder);
+    auditor_.serve(*route, request, responder);
   };
   if (Places* places = places_for(work)) return places->ask(responder, begin);
   responder.go_on_later([begin] { begin(nullptr); });

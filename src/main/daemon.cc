@@ -224,6 +224,7 @@ std::string Daemon::open() {
   broker_options.login_failure_delay_ms = static_cast<uint32_t>(settings_.login_failure_delay_ms);
   broker_options.login_failures_per_minute =
       static_cast<uint32_t>(settings_.login_failures_per_minute);
+  broker_options.audit_entries_max = settings_.audit_entries_max;
   broker_options.frame_max = session_settings_.frame_max;
   broker_options.max_message_bytes = session_settings_.max_message_bytes;
   broker_options.goodbye_timeout_ms = static_cast<uint32_t>(settings_.goodbye_timeout_ms);

@@ -205,6 +205,9 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   info.frame_max = frame_max_;
   info.client_properties = client_properties_;
   info.tls = peer_.tls;
+  login_->address = peer_.host;
+  if (const FieldValue* own = client_properties_.find("connection_name"); own && own->text())
+    login_->client = *own->text();
   figures_ = std::make_shared<ConnectionFigures>(info);
   announced_ = true;
   if (list_) list_->add(figures_, home_);

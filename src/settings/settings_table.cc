@@ -165,10 +165,10 @@ const SettingRow kRows[] = {
      .needs_restart = false},
     {.name = "log_levels",
      .unit = "",
-     .text =
-         "Log levels that override log_level for single categories, for example "
-         "net=debug,http=warning. The categories are broker, cluster, http, invariant, main, net, "
-         "queue, session, storage and tls.",
+     .text = "Log levels that override log_level for single categories, for example "
+             "net=debug,http=warning. The categories are audit, broker, cluster, http, invariant, "
+             "main, net, "
+             "queue, session, storage and tls.",
      .field = &S::log_levels,
      .default_text = "",
      .needs_restart = false,
@@ -316,6 +316,14 @@ const SettingRow kRows[] = {
      .field = &S::login_failures_per_minute,
      .default_text = "60",
      .max = 1'000'000},
+    {.name = "audit_entries_max",
+     .unit = "",
+     .text = "Number of entries in the record of who changed what, which also takes at most 1 KiB "
+             "for each of them. With 0, changes are only logged, and the stored entries are "
+             "removed.",
+     .field = &S::audit_entries_max,
+     .default_text = "5000",
+     .max = 100'000},
     {.name = "load_definitions",
      .unit = "",
      .text = "Definitions file (exported by TarryMQ, RabbitMQ or LavinMQ), or a directory of such "

@@ -91,6 +91,23 @@ def f44_flow_settings_wait_for_the_end_of_an_upgrade_and_survive_a_failover(clus
     check([successor.get(path) for path in paths] == before, "the new leader has other settings")
 
 
+def the_audit_record_survives_a_failover_and_a_hand_over(cluster: Cluster) -> None:
+    cluster.form()
+    leader = cluster.wait_until_in_sync()
+    for path in "queues/%2F/q", "queues/%2F/q/pause":
+        check(leader.try_api("PUT", path, {} if path.endswith("pause") else {"durable": True})[0] < 300, path)
+    before = leader.get("audit")["items"]
+    check([entry["action"] for entry in before] == ["pause", "create"], before)
+    leader.kill()
+    successor = cluster.wait_for_election(without=leader)
+    check(successor.get("audit")["items"] == before, "the new leader has another record")
+    leader.start()
+    cluster.wait_until_in_sync()
+    cluster.ctl_ok(successor, "cluster", "hand-over")
+    newest, *older = cluster.wait_for_election(without=successor).get("audit")["items"]
+    check(newest["action"] == "hand_over" and older == before, newest)
+
+
 def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster: Cluster) -> None:
     file = cluster.dir / "definitions.json"
     file.write_text(json.dumps({

@@ -170,6 +170,7 @@ Answer Client::try_call(const std::string& method, const std::string& path,
   set(CURLOPT_TIMEOUT, static_cast<long>(target_.timeout_s));
   set(CURLOPT_NOPROXY, "*");  // a broker is not reached through a proxy of the web
   set(CURLOPT_PATH_AS_IS, 1L);
+  set(CURLOPT_USERAGENT, "tarrymqctl/" TARRYMQ_VERSION);  // The audit record shows it.
   // libcurl repeats any request if a reused connection ends before the answer. Even a repeated
   // DELETE could purge further messages.
   const bool changes = method != "GET";

@@ -93,6 +93,7 @@ bool is_utf16(const std::string& text);
 std::string password_or_stdin(const std::string& given);
 
 void add_status_commands(CLI::App& app, Session& session);
+void add_audit_command(CLI::App& app, Session& session);
 void add_list_commands(CLI::App& app, Session& session);
 void add_user_commands(CLI::App& app, Session& session);
 void add_vhost_commands(CLI::App& app, Session& session);

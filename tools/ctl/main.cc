@@ -172,6 +172,7 @@ int main(int argc, char** argv) {
   // this.
   app.parse_complete_callback([&] { resolve_target(app, session); });
   ctl::add_status_commands(app, session);
+  ctl::add_audit_command(app, session);
   ctl::add_list_commands(app, session);
   ctl::add_queue_commands(app, session);
   ctl::add_retry_commands(app, session);

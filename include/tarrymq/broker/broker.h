@@ -32,6 +32,7 @@ struct BrokerOptions {
   uint32_t frame_max = 131'072;
   uint64_t max_message_bytes = 128ull << 20;
   uint64_t got_bytes_max = UINT64_MAX;  // of the messages that one HTTP request gets
+  size_t audit_entries_max = 0;         // With 0, changes are only logged.
   std::string node_name = "tarrymq@localhost";
   uint32_t goodbye_timeout_ms = 1'000;  // most that close_connections() waits for clients to answer
   uint32_t stop_timeout_ms = 10'000;    // most that stop() waits for the disk

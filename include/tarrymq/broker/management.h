@@ -32,6 +32,7 @@ struct Management {
   std::shared_ptr<class RetryOperations> retries;
   std::shared_ptr<class RetryRuleOperations> retry_rules;
   std::shared_ptr<class FlowOperations> flows;
+  std::shared_ptr<class AuditOperations> audit{};
   std::shared_ptr<class FailureOperations> failures{};
 };
 

@@ -25,6 +25,9 @@ namespace tarry {
 /// anew at each use.
 struct Login {
   std::string user;
+  // For the audit record. The client is a connection's own name, or the User-Agent of a request.
+  std::string address{}, client{};
+  bool over_http = false;
 };
 
 /// Where a log-in comes from: some users may only come from this machine, and failures are counted

@@ -27,7 +27,7 @@ struct Settings {
   uint64_t outbound_high_bytes, tail_memory_bytes, memory_limit_bytes, disk_free_min_bytes;
   uint64_t goodbye_timeout_ms, shutdown_timeout_ms, login_failure_delay_ms,
       login_failures_per_minute, https_hsts_s;
-  uint64_t large_message_bytes;
+  uint64_t large_message_bytes, audit_entries_max;
   std::string default_vhost, loopback_users, http_allowed_hosts;
   bool default_user_loopback_only;
   // cluster_settings.h parses these and fills in their defaults.

@@ -29,6 +29,8 @@ std::shared_ptr<DefinitionOperations> make_definition_manager(Core& core, const 
 std::shared_ptr<RetryOperations> make_retry_manager(Core& core);
 std::shared_ptr<RetryRuleOperations> make_retry_rule_manager(Core& core);
 std::shared_ptr<FlowOperations> make_flow_manager(Core& core);
+/// It also sets Core::audit.
+std::shared_ptr<AuditOperations> make_audit_manager(Core& core);
 
 /// Does what UserOperations::put does. Only the import at the start may replace a protected user.
 void store_user(Core& core, UserInfo info, const std::optional<std::string>& password,

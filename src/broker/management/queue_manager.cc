@@ -288,8 +288,13 @@ class QueueManager final : public QueueOperations {
           auto handle = face.open_queue(actor, queue_name);
           if (!handle) return done(handle.error());
           const bool looks = order.mode == GetMode::ack_requeue_true;
-          auto settled = [this, source = *handle, looks, done](Result<Messages, PeerError> got) {
+          auto settled = [this, source = *handle, by = *actor.login, looks,
+                          done](Result<Messages, PeerError> got) {
             if (looks || !got || got->empty()) return done(std::move(got));
+            const QueueIdentity& from = source->identity;
+            core_.audit->note(
+                &by, {ObjectChange::Action::get, "queue", from.vhost, from.name,
+                      from.durable ? Lifetime::durable : Lifetime::transient, got->size()});
             when_settled(core_, *source,
                          [done, got = std::move(got)]() mutable { done(std::move(got)); });
           };
@@ -309,8 +314,14 @@ class QueueManager final : public QueueOperations {
       // This filter matches nothing, so a message that is rejected meanwhile is kept.
       if (if_empty) order.filter.emplace().due_before_ms = 0;
       const bool refused = if_empty && info->numbers[Figure::ready] > 0;
-      const auto dropped = [=](Result<WaitingOutcome, PeerError> outcome) {
+      const auto dropped = [=, this](Result<WaitingOutcome, PeerError> outcome) {
         if (!outcome) return answer(outcome.error());
+        if (outcome->affected > 0) {
+          // The waiting messages belong to the history of their own queue.
+          core_.audit->note(&login, {ObjectChange::Action::purge_waiting, "queue", vhost,
+                                     is_holding_name(name) ? name : info->owner, Lifetime::durable,
+                                     outcome->affected});
+        }
         if (refused)
           return answer(PeerError::precondition_failed(queue_named(name, vhost) + " not empty"));
         // A drop gives a reason only if it had to leave messages behind.

@@ -221,6 +221,10 @@ Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
     tombstones_.insert(std::stoull(parsed.parts[0]));
     return {};
   }
+  if (parsed.kind == Kind::parameter && parsed.parts[0] == AuditPort::kComponent) {
+    core_.audit->restore(key, definition::parameter_from(parsed.parts, table).value_json);
+    return {};
+  }
   stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table), key});
   return {};
 }

@@ -147,13 +147,17 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
   }
   if ((*exchange)->delays()) add_holding_queue(core_, *vhost_, **exchange, *holding, batch);
   Registry::refresh_policy(*vhost_, **exchange);
+  const ObjectChange change{ObjectChange::Action::create,
+                            "exchange",
+                            name(),
+                            declare.name,
+                            lifetime_of((*exchange)->spec()),
+                            {},
+                            audit_details((*exchange)->spec())};
   vhost_->add_exchange(std::move(*exchange));
-  if (!declare.durable) {
-    lock.unlock();
-    return answer({});
-  }
-  core_.commit(lock, std::move(batch));
-  tell(answer, {}, Stored::not_yet);
+  core_.commit(lock, declare.durable ? std::move(batch) : DefinitionBatch());
+  if (audits_declarations(actor.login)) core_.audit->note(actor.login, change);
+  tell(answer, {}, declare.durable ? Stored::not_yet : Stored::yes);
 }
 
 void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, bool if_unused,
@@ -182,19 +186,29 @@ void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, b
     return refuse(
         PeerError::precondition_failed(exchange_named(exchange_name, name()) + " in use"));
   }
+  const ObjectChange change{ObjectChange::Action::remove,
+                            "exchange",
+                            name(),
+                            exchange_name,
+                            lifetime_of(exchange->spec()),
+                            {},
+                            audit_details(exchange->spec())};
   Removal removal(core_, vhost_);
   removal.remove_exchange(exchange_name);
-  finish_exchange_removal(lock, removal, exchange_name, earlier, answer);
+  finish_exchange_removal(lock, removal, exchange_name, earlier, actor.login, change, answer);
 }
 
 void VhostFace::finish_exchange_removal(Lock& lock, Removal& removal, const std::string& exchange,
-                                        Stored earlier, const VhostAnswer<void>& answer) {
+                                        Stored earlier, const Login* login,
+                                        const ObjectChange& change,
+                                        const VhostAnswer<void>& answer) {
   if (removal.proceed(core_.sliced.slice_of_turn())) {
     const Stored stored = removal.batch().empty() ? earlier : Stored::not_yet;
     removal.commit(lock);
-    return tell(answer, {}, stored);
+    return tell(answer, {}, std::min(stored, core_.audit->note(login, change)));
   }
   removal.finish(lock);
+  core_.audit->note(login, change);
   lock.lock();
   if (vhost_->reserved_exchange_names.contains(exchange))
     return tell_when_released(lock, vhost_->reserved_exchange_names, exchange, answer, {});
@@ -287,8 +301,21 @@ void VhostFace::bind(const Actor& actor, BindingSpec spec, VhostAnswer<void> ans
     return answer(bound.error());
   }
   const Stored stored = binding_stored(core_, name(), spec, batch);
+  std::optional<ObjectChange> change;
+  if (*bound && audits_declarations(actor.login))
+    change = binding_change(ObjectChange::Action::bind, spec);
   core_.commit(lock, std::move(batch));
+  if (change) core_.audit->note(actor.login, *change);
   tell(answer, {}, stored);
+}
+
+ObjectChange VhostFace::binding_change(ObjectChange::Action action, const BindingSpec& spec) const {
+  const Lifetime source = lifetime_of(vhost_->find_exchange(spec.source)->spec());
+  const Lifetime destination = spec.destination_is_queue
+                                   ? lifetime_of(*vhost_->find_queue(spec.destination))
+                                   : lifetime_of(vhost_->find_exchange(spec.destination)->spec());
+  return {action, "binding",          name(), spec.destination, std::min(source, destination),
+          {},     audit_details(spec)};
 }
 
 bool VhostFace::is_bound(const Vhost& vhost, const BindingSpec& spec) {
@@ -315,10 +342,12 @@ void VhostFace::unbind(const Actor& actor, BindingSpec spec, VhostAnswer<void> a
     return answer(allowed.error());
   }
   Removal removal(core_, vhost_);
-  if (core_.registry.unbind(*vhost_, spec, removal.batch()))
-    removal.remove_if_unused(*vhost_->find_exchange(spec.source));
+  const ObjectChange change = binding_change(ObjectChange::Action::unbind, spec);
+  const bool was_bound = core_.registry.unbind(*vhost_, spec, removal.batch());
+  if (was_bound) removal.remove_if_unused(*vhost_->find_exchange(spec.source));
   const Stored earlier = binding_stored(core_, name(), spec, removal.batch());
-  finish_exchange_removal(lock, removal, spec.source, earlier, answer);
+  finish_exchange_removal(lock, removal, spec.source, earlier, was_bound ? actor.login : nullptr,
+                          change, answer);
 }
 
 Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view exchange,

@@ -77,9 +77,13 @@ class VhostFace final : public VhostPort {
                    }));
     lock.unlock();
   }
-  /// Finishes the removal of an exchange, and answers when its bindings are gone too.
+  /// Returns what the audit record needs to know of a binding whose ends exist. Under the lock.
+  ObjectChange binding_change(ObjectChange::Action action, const BindingSpec& spec) const;
+  /// Finishes the removal of an exchange, and answers when its bindings are gone too. It records
+  /// `change` unless `login` is null.
   void finish_exchange_removal(Lock& lock, Removal& removal, const std::string& exchange,
-                               Stored earlier, const VhostAnswer<void>& answer);
+                               Stored earlier, const Login* login, const ObjectChange& change,
+                               const VhostAnswer<void>& answer);
   Result<void, PeerError> check(const Actor& actor, Right right, std::string_view kind,
                                 std::string_view queue) const {
     return check_right(*vhost_, actor.login, right, kind, queue);
@@ -107,7 +111,7 @@ class VhostFace final : public VhostPort {
                        VhostAnswer<QueueDeclared> answer);
   void create_queue(const Actor& actor, QueueDeclare declare, VhostAnswer<QueueDeclared> answer);
   void answer_deleted(const std::string& queue, uint64_t messages,
-                      const std::optional<std::vector<std::string>>& keys,
+                      const std::optional<std::vector<std::string>>& keys, Stored entry,
                       const VhostAnswer<uint64_t>& answer);
   /// The counts of a queue that was there; if it ended meanwhile, `again` runs instead.
   void answer_counts(std::shared_ptr<QueueHandle> handle, bool is_use,

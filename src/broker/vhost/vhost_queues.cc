@@ -298,13 +298,19 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   log_if_rule_skips(*entry);
   core_.queues_created.fetch_add(1, std::memory_order_relaxed);
   DefinitionBatch batch;
-  if (entry->stored()) {
-    definition::put_queue(*entry, batch);
-    core_.commit(lock, std::move(batch));
-    return tell(answer, QueueDeclared{std::move(declare.name), 0, 0}, Stored::not_yet);
+  if (entry->stored()) definition::put_queue(*entry, batch);
+  core_.commit(lock, std::move(batch));
+  if (audits_declarations(actor.login)) {
+    core_.audit->note(actor.login, {ObjectChange::Action::create,
+                                    "queue",
+                                    name(),
+                                    declare.name,
+                                    lifetime_of(*entry),
+                                    {},
+                                    audit_details(*entry)});
   }
-  lock.unlock();
-  answer(QueueDeclared{declare.name, 0, 0});
+  tell(answer, QueueDeclared{std::move(declare.name), 0, 0},
+       entry->stored() ? Stored::not_yet : Stored::yes);
 }
 
 // -- Deleting and emptying
@@ -329,7 +335,7 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
   if (!entry) {
     // Deleting what is not there is no error (docs/internals/protocol-decisions.md).
     if (entry.error().code == 404)
-      answer_deleted(queue, 0, keys, answer);
+      answer_deleted(queue, 0, keys, Stored::yes, answer);
     else
       answer(entry.error());
     return;
@@ -338,20 +344,25 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
   TARRY_INVARIANT(desk != nullptr);
   std::shared_ptr<QueueHandle> handle = (*entry)->handle;
   uint64_t token = desk->expect([self = core_.face(vhost_), handle, keys = std::move(keys),
+                                 deleted = *entry, kept = KeptActor(actor),
                                  answer](const QueueReply& reply) {
     if (reply.error && reply.error->code != 404) {
       answer(*reply.error);
       return;
     }
     self->core_.forget_queue(*handle);
-    self->answer_deleted(handle->identity.name, reply.error ? 0 : reply.message_count, keys,
-                         answer);
+    const std::string& its_name = handle->identity.name;
+    if (reply.error) return self->answer_deleted(its_name, 0, keys, Stored::yes, answer);
+    const Stored noted = self->core_.audit->note(
+        kept.actor().login, {ObjectChange::Action::remove, "queue", self->name(), its_name,
+                             lifetime_of(*deleted), reply.message_count, audit_details(*deleted)});
+    self->answer_deleted(its_name, reply.message_count, keys, noted, answer);
   });
   handle->remove(if_unused, if_empty, desk->me(), token);
 }
 
 void VhostFace::answer_deleted(const std::string& queue, uint64_t messages,
-                               const std::optional<std::vector<std::string>>& keys,
+                               const std::optional<std::vector<std::string>>& keys, Stored entry,
                                const VhostAnswer<uint64_t>& answer) {
   Lock lock(core_.registry.mutex);
   if (vhost_->reserved_queue_names.contains(queue))
@@ -360,24 +371,25 @@ void VhostFace::answer_deleted(const std::string& queue, uint64_t messages,
   const bool unstored = !keys || std::ranges::any_of(*keys, [&](const std::string& key) {
     return core_.stored(key) == Stored::not_yet;
   });
-  tell(answer, success(messages), unstored ? Stored::not_yet : Stored::yes);
+  tell(answer, success(messages), unstored ? Stored::not_yet : entry);
 }
 
 void VhostFace::purge_queue(const Actor& actor, std::string queue, VhostAnswer<uint64_t> answer) {
-  auto handle = open_queue(actor, queue);
-  if (!handle) {
-    answer(handle.error());
-    return;
-  }
+  std::shared_lock lock(core_.registry.mutex);
+  const auto entry = usable_queue(actor, Right::read, meant_queue(*vhost_, queue));
+  lock.unlock();
+  if (!entry) return answer(entry.error());
   ShardDesk* desk = core_.desk();
   TARRY_INVARIANT(desk != nullptr);
-  uint64_t token = desk->expect([handle = *handle, answer](const QueueReply& reply) {
-    if (reply.error)
-      answer(*reply.error);
-    else
-      answer(success(reply.message_count));
+  uint64_t token = desk->expect([self = core_.face(vhost_), purged = *entry,
+                                 kept = KeptActor(actor), answer](const QueueReply& reply) {
+    if (reply.error) return answer(*reply.error);
+    const Stored noted = self->core_.audit->note(
+        kept.actor().login, {ObjectChange::Action::purge, "queue", self->name(),
+                             purged->identity().name, lifetime_of(*purged), reply.message_count});
+    self->tell(answer, success(reply.message_count), noted);
   });
-  (*handle)->purge(desk->me(), token);
+  (*entry)->handle->purge(desk->me(), token);
 }
 
 void VhostFace::connection_closed(ConnectionId connection) {

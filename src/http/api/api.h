@@ -4,6 +4,7 @@
 #include <string>
 #include <string_view>
 
+#include "http/api/auditor.h"
 #include "http/api/history.h"
 #include "http/server/local_names.h"
 #include "http/server/message.h"
@@ -63,6 +64,7 @@ class ManagementApi final : public Api {
   const size_t connections_max_;
   LeadCheck* const lead_check_;                                     // null on a single node
   const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
+  Auditor auditor_{context_, router_};
   WorkerPool listing_workers_{2},
       bulk_worker_{1};  // They use the members above, so they end first.
 };
@@ -94,6 +96,7 @@ void add_user_routes(Router& router, Context& context);
 void add_login_attempt_routes(Router& router, Context& context);
 void add_permission_routes(Router& router, Context& context);
 void add_limit_routes(Router& router, Context& context);
+void add_audit_routes(Router& router, Context& context);
 void add_log_routes(Router& router, Context& context);
 void add_metrics_routes(Router& router, Context& context, Access access);
 void add_process_routes(Router& router, Context& context);

@@ -70,7 +70,9 @@ void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns) {
   });
 }
 
-Login login_of(const Request& request) { return {request.caller.user}; }
+Login login_of(const Request& request) {
+  return {request.caller.user, request.peer_host, request.user_agent, true};
+}
 
 std::optional<VhostInfo> find_vhost(Context& context, const std::string& vhost) {
   if (vhost.empty()) return std::nullopt;  // As a scope, it would mean all vhosts.

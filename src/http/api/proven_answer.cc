@@ -8,7 +8,6 @@
 namespace tarry::http {
 namespace {
 
-/// These parts of the API store nothing, and operators need them while the cluster cannot confirm.
 constexpr std::array<std::string_view, 5> kPartsOfTheProcess = {"auth", "backup", "cluster",
                                                                 "connections", "drain"};
 
@@ -39,9 +38,13 @@ class ProvenSink final : public Responder::Sink {
 
 }  // namespace
 
+bool is_about_the_process(const Request& request) {
+  return std::ranges::count(kPartsOfTheProcess, request.segments.at(1)) > 0;
+}
+
 Responder prove_lead_first(LeadCheck& check, std::shared_ptr<Request> request,
                            Responder responder) {
-  if (std::ranges::count(kPartsOfTheProcess, request->segments.at(1)) > 0) return responder;
+  if (is_about_the_process(*request)) return responder;
   return Responder(std::make_shared<ProvenSink>(check, std::move(request), std::move(responder)));
 }
 

@@ -65,13 +65,24 @@ std::optional<Response> unwrap_form(Request& request) {
   return std::nullopt;
 }
 
+/// Notes how many objects each section has. The error is the 400.
+std::optional<Response> count_sections(Request& request) {
+  const auto body = body_object(request);
+  if (!body) return body.error();
+  for (const auto& section : body->items()) {
+    if (section.value().is_array() && !section.value().empty())
+      request.summary[section.key()] = section.value().size();
+  }
+  return std::nullopt;
+}
+
 /// 204, or 200 with what was left out and why.
 void import_definitions(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const std::string vhost = request->captures.empty() ? "" : request->capture(0);
   if (!request->captures.empty() && !vhost_exists(context, vhost))
     return responder.send(Response::not_found());
   if (auto refusal = unwrap_form(*request)) return responder.send(std::move(*refusal));
-  if (auto body = body_object(*request); !body) return responder.send(body.error());
+  if (auto refusal = count_sections(*request)) return responder.send(std::move(*refusal));
   context.broker.definitions->import_json(
       vhost, std::move(request->body), answer_by(responder, [](const ImportReport& report) {
         if (report.skipped.empty()) return Response::no_content();

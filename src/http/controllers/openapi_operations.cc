@@ -26,6 +26,8 @@ constexpr ApiOperation kOperations[] = {
     {Method::get, "/api/logs", "Broker",
      "Lists the latest log lines, or the lines after line number `after`",
      "after count level category format"},
+    {Method::get, "/api/audit", "Broker", "Lists who changed what, the newest entry first",
+     "vhost kind name user action limit before"},
     {Method::post, "/api/backup", "Broker", "Starts a backup of the running broker", "",
      "directory: string", "202 409"},
     {Method::get, "/api/backup", "Broker", "Shows the progress of the latest backup"},

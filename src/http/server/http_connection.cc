@@ -291,6 +291,7 @@ void HttpConnection::on_head(error_code ec) {
   request_->content_type = field(message, "Content-Type");
   request_->close_reason = field(message, "X-Reason");
   request_->scope_vhost = field(message, "X-Vhost");
+  request_->user_agent = field(message, "User-Agent");
   request_->peer_host = peer_host_;
   request_->peer_loopback = peer_loopback_;
   request_->via_node = via_node_;

@@ -41,12 +41,13 @@ struct Request {
   std::vector<std::string> captures;  // values of the pattern's {}, in order
   std::string host, origin, fetch_site, authorization, content_type, close_reason,
       scope_vhost;  // header fields: ..., X-Reason, X-Vhost
-  std::string peer_host;
+  std::string user_agent, peer_host;
   bool peer_loopback = false;
   std::string via_node;       // the follower that passed the connection on, or ""
   bool may_be_large = false;  // its route's word: the body may have body_bytes_max
   Caller caller;
   std::string body;
+  Json summary;  // A handler may describe a large body here, for the audit record.
   /// What the request uses up until it is answered, even if its client has left.
   std::vector<std::shared_ptr<void>> held;
 

@@ -1,0 +1,46 @@
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "tarrymq/broker/management.h"
+
+namespace tarry {
+
+/// A change that has succeeded. The values may hold secrets, which the record leaves out.
+struct AuditEvent {
+  Login by;
+  std::string action, kind, vhost, name;
+  std::string text;  // Says what the user did, as in "purged #", where # stands for the messages.
+  std::optional<uint64_t> count{};
+  nlohmann::json old_value{}, new_value{};
+};
+
+/// An empty text matches everything.
+struct AuditQuery {
+  std::string vhost, kind, name, user, action;
+  uint64_t before = UINT64_MAX;  // an id
+  size_t limit = 100;
+  std::optional<std::string> reader{};  // Only what this user may see without a tag is listed.
+};
+
+/// The record of who changed what. The broker itself adds what happens to queues, exchanges and
+/// bindings, and the HTTP API adds the rest.
+class AuditOperations {
+ public:
+  virtual ~AuditOperations() = default;
+  /// Logs and keeps the events. `then` runs once they are durable, or at once if that has to wait
+  /// for room on the disk.
+  virtual void record(std::vector<AuditEvent> events, std::function<void()> then) = 0;
+  /// Returns the entries as the HTTP API shows them, the newest first.
+  virtual std::vector<nlohmann::json> list(const AuditQuery& query) = 0;
+};
+
+/// Returns the value without passwords, hashes, tokens and the credentials in URIs.
+nlohmann::json without_secrets(nlohmann::json value);
+
+}  // namespace tarry

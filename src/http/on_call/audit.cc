@@ -1,0 +1,47 @@
+// Lists who changed what.
+#include "tarrymq/broker/management/audit.h"
+
+#include "http/api/common.h"
+
+namespace tarry::http {
+namespace {
+
+Response list_audit(Context& context, const Request& request) {
+  AuditQuery query;
+  const std::map<std::string, std::string*> texts{{"vhost", &query.vhost},
+                                                  {"kind", &query.kind},
+                                                  {"name", &query.name},
+                                                  {"user", &query.user},
+                                                  {"action", &query.action}};
+  for (const auto& [key, value] : request.query) {
+    if (const auto known = texts.find(key); known != texts.end()) {
+      *known->second = value;
+    } else if (key != "limit" && key != "before") {
+      return Response::bad_request("unknown query parameter '" + key +
+                                   "': expected vhost, kind, name, user, action, limit or before");
+    }
+  }
+  const auto limit = query_integer(request, "limit", query.limit, 1, 500);
+  const auto before = query_integer(request, "before", query.before, 0, UINT64_MAX);
+  if (!limit || !before) return Response::bad_request(!limit ? limit.error() : before.error());
+  query.limit = *limit + 1;  // The extra entry shows whether there is another page.
+  query.before = *before;
+  if (!request.caller.administrator()) query.reader = request.caller.user;
+  Json::array_t items;
+  if (context.broker.audit) items = context.broker.audit->list(query);
+  Json next;
+  if (items.size() > *limit) {
+    items.pop_back();
+    next = items.back()["id"];
+  }
+  return Response::json({{"items", std::move(items)}, {"next", std::move(next)}});
+}
+
+}  // namespace
+
+void add_audit_routes(Router& router, Context& context) {
+  router.add_direct(Method::get, "/api/audit", Access::management, Work::listing,
+                    bound(context, list_audit));
+}
+
+}  // namespace tarry::http
