@@ -48,6 +48,20 @@ TEST(DueHistogramTest, Rule37_ThePlaceOfEachRankAgreesWithASortedList) {
   EXPECT_LE(histogram.rows(20).size(), 20u);
 }
 
+TEST(DueHistogramTest, RowsHaveARoundWidth) {
+  for (const auto& [span_ms, width_ms] : {std::pair<uint64_t, uint64_t>{40, 1},
+                                          {45'000, 1000},
+                                          {3'000'000, 60'000},
+                                          {7'200'000, 300'000},
+                                          {40 * 86'400'000ull, 86'400'000}}) {
+    DueHistogram histogram;
+    for (uint64_t i = 0; i < 10'000; ++i) histogram.add(1'700'000'000'123 + span_ms * i / 10'000);
+    const DueHistogram::Row row = histogram.rows(60).at(0);
+    EXPECT_EQ(row.to_ms - row.from_ms, width_ms);
+    EXPECT_EQ(row.from_ms % width_ms, 0u);
+  }
+}
+
 TEST(DueHistogramTest, BucketsStayFewAndAreFineAgainOnceNothingWaits) {
   DueHistogram histogram;
   for (uint64_t i = 0; i < 100'000; ++i) histogram.add(i * 10);
