@@ -55,7 +55,8 @@ size_t encoded_size(const HeaderEntries& entries, size_t text_bytes_max = SIZE_M
 
 bool is_set_by_broker(std::string_view name) {
   return name == kErrorHeader || name == kHistoryHeader || name == kCountHeader ||
-         name.starts_with(kFirstDeathPrefix) || name.starts_with(kLastDeathPrefix);
+         name == kAttemptsHeader || name.starts_with(kFirstDeathPrefix) ||
+         name.starts_with(kLastDeathPrefix);
 }
 
 /// Makes the headers that the broker sets fit into a number of bytes. Each step does nothing once
@@ -67,6 +68,7 @@ class BrokerHeaders {
 
   void fit_into(size_t room) {
     room_ = room;
+    drop(kAttemptsHeader);
     cut_error_text(kUsefulTextBytes);
     drop_oldest_deaths();
     cut_error_text(1);

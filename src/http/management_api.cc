@@ -103,6 +103,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
       lists_(settings.listings_max),
       scrapes_(settings.listings_max),
       gets_(settings.listings_max),
+      searches_(settings.listings_max),
       connections_max_(settings.connections_max),
       lead_check_(settings.lead_check) {
   if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
@@ -118,6 +119,8 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_message_routes(router_, context_);
   add_delayed_routes(router_, context_);
   add_redrive_routes(router_, context_);
+  add_failure_routes(router_, context_);
+  add_search_routes(router_, context_);
   add_retry_routes(router_, context_);
   add_flow_routes(router_, context_);
   add_retry_rule_routes(router_, context_);
@@ -247,6 +250,8 @@ Places* ManagementApi::places_for(Work work) {
       return &scrapes_;
     case Work::taking:
       return &gets_;
+    case Work::searching:
+      return &searches_;
     case Work::exporting:
       return &exports_;
     default:

@@ -75,6 +75,8 @@ void apply_memory_budget(const MemoryBudget& budget) {
   process_memory.read_windows.set_size(limit / 16);
   process_memory.unacknowledged.set_size(limit / 4);
   process_memory.deduplication.set_size(limit / 8);
+  process_memory.attempts.set_size(limit / 16);
+  process_memory.causes.set_size(limit / 32);
   process_memory.unfinished.set_size(budget.unfinished_bytes);
   connection_memory.set_limit(limit);
   process_memory.definitions.set_size(limit);

@@ -84,6 +84,12 @@ class ActorHandle final : public QueueHandle {
                   std::function<void(WaitingOutcome)> done) override {
     tell<&QueueActor::park_given>(std::move(messages), std::move(done));
   }
+  void count_causes(std::function<void(CauseCensus)> done) override {
+    tell<&QueueActor::count_causes>(std::move(done));
+  }
+  void search(SearchQuery query, std::function<void(SearchResult)> done) override {
+    tell<&QueueActor::search>(std::move(query), std::move(done));
+  }
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) override {
     tell<&QueueActor::list_groups>(std::move(query), std::move(done));
   }

@@ -78,6 +78,8 @@ void Intake::publish(const PublishRequest& request) {
   }
 
   lanes_.note_priority(*lane, request.priority);
+  if (request.hops > 0) [[unlikely]]
+    lanes_.note_letter();
   if (request.origin) [[unlikely]] {
     // A crash loses a transient message in any case.
     if (request.persistent) lanes_.note_arrival(*lane, *position, *request.origin);

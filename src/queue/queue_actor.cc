@@ -4,7 +4,9 @@
 #include <tuple>
 #include <utility>
 
+#include "queue/jobs/cause_count.h"
 #include "queue/jobs/group_jobs.h"
+#include "queue/jobs/message_search.h"
 #include "queue/jobs/redriving.h"
 #include "queue/jobs/waiting_action.h"
 #include "queue/jobs/waiting_listing.h"
@@ -191,6 +193,16 @@ void QueueActor::park_given(std::span<const GivenMessage> messages,
                             std::function<void(WaitingOutcome)> done) {
   if (queue_.gone()) return done(gone_answer<WaitingOutcome>(queue_));
   park_given_messages(parts(), messages, std::move(done));
+}
+
+void QueueActor::count_causes(std::function<void(CauseCensus)> done) {
+  if (queue_.gone()) return done(gone_answer<CauseCensus>(queue_));
+  start_cause_count(parts(), std::move(done));
+}
+
+void QueueActor::search(SearchQuery query, std::function<void(SearchResult)> done) {
+  if (queue_.gone()) return done(gone_answer<SearchResult>(queue_));
+  start_search(parts(), std::move(query), std::move(done));
 }
 
 void QueueActor::list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) {

@@ -12,8 +12,7 @@
 #include "queue/figure_publisher.h"
 #include "queue/intake.h"
 #include "queue/queue_parts.h"
-#include "tarrymq/queue/redrive.h"
-#include "tarrymq/queue/waiting.h"
+#include "tarrymq/queue/failures.h"
 
 namespace tarry {
 
@@ -71,6 +70,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done);
   void act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done);
   void park_given(std::span<const GivenMessage> messages, std::function<void(WaitingOutcome)> done);
+  void count_causes(std::function<void(CauseCensus)> done);
+  void search(SearchQuery query, std::function<void(SearchResult)> done);
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);
   void purge_group(std::string key, std::function<void(GroupAnswer)> done);
   void close_breakers();

@@ -20,6 +20,7 @@ void QueueActor::on_turn_end() {
   work_.begin_turn(queue_.counts[Figure::published]);
   if (queue_.serves_delayed_exchange()) park_delayed_messages(queue_, lanes_, waiting_);
   retries_.begin_turn();
+  settlement_.begin_turn();
 
   // 2. Serve clients. A consume-ok has to precede the first delivery. A client that has cancelled
   // the last consumer of an auto-delete queue expects the queue to be gone with the cancel-ok.
@@ -49,8 +50,10 @@ void QueueActor::on_turn_end() {
   if (flow_) [[unlikely]]
     flow_->end_turn(message_count() + settlement_.unacked());
   expiry_.set_timer();
-  if (message_count() + settlement_.unacked() + dead_letters_.count() + jobs_.move_count() == 0)
+  if (message_count() + settlement_.unacked() + dead_letters_.count() + jobs_.move_count() == 0) {
     lanes_.note_empty();
+    jobs_.note_empty();
+  }
   figures_.publish(parts());
 }
 

@@ -20,6 +20,9 @@ inline constexpr uint16_t content_type = 1 << 15, content_encoding = 1 << 14, he
                           cluster_id = 1 << 2;
 }  // namespace property_flag
 
+/// The header in which a dead letter carries its latest attempts (retry-spec 47).
+inline constexpr std::string_view kAttemptsHeader = "x-tarry-attempts";
+
 /// A content header's payload looked at in place: class 60, weight, body size, flags, property
 /// list. All views borrow the payload. Made by parse(), which walks everything once and checks it,
 /// the header table included.

@@ -32,8 +32,8 @@ struct Management {
   std::shared_ptr<class RetryOperations> retries;
   std::shared_ptr<class RetryRuleOperations> retry_rules;
   std::shared_ptr<class FlowOperations> flows;
-  std::shared_ptr<class AuditOperations> audit{};
-  std::shared_ptr<class FailureOperations> failures{};
+  std::shared_ptr<class AuditOperations> audit;
+  std::shared_ptr<class FailureOperations> failures;
 };
 
 }  // namespace tarry

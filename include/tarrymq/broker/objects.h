@@ -110,9 +110,10 @@ struct RedriveRequest {
   std::string target;             // queue; "": the one that each died in last
   std::optional<uint64_t> limit;  // >= 1
   std::optional<double> rate;     // messages a second, above 0
-  RedriveFilter filter;
+  MessageFilter filter;
   bool reset_budget = true;
   bool dry_run = false;
+  bool discard = false;  // drop the matches; the answer comes at the end, as for a dry run
 };
 struct RedriveStarted {
   uint64_t id = 0;  // 0: a dry run

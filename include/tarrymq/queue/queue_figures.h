@@ -155,6 +155,7 @@ class QueueFigures {
   std::atomic<bool> limits_bytes{false};         // max-length-bytes is set.
   std::atomic<bool> retry_enabled{false};
   std::atomic<bool> has_flow{false};             // It has flow settings or a pause.
+  std::atomic<bool> may_hold_letters{false};     // It has had one since it was last empty.
   std::atomic<bool> gone{false};                 // The queue has been deleted.
 
  private:

@@ -19,10 +19,13 @@ namespace tarry {
 
 class Shard;
 enum class DeadLetterResult : uint8_t;
+struct CauseCensus;
 struct GivenMessage;
 struct RedriveEvents;
 struct RedriveOrder;
 struct RedriveProgress;
+struct SearchQuery;
+struct SearchResult;
 struct WaitingOrder;
 struct WaitingOutcome;
 struct WaitingPage;
@@ -103,6 +106,10 @@ class QueueHandle {
   /// Answers when the messages are durable. If the outcome has an error, none of them was stored.
   virtual void park_given(std::vector<GivenMessage> messages,
                           std::function<void(WaitingOutcome)> done) = 0;
+
+  // failures.h describes the arguments of these two. They change nothing.
+  virtual void count_causes(std::function<void(CauseCensus)> done) = 0;
+  virtual void search(SearchQuery query, std::function<void(SearchResult)> done) = 0;
 
   // flow.h describes the arguments of these three.
   virtual void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) = 0;

@@ -51,6 +51,7 @@ struct ConsumeRequest {
   bool channel_limited = false;  // Each delivery needs a credit from QueueHandle::grant.
   std::string description;       // Names the connection and the channel in listings.
   std::string arguments{};       // The encoded field table, for listings. It may be empty.
+  std::string name{};            // Names the consumer in the history of a failed message.
 };
 
 /// How a delivery ends.

@@ -8,18 +8,13 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/queue/message_filter.h"
 #include "tarrymq/storage/record.h"
 
 namespace tarry {
 
 // Dead letters moved back by their queue (retry-spec 38). The queue finds and moves them; the
 // broker keeps the order durably, starts it again after a restart, and shows it.
-
-struct RedriveFilter {
-  std::string reason{}, queue{};       // of the newest entry of x-death; "": any
-  std::string header{};                // "": none. It must be there,
-  std::optional<std::string> value{};  // ... with this value as text
-};
 
 /// Says how many messages a redrive has found and where they lie. It moves no others, so a restart
 /// continues with the same set, the limit holds, and a message that dies again is not moved twice.
@@ -44,10 +39,11 @@ struct RedriveOrder {
   std::string target{};  // queue; "": the one that each died in last
   std::optional<uint64_t> limit{};
   std::optional<double> rate{};  // messages a second, above 0
-  RedriveFilter filter{};
+  MessageFilter filter{};
   bool reset_budget = true;           // false: the counter of its last delivery goes along
   bool dry_run = false;               // find, and move nothing
   std::optional<RedrivePlan> plan{};  // found before a restart: go on
+  bool discard = false;               // drop the matches instead of moving them
 };
 
 /// Written by the queue's shard, read anywhere.

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/queue/message_filter.h"
 #include "tarrymq/retry/due_histogram.h"
 #include "tarrymq/runtime/body.h"
 
@@ -72,20 +73,9 @@ struct WaitingPage {
   std::optional<PeerError> error;  // then there is no page
 };
 
-/// All that is set must hold.
-struct WaitingFilter {
-  std::optional<std::string> exchange, routing_key;
-  std::optional<std::string> error;              // a part of the last error text
-  std::string header;                            // "": none. It must be there,
-  std::optional<std::string> value;              // ... with this value as text
-  std::optional<uint64_t> count_min, count_max;  // delivery_count
-  std::optional<uint64_t> due_before_ms, due_after_ms;
-  std::optional<bool> halted;
-  std::optional<std::string> group;  // the key, as the queue groups its messages at present
-};
-
 enum class WaitingAct : uint8_t {
   redeliver,
+  postpone,
   dead_letter,
   drop,
   retime,  // the queue's own: its message-ttl has changed (retry-spec 26)
@@ -95,16 +85,19 @@ enum class WaitingAct : uint8_t {
 struct WaitingOrder {
   WaitingAct act = WaitingAct::redeliver;
   std::vector<std::string> ids{};  // these; else
-  std::optional<WaitingFilter>
+  std::optional<MessageFilter>
       filter{};  // ... those that match, of what waits at the call; else all of that
+  std::optional<double> rate{};  // redeliver: at most this many a second come due early
+  bool reset_budget = false;     // redeliver: the counter starts from 0 again
+  uint32_t delay_ms = 0;         // postpone: none of them is due before this has passed
 };
 
 /// Answered once what was done is durable. What a crash leaves undone before that still waits.
 struct WaitingOutcome {
   uint64_t affected = 0;
   uint64_t failed = 0;  // dead_letter: no target took them; they still wait
-  std::string reason;   // why
-  std::optional<PeerError> error;
+  std::string reason{};  // why
+  std::optional<PeerError> error{};
 };
 
 /// A message that waited elsewhere and goes on waiting here (a move from another broker's wait

@@ -37,6 +37,8 @@ struct ProcessMemory {
   std::atomic<MemoryLevel> level{MemoryLevel::normal};
   MemoryPool read_windows, unacknowledged, deduplication, definitions;
   MemoryPool unfinished;  // messages and transactions
+  MemoryPool attempts;    // where the histories of failed messages are
+  MemoryPool causes;      // what has been counted of failed messages
 
   bool reached(MemoryLevel wanted) const { return level.load(std::memory_order_relaxed) >= wanted; }
 };

@@ -331,6 +331,7 @@ class MessageLog {
   void hand_over_all();
 
  private:
+  friend class FailureLog;
   MessageLog();
   std::unique_ptr<LogState> state_;
   uint64_t fresh_count_ = 0;

@@ -12,6 +12,7 @@
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry {
 
@@ -31,6 +32,22 @@ std::shared_ptr<RetryRuleOperations> make_retry_rule_manager(Core& core);
 std::shared_ptr<FlowOperations> make_flow_manager(Core& core);
 /// It also sets Core::audit.
 std::shared_ptr<AuditOperations> make_audit_manager(Core& core);
+std::shared_ptr<FailureOperations> make_failure_manager(Core& core, RetryOperations& retries);
+
+/// Reads the payloads that are in files, from message `next` on, and then answers. Only a shard may
+/// call it.
+template <class Page>
+void read_body_files(const std::shared_ptr<Page>& page, size_t next, const Answer<Page>& answer) {
+  while (next < page->messages.size() && !page->messages[next].body_file) ++next;
+  if (next == page->messages.size()) return answer(std::move(*page));
+  auto& message = page->messages[next];
+  const auto file = std::move(message.body_file);
+  file->read(*Shard::current(), 0, message.body.size(), [page, next, answer](BodyFile::Read read) {
+    if (!read.failure.empty()) return answer(PeerError::soft(506, read.failure));
+    page->messages[next].body = std::move(read.bytes);
+    read_body_files(page, next + 1, answer);
+  });
+}
 
 /// Does what UserOperations::put does. Only the import at the start may replace a protected user.
 void store_user(Core& core, UserInfo info, const std::optional<std::string>& password,

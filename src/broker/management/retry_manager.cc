@@ -57,20 +57,6 @@ void apply_effective(Core& core, QueueHandle& handle) {
   handle.apply(std::move(settings));
 }
 
-/// Reads the payloads that are in files, from message `next` on, and then answers.
-void read_body_files(const std::shared_ptr<WaitingPage>& page, size_t next,
-                     const Answer<WaitingPage>& answer) {
-  while (next < page->messages.size() && !page->messages[next].body_file) ++next;
-  if (next == page->messages.size()) return answer(std::move(*page));
-  WaitingMessage& message = page->messages[next];
-  const auto file = std::move(message.body_file);
-  file->read(*Shard::current(), 0, message.body.size(), [page, next, answer](BodyFile::Read read) {
-    if (!read.failure.empty()) return answer(PeerError::soft(506, read.failure));
-    page->messages[next].body = std::move(read.bytes);
-    read_body_files(page, next + 1, answer);
-  });
-}
-
 /// Checks each message as if it were published with the exchange and routing key that its consumer
 /// will see, and removes what the consumer must not see.
 Result<void, PeerError> check_given(Core& core, const Login& login, const std::string& vhost_name,

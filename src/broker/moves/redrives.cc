@@ -1,9 +1,12 @@
 #include "broker/moves/redrives.h"
 
+#include <algorithm>
+#include <array>
 #include <shared_mutex>
 
 #include "broker/core.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/log.h"
@@ -13,6 +16,7 @@ namespace {
 
 constexpr size_t kEndedMax = 100;  // that are still shown
 constexpr const char* kRunning = "running";
+constexpr std::array<std::string_view, 4> kFirstFilterKeys{"reason", "queue", "header", "value"};
 
 const char* state_name(RedriveEnd end) {
   switch (end) {
@@ -36,6 +40,28 @@ uint64_t stored_number(const FieldTable& table, std::string_view name) {
   return value ? static_cast<uint64_t>(std::max<int64_t>(value->integer().value_or(0), 0)) : 0;
 }
 
+/// The other keys of a filter came with storage format 7, and are in the table "filter".
+bool has_own_field(std::string_view key) { return std::ranges::count(kFirstFilterKeys, key) > 0; }
+
+Result<MessageFilter, std::string> stored_filter(const FieldTable& table) {
+  FilterTerms terms;
+  if (const FieldValue* more = table.find("filter"); more && more->table()) {
+    for (const auto& [key, value] : more->table()->entries)
+      terms.emplace_back(key, value.text() ? *value.text() : std::string());
+  }
+  auto filter = MessageFilter::parse(terms);
+  if (!filter) return filter;
+  // Earlier releases stored "" for a condition that was not set, and had no limit of length.
+  const auto read = [&](const char* name, std::optional<std::string>& out) {
+    if (std::string text = stored_text(table, name); !text.empty()) out = std::move(text);
+  };
+  read("reason_filter", filter->reason);
+  read("queue_filter", filter->queue);
+  read("header_filter", filter->header);
+  if (table.find("value_filter")) filter->value = stored_text(table, "value_filter");
+  return filter;
+}
+
 FieldTable to_table(const RedriveInfo& info, QueueId queue,
                     const std::optional<RedrivePlan>& plan) {
   FieldTable t;
@@ -49,10 +75,15 @@ FieldTable to_table(const RedriveInfo& info, QueueId queue,
   t.set("target", FieldValue::text(request.target));
   if (request.limit) number("limit", *request.limit);
   if (request.rate) t.set("rate", FieldValue{'d', *request.rate});
-  t.set("reason_filter", FieldValue::text(request.filter.reason));
-  t.set("queue_filter", FieldValue::text(request.filter.queue));
-  t.set("header_filter", FieldValue::text(request.filter.header));
-  if (request.filter.value) t.set("value_filter", FieldValue::text(*request.filter.value));
+  FieldTable more;
+  for (auto& [key, value] : request.filter.terms()) {
+    if (has_own_field(key)) {
+      t.set(key + "_filter", FieldValue::text(std::move(value)));
+    } else {
+      more.entries.emplace_back(key, FieldValue::text(std::move(value)));
+    }
+  }
+  if (!more.entries.empty()) t.set("filter", FieldValue::table(std::move(more)));
   t.set("reset_budget", FieldValue::boolean(request.reset_budget));
   if (plan) t.set("plan", FieldValue::text(plan->text()));
   t.set("state", FieldValue::text(info.state));
@@ -75,6 +106,7 @@ RedriveOrder order_of(uint64_t id, const RedriveRequest& request) {
   order.filter = request.filter;
   order.reset_budget = request.reset_budget;
   order.dry_run = request.dry_run;
+  order.discard = request.discard;
   return order;
 }
 
@@ -118,9 +150,10 @@ Result<void, std::string> Redrives::restore(const std::string& id_text, const Fi
   if (table.find("limit")) info.request.limit = stored_number(table, "limit");
   if (const FieldValue* rate = table.find("rate"); rate && rate->type == 'd')
     info.request.rate = std::get<double>(rate->value);
-  info.request.filter = {stored_text(table, "reason_filter"), stored_text(table, "queue_filter"),
-                         stored_text(table, "header_filter"), std::nullopt};
-  if (table.find("value_filter")) info.request.filter.value = stored_text(table, "value_filter");
+  auto filter = stored_filter(table);
+  if (!filter)
+    return "the redrive " + id_text + " has a filter that cannot be read: " + filter.error();
+  info.request.filter = std::move(*filter);
   if (const FieldValue* reset = table.find("reset_budget"))
     info.request.reset_budget = reset->boolean().value_or(true);
   if (table.find("plan")) {
@@ -174,7 +207,14 @@ void Redrives::resume() {
 
 void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
                      Answer<RedriveStarted> answer) {
-  if (request.dry_run) return count(std::move(queue), std::move(request), std::move(answer));
+  if (request.dry_run || request.discard)
+    return count(std::move(queue), std::move(request), std::move(answer));
+  const auto is_first = [](const auto& term) { return has_own_field(term.first); };
+  if (!std::ranges::all_of(request.filter.terms(), is_first)) {
+    if (auto allowed = check_format(core_, kRedriveFilterFormat, "redrives with such a filter");
+        !allowed)
+      return answer(allowed.error());
+  }
   Entry entry;
   entry.info.vhost = queue->identity.vhost;
   entry.info.queue = queue->identity.name;

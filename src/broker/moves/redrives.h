@@ -56,6 +56,7 @@ class Redrives {
   void ended(uint64_t id, const std::string& state, std::string reason);
   void end_stored(uint64_t id);
   void forget_old();
+  /// Runs a dry run or a discarding, which are not stored.
   void count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
              Answer<RedriveStarted> answer);
 

@@ -73,25 +73,16 @@ constexpr KnownField kPolicyFields[] = {
     {"pattern", 'S'}, {"apply_to", 'S'}, {"priority", 'l'}, {"definition", 'F'}};
 constexpr KnownField kParameterFields[] = {{"value", 'S'}};
 constexpr std::string_view kRedriveStates[] = {"running", "completed", "stopped", "cancelled"};
-constexpr KnownField kRedriveFields[] = {{"vhost", 'S'},
-                                         {"queue", 'S'},
-                                         {"queue_id", 'l'},
-                                         {"target", 'S'},
-                                         {"limit", 'l'},
-                                         {"rate", 'd'},
-                                         {"reason_filter", 'S'},
-                                         {"queue_filter", 'S'},
-                                         {"header_filter", 'S'},
-                                         {"value_filter", 'S'},
-                                         {"reset_budget", 't'},
-                                         {"plan", 'S'},
-                                         {"state", 'S', {}, kRedriveStates},
-                                         {"reason", 'S'},
-                                         {"started_ms", 'l'},
-                                         {"finished_ms", 'l'},
-                                         {"matched", 'l'},
-                                         {"moved", 'l'},
-                                         {"skipped", 'l'},
+constexpr KnownField kRedriveFields[] = {{"vhost", 'S'},         {"queue", 'S'},
+                                         {"queue_id", 'l'},      {"target", 'S'},
+                                         {"limit", 'l'},         {"rate", 'd'},
+                                         {"reason_filter", 'S'}, {"queue_filter", 'S'},
+                                         {"header_filter", 'S'}, {"filter", 'F'},
+                                         {"value_filter", 'S'},  {"reset_budget", 't'},
+                                         {"plan", 'S'},          {"state", 'S', {}, kRedriveStates},
+                                         {"reason", 'S'},        {"started_ms", 'l'},
+                                         {"finished_ms", 'l'},   {"matched", 'l'},
+                                         {"moved", 'l'},         {"skipped", 'l'},
                                          {"failed", 'l'}};
 
 std::span<const KnownField> known_fields(Kind kind) {

@@ -60,7 +60,7 @@ class ManagementApi final : public Api {
   Router router_;
   std::unique_ptr<SecretLogin> secret_login_;  // null on a single node
   std::atomic<int64_t> next_sample_ns_{0};
-  Places lists_, scrapes_, gets_, exports_{1};
+  Places lists_, scrapes_, gets_, searches_, exports_{1};
   const size_t connections_max_;
   LeadCheck* const lead_check_;                                     // null on a single node
   const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
@@ -83,6 +83,8 @@ void add_queue_routes(Router& router, Context& context);
 void add_message_routes(Router& router, Context& context);
 void add_delayed_routes(Router& router, Context& context);
 void add_redrive_routes(Router& router, Context& context);
+void add_failure_routes(Router& router, Context& context);
+void add_search_routes(Router& router, Context& context);
 void add_retry_routes(Router& router, Context& context);
 void add_flow_routes(Router& router, Context& context);
 void add_retry_rule_routes(Router& router, Context& context);

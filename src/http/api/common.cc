@@ -50,6 +50,17 @@ std::optional<Response> refuse_shape(std::string_view text) {
 
 }  // namespace
 
+bool query_number(const Request& request, const char* key, uint64_t min, uint64_t max,
+                  std::optional<uint64_t>& out, std::string& error) {
+  const std::string* text = request.query_value(key);
+  if (text == nullptr) return true;
+  out = whole_number<uint64_t>(*text);
+  if (out && *out >= min && *out <= max) return true;
+  error = "'" + std::string(key) + "' must be an integer from " + std::to_string(min) + " to " +
+          std::to_string(max);
+  return false;
+}
+
 std::string utc_text(int64_t ms) {
   const auto seconds = static_cast<time_t>(ms / 1000);
   tm parts{};

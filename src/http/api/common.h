@@ -90,6 +90,11 @@ inline Answer<bool> created_or_updated(Responder responder) {
   });
 }
 
+/// Reads a parameter of the query into `out` if it is there. If it is wrong, this returns false,
+/// and `error` says what is allowed.
+bool query_number(const Request& request, const char* key, uint64_t min, uint64_t max,
+                  std::optional<uint64_t>& out, std::string& error);
+
 /// The body as an object, {} if empty. Nesting at most 64 deep. The error is the 400.
 Result<Json, Response> body_object(const Request& request);
 /// Reads fields of a body and remembers the first thing that is wrong. A missing field (or null)

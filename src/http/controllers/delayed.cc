@@ -1,13 +1,13 @@
 // What waits in a queue's companion: list, redeliver, dead-letter, drop, and park more (retry-spec
 // 37).
 #include "http/api/common.h"
+#include "http/json/filter_json.h"
 #include "http/json/message_json.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
-#include "tarrymq/queue/flow.h"
 #include "tarrymq/runtime/base64.h"
 
 namespace tarry::http {
@@ -26,45 +26,8 @@ bool only_known(const Json& object, std::initializer_list<std::string_view> know
 
 namespace {
 
-constexpr uint32_t kPayloadBytesDefault = 1024;
 constexpr size_t kParkedAtOnceMax = 1000;
 constexpr size_t kIdsMax = 10'000;
-
-/// Reads a parameter of the query into `out` if it is there. If it is wrong, this returns false,
-/// and `error` says what is allowed.
-bool query_number(const Request& request, const char* key, uint64_t min, uint64_t max,
-                  std::optional<uint64_t>& out, std::string& error) {
-  const std::string* text = request.query_value(key);
-  if (text == nullptr) return true;
-  out = whole_number<uint64_t>(*text);
-  if (out && *out >= min && *out <= max) return true;
-  error = "'" + std::string(key) + "' must be an integer from " + std::to_string(min) + " to " +
-          std::to_string(max);
-  return false;
-}
-
-ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
-  if (message.body.size() < message.body_bytes) drop_cut_character(message.body);
-  GotMessage got;
-  got.exchange = message.exchange;
-  got.routing_key = message.routing_key;
-  got.header = std::move(message.header);
-  got.body = std::move(message.body);
-  ShownMessage shown = shown_message(std::move(got), false, std::nullopt);
-  Json& out = shown.fields;
-  out.erase("redelivered");
-  out.erase("message_count");
-  out["payload_bytes"] = message.body_bytes;
-  out["id"] = message.id;
-  out["due_at"] = message.halted ? Json() : Json(day.from_broker_ms(message.due_ms));
-  out["halted"] = message.halted;
-  out["expires"] = message.expires;
-  out["rejected_at"] = day.from_broker_ms(message.rejected_ms);
-  out["attempt"] = message.delivery_count;  // the how many-th retry it waits for
-  out["delivery_count"] = message.delivery_count;
-  out["last_error"] = message.last_error.empty() ? Json() : Json(message.last_error);
-  return shown;
-}
 
 Json instant_json(const std::optional<uint64_t>& ms, TimeOfDay day) {
   return ms ? Json(day.from_broker_ms(*ms)) : Json();
@@ -190,46 +153,8 @@ std::optional<WaitingAct> act_of(const std::string& name) {
   return std::nullopt;
 }
 
-WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader& outer) {
-  WaitingFilter filter;
-  const auto is_unset = [](const Json& condition) { return condition.is_null(); };
-  if (!object.is_object() || std::all_of(object.begin(), object.end(), is_unset)) {
-    outer.fail(
-        "'filter' must be an object with at least one condition; to select all messages, use "
-        "{\"all\": true}");
-    return filter;
-  }
-  if (!only_known(object,
-                  {"exchange", "routing_key", "error", "header", "value", "delivery_count_min",
-                   "delivery_count_max", "due_before", "due_after", "halted", "group"},
-                  "'filter'", outer)) {
-    return filter;
-  }
-  BodyReader reader(object);
-  filter.exchange = reader.optional_text("exchange");
-  filter.routing_key = reader.optional_text("routing_key");
-  filter.error = reader.optional_text("error");
-  filter.header = reader.text("header");
-  filter.value = text_or_number(object, "value", reader);
-  if (reader.has("halted")) filter.halted = reader.flag("halted", false);
-  filter.group = text_or_number(object, "group", reader);
-  if (filter.group && (filter.group->empty() || filter.group->size() > kGroupKeyBytesMax))
-    reader.fail("'group' must have 1 to 255 bytes");
-  const auto number = [&](const char* key, std::optional<uint64_t>& out) {
-    if (reader.has(key)) out = static_cast<uint64_t>(reader.integer(key, 0, 0, INT64_MAX));
-  };
-  number("delivery_count_min", filter.count_min);
-  number("delivery_count_max", filter.count_max);
-  number("due_before", filter.due_before_ms);
-  number("due_after", filter.due_after_ms);
-  if (filter.due_before_ms) filter.due_before_ms = day.to_broker_ms(*filter.due_before_ms);
-  if (filter.due_after_ms) filter.due_after_ms = day.to_broker_ms(*filter.due_after_ms);
-  if (filter.value && filter.header.empty()) reader.fail("'value' requires 'header'");
-  if (reader.reason()) outer.fail("filter: " + *reader.reason());
-  return filter;
-}
-
-WaitingOrder read_order(const Json& body, TimeOfDay day, BodyReader& reader) {
+WaitingOrder read_order(Context& context, BodyReader& reader) {
+  const Json& body = reader.body();
   WaitingOrder order;
   if (!only_known(body, {"ids", "filter", "all"}, "the body", reader)) return order;
   const bool all = reader.flag("all", false);
@@ -241,7 +166,11 @@ WaitingOrder read_order(const Json& body, TimeOfDay day, BodyReader& reader) {
         "and {\"all\": true}");
     return order;
   }
-  if (body.contains("filter")) order.filter = read_waiting_filter(body["filter"], day, reader);
+  if (body.contains("filter")) {
+    const FilterTerms terms = filter_terms(reader, true);
+    if (terms.empty()) reader.fail(kNoCondition);
+    order.filter = filter_of_terms(context, terms, reader);
+  }
   if (!body.contains("ids")) return order;
   const Json& ids = body["ids"];
   if (!ids.is_array() || ids.empty() || ids.size() > kIdsMax) {
@@ -267,7 +196,7 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
         "unknown action '" + request->capture(2) + "': expected redeliver, dead-letter or drop"));
   }
   BodyReader reader(*request);
-  WaitingOrder order = read_order(reader.body(), context.broker.node->time_of_day(), reader);
+  WaitingOrder order = read_order(context, reader);
   order.act = *act;
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.retries->act_on_waiting(login_of(*request), request->capture(0),

@@ -3,6 +3,11 @@
 namespace tarry::http {
 namespace {
 
+constexpr const char* kMessageQuery =
+    "state queue stored_in cause id error reason attempt_min attempt_max age_min age_max "
+    "failed_before failed_after due_before due_after message_id correlation_id header value body "
+    "text exchange routing_key group halted limit cursor payload_bytes format";
+
 // In the order of the document. An operation more in the router needs a line more here.
 constexpr ApiOperation kOperations[] = {
     {Method::get, "/api/overview", "Broker", "Shows versions, totals, rates and listeners",
@@ -216,6 +221,17 @@ constexpr ApiOperation kOperations[] = {
     {Method::post, "/api/queues/{vhost}/{queue}/redrive", "Retries",
      "Moves dead letters back to their original queue, or to another queue", "",
      "target limit rate filter reset_budget dry_run", "200 202"},
+    {Method::get, "/api/failures", "Failures", "Counts waiting messages and dead letters by cause",
+     "queue stored_in"},
+    {Method::get, "/api/failures/{vhost}", "Failures", "Counts the failures of a vhost by cause",
+     "queue stored_in"},
+    {Method::get, "/api/messages", "Failures",
+     "Lists, counts or exports the messages that match a filter", kMessageQuery},
+    {Method::get, "/api/messages/{vhost}", "Failures", "Does the same in one vhost", kMessageQuery},
+    {Method::post, "/api/messages/{vhost}/{action}", "Failures",
+     "Acts on the failed messages that match a filter; {action} is retry, postpone, dead-letter or "
+     "drop",
+     "", "filter all dry_run rate reset_budget delay", "200"},
     {Method::get, "/api/redrives", "Retries", "Lists redrives", "list"},
     {Method::get, "/api/redrives/{id}", "Retries", "Shows a redrive"},
     {Method::del, "/api/redrives/{id}", "Retries", "Cancels a redrive", "", "", "204"},

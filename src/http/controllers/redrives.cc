@@ -1,41 +1,16 @@
 // Redrives: dead letters back to where they died, or elsewhere (retry-spec 38).
 #include "http/api/common.h"
+#include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
+#include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/retries.h"
 
 namespace tarry::http {
 
-std::optional<std::string> text_or_number(const Json& object, const char* key, BodyReader& reader) {
-  const auto found = object.find(key);
-  if (found == object.end() || found->is_null()) return std::nullopt;
-  if (found->is_string()) return found->get<std::string>();
-  if (found->is_number_integer() || found->is_boolean()) return found->dump();
-  reader.fail("'" + std::string(key) + "' must be a string, an integer or a boolean");
-  return std::nullopt;
-}
-
 namespace {
 
-constexpr double kRateMax = 1'000'000;
-
-RedriveFilter read_redrive_filter(const Json& object, BodyReader& outer) {
-  RedriveFilter filter;
-  if (!object.is_object()) {
-    outer.fail("'filter' must be an object");
-    return filter;
-  }
-  if (!only_known(object, {"reason", "queue", "header", "value"}, "'filter'", outer)) return filter;
-  BodyReader reader(object);
-  filter.reason = reader.text("reason");
-  filter.queue = reader.text("queue");
-  filter.header = reader.text("header");
-  filter.value = text_or_number(object, "value", reader);
-  if (filter.value && filter.header.empty()) reader.fail("'value' requires 'header'");
-  if (reader.reason()) outer.fail("filter: " + *reader.reason());
-  return filter;
-}
-
-RedriveRequest read_redrive(const Json& body, BodyReader& reader) {
+RedriveRequest read_redrive(Context& context, BodyReader& reader) {
+  const Json& body = reader.body();
   RedriveRequest request;
   if (!only_known(body, {"target", "limit", "rate", "filter", "reset_budget", "dry_run"},
                   "the body", reader))
@@ -45,15 +20,8 @@ RedriveRequest read_redrive(const Json& body, BodyReader& reader) {
   if (request.target == "origin") request.target.clear();
   if (reader.has("limit"))
     request.limit = static_cast<uint64_t>(reader.integer("limit", 1, 1, INT64_MAX));
-  if (reader.has("rate")) {
-    const Json& rate = body["rate"];
-    if (rate.is_number() && rate.get<double>() > 0 && rate.get<double>() <= kRateMax)
-      request.rate = rate.get<double>();
-    else
-      reader.fail(
-          "'rate' must be a number of messages per second, greater than 0 and at most 1000000");
-  }
-  if (reader.has("filter")) request.filter = read_redrive_filter(body["filter"], reader);
+  request.rate = read_rate(reader);
+  request.filter = filter_of_terms(context, filter_terms(reader, true), reader);
   request.reset_budget = reader.flag("reset_budget", true);
   request.dry_run = reader.flag("dry_run", false);
   return request;
@@ -74,7 +42,7 @@ Response counted_response(const RedriveStarted& counted) {
 
 void start_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  RedriveRequest redrive = read_redrive(reader.body(), reader);
+  RedriveRequest redrive = read_redrive(context, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   const bool dry_run = redrive.dry_run;
   context.broker.retries->start_redrive(
@@ -85,21 +53,16 @@ void start_redrive(Context& context, std::shared_ptr<Request> request, Responder
       }));
 }
 
-Json redrive_json(const RedriveInfo& info) {
+Json redrive_json(Context& context, const RedriveInfo& info) {
   const RedriveRequest& request = info.request;
   const auto instant = [](uint64_t ms) { return ms == 0 ? Json() : Json(ms); };
-  Json filter = Json::object();
-  if (!request.filter.reason.empty()) filter["reason"] = request.filter.reason;
-  if (!request.filter.queue.empty()) filter["queue"] = request.filter.queue;
-  if (!request.filter.header.empty()) filter["header"] = request.filter.header;
-  if (request.filter.value) filter["value"] = *request.filter.value;
   return Json{{"id", info.id},
               {"vhost", info.vhost},
               {"queue", info.queue},
               {"target", request.target.empty() ? "origin" : request.target},
               {"limit", request.limit ? Json(*request.limit) : Json()},
               {"rate", request.rate ? Json(*request.rate) : Json()},
-              {"filter", std::move(filter)},
+              {"filter", filter_json(request.filter, context.broker.node->time_of_day())},
               {"reset_budget", request.reset_budget},
               {"state", info.state},
               {"matched", info.matched},
@@ -115,7 +78,7 @@ void list_redrives(Context& context, std::shared_ptr<Request> request, Responder
   VhostFilter visible(context, request->caller);
   Json::array_t list;
   for (const RedriveInfo& info : context.broker.retries->redrives()) {
-    if (visible(info.vhost)) list.push_back(redrive_json(info));
+    if (visible(info.vhost)) list.push_back(redrive_json(context, info));
   }
   responder.send(list_response(*request, list, "queue"));
 }
@@ -136,7 +99,7 @@ std::optional<RedriveInfo> find_redrive(Context& context, const Request& request
 
 void get_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (auto info = find_redrive(context, *request, responder))
-    responder.send(Response::json(redrive_json(*info)));
+    responder.send(Response::json(redrive_json(context, *info)));
 }
 
 void cancel_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {

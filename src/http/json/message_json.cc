@@ -105,6 +105,29 @@ ShownMessage shown_message(GotMessage message, bool base64, std::optional<uint64
           std::move(message.body), as_text};
 }
 
+ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
+  if (message.body.size() < message.body_bytes) drop_cut_character(message.body);
+  GotMessage got;
+  got.exchange = message.exchange;
+  got.routing_key = message.routing_key;
+  got.header = std::move(message.header);
+  got.body = std::move(message.body);
+  ShownMessage shown = shown_message(std::move(got), false, std::nullopt);
+  Json& out = shown.fields;
+  out.erase("redelivered");
+  out.erase("message_count");
+  out["payload_bytes"] = message.body_bytes;
+  out["id"] = message.id;
+  out["due_at"] = message.halted ? Json() : Json(day.from_broker_ms(message.due_ms));
+  out["halted"] = message.halted;
+  out["expires"] = message.expires;
+  out["rejected_at"] = day.from_broker_ms(message.rejected_ms);
+  out["attempt"] = message.delivery_count;  // the how many-th retry it waits for
+  out["delivery_count"] = message.delivery_count;
+  out["last_error"] = message.last_error.empty() ? Json() : Json(message.last_error);
+  return shown;
+}
+
 void drop_cut_character(std::string& text) {
   size_t at = text.size();
   for (size_t back = 0; back < 4 && at > 0; ++back) {
@@ -116,19 +139,19 @@ void drop_cut_character(std::string& text) {
   }
 }
 
-BodyWriter messages_writer(size_t count, std::function<ShownMessage(size_t)> show,
-                           std::string end) {
+BodyWriter messages_writer(size_t count, std::function<ShownMessage(size_t)> show, std::string end,
+                           char between) {
   // JSON may take six times as much. Base64 needs a multiple of three.
   constexpr size_t kPayloadBytesPerStep = 24 << 10;
-  return [count, show = std::move(show), end = std::move(end), next = size_t{0}, at = size_t{0},
-          message = std::optional<ShownMessage>()](std::string& text) mutable {
+  return [count, between, show = std::move(show), end = std::move(end), next = size_t{0},
+          at = size_t{0}, message = std::optional<ShownMessage>()](std::string& text) mutable {
     for (const size_t full = text.size() + kPieceBytes / 8; text.size() < full;) {
       if (!message && next == count) {
         text += end;
         return false;
       }
       if (!message) {
-        if (next > 0) text += ',';
+        if (next > 0) text += between;
         message = show(next++);
         at = 0;
         text += json_text(std::exchange(message->fields, Json()));

@@ -5,8 +5,12 @@
 
 #include "http/api/common.h"
 #include "tarrymq/broker/management/queues.h"
+#include "tarrymq/queue/waiting.h"
 
 namespace tarry::http {
+
+/// A list shows this much of each payload unless it is asked for another size.
+inline constexpr uint32_t kPayloadBytesDefault = 1024;
 
 /// {"delivery_mode": 2, "headers": {...}, ...} to a content header payload. [] counts as {} (PHP).
 /// The error names the property and what it may be.
@@ -25,8 +29,12 @@ struct ShownMessage {
 /// A message as POST .../get shows it. `base64`: always, else only what is no UTF-8. `truncate`:
 /// bytes of payload shown.
 ShownMessage shown_message(GotMessage message, bool base64, std::optional<uint64_t> truncate);
-/// Writes `count` messages with commas between them, and then `end`. It asks for each one once.
-BodyWriter messages_writer(size_t count, std::function<ShownMessage(size_t)> show, std::string end);
+/// Takes the header and the body out of `message`.
+ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day);
+/// Writes `count` messages with a separator between them, and then `end`. It asks for each one
+/// once.
+BodyWriter messages_writer(size_t count, std::function<ShownMessage(size_t)> show, std::string end,
+                           char between = ',');
 /// A cut through the middle of a UTF-8 sequence is moved before it, so that cut text stays text.
 void drop_cut_character(std::string& text);
 

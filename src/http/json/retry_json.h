@@ -14,8 +14,6 @@ namespace tarry::http {
 /// everything.
 bool only_known(const Json& object, std::initializer_list<std::string_view> known,
                 const std::string& what, BodyReader& reader);
-/// Text, or a number or boolean as one would write it.
-std::optional<std::string> text_or_number(const Json& object, const char* key, BodyReader& reader);
 /// Adds `schedule`, `total_ms` and `deliveries_max` to an object. The limit may be the default.
 void put_schedule(Json& out, const RetrySettings& settings, std::optional<uint64_t> limit);
 

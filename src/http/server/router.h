@@ -36,6 +36,7 @@ enum class Work : uint8_t {
   listing,     // They also serve those with a long answer. These must not wait for a write.
   monitoring,  // The same for metrics and the log, which do not wait for lists.
   taking,      // The same for a get, which waits for the disk unless it only looks.
+  searching,   // The same for a search of messages, which may take long.
   exporting,   // One worker serves the requests that need much memory, one after the other.
   bulk,        // The same without a place, because request bodies have a limit of their own.
 };

@@ -22,7 +22,7 @@ bool Consumer::would_take() const {
 
 Consumer& Consumers::add(ConsumeRequest request) {
   TARRY_INVARIANT(!by_id_.contains(request.consumer));
-  const bool active = !single_active_ || (all_.empty() && unsettled_of_leaver_ == 0);
+  const bool active = !single_active_ || (all_.empty() && !leavers_.contains(chosen_));
   Consumer& consumer = all_.emplace_back();
   consumer.request = std::move(request);
   consumer.active = active;
@@ -47,11 +47,11 @@ void Consumers::remove(ConsumerId id) {
   unlist(*consumer);
   if (consumer->request.channel_limited) --channel_limited_count_;
   const uint32_t outstanding = consumer->outstanding;
+  if (outstanding > 0) leavers_.get()[id] = {std::move(consumer->request.name), outstanding};
   by_id_.erase(it);
   all_.erase(consumer);
   if (!single_active_) return;
   if (id != chosen_) return review_active();
-  unsettled_of_leaver_ = outstanding;
   if (outstanding == 0) choose_active();
 }
 
@@ -67,9 +67,19 @@ std::list<Consumer> Consumers::take_all() {
 }
 
 void Consumers::settled_after_leaving(ConsumerId id, uint32_t count) {
-  if (unsettled_of_leaver_ == 0 || chosen_ != id) return;
-  unsettled_of_leaver_ -= std::min(unsettled_of_leaver_, count);
-  if (unsettled_of_leaver_ == 0) choose_active();
+  if (!leavers_.contains(id)) return;
+  uint32_t& unsettled = leavers_.get()[id].unsettled;
+  unsettled -= std::min(unsettled, count);
+  if (unsettled > 0) return;
+  leavers_.get().erase(id);
+  if (leavers_.empty()) leavers_.clear();
+  if (single_active_ && chosen_ == id) choose_active();
+}
+
+std::string_view Consumers::name_of(ConsumerId id) {
+  if (id == ConsumerId{}) return "basic.get";
+  if (const Consumer* consumer = find(id)) return consumer->request.name;
+  return leavers_.contains(id) ? std::string_view(leavers_.get()[id].name) : std::string_view();
 }
 
 void Consumers::choose_active() {

@@ -11,6 +11,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "queue/core/lazy_container.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/connection_memory.h"
 
@@ -83,6 +84,8 @@ class Consumers {
   std::list<Consumer> take_all();
   /// `count` deliveries of a consumer that has left were settled.
   void settled_after_leaving(ConsumerId id, uint32_t count);
+  /// Returns the name of a consumer that has unsettled deliveries, even if it has left.
+  std::string_view name_of(ConsumerId id);
 
   /// Returns the consumer to serve, or null. It stays until it is rotated or loses its capacity.
   Consumer* next() const { return rings_.empty() ? nullptr : rings_.begin()->second; }
@@ -133,8 +136,12 @@ class Consumers {
   CreditHolders able_holders_, unable_holders_;         // by would_take()
   std::map<int32_t, Consumer*, std::greater<>> rings_;  // front of each non-empty ring
   size_t channel_limited_count_ = 0;
-  ConsumerId chosen_;                 // the single active consumer, which may have left
-  uint32_t unsettled_of_leaver_ = 0;  // its deliveries, once it has left
+  ConsumerId chosen_;  // the single active consumer, which may have left
+  struct Leaver {
+    std::string name;
+    uint32_t unsettled;
+  };
+  LazyContainer<std::unordered_map<ConsumerId, Leaver>> leavers_;
 };
 
 }  // namespace tarry

@@ -77,6 +77,45 @@ Lane& Settlement::count_settled(const SettleRun& settled) {
   return *lane;
 }
 
+/// A queue that does not count deliveries writes nothing for a requeue, and so keeps no history.
+void Settlement::note_attempts(Outcome outcome, const SettleRun& settled) {
+  if (!queue_.counts_deliveries()) return;
+  switch (outcome) {
+    case Outcome::reject_requeue:
+      return note_attempts(AttemptKind::reject, settled);
+    case Outcome::nack_requeue:
+      return note_attempts(AttemptKind::nack, settled);
+    case Outcome::drop:
+      if (!may_halt() && !queue_.has_dead_letter_exchange()) return;
+      return note_attempts(AttemptKind::permanent, settled);
+    case Outcome::channel_closed:
+      return note_attempts(AttemptKind::channel_closed, settled);
+    case Outcome::recovered:
+      return note_attempts(AttemptKind::recover, settled);
+    case Outcome::timed_out:
+      return note_attempts(AttemptKind::timeout, settled);
+    default:
+      return;
+  }
+}
+
+/// Call this before count_settled(), which may forget the name of a consumer that has left.
+void Settlement::note_attempts(AttemptKind kind, const SettleRun& settled, std::string_view error) {
+  if (queue_.disk_refuses()) return;
+  const std::string attempt =
+      encode_attempt(raised(settled.counter), queue_.shard.clock().system_now().floor_ms(), kind,
+                     consumers_.name_of(settled.consumer), error);
+  Lane& lane = lanes_.at(settled.lane);
+  for (uint32_t i = 0; i < settled.run.count; ++i)
+    has_late_attempts_ |= !add_attempt(lane, nth_of(settled.run, i), attempt);
+}
+
+void Settlement::store_attempts() {
+  if (queue_.disk_refuses()) return queue_.watch_disk();
+  has_late_attempts_ = false;
+  for (Lane* lane : lanes_.all()) has_late_attempts_ |= !store_late_attempts(*lane);
+}
+
 /// Splits the run where its returns begin or cease to be free.
 void Settlement::settle_with_flow(Outcome outcome, const SettleRun& settled) {
   const bool undone = outcome == Outcome::not_delivered || outcome == Outcome::put_back;
@@ -104,6 +143,7 @@ void Settlement::settle_with_flow(Outcome outcome, const SettleRun& settled) {
 }
 
 void Settlement::settle_run(Outcome outcome, const SettleRun& settled, bool free) {
+  if (outcome > Outcome::auto_ack) note_attempts(outcome, settled);
   Lane& lane = count_settled(settled);
   if (outcome == Outcome::not_delivered || outcome == Outcome::put_back)
     return put_back(lane, settled);
@@ -155,6 +195,7 @@ void Settlement::settle(OwnWord word) {
   queue_.refresh_time();
   const SettleRun& settled = word.delivery;
   const Position& position = settled.run.first;
+  note_attempts(word.permanent ? AttemptKind::permanent : AttemptKind::retry, settled, word.error);
   Lane& lane = count_settled(settled);
   const Ending ending{.comes_back = !word.permanent,
                       .failure = !word.permanent && queue_.settings().retry_enabled,

@@ -5,6 +5,7 @@
 
 #include "queue/consumers/consumers.h"
 #include "queue/consumers/paced_requeues.h"
+#include "queue/failures/attempt_history.h"
 #include "queue/retries/retries.h"
 
 namespace tarry {
@@ -42,12 +43,19 @@ class Settlement {
   /// memory, so that a crash cannot lower them once they have been shown (retry-spec 44).
   void begin_counting();
 
+  void begin_turn() {
+    if (has_late_attempts_) [[unlikely]]
+      store_attempts();
+  }
   void check_disk() { paced_.check_disk(); }
   /// The queue has ended, so no settlement is expected any more.
   void end() { unacked_ = unacked_bytes_ = 0; }
 
  private:
   Lane& count_settled(const SettleRun& settled);
+  void note_attempts(Outcome outcome, const SettleRun& settled);
+  void note_attempts(AttemptKind kind, const SettleRun& settled, std::string_view error = {});
+  void store_attempts();
   void settle_run(Outcome outcome, const SettleRun& settled, bool free = false);
   void settle_with_flow(Outcome outcome, const SettleRun& settled);
   void give_back(Lane& lane, Outcome outcome, const SettleRun& settled, bool free);
@@ -73,6 +81,7 @@ class Settlement {
 
   uint64_t unacked_ = 0, unacked_bytes_ = 0;
   bool uncounted_out_ = false;  // Deliveries from before begin_counting() may still be out.
+  bool has_late_attempts_ = false;
   PacedRequeues paced_;
 };
 

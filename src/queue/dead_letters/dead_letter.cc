@@ -5,6 +5,7 @@
 #include <limits>
 #include <map>
 
+#include "queue/failures/attempt_history.h"
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
@@ -215,6 +216,8 @@ Rewritten rewrite_dead_letter(const Death& death) {
   }
   if (!death.last_error.empty())
     headers.set("x-last-error", FieldValue::text(std::string(death.last_error)));
+  if (view && !death.attempts.empty())
+    headers.set(kAttemptsHeader, attempts_field(attempts_of(view->headers, death.attempts)));
   out.has_delivery_count = headers.find("x-delivery-count") != nullptr;
 
   if (death.new_routing_key) {

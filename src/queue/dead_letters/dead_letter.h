@@ -21,6 +21,7 @@ struct Death {
   std::optional<std::string_view> new_routing_key;
   uint64_t delivery_count = 0;  // the count that its last delivery carried, or 0
   std::string_view last_error;  // the error text that a consumer gave (retry-spec 35), or ""
+  std::string_view attempts{};  // its encoded history in this queue, or ""
 };
 
 /// The message as it goes to the dead-letter exchange.

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "queue/failures/attempt_history.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/runtime/invariant.h"
 
@@ -157,6 +158,8 @@ bool DeadLetterStage::start_move() {
   }
   if (lane.open_arrivals.contains(position_key(position)) && queue_.waits_for_sources())
     return false;
+  std::string attempts;
+  if (read_attempts(lane, position, attempts) == Fetch::pending) return false;
   Fetched fetched;
   const Fetch fetch = lane.log->read(position, fetched);
   if (fetch == Fetch::pending) return false;
@@ -175,7 +178,7 @@ bool DeadLetterStage::start_move() {
     dying.run = {nth_of(dying.run, 1), dying.run.count - 1};
   }
   if (fetch == Fetch::ok) {
-    send_record(lane, move, fetched, std::move(holders));
+    send_record(lane, move, fetched, attempts, std::move(holders));
   } else {
     end_try(move, false);  // The record is damaged, and the log has reported it.
   }
@@ -183,7 +186,7 @@ bool DeadLetterStage::start_move() {
 }
 
 void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
-                                  std::vector<QueueId> holders) {
+                                  std::string_view attempts, std::vector<QueueId> holders) {
   const RecordView& record = fetched.record;
   const Position position = move.letter.position;
   std::optional<OutgoingLetter> out;
@@ -195,7 +198,8 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
     }
   } else if (queue_.settings().dead_letter_exchange) {
     const std::string error = fetched.has_error ? lane.log->park_error(position) : std::string();
-    out = make_dead_letter(queue_, record, move.letter.reason, move.letter.delivery_count, error);
+    out = make_dead_letter(queue_, record, move.letter.reason, move.letter.delivery_count, error,
+                           attempts);
     out->letter.one_target_only =
         !stores_reasons_ && queue_.identity.durable && record.persistent && holders.empty();
   } else {  // A policy has removed the exchange since the message died.

@@ -131,7 +131,8 @@ class DeadLetterStage {
   void push_dying(DyingRun dying);
   bool start_move();
   void guess_death(DyingRun& dying, const Fetched& fetched) const;
-  void send_record(Lane& lane, Move move, const Fetched& fetched, std::vector<QueueId> holders);
+  void send_record(Lane& lane, Move move, const Fetched& fetched, std::string_view attempts,
+                   std::vector<QueueId> holders);
   void send(OutgoingLetter& out, Move move);
   void end_try(const Move& move, bool got_through);
   bool must_hold(DeadLetterResult result) const;

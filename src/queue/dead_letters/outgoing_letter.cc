@@ -19,7 +19,7 @@ void OutgoingLetter::send(QueueContext& queue, uint64_t token) {
 
 OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& record,
                                 DeathReason reason, uint32_t delivery_count,
-                                std::string_view last_error) {
+                                std::string_view last_error, std::string_view attempts) {
   const QueueSettings& settings = queue.settings();
   Death death;
   death.queue = queue.identity.name;
@@ -32,6 +32,7 @@ OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& rec
   // A redrive that kept the budget brought the count of a delivery from another queue.
   death.delivery_count = std::max(delivery_count, record.counter);
   death.last_error = last_error;
+  death.attempts = attempts;
   Rewritten rewritten = rewrite_dead_letter(death);
 
   OutgoingLetter out{{}, *settings.dead_letter_exchange, std::move(rewritten.header)};

@@ -23,7 +23,7 @@ struct OutgoingLetter {
 /// Makes the dead letter of a record (retry-spec 30). The queue must have a dead-letter exchange.
 OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& record,
                                 DeathReason reason, uint32_t delivery_count,
-                                std::string_view last_error);
+                                std::string_view last_error, std::string_view attempts = {});
 
 /// Makes the message that a delayed exchange sends on when the record's delay is over. Returns
 /// nothing if the record's header is malformed.

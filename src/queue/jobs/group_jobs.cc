@@ -136,7 +136,7 @@ class GroupPurge final : public GroupJob {
 
   void drop_waiting() {
     state_ = State::waiting_ones;
-    WaitingOrder order{WaitingAct::drop, {}, WaitingFilter{}};
+    WaitingOrder order{WaitingAct::drop, {}, MessageFilter{}};
     order.filter->group = key_;
     const auto dropped = [this, alive = weak_from_this()](const WaitingOutcome& outcome) {
       if (alive.expired()) return;

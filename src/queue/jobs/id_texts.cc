@@ -1,9 +1,8 @@
-// The text forms of a waiting message's id and of a redrive's plan.
+// The text forms of the ids of messages, of a place in a list, and of a redrive's plan.
 #include <algorithm>
 #include <charconv>
 
-#include "tarrymq/queue/redrive.h"
-#include "tarrymq/queue/waiting.h"
+#include "tarrymq/queue/failures.h"
 
 namespace tarry {
 namespace {
@@ -45,6 +44,30 @@ std::optional<WaitingId> WaitingId::parse(const std::string& text) {
     return std::nullopt;
   }
   return id;
+}
+
+std::string MessageId::text() const { return WaitingId{queue, lane, segment, ordinal}.text(); }
+
+std::optional<MessageId> MessageId::parse(std::string_view text) {
+  const auto id = WaitingId::parse(std::string(text));  // It has the same form.
+  if (!id) return std::nullopt;
+  return MessageId{id->due_ms, id->lane, id->segment, id->ordinal};
+}
+
+std::string MessageKey::text() const {
+  std::string out;
+  append_hex(out, static_cast<uint64_t>(state), '.');
+  append_hex(out, time_ms, '.');
+  return out + id.text();
+}
+
+std::optional<MessageKey> MessageKey::parse(std::string_view text) {
+  uint8_t state = 0;
+  uint64_t time_ms = 0;
+  if (!take_hex(text, '.', state) || !take_hex(text, '.', time_ms)) return std::nullopt;
+  const auto id = MessageId::parse(text);
+  if (!id || state > static_cast<uint8_t>(MessageState::waiting)) return std::nullopt;
+  return MessageKey{static_cast<MessageState>(state), time_ms, *id};
 }
 
 std::string RedrivePlan::text() const {

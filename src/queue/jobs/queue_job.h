@@ -9,6 +9,8 @@
 
 namespace tarry {
 
+class WaitingMessages;
+
 /// Work on many messages, usually for an operator. A job takes one bounded step at the end of
 /// each turn, so that consumers do not notice it. Its queue's RunningJobs owns it.
 class QueueJob : public std::enable_shared_from_this<QueueJob> {
@@ -44,13 +46,16 @@ class QueueJob : public std::enable_shared_from_this<QueueJob> {
   std::optional<PeerError> stalled_by_disk();
   /// Clears durable_. When everything written so far is durable, sets it and asks for a step.
   void wait_for_barrier();
+  /// Returns true once the companion shows the messages that were rejected before the first call.
+  /// If the disk is full or slow, the job goes on without those.
+  bool sees_latest_rejections(const WaitingMessages& waiting);
 
   QueueContext& queue_;
   Lanes& lanes_;
   bool durable_ = false;
 
  private:
-  std::optional<SteadyTime> idle_since_;
+  std::optional<SteadyTime> idle_since_, asked_at_;
 };
 
 }  // namespace tarry

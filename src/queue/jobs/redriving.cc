@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cmath>
 
-#include "queue/jobs/header_filter.h"
+#include "queue/jobs/message_match.h"
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
@@ -16,16 +16,6 @@ constexpr uint64_t kStepsPerMatch = 4;
 // A redrive may have this much on its way.
 constexpr size_t kFlightsMax = 1024;
 constexpr uint64_t kFlyingBytesMax = 4 << 20;
-
-const std::string* text_in(const FieldTable& table, std::string_view name) {
-  const FieldValue* value = table.find(name);
-  return value ? value->text() : nullptr;
-}
-
-std::string text_or_empty(const FieldTable& table, std::string_view name) {
-  const std::string* text = text_in(table, name);
-  return text ? *text : std::string();
-}
 
 }  // namespace
 
@@ -84,7 +74,7 @@ bool Redriving::step() {
 /// The caller of a dry run or a cancellation waits for its answer. Any other redrive continues when
 /// the disk recovers.
 bool Redriving::give_up_finding() {
-  if (!order_.dry_run && !cancel_waits_) return false;
+  if (!order_.dry_run && !order_.discard && !cancel_waits_) return false;
   const auto error = stalled_by_disk();
   if (error) stop(cancel_waits_ ? RedriveEnd::cancelled : RedriveEnd::stopped, error->text);
   return error.has_value();
@@ -207,47 +197,16 @@ Fetch Redriving::next(Candidate& out) {
   }
 }
 
-std::optional<Redriving::Death> Redriving::match(const Candidate& candidate) const {
-  const RecordView& record = candidate.fetched.record;
-  const RouteParts names = split_route(record.route);
-  Death death;
-  death.exchange = names.exchange;
-  death.routing_key = names.routing_key;
-  auto view = PropertiesView::parse(record.header);
-  std::optional<FieldTable> headers;
-  if (view && !view->headers.empty()) {
-    if (auto table = FieldTable::decode(view->headers)) headers = std::move(*table);
-  }
-  if (headers) {
-    const FieldValue* history = headers->find("x-death");
-    const FieldArray* entries = history ? history->array() : nullptr;
-    const FieldTable* newest = entries && !entries->empty() ? entries->front().table() : nullptr;
-    if (newest) {
-      death.queue = text_or_empty(*newest, "queue");
-      death.reason = text_or_empty(*newest, "reason");
-      if (const std::string* exchange = text_in(*newest, "exchange")) death.exchange = *exchange;
-      const FieldValue* keys = newest->find("routing-keys");
-      if (keys && keys->array() && !keys->array()->empty() && keys->array()->front().text()) {
-        death.routing_key = *keys->array()->front().text();
-      }
-      // A client may have written names that are too long for a route.
-      if (death.exchange.size() > 255 || death.routing_key.size() > 255) {
-        death.exchange = names.exchange;
-        death.routing_key = names.routing_key;
-      }
-    }
-    const FieldValue* count = headers->find("x-delivery-count");
-    if (count && count->integer()) death.delivery_count = *count->integer();
-  }
-  const RedriveFilter& filter = order_.filter;
-  if (!filter.reason.empty() && death.reason != filter.reason) return std::nullopt;
-  if (!filter.queue.empty() && death.queue != filter.queue) return std::nullopt;
-  if (!filter.header.empty() && !header_matches(record.header, filter.header, filter.value))
-    return std::nullopt;
+bool Redriving::match(const Candidate& candidate) {
+  if (!id_matches(order_.filter, queue_.id, candidate.lane->number, candidate.fetched.position))
+    return false;
+  facts_.describe_ready(*candidate.lane, candidate.fetched);
+  // A redrive also takes messages that came with their x-death from another broker.
+  facts_.queue = facts_.death.queue;
+  facts_.reason = facts_.death.reason;
+  if (!facts_match(order_.filter, queue_, facts_)) return false;
   // A message that died in this very queue has nowhere to go back to.
-  if (order_.target.empty() && (death.queue.empty() || death.queue == queue_.identity.name))
-    return std::nullopt;
-  return death;
+  return !order_.target.empty() || (!facts_.queue.empty() && facts_.queue != queue_.identity.name);
 }
 
 void Redriving::count_match(const Candidate& candidate) {
@@ -270,10 +229,9 @@ bool Redriving::find_some() {
     if (fetch == Fetch::none) break;
     count_match(candidate);
     if (resumed_ && !is_planned(candidate)) continue;
-    const auto death = match(candidate);
-    if (!resumed_)
-      planner_.add(candidate.lane->number, candidate.fetched.position, death.has_value());
-    if (!death) {
+    const bool matches = match(candidate);
+    if (!resumed_) planner_.add(candidate.lane->number, candidate.fetched.position, matches);
+    if (!matches) {
       progress_->skipped.fetch_add(1, std::memory_order_relaxed);
       continue;
     }
@@ -281,8 +239,12 @@ bool Redriving::find_some() {
       ++launched_;  // During this scan, it counts the messages that are left.
       continue;
     }
+    if (order_.discard) {
+      discard(candidate);
+      continue;
+    }
     ++plan_.matched;
-    if (order_.dry_run) count_target(order_.target.empty() ? death->queue : order_.target);
+    if (order_.dry_run) count_target(target());
   }
   progress_->matched.store(plan_.matched, std::memory_order_relaxed);
   if (resumed_) {
@@ -302,7 +264,7 @@ bool Redriving::find_some() {
     if (!order_.target.empty()) targets_.try_emplace(order_.target, 0);
     if (events_.counted) events_.counted(std::move(targets_));
   }
-  if (order_.dry_run || plan_.matched == 0) {
+  if (order_.dry_run || order_.discard || plan_.matched == 0) {
     stop(RedriveEnd::completed, plan_.matched == 0 ? why_nothing() : "dry run");
     return true;
   }
@@ -312,12 +274,17 @@ bool Redriving::find_some() {
   return true;
 }
 
+void Redriving::discard(Candidate& candidate) {
+  Flight flight;
+  if (!take_out(candidate, flight)) return;
+  candidate.lane->log->settle({flight.position, 1});
+  ++plan_.matched;
+}
+
 std::string Redriving::why_nothing() const {
   if (progress_->skipped.load(std::memory_order_relaxed) == 0)
     return "the queue has no ready messages";
-  const RedriveFilter& filter = order_.filter;
-  const bool all = filter.reason.empty() && filter.queue.empty() && filter.header.empty();
-  if (!all) return "no message matches the filter";
+  if (!order_.filter.terms().empty()) return "no message matches the filter";
   return "no message has an x-death header from another queue, so none has an origin to go back "
          "to; name a target";
 }
@@ -351,11 +318,10 @@ bool Redriving::move_some() {
     if (fetch == Fetch::none) break;
     count_match(candidate);
     if (!is_planned(candidate)) continue;
-    auto death = match(candidate);
     Flight flight;
-    if (!death || !take_out(candidate, flight)) continue;
+    if (!match(candidate) || !take_out(candidate, flight)) continue;
     ++launched_;
-    send(candidate, *death, std::move(flight));
+    send(candidate, std::move(flight));
   }
   std::string reason = moved_ + flights_.size() >= plan_.matched
                            ? "all matching messages were moved"
@@ -395,9 +361,10 @@ bool Redriving::take_out(Candidate& candidate, Flight& flight) {
   return true;
 }
 
-void Redriving::send(const Candidate& candidate, const Death& death, Flight flight) {
+void Redriving::send(const Candidate& candidate, Flight flight) {
+  const auto& death = facts_.death;
   const RecordView& record = candidate.fetched.record;
-  flight.target = order_.target.empty() ? death.queue : order_.target;
+  flight.target = target();
   OutgoingLetter out;
   out.header = as_text(record.header);
   uint8_t priority = 0;
@@ -408,10 +375,8 @@ void Redriving::send(const Candidate& candidate, const Death& death, Flight flig
       if (auto table = FieldTable::decode(view->headers)) headers = std::move(*table);
     }
     headers.erase("x-delivery-count");
-    if (candidate.fetched.has_error) {
-      std::string error = candidate.lane->log->park_error(flight.position);
-      if (!error.empty()) headers.set("x-last-error", FieldValue::text(std::move(error)));
-    }
+    if (candidate.fetched.has_error && !facts_.error.empty())
+      headers.set("x-last-error", FieldValue::text(std::string(facts_.error)));
     out.header = without_expiration(record.header, headers);
   }
   const std::string route = make_route(death.exchange, death.routing_key);
@@ -424,7 +389,7 @@ void Redriving::send(const Candidate& candidate, const Death& death, Flight flig
   letter.shown_route = as_bytes(route);
   if (!order_.reset_budget) {
     letter.counter =
-        static_cast<uint32_t>(std::clamp<int64_t>(death.delivery_count, 0, UINT32_MAX));
+        static_cast<uint32_t>(std::clamp<int64_t>(death.delivery_count.value_or(0), 0, UINT32_MAX));
   }
   letter.origin = {queue_.id, flight.lane, flight.position.segment, flight.position.ordinal, true};
   flying_bytes_ += flight.body_bytes;

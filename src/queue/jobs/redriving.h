@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "queue/failures/message_facts.h"
 #include "queue/jobs/queue_job.h"
 #include "queue/jobs/redrive_planner.h"
 #include "queue/queue_parts.h"
@@ -13,7 +14,8 @@ namespace tarry {
 
 /// Moves dead letters back to a queue (retry-spec 38). It first finds them in the order of the
 /// log. Once its plan is durable, it moves them at the requested rate. Each move works like that of
-/// a dead letter with one target, so a message stays here until the target has stored it.
+/// a dead letter with one target, so a message stays here until the target has stored it. An order
+/// to discard drops each match as soon as it is found, and needs no plan.
 class Redriving final : public QueueJob {
  public:
   Redriving(const QueueParts& parts, RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
@@ -50,11 +52,6 @@ class Redriving final : public QueueJob {
     uint64_t due_ms;
     std::string target;
   };
-  /// The origin of a dead letter, from its newest x-death entry.
-  struct Death {
-    std::string queue, reason, exchange, routing_key;
-    int64_t delivery_count = 0;
-  };
 
   void begin_walk();
   void open_lane(size_t number);
@@ -66,8 +63,12 @@ class Redriving final : public QueueJob {
     return plan_.covers(candidate.lane->number, candidate.fetched.position);
   }
   bool arrivals_closed() const;
-  /// Returns nothing if the filter does not match, or if the message has no target.
-  std::optional<Death> match(const Candidate& candidate) const;
+  /// Returns false if the filter does not match, or if the message has no target. It sets facts_.
+  bool match(const Candidate& candidate);
+  std::string target() const {
+    return order_.target.empty() ? std::string(facts_.death.queue) : order_.target;
+  }
+  void discard(Candidate& candidate);
   void count_match(const Candidate& candidate);
   bool find_some();
   bool give_up_finding();
@@ -76,7 +77,7 @@ class Redriving final : public QueueJob {
   bool move_some();
   bool rate_allows();
   bool take_out(Candidate& candidate, Flight& flight);
-  void send(const Candidate& candidate, const Death& death, Flight flight);
+  void send(const Candidate& candidate, Flight flight);
   void put_back(const Flight& flight);
   void stop(RedriveEnd how, std::string reason);
 
@@ -88,6 +89,7 @@ class Redriving final : public QueueJob {
   const bool resumed_;
   State state_ = State::find;
   bool cancel_waits_ = false;
+  MessageFacts facts_{queue_};
   RedrivePlanner planner_;
   RedrivePlan plan_;
   RedriveTargets targets_;  // of a dry run

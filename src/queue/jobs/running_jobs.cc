@@ -11,6 +11,11 @@ bool RunningJobs::companion_is_being_emptied() const {
   return std::ranges::any_of(jobs_, [](const auto& one) { return one->empties_companion(); });
 }
 
+CauseTable& RunningJobs::causes() {
+  if (!causes_) causes_ = std::make_unique<CauseTable>();
+  return *causes_;
+}
+
 void RunningJobs::start(std::shared_ptr<QueueJob> job) {
   jobs_.push_back(std::move(job));
   queue_.schedule();

@@ -7,6 +7,7 @@
 
 #include "queue/core/answers.h"
 #include "queue/core/lazy_container.h"
+#include "queue/failures/cause_table.h"
 #include "queue/jobs/queue_job.h"
 
 namespace tarry {
@@ -27,6 +28,14 @@ class RunningJobs {
   void end();
   /// Forgets all jobs and moves without answering.
   void close();
+
+  /// Returns the causes that earlier jobs have found, so that later ones need not read them again.
+  CauseTable& causes();
+  /// Call this when no message is left anywhere in the queue.
+  void note_empty() {
+    if (causes_ && jobs_.empty()) [[unlikely]]
+      causes_.reset();
+  }
 
   // -- Moves
 
@@ -54,6 +63,7 @@ class RunningJobs {
   Answers& answers_;
   std::vector<std::shared_ptr<QueueJob>> jobs_;
   LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
+  std::unique_ptr<CauseTable> causes_;
   uint64_t last_token_ = kTokenBit;
 };
 

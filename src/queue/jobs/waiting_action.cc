@@ -3,10 +3,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "queue/flow/group_key.h"
-#include "queue/jobs/header_filter.h"
+#include "queue/failures/attempt_history.h"
 #include "queue/jobs/waiting_listing.h"
-#include "tarrymq/amqp/route.h"
+#include "tarrymq/retry/policy.h"
 
 namespace tarry {
 namespace {
@@ -47,6 +46,8 @@ WaitingAction::WaitingAction(const QueueParts& parts, WaitingOrder order,
     // A malformed id matches no message.
     if (auto id = WaitingId::parse(text)) ids_.insert(*id);
   }
+  if (order_.filter && !matcher_.emplace(parts_, *order_.filter).entry_decides())
+    sieve_.emplace(parts_, *matcher_);
 }
 
 bool WaitingAction::step() {
@@ -86,7 +87,15 @@ bool WaitingAction::advance() {
         }
         companion()->look_at_gate();
         last_sequence_ = companion()->last_sequence();
-        state_ = State::scan;
+        state_ = sieve_ ? State::sieve : State::scan;
+        break;
+      case State::sieve:
+        if (sieve_->advance()) {
+          state_ = State::scan;
+        } else if (sieve_->has_moved()) {
+          note_progress();
+        }
+        if (state_ == State::sieve) return false;
         break;
       case State::scan:
         if (!drops_all() && parts_.jobs.companion_is_being_emptied()) return false;
@@ -150,7 +159,7 @@ bool WaitingAction::start() {
 
 /// Starts the next scan. Returns false if nothing is left to look for.
 bool WaitingAction::scan() {
-  if (!companion() || !whole_) return false;
+  if (!companion() || !whole_ || (sieve_ && sieve_->left() == 0)) return false;
   size_t count = kScanCount;
   if (!order_.ids.empty()) {
     if (ids_.empty()) return false;
@@ -187,33 +196,25 @@ bool WaitingAction::wanted(const DueFound& found) const {
     return kind_of(entry) == DueKind::expire_waiting || (lane && parts_.expiry.applies_to(*lane));
   }
   if (!order_.ids.empty()) return ids_.contains(waiting_id_of(entry));
-  if (!order_.filter) return true;
-  const WaitingFilter& filter = *order_.filter;
-  return (!filter.halted || is_halted(entry) == *filter.halted) &&
-         (!filter.due_before_ms || entry.due_ms < *filter.due_before_ms) &&
-         (!filter.due_after_ms || (entry.due_ms > *filter.due_after_ms && !is_halted(entry))) &&
-         (!filter.count_min || entry.counter >= *filter.count_min) &&
-         (!filter.count_max || entry.counter <= *filter.count_max);
+  return (!sieve_ || sieve_->has(entry)) &&
+         (!order_.filter || entry_matches(*order_.filter, entry));
 }
 
-bool WaitingAction::matches(const DueFound& found, const Read& read) const {
-  if (order_.act == WaitingAct::retime) {
-    const DueEntry retimed = parts_.waiting.retimed(found.entry, read.record);
-    return retimed.due_ms != found.entry.due_ms || retimed.kind != found.entry.kind;
-  }
-  if (!order_.filter) return true;
-  const WaitingFilter& filter = *order_.filter;
-  const RouteParts names = split_route(read.record.route);
-  if (filter.exchange && names.exchange != *filter.exchange) return false;
-  if (filter.routing_key && names.routing_key != *filter.routing_key) return false;
-  if (!filter.header.empty() && !header_matches(read.record.header, filter.header, filter.value))
-    return false;
-  if (filter.group) {
-    if (!queue_.has_groups() || filter.group->empty()) return false;
-    if (GroupKey(*queue_.settings().flow->group_by, read.record).text() != *filter.group)
-      return false;
-  }
-  return !filter.error || read.error.find(*filter.error) != std::string::npos;
+bool WaitingAction::may_expire() const {
+  return std::ranges::any_of(lanes_.all(),
+                             [this](const Lane* lane) { return parts_.expiry.applies_to(*lane); });
+}
+
+Fetch WaitingAction::read(Lane& lane, const Position& position, Read& out) const {
+  if (order_.act == WaitingAct::dead_letter &&
+      read_attempts(lane, position, out.attempts) == Fetch::pending)
+    return Fetch::pending;
+  return lane.log->read(position, out);
+}
+
+bool WaitingAction::keeps_its_time(const DueEntry& entry, const Read& read) const {
+  const DueEntry retimed = parts_.waiting.retimed(entry, read.record);
+  return retimed.due_ms == entry.due_ms && retimed.kind == entry.kind;
 }
 
 /// Works through the result of the scan. Returns false if it has to wait.
@@ -241,7 +242,7 @@ bool WaitingAction::match_some() {
         waits = true;  // move_done() asks for the next step.
         break;
       }
-      const Fetch fetch = lane->log->read(found.entry.position, one);
+      const Fetch fetch = read(*lane, found.entry.position, one);
       if (fetch == Fetch::pending) {
         outdated_ = outdated_ || !lane->log->read_failure().empty();
         waits = true;
@@ -255,7 +256,7 @@ bool WaitingAction::match_some() {
       if (fetch == Fetch::none) continue;
       if (one.has_error) one.error = lane->log->park_error(found.entry.position);
       read_bytes += one.record.body.size() + one.record.header.size() + one.error.size();
-      if (!matches(found, one)) {
+      if (order_.act == WaitingAct::retime && keeps_its_time(found.entry, one)) {
         if (read_bytes < kReadBytesPerTurn) continue;
         ++next_;
         again();
@@ -299,12 +300,16 @@ void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Read>& recor
     const DueFound& found = taken[i];
     const DueEntry& entry = found.entry;
     ids_.erase(waiting_id_of(entry));
+    if (sieve_) sieve_->take(entry);
     if (found.gone || parts_.waiting.forget_moving(entry)) continue;
     Lane* lane = lanes_.find_live(entry.lane, entry.position);
     if (!lane) continue;
     switch (order_.act) {
       case WaitingAct::redeliver:
         redeliver(*lane, found);
+        break;
+      case WaitingAct::postpone:
+        postpone(*lane, entry, fetched[i]);
         break;
       case WaitingAct::dead_letter:
         dead_letter(*lane, found, fetched[i]);
@@ -326,8 +331,36 @@ void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Read>& recor
 /// full queue treats the message like any other due retry.
 void WaitingAction::redeliver(Lane& lane, const DueFound& found) {
   DueEntry entry = found.entry;
+  if (order_.reset_budget) entry.counter = 0;
+  if (order_.rate) {
+    if (outcome_.affected == 0) paced_from_ms_ = queue_.now_ms();
+    const double wait_ms = static_cast<double>(outcome_.affected) * 1000 / *order_.rate;
+    const auto turn_ms =
+        paced_from_ms_ + static_cast<uint64_t>(std::min(wait_ms, double{kDelayMsMax}));
+    const bool expires = kind_of(entry) == DueKind::expire_waiting;
+    return park_until(lane, entry, std::min(turn_ms, entry.retry_due_ms),
+                      expires ? entry.due_ms : UINT64_MAX);
+  }
   redelivered_ms_ = queue_.now_ms();
   set_wait(entry, redelivered_ms_);
+  log_due_time(lane, entry);
+  parts_.waiting.park_at_once(entry);
+  ++outcome_.affected;
+}
+
+void WaitingAction::postpone(Lane& lane, DueEntry entry, const Read& read) {
+  const uint64_t expires_ms = needs_record() ? read.record.expires_ms(queue_.ttl_ms()) : UINT64_MAX;
+  parts_.waiting.note_expiry(expires_ms);
+  park_until(lane, entry, std::max(entry.retry_due_ms, asked_ms_ + order_.delay_ms), expires_ms);
+}
+
+/// The delay changes too, because it tells when the message has failed.
+void WaitingAction::park_until(Lane& lane, DueEntry& entry, uint64_t due_ms, uint64_t expires_ms) {
+  if (due_ms < kHaltedMs) {
+    const uint64_t delay_ms = due_ms - std::min(due_ms, delay_start_ms(entry));
+    entry.delay_ms = static_cast<uint32_t>(std::clamp<uint64_t>(delay_ms, 1, kDelayMsMax));
+  }
+  set_wait(entry, due_ms, expires_ms);
   log_due_time(lane, entry);
   parts_.waiting.park_at_once(entry);
   ++outcome_.affected;
@@ -339,7 +372,7 @@ void WaitingAction::dead_letter(Lane& lane, const DueFound& found, const Read& r
   lane.log->take_back(position);
   OutgoingLetter out =
       make_dead_letter(queue_, read.record, DeathReason::rejected,
-                       lanes_.last_shown(lane, position, entry.counter), read.error);
+                       lanes_.last_shown(lane, position, entry.counter), read.error, read.attempts);
   out.letter.origin = {queue_.id, entry.lane, position.segment, position.ordinal};
   const uint64_t token = parts_.jobs.begin_move(shared_from_this(), entry.lane, position);
   moving_[token] = entry;
@@ -379,7 +412,7 @@ void WaitingAction::move_done(uint64_t token, DeadLetterResult result) {
 void WaitingAction::finish() {
   state_ = State::done;
   if (!whole_ && !outcome_.error) {
-    outcome_.reason = "some waiting messages could not be read from the disk; try again";
+    outcome_.reason = unreadable_waiting_error().text;
   }
   done_(std::move(outcome_));
 }

@@ -5,16 +5,17 @@
 #include <set>
 #include <vector>
 
+#include "queue/jobs/message_match.h"
 #include "queue/jobs/queue_job.h"
 #include "queue/queue_parts.h"
 #include "tarrymq/queue/waiting.h"
 
 namespace tarry {
 
-/// Redelivers, dead-letters or drops waiting messages (retry-spec 37). It visits the messages that
-/// were waiting when it began, in order of due time. It takes its matches out of the companion in
-/// small groups and handles each group in the same turn, so a message is always in the companion,
-/// in the queue, or in a move that knows its origin.
+/// Redelivers, postpones, dead-letters or drops waiting messages (retry-spec 37). It visits the
+/// messages that were waiting when it began, in order of due time. It takes its matches out of the
+/// companion in small groups and handles each group in the same turn, so a message is always in the
+/// companion, in the queue, or in a move that knows its origin.
 class WaitingAction final : public QueueJob {
  public:
   WaitingAction(const QueueParts& parts, WaitingOrder order,
@@ -30,12 +31,13 @@ class WaitingAction final : public QueueJob {
 
  private:
   struct Read : Fetched {
-    std::string error;
+    std::string error, attempts;
   };
 
   enum class State : uint8_t {
     start,
     first_barrier,
+    sieve,
     scan,
     scanning,
     match,
@@ -54,22 +56,29 @@ class WaitingAction final : public QueueJob {
   bool scan();
   bool match_some();
   bool wanted(const DueFound& found) const;
-  bool matches(const DueFound& found, const Read& read) const;
+  Fetch read(Lane& lane, const Position& position, Read& out) const;
+  bool keeps_its_time(const DueEntry& entry, const Read& read) const;
+  bool may_expire() const;
   bool needs_record() const {
     return order_.act == WaitingAct::dead_letter || order_.act == WaitingAct::retime ||
-           order_.filter;
+           (order_.act == WaitingAct::postpone && may_expire());
   }
   void treat(std::vector<DueFound>& group, std::vector<Read>& records);
   void redeliver(Lane& lane, const DueFound& found);
+  void postpone(Lane& lane, DueEntry entry, const Read& read);
+  void park_until(Lane& lane, DueEntry& entry, uint64_t due_ms, uint64_t expires_ms);
   void dead_letter(Lane& lane, const DueFound& found, const Read& read);
   void finish();
 
   const QueueParts parts_;
   const WaitingOrder order_;
   const std::function<void(WaitingOutcome)> done_;
+  std::optional<MessageMatcher> matcher_;
+  std::optional<WaitingSieve> sieve_;  // unless the entries alone decide what matches
   State state_ = State::start;
   WaitingOutcome outcome_;
   uint64_t asked_ms_ = 0;
+  uint64_t paced_from_ms_ = 0;   // when the first message of a redelivery at a rate was due
   uint64_t redelivered_ms_ = 0;  // the due time of the last redelivered message; 0 if none
   bool early_pass_ = false;      // the first pass did not wait for the first barrier
   bool second_pass_ = false;

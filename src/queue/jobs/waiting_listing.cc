@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "tarrymq/amqp/route.h"
-#include "tarrymq/storage/store.h"
 
 namespace tarry {
 namespace {
@@ -11,11 +10,35 @@ namespace {
 constexpr size_t kListedPerTurn = 256;
 constexpr uint64_t kListedBytesPerTurn = 1 << 20;
 constexpr uint64_t kListedPerPart = 1000;
-constexpr int64_t kBarrierPatienceMs = 2000;
 constexpr size_t kHistogramRows = 60;
 constexpr size_t kPickedFrom = 256;  // Few entries share a millisecond.
 
 }  // namespace
+
+void copy_wait(const DueEntry& entry, WaitingMessage& message) {
+  message.due_ms = entry.due_ms;
+  message.expires = kind_of(entry) == DueKind::expire_waiting;
+  message.halted = is_halted(entry);
+  message.rejected_ms = delay_start_ms(entry);
+  message.delivery_count = entry.counter;
+}
+
+void copy_content(const RecordView& record, uint64_t payload_bytes, WaitingMessage& message) {
+  const RouteParts names = split_route(record.route);
+  message.exchange = names.exchange;
+  message.routing_key = names.routing_key;
+  message.header = as_text(record.header);
+  message.body_bytes = record.body.size();
+  const uint64_t shown = std::min<uint64_t>(payload_bytes, record.body.size());
+  message.body = as_text(record.body.bytes()).substr(0, shown);
+  if (!record.body.in_file() || shown == 0) return;
+  message.body.resize(shown);
+  message.body_file = record.body.file().shared_from_this();
+}
+
+PeerError unreadable_waiting_error() {
+  return PeerError::soft(506, "some waiting messages could not be read from the disk; try again");
+}
 
 WaitingListing::WaitingListing(const QueueParts& parts, WaitingQuery query,
                                std::function<void(WaitingPage)> done)
@@ -23,8 +46,7 @@ WaitingListing::WaitingListing(const QueueParts& parts, WaitingQuery query,
       waiting_(parts.waiting),
       query_(query),
       done_(std::move(done)),
-      payload_bytes_(query.from ? query.from->payload_bytes : 0),
-      began_(parts.queue.shard.steady_now()) {}
+      payload_bytes_(query.from ? query.from->payload_bytes : 0) {}
 
 bool WaitingListing::step() {
   if (advance()) return true;
@@ -46,18 +68,10 @@ bool WaitingListing::advance() {
           break;
         }
         state_ = State::barrier;
-        durable_ = waiting_.gated_count() == 0;
-        // The page includes messages that were rejected a moment ago.
-        if (!durable_) wait_for_barrier();
         break;
       case State::barrier:
-        if (waits_for_barrier()) return false;
-        note_progress();
-        state_ = State::place;
-        if (!companion) break;
-        companion->look_at_gate();
-        if (!query_.due_before_ms) break;
-        state_ = State::count;
+        if (!sees_latest_rejections(waiting_)) return false;
+        state_ = companion && query_.due_before_ms ? State::count : State::place;
         break;
       case State::count: {
         // The bound lies inside a bucket of the histogram, so that bucket is scanned.
@@ -99,12 +113,6 @@ bool WaitingListing::advance() {
         return true;
     }
   }
-}
-
-/// If the disk is full or slow, the page goes without the latest rejections.
-bool WaitingListing::waits_for_barrier() {
-  return !durable_ && !queue_.store.store().refuses_appends() &&
-         queue_.shard.steady_now() < began_.plus_ms(kBarrierPatienceMs);
 }
 
 void WaitingListing::scan_part(DueKey from, uint64_t skip, uint64_t count) {
@@ -175,25 +183,10 @@ void WaitingListing::show(const DueFound& found, const Fetched& fetched, Lane& l
   const RecordView& record = fetched.record;
   WaitingMessage message;
   message.id = waiting_id_of(entry).text();
-  message.due_ms = entry.due_ms;
-  message.expires = kind_of(entry) == DueKind::expire_waiting;
-  message.halted = is_halted(entry);
-  message.rejected_ms = delay_start_ms(entry);
-  message.delivery_count = entry.counter;
-  const RouteParts names = split_route(record.route);
-  message.exchange = names.exchange;
-  message.routing_key = names.routing_key;
-  message.header = as_text(record.header);
-  message.body_bytes = record.body.size();
+  copy_wait(entry, message);
   const uint64_t shown = std::min<uint64_t>(query_.payload_bytes, record.body.size());
-  if (payload_bytes_ + shown <= kWaitingPayloadBytesMax) {
-    payload_bytes_ += shown;
-    message.body = as_text(record.body.bytes()).substr(0, shown);
-    if (record.body.in_file() && shown > 0) {
-      message.body.resize(shown);
-      message.body_file = record.body.file().shared_from_this();
-    }
-  }
+  copy_content(record, payload_bytes_ + shown <= kWaitingPayloadBytesMax ? shown : 0, message);
+  payload_bytes_ += message.body.size();
   message.last_error = lane.log->park_error(entry.position);
   part_bytes_ += sizeof message + record.route.size() + message.header.size() +
                  message.body.size() + message.last_error.size();
@@ -202,9 +195,7 @@ void WaitingListing::show(const DueFound& found, const Fetched& fetched, Lane& l
 
 void WaitingListing::finish() {
   state_ = State::done;
-  if (!whole_)
-    page_.error =
-        PeerError::soft(506, "some waiting messages could not be read from the disk; try again");
+  if (!whole_) page_.error = unreadable_waiting_error();
   if (waiting_.companion() && !query_.from) {
     page_.next_due_ms = waiting_.companion()->next_due_ms();
     page_.last_due_ms = waiting_.companion()->last_due_ms();

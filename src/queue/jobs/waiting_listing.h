@@ -14,6 +14,11 @@ inline WaitingId waiting_id_of(const DueEntry& entry) {
   return {entry.due_ms, entry.lane, entry.position.segment, entry.position.ordinal};
 }
 
+void copy_wait(const DueEntry& entry, WaitingMessage& message);
+/// Copies the route, the header and the first `payload_bytes` of the body.
+void copy_content(const RecordView& record, uint64_t payload_bytes, WaitingMessage& message);
+PeerError unreadable_waiting_error();
+
 /// Lists one page of the waiting messages (retry-spec 37). The companion's histogram locates the
 /// page, so page 10,000 costs as much as page 1.
 class WaitingListing final : public QueueJob {
@@ -30,7 +35,6 @@ class WaitingListing final : public QueueJob {
   bool advance();
   void scan(DueKey from, uint64_t skip, uint64_t count);
   void scan_part(DueKey from, uint64_t skip, uint64_t count);
-  bool waits_for_barrier();
   void pick();
   bool read_some();
   void show(const DueFound& found, const Fetched& fetched, Lane& lane);
@@ -45,7 +49,6 @@ class WaitingListing final : public QueueJob {
   size_t next_ = 0;
   uint64_t wanted_ = 0;  // entries from the first of found_ to the end of the page
   uint64_t payload_bytes_ = 0, part_bytes_ = 0;
-  const SteadyTime began_;
   bool whole_ = true;
 };
 

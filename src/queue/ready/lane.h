@@ -11,8 +11,10 @@
 #include <utility>
 #include <vector>
 
+#include "queue/core/lazy_container.h"
 #include "queue/core/sparse_map.h"
 #include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/storage/failure_log.h"
 #include "tarrymq/storage/message_log.h"
 #include "tarrymq/storage/store_shard.h"
 
@@ -203,6 +205,9 @@ struct Lane {
   /// back finds its place again.
   std::unordered_map<uint64_t, uint64_t> returns_out;
   bool uncounted_returns_out = false;  // one of them may have counter 0 (it was parked over HTTP)
+
+  /// These attempts wait until the earlier ones of their messages have been read.
+  LazyContainer<std::map<Position, std::string>> late_attempts;
 
   /// A message with its own expiration has come since the queue was last empty.
   bool own_ttl_seen = false;

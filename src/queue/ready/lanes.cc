@@ -68,6 +68,7 @@ Lane& Lanes::adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log) {
   lane.greatest_own_expiry = UINT64_MAX;
   if (lane.own_ttl_seen) lane.ttl_search.emplace();
   persistent_seen_ = 1;
+  if (FailureLog(*lane.log).may_hold_letters()) note_letter();
   return lane;
 }
 
@@ -286,6 +287,7 @@ uint64_t Lanes::persistent_share(uint64_t count) const {
 
 void Lanes::note_empty() {
   transient_seen_ = persistent_seen_ = 0;
+  queue_.figures().may_hold_letters.store(false, std::memory_order_relaxed);
   for (Lane* lane : existing_) {
     lane->own_ttl_seen = false;
     lane->urgent_turns = 0;

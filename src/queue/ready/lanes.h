@@ -115,6 +115,7 @@ class Lanes {
   // -- What the queue has held since it was last empty
 
   void note_appended(bool persistent) { ++(persistent ? persistent_seen_ : transient_seen_); }
+  void note_letter() { queue_.figures().may_hold_letters.store(true, std::memory_order_relaxed); }
   bool may_hold_persistent() const { return persistent_seen_ > 0; }
   bool may_hold_transient() const { return transient_seen_ > 0; }
   /// Estimates how many of `count` messages are persistent.

@@ -173,6 +173,7 @@ void WaitingMessages::end_wait(DueEntry entry) {
   // The due time is the retry's place in the queue, which a restart has to keep.
   if (entry.postponed && !queue_.disk_refuses()) log_due_time(*lane, entry);
   if (refuses) lane->log->note_admitted(entry.position);
+  FailureLog(*lane->log).note_due(entry.position);
   uint64_t place = entry.retry_due_ms;
   if (queue_.flow && queue_.flow->chooses_by_position(*lane, entry.position)) [[unlikely]] {
     place = DueReturns::kByPosition;

@@ -2,8 +2,24 @@
 #include "session/connection_impl.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/random.h"
+#include "tarrymq/runtime/utf8.h"
 
 namespace tarry {
+namespace {
+
+/// Uses what the client calls itself, or else its address. A generated tag would add nothing.
+std::string consumer_name(const ConnectionImpl& connection, const std::string& tag) {
+  constexpr size_t kPartBytesMax = 64;
+  std::string_view client = connection.login().client;
+  if (client.empty())
+    client = std::string_view(connection.name()).substr(0, connection.name().find(' '));
+  std::string name(utf8_prefix(client, kPartBytesMax));
+  if (!tag.starts_with("amq.ctag-") && !tag.starts_with("ctag"))
+    name.append(" (").append(utf8_prefix(tag, kPartBytesMax / 2)).append(")");
+  return name;
+}
+
+}  // namespace
 
 void Channel::on(const method::BasicConsume& m) {
   std::string name;
@@ -62,6 +78,7 @@ void Channel::on(const method::BasicConsume& m) {
   if (m.arguments.size() > kEmptyTable && m.arguments.size() <= kShownBytes)
     request.arguments = as_text(m.arguments);
   request.description = connection_.name() + " (" + std::to_string(number) + ")";
+  request.name = consumer_name(connection_, tag);
   connection_.queues().flush();
   const uint64_t token = connection_.expect_reply(
       *this, true,

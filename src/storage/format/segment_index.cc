@@ -54,6 +54,7 @@ void SegmentIndex::add(const RecordHead& head, uint32_t body_bytes) {
   summary_.persistent += persistent;
   summary_.origins += origin;
   summary_.may_have_ttl |= persistent && head.ttl_ms != kNoTtl;
+  summary_.refused_letters |= head.hops > 0 && !origin;
   summary_.body_files += head.has_body_file();
   summary_.body_bytes += body_bytes;
   summary_.last_published_ms = head.published_ms;
@@ -76,6 +77,7 @@ std::vector<std::byte> SegmentIndex::footer(uint32_t offset, uint64_t incarnatio
   store_le<uint32_t>(out.data() + 4, length);
   store_le<uint32_t>(out.data() + 8, summary_.count);
   out[12] = static_cast<std::byte>(RecordKind::footer);
+  out[14] = static_cast<std::byte>(summary_.refused_letters);
   if (!summary_.may_have_ttl) store_le<uint32_t>(out.data() + 24, kNoTtl);
   if (!encoded_.empty()) std::memcpy(out.data() + kHeadBytes, encoded_.data(), encoded_.size());
   std::byte* t = out.data() + kHeadBytes + encoded_.size();

@@ -25,7 +25,9 @@ struct SegmentSummary {
   uint64_t body_bytes = 0;  // of all that was not skipped
   uint32_t index_bytes = 0;
   uint64_t last_published_ms = 0;
-  bool may_have_ttl = false;  // stored in the footer's head, not in the trailer
+  // These two are stored in the footer's head, not in the trailer.
+  bool may_have_ttl = false;
+  bool refused_letters = false;  // It has dead letters without an origin.
 };
 
 /// Gathers the index while records go by, in order, and makes the footer. A few bytes a run of

@@ -32,7 +32,7 @@ void replay_gone(Segment& segment, uint32_t first, uint32_t count) {
   const OrdinalRun run{first, std::min(count, segment.count - first)};
   segment.mark_gone(run);
   if (!segment.counters.empty()) segment.counters.erase(run);
-  if (!segment.errors.empty()) segment.errors.erase(run);
+  segment.forget_texts(run);
 }
 
 }  // namespace
@@ -104,6 +104,8 @@ void AckReplay::apply(Segment& segment, const AckEvent& event, uint64_t offset) 
       parked.reset(first);
       break;
     case AckKind::error:
+      if (const uint32_t of = first ^ kAttemptsBit; of < segment.count && !segment.is_gone(of))
+        segment.set_attempts(of, {offset + event.error_at, event.error_bytes});
       break;
     case AckKind::raise: {
       if (first >= segment.count) break;

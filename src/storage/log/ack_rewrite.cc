@@ -91,6 +91,10 @@ void AckRewrite::put_record(uint32_t ordinal) {
   const uint32_t counter = state_->counters.get(ordinal);
   if (counter > 0 || (park_at != 0 && !is_dying && !replay_.parked.test(ordinal)))
     put_raise(events_, {ordinal, 1}, counter);
+  if (const ErrorPlace old = state_->attempts().place(ordinal); old.bytes > 0) {
+    put_error(events_, ordinal | kAttemptsBit, as_text(read_old(old.offset, old.bytes)));
+    attempts.set(ordinal, {staged->end() + events_.size() - old.bytes, old.bytes});
+  }
   flush(StagedAcks::kPieceBytes);
 }
 
@@ -119,13 +123,16 @@ bool adopt_ack_log(Segment& segment, StoreShard::Impl& shard) {
   ++segment.ack_replacements;
   AckRewrite& work = *segment.rewrite;
   const auto moved = [&work](uint64_t offset) { return offset - work.old_end + work.new_end; };
-  for (uint32_t i = 0; i < segment.count && segment.errors.text_bytes() > 0; ++i) {
-    const ErrorPlace place = segment.errors.place(i);
-    if (place.bytes == 0) continue;
-    segment.errors.set(i, place.offset < work.old_end
-                              ? work.errors.place(i)
-                              : ErrorPlace{moved(place.offset), place.bytes});
-  }
+  const auto adopt = [&](ErrorPlaces& places, const ErrorPlaces& rewritten) {
+    for (uint32_t i = 0; i < segment.count && places.text_bytes() > 0; ++i) {
+      const ErrorPlace place = places.place(i);
+      if (place.bytes == 0) continue;
+      places.set(i, place.offset < work.old_end ? rewritten.place(i)
+                                                : ErrorPlace{moved(place.offset), place.bytes});
+    }
+  };
+  adopt(segment.errors, work.errors);
+  if (segment.failures) adopt(segment.failures->attempts, work.attempts);
   segment.events_offset = moved(segment.events_offset);
   shard.move_events(*segment.files, work.old_end, work.new_end);
   if (segment.parked) segment.parked->ack_end = work.new_end;

@@ -31,7 +31,7 @@ class AckRewrite {
   const uint64_t old_end;  // The events from here on are copied as they are.
   const uint32_t live_records;
   uint64_t new_end = 0;  // They begin here in the new log.
-  ErrorPlaces errors;    // in the new log
+  ErrorPlaces errors, attempts;  // in the new log
   bool found_damage = false;
   FileError error;
   std::atomic<bool> cancelled = false, ended = false;

@@ -16,7 +16,7 @@ constexpr int64_t kRewritePauseMs = 5000;  // after a failure
 
 uint64_t needed_ack_bytes(const Segment& segment) {
   return uint64_t{segment.count - segment.gone_count} * segment.ack_bytes_per_record +
-         segment.errors.text_bytes();
+         segment.errors.text_bytes() + segment.attempts().text_bytes();
 }
 
 /// The store thread calls it. A backup is begun on that thread too, so none begins meanwhile.
@@ -191,7 +191,8 @@ void Compactor::finish_rewrite(Segment& segment) {
   next_rewrite_ = {};
   segment.rewritten_ack_bytes = work->new_end;
   // Closed moves stay for records that are gone, so a record's share is not known beforehand.
-  const uint64_t fixed_bytes = work->new_end - work->errors.text_bytes();
+  const uint64_t fixed_bytes =
+      work->new_end - work->errors.text_bytes() - work->attempts.text_bytes();
   segment.ack_bytes_per_record = static_cast<uint32_t>(std::max<uint64_t>(
       Segment::kAckBytesPerRecord, fixed_bytes / std::max(work->live_records, 1u)));
   if (work->found_damage) {

@@ -1,5 +1,6 @@
 #include "storage/log/error_texts.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "storage/format/ack_events.h"
@@ -9,38 +10,37 @@ namespace tarry {
 namespace {
 
 constexpr uint32_t kLengthBytes = 4;
-constexpr size_t kTextBytes = kLengthBytes + kErrorTextBytesMax;
+constexpr size_t kTextBlockBytes = kLengthBytes + kErrorTextBytesMax;
 
-/// The text in what could be read of it; none: too little of it.
-std::optional<std::string> text_in(ByteSpan bytes, bool whole) {
-  const bool enough = bytes.size() >= kLengthBytes &&
-                      load_le<uint32_t>(bytes.data()) <= bytes.size() - kLengthBytes;
-  if (!enough && !whole) return std::nullopt;
-  return text_behind_length(bytes);
+/// Returns how much to read for a text. What follows it is of use only as far as it is written.
+size_t block_bytes(SegmentFiles& files, uint64_t start, uint32_t text_bytes) {
+  const uint64_t written = std::max(files.acks().durable_end(), start) - start;
+  return std::clamp<uint64_t>(written, kLengthBytes + text_bytes, kTextBlockBytes);
 }
 
 }  // namespace
 
 class ErrorTexts::Reading final : public LogReading {
  public:
-  Reading(ErrorTexts& texts, const Segment& of, uint64_t place)
-      : LogReading(Kind::error_text, of.number, place), texts_(texts), files_(of.files) {
+  Reading(ErrorTexts& texts, const Segment& of, uint64_t place, uint32_t text_bytes)
+      : LogReading(Kind::error_text, of.number, place, text_bytes),
+        texts_(texts),
+        files_(of.files) {
     ack_replacements = of.ack_replacements;
   }
 
   std::string run() override {
-    std::byte buffer[kTextBytes];
-    const auto n = files_->acks().read(buffer, start);
-    if (!n) return n.error();
-    text = *text_in({buffer, *n}, true);
-    return {};
+    block.resize(block_bytes(*files_, start, bytes));
+    const auto n = files_->acks().read(std::as_writable_bytes(std::span(block)), start);
+    block.resize(n ? *n : 0);
+    return n ? "" : n.error();
   }
   void finish(LogContext& log, Segment* current) override {
-    if (current != nullptr && !acks_replaced) texts_.keep(*current, start, std::move(text));
+    if (current != nullptr && !acks_replaced) texts_.keep(*current, start, std::move(block));
     log.wake();  // The reader asks again.
   }
 
-  std::string text;
+  std::string block;
 
  private:
   ErrorTexts& texts_;
@@ -49,66 +49,76 @@ class ErrorTexts::Reading final : public LogReading {
 
 /// Where the text of a record begins in the ack log, with its length; 0: it is in memory, or there
 /// is none. `text`: what is in memory.
-uint64_t ErrorTexts::place_of(const Segment& segment, uint32_t ordinal, std::string& text) const {
-  if (const std::string* kept = segment.errors.text(ordinal)) {
+uint64_t ErrorTexts::place_of(const Segment& segment, const ErrorPlaces& places, uint32_t ordinal,
+                              std::string& text) const {
+  text.clear();
+  if (const std::string* kept = places.text(ordinal)) {
     text = *kept;
     return 0;
   }
-  const ErrorPlace place = segment.errors.place(ordinal);
+  const ErrorPlace place = places.place(ordinal);
   if (place.bytes == 0) return 0;
   const uint64_t start = place.offset - kLengthBytes;
   if (start >= segment.events_offset) {
     text = text_behind_length(ByteSpan(segment.events).subspan(start - segment.events_offset));
     return 0;
   }
+  if (auto read = read_.upper_bound({segment.number, segment.ack_replacements, start});
+      read != read_.begin()) {
+    const auto& [number, replacements, from] = (--read)->first;
+    // A file that is too short gives the block of a text without that text, which is then lost.
+    if (number == segment.number && replacements == segment.ack_replacements &&
+        (from == start || place.offset + place.bytes <= from + read->second.size())) {
+      text = text_behind_length(as_bytes(read->second).subspan(start - from));
+      return 0;
+    }
+  }
   // Handed over: its events are kept until they are on disk.
   if (auto handed = log_.shard.event_text(*segment.files, start)) {
     text = std::move(*handed);
     return 0;
   }
-  if (auto read = read_.find({segment.number, segment.ack_replacements, start});
-      read != read_.end()) {
-    text = read->second;
-    return 0;
-  }
   return start;
 }
 
-Fetch ErrorTexts::load(Segment& segment, uint32_t ordinal) {
-  std::string in_memory;
-  const uint64_t place = place_of(segment, ordinal, in_memory);
+Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ordinal,
+                       std::string& text) {
+  const uint64_t place = place_of(segment, places, ordinal, text);
   if (place == 0) return Fetch::ok;
   if (log_.readings.has(LogReading::Kind::error_text, segment, place)) return Fetch::pending;
-  std::byte bytes[kTextBytes];
-  const auto n = segment.files->acks().read_nowait(bytes, place);
-  if (adopt_ack_log(segment, log_.shard)) return load(segment, ordinal);
-  if (n) {
-    if (auto text = text_in({bytes, *n}, false)) {
-      // One turn may look at thousands of records. The page cache has the texts that are dropped.
-      read_.clear();
-      keep(segment, place, std::move(*text));
-      return Fetch::ok;
-    }
+  const uint32_t text_bytes = places.place(ordinal).bytes;
+  std::string block(block_bytes(*segment.files, place, text_bytes), '\0');
+  const auto n = segment.files->acks().read_nowait(std::as_writable_bytes(std::span(block)), place);
+  if (adopt_ack_log(segment, log_.shard)) return load(segment, places, ordinal, text);
+  if (n && *n >= kLengthBytes + text_bytes) {
+    block.resize(*n);
+    text = text_behind_length(as_bytes(block));
+    // One turn may look at thousands of records. The page cache has the texts that are dropped.
+    trim(1);
+    keep(segment, place, std::move(block));
+    return Fetch::ok;
   }
-  log_.readings.start(std::make_shared<Reading>(*this, segment, place));
+  log_.readings.start(std::make_shared<Reading>(*this, segment, place, text_bytes));
   return Fetch::pending;
 }
 
-void ErrorTexts::keep(const Segment& segment, uint64_t place, std::string text) {
-  read_.insert_or_assign({segment.number, segment.ack_replacements, place}, std::move(text));
+void ErrorTexts::keep(const Segment& segment, uint64_t place, std::string block) {
+  read_.insert_or_assign({segment.number, segment.ack_replacements, place}, std::move(block));
   log_.list_sweep();
+  log_.list_lazy();
 }
 
 std::string ErrorTexts::text_of(const Position& position) {
   Segment* segment = log_.find(position.segment);
   if (!segment || segment->errors.empty()) return {};
   std::string text;
-  const uint64_t place = place_of(*segment, position.ordinal, text);
+  const uint64_t place = place_of(*segment, segment->errors, position.ordinal, text);
   if (place == 0) return text;
   // This is not the record that was read last.
-  Reading reading(*this, *segment, place);
+  Reading reading(*this, *segment, place, segment->errors.place(position.ordinal).bytes);
   (void)reading.run();  // after a failure the text stays on disk for the next reader
-  return adopt_ack_log(*segment, log_.shard) ? text_of(position) : reading.text;
+  if (adopt_ack_log(*segment, log_.shard)) return text_of(position);
+  return text_behind_length(as_bytes(reading.block));
 }
 
 }  // namespace tarry

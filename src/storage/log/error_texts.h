@@ -8,27 +8,34 @@
 
 namespace tarry {
 
-/// Reads the error texts that consumers left (retry-spec 35). They are in memory until their
-/// events are written, and then in the ack log. They are read as records are: without blocking, or
-/// by the store's thread.
+/// Reads the error texts that consumers left (retry-spec 35), and the histories of attempts. They
+/// are in memory until their events are written, and then in the ack log. They are read as records
+/// are: without blocking, or by the store's thread.
 class ErrorTexts {
  public:
   explicit ErrorTexts(LogContext& log) : log_(log) {}
 
-  /// Returns `ok` once text_of() has the record's text without waiting for the disk.
-  Fetch load(Segment& segment, uint32_t ordinal);
+  /// Gets the text that `places` has for a record, or "". It never waits for the disk.
+  Fetch load(Segment& segment, const ErrorPlaces& places, uint32_t ordinal, std::string& text);
+  /// Returns `ok` once text_of() has the record's error text without waiting for the disk.
+  Fetch load(Segment& segment, uint32_t ordinal) {
+    std::string unused;
+    return load(segment, segment.errors, ordinal, unused);
+  }
   std::string text_of(const Position& position);
-  /// Forgets the texts that were read if there are more than `kept_max`.
+  /// Forgets what was read if that is more than `kept_max` blocks.
   void trim(size_t kept_max) {
     if (read_.size() > kept_max) read_.clear();
   }
 
  private:
   class Reading;
-  uint64_t place_of(const Segment& segment, uint32_t ordinal, std::string& text) const;
-  void keep(const Segment& segment, uint64_t place, std::string text);
+  uint64_t place_of(const Segment& segment, const ErrorPlaces& places, uint32_t ordinal,
+                    std::string& text) const;
+  void keep(const Segment& segment, uint64_t place, std::string block);
 
   LogContext& log_;
+  /// A block begins with the text that it was read for, and often has those of the next records.
   /// The key is the segment, its count of replaced ack logs, and the place.
   std::map<std::tuple<uint32_t, uint32_t, uint64_t>, std::string> read_;
 };

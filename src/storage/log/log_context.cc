@@ -69,7 +69,7 @@ void LogContext::gone(Segment& segment, OrdinalRun run) {
     for (uint32_t i = 0; i < run.count; ++i) segment.held.reset(run.first + i);
   }
   if (!segment.counters.empty()) segment.counters.erase(run);
-  if (!segment.errors.empty()) segment.errors.erase(run);
+  segment.forget_texts(run);
 }
 
 void LogContext::settle(const Run& run) {

@@ -40,7 +40,8 @@ class LogContext {
   void settle(const Run& run);
   /// Returns false if nothing has to be written. Nobody waits for a note to become durable.
   bool put_note(Segment& segment, uint32_t ordinal, DeliveryNote note);
-  void note_change(const Segment& segment, OrdinalRun run) {
+  void note_change(Segment& segment, OrdinalRun run) {
+    ++segment.revision;
     if (changes) [[unlikely]]
       changes->push_back({{segment.number, run.first, 0}, run.count});
   }

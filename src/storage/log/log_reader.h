@@ -53,6 +53,14 @@ class LogReader {
   }
   void advance_cursor();
 
+  // -- For looking (storage/failure_log.cc)
+
+  /// Reads a record without its error text, and passes over damage without giving anything up.
+  /// `behind` gets the offset of the next record.
+  Fetch look_at(Segment& segment, const Position& position, bool alone, Fetched& out,
+                uint32_t& behind);
+  ErrorTexts& texts() { return errors_; }
+
   // -- What it has read
 
   void forget(Segment& segment) { windows_.forget(segment); }

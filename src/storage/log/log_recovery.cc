@@ -110,6 +110,8 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
   }
   segment.keep_found_notes();
   segment.found_ttl = opening.summary.may_have_ttl;
+  segment.may_hold_letters = opening.summary.origins > 0 || opening.summary.refused_letters;
+  if (segment.failures && segment.failures->attempts_claim.excessive()) segment.forget_attempts();
   log_.writer.publish_from(opening.summary.last_published_ms);
   return shard_.context().replicator && segment.count > 0 ? tell_followers(opening) : FileError{};
 }
@@ -135,6 +137,7 @@ FileError LogRecovery::read_trailer(Opening& opening) {
   if (!stream.read(head, summary->footer_offset)) return error_of(stream);
   const RecordHead footer = load_head(head);
   summary->may_have_ttl = footer.kind != RecordKind::footer || footer.ttl_ms != kNoTtl;
+  summary->refused_letters = footer.hops > 0;
   opening.summary = *summary;
   opening.sealed = true;
   return {};

@@ -137,7 +137,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
   for (uint32_t i = ordinal; i < ordinal + run.count; ++i, offset += run.bytes) {
     if (!run.persistent) {
       segment.mark_gone({i, 1});
-      segment.errors.erase({i, 1});
+      segment.forget_texts({i, 1});
       continue;
     }
     if (run.origin && !opening.events.closed_moves.test(i)) {
@@ -205,6 +205,7 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   // It was out, so it may be in an interrupted move, which gets its counter from the log.
   if (segment.notes.shown.test(ordinal)) segment.counters.set({ordinal, 1}, out.counter);
   segment.held.set(ordinal);
+  segment.make_failures().waiting.set(ordinal);
   if (out.due_ms >= kHaltedMs) segment.halted.set(ordinal);
   out.admitted = segment.notes.admitted.test(ordinal);
   if (!opening.in_batch) {

@@ -53,6 +53,18 @@ Fetch LogReader::read_scattered(const Position& position, uint32_t body_bytes, F
   return Fetch::ok;
 }
 
+Fetch LogReader::look_at(Segment& segment, const Position& position, bool alone, Fetched& out,
+                         uint32_t& behind) {
+  uint32_t offset = 0;
+  LocatedRecord at;
+  const Fetch fetch =
+      find_record(segment, position, offset, at, alone ? Use::alone : Use::elsewhere);
+  if (fetch != Fetch::ok) return fetch;
+  fill(segment, position.ordinal, offset, at, out);
+  behind = offset + at.head.length;
+  return fetch;
+}
+
 void LogReader::advance_cursor() {
   if (log_.segments.empty()) return;
   const Position at =

@@ -9,6 +9,8 @@ namespace {
 
 /// The event that holds `error` at its end was put last. No text: the one before holds on.
 void keep_error(const LogContext& log, Segment& segment, uint32_t ordinal, std::string_view error) {
+  if (segment.failures) segment.failures->forget_label(ordinal);
+  ++segment.revision;
   if (error.empty()) return;
   if (!log.writes_events()) {
     // No file can take the text, and no alarm stops the consumers that send these.
@@ -49,7 +51,10 @@ std::vector<OrdinalRun> out_runs(const Segment& segment, uint32_t delivered) {
 void MessageLog::settle(const Run& run) { state_->settle(run); }
 
 void MessageLog::take_back(const Position& position) {
-  if (Segment* segment = state_->find(position.segment)) segment->held.reset(position.ordinal);
+  Segment* segment = state_->find(position.segment);
+  if (!segment) return;
+  segment->held.reset(position.ordinal);
+  ++segment->revision;
 }
 
 void MessageLog::requeue(const Run& run, uint32_t counter, bool counter_raised) {
@@ -72,6 +77,7 @@ void MessageLog::park(const Position& position, const ParkEvent& event) {
   if (!segment || segment->is_gone(position.ordinal)) return;
   const bool was_out = segment->held.set(position.ordinal);
   if (was_out) segment->counter_raised({position.ordinal, 1});
+  segment->make_failures().waiting.set(position.ordinal);
   event.due_ms >= kHaltedMs ? segment->halted.set(position.ordinal)
                             : segment->halted.reset(position.ordinal);
   state_->note_change(*segment, {position.ordinal, 1});
@@ -171,10 +177,12 @@ void MessageLog::purge() {
       segment.gone_prefix = segment.count;
       segment.counters = {};
       segment.errors = {};
+      segment.forget_attempts();
     }
     segment.gone = std::move(gone_set);
     segment.gone_count = segment.count - spared_count;
     segment.held.clear();
+    ++segment.revision;
     if (log.bodies) log.bodies->take_gone(segment, {0, segment.count});
     if (log.writes_events() && (segment.handed_ordinal > 0 || !segment.unhanded_origins.empty())) {
       put_all_gone(segment.next_event(), segment.count, spared);

@@ -136,6 +136,7 @@ Result<Position> LogWriter::append(const RecordParts& parts) {
   ++log_.fresh_count;
   log_.fresh_bytes += parts.body.size();
   unhanded_bytes_ += bytes;
+  segment->may_hold_letters |= parts.hops > 0;
   if (parts.origin) [[unlikely]] {
     ++segment->open_moves;
     segment->unhanded_origins.push_back(position.ordinal);
@@ -202,7 +203,9 @@ bool LogWriter::hand_over_segment(Segment& segment, Submission& submission) {
   }
   if (!segment.has_files) {
     segment.take_events();  // about records that were never written
+    if (!log_.writes_events()) return false;
     segment.errors = {};
+    segment.forget_attempts();
     return false;
   }
   if (log_.writes_events()) put_mark(segment);

@@ -74,24 +74,25 @@ void Segment::mark_gone(OrdinalRun run) {
   }
 }
 
-void ErrorPlaces::set(uint32_t ordinal, ErrorPlace place) {
-  if (ordinal >= at_.size()) at_.resize(size_t{ordinal} + 1);
-  text_bytes_ += place.bytes - at_[ordinal] % kLengths;
-  at_[ordinal] = place.offset * kLengths + place.bytes;
+FailureNotes& Segment::make_failures() {
+  if (!failures) failures = std::make_unique<FailureNotes>();
+  return *failures;
 }
 
-void ErrorPlaces::erase(OrdinalRun run) {
-  if (!texts_.empty()) {
-    for (uint32_t i = 0; i < run.count; ++i) texts_.erase(run.first + i);
-  }
-  const size_t end = std::min<size_t>(at_.size(), size_t{run.first} + run.count);
-  for (size_t i = run.first; i < end; ++i) text_bytes_ -= std::exchange(at_[i], 0) % kLengths;
-  if (text_bytes_ == 0) std::vector<uint64_t>().swap(at_);
+const ErrorPlaces& Segment::attempts() const {
+  static const ErrorPlaces none;
+  return failures ? failures->attempts : none;
 }
 
-const std::string* ErrorPlaces::text(uint32_t ordinal) const {
-  auto it = texts_.find(ordinal);
-  return it == texts_.end() ? nullptr : &it->second;
+void Segment::set_attempts(uint32_t ordinal, ErrorPlace place) {
+  make_failures().attempts.set(ordinal, place);
+  failures->claim_attempts();
+}
+
+void Segment::forget_attempts() {
+  if (!failures) return;
+  failures->attempts = {};
+  failures->claim_attempts();
 }
 
 std::vector<OrdinalRun> Segment::gone_runs(uint32_t from, uint32_t to,
@@ -159,6 +160,7 @@ size_t Segment::memory_bytes() const {
                  not_fresh.memory_bytes() + counters.memory_bytes() + events.capacity() +
                  errors.memory_bytes() + notes.memory_bytes() + found_undelivered.memory_bytes() +
                  found_shown.memory_bytes() + halted.memory_bytes() + dying.memory_bytes();
+  if (failures) bytes += failures->memory_bytes();
   if (parked) bytes += sizeof *parked + parked->ordinals.memory_bytes();
   for (const Chunk* chunk : chunks) bytes += sizeof *chunk + (chunk->data ? chunk->capacity : 0);
   return bytes;

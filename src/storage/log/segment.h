@@ -5,14 +5,14 @@
 #include <memory>
 #include <span>
 #include <string>
-#include <unordered_map>
 #include <utility>
 #include <vector>
 
 #include "storage/commit/chunk.h"
 #include "storage/format/bitmap.h"
 #include "storage/format/delivery_notes.h"
-#include "storage/log/look_ups.h"
+#include "storage/segment/failure_notes.h"
+#include "storage/segment/look_ups.h"
 #include "storage/segment/segment_files.h"
 
 namespace tarry {
@@ -36,37 +36,6 @@ class CounterMap {
     uint32_t count, counter;
   };
   std::map<uint32_t, Value> runs_;
-};
-
-/// Where an error text begins in the ack log. Its length is also in the 4 bytes before it.
-struct ErrorPlace {
-  uint64_t offset = 0;
-  uint32_t bytes = 0;  // 0 if there is no text
-};
-
-/// Where the last error text of a record is: in the ack log, 8 bytes a record of a segment that has
-/// any, since a million may wait with one. Logs without ack events keep the texts themselves.
-class ErrorPlaces {
- public:
-  void set(uint32_t ordinal, ErrorPlace place);
-  void keep(uint32_t ordinal, std::string text) { texts_[ordinal] = std::move(text); }
-  void erase(OrdinalRun run);
-  bool empty() const { return text_bytes_ == 0 && texts_.empty(); }
-  bool has(uint32_t ordinal) const { return place(ordinal).bytes != 0 || texts_.contains(ordinal); }
-  ErrorPlace place(uint32_t ordinal) const {
-    const uint64_t packed = ordinal < at_.size() ? at_[ordinal] : 0;
-    return {packed / kLengths, static_cast<uint32_t>(packed % kLengths)};
-  }
-  /// Returns the sum of the lengths of the texts in the ack log.
-  uint64_t text_bytes() const { return text_bytes_; }
-  const std::string* text(uint32_t ordinal) const;
-  size_t memory_bytes() const { return at_.capacity() * sizeof at_[0] + texts_.size() * 96; }
-
- private:
-  static constexpr uint64_t kLengths = 2 * kErrorTextBytesMax;
-  std::vector<uint64_t> at_;  // by ordinal: offset * kLengths + bytes
-  uint64_t text_bytes_ = 0;
-  std::unordered_map<uint32_t, std::string> texts_;
 };
 
 /// A segment as its shard knows it: what was appended, handed over, delivered and settled. Bitmaps
@@ -117,6 +86,9 @@ struct Segment {
   bool found_ttl = false;     // it was recovered, and some record may have its own time to live
   CounterMap counters;
   ErrorPlaces errors;
+  std::unique_ptr<FailureNotes> failures;  // null until one is needed
+  uint32_t revision = 0;                   // changes with the state of any record
+  bool may_hold_letters = false;           // Some record may have come here as a dead letter.
 
   // Space given back of what is gone.
   std::shared_ptr<Compaction> compaction;  // under way
@@ -158,6 +130,17 @@ struct Segment {
     return sealed && all_gone() && open_moves == 0 && !parked && !removal_deferred;
   }
   void mark_gone(OrdinalRun run);
+  FailureNotes& make_failures();
+  const ErrorPlaces& attempts() const;
+  void set_attempts(uint32_t ordinal, ErrorPlace place);
+  void forget_attempts();
+  /// Forgets the error texts and attempts of records that are gone.
+  void forget_texts(OrdinalRun run) {
+    if (!errors.empty()) errors.erase(run);
+    if (!failures || failures->attempts.empty()) return;
+    failures->attempts.erase(run);
+    failures->claim_attempts();
+  }
   /// The gone ordinals in [from, to) as runs, without the `spared` ones, which are ascending.
   std::vector<OrdinalRun> gone_runs(uint32_t from, uint32_t to,
                                     std::span<const uint32_t> spared = {}) const;

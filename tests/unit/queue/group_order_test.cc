@@ -241,7 +241,7 @@ class Strict : public FlowWorld {
     return list;
   }
   static WaitingOrder on_halted(WaitingAct what, bool halted = true) {
-    WaitingOrder order{what, {}, WaitingFilter{}};
+    WaitingOrder order{what, {}, MessageFilter{}};
     order.filter->halted = halted;
     return order;
   }
@@ -337,7 +337,7 @@ TEST_F(Strict, F13_AHaltHasNoDueTime) {
     EXPECT_EQ(waiting().last_due_ms, now() + 700);
     EXPECT_EQ(waiting({.due_before_ms = now() + kDelayMsMax}).matching, 2u);
   }
-  WaitingOrder later{WaitingAct::drop, {}, WaitingFilter{}};
+  WaitingOrder later{WaitingAct::drop, {}, MessageFilter{}};
   later.filter->due_after_ms = now() + 500;
   EXPECT_EQ(act(later), 1u);
   EXPECT_EQ(figure(Figure::last_due_ms), now() + 300);

@@ -314,19 +314,19 @@ TEST_F(Waiting, Rule37_DeadLetterNowNeedsAnExchange) {
 TEST_F(Waiting, Rule37_AFilterChoosesByHeaderKeyCounterAndDue) {
   declare();
   park(9);
-  WaitingFilter by_key;
+  MessageFilter by_key;
   by_key.routing_key = "key1";
   EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_key}).affected, 3u);
-  WaitingFilter by_header;
+  MessageFilter by_header;
   by_header.header = "n";
   by_header.value = "5";
   EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_header}).affected, 1u);
   by_header.value = "nobody";
   EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_header}).affected, 0u);
-  WaitingFilter by_count;
+  MessageFilter by_count;
   by_count.count_min = 2;
   EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_count}).affected, 0u);
-  WaitingFilter by_due;
+  MessageFilter by_due;
   by_due.due_before_ms = list().messages[2].due_ms;
   EXPECT_EQ(act({.act = WaitingAct::redeliver, .filter = by_due}).affected, 2u);
   EXPECT_EQ(bodies(list({.payload_bytes = 9})), (std::vector<std::string>{"m3", "m6", "m8"}));
@@ -523,7 +523,7 @@ TEST_F(Waiting, Rule37_ErrorsOfTheConsumerAreListedAndFilteredBy) {
   wait_until([&] { return parked.has_value(); });
   EXPECT_EQ(list().messages[0].last_error, "timeout of the bank");
   EXPECT_EQ(list().messages[1].last_error, "");
-  WaitingFilter filter;
+  MessageFilter filter;
   filter.error = "bank";
   EXPECT_EQ(act({.act = WaitingAct::redeliver, .filter = filter}).affected, 1u);
   EXPECT_EQ(delayed(), 1u);

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "tarrymq/amqp/methods.h"
+#include "tarrymq/queue/failures.h"
 #include "tarrymq/queue/redrive.h"
 #include "tarrymq/queue/waiting.h"
 
@@ -161,6 +162,8 @@ class FakeHandle final : public QueueHandle {
   }
   void list_groups(GroupQuery, std::function<void(GroupAnswer)>) override { unexpected(); }
   void purge_group(std::string, std::function<void(GroupAnswer)>) override { unexpected(); }
+  void count_causes(std::function<void(CauseCensus)>) override { unexpected(); }
+  void search(SearchQuery, std::function<void(SearchResult)>) override { unexpected(); }
   void close_breakers() override { unexpected(); }
   void redrive(RedriveOrder, std::shared_ptr<RedriveProgress>, RedriveEvents) override {
     unexpected();

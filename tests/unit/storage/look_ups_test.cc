@@ -1,4 +1,4 @@
-#include "storage/log/look_ups.h"
+#include "storage/segment/look_ups.h"
 
 #include <gtest/gtest.h>
 

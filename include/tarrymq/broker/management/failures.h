@@ -2,10 +2,12 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "tarrymq/broker/management.h"
+#include "tarrymq/queue/failures.h"
 
 namespace tarry {
 
@@ -15,18 +17,52 @@ struct CauseRow {
   std::string cause, example;
   std::string id;  // It is "" for the errors beyond the limit of distinct causes.
   uint64_t waiting = 0, dead = 0;
-  std::map<std::string, uint64_t> reasons, stored_in;    // of the dead letters
+  std::map<std::string, uint64_t> reasons{}, stored_in{};  // of the dead letters
   uint64_t first_ms = 0, last_ms = 0, last_dead_ms = 0;  // in broker time; 0 if unknown
 };
 
-/// Failed messages across queues. Each operation covers the queues that the user may read.
+/// A page of the messages in several queues that match a filter.
+struct MessagePage {
+  std::vector<FoundMessage> messages;
+  std::optional<MessageKey> next;  // as in SearchResult
+  MatchCounts counts;
+  std::vector<std::string> problems;  // They say which queues could not be searched.
+};
+
+/// Dead letters are redriven by `redeliver` and discarded by `drop`. The other acts leave them.
+struct FailureOrder {
+  WaitingAct act = WaitingAct::redeliver;
+  MessageFilter filter{};
+  std::optional<double> rate{};        // of all queues together
+  std::optional<bool> reset_budget{};  // By default only dead letters get a new budget.
+  uint32_t delay_ms = 0;
+  bool dry_run = false;
+};
+
+struct FailureOutcome {
+  MatchCounts matched;
+  uint64_t at_ms = 0;                      // The matches had failed before this broker time.
+  uint64_t affected = 0, failed = 0;       // A redrive counts as affected when it has started.
+  std::map<std::string, uint64_t> queues;  // the affected messages, by the queue that held them
+  std::vector<uint64_t> redrives;
+  std::vector<std::string> problems;
+};
+
+/// Failed messages across queues (retry-spec 46 to 49). Each operation covers the queues that the
+/// user may read, except for exclusive ones. The vhost "" stands for all. They look at every
+/// queue's figures, so a shard should not call them.
 class FailureOperations {
  public:
   virtual ~FailureOperations() = default;
-  /// Answers with the largest row first. The vhost "" stands for all, and so does `stored_in` "".
-  /// It looks at every queue's figures, so a shard should not call it.
+  /// Answers with the largest row first. `stored_in` is a queue, or "" for all.
   virtual void causes(const Login& login, std::string vhost, std::string stored_in,
                       Answer<std::vector<CauseRow>> answer) = 0;
+  virtual void search(const Login& login, std::string vhost, SearchQuery query,
+                      Answer<MessagePage> answer) = 0;
+  /// Counts the matches, and then acts on one queue after the other. What one of them refuses is a
+  /// problem in the outcome, and the others go on.
+  virtual void act(const Login& login, std::string vhost, FailureOrder order,
+                   Answer<FailureOutcome> answer) = 0;
 };
 
 }  // namespace tarry

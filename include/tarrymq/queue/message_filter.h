@@ -1,0 +1,57 @@
+#pragma once
+
+#include <compare>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "tarrymq/runtime/result.h"
+#include "tarrymq/runtime/time_of_day.h"
+
+// The one filter for listing, counting and acting on stored messages (retry-spec 48).
+namespace tarry {
+
+enum class MessageState : uint8_t { dead, ready, unacked, moving, waiting };
+const char* message_state_name(MessageState state);
+
+/// Names a message for as long as it stays in its queue.
+struct MessageId {
+  uint64_t queue = 0;
+  uint8_t lane = 0;
+  uint32_t segment = 0, ordinal = 0;
+  std::string text() const;
+  static std::optional<MessageId> parse(std::string_view text);
+  friend auto operator<=>(const MessageId&, const MessageId&) = default;
+};
+
+/// A filter as keys and values, which is how requests and definitions have it.
+using FilterTerms = std::vector<std::pair<std::string, std::string>>;
+
+/// A message matches if it meets every condition that is set, and any one value of a list.
+/// Instants are in broker time.
+struct MessageFilter {
+  std::vector<MessageState> states{};  // `ready` includes `unacked` and `moving`
+  std::vector<MessageId> ids{};        // in ascending order
+  std::vector<std::string> cause_ids{};
+  /// A dead letter's `queue` is the one in which it died.
+  std::optional<std::string> reason{}, queue{}, stored_in{};
+  std::optional<std::string> header{}, value{};
+  std::optional<std::string> exchange{}, routing_key{}, message_id{}, correlation_id{}, group{};
+  std::optional<std::string> error{}, body{}, text{};  // These three match a part.
+  std::optional<uint64_t> count_min{}, count_max{};    // attempts that have failed
+  std::optional<uint64_t> failed_before_ms{}, failed_after_ms{}, due_before_ms{}, due_after_ms{};
+  std::optional<bool> halted{};
+
+  bool allows(MessageState state) const;
+  /// Refuses whatever it does not understand, and empty values, so that no mistake makes a filter
+  /// match more. An age is counted back from `now_ms`, which is a time of day like the instants.
+  static Result<MessageFilter, std::string> parse(const FilterTerms& terms, TimeOfDay day = {},
+                                                  uint64_t now_ms = 0);
+  static bool is_key(const std::string& name);
+  FilterTerms terms(TimeOfDay day = {}) const;
+};
+
+}  // namespace tarry

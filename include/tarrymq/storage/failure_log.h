@@ -1,0 +1,81 @@
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "tarrymq/storage/message_log.h"
+
+// The side of a MessageLog that tells which records have failed, and how. Nothing here blocks or
+// changes the state of a record.
+namespace tarry {
+
+struct Segment;
+
+/// Where a record is, in the words of an operator.
+enum class Standing : uint8_t { gone, ready, out, waiting, dying };
+
+/// What the log's owner has counted in a segment. The log only keeps it.
+struct SegmentTally {
+  std::optional<uint64_t> stamp;  // SegmentView::stamp() when the counting began
+  std::vector<std::pair<uint16_t, uint32_t>> counts;  // records by label
+};
+
+/// One segment of a log. It is valid until the end of the turn's stage, like a Fetched.
+class SegmentView {
+ public:
+  uint32_t number() const;
+  /// The records that are not gone have ordinals in [begin(), end()).
+  uint32_t begin() const;
+  uint32_t end() const;
+  bool may_hold_letters() const;
+  bool may_hold_waiting() const;
+  /// Changes whenever a record comes or changes its state, except that a fresh one is taken.
+  uint64_t stamp() const;
+
+  Standing standing(uint32_t ordinal) const;
+  bool has_error(uint32_t ordinal) const;
+  bool has_attempts(uint32_t ordinal) const;
+  /// Reads a record. `behind` gets the offset of the next one. With `alone`, its neighbours are not
+  /// going to be needed.
+  Fetch read(const Position& position, bool alone, Fetched& out, uint32_t& behind) const;
+  /// These two give "" for a record that has none.
+  Fetch error(uint32_t ordinal, std::string& out) const;
+  Fetch attempts(uint32_t ordinal, std::string& out) const;
+  /// Replaces the history of a record, which has at most 4 KiB. It is as durable as the record's
+  /// next change. A first history is not kept while too much memory goes into knowing of them.
+  void set_attempts(uint32_t ordinal, std::string_view attempts) const;
+
+  /// The owner may give each record a label, to save reading it again. It is 0 at first and after
+  /// each rejection. While memory is short, a segment without labels gets none.
+  uint16_t label(uint32_t ordinal) const;
+  void set_label(uint32_t ordinal, uint16_t label) const;
+  SegmentTally& tally() const;
+
+ private:
+  friend class FailureLog;
+  SegmentView(LogState& log, Segment& segment) : log_(&log), segment_(&segment) {}
+  LogState* log_;
+  Segment* segment_;
+};
+
+class FailureLog {
+ public:
+  explicit FailureLog(MessageLog& log) : log_(*log.state_) {}
+
+  /// Returns the segment of a record that is not gone.
+  std::optional<SegmentView> segment_of(const Position& position) const;
+  /// Returns the latest segment up to this number that still has records.
+  std::optional<SegmentView> latest_segment(uint32_t number_max = UINT32_MAX) const;
+  bool may_hold_letters() const;
+  /// The wait of a parked record is over, so it counts as ready.
+  void note_due(const Position& position) const;
+
+ private:
+  LogState& log_;
+};
+
+}  // namespace tarry

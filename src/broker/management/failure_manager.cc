@@ -1,0 +1,333 @@
+#include <algorithm>
+#include <tuple>
+
+#include "broker/auth/access.h"
+#include "broker/management/managers.h"
+#include "broker/moves/redrives.h"
+#include "broker/registry/registry_reader.h"
+#include "tarrymq/broker/management/failures.h"
+#include "tarrymq/broker/management/retries.h"
+
+namespace tarry {
+namespace {
+
+using Handle = std::shared_ptr<QueueHandle>;
+
+/// Asks queues, a few at a time, and gives each answer to `take` on the first shard. `ask` gets a
+/// queue and the function that takes its answer.
+template <class Part>
+class QueueRound : public std::enable_shared_from_this<QueueRound<Part>> {
+ public:
+  std::vector<Handle> queues;
+  size_t at_once = 2;
+  std::function<void(const Handle&, std::function<void(Part)>)> ask;
+  std::function<void(const Handle&, Part)> take;
+  std::function<void()> done;
+
+  void start(Core& core) {
+    shard_ = core.shards[0];
+    after_effects(core, [self = this->shared_from_this()] { self->go_on(); });
+  }
+
+ private:
+  void go_on() {
+    if (running_ == 0 && next_ == queues.size()) return done();
+    for (; running_ < at_once && next_ < queues.size(); ++running_) {
+      const Handle queue = std::move(queues[next_++]);
+      ask(queue, [self = this->shared_from_this(), queue](Part part) {
+        self->shard_->post([self, queue, part = std::move(part)]() mutable {
+          --self->running_;
+          self->take(queue, std::move(part));
+          self->go_on();
+        });
+      });
+    }
+  }
+
+  Shard* shard_ = nullptr;
+  size_t next_ = 0, running_ = 0;
+};
+
+/// Decides by a queue's figures, so that a broker with many idle queues asks few of them.
+bool may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) {
+  const QueueFigures& figures = *queue.figures;
+  if (!filter.ids.empty() && std::ranges::count(filter.ids, queue.id.value, &MessageId::queue) == 0)
+    return false;
+  // A message that waits for its x-delay has not failed, so only a search for anything finds it.
+  const bool anything = filter.allows(MessageState::ready);
+  if (queue.identity->exclusive || (queue.identity->type == QueueType::holding && !anything))
+    return false;
+  if (filter.stored_in) return queue.identity->name == *filter.stored_in;
+  if (filter.allows(MessageState::dead) && figures.may_hold_letters) return true;
+  if (filter.queue && queue.identity->name != *filter.queue) return false;
+  return (filter.allows(MessageState::waiting) && figures[Figure::delayed] > 0) ||
+         (anything &&
+          figures[Figure::ready] + figures[Figure::unacked] + figures[Figure::dead_lettering] > 0);
+}
+
+void add_problem(std::vector<std::string>& problems, std::string text) {
+  constexpr size_t kProblemsMax = 20;
+  if (problems.size() < kProblemsMax) problems.push_back(std::move(text));
+}
+
+/// A queue that was deleted meanwhile has no matches, which is no problem.
+bool has_failed(const QueueHandle& queue, const std::optional<PeerError>& error) {
+  return error && !queue.gone();
+}
+
+void add_counts(MatchCounts& sum, const MatchCounts& more) {
+  sum = {sum.dead + more.dead, sum.ready + more.ready, sum.waiting + more.waiting,
+         sum.last_attempt + more.last_attempt};
+}
+
+void add_to_row(CauseRow& row, const QueueIdentity& holder, const CauseCount& count) {
+  if (row.cause.empty()) row = {holder.vhost, count.queue, count.cause, count.example, count.id};
+  if (count.first_ms > 0 && (row.first_ms == 0 || count.first_ms < row.first_ms))
+    row.first_ms = count.first_ms;
+  row.last_ms = std::max(row.last_ms, count.last_ms);
+  (count.reason.empty() ? row.waiting : row.dead) += count.count;
+  if (count.reason.empty()) return;
+  row.reasons[count.reason] += count.count;
+  row.stored_in[holder.name] += count.count;
+  row.last_dead_ms = std::max(row.last_dead_ms, count.last_ms);
+}
+
+/// Keeps the first messages of both. Nothing may follow the point up to which either is complete.
+void merge_into(MessagePage& page, SearchResult more, size_t limit) {
+  if (more.next && (!page.next || *more.next < *page.next)) page.next = more.next;
+  std::vector<FoundMessage>& all = page.messages;
+  const auto middle = all.insert(all.end(), std::make_move_iterator(more.messages.begin()),
+                                 std::make_move_iterator(more.messages.end()));
+  std::ranges::inplace_merge(all, middle, std::less<>(), &FoundMessage::key);
+  size_t kept = 0;
+  for (uint64_t weight = 0; kept < all.size() && !(page.next && *page.next < all[kept].key);
+       weight += all[kept++].weight()) {
+    if (kept < limit && weight < kFoundBytesMax) continue;
+    page.next = all[kept - 1].key;
+    break;
+  }
+  all.resize(kept);
+}
+
+/// Carries out a FailureOrder.
+class FailureAction : public std::enable_shared_from_this<FailureAction> {
+ public:
+  FailureAction(Core& core, RetryOperations& retries, Login login, FailureOrder order,
+                Answer<FailureOutcome> answer)
+      : core_(core),
+        retries_(retries),
+        login_(std::move(login)),
+        order_(std::move(order)),
+        answer_(std::move(answer)) {}
+
+  void count(std::vector<Handle> queues) {
+    const auto round = std::make_shared<QueueRound<SearchResult>>();
+    round->queues = std::move(queues);
+    round->ask = [this](const Handle& queue, auto done) {
+      if (outcome_.at_ms == 0) set_limit_in_time();
+      queue->search({.filter = order_.filter}, std::move(done));
+    };
+    round->take = [this](const Handle& queue, const SearchResult& found) { plan(queue, found); };
+    round->done = [self = shared_from_this()] {
+      if (self->outcome_.at_ms == 0) self->set_limit_in_time();
+      self->next_step();
+    };
+    round->start(core_);
+  }
+
+ private:
+  struct Step {
+    Handle queue;
+    bool dead;
+    uint64_t count;
+  };
+
+  /// A message that fails again during the action must not be taken a second time.
+  void set_limit_in_time() {
+    outcome_.at_ms = core_.clock.wall_now().ceil_ms() + 1;
+    std::optional<uint64_t>& before_ms = order_.filter.failed_before_ms;
+    before_ms = std::min(outcome_.at_ms, before_ms.value_or(UINT64_MAX));
+  }
+
+  void plan(const Handle& queue, const SearchResult& found) {
+    if (has_failed(*queue, found.error)) add_problem(outcome_.problems, found.error->text);
+    if (found.error) return;
+    add_counts(outcome_.matched, found.counts);
+    if (found.counts.waiting > 0) steps_.push_back({queue, false, found.counts.waiting});
+    if (found.counts.dead > 0) steps_.push_back({queue, true, found.counts.dead});
+    if (!order_.dry_run) return;
+    std::shared_lock lock(core_.registry.mutex);
+    const auto vhost = core_.registry.find_vhost(queue->identity.vhost);
+    const auto entry = vhost ? vhost->find_queue(queue->identity.name) : nullptr;
+    if (!entry) return;
+    if (order_.act == WaitingAct::dead_letter && found.counts.waiting > 0 &&
+        !core_.registry.effective(entry->identity(), *entry).dead_letter_exchange) {
+      add_problem(outcome_.problems, queue_named(queue->identity.name, vhost->name) +
+                                         " has no dead-letter exchange, so its messages stay");
+    }
+    for (const auto& [origin, count] : found.origins) {
+      if (order_.act != WaitingAct::redeliver || vhost->find_queue(origin)) continue;
+      add_problem(outcome_.problems,
+                  queue_named(origin, vhost->name) + " does not exist, and the redrive of '" +
+                      queue->identity.name + "' will stop at the first of its dead letters");
+    }
+  }
+
+  /// Each queue gets its share of the rate, so that all of them end together.
+  std::optional<double> rate_of(const Step& step) const {
+    if (!order_.rate) return std::nullopt;
+    return *order_.rate * static_cast<double>(step.count) /
+           static_cast<double>(outcome_.matched.dead + outcome_.matched.waiting);
+  }
+
+  void next_step() {
+    if (order_.dry_run || next_ == steps_.size()) return answer_(std::move(outcome_));
+    const Step& step = steps_[next_++];
+    const QueueIdentity& identity = step.queue->identity;
+    if (!step.dead) {
+      const WaitingOrder order{
+          order_.act,     {}, order_.filter, rate_of(step), order_.reset_budget.value_or(false),
+          order_.delay_ms};
+      return retries_.act_on_waiting(
+          login_, identity.vhost, identity.name, order,
+          [self = shared_from_this()](const Result<WaitingOutcome, PeerError>& result) {
+            self->end_step(result ? *result : WaitingOutcome{.error = result.error()});
+          });
+    }
+    RedriveRequest request{
+        "", {}, rate_of(step), order_.filter, order_.reset_budget.value_or(true)};
+    request.filter.states = {MessageState::dead};
+    request.discard = order_.act == WaitingAct::drop;
+    const auto started = [self = shared_from_this(),
+                          count = step.count](const Result<RedriveStarted, PeerError>& result) {
+      if (!result) return self->end_step({.error = result.error()});
+      if (result->id != 0) self->outcome_.redrives.push_back(result->id);
+      self->end_step({.affected = result->id != 0 ? count : result->matched});
+    };
+    // To drop messages, the right to read them is enough, as for a purge.
+    if (request.discard)
+      return core_.redrives->start(step.queue, request,
+                                   once_in_force<RedriveStarted>(core_, started));
+    retries_.start_redrive(login_, identity.vhost, identity.name, request, started);
+  }
+
+  void end_step(const WaitingOutcome& result) {
+    const Step& step = steps_[next_ - 1];
+    const QueueIdentity& identity = step.queue->identity;
+    outcome_.affected += result.affected;
+    outcome_.failed += result.error ? step.count : result.failed;
+    if (result.affected > 0) outcome_.queues[identity.name] += result.affected;
+    if (result.error) add_problem(outcome_.problems, result.error->text);
+    if (!result.reason.empty())
+      add_problem(outcome_.problems,
+                  queue_named(identity.name, identity.vhost) + ": " + result.reason);
+    core_.shards[0]->post([self = shared_from_this()] { self->next_step(); });
+  }
+
+  Core& core_;
+  RetryOperations& retries_;
+  const Login login_;
+  FailureOrder order_;
+  const Answer<FailureOutcome> answer_;
+  FailureOutcome outcome_;
+  std::vector<Step> steps_;
+  size_t next_ = 0;
+};
+
+class FailureManager final : public FailureOperations {
+ public:
+  FailureManager(Core& core, RetryOperations& retries) : core_(core), retries_(retries) {}
+
+  void causes(const Login& login, std::string vhost, std::string stored_in,
+              Answer<std::vector<CauseRow>> answer) override {
+    MessageFilter failed{.states = {MessageState::waiting, MessageState::dead}};
+    if (!stored_in.empty()) failed.stored_in = stored_in;
+    struct Sum {
+      std::map<std::tuple<std::string, std::string, std::string>, CauseRow> rows;
+      std::optional<PeerError> error;
+    };
+    const auto sum = std::make_shared<Sum>();
+    const auto round = std::make_shared<QueueRound<CauseCensus>>();
+    round->queues = queues_for(login, vhost, failed);
+    round->at_once = 16;
+    round->ask = [](const Handle& queue, auto done) { queue->count_causes(std::move(done)); };
+    round->take = [sum](const Handle& queue, const CauseCensus& census) {
+      if (has_failed(*queue, census.error)) sum->error = census.error;
+      const QueueIdentity& holder = queue->identity;
+      for (const CauseCount& count : census.counts)
+        add_to_row(sum->rows[{holder.vhost, count.queue, count.id}], holder, count);
+    };
+    round->done = [sum, answer = std::move(answer)] {
+      if (sum->error) return answer(*sum->error);
+      std::vector<CauseRow> rows;
+      rows.reserve(sum->rows.size());
+      for (auto& [key, row] : sum->rows) rows.push_back(std::move(row));
+      std::ranges::stable_sort(rows, std::greater<>(),
+                               [](const CauseRow& row) { return row.waiting + row.dead; });
+      answer(std::move(rows));
+    };
+    round->start(core_);
+  }
+
+  void search(const Login& login, std::string vhost, SearchQuery query,
+              Answer<MessagePage> answer) override {
+    const auto page = std::make_shared<MessagePage>();
+    const auto round = std::make_shared<QueueRound<SearchResult>>();
+    round->queues = queues_for(login, vhost, query.filter);
+    round->take = [page, limit = query.limit](const Handle& queue, SearchResult found) {
+      if (has_failed(*queue, found.error)) add_problem(page->problems, found.error->text);
+      if (found.error) return;
+      add_counts(page->counts, found.counts);
+      merge_into(*page, std::move(found), limit);
+    };
+    round->ask = [query = std::move(query)](const Handle& queue, auto done) {
+      queue->search(query, std::move(done));
+    };
+    round->done = [page, answer = std::move(answer)] { read_body_files(page, 0, answer); };
+    round->start(core_);
+  }
+
+  void act(const Login& login, std::string vhost, FailureOrder order,
+           Answer<FailureOutcome> answer) override {
+    const bool takes_dead = order.act == WaitingAct::redeliver || order.act == WaitingAct::drop;
+    std::vector<MessageState> states;
+    if (order.filter.allows(MessageState::waiting)) states.push_back(MessageState::waiting);
+    if (order.filter.allows(MessageState::dead) && takes_dead) states.push_back(MessageState::dead);
+    if (states.empty()) {
+      return answer(
+          bad_request(std::string("the filter selects no message that this action takes; it "
+                                  "takes waiting messages") +
+                      (takes_dead ? " and dead letters" : " only")));
+    }
+    order.filter.states = std::move(states);
+    std::vector<Handle> queues = queues_for(login, vhost, order.filter);
+    std::make_shared<FailureAction>(core_, retries_, login, std::move(order), std::move(answer))
+        ->count(std::move(queues));
+  }
+
+ private:
+  std::vector<Handle> queues_for(const Login& login, const std::string& vhost_name,
+                                 const MessageFilter& filter) {
+    return gather<Handle>(core_, [&](RegistryReader& reader, std::vector<Handle>& out) {
+      reader.each_vhost({vhost_name}, [&](const Vhost& vhost) {
+        reader.each_queue(
+            vhost, {.name = true, .figures = true}, [&](const QueueIndex::Item& queue) {
+              if (may_have_match(queue, filter) &&
+                  check_right(vhost, &login, Right::read, "queue", queue.identity->name))
+                out.push_back(queue.entry->handle);
+            });
+      });
+    });
+  }
+
+  Core& core_;
+  RetryOperations& retries_;
+};
+
+}  // namespace
+
+std::shared_ptr<FailureOperations> make_failure_manager(Core& core, RetryOperations& retries) {
+  return std::make_shared<FailureManager>(core, retries);
+}
+
+}  // namespace tarry

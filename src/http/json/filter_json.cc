@@ -1,0 +1,61 @@
+#include "http/json/filter_json.h"
+
+#include "tarrymq/broker/management/node.h"
+
+namespace tarry::http {
+
+MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader) {
+  const TimeOfDay day = context.broker.node->time_of_day();
+  auto filter =
+      MessageFilter::parse(terms, day, day.from_broker_ms(context.broker.node->now().ceil_ms()));
+  if (filter) return std::move(*filter);
+  reader.fail("filter: " + filter.error());
+  return {};
+}
+
+FilterTerms filter_terms(BodyReader& reader, bool skips_unset) {
+  FilterTerms terms;
+  if (!reader.has("filter")) return terms;
+  const Json& object = reader.body()["filter"];
+  if (!object.is_object()) reader.fail("'filter' must be an object");
+  for (auto term = object.begin(); object.is_object() && term != object.end(); ++term) {
+    const std::string& key = term.key();
+    const bool may_be_blank = key == "reason" || key == "queue" || key == "header";
+    if (skips_unset && may_be_blank && *term == "") continue;
+    if (skips_unset && term->is_null() && MessageFilter::is_key(key)) continue;
+    const bool is_list = term->is_array() && !term->empty();
+    for (const Json& value : is_list ? *term : Json::array({*term})) {
+      if (!value.is_string() && !value.is_number_integer() && !value.is_boolean())
+        reader.fail("filter: '" + key +
+                    "' must be a string, an integer, a boolean or a list of them");
+      terms.emplace_back(key, value.is_string() ? value.get<std::string>() : json_text(value));
+    }
+  }
+  return terms;
+}
+
+Json filter_json(const MessageFilter& filter, TimeOfDay day) {
+  Json object = Json::object();
+  for (const auto& [key, value] : filter.terms(day)) {
+    if (key == "state" || key == "cause" || key == "id") {
+      object[key].push_back(value);
+    } else {
+      const bool is_text = !key.starts_with("attempt_") && !key.starts_with("failed_") &&
+                           !key.starts_with("due_") && key != "halted";
+      object[key] = is_text ? Json(value) : Json::parse(value);
+    }
+  }
+  return object;
+}
+
+std::optional<double> read_rate(BodyReader& reader) {
+  constexpr double kRateMax = 1'000'000;
+  if (!reader.has("rate")) return std::nullopt;
+  const Json& rate = reader.body()["rate"];
+  if (rate.is_number() && rate.get<double>() > 0 && rate.get<double>() <= kRateMax)
+    return rate.get<double>();
+  reader.fail("'rate' must be a number of messages per second, greater than 0 and at most 1000000");
+  return std::nullopt;
+}
+
+}  // namespace tarry::http

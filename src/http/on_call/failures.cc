@@ -1,0 +1,198 @@
+// Counts failed messages by cause, and acts on those that match a filter (retry-spec 46, 49).
+#include "tarrymq/broker/management/failures.h"
+
+#include "http/api/common.h"
+#include "http/json/filter_json.h"
+#include "http/json/retry_json.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/runtime/duration.h"
+
+namespace tarry::http {
+namespace {
+
+Json cause_json(const CauseRow& row, TimeOfDay day) {
+  const auto instant = [day](uint64_t ms) {
+    return ms == 0 ? Json() : Json(day.from_broker_ms(ms));
+  };
+  const auto text = [](const std::string& given) { return given.empty() ? Json() : Json(given); };
+  return {{"id", text(row.id)},
+          {"cause", row.cause},
+          {"example", text(row.example)},
+          {"vhost", row.vhost},
+          {"queue", row.queue},
+          {"waiting", row.waiting},
+          {"dead", row.dead},
+          {"reasons", row.reasons},
+          {"stored_in", row.stored_in},
+          {"first_seen", instant(row.first_ms)},
+          {"last_seen", instant(row.last_ms)},
+          {"last_dead_at", instant(row.last_dead_ms)}};
+}
+
+BodyWriter causes_writer(std::vector<CauseRow> rows, TimeOfDay day) {
+  constexpr size_t kCausesPerSlice = 256;
+  return [rows = std::make_shared<std::vector<CauseRow>>(std::move(rows)), day, next = size_t{0},
+          waiting = uint64_t{0}, dead = uint64_t{0}](std::string& text) mutable {
+    if (next == 0) text += R"({"causes":[)";
+    for (const size_t end = std::min(next + kCausesPerSlice, rows->size()); next < end; ++next) {
+      const CauseRow& row = (*rows)[next];
+      text += (next > 0 ? "," : "") + json_text(cause_json(row, day));
+      waiting += row.waiting;
+      dead += row.dead;
+    }
+    if (next < rows->size()) return true;
+    text += "]," + json_text({{"waiting", waiting}, {"dead", dead}}).substr(1);
+    return false;
+  };
+}
+
+void list_causes(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto vhost = listed_vhost(context, *request, request->caller.administrator());
+  if (!vhost) return responder.send(vhost.error());
+  const std::string* stored_in = request->query_value("stored_in");
+  context.broker.failures->causes(
+      login_of(*request), *vhost, stored_in ? *stored_in : "",
+      [request, responder,
+       day = context.broker.node->time_of_day()](Result<std::vector<CauseRow>, PeerError> result) {
+        if (!result) return responder.send(error_response(result.error()));
+        responder.go_on_later([request, responder, day, rows = std::move(*result)]() mutable {
+          if (const std::string* queue = request->query_value("queue"))
+            std::erase_if(rows, [&](const CauseRow& row) { return row.queue != *queue; });
+          send_in_pieces(responder, {}, causes_writer(std::move(rows), day));
+        });
+      });
+}
+
+// -- Actions
+
+/// Returns "1 dead letter" or "1,050 dead letters".
+std::string counted(uint64_t count, const char* one, const char* many) {
+  std::string digits = std::to_string(count);
+  for (size_t at = digits.size(); at > 3;) digits.insert(at -= 3, ",");
+  return digits + " " + (count == 1 ? one : many);
+}
+
+std::string matches_text(const MatchCounts& matched) {
+  if (matched.waiting + matched.dead == 0) return "No message matches.";
+  if (matched.waiting == 0)
+    return counted(matched.dead, "dead letter matches.", "dead letters match.");
+  const std::string text =
+      matched.dead == 0
+          ? counted(matched.waiting, "matches", "match")
+          : counted(matched.waiting, "waiting message and ", "waiting messages and ") +
+                counted(matched.dead, "dead letter match", "dead letters match");
+  if (matched.last_attempt == 0) return text + ".";
+  if (matched.waiting + matched.dead == 1) return text + ", and it is on its last attempt.";
+  return text + ", and " +
+         counted(matched.last_attempt, "is on its last attempt.", "are on their last attempt.");
+}
+
+std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
+  std::string text;
+  if (matched.waiting > 0 && order.reset_budget.value_or(false)) {
+    text += " Waiting messages are retried early, with a fresh budget.";
+  } else if (matched.waiting > 0) {
+    text += " Waiting messages are retried early, and each failure uses up an attempt.";
+  }
+  if (matched.dead > 0) {
+    text += " Dead letters go back to the queue in which they died, ";
+    text += order.reset_budget.value_or(true) ? "with a fresh budget." : "and keep their count.";
+  }
+  if (!order.rate) return text;
+  const double seconds = static_cast<double>(matched.waiting + matched.dead) / *order.rate;
+  const auto rounded = [](double value) {
+    return static_cast<uint64_t>(std::clamp(value + 0.5, 1.0, 1e15));
+  };
+  return text + " At this rate it takes about " +
+         (seconds < 120    ? counted(rounded(seconds), "second.", "seconds.")
+          : seconds < 7200 ? counted(rounded(seconds / 60), "minute.", "minutes.")
+                           : counted(rounded(seconds / 3600), "hour.", "hours."));
+}
+
+/// Says what matches and what follows for it, in words that fit a dry run too.
+std::string summary_of(const FailureOrder& order, const MatchCounts& matched) {
+  std::string text = matches_text(matched);
+  if (matched.waiting + matched.dead == 0) return text;
+  if (order.act == WaitingAct::redeliver) return text + retry_text(order, matched);
+  if (order.act == WaitingAct::postpone)
+    return text + " No retry comes for at least " + duration_text(order.delay_ms) + ".";
+  if (order.act == WaitingAct::drop) return text + " Dropped messages cannot be brought back.";
+  return text + " Each goes to the dead-letter exchange of its queue, without another attempt.";
+}
+
+uint32_t read_delay(BodyReader& reader) {
+  const Json& delay = reader.has("delay") ? reader.body()["delay"] : reader.body();
+  const auto ms = parse_duration_ms(delay.is_string()   ? delay.get<std::string>()
+                                    : delay.is_number() ? delay.dump() + "ms"
+                                                        : "");
+  if (!ms) reader.fail("'delay' must be " + std::string(kDurationForm));
+  return static_cast<uint32_t>(ms.value_or(0));
+}
+
+FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& reader) {
+  FailureOrder order{act};
+  const Json& body = reader.body();
+  if (act == WaitingAct::redeliver) {
+    only_known(body, {"filter", "all", "dry_run", "rate", "reset_budget"}, "the body", reader);
+    order.rate = read_rate(reader);
+    if (reader.has("reset_budget")) order.reset_budget = reader.flag("reset_budget", false);
+  } else if (act == WaitingAct::postpone) {
+    only_known(body, {"filter", "all", "dry_run", "delay"}, "the body", reader);
+    order.delay_ms = read_delay(reader);
+  } else {
+    only_known(body, {"filter", "all", "dry_run"}, "the body", reader);
+  }
+  order.dry_run = reader.flag("dry_run", false);
+  const FilterTerms terms = filter_terms(reader, false);
+  if (reader.flag("all", false) && body.contains("filter"))
+    reader.fail("the body must have either 'filter' or 'all'");
+  if (!reader.flag("all", false) && terms.empty()) reader.fail(kNoCondition);
+  order.filter = filter_of_terms(context, terms, reader);
+  return order;
+}
+
+void act_on_failures(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  static const std::map<std::string, WaitingAct> acts{{"retry", WaitingAct::redeliver},
+                                                      {"postpone", WaitingAct::postpone},
+                                                      {"dead-letter", WaitingAct::dead_letter},
+                                                      {"drop", WaitingAct::drop}};
+  const auto act = acts.find(request->capture(1));
+  if (act == acts.end()) {
+    return responder.send(Response::error(404, "Object Not Found",
+                                          "unknown action '" + request->capture(1) +
+                                              "': expected retry, postpone, dead-letter or drop"));
+  }
+  if (auto refusal = vhost_refusal(context, *request, request->capture(0), false))
+    return responder.send(std::move(*refusal));
+  BodyReader reader(*request);
+  // The filter of a list is in its query. Here it would be ignored, and the action would take more.
+  if (!request->query.empty()) reader.fail("an action takes no query; put the filter in the body");
+  const FailureOrder order = read_failure_order(context, act->second, reader);
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  context.broker.failures->act(
+      login_of(*request), request->capture(0), order,
+      answer_by(responder, [order, day = context.broker.node->time_of_day()](
+                               const FailureOutcome& outcome) {
+        const MatchCounts& matched = outcome.matched;
+        return Response::json({{"matched", {{"waiting", matched.waiting}, {"dead", matched.dead}}},
+                               {"last_attempt", matched.last_attempt},
+                               {"summary", summary_of(order, matched)},
+                               {"at", day.from_broker_ms(outcome.at_ms)},
+                               {"affected", outcome.affected},
+                               {"failed", outcome.failed},
+                               {"queues", outcome.queues},
+                               {"redrives", outcome.redrives},
+                               {"problems", outcome.problems}});
+      }));
+}
+
+}  // namespace
+
+void add_failure_routes(Router& router, Context& context) {
+  for (const char* path : {"/api/failures", "/api/failures/{vhost}"})
+    router.add(Method::get, path, Access::management, Work::listing, bound(context, list_causes));
+  router.add(Method::post, "/api/messages/{vhost}/{action}", Access::management, Work::survey,
+             bound(context, act_on_failures));
+}
+
+}  // namespace tarry::http

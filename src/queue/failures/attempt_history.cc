@@ -1,0 +1,178 @@
+#include "queue/failures/attempt_history.h"
+
+#include <algorithm>
+#include <array>
+
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/retry/cause.h"
+#include "tarrymq/runtime/utf8.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kAttemptsKept = 10;
+constexpr size_t kConsumerBytesMax = 100, kLineBytesMax = 200;
+constexpr size_t kLateAttemptsMax = 4096;  // messages of one lane
+
+// An attempt is its time (8 bytes), number (4), kind (1) and the sizes of its two texts (1 each),
+// and then those texts.
+constexpr size_t kNumberAt = 8, kKindAt = 12, kConsumerSizeAt = 13, kErrorSizeAt = 14;
+constexpr size_t kAttemptFixedBytes = 15;
+constexpr std::array kAttemptKindNames{"reject",         "nack",    "retry",  "permanent",
+                                       "channel_closed", "timeout", "recover"};
+
+size_t octet_at(std::string_view bytes, size_t at) { return static_cast<unsigned char>(bytes[at]); }
+
+/// Removes the first attempt from `encoded` and returns it, or "" if there is no whole one.
+std::string_view take_attempt(std::string_view& encoded) {
+  if (encoded.size() < kAttemptFixedBytes) return {};
+  const size_t size =
+      kAttemptFixedBytes + octet_at(encoded, kConsumerSizeAt) + octet_at(encoded, kErrorSizeAt);
+  if (size > encoded.size()) return {};
+  return std::exchange(encoded, encoded.substr(size)).substr(0, size);
+}
+
+std::string_view latest_attempts(std::string_view encoded) {
+  size_t count = 0;
+  std::string_view rest = encoded;
+  while (!take_attempt(rest).empty()) ++count;
+  encoded.remove_suffix(rest.size());
+  for (; count > kAttemptsKept; --count) take_attempt(encoded);
+  return encoded;
+}
+
+Fetch append_to_stored(Lane& lane, const Position& position, std::string_view attempts) {
+  const auto segment = FailureLog(*lane.log).segment_of(position);
+  if (!segment) return Fetch::none;
+  if (!segment->has_attempts(position.ordinal)) {
+    segment->set_attempts(position.ordinal, attempts);
+    return Fetch::ok;
+  }
+  std::string all;
+  const Fetch fetch = segment->attempts(position.ordinal, all);
+  if (fetch == Fetch::ok)
+    segment->set_attempts(position.ordinal, latest_attempts(all.append(attempts)));
+  return fetch;
+}
+
+Attempt attempt_in_table(ByteSpan table) {
+  Attempt attempt;
+  TableReader fields(table);
+  for (FieldView field; fields.next(field);) {
+    const auto number =
+        static_cast<uint64_t>(std::max<int64_t>(field_integer(field).value_or(0), 0));
+    const std::string_view text = field.type == 'S' ? as_text(field.value) : std::string_view();
+    if (field.name == "attempt") attempt.number = static_cast<uint32_t>(number);
+    if (field.name == "time") attempt.time_of_day_ms = number;
+    if (field.name == "kind") attempt.kind = utf8_prefix(text, kConsumerBytesMax);
+    if (field.name == "consumer") attempt.consumer = utf8_prefix(text, kConsumerBytesMax);
+    if (field.name == "error") attempt.error = utf8_prefix(text, kLineBytesMax);
+  }
+  return attempt;
+}
+
+}  // namespace
+
+std::string encode_attempt(uint32_t number, uint64_t time_of_day_ms, AttemptKind kind,
+                           std::string_view consumer, std::string_view error) {
+  const std::string line = error_line(error);
+  consumer = utf8_prefix(consumer, kConsumerBytesMax);
+  error = utf8_prefix(line, kLineBytesMax);
+  std::array<std::byte, kAttemptFixedBytes> fixed{};
+  store_le(fixed.data(), time_of_day_ms);
+  store_le(&fixed[kNumberAt], number);
+  fixed[kKindAt] = static_cast<std::byte>(kind);
+  fixed[kConsumerSizeAt] = static_cast<std::byte>(consumer.size());
+  fixed[kErrorSizeAt] = static_cast<std::byte>(error.size());
+  std::string encoded;
+  encoded.reserve(fixed.size() + consumer.size() + error.size());
+  encoded.append(as_text(fixed)).append(consumer).append(error);
+  return encoded;
+}
+
+bool add_attempt(Lane& lane, const Position& position, std::string_view attempt) {
+  // One read at a time is enough, because it brings the histories of the neighbours too.
+  const auto segment =
+      lane.late_attempts.empty() ? std::nullopt : FailureLog(*lane.log).segment_of(position);
+  const bool must_wait = segment && segment->has_attempts(position.ordinal);
+  if (!must_wait && append_to_stored(lane, position, attempt) != Fetch::pending) return true;
+  if (segment && lane.late_attempts.size() >= kLateAttemptsMax &&
+      !lane.late_attempts.contains(position)) {
+    segment->set_attempts(position.ordinal,
+                          attempt);  // The disk is behind, so the others are lost.
+    return true;
+  }
+  std::string& late = lane.late_attempts.get()[position];
+  late = std::string(latest_attempts(late.append(attempt)));
+  return false;
+}
+
+bool store_late_attempts(Lane& lane) {
+  while (!lane.late_attempts.empty()) {
+    auto& late = lane.late_attempts.get();
+    if (append_to_stored(lane, late.begin()->first, late.begin()->second) == Fetch::pending)
+      return false;
+    late.erase(late.begin());
+  }
+  lane.late_attempts.clear();
+  return true;
+}
+
+Fetch read_attempts(Lane& lane, const Position& position, std::string& encoded) {
+  encoded.clear();
+  const auto segment = FailureLog(*lane.log).segment_of(position);
+  if (!segment || !segment->has_attempts(position.ordinal) || !lane.log->read_failure().empty())
+    return Fetch::ok;
+  const Fetch fetch = segment->attempts(position.ordinal, encoded);
+  if (lane.late_attempts.contains(position)) encoded += lane.late_attempts.get()[position];
+  return fetch;
+}
+
+uint64_t last_attempt_time(std::string_view encoded) {
+  std::string_view last;
+  for (std::string_view one; !(one = take_attempt(encoded)).empty();) last = one;
+  return last.empty() ? 0 : load_le<uint64_t>(as_bytes(last).data());
+}
+
+std::vector<Attempt> attempts_of(ByteSpan headers, std::string_view encoded) {
+  std::vector<Attempt> attempts;
+  const auto add = [&](Attempt attempt) {
+    if (attempts.size() == kAttemptsKept) attempts.erase(attempts.begin());
+    attempts.push_back(std::move(attempt));
+  };
+  if (const auto field = find_field(headers, kAttemptsHeader); field && field->type == 'A') {
+    ArrayReader elements(field->value);
+    for (FieldView element; elements.next(element);) {
+      if (element.type == 'F') add(attempt_in_table(element.value));
+    }
+  }
+  for (std::string_view one; !(one = take_attempt(encoded)).empty();) {
+    const size_t kind = octet_at(one, kKindAt), consumer_bytes = octet_at(one, kConsumerSizeAt);
+    add({load_le<uint32_t>(&as_bytes(one)[kNumberAt]), load_le<uint64_t>(as_bytes(one).data()),
+         kind < kAttemptKindNames.size() ? kAttemptKindNames.at(kind) : "",
+         std::string(one.substr(kAttemptFixedBytes, consumer_bytes)),
+         std::string(one.substr(kAttemptFixedBytes + consumer_bytes))});
+  }
+  return attempts;
+}
+
+FieldValue attempts_field(const std::vector<Attempt>& attempts) {
+  std::string elements;
+  FieldTable table;
+  for (const Attempt& attempt : attempts) {
+    table.entries.clear();
+    table.entries.emplace_back("attempt", FieldValue::int64(attempt.number));
+    table.entries.emplace_back("time",
+                               FieldValue::int64(static_cast<int64_t>(attempt.time_of_day_ms)));
+    table.entries.emplace_back("kind", FieldValue::text(attempt.kind));
+    table.entries.emplace_back("consumer", FieldValue::text(attempt.consumer));
+    if (!attempt.error.empty())
+      table.entries.emplace_back("error", FieldValue::text(attempt.error));
+    elements += 'F';
+    table.encode(elements);
+  }
+  return {'A', std::move(elements)};  // An array is encoded like a string.
+}
+
+}  // namespace tarry

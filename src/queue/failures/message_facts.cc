@@ -1,0 +1,146 @@
+#include "queue/failures/message_facts.h"
+
+#include <algorithm>
+
+#include "queue/failures/attempt_history.h"
+#include "tarrymq/amqp/route.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/retry/cause.h"
+
+namespace tarry {
+namespace {
+
+constexpr std::string_view kNoText = "No error text";
+
+std::string_view text_field(ByteSpan table, std::string_view name, std::string_view fallback = {}) {
+  const auto field = find_field(table, name);
+  return field && field->type == 'S' ? as_text(field->value) : fallback;
+}
+
+}  // namespace
+
+bool keeps_dead_letters(const QueueContext& queue) {
+  return !queue.serves_delayed_exchange() &&
+         (queue.ttl_ms() == UINT64_MAX || !queue.settings().dead_letter_exchange);
+}
+
+Fetch MessageFacts::load(Lane& lane, const SegmentView& segment, Position position,
+                         bool with_record, bool alone) {
+  const Standing standing = segment.standing(position.ordinal);
+  if (standing == Standing::gone) return Fetch::none;
+  if (segment.error(position.ordinal, stored_error_) == Fetch::pending) return Fetch::pending;
+  fetched = {};
+  attempts.clear();
+  if (with_record) {
+    if (standing != Standing::waiting && read_attempts(lane, position, attempts) == Fetch::pending)
+      return Fetch::pending;
+    if (position == next_ && lane.number == lane_) position = next_;
+    uint32_t behind = 0;
+    if (const Fetch fetch = segment.read(position, alone, fetched, behind); fetch != Fetch::ok)
+      return fetch;
+    next_ = {position.segment, position.ordinal + 1, behind};
+    lane_ = lane.number;
+  }
+  describe(standing);
+  return Fetch::ok;
+}
+
+void MessageFacts::describe_ready(Lane& lane, const Fetched& read) {
+  fetched = read;
+  stored_error_ = read.has_error ? lane.log->park_error(read.position) : std::string();
+  describe(Standing::ready);
+}
+
+void MessageFacts::describe(Standing standing) {
+  const RecordView& record = fetched.record;
+  std::string malformed;
+  if (record.header.empty() || !PropertiesView::parse_into(record.header, properties, malformed))
+    properties = {};
+  const RouteParts route = record.route.empty() ? RouteParts{} : split_route(record.route);
+  death = {{}, {}, route.exchange, route.routing_key, std::nullopt};
+  error = stored_error_;
+  bool has_been_here = false;
+  TableReader fields(properties.has_death || properties.has_delivery_count ? properties.headers
+                                                                           : ByteSpan());
+  for (FieldView field; fields.next(field);) {
+    if (field.name == "x-death" && field.type == 'A') has_been_here = read_deaths(field.value);
+    if (field.name == "x-delivery-count") death.delivery_count = field_integer(field);
+    if (field.name == "x-last-error" && field.type == 'S' && error.empty() &&
+        standing != Standing::waiting)
+      error = as_text(field.value);
+  }
+  // A message that has come back by way of a wait queue is at work again.
+  const bool is_letter =
+      record.hops > 0 && !death.queue.empty() && !has_been_here && keeps_dead_letters(home_);
+  state = standing == Standing::waiting ? MessageState::waiting
+          : standing == Standing::dying ? MessageState::moving
+          : is_letter                   ? MessageState::dead
+          : standing == Standing::out   ? MessageState::unacked
+                                        : MessageState::ready;
+  queue = state == MessageState::dead ? death.queue : home_.identity.name;
+  reason = state == MessageState::dead ? death.reason : std::string_view();
+}
+
+/// Returns true if the message has died in this very queue before.
+bool MessageFacts::read_deaths(ByteSpan history) {
+  ArrayReader entries(history);
+  FieldView entry;
+  if (!entries.next(entry) || entry.type != 'F') return false;
+  death.queue = text_field(entry.value, "queue");
+  death.reason = text_field(entry.value, "reason");
+  const std::string_view exchange = text_field(entry.value, "exchange", death.exchange);
+  std::string_view routing_key = death.routing_key;
+  if (const auto keys = find_field(entry.value, "routing-keys"); keys && keys->type == 'A') {
+    if (FieldView key; ArrayReader(keys->value).next(key) && key.type == 'S')
+      routing_key = as_text(key.value);
+  }
+  // A client may have written names that are too long for a route.
+  if (exchange.size() <= UINT8_MAX && routing_key.size() <= UINT8_MAX) {
+    death.exchange = exchange;
+    death.routing_key = routing_key;
+  }
+  bool here = death.queue == home_.identity.name;
+  while (!here && entries.next(entry))
+    here = entry.type == 'F' && text_field(entry.value, "queue") == home_.identity.name;
+  return here;
+}
+
+const MessageFacts::Naming& MessageFacts::name_cause() {
+  const bool failed = state == MessageState::dead ||
+                      (state == MessageState::waiting && !home_.serves_delayed_exchange());
+  const std::string_view without_text = reason == "expired"  ? "Expired"
+                                        : reason == "maxlen" ? "Queue was full"
+                                        : failed             ? kNoText
+                                                             : "";
+  if (error == naming_.error && without_text == naming_.without_text) return naming_;
+  naming_.error = error;
+  naming_.without_text = without_text;
+  naming_.line = tarry::error_line(error);
+  naming_.cause = naming_.line.empty() ? std::string(without_text) : cause_of_line(naming_.line);
+  naming_.id = naming_.cause.empty() ? std::string() : tarry::cause_id(naming_.cause);
+  return naming_;
+}
+
+uint64_t MessageFacts::failed_attempts() const {
+  const bool dead = state == MessageState::dead;
+  const auto history = attempts_of(dead ? properties.headers : ByteSpan(), dead ? "" : attempts);
+  if (!history.empty()) return history.back().number;
+  if (!dead) return fetched.counter;
+  if (death.delivery_count)
+    return static_cast<uint64_t>(std::max<int64_t>(*death.delivery_count, 0)) + 1;
+  return reason == "expired" || reason == "maxlen" ? 0 : 1;
+}
+
+uint64_t MessageFacts::failed_ms() const {
+  if (state == MessageState::dead) return fetched.record.published_ms;
+  const uint64_t time_of_day_ms = last_attempt_time(attempts);
+  if (time_of_day_ms == 0) return 0;
+  if (!day_) day_ = TimeOfDayMeter().read(home_.shard.clock());
+  return day_->to_broker_ms(time_of_day_ms);
+}
+
+uint64_t MessageFacts::bytes() const {
+  return stored_error_.size() + fetched.record.header.size() + fetched.record.body.bytes().size();
+}
+
+}  // namespace tarry

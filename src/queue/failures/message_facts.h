@@ -1,0 +1,71 @@
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "queue/core/queue_context.h"
+#include "queue/ready/lane.h"
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/queue/failures.h"
+
+namespace tarry {
+
+/// Returns false for a queue that passes its messages on after a TTL. Those are not dead, whatever
+/// their headers say.
+bool keeps_dead_letters(const QueueContext& queue);
+
+/// Says what filters, counts and lists need to know about one stored message. A job loads one
+/// message after the other into the same object. The views are valid as long as a Fetched is.
+class MessageFacts {
+ public:
+  explicit MessageFacts(const QueueContext& home) : home_(home) {}
+
+  /// Reads the error text and, `with_record`, everything else. `position` may lack its offset. With
+  /// `alone`, the next message is going to be somewhere else.
+  Fetch load(Lane& lane, const SegmentView& segment, Position position, bool with_record,
+             bool alone = false);
+  /// Does the same for a ready message that the caller has read.
+  void describe_ready(Lane& lane, const Fetched& read);
+
+  /// Returns "" for a message that is not known to have failed.
+  const std::string& cause() { return name_cause().cause; }
+  const std::string& cause_id() { return name_cause().id; }
+  const std::string& error_line() { return name_cause().line; }
+  /// Returns the number of failed attempts of a message that does not wait.
+  uint64_t failed_attempts() const;
+  /// Returns the broker time of its death or its latest failure, or 0 if that is unknown.
+  uint64_t failed_ms() const;
+  /// Returns how many bytes were read, for the budget.
+  uint64_t bytes() const;
+
+  MessageState state = MessageState::ready;
+  std::string_view queue, reason;  // of its death if it is dead; else the queue's name and ""
+  std::string_view error;
+  Fetched fetched;
+  PropertiesView properties;
+  std::string attempts;  // encoded
+  /// From the newest entry of x-death. Without one, the names are "" and the route is the record's.
+  struct {
+    std::string_view queue, reason, exchange, routing_key;
+    std::optional<int64_t> delivery_count;
+  } death;
+
+ private:
+  struct Naming {
+    std::string error, line, cause, id;
+    std::string_view without_text;
+  };
+  void describe(Standing standing);
+  bool read_deaths(ByteSpan history);
+  const Naming& name_cause();
+
+  const QueueContext& home_;
+  mutable std::optional<TimeOfDay> day_;
+  std::string stored_error_;
+  Naming naming_;     // of the previous error, which is often the next one too
+  Position next_{};   // the record after the one that was read last
+  uint8_t lane_ = 0;  // of that record
+};
+
+}  // namespace tarry

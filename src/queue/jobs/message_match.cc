@@ -1,0 +1,230 @@
+#include "queue/jobs/message_match.h"
+
+#include <algorithm>
+#include <cctype>
+#include <cstring>
+
+#include "queue/flow/group_key.h"
+#include "tarrymq/amqp/route.h"
+#include "tarrymq/amqp/table_view.h"
+
+namespace tarry {
+namespace {
+
+using Condition = std::optional<std::string>;
+
+bool has_part(std::string_view text, std::string_view part) {
+  return !text.empty() && ::memmem(text.data(), text.size(), part.data(), part.size()) != nullptr;
+}
+
+bool is_decimal(char c) { return c >= '0' && c <= '9'; }
+
+bool is_equal(const Condition& wanted, std::optional<std::string_view> text) {
+  return !wanted || text == *wanted;
+}
+
+bool is_within(const MessageFilter& filter, uint64_t attempts, uint64_t failed_ms) {
+  return attempts >= filter.count_min.value_or(0) &&
+         attempts <= filter.count_max.value_or(UINT64_MAX) &&
+         (!filter.failed_before_ms || failed_ms < *filter.failed_before_ms) &&
+         (!filter.failed_after_ms || failed_ms > *filter.failed_after_ms);
+}
+
+bool has_bounds(const MessageFilter& filter) {
+  return filter.count_min || filter.count_max || filter.failed_before_ms || filter.failed_after_ms;
+}
+
+bool has_cause(const MessageFilter& filter, const std::string& id) {
+  return filter.cause_ids.empty() || std::ranges::count(filter.cause_ids, id) > 0;
+}
+
+/// Integers and booleans are compared by their usual text.
+std::optional<std::string> header_text(const FieldView& field) {
+  if (field.type == 'S' || field.type == 'x') return std::string(as_text(field.value));
+  if (field.type == 't') return field.value[0] == std::byte{0} ? "false" : "true";
+  if (const auto number = field_integer(field)) return std::to_string(*number);
+  return std::nullopt;
+}
+
+bool has_header(const MessageFilter& filter, ByteSpan headers) {
+  if (!filter.header) return true;
+  const auto field = find_field(headers, *filter.header);
+  return field && (!filter.value || header_text(*field) == filter.value);
+}
+
+/// Returns true if a number of its own, and not the end of an id, is at this end of a text.
+template <class Iterator>
+bool begins_with_number(Iterator begin, Iterator end) {
+  const auto other = std::find_if(begin, end, [](char c) { return !is_decimal(c); });
+  return other != begin && (other == end || std::isalpha(static_cast<unsigned char>(*other)) == 0);
+}
+
+/// Works like has_part(), but whoever looks for order 4711 does not mean order 14711.
+bool has_term(std::string_view text, std::string_view term) {
+  for (size_t from = 0; from < text.size();) {
+    const void* found = ::memmem(&text[from], text.size() - from, term.data(), term.size());
+    if (!found) return false;
+    const auto at = static_cast<size_t>(static_cast<const char*>(found) - text.data());
+    const size_t end = at + term.size();
+    if (!(at > 0 && is_decimal(text[at - 1]) && begins_with_number(term.begin(), term.end())) &&
+        !(end < text.size() && is_decimal(text[end]) &&
+          begins_with_number(term.rbegin(), term.rend())))
+      return true;
+    // No match begins within a number.
+    for (from = at + 1; from < text.size() && is_decimal(text[from - 1]) &&
+                        is_decimal(text[from]) && begins_with_number(term.begin(), term.end());)
+      ++from;
+  }
+  return false;
+}
+
+/// Looks at the values of headers, but not at those of the broker, which would match any count.
+bool value_has_term(const FieldView& field, std::string_view term) {
+  if (field.type == 'S') return has_term(as_text(field.value), term);
+  if (field.name == "x-death" || field.name == "x-delivery-count" || field.name == kAttemptsHeader)
+    return false;
+  FieldView inner;
+  for (TableReader table(field.type == 'F' ? field.value : ByteSpan()); table.next(inner);) {
+    if (value_has_term(inner, term)) return true;
+  }
+  for (ArrayReader array(field.type == 'A' ? field.value : ByteSpan()); array.next(inner);) {
+    if (value_has_term(inner, term)) return true;
+  }
+  return has_term(header_text(field).value_or(""), term);
+}
+
+bool mentions(const MessageFacts& facts, std::string_view term) {
+  return has_term(as_text(facts.fetched.record.body.bytes()), term) ||
+         has_term(facts.error, term) || has_term(facts.properties.message_id.value_or(""), term) ||
+         has_term(facts.properties.correlation_id.value_or(""), term) ||
+         has_term(facts.death.routing_key, term) ||
+         value_has_term({{}, 'F', facts.properties.headers}, term);
+}
+
+/// A dead letter matches by the route that it has now, and by the one that it had before.
+bool has_route(const MessageFilter& filter, const MessageFacts& facts) {
+  if (!filter.exchange && !filter.routing_key) return true;
+  const auto matches = [&](const auto& route) {
+    return is_equal(filter.exchange, route.exchange) &&
+           is_equal(filter.routing_key, route.routing_key);
+  };
+  return matches(split_route(facts.fetched.record.route)) ||
+         (facts.state == MessageState::dead && matches(facts.death));
+}
+
+bool has_group(const MessageFilter& filter, const QueueContext& queue, const RecordView& record) {
+  return !filter.group ||
+         (queue.has_groups() && !filter.group->empty() &&
+          GroupKey(*queue.settings().flow->group_by, record).text() == filter.group);
+}
+
+}  // namespace
+
+bool entry_matches(const MessageFilter& filter, const DueEntry& entry) {
+  return (!filter.halted || is_halted(entry) == *filter.halted) &&
+         (!filter.due_before_ms || entry.due_ms < *filter.due_before_ms) &&
+         (!filter.due_after_ms || (entry.due_ms > *filter.due_after_ms && !is_halted(entry))) &&
+         is_within(filter, entry.counter, delay_start_ms(entry));
+}
+
+bool id_matches(const MessageFilter& filter, QueueId queue, uint8_t lane,
+                const Position& position) {
+  return filter.ids.empty() ||
+         std::ranges::binary_search(
+             filter.ids, MessageId{queue.value, lane, position.segment, position.ordinal});
+}
+
+bool facts_match(const MessageFilter& filter, const QueueContext& queue, MessageFacts& facts) {
+  const RecordView& record = facts.fetched.record;
+  if (!filter.allows(facts.state) || !is_equal(filter.stored_in, queue.identity.name) ||
+      !is_equal(filter.queue, facts.queue) || !is_equal(filter.reason, facts.reason) ||
+      !is_equal(filter.message_id, facts.properties.message_id) ||
+      !is_equal(filter.correlation_id, facts.properties.correlation_id) ||
+      !has_header(filter, facts.properties.headers) || !has_route(filter, facts) ||
+      !has_group(filter, queue, record) ||
+      (filter.error && !has_part(facts.error, *filter.error)) ||
+      (filter.body && !has_part(as_text(record.body.bytes()), *filter.body)) ||
+      (filter.text && !mentions(facts, *filter.text)) ||
+      (!filter.cause_ids.empty() && !has_cause(filter, facts.cause_id())))
+    return false;
+  if (facts.state == MessageState::waiting || !has_bounds(filter)) return true;
+  const uint64_t failed_ms = facts.failed_ms();
+  return is_within(filter, filter.count_min || filter.count_max ? facts.failed_attempts() : 0,
+                   failed_ms > 0 ? failed_ms : record.published_ms);
+}
+
+MessageMatcher::MessageMatcher(const QueueParts& parts, const MessageFilter& filter)
+    : parts_(parts),
+      filter_(filter),
+      needs_content_(filter.header || filter.exchange || filter.routing_key || filter.message_id ||
+                     filter.correlation_id || filter.group || filter.body || filter.text),
+      facts_(parts.queue) {}
+
+bool MessageMatcher::entry_decides() const {
+  const std::string& name = parts_.queue.identity.name;
+  return !needs_content_ && !filter_.error && !filter_.reason && filter_.cause_ids.empty() &&
+         filter_.ids.empty() && filter_.allows(MessageState::waiting) &&
+         is_equal(filter_.queue, name) && is_equal(filter_.stored_in, name);
+}
+
+Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Position& position,
+                            MessageState state, bool with_record, bool alone) {
+  const QueueContext& queue = parts_.queue;
+  if (!id_matches(filter_, queue.id, lane.number, position)) return Fetch::none;
+  const bool waits = state == MessageState::waiting;
+  const uint16_t label = segment.label(position.ordinal);
+  if (label == CauseTable::kNoLetter && state == MessageState::dead) return Fetch::none;
+  const CauseCount* cause = label == 0 ? nullptr : parts_.jobs.causes().find(label);
+  if (cause && !cause->id.empty() && state != MessageState::ready &&
+      waits == cause->reason.empty()) {
+    if (!has_cause(filter_, cause->id) || !is_equal(filter_.queue, cause->queue) ||
+        !is_equal(filter_.reason, cause->reason))
+      return Fetch::none;
+    origin_ = cause->queue;
+    if (!with_record && !needs_content_ && !filter_.error && (waits || !has_bounds(filter_)) &&
+        filter_.allows(state) && is_equal(filter_.stored_in, queue.identity.name))
+      return Fetch::ok;
+  }
+  const Fetch fetch =
+      facts_.load(lane, segment, position, with_record || needs_content_ || !waits, alone);
+  if (fetch != Fetch::ok) return fetch;
+  constexpr uint64_t kStepsOfOwnRead = 16;
+  parts_.work.count_steps(alone ? kStepsOfOwnRead : 1, facts_.bytes());
+  origin_ = facts_.queue;
+  const bool in_state = state == MessageState::ready ? facts_.state != MessageState::dead &&
+                                                           facts_.state != MessageState::waiting
+                                                     : facts_.state == state;
+  return in_state && facts_match(filter_, queue, facts_) ? Fetch::ok : Fetch::none;
+}
+
+RecordWalk::Next WaitingSieve::enter(const SegmentView& segment) {
+  return segment.may_hold_waiting() ? RecordWalk::Next::record : RecordWalk::Next::segment;
+}
+
+RecordWalk::Next WaitingSieve::visit(Lane& lane, const SegmentView& segment,
+                                     const Position& position, Standing standing) {
+  if (standing != Standing::waiting) return RecordWalk::Next::record;
+  const Fetch fetch = matcher_.match(lane, segment, position, MessageState::waiting, false);
+  if (fetch == Fetch::ok) {
+    std::vector<bool>& bits = found_[{lane.number, position.segment}];
+    if (position.ordinal >= bits.size()) bits.resize(segment.end());
+    bits[position.ordinal] = true;
+    ++left_;
+  }
+  return fetch == Fetch::pending ? RecordWalk::Next::wait : RecordWalk::Next::record;
+}
+
+bool WaitingSieve::has(const DueEntry& entry) const {
+  const auto bits = found_.find({entry.lane, entry.position.segment});
+  const uint32_t ordinal = entry.position.ordinal;
+  return bits != found_.end() && ordinal < bits->second.size() && bits->second[ordinal];
+}
+
+bool WaitingSieve::take(const DueEntry& entry) {
+  if (!has(entry)) return false;
+  found_[{entry.lane, entry.position.segment}][entry.position.ordinal] = false;
+  --left_;
+  return true;
+}
+
+}  // namespace tarry

@@ -1,0 +1,69 @@
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "queue/failures/message_facts.h"
+#include "queue/jobs/record_walk.h"
+
+// Applies a MessageFilter (retry-spec 48).
+namespace tarry {
+
+/// Checks the conditions on the counter and the times of a waiting message.
+bool entry_matches(const MessageFilter& filter, const DueEntry& entry);
+bool id_matches(const MessageFilter& filter, QueueId queue, uint8_t lane, const Position& position);
+/// Checks all conditions other than the id, and for a waiting message those of entry_matches().
+bool facts_match(const MessageFilter& filter, const QueueContext& queue, MessageFacts& facts);
+
+/// Checks messages against a filter, and reads as little of each as it can.
+class MessageMatcher {
+ public:
+  MessageMatcher(const QueueParts& parts, const MessageFilter& filter);
+
+  /// Returns `ok` if the message is in `state` and matches, and `none` if not. With `with_record`,
+  /// facts() then has all about it.
+  Fetch match(Lane& lane, const SegmentView& segment, const Position& position, MessageState state,
+              bool with_record, bool alone = false);
+  MessageFacts& facts() { return facts_; }
+  /// Returns the queue in which the last match has failed.
+  std::string_view origin() const { return origin_; }
+  /// Returns true if entry_matches() is all that a waiting message needs.
+  bool entry_decides() const;
+
+ private:
+  const QueueParts parts_;
+  const MessageFilter& filter_;
+  const bool needs_content_;
+  MessageFacts facts_;
+  std::string_view origin_;
+};
+
+/// Finds the waiting messages that a matcher accepts. It reads them in the order of the log, which
+/// is many times faster than in the order of their due times, and keeps a bit for each.
+class WaitingSieve final : public RecordWalk::Visitor {
+ public:
+  WaitingSieve(const QueueParts& parts, MessageMatcher& matcher)
+      : parts_(parts), matcher_(matcher) {}
+
+  /// Returns true once it has seen them all.
+  bool advance() { return walk_.advance(parts_, *this); }
+  bool has_moved() const { return walk_.has_moved(); }
+  bool has(const DueEntry& entry) const;
+  /// Does the same, and forgets the match.
+  bool take(const DueEntry& entry);
+  uint64_t left() const { return left_; }
+
+ private:
+  RecordWalk::Next enter(const SegmentView& segment) override;
+  RecordWalk::Next visit(Lane& lane, const SegmentView& segment, const Position& position,
+                         Standing standing) override;
+
+  const QueueParts parts_;
+  MessageMatcher& matcher_;
+  RecordWalk walk_;
+  std::map<std::pair<uint8_t, uint32_t>, std::vector<bool>> found_;  // by lane and segment
+  uint64_t left_ = 0;
+};
+
+}  // namespace tarry

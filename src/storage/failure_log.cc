@@ -1,0 +1,115 @@
+#include "tarrymq/storage/failure_log.h"
+
+#include <algorithm>
+
+#include "storage/log/log_state.h"
+
+namespace tarry {
+
+uint32_t SegmentView::number() const { return segment_->number; }
+uint32_t SegmentView::begin() const { return segment_->gone_prefix; }
+uint32_t SegmentView::end() const { return segment_->count; }
+bool SegmentView::may_hold_letters() const { return segment_->may_hold_letters; }
+bool SegmentView::may_hold_waiting() const {
+  return segment_->failures && !segment_->failures->waiting.empty();
+}
+uint64_t SegmentView::stamp() const { return uint64_t{segment_->revision} << 32 | segment_->count; }
+
+Standing SegmentView::standing(uint32_t ordinal) const {
+  switch (log_->reader.state_in(*segment_, ordinal)) {
+    case RecordState::fresh:
+      return Standing::ready;
+    case RecordState::out:
+      return Standing::out;
+    case RecordState::held:
+    case RecordState::halted:
+      return segment_->failures && segment_->failures->waiting.test(ordinal) ? Standing::waiting
+                                                                             : Standing::ready;
+    case RecordState::ended:
+      break;
+  }
+  return ordinal >= end() || segment_->is_gone(ordinal) ? Standing::gone : Standing::dying;
+}
+
+bool SegmentView::has_error(uint32_t ordinal) const { return segment_->errors.has(ordinal); }
+bool SegmentView::has_attempts(uint32_t ordinal) const { return segment_->attempts().has(ordinal); }
+
+Fetch SegmentView::read(const Position& position, bool alone, Fetched& out,
+                        uint32_t& behind) const {
+  return log_->reader.look_at(*segment_, position, alone, out, behind);
+}
+
+Fetch SegmentView::error(uint32_t ordinal, std::string& out) const {
+  return log_->reader.texts().load(*segment_, segment_->errors, ordinal, out);
+}
+
+Fetch SegmentView::attempts(uint32_t ordinal, std::string& out) const {
+  return log_->reader.texts().load(*segment_, segment_->attempts(), ordinal, out);
+}
+
+void SegmentView::set_attempts(uint32_t ordinal, std::string_view attempts) const {
+  FailureNotes& notes = segment_->make_failures();
+  if (notes.attempts_claim.excessive() && (!log_->writes_events() || !has_attempts(ordinal)))
+    return;
+  // Small claims are never excessive, but there may be any number of them.
+  if (process_memory.attempts.used() / 2 >= process_memory.attempts.size() &&
+      !has_attempts(ordinal))
+    return;
+  notes.forget_label(ordinal);
+  ++segment_->revision;
+  if (!log_->writes_events()) {
+    notes.attempts.keep(ordinal, std::string(attempts));
+    return notes.claim_attempts();
+  }
+  put_error(segment_->next_event(), ordinal | kAttemptsBit, attempts);
+  const uint64_t end = segment_->events_offset + segment_->events.size();
+  segment_->set_attempts(ordinal, {end - attempts.size(), static_cast<uint32_t>(attempts.size())});
+  log_->touch(*segment_, false);
+  log_->list_dirty(false);
+}
+
+uint16_t SegmentView::label(uint32_t ordinal) const {
+  const FailureNotes* notes = segment_->failures.get();
+  return notes && ordinal < notes->labels.size() ? notes->labels[ordinal] : 0;
+}
+
+void SegmentView::set_label(uint32_t ordinal, uint16_t label) const {
+  FailureNotes& notes = segment_->make_failures();
+  if (ordinal >= notes.labels.size()) {
+    // The names of causes need their part of the same pool.
+    if (label == 0 || (notes.labels.empty() && process_memory.causes.nearly_full())) return;
+    notes.labels.resize(end());
+    notes.labels_claim.set(notes.labels.capacity() * sizeof label);
+  }
+  notes.labels[ordinal] = label;
+}
+
+SegmentTally& SegmentView::tally() const { return segment_->make_failures().tally; }
+
+std::optional<SegmentView> FailureLog::segment_of(const Position& position) const {
+  Segment* segment = log_.find(position.segment);
+  if (!segment || position.ordinal >= segment->count || segment->is_gone(position.ordinal))
+    return std::nullopt;
+  return SegmentView(log_, *segment);
+}
+
+std::optional<SegmentView> FailureLog::latest_segment(uint32_t number_max) const {
+  auto it = std::ranges::upper_bound(log_.segments, number_max, {}, &Segment::number);
+  while (it != log_.segments.begin()) {
+    if (!(*--it)->all_gone()) return SegmentView(log_, **it);
+  }
+  return std::nullopt;
+}
+
+bool FailureLog::may_hold_letters() const {
+  return std::ranges::any_of(log_.segments, &Segment::may_hold_letters);
+}
+
+void FailureLog::note_due(const Position& position) const {
+  Segment* segment = log_.find(position.segment);
+  if (!segment || !segment->failures) return;
+  segment->failures->waiting.reset(position.ordinal);
+  ++segment->revision;
+}
+
+}  // namespace tarry
