@@ -22,6 +22,7 @@ from typing import Any, Callable, Iterator, Sequence
 import pytest
 
 sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for folder in ("", "load", "cluster")]
+import many_failures  # noqa: E402
 import many_queues  # noqa: E402
 import measure  # noqa: E402
 import sizing  # noqa: E402
@@ -128,6 +129,7 @@ class Manual:
         sections = {"machine": ("Machine and method", self.machine),
                     "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
                     "retries": ("Retries and backlogs", self.retries), "groups": ("Groups", self.groups),
+                    "failures": ("Causes and searches", self.failures),
                     "queues": ("Very many queues", self.queues),
                     "small": ("Small machines", self.small), "tls": ("TLS", self.tls),
                     "cluster": ("Cluster", self.cluster)}
@@ -219,6 +221,22 @@ class Manual:
         for title, *arguments in backlogs:
             found = attempt(confined, *arguments)
             yield row(title, *(form(found) if found else FAILED for form in cells))
+
+    def failures(self) -> Lines:
+        def measured(machine: contextlib.AbstractContextManager[Broker]) -> Figures:
+            with machine as broker:
+                return dict(many_failures.measure(broker, count))
+
+        count = max(1, int(200 * self.options.scale)) * many_failures.BATCH
+        found = [attempt(measured, machine) for machine in (Broker(), sizing.small_broker(128))]
+        yield head(f"With {count:,} waiting retries", "Default", "In 128 MiB on one core")
+        for key, title in (("first", "The first count of causes"), ("again", "A later count"),
+                           ("restarted", "The first count after a kill and a start"),
+                           ("find", "Finding one order by its number"), ("list", "Listing those with an error text"),
+                           ("held_up", "The longest wait of another client during these two"),
+                           ("retry", "Retrying a tenth by its cause")):
+            yield row(title, *(duration(one[key]) if one else FAILED for one in found))
+        yield row("Peak memory", *(size(one["peak_bytes"]) if one else FAILED for one in found))
 
     def queues(self) -> Lines:
         names = [f"many-queues.orders.{n}" for n in range(self.queue_count)]

@@ -3,6 +3,7 @@
 #include <sstream>
 
 #include "fault/cluster_world.h"
+#include "tarrymq/storage/failure_log.h"
 
 namespace tarry {
 namespace {
@@ -85,6 +86,20 @@ TEST_P(AckRewrites, AnErrorAtAnyCallOnlyDelaysIt) {
   }
 }
 
+std::string attempts_in(StorageWorld& world, const Out& out) {
+  std::string attempts;
+  const auto read = [&] {
+    return FailureLog(world.log())
+        .segment_of(out.position)
+        ->attempts(out.position.ordinal, attempts);
+  };
+  for (int i = 0; i < 20 && read() == Fetch::pending; ++i) {
+    world.store().impl().store_thread.run_queued();
+    world.turn(0);
+  }
+  return attempts;
+}
+
 /// Describes all that a start has found in the first log.
 std::string describe_recovered(StorageWorld& world, const std::vector<Out>& all) {
   std::ostringstream text;
@@ -94,7 +109,7 @@ std::string describe_recovered(StorageWorld& world, const std::vector<Out>& all)
     if (!log.live(out.position) || world.read(out.position, fetched) != Fetch::ok) continue;
     text << out.id << ' ' << fetched.counter << fetched.redelivered
          << log.counter_was_shown(out.position) << log.was_admitted(out.position)
-         << log.park_error(out.position) << '\n';
+         << log.park_error(out.position) << attempts_in(world, out) << '\n';
   }
   const StorageWorld::Found found = world.look();
   for (const auto& [id, park] : found.parked)
@@ -115,7 +130,7 @@ std::string play_failures(uint32_t seed, const JournalSizes& journal, uint64_t s
   for (uint32_t id = 0; id < 30; ++id) world.append(id);
   EXPECT_TRUE(world.commit());
   for (uint32_t id = 0; id < 30; ++id) all.push_back(world.deliver());
-  std::map<uint32_t, std::string> texts;
+  std::map<uint32_t, std::string> texts, attempts;
   for (uint32_t step = 1; step < 3000; ++step) {
     const Out& out = all[random() % all.size()];
     const std::string text(random() % 3 == 0 ? 0 : random() % 300, 'a' + step % 26);
@@ -134,6 +149,9 @@ std::string play_failures(uint32_t seed, const JournalSizes& journal, uint64_t s
       event.error = text;
       log.park(out.position, event);
       if (!text.empty()) texts[out.id] = text;
+    } else if (action < 68 && !text.empty()) {
+      FailureLog(log).segment_of(out.position)->set_attempts(out.position.ordinal, text);
+      attempts[out.id] = text;
     } else if (action < 80 && !is_dying) {
       log.note_error(out.position, text);
       if (!text.empty()) texts[out.id] = text;
@@ -159,6 +177,9 @@ std::string play_failures(uint32_t seed, const JournalSizes& journal, uint64_t s
         EXPECT_EQ(world.read(out.position, fetched), Fetch::ok);
       }
       EXPECT_EQ(log.park_error(out.position), texts[out.id]) << "at step " << step;
+      if (action >= 190) {
+        EXPECT_EQ(attempts_in(world, out), attempts[out.id]) << "at step " << step;
+      }
     }
   }
   EXPECT_TRUE(world.commit());

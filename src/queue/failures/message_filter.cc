@@ -80,11 +80,13 @@ std::string set_number(MessageFilter& filter, const NumberKey& key, const std::s
 }
 
 std::string add_state(MessageFilter& filter, const std::string& text) {
-  const size_t before = filter.states.size();
+  bool is_known = false;
   for (const auto state : {MessageState::waiting, MessageState::dead, MessageState::ready}) {
-    if (text == "any" || text == message_state_name(state)) filter.states.push_back(state);
+    if (text != "any" && text != message_state_name(state)) continue;
+    is_known = true;
+    if (std::ranges::count(filter.states, state) == 0) filter.states.push_back(state);
   }
-  return filter.states.size() > before ? "" : "must be waiting, dead, ready or any";
+  return is_known ? "" : "must be waiting, dead, ready or any";
 }
 
 std::string unknown_key() {

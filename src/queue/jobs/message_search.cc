@@ -78,7 +78,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     if (state != MessageState::dead &&
         (filter.reason || (filter.queue && *filter.queue != queue_.identity.name)))
       return false;
-    return query_.counts || !is_full();
+    return query_.counts || !is_full() || (!page_.empty() && page_.rbegin()->first.state >= state);
   }
   MessageKey key_of(MessageState state, uint64_t time_ms, uint8_t lane, const Position& at) const {
     return {state, time_ms, {queue_.id.value, lane, at.segment, at.ordinal}};
