@@ -135,7 +135,7 @@ async function look(world, size, scheme) {
 }
 
 module.exports = {
-  shoot, too_wide, violations,
+  LOOKS, shoot, too_wide, violations,
   checks: LOOKS.map(([size, scheme]) => ({
     name: `every page looks right: ${size}, ${scheme}`,
     async run(world) {

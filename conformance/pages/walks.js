@@ -370,7 +370,7 @@ check('a long name pushes no column of the list of queues off the screen', async
   await api.call('PUT', `queues/%2F/${name}`, { durable: true, arguments: { 'x-delayed-retry-min': 1000 } });
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await visit(page, base, `queues?name=${name}`);
+  await visit(page, base, `queues?name=${name}&companions=1`);
   await page.waitForFunction(() => document.querySelectorAll('tbody tr').length === 2);
   const [inside, frame] = await page.locator('.table-frame').evaluate((e) => [e.scrollWidth, e.clientWidth]);
   expect(inside <= frame, `the table is ${inside} wide in a frame of ${frame}`);

@@ -237,10 +237,12 @@ class Attention {
     }
     if (numbers[Figure::paused] != 0) {
       const uint64_t ready = numbers[Figure::ready];
-      add_if_readable(queue, {ConcernKind::paused, false,
-                              "Deliveries are paused, and " +
-                                  amount_of(ready, "message is", "messages are") + " ready.",
-                              ready});
+      add_if_readable(queue,
+                      {ConcernKind::paused, false,
+                       ready == 0 ? "Deliveries are paused."
+                                  : "Deliveries are paused, and " +
+                                        amount_of(ready, "message is", "messages are") + " ready.",
+                       ready});
     }
   }
 

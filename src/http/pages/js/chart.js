@@ -51,7 +51,7 @@ function options(width, lines, colours, { unit, bars, whole }) {
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
     scales: { x: { time: true }, y: { range } },
     axes: [
-      { ...axis, values: time_marks, incrs: TIME_STEPS, space: 70, size: 30, grid: { show: false } },
+      { ...axis, values: time_marks, incrs: TIME_STEPS, space: 85, size: 30, grid: { show: false } },
       { ...axis, size: 46, splits: () => marks, values: (_, ticks) => ticks.map((v) => short_count(v) + (v === 0 ? '' : unit)) },
     ],
     series: [{}, ...lines.map((line, i) => ({

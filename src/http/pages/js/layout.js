@@ -147,14 +147,14 @@ export function Layout({ children }) {
       <a class="brand" href="#/">TarryMQ</a>
       <span class="spring" />
       <${VhostChoice} key=${who.name} />
-      ${(!narrow || unfolded) && html`<${RefreshChoice} /><${ThemeChoice} />
-        <button class="plain" onClick=${help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button>`}
+      ${(!narrow || unfolded) && html`<span class="settings"><${RefreshChoice} /><${ThemeChoice} />
+        <button class="plain" onClick=${help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button></span>`}
       <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${who.name}</span>
         <button onClick=${log_out_everywhere}>Log out</button></span>
     </header>
     <div class="body">
       <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} />
-      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${parts[0] !== 'cluster' && html`<${ClusterAlarm} />`}${children}<${OwnVhostsOnly} parts=${parts} /></main>
+      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${parts.length > 0 && parts[0] !== 'cluster' && html`<${ClusterAlarm} />`}${children}<${OwnVhostsOnly} parts=${parts} /></main>
     </div>
     <${Dialogs} />`;
 }

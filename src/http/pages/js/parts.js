@@ -53,6 +53,12 @@ export const Figure = ({ label, value, note, to, kind = '', title }) => {
 };
 export const Figures = ({ children }) => html`<div class="figures">${children}</div>`;
 
+/** Lesser figures in one line: [[value, name, link or undefined], ...]. */
+export const Tally = ({ of }) => html`
+  <ul class="tally">${of.map(([value, name, to]) => html`
+    <li key=${name}><${to ? 'a' : 'span'} href=${to}><b>${value}</b> ${name}<//></li>`)}
+  </ul>`;
+
 /** [[name, value], ...] as a list; pairs whose value is undefined are left out. */
 export const Facts = ({ of }) => html`
   <dl class="facts">
@@ -79,6 +85,9 @@ export function Countdown({ at }) {
 export const Count = ({ of }) => html`<span class=${of ? '' : 'zero'}>${count(of)}</span>`;
 export const Rate = ({ of }) => html`<span class=${of ? '' : 'zero'}>${rate(of)}</span>`;
 export const Bytes = ({ of }) => html`<span class=${of ? '' : 'zero'}>${bytes(of)}</span>`;
+
+/** A queue has ready messages, and its last consumer has left. That is in order for one that stores dead letters. */
+export const lost_consumer = (queue, stored_dead) => Boolean(queue.messages_ready && queue.consumer_left_at && !stored_dead);
 
 /** What a queue is, in a few letters. */
 export function QueueFeatures({ queue, all = false }) {

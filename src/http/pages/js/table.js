@@ -106,7 +106,7 @@ function Filter({ search, change, what }) {
  * (text, is_regex) -> {name, use_regex} for lists whose names the user does not type in full.
  */
 export function List({ path, what, columns, row_key, sort: first_sort, reverse: first_reverse = false, fixed = {}, empty, tools,
-  selected, onSelect, name_pattern, filter = true, live_out, headers }) {
+  selected, onSelect, name_pattern, filter = true, more_filters, live_out, headers }) {
   const narrow = useNarrow();
   const { search } = useStore(route);
   const sort = search.sort ?? first_sort;
@@ -131,6 +131,7 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
   return html`
     ${(busy || tools) && html`<div class="toolbar">
       ${filter && busy && html`<${Filter} search=${search} change=${change} what=${what} />`}
+      ${busy && more_filters}
       ${narrow && busy && sortable.length > 0 && html`
         <select aria-label="Sort by" onChange=${(e) => on_sort(e.target.value, Boolean(sortable.find((c) => c.sort === e.target.value)?.num))}>
           ${!sortable.some((c) => c.sort === sort) && html`<option value="">sort by …</option>`}

@@ -1,54 +1,54 @@
-// The broker as a whole: what it holds, what moves, what wants attention.
-import { call, may, query, vhost_header } from '../js/api.js';
+// The broker as a whole: what is wrong, what it holds and what moves.
+import { call, may, path, query, vhost_header } from '../js/api.js';
 import { attempt, confirm, done, failed } from '../js/dialog.js';
-import { bytes, count, duration, rate } from '../js/format.js';
+import { bytes, count, duration, many, rate } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html, useRef } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Count, Countdown, Empty, Facts, Figure, Figures, Loaded, Panel, QueueLink } from '../js/parts.js';
+import { Count, Empty, Facts, Figure, Figures, Loaded, Panel, QueueLink, Tally } from '../js/parts.js';
 import { Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
-import { ALL_RANGES, RangeChoice, RateCharts, useRange } from './rates.js';
+import { Attention } from './attention.js';
+import { ALL_RANGES, RateCharts, useRange } from './rates.js';
 
-const COLUMNS = 'name,vhost,internal,messages_ready,messages_delayed,consumers,next_due_at';
+const BACKLOG = [
+  { key: 'name', label: 'Queue', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />` },
+  { key: 'ready', label: 'Ready', num: true, cell: (q) => html`<${Count} of=${q.messages_ready} />` },
+  { key: 'consumers', label: 'Consumers', num: true, always: true, cell: (q) => html`<${Count} of=${q.consumers} />` }];
 
-/** The queues with the most of something, five at most; those without it are left out. */
-function Most({ title, sort, keep, columns, none, vhost }) {
-  const live = useLive(query(vhost ? `queues/${encodeURIComponent(vhost)}` : 'queues',
-    { page: 1, page_size: 12, sort, sort_reverse: true, columns: COLUMNS }));
+function Backlog({ vhost }) {
+  const title = 'Queues with the most ready messages';
+  const live = useLive(query(vhost ? path`queues/${vhost}` : 'queues', { page: 1, page_size: 12, sort: 'messages_ready', sort_reverse: true,
+    hide_companions: true, columns: 'name,vhost,internal,messages_ready,consumers' }));
   return html`
     <${Panel} title=${title}>
       <${Loaded} live=${live}>${(data) => {
-        const rows = data.items.filter((q) => !q.internal && keep(q)).slice(0, 5);
-        return rows.length === 0 ? html`<${Empty}>${none}<//>`
-          : html`<${Rows} label=${title} columns=${columns} rows=${rows} row_key=${(q) => q.vhost + ' ' + q.name} />`;
+        const rows = data.items.filter((q) => !q.internal && q.messages_ready > 0).slice(0, 5);
+        return rows.length === 0 ? html`<${Empty}>No queue has ready messages.<//>`
+          : html`<${Rows} label=${title} columns=${BACKLOG} rows=${rows} row_key=${(q) => q.vhost + ' ' + q.name} />`;
       }}<//>
     <//>`;
 }
 
-const queue_column = { key: 'name', label: 'Queue', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />` };
-const READY = [queue_column,
-  { key: 'ready', label: 'Ready', num: true, cell: (q) => html`<${Count} of=${q.messages_ready} />` },
-  { key: 'consumers', label: 'Consumers', num: true, cell: (q) => html`<span class=${q.consumers ? '' : 'bad'}>${count(q.consumers)}</span>` }];
-const WAITING = [queue_column,
-  { key: 'waiting', label: 'Waiting', num: true, cell: (q) => html`<${Count} of=${q.messages_delayed} />` },
-  { key: 'due', label: 'Next due', num: true, cell: (q) => html`<${Countdown} at=${q.next_due_at} />` }];
-
-/** What the broker says is wrong, in words of what it means and what to do. */
-function Alarms({ overview, node }) {
-  const said = [];
-  if (overview.disk_alarm || node?.disk_free_alarm) {
-    said.push(`The disk is nearly full or failing${overview.disk_alarm_reason ? ` (${overview.disk_alarm_reason})` : ''}. Publishers are blocked until it recovers. Nothing is lost.`);
-  }
-  if (overview.memory_alarm || node?.mem_alarm) {
-    said.push('Memory use is over its limit, so publishers are blocked until it drops. Consumers keep running, and adding more of them helps.');
-  }
-  if (overview.read_alarm) {
-    said.push(`Some messages cannot be read: ${overview.read_alarm_reason}. They are kept, and the broker will try again.`);
-  }
-  if (overview.login_warning) said.push(`The ${overview.login_warning}.`);
-  return said.map((text) => html`<p class="problem" role="alert" key=${text}>${text}</p>`);
+function Totals({ overview: o, vhost }) {
+  const failures = useLive('failures', { headers: vhost_header(vhost) }).data;
+  const queues_with = (key) => new Set(failures?.causes.filter((row) => row[key] > 0).map((row) => JSON.stringify([row.vhost, row.queue]))).size;
+  const spread = (word, key) => (queues_with(key) > 0 ? `${word} ${many(queues_with(key), 'queue')}` : undefined);
+  const per_second = (key) => rate(o.message_stats?.[key + '_details']?.rate) + '/s';
+  const objects = (one) => [count(o.object_totals[one + 's']), o.object_totals[one + 's'] === 1 ? one : one + 's', `#/${one}s`];
+  return html`
+    <${Figures}>
+      <${Figure} label="Ready" value=${count(o.queue_totals.messages_ready)} note=${`${count(o.queue_totals.messages_unacknowledged)} unacked`}
+        to="#/queues?sort=messages_ready&desc=1" />
+      <${Figure} label="Waiting for a retry" value=${count(o.queue_totals.messages_delayed)} note=${spread('in', 'waiting')} to="#/failures?state=waiting" />
+      <${Figure} label="Dead letters" title="Dead letters that are stored" value=${count(failures?.dead)} note=${spread('from', 'dead')} to="#/failures?state=dead" />
+      <${Figure} label="Published" value=${per_second('publish')} note=${`${per_second('deliver_get')} delivered`}
+        to="#/queues?sort=message_stats.publish_details.rate&desc=1" />
+      ${o.message_stats?.drop_unroutable_details?.rate > 0 && html`<${Figure} label="Unroutable" value=${per_second('drop_unroutable')} note="dropped"
+          kind="warn" title="Dropped because no binding matched and the message was not mandatory" />`}
+    <//>
+    <${Tally} of=${['queue', 'consumer', 'connection', 'channel', 'exchange'].map(objects)} />`;
 }
 
 function Node({ node, overview }) {
@@ -125,33 +125,14 @@ export function Overview() {
   const nodes = useLive(may().monitoring ? 'nodes' : null);
   const node = nodes.data?.[0];
   return html`
-    <${Title} note=${vhost ? `vhost ${vhost}` : ''} tools=${html`<${RangeChoice} range=${range} keys=${ALL_RANGES} />`}>Overview<//>
+    <${Title} note=${vhost ? `vhost ${vhost}` : ''}>Overview<//>
+    <${Attention} vhost=${vhost} />
     <${Loaded} live=${live}>${(o) => html`
-      <${Alarms} overview=${o} node=${node} />
-      <${Figures}>
-        <${Figure} label="Ready" value=${count(o.queue_totals?.messages_ready)} to="#/queues?sort=messages_ready&desc=1" />
-        <${Figure} label="Unacked" title="Delivered but not yet acknowledged" value=${count(o.queue_totals?.messages_unacknowledged)} to="#/queues?sort=messages_unacknowledged&desc=1" />
-        <${Figure} label="Waiting" value=${count(o.queue_totals?.messages_delayed)} to="#/retries" kind="wait" title="Rejected and waiting for retry" />
-        <${Figure} label="Published" value=${rate(o.message_stats?.publish_details?.rate) + '/s'} />
-        <${Figure} label="Delivered" value=${rate(o.message_stats?.deliver_get_details?.rate) + '/s'} />
-        ${o.message_stats?.drop_unroutable_details?.rate > 0 && html`<${Figure} label="Unroutable" value=${rate(o.message_stats.drop_unroutable_details.rate) + '/s'}
-            kind="warn" title="Dropped because no binding matched and the message was not mandatory" />`}
-        <${Figure} label="Queues" value=${count(o.object_totals?.queues)} to="#/queues" />
-        <${Figure} label="Exchanges" value=${count(o.object_totals?.exchanges)} to="#/exchanges" />
-        <${Figure} label="Connections" value=${count(o.object_totals?.connections)} to="#/connections" />
-        <${Figure} label="Channels" value=${count(o.object_totals?.channels)} to="#/channels" />
-        <${Figure} label="Consumers" value=${count(o.object_totals?.consumers)} to="#/consumers" />
-      <//>
-      <${RateCharts} id=${'overview ' + vhost} live=${live} range=${range} totals />
+      <${Totals} overview=${o} vhost=${vhost} />
+      <${RateCharts} id=${'overview ' + vhost} live=${live} range=${range} keys=${ALL_RANGES} totals />
       <div class="columns">
-        <${Most} title="Queues with the most ready messages" sort="messages_ready" keep=${(q) => q.messages_ready > 0} columns=${READY} vhost=${vhost}
-          none="No queue has ready messages." />
-        <${Most} title="Queues with the most waiting retries" sort="messages_delayed" keep=${(q) => q.messages_delayed > 0} columns=${WAITING} vhost=${vhost}
-          none="No messages are waiting for retry." />
-      </div>
-      <div class="columns">
+        <div><${Backlog} vhost=${vhost} />${may().administrator && html`<${Definitions} />`}</div>
         <${Node} node=${node} overview=${o} />
-        ${may().administrator && html`<${Definitions} />`}
       </div>`}
     <//>`;
 }

@@ -6,7 +6,7 @@ import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Badge, Countdown, Empty, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Time } from '../js/parts.js';
+import { Badge, Countdown, Empty, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time, lost_consumer } from '../js/parts.js';
 import { go, link, route } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -19,7 +19,7 @@ import { QueueGroups } from './queue_groups.js';
 import { QueueMessages } from './queue_messages.js';
 import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueueWaiting } from './queue_waiting.js';
-import { QUEUE_RANGES, RangeChoice, RateCharts, useRange } from './rates.js';
+import { QUEUE_RANGES, RateCharts, useRange } from './rates.js';
 import { Redrive } from './redrive.js';
 
 /** Messages keep waiting after retries were turned off. */
@@ -28,22 +28,23 @@ const can_have_waiting = (q) => q.retry_enabled || q.messages_delayed > 0;
 function Now({ q, live, range, vhost, name }) {
   const stats = q.message_stats ?? {};
   const per_second = (key) => rate(stats[key + '_details']?.rate ?? 0) + '/s';
-  const dead = Object.values(q.retry_stats?.dead_lettered ?? {}).reduce((a, b) => a + b, 0);
+  const moves = [['publish', 'published'], ['deliver_get', 'delivered'], ['ack', 'acked'], ...(q.retry_enabled ? [['retry_scheduled', 'retried']] : [])];
   const dropped = Object.entries(q.retry_stats?.dropped ?? {});
+  const own = useLive(query(path`failures/${vhost}`, { queue: name })).data?.dead;
+  const stored = useLive(query(path`failures/${vhost}`, { stored_in: name })).data?.dead;
+  const tab_link = (tab) => link(['queues', vhost, name], { tab });
   return html`
     <${Figures}>
-      <${Figure} label="Ready" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} />
-      <${Figure} label="Unacked" title="Delivered but not yet acknowledged" value=${count(q.messages_unacknowledged)} note=${bytes(q.message_bytes_unacknowledged)} />
-      ${can_have_waiting(q) && html`<${Figure} label="Waiting" value=${count(q.messages_delayed)} kind="wait"
-          note=${q.next_due_at ? html`next <${Countdown} at=${q.next_due_at} />` : q.groups_halted ? 'halted' : 'none waiting'} to=${link(['queues', vhost, name], { tab: 'waiting' })} />`}
-      <${Figure} label="Consumers" value=${count(q.consumers)} kind=${!q.consumers && q.messages_ready ? 'bad' : ''} />
-      <${Figure} label="In" value=${per_second('publish')} note=${count(stats.publish)} />
-      <${Figure} label="Out" value=${per_second('deliver_get')} note=${count(stats.deliver_get)} />
-      <${Figure} label="Acked" value=${per_second('ack')} note=${count(stats.ack)} />
-      ${q.retry_enabled && html`<${Figure} label="Retries" title="Retries scheduled" value=${per_second('retry_scheduled')} note=${count(q.retry_stats?.scheduled)} />`}
-      <${Figure} label="Dead-lettered" value=${count(dead)} to=${link(['queues', vhost, name], { tab: 'dead' })} kind=${dead ? 'warn' : ''} />
+      <${Figure} label="Ready" value=${count(q.messages_ready)} note=${`${count(q.messages_unacknowledged)} unacked`} />
+      ${can_have_waiting(q) && html`<${Figure} label="Waiting for a retry" value=${count(q.messages_delayed)} to=${tab_link('waiting')}
+          note=${q.next_due_at ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
+      ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" value=${count(own)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
+      ${stored > 0 && html`<${Figure} label="Dead letters" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
+      <${Figure} label="Consumers" value=${count(q.consumers)} kind=${lost_consumer(q, stored) ? 'bad' : ''} to=${tab_link('consumers')}
+        note=${q.consumer_left_at ? html`the last left <${Countdown} at=${q.consumer_left_at} />` : undefined} />
     <//>
-    <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} />
+    <${Tally} of=${moves.map(([key, what]) => [per_second(key), what])} />
+    <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} />
     ${can_have_waiting(q) && html`<${Due} vhost=${vhost} name=${name} />`}
     <div class="columns">
       <${Panel} title="Details">
@@ -58,6 +59,8 @@ function Now({ q, live, range, vhost, name }) {
           ['Owner', q.owner_pid_details?.name && html`<${Name} to=${link(['connections', q.owner_pid_details.name])}>${q.owner_pid_details.name}<//>`],
           ['Consumer capacity', q.consumers > 0 && `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`],
           ['Idle since', q.idle_since && html`<${Time} at=${Date.parse(q.idle_since)} />`],
+          ['Since the start', [...moves, ['dead_lettered', 'dead-lettered']].map(([key, what]) => `${count(stats[key] ?? 0)} ${what}`).join(', ')],
+          ['Bodies', `${bytes(q.message_bytes_ready)} ready, ${bytes(q.message_bytes_unacknowledged)} unacked`],
           ['On disk', q.disk_bytes !== undefined && `${bytes(q.disk_bytes)} in ${many(q.segments, 'segment')}`],
           ['In memory', bytes(q.memory)],
           ['Retry lateness', q.retry_stats?.lag?.count > 0 && `on average ${duration(q.retry_stats.lag.mean_ms)}, 99th percentile ${q.retry_stats.lag.p99_ms === null
@@ -72,10 +75,10 @@ function Now({ q, live, range, vhost, name }) {
 
 /** A companion: what waits for its owner. */
 const Companion = ({ q, vhost }) => html`
-  <p><${Badge} kind="wait">internal<//> Rejected messages of <${QueueLink} vhost=${vhost} name=${q.owner} />, waiting for retry.
+  <p><${Badge}>internal<//> Rejected messages of <${QueueLink} vhost=${vhost} name=${q.owner} />, waiting for retry.
     To inspect or move them, use <a href=${link(['queues', vhost, q.owner], { tab: 'waiting' })}>that queue's Waiting tab</a>.</p>
   <${Figures}>
-    <${Figure} label="Waiting" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} kind="wait" />
+    <${Figure} label="Waiting" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} />
     <${Figure} label="Next due" value=${html`<${Countdown} at=${q.next_due_at} />`} />
     <${Figure} label="Last due" value=${html`<${Countdown} at=${q.last_due_at} />`} />
   <//>`;
@@ -120,11 +123,10 @@ export function Queue({ of: [vhost, name] }) {
   const other_tab = search.tab === 'groups' ? 'flow' : '';   // It says why there are no groups to show.
   const tab = tabs.some(([key]) => key === search.tab) ? search.tab : other_tab;
   return html`
-    <${Title} note=${`queue in vhost ${vhost}`} tools=${tools}><span class="name">${name}</span><//>
+    <${Title} note=${`queue in vhost ${vhost}`} tools=${tools}><${Name}>${name}<//><//>
     <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a>`}>${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />` : html`
       <${Held} q=${q} flow=${flow} changed=${changed} />
-      <div class="tab-row"><${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
-        ${tab === '' && html`<${RangeChoice} range=${range} keys=${QUEUE_RANGES} />`}</div>
+      <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
       ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${flow.data?.effective.group_by} halted=${q.groups_halted} changed=${changed} />`}
       ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}

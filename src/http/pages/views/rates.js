@@ -17,7 +17,7 @@ export function useRange(keys) {
   return keys.includes(search.range) ? search.range : '10m';
 }
 
-export const RangeChoice = ({ range, keys }) => html`
+const RangeChoice = ({ range, keys }) => html`
   <span class="choice" role="group" aria-label="Time range">
     ${keys.map((key) => [key, RANGES[key]]).map(([key, [name]]) => html`
       <button key=${key} aria-pressed=${key === range} onClick=${() => search_for({ range: key === '10m' ? '' : key }, true)}>${name}</button>`)}
@@ -49,11 +49,12 @@ const IN_OBJECT = held((o) => o);
 const lines_of = (wanted, history) => wanted.map((w, i) => ({ ...w, values: history.columns[i] ?? [] }));
 
 /** `live` is that of a queue, or with `totals` that of the overview; read with sample_query(range). */
-export function RateCharts({ id, live, range, totals = false }) {
+export function RateCharts({ id, live, range, keys, totals = false }) {
   const gauges = totals ? IN_TOTALS : IN_OBJECT;
   const depth = useHistory(id + ' held', live, range, gauges);
   const moves = useHistory(id + ' moves', live, range, MOVES);
   return html`
+    <div class="section-head"><h2>Over time</h2><${RangeChoice} range=${range} keys=${keys} /></div>
     <div class="columns even">
       <${Panel}><${Chart} title="Messages" times=${depth.times} lines=${lines_of(gauges, depth)} say=${count} whole /><//>
       <${Panel}><${Chart} title="Messages per second" times=${moves.times} lines=${lines_of(MOVES, moves)} say=${(v) => rate(v) + '/s'} /><//>

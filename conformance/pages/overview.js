@@ -1,0 +1,181 @@
+// The overview says what is wrong and leads to where one acts, and the figures of the pages are true.
+'use strict';
+const amqp = require('amqplib');
+const { Broker } = require('./broker.js');
+const { drawn, log_in, open, reached, visit } = require('./browser.js');
+const { LOOKS, shoot, too_wide, violations } = require('./looks.js');
+const { Api, until } = require('./seed.js');
+const { equal, expect, none } = require('./walks.js');
+
+const ODD = '<img src=x onerror=globalThis.hit=1>abc\u202egnp.exe';
+const checks = [];
+
+/** A check with an empty broker of its own. */
+const check = (name, run) => checks.push({ name, async run({ browser }) {
+  const broker = await Broker.make();
+  try {
+    await run({ browser, broker, base: broker.base, api: new Api(broker.base) });
+  } finally {
+    await broker.end();
+  }
+} });
+
+/** Payments has 12 waiting retries and 3 dead letters, invoices has lost its consumer, and reports is paused. */
+async function bad_night({ broker, api }) {
+  const connection = await amqp.connect(broker.url);
+  const channel = await connection.createConfirmChannel();
+  const dead_to = (queue) => ({ 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': queue });
+  const retries = { ...dead_to('failed'), 'x-delayed-retry-min': 3600000 };
+  const queues = { failed: {}, payments: retries, [ODD]: retries, invoices: {}, reports: {}, wait: { ...dead_to('reports'), 'x-message-ttl': 3600000 } };
+  for (const [name, settings] of Object.entries(queues)) await channel.assertQueue(name, { durable: true, arguments: settings });
+  await channel.cancel((await channel.consume('invoices', () => {})).consumerTag);
+  const publish = (queue) => channel.sendToQueue(queue, Buffer.from('x'), { persistent: true });
+  const fail = async (queue, error, permanent) => {
+    publish(queue);
+    const message = await until(`a message of ${queue}`, () => channel.get(queue));
+    channel.publish('amq.retry', String(message.fields.deliveryTag), Buffer.alloc(0), { headers: { 'x-retry-error': error, 'x-retry-permanent': permanent } });
+  };
+  for (let i = 0; i < 12; ++i) await fail('payments', 'The bank is away', false);
+  for (let i = 0; i < 3; ++i) await fail('payments', 'The card was declined', true);
+  await fail(ODD, ODD, false);
+  for (const queue of ['invoices', 'wait']) publish(queue);
+  await channel.waitForConfirms();
+  await connection.close();
+  await api.call('PUT', 'queues/%2F/reports/pause', {});
+  await until('the failures', async () => {
+    const { waiting, dead } = await api.call('GET', 'failures');
+    return waiting === 13 && dead === 3;
+  });
+}
+
+/** The texts on the page that are red. */
+const red_texts = (page) => page.evaluate(() => {
+  const probe = document.body.appendChild(document.createElement('i'));
+  probe.className = 'bad';
+  const red = getComputedStyle(probe).color;
+  probe.remove();
+  return [...document.querySelectorAll('main *')].filter((e) => e.children.length === 0 && e.textContent && getComputedStyle(e).color === red).map((e) => e.textContent);
+});
+
+async function looks_right(page, name) {
+  await page.waitForFunction(() => !document.querySelector('[aria-busy="true"]'));
+  await shoot(page, name);
+  none([...await too_wide(page), ...await violations(page)]);
+}
+
+const tile = (page, label, value) => page.locator('.figure', { hasText: label }).getByText(value, { exact: true }).waitFor();
+
+check('the overview starts with what is wrong, in every look', async (world) => {
+  const pages = [];
+  for (const [size, scheme] of LOOKS) {
+    const opened = await open(world.browser, world.base, { size, scheme });
+    await log_in(opened.page, world.base);
+    await opened.page.getByRole('heading', { name: 'Nothing is wrong' }).waitFor();
+    equal(await red_texts(opened.page), [], 'red on a calm day');
+    await looks_right(opened.page, `overview-calm-${size}-${scheme}`);
+    pages.push({ ...opened, look: `${size}-${scheme}` });
+  }
+  await bad_night(world);
+  for (const { page, troubles, look } of pages) {
+    await page.reload();
+    await page.getByRole('heading', { name: '2 queues need action' }).waitFor();
+    await tile(page, 'Dead letters', '3');
+    await tile(page, 'Waiting for a retry', '13');
+    equal(await page.locator('.subject').allTextContents(), ['payments', 'invoices', ODD.replace('\u202e', '\\u202e'), 'reports'], 'queues');
+    equal(await red_texts(page), ['2 queues need action', 'Dead letters', 'Failing', 'No consumer'], 'red');
+    const first = await page.locator('.finding').first().boundingBox();
+    expect(first.y + first.height < page.viewportSize().height / 2, `the first finding ends at ${first.y + first.height}`);
+    equal(await page.evaluate(() => globalThis.hit), undefined, 'markup ran');
+    await looks_right(page, `overview-wrong-${look}`);
+    none(troubles);
+  }
+});
+
+check('each finding leads to where one acts', async (world) => {
+  await bad_night(world);
+  const { page, troubles } = await open(world.browser, world.base, { size: 'narrow' });
+  await log_in(page, world.base);
+  const { causes } = await world.api.call('GET', 'failures');
+  for (const text of ['The card was declined', 'The bank is away']) {
+    await page.locator('.finding', { hasText: text }).click();
+    await drawn(page);
+    const [way, search] = new URL(page.url()).hash.split('?');
+    const { cause, queue, vhost } = Object.fromEntries(new URLSearchParams(search));
+    equal([way, cause, queue, vhost], ['#/failures', causes.find((row) => row.cause === text).id, 'payments', '/'], text);
+    await visit(page, world.base, '');
+  }
+  await page.locator('.finding', { hasText: 'Paused' }).click();
+  await page.getByRole('button', { name: 'Resume' }).click();
+  await page.getByText('reports was resumed').waitFor();
+  await visit(page, world.base, '');
+  await page.locator('.finding', { hasText: 'No consumer' }).waitFor();
+  equal(await page.locator('.finding', { hasText: 'Paused' }).count(), 0, 'pauses');
+  await page.locator('.finding', { hasText: 'No consumer' }).click();
+  await reached(page, 'invoices');
+  await page.locator('.figure.bad', { hasText: 'the last left' }).waitFor();
+  none(troubles);
+});
+
+check('a long list of findings is folded, and says what it leaves out', async ({ browser, base, api }) => {
+  for (let i = 0; i < 103; ++i) await api.call('PUT', `queues/%2F/q${i}`, {}).then(() => api.call('PUT', `queues/%2F/q${i}/pause`, {}));
+  const { page, troubles } = await open(browser, base);
+  await log_in(page, base);
+  await page.getByRole('heading', { name: 'Nothing needs action' }).waitFor();
+  await page.getByRole('button', { name: 'Show 94 more' }).click();
+  await page.getByText('3 less urgent findings are not listed.').waitFor();
+  equal(await page.locator('.finding').count(), 100, 'findings');
+  none(troubles);
+});
+
+check('lists hide amq.retry-* until asked, and count stored dead letters by origin, also after a restart', async (world) => {
+  await bad_night(world);
+  await world.broker.stop();
+  await world.broker.start();
+  const { page, troubles } = await open(world.browser, world.base);
+  await log_in(page, world.base);
+  await visit(page, world.base, 'queues');
+  const rows = (n) => page.waitForFunction((wanted) => document.querySelectorAll('tbody tr').length === wanted
+    && document.querySelector('.pager .quiet').textContent.split(' ')[0] === String(wanted), n);
+  await rows(6);
+  await page.locator('tr', { hasText: 'payments' }).locator('a[href$="state=dead"]', { hasText: /^3$/ }).waitFor();
+  await page.locator('tr', { hasText: 'failed' }).getByText('dead letters').waitFor();
+  equal(await red_texts(page), [], 'red');
+  await page.getByLabel('show amq.retry-*').check();
+  await rows(8);
+  await page.getByLabel('show amq.retry-*').uncheck();
+  await rows(6);
+  await page.getByLabel('Filter queues').fill('amq.retry-pay');
+  await rows(1);
+  for (const [queue, note] of [['payments', 'from this queue'], ['failed', 'stored in this queue']]) {
+    await visit(page, world.base, `queues/%2F/${queue}`);
+    await tile(page, note, '3');
+    equal(await red_texts(page), [], `red on the page of ${queue}`);
+  }
+  none(troubles);
+});
+
+check('a chart starts when its queue did', async ({ browser, base, api }) => {
+  const { page, troubles } = await open(browser, base);
+  await log_in(page, base);
+  await page.evaluate(() => {
+    globalThis.plots = [];
+    globalThis.uPlot = new Proxy(globalThis.uPlot, { construct: (Plot, given) => globalThis.plots[globalThis.plots.push(new Plot(...given)) - 1] });
+  });
+  await visit(page, base, 'queues');
+  const declared = Date.now();
+  await api.call('PUT', 'queues/%2F/young', {});
+  await until('samples', async () => {
+    const { samples, since } = (await api.call('GET', 'queues/%2F/young?lengths_age=600&lengths_incr=5')).messages_details;
+    return samples.filter((s) => s.timestamp >= since).length >= 3;
+  });
+  await page.evaluate(() => { globalThis.plots.length = 0; });
+  await visit(page, base, 'queues/%2F/young');
+  await page.waitForFunction(() => globalThis.plots.length === 2);
+  // A sample is labelled with the nearest multiple of five seconds.
+  for (const first of await page.evaluate(() => globalThis.plots.map((plot) => plot.data[0][0] * 1000))) {
+    expect(first >= declared - 5000, `the chart starts ${declared - first} ms before the queue`);
+  }
+  none(troubles);
+});
+
+module.exports = { checks };
