@@ -306,7 +306,6 @@ void get_attention(Context& context, std::shared_ptr<Request> request, Responder
           return Response::json(Attention(context, *request).survey(vhost, rows));
         });
   };
-  if (!context.broker.failures) return answer(std::vector<CauseRow>());
   context.broker.failures->causes(login_of(*request), *vhost, "", answer);
 }
 
