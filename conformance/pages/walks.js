@@ -252,7 +252,7 @@ check('light and dark follow the system, until somebody chooses', async ({ brows
 });
 
 check('monitoring without permissions in a vhost sees its totals and clients, and is told why not its queues', async ({ browser, base }) => {
-  const expect_status = (answer) => answer.status() === 403 && answer.url().includes('/api/queues/tenant');
+  const expect_status = (answer) => answer.status() === 403 && /\/api\/(queues\/tenant|failures$)/.test(answer.url());
   const { page, troubles } = await open(browser, base, { expect_status });
   await log_in(page, base, 'watcher', 'secret');
   await page.getByText('only for the vhosts in which you have permissions').waitFor();

@@ -78,6 +78,8 @@ export function Queues() {
   const { search } = useStore(route);
   const failures = useLive('failures', { headers: vhost_header(vhost) }).data;
   const companions = search.companions === '1' || /amq\\?\.r/i.test(search.name ?? '');
+  const one_vhost = useLive('vhosts?columns=name', { every: false }).data?.length === 1 || vhost !== '';
+  const columns = columns_of(dead_letter_counts(failures)).filter((c) => c.key !== 'vhost' || !one_vhost);
   const list = {};
   useEffect(() => pick(new Set()), [vhost]);
 
@@ -105,7 +107,7 @@ export function Queues() {
       onChange=${(e) => search_for({ companions: e.target.checked ? '1' : '', page: '' }, true)} /><span>show amq.retry-*</span></label>`;
   return html`
     <${Title} tools=${html`<button onClick=${declare}>Declare a queue …</button>`}>Queues<//>
-    <${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${columns_of(dead_letter_counts(failures))} row_key=${key_of} sort="name" live_out=${list}
+    <${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${columns} row_key=${key_of} sort="name" live_out=${list}
       fixed=${{ columns: WANTED, hide_companions: !companions }} more_filters=${companion_choice} selected=${picked} onSelect=${pick} tools=${tools}
       empty="There are no queues yet. Declare one here or from a client (queue.declare)." />`;
 }
