@@ -20,7 +20,7 @@ const PAGES = [
   ['consumers', 'consumers', 'text=worker-1'],
   ['exchanges', 'exchanges', 'text=amq.topic'],
   ['exchange', at('exchanges', '/', 'events'), 'text=order.#'],
-  ['queues', 'queues?size=25', 'text=audit'],
+  ['queues', 'queues?size=25', 'tbody >> text=audit'],
   ['queue', at('queues', '/', 'orders'), '.u-over >> nth=0'],
   ['queue-waiting', at('queues', '/', 'orders') + '?tab=waiting', '.waiting-rows', (page) => page.getByRole('button', { name: 'More' }).first().click()],
   ['queue-retry', at('queues', '/', 'orders') + '?tab=retry', '.schedule'],
@@ -46,7 +46,7 @@ const PAGES = [
   ['logs', 'logs', '.log .line >> nth=0'],
   ['nothing-here', 'no-such-page', 'text=There is no such page'],
   ['no-such-queue', at('queues', '/', 'gone'), 'text=does not exist'],
-  ['dialog-declare-queue', 'queues', 'text=audit', async (page) => {
+  ['dialog-declare-queue', 'queues', 'tbody >> text=audit', async (page) => {
     await page.getByRole('button', { name: 'Declare a queue' }).click();
     await page.getByLabel('retries').check();
     await page.locator('dialog .schedule').waitFor();
