@@ -5,7 +5,7 @@ Run it with `tools/test conformance/ctl_retry_rules.py`.
 import subprocess
 
 import pytest
-from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, USAGE, WELL, Rig
+from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, USAGE, WELL, Rig, contains
 from harness import DEADLINE_S, Broker, check, steps, until
 
 pytestmark = pytest.mark.clients
@@ -19,11 +19,6 @@ QUEUES = {
     "plain": {},
 }
 SHOP = ("retry_rule_set", "shop", r"^shop\.", "--min", "600000", "--limit", "2")
-
-
-def contains(text: str, *parts: str) -> None:
-    for part in parts:
-        check(part in text, f"{part!r} is not in: {text}")
 
 
 def a_dry_run_names_the_queues_and_changes_nothing(rig: Rig) -> None:
@@ -209,6 +204,7 @@ def the_dead_letter_queue_respects_other_policies(rig: Rig) -> None:
     check(rig.api("GET", "queues/ruled/short")["policy"] == "limits", "the policy was defeated")
     for queue in "long", "short":
         fail_once(rig, "ruled", queue, "dead")
+    contains(safe_rule(rig, "ruled", "short", "--dead-letter-queue", "unused", status=REFUSED)[1], "policy 'limits'")
     contains(rig.run("-p", "ruled", "set_policy", "later", "^long", '{"max-length": 5}')[1],
              "retry rule 'r' now drops the messages of 1 queue")
 

@@ -23,10 +23,11 @@ NAMING = "add_vhost; enable_vhost_deletion_protection; disable_vhost_deletion_pr
 LISTING = """list_queues vhost; list_exchanges vhost; list_bindings vhost; list_consumers queue.vhost; list_connections
 list_channels vhost; list_vhosts; list_permissions; list_topic_permissions; list_policies vhost
 list_operator_policies vhost; list_vhost_limits; list_user_permissions kim; list_redrives; export_definitions -
-list_retry_rules vhost; audit"""
+list_retry_rules vhost; audit; list_failures; list_messages; find m; export_messages; top"""
 # These run in order, on objects that only the chosen vhost has or that the other vhosts must keep.
 ACTING = """declare_queue new; declare_exchange topic x; bind x new k; unbind x new k; delete_exchange x; publish new m
 get new; purge_queue new; delete_queue new; retry chosen; retry_set chosen --min 600000; retry_clear chosen
+show_message MESSAGE; postpone_messages --all --delay 1h --dry-run; dead_letter_messages --all --dry-run
 list_delayed chosen; delayed_show chosen WAITING; delayed_redeliver chosen --all; delayed_dead_letter chosen --all
 delayed_drop chosen --all; redrive chosen --dry-run; redrive_status REDRIVE; cancel_redrive REDRIVE
 migrate_waiting chosen --wait-queue empty --from SOURCE; set_policy p ^b {"max-length":2}; clear_policy p
@@ -36,9 +37,9 @@ clear_permissions kim; set_parameter shovel move SHOVEL; list_parameters; import
 retry_rule p; retry_rule_set p ^b --min 2; retry_rule_clear p; close_connection CONNECTION; close_all_connections
 flow_set chosen --group-by queue; flow chosen; list_groups chosen; group chosen *; group_set chosen * --paused
 group_clear chosen *; purge_group chosen *; breaker_close chosen; pause_queue chosen; resume_queue chosen
-flow_clear chosen"""
-# The broker keeps no parameter of a vhost, so there is none to clear.
-FAILING = "clear_parameter shovel absent"
+flow_clear chosen; retry_messages --all; drop_messages --all"""
+# The broker keeps no parameter of a vhost, so there is none to clear. tail would never end on a queue that it finds.
+FAILING = "clear_parameter shovel absent; tail other"
 SHOVEL = """{"src-uri": "amqp://", "src-queue": "empty", "dest-uri": "amqp://", "dest-queue": "chosen",
              "src-delete-after": "queue-length"}"""
 IMPORTED = b'{"queues": [{"name": "imported", "vhost": "other", "durable": true}]}'
@@ -146,13 +147,14 @@ def objects_of_another_vhost_are_not_found(site: Site) -> None:
 def actions_stay_in_that_vhost(site: Site) -> None:
     before = site.outside_chosen()
     places = {"WAITING": site.api("GET", "queues/chosen/chosen/delayed")["items"][0]["id"],
+              "MESSAGE": site.api("GET", "messages/chosen")["items"][0]["id"],
               "REDRIVE": site.redrives["chosen"], "CONNECTION": site.connection_name("chosen"),
               "SHOVEL": SHOVEL, "SOURCE": site.broker.url.replace("%2F", "chosen")}
     for turn, words in enumerate(calls(ACTING)):
         site.run(*spelt([places.get(word, word) for word in words], "chosen", turn), stdin=IMPORTED)
         check(site.outside_chosen() == before, f"{words} changed something outside its vhost")
     for words in calls(FAILING):
-        check("no parameter" in site.run(*words, "-p", "chosen", status=NOT_FOUND)[1], words)
+        check(re.search("no (parameter|queue)", site.run(*words, "-p", "chosen", status=NOT_FOUND)[1]), words)
     site.api("GET", "queues/chosen/imported")
     check(is_open(site.connections["other"]) and not is_open(site.connections["chosen"]), "the wrong one was closed")
     check(site.api("GET", "queues/other/other/delayed")["total_count"] == 1, "the other vhost lost a message")

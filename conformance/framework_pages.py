@@ -105,7 +105,7 @@ class Framework:
             ("the rule and the policy cover only the work queue of a running worker", cls.set_rule),
             ("retries are counted and never early, and the limit dead-letters", cls.retries),
             *cls.own_checks(),
-            ("a worker that sends its errors keeps the schedule, and the dead letter has the text", cls.errors),
+            ("a worker that sends its errors keeps the schedule, and the broker names the cause", cls.errors),
             ("a killed worker's message is requeued at once and counted, and the worker can declare again", cls.crash),
             ("on a new queue of the type all, a killed worker's message waits", cls.crash_with_type),
         ]
@@ -133,8 +133,10 @@ class Framework:
         self.start()
         self.sends_errors = False
         check_schedule(self.run_to_the_end("hopeless-with-text", 4), 4)
-        error = self.rig.take("failed-messages")[0]["x-last-error"]
-        check("the bank does not answer" in error, f"the error is {error!r}")
+        self.rig.expect("failed-messages", messages=1)
+        row, = self.rig.broker.api("failures")["causes"]
+        check("the bank does not answer" in row["cause"], f"the cause is {row}")
+        self.check_dead_letter("hopeless-with-text", "delivery_limit")
 
     def crash(self) -> None:
         scheduled = self.scheduled()

@@ -51,6 +51,11 @@ class Rig:
         return connection
 
 
+def contains(text: str, *parts: str) -> None:
+    for part in parts:
+        check(part in text, f"{part!r} is not in: {text}")
+
+
 def is_open(connection: Any) -> bool:
     try:
         connection.channel().close()

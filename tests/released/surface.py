@@ -130,6 +130,7 @@ class Places:
             "channel": lambda: self.first("/api/channels"),
             "delayed": lambda: self.first("/api/queues/scratch/r/delayed", "id"),
             "waiting": lambda: self.first("/api/queues/cli/q/delayed", "id"),
+            "failed": lambda: self.first("/api/messages/later", "id"),
             "amqp": lambda: self.broker.amqp,
             "file": lambda: self.data + "-definitions.json",
             "from": lambda: f"amqp://guest:guest@127.0.0.1:{self.broker.amqp}/shop",

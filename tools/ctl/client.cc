@@ -7,9 +7,22 @@
 namespace ctl {
 namespace {
 
+struct Receiver {
+  CURL* curl;
+  std::string& body;
+  const Client::Sink& sink;
+  bool streamed = false;
+};
+
 size_t take(char* bytes, size_t size, size_t count, void* into) {
-  static_cast<std::string*>(into)->append(bytes, size * count);
-  return size * count;
+  auto& receiver = *static_cast<Receiver*>(into);
+  const std::string_view part(bytes, size * count);
+  long status = 0;
+  curl_easy_getinfo(receiver.curl, CURLINFO_RESPONSE_CODE, &status);
+  receiver.streamed = receiver.sink && status == 200;
+  if (receiver.streamed) return receiver.sink(part) ? part.size() : 0;
+  receiver.body += part;
+  return part.size();
 }
 
 int report(void* progress, curl_off_t down_total, curl_off_t down, curl_off_t up_total,
@@ -142,9 +155,10 @@ Client::~Client() {
   curl_global_cleanup();
 }
 
-Answer Client::try_call(const std::string& method, const std::string& path,
-                        const std::string& body) {
+Answer Client::try_call(const std::string& method, const std::string& path, const std::string& body,
+                        const Sink& sink) {
   Answer answer;
+  Receiver receiver{curl_, answer.body, sink};
   const std::string at = target_.scheme + "://" + url_host(target_.host) + ":" +
                          std::to_string(target_.port) + target_.prefix;
   const std::string url = at + path;
@@ -165,9 +179,10 @@ Answer Client::try_call(const std::string& method, const std::string& path,
     set(CURLOPT_PASSWORD, target_.password.c_str());
   }
   set(CURLOPT_WRITEFUNCTION, &take);
-  set(CURLOPT_WRITEDATA, static_cast<void*>(&answer.body));
+  set(CURLOPT_WRITEDATA, static_cast<void*>(&receiver));
   set(CURLOPT_CONNECTTIMEOUT, 10L);
-  set(CURLOPT_TIMEOUT, static_cast<long>(target_.timeout_s));
+  if (sink) set(CURLOPT_LOW_SPEED_LIMIT, 1L);
+  set(sink ? CURLOPT_LOW_SPEED_TIME : CURLOPT_TIMEOUT, static_cast<long>(target_.timeout_s));
   set(CURLOPT_NOPROXY, "*");  // a broker is not reached through a proxy of the web
   set(CURLOPT_PATH_AS_IS, 1L);
   set(CURLOPT_USERAGENT, "tarrymqctl/" TARRYMQ_VERSION);  // The audit record shows it.
@@ -190,6 +205,12 @@ Answer Client::try_call(const std::string& method, const std::string& path,
   const CURLcode done = curl_easy_perform(curl_);
   set(CURLOPT_ERRORBUFFER, static_cast<char*>(nullptr));  // it ends with this call
   curl_slist_free_all(headers);
+  if (done == CURLE_WRITE_ERROR) throw Failure{kExitRefused, "cannot write the output"};
+  if (done != CURLE_OK && receiver.streamed) {
+    throw Failure{kExitUnreachable,
+                  std::string("the download broke off, so the output is incomplete: ") +
+                      curl_easy_strerror(done)};
+  }
   if (done == CURLE_OPERATION_TIMEDOUT) {
     throw Failure{kExitUnreachable, "no response from " + at + " within " +
                                         std::to_string(target_.timeout_s) +
@@ -241,6 +262,11 @@ Answer Client::call(const std::string& method, const std::string& path, const st
   Answer answer = try_call(method, path, body);
   if (answer.status < 200 || answer.status > 299) fail(method, path, answer);
   return answer;
+}
+
+void Client::download(const std::string& path, const Sink& sink) {
+  const Answer answer = try_call("GET", path, "", sink);
+  if (answer.status != 200) fail("GET", path, answer);
 }
 
 Json Client::get(const std::string& path, const Query& query) {

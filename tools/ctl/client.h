@@ -55,6 +55,9 @@ class Client {
   /// Bytes sent or received so far, and of how many (0: not known).
   using Progress = std::function<void(uint64_t done, uint64_t total)>;
 
+  /// Takes the next part of a download, and returns false if it cannot.
+  using Sink = std::function<bool(std::string_view bytes)>;
+
   explicit Client(Target target);
   ~Client();
   Client(const Client&) = delete;
@@ -63,7 +66,10 @@ class Client {
   /// `path` begins with /api; its parts are encoded already. Failure unless the status is 2xx.
   Answer call(const std::string& method, const std::string& path, const std::string& body = "");
   /// The same without the check of the status: for questions whose answer may be "no".
-  Answer try_call(const std::string& method, const std::string& path, const std::string& body = "");
+  Answer try_call(const std::string& method, const std::string& path, const std::string& body = "",
+                  const Sink& sink = {});
+  /// Passes the body of a GET to `sink` as it arrives. The timeout applies only to silence.
+  void download(const std::string& path, const Sink& sink);
   Json get(const std::string& path, const Query& query = {});
   /// Like get(), but returns null if the broker refuses. It serves optional information, such as
   /// the counts in an announcement, which a user may lack the right to read.

@@ -13,6 +13,8 @@ namespace {
 constexpr const char* kFooter =
     "Examples:\n"
     "  $ tarrymqctl status\n"
+    "  $ tarrymqctl top\n"
+    "  $ tarrymqctl find 4711\n"
     "  $ tarrymqctl list_queues name messages consumers\n"
     "  $ tarrymqctl list_queues --help\n"
     "  $ tarrymqctl -p myvhost set_policy short '^tmp\\.' '{\"max-length\": 1000}'\n"
@@ -173,6 +175,9 @@ int main(int argc, char** argv) {
   app.parse_complete_callback([&] { resolve_target(app, session); });
   ctl::add_status_commands(app, session);
   ctl::add_audit_command(app, session);
+  ctl::add_live_commands(app, session);
+  ctl::add_message_commands(app, session);
+  ctl::add_action_commands(app, session);
   ctl::add_list_commands(app, session);
   ctl::add_queue_commands(app, session);
   ctl::add_retry_commands(app, session);

@@ -7,6 +7,8 @@
 #include <ctime>
 
 #include "ctl/display_text.h"
+#include "ctl/terminal.h"
+#include "tarrymq/runtime/duration.h"
 
 namespace ctl {
 namespace {
@@ -14,14 +16,6 @@ namespace {
 constexpr size_t kBarCells = 30;
 constexpr size_t kColumnGap = 2;
 constexpr size_t kNarrowestCutColumn = 4;
-
-std::string in_utc(int64_t ms) {
-  const auto seconds = static_cast<std::time_t>(ms / 1000);
-  std::tm parts{};
-  char text[40];
-  if (gmtime_r(&seconds, &parts) == nullptr) return std::to_string(ms);
-  return {text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts)};
-}
 
 bool may_be_cut(const std::string& column, const Json& value) {
   return !value.is_number() && !value.is_boolean() && column != "id" && !column.ends_with("_at");
@@ -118,6 +112,32 @@ std::string in_units(uint64_t bytes) {
   return text;
 }
 
+std::string in_utc(int64_t ms) {
+  const auto seconds = static_cast<std::time_t>(ms / 1000);
+  std::tm parts{};
+  char text[40];
+  if (gmtime_r(&seconds, &parts) == nullptr) return std::to_string(ms);
+  return {text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts)};
+}
+
+int64_t now_ms() { return int64_t{std::time(nullptr)} * 1000; }
+
+std::string time_text(const Json& past_ms) {
+  if (!past_ms.is_number()) return "";
+  if (!output_columns()) return in_utc(past_ms);
+  const auto age_ms =
+      static_cast<uint64_t>(std::max<int64_t>(0, now_ms() - past_ms.get<int64_t>()));
+  for (const auto& [unit, unit_ms] : tarry::kDurationUnits) {
+    if (age_ms >= 2 * unit_ms || unit == "s")
+      return std::to_string(age_ms / unit_ms).append(unit) + " ago";
+  }
+  return "";
+}
+
+std::string json_line(const Json& value) {
+  return printable_json(value.dump(-1, ' ', false, Json::error_handler_t::replace));
+}
+
 void spell_out_times(Json& object) {
   if (!object.is_object()) return;
   for (auto field = object.begin(); field != object.end(); ++field) {
@@ -137,6 +157,11 @@ void print_rows(const Json& rows, const std::vector<std::string>& columns, Forma
     }
     return print_object(out, format);
   }
+  for (const std::string& line : table_lines(rows, columns, head, line_width)) write(line + "\n");
+}
+
+std::vector<std::string> table_lines(const Json& rows, const std::vector<std::string>& columns,
+                                     bool head, std::optional<size_t> line_width) {
   std::vector<std::vector<std::string>> table;
   std::vector<size_t> widths(columns.size(), 0), uncut_widths(columns.size(), 0);
   const auto add_line = [&](const auto& value_of) {
@@ -152,15 +177,16 @@ void print_rows(const Json& rows, const std::vector<std::string>& columns, Forma
   for (const Json& row : rows)
     add_line([&row](const std::string& column) { return at_path(row, column); });
   if (line_width) widths = fitted_widths(widths, uncut_widths, *line_width);
+  std::vector<std::string> lines;
   for (const auto& line : table) {
-    std::string out;
+    std::string& out = lines.emplace_back();
     for (size_t i = 0; i < line.size(); ++i) {
       const std::string text = cut_to_width(line[i], widths[i]);
       out += text;
       if (i + 1 < line.size()) out.append(widths[i] - display_width(text) + kColumnGap, ' ');
     }
-    write(out + "\n");
   }
+  return lines;
 }
 
 void print_object(const Json& object, Format format) {

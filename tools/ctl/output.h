@@ -26,6 +26,13 @@ std::string text_at(const Json& object, const std::string& path);
 std::string counted(uint64_t count, const std::string& noun);
 /// Returns a size such as "1.5 MB".
 std::string in_units(uint64_t bytes);
+/// Returns a time such as 2026-01-31T12:00:00Z for milliseconds since 1970.
+std::string in_utc(int64_t ms);
+int64_t now_ms();
+/// Returns a past time for a list: "5m ago" on a terminal, as in_utc() does elsewhere, "" for null.
+std::string time_text(const Json& past_ms);
+/// Returns JSON in one line that is safe on a terminal.
+std::string json_line(const Json& value);
 /// Replaces the milliseconds in an object's own fields that end in "_at" with texts such as
 /// 2026-01-31T12:00:00Z. Nested objects hold the users' data and stay as they are.
 void spell_out_times(Json& object);
@@ -33,6 +40,9 @@ void spell_out_times(Json& object);
 /// `line_width` is given, it cuts a table's longest texts to fit, but never a number, id or time.
 void print_rows(const Json& rows, const std::vector<std::string>& columns, Format format, bool head,
                 std::optional<size_t> line_width = std::nullopt);
+/// Returns the lines of the table that print_rows() prints.
+std::vector<std::string> table_lines(const Json& rows, const std::vector<std::string>& columns,
+                                     bool head, std::optional<size_t> line_width);
 /// Prints an object as JSON, or as one line for each field with dotted names and readable times.
 void print_object(const Json& object, Format format);
 

@@ -1,7 +1,7 @@
 // Retries: a queue's schedule and its override, and what waits.
 #include <iostream>
 
-#include "ctl/command.h"
+#include "ctl/failures/selection.h"
 #include "ctl/retry_settings.h"
 
 namespace ctl {
@@ -163,7 +163,7 @@ struct DelayedOptions {
   std::string queue, action, filter;
   std::vector<std::string> ids;
   bool all = false;
-  Json more_filter = Json::object();  // from --group and --halted
+  Json more_filter = Json::object();  // from the options of the filter
   uint32_t count = 100;
 
   bool has_filter() const { return !filter.empty() || !more_filter.empty(); }
@@ -216,11 +216,13 @@ void act_on_delayed(Session& session, const std::string& vhost, const DelayedOpt
     for (const std::string& id : o.ids) body["ids"].push_back(json_or_text(id));
   }
   if (!o.filter.empty()) body["filter"] = json_object("--filter", o.filter);
-  if (!o.more_filter.empty()) body["filter"].update(o.more_filter);
+  for (const auto& [key, value] : o.more_filter.items()) {
+    if (!body["filter"].emplace(key, value).second)
+      throw Failure{kExitUsage, "'" + key + "' is given both as an option and in --filter"};
+  }
   if (body.size() != 1)
     throw Failure{kExitUsage,
-                  "select the messages with exactly one of: a list of ids, --all, or a filter from "
-                  "--filter, --group and --halted"};
+                  "select the messages with exactly one of: a list of ids, --all, or a filter"};
   session.confirm([&] { return delayed_plan(session, vhost, o); });
   const Json answer =
       session.client().send("POST", path("queues", vhost, o.queue) + "/delayed/" + o.action, body);
@@ -257,21 +259,15 @@ void add_delayed(CLI::App& app, Session& session) {
                                act_on_delayed(session, vhost, *o);
                              });
     act->add_option("queue", o->queue)->required();
-    act->add_option("ids", o->ids, "Message ids, as list_delayed shows them");
-    act->add_option(
-        "--filter", o->filter,
-        "Select the messages that match every key of this JSON object. The keys are exchange, "
-        "routing_key, error (a substring), header with value, delivery_count_min, "
-        "delivery_count_max, due_before and due_after (both in ms since 1970)");
-    act->add_option_function<std::string>(
-           "--group", [o](const std::string& key) { o->more_filter["group"] = key; },
-           "Select only the messages of the group with this key")
+    act->add_option("ids", o->ids, "Message ids, as list_delayed shows them")->check(not_empty());
+    act->add_option("--filter", o->filter,
+                    "The filter as a JSON object with the keys of the HTTP API, such as error or "
+                    "delivery_count_min")
         ->check(not_empty());
-    add_switch_option(*act, "--halted", o->more_filter, "halted",
-                      "Select only halted messages, or with =false the others");
+    add_filter_options(*act, o->more_filter, {"queue", "stored_in", "state", "reason"});
     act->add_flag("--all", o->all, "Select all waiting messages");
     add_example(*act, std::string("  tarrymqctl list_delayed orders\n  tarrymqctl ") + name +
-                          " orders --filter '{\"header\": \"tenant\", \"value\": \"t1\"}'");
+                          " orders --header tenant --value t1");
   }
 }
 

@@ -61,8 +61,8 @@ void print_rule_totals(const Json& rule, bool dry_run) {
             << (dry_run ? " and skip " : " and skips ") << at_path(rule, "skipped").size() << "\n";
   if (rule.contains("dead_letter_queue")) {
     std::cout << "dead letters " << (dry_run ? "would go" : "go") << " to queue '"
-              << cell(rule.at("dead_letter_queue")) << "', at least once, by policy '"
-              << cell(rule.at("dead_letter_policy")) << "'\n";
+              << cell(rule.at("dead_letter_queue")) << "', at least once, wherever policy '"
+              << cell(rule.at("dead_letter_policy")) << "' applies\n";
   }
   if (covered == 0 || !gives_retries(rule)) return;
   std::cout << "covered queues without a dead-letter exchange: " << dropping;

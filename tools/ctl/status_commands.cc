@@ -133,7 +133,7 @@ void health_check(Session& session, const std::string& path) {
 
 void print_log_line(const Json& line, Format format) {
   if (format == Format::json) {
-    std::cout << printable_json(line.dump(-1, ' ', false, Json::error_handler_t::replace)) << "\n";
+    std::cout << json_line(line) << "\n";
   } else {
     std::cout << printable(line.value("time", "") + " " + line.value("level", "") + " " +
                            line.value("category", "") + ": " + line.value("text", ""))

@@ -12,10 +12,12 @@
 #include <cstdio>
 #include <cstdlib>
 
+#include "ctl/display_text.h"
+
 namespace ctl {
 namespace {
 
-constexpr size_t kDefaultColumns = 80;
+constexpr size_t kDefaultColumns = 80, kDefaultRows = 24;
 constexpr std::array kInterruptions{SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGALRM};
 
 volatile std::sig_atomic_t pending_interruption = 0;
@@ -91,7 +93,76 @@ class HiddenInput {
   std::array<struct sigaction, kInterruptions.size()> actions_{};
 };
 
+termios settings_outside_screen{};
+volatile std::sig_atomic_t screen_has_keys = 0;
+
+/// Switches to or from the alternate screen, without cursor and echo. A signal handler may call it.
+void use_screen(bool on) {
+  termios settings = settings_outside_screen;
+  if (on) settings.c_lflag &= ~static_cast<tcflag_t>(ICANON | ECHO);
+  if (screen_has_keys != 0) tcsetattr(STDIN_FILENO, TCSAFLUSH, &settings);
+  const std::string_view codes = on ? "\033[?1049h\033[?25l" : "\033[?25h\033[?1049l";
+  [[maybe_unused]] const ssize_t written = ::write(STDOUT_FILENO, codes.data(), codes.size());
+}
+
+void set_handler(int number, void (*handler)(int)) {
+  struct sigaction action {};
+  sigaction(number, nullptr, &action);
+  if (action.sa_handler == SIG_IGN) return;
+  action.sa_handler = handler;
+  action.sa_flags = SA_NODEFER;
+  sigaction(number, &action, nullptr);
+}
+
+void leave_screen_for(int number) {
+  use_screen(false);
+  set_handler(number, SIG_DFL);
+  std::raise(number);  // See ask_secret() for when this returns.
+  if (number != SIGTSTP) std::_Exit(128 + number);
+  set_handler(number, leave_screen_for);
+  use_screen(true);
+}
+
 }  // namespace
+
+FullScreen::FullScreen() {
+  screen_has_keys = tcgetattr(STDIN_FILENO, &settings_outside_screen) == 0 ? 1 : 0;
+  for (const int number : kInterruptions) set_handler(number, leave_screen_for);
+  set_handler(SIGWINCH, [](int) {});  // It ends a wait.
+  use_screen(true);
+}
+
+FullScreen::~FullScreen() {
+  use_screen(false);
+  for (const int number : kInterruptions) set_handler(number, SIG_DFL);
+}
+
+void FullScreen::show(const std::vector<std::string>& lines) const {
+  const size_t columns = output_columns().value_or(kDefaultColumns), rows = output_rows();
+  std::string text;
+  for (size_t row = 0; row < rows; ++row) {
+    text += "\033[" + std::to_string(row + 1) + ";1H\033[K";
+    if (row < lines.size()) text += cut_to_width(lines[row], columns);
+  }
+  std::fputs(text.c_str(), stdout);
+  std::fflush(stdout);
+}
+
+bool FullScreen::wait(int ms) const {
+  pollfd input{STDIN_FILENO, POLLIN, 0};
+  if (poll(&input, screen_has_keys != 0 ? 1 : 0, ms) <= 0) return true;
+  std::array<char, 256> keys{};
+  const ssize_t count = ::read(STDIN_FILENO, keys.data(), keys.size());
+  return count > 0 &&
+         std::string_view(keys.data(), static_cast<size_t>(count)).find_first_of("qQ") ==
+             std::string_view::npos;
+}
+
+size_t output_rows() {
+  winsize size{};
+  return ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_row > 0 ? size.ws_row
+                                                                         : kDefaultRows;
+}
 
 bool input_is_terminal() { return isatty(STDIN_FILENO) == 1; }
 

@@ -118,7 +118,12 @@ void DeadLetterSetup::check_other_policies(const std::string& queue, const Json&
     }
     const std::string applies =
         "policy '" + name + "' applies to " + some_names(ruled->second, "queue");
-    if (!wins || !has_exchange) {
+    const std::string exchange = text_at(definition, "dead-letter-exchange");
+    const bool same_target = exchange.empty()
+                                 ? text_at(definition, "dead-letter-routing-key") == queue
+                                 : exchange == exchange_before(queue);
+    // The option would take keys away, leave a queue to drop messages, or have no effect at all.
+    if (!wins || !has_exchange || (!same_target && ruled->second.size() == names.size())) {
       throw Failure{kExitRefused,
                     applies + ", and a queue has only one policy, so nothing was changed. " +
                         (wins ? "Add " + dead_letter_keys(queue).dump() + " to that policy"
@@ -149,13 +154,13 @@ void DeadLetterSetup::apply(const std::string& queue, Json& body, bool dry_run) 
       kSetupPriority + std::min(body.at("priority").get<int64_t>(), -kSetupPriority - 1));
   check_other_policies(queue, covers.at("queue_names"), priority);
   if (!dry_run) {
-    const std::string exchange = exchange_before(queue);
-    client.send("PUT", path("exchanges", vhost_, exchange),
-                {{"type", "fanout"}, {"durable", true}});
     if (found.is_null()) {
       client.send("PUT", at, {{"durable", true}});
       covers = preview(body);
     }
+    const std::string exchange = exchange_before(queue);
+    client.send("PUT", path("exchanges", vhost_, exchange),
+                {{"type", "fanout"}, {"durable", true}});
     client.send("POST", path("bindings", vhost_, "e", exchange, "q", queue), Json::object());
   }
   if (preview_matches(covers, queue)) body["pattern"] = pattern_without(queue, body.at("pattern"));

@@ -3,7 +3,7 @@
 #include <iostream>
 #include <thread>
 
-#include "ctl/command.h"
+#include "ctl/failures/selection.h"
 
 namespace ctl {
 namespace {
@@ -11,33 +11,14 @@ namespace {
 constexpr const char* kRedriveGroup = "Redrive";
 
 struct RedriveOptions {
-  std::string queue, target = "origin", reason, from, header, value, id;
+  std::string queue, target = "origin", id;
+  Json filter = Json::object();
   uint64_t limit = 0, rate = 0;
   bool keep_budget = false, dry_run = false, wait = false;
 };
 
 bool is_over(const std::string& state) {
   return state != "running" && state != "starting" && state != "pending";
-}
-
-/// Looks until it is over; how it ended is the command's end, too.
-void follow(Session& session, const std::string& id, uint64_t expected) {
-  auto bar = std::make_unique<ProgressBar>("redrive");
-  for (;;) {
-    const Json now = session.client().get(path("redrives", id));
-    const uint64_t moved = now.value("moved", uint64_t{0});
-    bar->show(moved + now.value("skipped", uint64_t{0}), std::max<uint64_t>(expected, moved),
-              std::to_string(moved) + " moved");
-    const std::string state = now.value("state", "");
-    if (is_over(state)) {
-      bar.reset();
-      print_object(now, session.format());
-      if (state != "completed")
-        throw Failure{kExitRefused, "the redrive was " + state + ": " + now.value("reason", "")};
-      return;
-    }
-    std::this_thread::sleep_for(std::chrono::milliseconds(200));
-  }
 }
 
 /// Counting the matches of a filter reads the whole queue, so it is done only for a question.
@@ -70,12 +51,7 @@ void redrive(Session& session, const std::string& vhost, const RedriveOptions& o
   Json body{{"target", o.target}, {"reset_budget", !o.keep_budget}, {"dry_run", o.dry_run}};
   if (o.limit > 0) body["limit"] = o.limit;
   if (o.rate > 0) body["rate"] = o.rate;
-  Json filter = Json::object();
-  if (!o.reason.empty()) filter["reason"] = o.reason;
-  if (!o.from.empty()) filter["queue"] = o.from;
-  if (!o.header.empty()) filter["header"] = o.header;
-  if (!o.value.empty()) filter["value"] = json_or_text(o.value);
-  if (!filter.empty()) body["filter"] = filter;
+  if (!o.filter.empty()) body["filter"] = o.filter;
   const Json queue =
       session.client().get(path("queues", vhost, o.queue), {{"columns", "messages_ready"}});
   const uint64_t ready = number_at(queue, "messages_ready");
@@ -83,11 +59,30 @@ void redrive(Session& session, const std::string& vhost, const RedriveOptions& o
   const Json answer =
       session.client().send("POST", path("queues", vhost, o.queue) + "/redrive", body);
   if (o.dry_run || !o.wait) return print_object(answer, session.format());
-  const Json id = answer.value("id", Json());
-  follow(session, id.is_string() ? id.get<std::string>() : id.dump(), ready);
+  const Json end = wait_for_redrive(session, at_path(answer, "id"), ready);
+  print_object(end, session.format());
+  require_completed(end);
 }
 
 }  // namespace
+
+Json wait_for_redrive(Session& session, const Json& id, uint64_t expected) {
+  ProgressBar bar("redrive");
+  for (;;) {
+    Json now = session.client().get(path("redrives", cell(id)));
+    const uint64_t moved = number_at(now, "moved");
+    bar.show(moved + number_at(now, "skipped"), std::max(expected, moved),
+             std::to_string(moved) + " moved");
+    if (is_over(text_at(now, "state"))) return now;
+    std::this_thread::sleep_for(std::chrono::milliseconds(200));
+  }
+}
+
+void require_completed(const Json& redrive) {
+  const std::string state = text_at(redrive, "state");
+  if (state != "completed")
+    throw Failure{kExitRefused, "the redrive was " + state + ": " + text_at(redrive, "reason")};
+}
 
 void add_redrive_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<RedriveOptions>();
@@ -95,7 +90,10 @@ void add_redrive_commands(CLI::App& app, Session& session) {
       app, session, kRedriveGroup, "redrive",
       "Moves dead letters back to their original queues, or to another queue, in the background",
       [=, &session](const std::string& vhost) { redrive(session, vhost, *o); });
-  start->add_option("queue", o->queue, "The queue that holds the dead letters")->required();
+  // Newer versions of CLI11 allow --queue beside it only if a file could not set both.
+  start->add_option("queue", o->queue, "The queue that holds the dead letters")
+      ->required()
+      ->configurable(false);
   start
       ->add_option(
           "--target", o->target,
@@ -104,17 +102,14 @@ void add_redrive_commands(CLI::App& app, Session& session) {
   start->add_option("--limit", o->limit, "Maximum number of messages to move; 0 means no limit");
   start->add_option("--rate", o->rate,
                     "Maximum number of messages to move per second; 0 means no limit");
+  add_filter_options(*start, o->filter,
+                     {"stored_in", "state", "due_before", "due_after", "group", "halted"});
   start
-      ->add_option(
-          "--reason", o->reason,
-          "Move only messages with this dead-letter reason, such as rejected or delivery_limit")
-      ->check(not_empty());
-  start->add_option("--from", o->from, "Move only messages that this queue dead-lettered")
-      ->check(not_empty());
-  start->add_option("--header", o->header, "Move only messages that have this header")
-      ->check(not_empty());
-  start->add_option("--value", o->value, "Value that the header given by --header must have")
-      ->check(not_empty());
+      ->add_option_function<std::string>(
+          "--from", [o](const std::string& queue) { o->filter["queue"] = queue; },
+          "Move only messages that this queue dead-lettered; the same as --queue")
+      ->check(not_empty())
+      ->excludes("--queue");
   start->add_flag("--keep-budget", o->keep_budget,
                   "Keep the delivery counts of the messages instead of resetting them");
   start->add_flag("--dry-run", o->dry_run, "Count the matching messages without moving them");

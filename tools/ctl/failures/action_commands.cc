@@ -1,0 +1,150 @@
+// Commands that retry, postpone, dead-letter or drop the messages that a filter selects.
+#include <iostream>
+
+#include "ctl/failures/selection.h"
+#include "tarrymq/runtime/duration.h"
+
+namespace ctl {
+namespace {
+
+struct Action {
+  const char *command, *route, *done, *help, *example;
+};
+
+constexpr Action kRetryAction{
+    "retry_messages", "retry", "started to retry",
+    "Retries waiting messages now, and sends dead letters back to their queues",
+    "--cause 9f3a01bc77d2 --rate 100 --dry-run"};
+constexpr Action kPostponeAction{"postpone_messages", "postpone", "postponed",
+                                 "Makes waiting messages wait longer", "--queue mail --delay 2h"};
+constexpr Action kDeadLetterAction{"dead_letter_messages", "dead-letter", "dead-lettered",
+                                   "Dead-letters waiting messages now",
+                                   "--queue payments --error CardDeclined"};
+constexpr Action kDropAction{"drop_messages", "drop", "dropped",
+                             "Discards waiting messages and dead letters for good",
+                             "--state dead --age-min 30d"};
+
+struct ActionOptions {
+  std::vector<std::string> ids;
+  Json filter = Json::object(), body = Json::object();
+  bool all = false, dry_run = false, wait = false;
+};
+
+Json action_body(const ActionOptions& o) {
+  Json body = o.body, filter = o.filter;
+  if (!o.ids.empty()) filter["id"] = o.ids;
+  if (o.all != filter.empty())
+    throw Failure{kExitUsage, "select the messages either with ids or a filter, or with --all"};
+  if (o.all)
+    body["all"] = true;
+  else
+    body["filter"] = filter;
+  return body;
+}
+
+void say_problems(const Session& session, const Json& answer) {
+  for (const Json& problem : answer.at("problems"))
+    session.say("tarrymqctl: warning: " + cell(problem));
+}
+
+/// Asks after a dry run, and then narrows `body` so that it covers nothing that matches only later.
+void confirm_action(Session& session, const std::string& vhost, const std::string& action,
+                    Json& body) {
+  Json trial = body;
+  trial["dry_run"] = true;
+  const Json plan = session.client().send("POST", path("messages", vhost, action), trial);
+  const uint64_t count = number_at(plan, "matched.waiting") + number_at(plan, "matched.dead");
+  if (count > 0) {
+    session.say(text_at(plan, "summary"));
+    say_problems(session, plan);
+    session.confirm(
+        [&] { return action + " " + counted(count, "message") + " in vhost '" + vhost + "'"; });
+  }
+  body.erase("all");
+  const uint64_t until_ms =
+      number_at(plan, "at") - tarry::parse_duration_ms(text_at(body, "filter.age_min")).value_or(0);
+  Json& before = body["filter"]["failed_before"];
+  if (before.is_null() || before > until_ms) before = until_ms;
+}
+
+void act(Session& session, const std::string& vhost, const Action& action, const ActionOptions& o) {
+  Json body = action_body(o);
+  const bool asks = !o.dry_run && session.asks() && o.ids.size() != 1;
+  if (asks) confirm_action(session, vhost, action.route, body);
+  body["dry_run"] = o.dry_run;
+  Json answer = session.client().send("POST", path("messages", vhost, action.route), body);
+  if (session.format() == Format::json) {
+    print_object(answer, Format::json);
+  } else {
+    if (!asks) std::cout << cell(answer["summary"]) << "\n";
+    std::cout << (o.dry_run
+                      ? "this was a dry run, and nothing was changed"
+                      : action.done + (" " + counted(number_at(answer, "affected"), "message")))
+              << "\n";
+  }
+  std::cout.flush();
+  if (o.dry_run) return say_problems(session, answer);
+  std::string problems;
+  for (const Json& problem : answer["problems"])
+    problems += (problems.empty() ? "" : "; ") + cell(problem);
+  const uint64_t dead = number_at(answer, "matched.dead");
+  for (const Json& id : answer["redrives"]) {
+    const Json end = o.wait ? wait_for_redrive(session, id, dead) : Json();
+    if (session.format() == Format::table) {
+      session.say(o.wait ? "redrive " + cell(id) + " moved " +
+                               counted(number_at(end, "moved"), "dead letter")
+                         : "tarrymqctl redrive_status " + cell(id) + " shows the progress");
+    }
+    if (o.wait) require_completed(end);
+  }
+  if (!problems.empty()) throw Failure{kExitRefused, problems};
+  if (!o.ids.empty() && dead + number_at(answer, "matched.waiting") == 0) {
+    throw Failure{kExitNotFound, "no such message in vhost '" + vhost +
+                                     "'; an id changes when its message moves, so find it again"};
+  }
+}
+
+void add_retry_options(CLI::App& command, ActionOptions& o) {
+  command
+      .add_option_function<double>(
+          "--rate", [&o](const double& rate) { o.body["rate"] = rate; },
+          "Maximum number of messages per second")
+      ->check(not_empty());
+  const auto add_budget = [&](const char* name, bool reset, const char* help) {
+    return command.add_flag_function(
+        name, [&o, reset](int64_t count) { o.body["reset_budget"] = (count > 0) == reset; }, help);
+  };
+  add_budget("--reset-budget", true,
+             "Count the attempts from 0 again, which is the default for dead letters")
+      ->excludes(add_budget("--keep-budget", false,
+                            "Go on counting, which is the default for waiting messages"));
+  command.add_flag("--wait", o.wait, "Wait until all dead letters are back in their queues");
+}
+
+}  // namespace
+
+void add_action_commands(CLI::App& app, Session& session) {
+  auto o = std::make_shared<ActionOptions>();
+  const auto add = [&](const Action& action) {
+    CLI::App* command = add_command_in_vhost(
+        app, session, kFailureGroup, action.command, action.help,
+        [o, action, &session](const std::string& vhost) { act(session, vhost, action, *o); });
+    command->add_option("ids", o->ids, "Ids from list_messages, find or tail")->check(not_empty());
+    command->add_flag("--all", o->all, "Select all such messages in the vhost");
+    command->add_flag("--dry-run", o->dry_run, "Only say what would happen");
+    add_filter_options(*command, o->filter);
+    add_example(*command, std::string("  tarrymqctl ") + action.command + " " + action.example);
+    return command;
+  };
+  add_retry_options(*add(kRetryAction), *o);
+  add(kPostponeAction)
+      ->add_option_function<std::string>(
+          "--delay", [o](const std::string& delay) { o->body["delay"] = delay; },
+          "No retry comes before this time has passed, such as 30m")
+      ->required()
+      ->check(with_unit());
+  add(kDeadLetterAction);
+  add(kDropAction);
+}
+
+}  // namespace ctl

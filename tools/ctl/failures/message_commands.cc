@@ -1,0 +1,262 @@
+// Commands that read failures: their causes, lists, the search, one message, and exports.
+#include <algorithm>
+#include <cstdio>
+#include <iostream>
+#include <map>
+#include <sstream>
+
+#include "ctl/display_text.h"
+#include "ctl/failures/selection.h"
+#include "ctl/terminal.h"
+
+namespace ctl {
+namespace {
+
+constexpr uint64_t kMessagesOnTerminal = 50;
+
+struct ReadOptions {
+  Json filter = Json::object();
+  std::optional<uint64_t> limit;
+  std::string word, format = "jsonl";
+};
+
+/// Puts the vhost before the queue if the rows can come from several.
+void add_vhost_column(Session& session, const VhostFilter& vhosts,
+                      std::vector<std::string>& columns) {
+  if (!vhosts.name && session.client().try_get("/api/vhosts", {{"columns", "name"}}).size() > 1)
+    columns.insert(std::ranges::find(columns, "queue"), "vhost");
+}
+
+/// Prints a table whose last column is an error. Where a terminal has too little room for that, it
+/// gets a line of its own.
+void print_with_errors(const Session& session, const Json& rows,
+                       const std::vector<std::string>& columns, bool head) {
+  constexpr size_t kErrorColumnsMin = 50;
+  const std::optional<size_t> width = session.no_truncate ? std::nullopt : output_columns();
+  const std::vector<std::string> others(columns.begin(), columns.end() - 1);
+  const auto is_long = [&](const std::string& line) {
+    return display_width(line) + kErrorColumnsMin > *width;
+  };
+  const auto lines = width ? table_lines(rows, others, head, width) : std::vector<std::string>();
+  if (std::ranges::none_of(lines, is_long))
+    return print_rows(rows, columns, Format::table, head, width);
+  auto line = lines.begin();
+  if (head) std::cout << *line++ << "\n";
+  for (const Json& row : rows) {
+    const std::string error = cell(row.at(columns.back()));
+    std::cout << *line++ << "\n"
+              << (error.empty() ? "" : cut_to_width("  " + error, *width) + "\n");
+  }
+}
+
+/// The broker keeps counts for each queue. Any other filter needs a walk through the matches.
+Json count_causes(Session& session, const VhostFilter& vhosts, const Json& filter) {
+  if (filter.size() == filter.count("queue") + filter.count("stored_in"))
+    return session.client().get(path_in(vhosts, "failures"), query_of(filter)).at("causes");
+  std::map<Json, Json> found;
+  for_each_page(session, vhosts, filter, 0, 0, [&](Json& messages) {
+    for (Json& message : messages) {
+      if (message["state"] != "waiting" && message["state"] != "dead") continue;
+      const Json key{{"id", message["cause_id"]},
+                     {"cause", message["cause"]},
+                     {"vhost", message["vhost"]},
+                     {"queue", message["queue"]}};
+      Json& row = found.try_emplace(key, key).first->second;
+      for (const char* state : {"waiting", "dead"})
+        row[state] = number_at(row, state) + (message["state"] == state ? 1 : 0);
+      const Json& time = message["failed_at"];
+      if (row["first_seen"].is_null() || time < row["first_seen"]) row["first_seen"] = time;
+      if (row["last_seen"] < time) row["last_seen"] = time;
+    }
+  });
+  Json::array_t rows;
+  for (auto& entry : found) rows.push_back(std::move(entry.second));
+  std::ranges::stable_sort(rows, std::greater(), [](const Json& row) {
+    return number_at(row, "waiting") + number_at(row, "dead");
+  });
+  return rows;
+}
+
+void list_failures(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
+  Json rows = count_causes(session, vhosts, o.filter);
+  if (session.format() == Format::json) return print_object(rows, Format::json);
+  if (rows.empty()) return session.say("no failed messages");
+  for (Json& row : rows) {
+    for (const char* key : {"first_seen", "last_seen"}) row[key] = time_text(row[key]);
+  }
+  std::vector<std::string> columns{"id",         "queue",     "waiting", "dead",
+                                   "first_seen", "last_seen", "cause"};
+  add_vhost_column(session, vhosts, columns);
+  print_with_errors(session, rows, columns, !session.quiet);
+}
+
+/// Prints the matches page by page, so that any number of them fits in memory.
+void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptions& o,
+                    std::vector<std::string> columns) {
+  const bool as_json = session.format() == Format::json;
+  const uint64_t limit = o.limit.value_or(output_columns() && !as_json ? kMessagesOnTerminal : 0);
+  if (!as_json) add_vhost_column(session, vhosts, columns);
+  uint64_t shown = 0;
+  const auto print_json = [&](Json& messages) {
+    for (const Json& message : messages)
+      std::cout << (shown++ == 0 ? "[\n" : ",\n") << json_line(message);
+  };
+  const auto print_table = [&](Json& messages) {
+    for (Json& message : messages) {
+      message["error"] = error_line(message);
+      message["failed"] = time_text(message["failed_at"]);
+      message["message_id"] = at_path(message, "properties.message_id");
+      if (message["stored_in"] == message["queue"]) message["stored_in"] = nullptr;
+      if (at_path(message, "halted") == true) message["state"] = "halted";
+    }
+    print_with_errors(session, messages, columns,
+                      !session.quiet && shown == 0 && !messages.empty());
+    shown += messages.size();
+  };
+  const uint64_t matched = as_json
+                               ? for_each_page(session, vhosts, o.filter, limit, 1024, print_json)
+                               : for_each_page(session, vhosts, o.filter, limit, 200, print_table);
+  if (as_json) {
+    std::cout << (shown == 0 ? "[]\n" : "\n]\n");
+    return;
+  }
+  std::cout.flush();
+  if (shown == 0) session.say("no message matches");
+  if (shown == limit && limit != 0 && matched > shown) {
+    session.say("these are " + std::to_string(shown) + " of " + std::to_string(matched) +
+                " matches; narrow the filter, or list all with --limit 0");
+  }
+}
+
+/// Keeps the lines of a stack trace or a body, indented so that none can pass for a field.
+void print_indented(const std::string& heading, const std::string& text) {
+  std::cout << "\n" << heading << ":\n";
+  std::istringstream lines(text);
+  for (std::string line; std::getline(lines, line);) {
+    if (line.ends_with('\r')) line.pop_back();
+    const size_t tabs = std::min(line.find_first_not_of('\t'), line.size());
+    std::cout << std::string(2 + 4 * tabs, ' ') << printable(line.substr(tabs)) << "\n";
+  }
+}
+
+void show_message(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
+  constexpr uint32_t kBodyBytes = 65'536;
+  Json message;
+  for_each_page(session, vhosts, {{"id", o.word}, {"state", "any"}}, 1, kBodyBytes,
+                [&](Json& found) { message = found.empty() ? Json() : found.front(); });
+  if (message.is_null()) {
+    throw Failure{kExitNotFound, "no message has the id '" + o.word +
+                                     "'; an id changes when its message moves, so find it again"};
+  }
+  if (session.format() == Format::json) return print_object(message, Format::json);
+  message["state"] = state_text(message) +
+                     (at_path(message, "last_attempt") == true ? ", with one attempt left" : "");
+  spell_out_times(message);
+  for (const char* key :
+       {"id", "vhost", "queue", "state", "stored_in", "cause", "cause_id", "attempt",
+        "published_at", "failed_at", "due_at", "exchange", "routing_key"}) {
+    if (!message[key].is_null()) std::cout << key << ": " << cell(message[key]) << "\n";
+  }
+  if (at_path(message, "properties.headers").is_object()) {
+    // The history and the error follow, and x-death tells all about the deaths.
+    std::erase_if(message["properties"]["headers"].get_ref<Json::object_t&>(),
+                  [](const auto& header) {
+                    const std::string& name = header.first;
+                    return name == "x-last-error" || name == "x-tarry-attempts" ||
+                           name.starts_with("x-first-death-") || name.starts_with("x-last-death-");
+                  });
+  }
+  print_object({{"properties", message["properties"]}}, Format::table);
+  if (Json& attempts = message["attempts"]; !attempts.empty()) {
+    for (Json& attempt : attempts) attempt["failed_at"] = attempt["time"], spell_out_times(attempt);
+    std::cout << "\n";
+    print_rows(attempts, {"attempt", "failed_at", "kind", "consumer", "error"}, Format::table,
+               true);
+  }
+  if (!message["last_error"].is_null()) print_indented("last error", message["last_error"]);
+  const uint64_t bytes = number_at(message, "payload_bytes");
+  print_indented("payload (" + counted(bytes, "byte") +
+                     (message["payload_encoding"] == "base64" ? ", in base64" : "") +
+                     (bytes > kBodyBytes ? "; export_messages has all of it)" : ")"),
+                 text_at(message, "payload"));
+}
+
+void export_messages(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
+  Query query = query_of(o.filter);
+  query.emplace_back("format", o.format);
+  // A file gets the exact text of a CSV. JSON can be escaped without changing its value.
+  const bool is_json = o.format == "jsonl", escapes = is_json || output_columns();
+  std::string line;
+  session.client().download(
+      with_query(path_in(vhosts, "messages"), query), [&](std::string_view bytes) {
+        if (!escapes) return std::cout.write(bytes.data(), std::ssize(bytes)).good();
+        for (size_t end = 0; (end = bytes.find('\n')) != std::string_view::npos; line.clear()) {
+          line += bytes.substr(0, end);
+          bytes.remove_prefix(end + 1);
+          if (line.ends_with('\r')) line.pop_back();
+          std::cout << (is_json ? printable_json(line) : printable(line)) << "\n";
+        }
+        line += bytes;
+        return std::cout.good();
+      });
+  if (!std::cout.flush()) throw Failure{kExitRefused, "cannot write the output"};
+}
+
+}  // namespace
+
+void add_message_commands(CLI::App& app, Session& session) {
+  auto o = std::make_shared<ReadOptions>();
+  using Run = void (*)(Session&, const VhostFilter&, const ReadOptions&);
+  const auto add = [&](const char* name, const char* help, Run run) {
+    return add_command_across_vhosts(
+        app, session, kFailureGroup, name, help,
+        [o, run, &session](const VhostFilter& vhosts) { run(session, vhosts, *o); });
+  };
+  CLI::App* causes =
+      add("list_failures", "Counts waiting retries and dead letters by cause", list_failures);
+  add_example(*causes, "  tarrymqctl list_failures --queue payments");
+  CLI::App* list =
+      add("list_messages", "Lists dead letters, newest first, and then waiting retries",
+          [](Session& s, const VhostFilter& vhosts, const ReadOptions& options) {
+            print_messages(s, vhosts, options,
+                           {"id", "queue", "state", "attempt", "failed", "message_id", "error"});
+          });
+  add_example(*list, "  tarrymqctl list_messages --queue payments --state dead --error timeout");
+  CLI::App* find =
+      add("find", "Searches all stored messages for a text, without delivering any; Ctrl-C cancels",
+          [](Session& s, const VhostFilter& vhosts, const ReadOptions& options) {
+            ReadOptions search = options;
+            search.filter["text"] = options.word;
+            search.filter.emplace("state", "any");
+            print_messages(s, vhosts, search,
+                           {"id", "queue", "state", "stored_in", "attempt", "message_id", "error"});
+          });
+  find->add_option("text", o->word, "Part of a body, an id, a routing key, a header or an error")
+      ->required()
+      ->check(not_empty());
+  add_filter_options(*find, o->filter, {"text"});
+  find->get_option("--state")->description("Repeat it for several; the default is any");
+  for (CLI::App* command : {list, find}) {
+    command
+        ->add_option("-n,--limit", o->limit,
+                     "Maximum number of messages, or 0 for all; by default a terminal gets 50, "
+                     "and a script all")
+        ->check(not_empty());
+  }
+  add("show_message", "Shows a message with its attempts, its whole error and its body",
+      show_message)
+      ->add_option("id", o->word, "The id from list_messages, find or tail")
+      ->required()
+      ->check(not_empty());
+  CLI::App* save =
+      add("export_messages",
+          "Writes the matching messages to standard output, and leaves them where they are",
+          export_messages);
+  save->add_option("--format", o->format, "jsonl has whole bodies, and csv is for spreadsheets")
+      ->check(one_of({"jsonl", "csv"}))
+      ->capture_default_str();
+  add_example(*save, "  tarrymqctl export_messages --state dead --format csv > dead.csv");
+  for (CLI::App* command : {causes, list, save}) add_filter_options(*command, o->filter);
+}
+
+}  // namespace ctl

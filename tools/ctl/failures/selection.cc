@@ -1,0 +1,157 @@
+#include "ctl/failures/selection.h"
+
+#include <algorithm>
+#include <ctime>
+#include <iostream>
+#include <set>
+
+#include "ctl/retry_settings.h"
+
+namespace ctl {
+namespace {
+
+enum class FilterValue : uint8_t { text, texts, states, number, duration, instant, flag };
+
+struct FilterOption {
+  const char* key;
+  FilterValue value;
+  const char* help;
+};
+
+constexpr FilterOption kFilterOptions[] = {
+    {"queue", FilterValue::text, "The queue in which the message failed, or in which it is ready"},
+    {"stored_in", FilterValue::text, "The queue that holds it, such as a dead-letter queue"},
+    {"state", FilterValue::states, "Repeat it for several; the default is waiting and dead"},
+    {"cause", FilterValue::texts,
+     "An id or a whole name from list_failures; repeat it for several"},
+    {"error", FilterValue::text, "Part of the last error"},
+    {"reason", FilterValue::text,
+     "Why it became a dead letter, such as rejected or delivery_limit"},
+    {"attempt_min", FilterValue::number, "At least this many attempts have failed"},
+    {"attempt_max", FilterValue::number, "At most this many attempts have failed"},
+    {"age_min", FilterValue::duration, "It last failed at least this long ago, such as 30m"},
+    {"age_max", FilterValue::duration, "It last failed at most this long ago"},
+    {"failed_before", FilterValue::instant,
+     "It last failed before this time, such as 2026-01-31T12:00:00Z, or in ms since 1970"},
+    {"failed_after", FilterValue::instant, "It last failed after this time"},
+    {"due_before", FilterValue::instant, "Its retry is due before this time"},
+    {"due_after", FilterValue::instant, "Its retry is due after this time"},
+    {"message_id", FilterValue::text, "The message id that the publisher gave it"},
+    {"correlation_id", FilterValue::text, "Its correlation id"},
+    {"header", FilterValue::text, "It has this header"},
+    {"value", FilterValue::text, "The header given by --header has this value"},
+    {"body", FilterValue::text, "Part of its body"},
+    {"text", FilterValue::text, "Part of its body, an id, its routing key, a header or its error"},
+    {"exchange", FilterValue::text, "The exchange to which it was published"},
+    {"routing_key", FilterValue::text, "The routing key with which it was published"},
+    {"group", FilterValue::text, "The key of its group"},
+    {"halted", FilterValue::flag, "It has halted its group, or with =false it has not"}};
+
+/// Converts a time in the form that the commands print to ms since 1970.
+std::string instant_to_ms(std::string& value) {
+  if (value.find_first_not_of("0123456789") == std::string::npos) return "";
+  std::tm parts{};
+  const char* end = strptime(value.c_str(), "%Y-%m-%dT%H:%M:%SZ", &parts);
+  if (end == nullptr || *end != '\0' || parts.tm_year < 70)
+    return "got '" + value + "', expected a time such as 2026-01-31T12:00:00Z";
+  value = std::to_string(int64_t{timegm(&parts)} * 1000);
+  return "";
+}
+
+template <class Value>
+CLI::Option* add_stored(CLI::App& command, const std::string& name, Json& filter,
+                        const FilterOption& row) {
+  const auto store = [&filter, key = row.key](const Value& value) { filter[key] = value; };
+  return command.add_option_function<Value>(name, store, row.help)->check(not_empty());
+}
+
+CLI::Option* add_filter_option(CLI::App& command, Json& filter, const FilterOption& row) {
+  std::string name = std::string("--") + row.key;
+  std::ranges::replace(name, '_', '-');
+  switch (row.value) {
+    case FilterValue::texts:
+    case FilterValue::states: {
+      // Each value needs its own option, so that a stray word never selects more.
+      CLI::Option* option =
+          add_stored<std::vector<std::string>>(command, name, filter, row)->allow_extra_args(false);
+      return row.value == FilterValue::texts
+                 ? option
+                 : option->check(one_of({"waiting", "dead", "ready", "any"}));
+    }
+    case FilterValue::number:
+      return add_stored<int64_t>(command, name, filter, row);
+    case FilterValue::duration:
+      return add_stored<std::string>(command, name, filter, row)->check(with_unit());
+    case FilterValue::instant:
+      return add_stored<int64_t>(command, name, filter, row)
+          ->transform(CLI::Validator(instant_to_ms, ""))
+          ->type_name("TEXT");
+    case FilterValue::flag:
+      add_switch_option(command, name, filter, row.key, row.help);
+      return command.get_option(name);
+    case FilterValue::text:
+      break;
+  }
+  return add_stored<std::string>(command, name, filter, row);
+}
+
+}  // namespace
+
+void add_filter_options(CLI::App& command, Json& filter,
+                        std::initializer_list<std::string_view> without) {
+  for (const FilterOption& row : kFilterOptions) {
+    if (std::ranges::find(without, std::string_view(row.key)) == without.end())
+      add_filter_option(command, filter, row)->group("Filter (all that you give must hold)");
+  }
+}
+
+Query query_of(const Json& filter) {
+  Query query;
+  for (const auto& [key, values] : filter.items()) {
+    // A single value iterates over itself.
+    for (const Json& value : values)
+      query.emplace_back(key, value.is_string() ? value.get<std::string>() : value.dump());
+  }
+  return query;
+}
+
+std::string path_in(const VhostFilter& vhosts, std::string_view route) {
+  return vhosts.name ? path(route, *vhosts.name) : path(route);
+}
+
+uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,
+                       uint64_t limit, uint32_t payload_bytes,
+                       const std::function<void(Json& messages)>& take) {
+  constexpr uint64_t kPageMax = 500;
+  Json asked = filter;
+  asked["payload_bytes"] = payload_bytes;
+  uint64_t matched = 0;
+  std::set<std::string> problems;
+  for (uint64_t left = limit == 0 ? UINT64_MAX : limit; left > 0;) {
+    asked["limit"] = std::min(left, kPageMax);
+    Json page = session.client().get(path_in(vhosts, "messages"), query_of(asked));
+    for (const Json& count : page["matched"]) matched += count.get<uint64_t>();
+    left -= std::min<uint64_t>(left, page["items"].size());
+    take(page["items"]);
+    for (const Json& problem : page["problems"]) {
+      if (problems.insert(cell(problem)).second)
+        std::cerr << "tarrymqctl: warning: messages may be missing: " << cell(problem) << "\n";
+    }
+    if (page["next"].is_null()) break;
+    asked["cursor"] = page["next"];
+  }
+  return matched;
+}
+
+std::string error_line(const Json& message) {
+  const std::string error = text_at(message, "last_error");
+  return error.empty() || error.find('\n') != std::string::npos ? text_at(message, "cause") : error;
+}
+
+std::string state_text(const Json& message) {
+  const std::string state = text_at(message, "state"), reason = text_at(message, "reason");
+  if (at_path(message, "halted") == true) return "halted";
+  return state == "dead" && !reason.empty() ? "dead (" + reason + ")" : state;
+}
+
+}  // namespace ctl

@@ -1,0 +1,40 @@
+// What the commands that list, count and act on messages have in common.
+#pragma once
+
+#include <functional>
+#include <initializer_list>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "ctl/command.h"
+
+namespace ctl {
+
+constexpr const char* kFailureGroup = "Failures";
+
+/// Adds the options of the one filter, except those whose keys are in `without`. They put their
+/// values into `filter`, which must outlive the command.
+void add_filter_options(CLI::App& command, Json& filter,
+                        std::initializer_list<std::string_view> without = {});
+/// Returns the filter as the parameters of a GET.
+Query query_of(const Json& filter);
+/// Returns the path of a route that covers all vhosts or one.
+std::string path_in(const VhostFilter& vhosts, std::string_view route);
+
+/// Passes the matches to `take` in pages, of which the first is passed even if it is empty. It
+/// stops after `limit` messages unless that is 0, and returns how many match.
+uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,
+                       uint64_t limit, uint32_t payload_bytes,
+                       const std::function<void(Json& messages)>& take);
+/// Returns a message's last error in one line, which for a stack trace is its cause.
+std::string error_line(const Json& message);
+/// Returns the state with a dead letter's reason, as in "dead (expired)".
+std::string state_text(const Json& message);
+
+/// Shows a redrive's progress until it ends, and returns its last status.
+Json wait_for_redrive(Session& session, const Json& id, uint64_t expected);
+/// Throws Failure unless the redrive with this status has completed.
+void require_completed(const Json& redrive);
+
+}  // namespace ctl
