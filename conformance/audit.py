@@ -156,6 +156,21 @@ def test_actions_on_messages_are_counted(broker: Broker) -> None:
     assert "private" not in json.dumps(entries(broker))
 
 
+def test_an_action_across_queues_shows_in_the_history_of_each(broker: Broker) -> None:
+    for queue, count in ("a", 1), ("b", 2), ("untouched", 0):
+        broker.api("queues/%2F/" + queue, RETRIES, "PUT")
+        broker.api(f"queues/%2F/{queue}/delayed", {"messages": [
+            {"payload": "m", "delay_ms": 600000, "last_error": error} for error in ["other"] + ["HTTP 503"] * count]})
+    order = {"filter": {"error": "503"}}
+    broker.api("messages/%2F/drop", order | {"dry_run": True})
+    assert entries(broker, action="drop") == []
+    for _ in range(2):   # The second time finds nothing.
+        broker.api("messages/%2F/drop", order)
+    drops = entries(broker, kind="queue", action="drop")
+    assert [(entry["name"], entry["text"], entry["new"]) for entry in drops] == [
+        ("a", "dropped 1 message", order), ("b", "dropped 2 messages", order)]
+
+
 def test_no_secret_is_recorded(broker: Broker) -> None:
     uri = "amqp://guest:SECRET@localhost:%d" % broker.amqp
     broker.api("users/kim", {"password": "SECRET", "tags": ""}, "PUT")

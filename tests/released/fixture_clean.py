@@ -341,7 +341,8 @@ def end(shop: Ledger) -> Object:
     for i in range(2):
         shop.publish("after-delay", f"let go {i}", "later", "later.soon", headers={"x-delay": ["I", 60000]})
         shop.ready["after-delay"][-1]["headers"] = {"x-delay": ["I", -60000]}
-    order = {"rate": 0.001, "filter": {"queue": "origin", "reason": "rejected"}, "reset_budget": False}
+    order = {"rate": 0.001, "filter": {"queue": "origin", "reason": "rejected", "body": "failed"},
+             "reset_budget": False}
     status, answer = shop.broker.request("POST", "/api/queues/shop/failed/redrive", order)
     assert status == 202, answer
     shop.with_others["failed"] = "origin"
@@ -382,11 +383,25 @@ def make_clean(bin_dir: str, data: str) -> Object:
             shop.publish("plain", f"second run {i} " * 60, delivery_mode=1 if i % 30 == 7 else 2)
         guests.channel.queue_declare("gäste", durable=True, arguments=Typed({"x-queue-type": S("quorum")}))
         guests.publish("gäste", "herzlich willkommen", headers={"für": S("alle")})
+        shop.channel.queue_declare("deleted", durable=True)
+        shop.publish("deleted", "lost", expect=False)
+        shop.channel.queue_delete("deleted")
         answers = end(shop)
         assert broker.stop(STOP_S) == 0
     answers.update(
         {
             **flows,
+            "/api/audit?kind=queue&name=paused&action=pause": {
+                "items": [{"user": "guest", "via": "http", "vhost": "shop", "old": None, "new": {"note": "ü"}}]
+            },
+            "/api/audit?name=deleted": {"items": [{"via": "amqp", "action": "delete", "count": 1}]},
+            "/api/messages/shop?queue=retry&body=rejected%20twice": {
+                "items": [{"attempts": [{"attempt": 1, "kind": "retry", "error": "the first time"},
+                                        {"attempt": 2, "kind": "retry"}]}]
+            },
+            "/api/messages/shop?queue=dying-tried&state=dead": {
+                "items": [{"attempts": [{"attempt": 1, "kind": "reject"}, {"attempt": 2, "kind": "reject"}]}]
+            },
             f"/api/redrives/{over}": {"state": "completed", "moved": 1, "target": "classic", "limit": 1},
             "/api/queues/shop/retry-override/retry": {
                 "override": {"min": 2_000_000_000, "limit": 30, "max": 2_100_000_000, "jitter": 0}
