@@ -106,10 +106,13 @@ void add_redrive_commands(CLI::App& app, Session& session) {
                      {"stored_in", "state", "due_before", "due_after", "group", "halted"});
   start
       ->add_option_function<std::string>(
-          "--from", [o](const std::string& queue) { o->filter["queue"] = queue; },
+          "--from",
+          [o](const std::string& queue) {
+            if (!o->filter.emplace("queue", queue).second)
+              throw Failure{kExitUsage, "--from is another name for --queue, so give only one"};
+          },
           "Move only messages that this queue dead-lettered; the same as --queue")
-      ->check(not_empty())
-      ->excludes("--queue");
+      ->check(not_empty());
   start->add_flag("--keep-budget", o->keep_budget,
                   "Keep the delivery counts of the messages instead of resetting them");
   start->add_flag("--dry-run", o->dry_run, "Count the matching messages without moving them");
