@@ -81,8 +81,8 @@ check('the overview starts with what is wrong, in every look', async (world) => 
     await page.getByRole('heading', { name: '2 queues need action' }).waitFor();
     await tile(page, 'Dead letters', '3');
     await tile(page, 'Waiting for a retry', '13');
-    equal(await page.locator('.subject').allTextContents(), ['payments', 'invoices', ODD.replace('\u202e', '\\u202e'), 'reports'], 'queues');
-    equal(await red_texts(page), ['2 queues need action', 'Dead letters', 'Failing', 'No consumer'], 'red');
+    equal(await page.locator('.subject').allTextContents(), ['payments', 'invoices', 'reports', ODD.replace('\u202e', '\\u202e')], 'queues');
+    equal(await red_texts(page), ['2 queues need action', 'Failing', 'Dead letters', 'No consumer'], 'red');
     const first = await page.locator('.finding').first().boundingBox();
     expect(first.y + first.height < page.viewportSize().height / 2, `the first finding ends at ${first.y + first.height}`);
     equal(await page.evaluate(() => globalThis.hit), undefined, 'markup ran');
@@ -113,6 +113,30 @@ check('each finding leads to where one acts', async (world) => {
   await page.locator('.finding', { hasText: 'No consumer' }).click();
   await reached(page, 'invoices');
   await page.locator('.figure.bad', { hasText: 'the last left' }).waitFor();
+  none(troubles);
+});
+
+check('an open breaker is listed, and so is a halted message whose settings are gone', async ({ browser, base, broker, api }) => {
+  const connection = await amqp.connect(broker.url);
+  const channel = await connection.createChannel();
+  const flows = { outage: { breaker_failures: 1 }, ledger: { group_by: 'routing-key', group_order: 'strict' } };
+  for (const [queue, flow] of Object.entries(flows)) {
+    await channel.assertQueue(queue, { arguments: { 'x-delayed-retry-min': 3600000 } });
+    await api.call('PUT', `queues/%2F/${queue}/flow`, flow);
+    channel.sendToQueue(queue, Buffer.from('x'));
+    channel.nack(await until(`a message of ${queue}`, () => channel.get(queue)), false, queue === 'outage');
+  }
+  await until('the halt', async () => (await api.call('GET', 'queues/%2F/ledger')).messages_halted === 1);
+  await connection.close();
+  await api.call('DELETE', 'queues/%2F/ledger/flow');
+  const { page, troubles } = await open(browser, base);
+  await log_in(page, base);
+  await page.getByRole('heading', { name: '2 queues need action' }).waitFor();
+  equal(await red_texts(page), ['2 queues need action', 'Breaker open', 'Halted'], 'red');
+  await page.locator('.finding', { hasText: 'Breaker open' }).click();
+  await page.getByRole('button', { name: 'Close the breaker' }).waitFor();
+  await visit(page, base, 'queues');
+  await page.getByText('1 message halted').waitFor();
   none(troubles);
 });
 

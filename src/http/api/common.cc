@@ -147,6 +147,12 @@ void add_list(Router& router, Context& context, std::string_view pattern, Access
       });
 }
 
+std::string counted(uint64_t count, const char* one, const char* many) {
+  std::string digits = std::to_string(count);
+  for (size_t at = digits.size(); at > 3;) digits.insert(at -= 3, ",");
+  return digits + " " + (count == 1 ? one : many);
+}
+
 Response error_response(const PeerError& error) {
   switch (error.code) {
     case 403:

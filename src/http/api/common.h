@@ -131,6 +131,8 @@ class BodyReader {
   std::optional<std::string> reason_;
 };
 
+/// Returns "1 dead letter" or "1,050 dead letters".
+std::string counted(uint64_t count, const char* one, const char* many);
 /// 2026-11-30T12:00:00.000 (UTC) of ms since 1970.
 std::string utc_text(int64_t ms);
 /// idle_since, as RabbitMQ writes instants, of what has done nothing for a second or more; of what

@@ -12,47 +12,44 @@
 namespace tarry::http {
 namespace {
 
+using CauseResult = Result<std::vector<CauseRow>, PeerError>;
+
 constexpr size_t kConcernsMax = 100;
 /// A failure or a death is recent for this long.
 constexpr uint64_t kRecentFailureMs = 15 * 60'000;
 /// Fewer waiting retries than this are never a reason to act.
 constexpr uint64_t kFailingMin = 10;
 
-/// The most urgent kind comes first.
+/// The most urgent kind comes first. The last three are equally urgent.
 enum class ConcernKind : uint8_t {
   alarm,
   cluster,
   breaker,
   halted,
+  paused,
   dead_letters,
   no_consumer,
-  failing,
-  paused
+  failing
 };
-constexpr std::array kConcernNames{"alarm",        "cluster",     "breaker", "halted",
-                                   "dead_letters", "no_consumer", "failing", "paused"};
+constexpr std::array kConcernNames{"alarm",  "cluster",      "breaker",     "halted",
+                                   "paused", "dead_letters", "no_consumer", "failing"};
 
 struct Concern {
   ConcernKind kind = ConcernKind::alarm;
   bool needs_action = false;
   std::string text{};
-  uint64_t size = 0;  // Of two concerns of one kind, the larger comes first.
+  uint64_t size = 0;  // Of two equally urgent concerns, the larger comes first.
   const CauseRow* cause = nullptr;
   uint64_t since_ms = 0;
   std::string vhost{}, queue{};
 
   bool operator<(const Concern& other) const {
-    return std::tie(other.needs_action, kind, other.size, vhost, queue, text) <
-           std::tie(needs_action, other.kind, size, other.vhost, other.queue, other.text);
+    const ConcernKind rank = std::min(kind, ConcernKind::dead_letters);
+    const ConcernKind other_rank = std::min(other.kind, ConcernKind::dead_letters);
+    return std::tie(other.needs_action, rank, other.size, vhost, queue, text) <
+           std::tie(needs_action, other_rank, size, other.vhost, other.queue, other.text);
   }
 };
-
-/// Returns a phrase such as "1 message is" or "1,050 messages are".
-std::string amount_of(uint64_t count, std::string_view one, std::string_view more) {
-  std::string text = std::to_string(count);
-  for (size_t end = text.size(); end > 3; end -= 3) text.insert(end - 3, ",");
-  return text.append(" ").append(count == 1 ? one : more);
-}
 
 /// Sums up the waiting messages or the dead letters of one queue.
 struct FailureSum {
@@ -79,6 +76,8 @@ struct QueueFailures {
   FailureSum waiting, dead;
   bool holds_dead = false;    // It stores dead letters.
   bool holds_failed = false;  // Not all of them have merely expired.
+  bool loses_failed = false;  // The same for the dead letters that came from it.
+  bool is_wait_queue = false;
 };
 
 /// Gathers the concerns of one request, and keeps only the most urgent ones.
@@ -91,15 +90,19 @@ class Attention {
         now_ms_(context.broker.node->now().floor_ms()) {}
 
   /// `causes` must outlive this object.
-  Json survey(const std::string& vhost, const std::vector<CauseRow>& causes) {
+  Json survey(const std::string& vhost, const CauseResult& causes) {
     add_alarms(context_.broker.node->status());
     if (context_.cluster != nullptr) add_cluster(context_.cluster->status());
-    for (const CauseRow& row : causes) count_cause(row);
+    if (causes) {
+      for (const CauseRow& row : *causes) count_cause(row);
+    } else {  // A bad disk is the worst moment to withhold the rest.
+      add({ConcernKind::alarm, true, "Failed messages cannot be counted: " + causes.error().text});
+    }
     context_.broker.queues->each({vhost, caller_.user}, [this](const QueueSummary& queue) {
       if (!queue.internal) add_queue(queue);
     });
     // Dead letters outlive the queue in which they failed, so each() does not lead to all of them.
-    for (const auto& [name, failures] : failures_) add_dead_letters(name, failures.dead);
+    for (const auto& [name, failures] : failures_) add_dead_letters(name, failures);
     std::sort_heap(kept_.begin(), kept_.end());
     Json items = Json::array();
     for (const Concern& concern : kept_) items.push_back(json_of(concern));
@@ -186,6 +189,7 @@ class Attention {
     origin.waiting.add(row, row.waiting, row.last_ms, now_ms_);
     origin.dead.add(row, row.dead, row.last_dead_ms, now_ms_);
     const bool failed = row.reasons.size() > row.reasons.count("expired");
+    origin.loses_failed |= failed;
     for (const auto& stored : row.stored_in) {
       QueueFailures& holder = failures_[{row.vhost, stored.first}];
       holder.holds_dead = true;
@@ -195,9 +199,9 @@ class Attention {
 
   void add_queue(const QueueSummary& queue) {
     const QueueNumbers& numbers = queue.numbers;
-    const QueueFailures none;
+    QueueFailures none;
     const auto found = failures_.find({queue.vhost, queue.name});
-    const QueueFailures& failures = found == failures_.end() ? none : found->second;
+    QueueFailures& failures = found == failures_.end() ? none : found->second;
     add_holds(queue, failures.waiting.top);
     if (failures.waiting.count > numbers[Figure::halted]) add_failing(queue, failures.waiting);
     if (numbers[Figure::consumers] > 0) return;
@@ -205,13 +209,14 @@ class Attention {
     // Messages are meant to expire in a wait queue, and to stay in a dead-letter queue.
     const bool expires = numbers[Figure::expires_onward] != 0 ||
                          numbers.of_reason(Figure::dead_lettered, DeathReason::expired) > 0;
-    if (ready == 0 || failures.holds_failed) return;
-    if (left_ms == 0 && (expires || failures.holds_dead)) return;
+    failures.is_wait_queue = expires && left_ms == 0;
+    if (ready == 0 || failures.is_wait_queue || failures.holds_failed) return;
+    if (left_ms == 0 && failures.holds_dead) return;
     const char* rest =
         left_ms != 0 ? " ready, and the last consumer has left." : " ready, and nobody consumes.";
-    add_if_readable(
-        queue, {ConcernKind::no_consumer, left_ms != 0,
-                amount_of(ready, "message is", "messages are") + rest, ready, nullptr, left_ms});
+    add_if_readable(queue,
+                    {ConcernKind::no_consumer, left_ms != 0,
+                     counted(ready, "message is", "messages are") + rest, ready, nullptr, left_ms});
   }
 
   void add_holds(const QueueSummary& queue, const CauseRow* cause) {
@@ -220,18 +225,18 @@ class Attention {
     if (numbers[Figure::breaker_open] != 0) {
       add_if_readable(
           queue, {ConcernKind::breaker, true,
-                  "The breaker is open and holds back " + amount_of(held, "message.", "messages."),
+                  "The breaker is open and holds back " + counted(held, "message.", "messages."),
                   held, cause});
     } else if (const uint64_t groups = numbers[Figure::groups_breaker_open]) {
       add_if_readable(queue, {ConcernKind::breaker, true,
-                              amount_of(groups, "group has", "groups have") + " an open breaker.",
+                              counted(groups, "group has", "groups have") + " an open breaker.",
                               groups, cause});
     }
     if (const uint64_t halted = numbers[Figure::halted]) {
       add_if_readable(
           queue,
           {ConcernKind::halted, true,
-           amount_of(halted, "message is halted and stays", "messages are halted and stay") +
+           counted(halted, "message is halted and stays", "messages are halted and stay") +
                " until somebody retries, dead-letters or drops " + (halted == 1 ? "it." : "them."),
            halted});
     }
@@ -241,7 +246,7 @@ class Attention {
                       {ConcernKind::paused, false,
                        ready == 0 ? "Deliveries are paused."
                                   : "Deliveries are paused, and " +
-                                        amount_of(ready, "message is", "messages are") + " ready.",
+                                        counted(ready, "message is", "messages are") + " ready.",
                        ready});
     }
   }
@@ -257,17 +262,19 @@ class Attention {
     const bool urgent = waiting.top_is_recent && count >= kFailingMin && count > acked_lately();
     add({queue.vhost, queue.name},
         {ConcernKind::failing, urgent,
-         amount_of(count, "message has failed and waits", "messages have failed and wait") +
+         counted(count, "message has failed and waits", "messages have failed and wait") +
              " for a retry.",
          count, waiting.top, waiting.first_ms});
   }
 
-  void add_dead_letters(const Name& name, const FailureSum& dead) {
+  void add_dead_letters(const Name& name, const QueueFailures& failures) {
+    const FailureSum& dead = failures.dead;
     if (dead.count == 0) return;
+    const bool intended = failures.is_wait_queue && !failures.loses_failed;
     const char* rest = dead.top_is_recent ? " stored, with new ones in the last 15 minutes."
                                           : " stored, with no new ones in the last 15 minutes.";
-    add(name, {ConcernKind::dead_letters, dead.top_is_recent,
-               amount_of(dead.count, "dead letter is", "dead letters are") + rest, dead.count,
+    add(name, {ConcernKind::dead_letters, dead.top_is_recent && !intended,
+               counted(dead.count, "dead letter is", "dead letters are") + rest, dead.count,
                dead.top, dead.first_ms});
   }
 
@@ -296,15 +303,10 @@ class Attention {
 void get_attention(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const auto vhost = listed_vhost(context, *request, request->caller.monitoring());
   if (!vhost) return responder.send(vhost.error());
-  const auto answer = [&context, request, responder,
-                       vhost = *vhost](Result<std::vector<CauseRow>, PeerError> causes) {
-    // Whoever monitors a vhost without permissions there still learns of the alarms.
-    if (!causes && causes.error().code != 403)
-      return responder.send(error_response(causes.error()));
-    responder.send_later(
-        [&context, request, vhost, rows = causes ? std::move(*causes) : std::vector<CauseRow>()] {
-          return Response::json(Attention(context, *request).survey(vhost, rows));
-        });
+  const auto answer = [&context, request, responder, vhost = *vhost](CauseResult result) {
+    responder.send_later([&context, request, vhost, causes = std::move(result)] {
+      return Response::json(Attention(context, *request).survey(vhost, causes));
+    });
   };
   context.broker.failures->causes(login_of(*request), *vhost, "", answer);
 }

@@ -65,13 +65,6 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
 
 // -- Actions
 
-/// Returns "1 dead letter" or "1,050 dead letters".
-std::string counted(uint64_t count, const char* one, const char* many) {
-  std::string digits = std::to_string(count);
-  for (size_t at = digits.size(); at > 3;) digits.insert(at -= 3, ",");
-  return digits + " " + (count == 1 ? one : many);
-}
-
 std::string matches_text(const MatchCounts& matched) {
   if (matched.waiting + matched.dead == 0) return "No message matches.";
   if (matched.waiting == 0)

@@ -69,10 +69,10 @@ TEST_F(Attention, WhatNeedsActionComesFirst) {
   cause("halted", "bug", 2, 0);
   cause("deleted", "bug", 0, 1);
   EXPECT_THAT(said(), ElementsAre("action alarm", "action breaker tenants", "action breaker open",
-                                  "action halted halted", "action dead_letters deleted",
-                                  "action no_consumer lost", "action failing failing",
-                                  "notice no_consumer unread", "notice paused paused"));
-  EXPECT_EQ(items()[5]["since"], kAnHourAgoMs);
+                                  "action halted halted", "action failing failing",
+                                  "action dead_letters deleted", "action no_consumer lost",
+                                  "notice paused paused", "notice no_consumer unread"));
+  EXPECT_EQ(items()[6]["since"], kAnHourAgoMs);
 }
 
 TEST_F(Attention, TheTopCauseIsTheLargestThatStillOccurs) {
@@ -112,6 +112,20 @@ TEST_F(Attention, DeadLetterQueuesAndWaitQueuesNeedNoConsumer) {
   expired.stored_in = {{"expired", 3}, {"work", 3}};
   EXPECT_THAT(said(), ElementsAre("action no_consumer work", "notice dead_letters b",
                                   "notice dead_letters a"));
+}
+
+TEST_F(Attention, WhatExpiresInAWaitQueueNeedsNoAction) {
+  queue("wait", {{Figure::expires_onward, 1}});
+  queue("slow", {{Figure::expires_onward, 1}, {Figure::consumers, 1}});
+  for (const char* name : {"wait", "slow"}) cause(name, "Expired", 0, 3).reasons = {{"expired", 3}};
+  EXPECT_THAT(said(), ElementsAre("action dead_letters slow", "notice dead_letters wait"));
+}
+
+TEST_F(Attention, TheRestIsListedIfFailuresCannotBeCounted) {
+  broker.cause_error = PeerError::precondition_failed("a file cannot be read");
+  queue("held", {{Figure::paused, 1}});
+  EXPECT_THAT(said(), ElementsAre("action alarm", "notice paused held"));
+  EXPECT_EQ(items()[0]["text"], "Failed messages cannot be counted: a file cannot be read");
 }
 
 TEST_F(Attention, OnlyTheHundredMostUrgentAreListed) {

@@ -32,13 +32,13 @@ function get_shared(path) {
  * stays, and after an error too: `error` tells that it is old. With every: false it is read once; shared: many parts of
  * the page want the same.
  */
-export function useLive(path, { every = true, headers, shared = false } = {}) {
+export function useLive(path, { every = true, headers = {}, shared = false } = {}) {
   const seconds = useStore(refresh);
   const [state, set] = useState({ data: null, error: null, at: 0, path: null });
   const [asked, ask] = useState(0);
   const extra = useRef(headers);
   extra.current = headers;
-  const extra_text = JSON.stringify(headers ?? {});
+  const extra_text = JSON.stringify(headers);
 
   useEffect(() => {
     if (path === null) return undefined;
