@@ -68,7 +68,7 @@ function Node({ node, overview }) {
         ['Cores', node?.processors],
         ['Process ID', node?.os_pid],
         ['Listeners', listeners.length ? html`<ul class="plain-list">${listeners.map((l) => html`<li key=${l}>${l}</li>`)}</ul>` : undefined],
-        ['Connections opened', churn.connection_created !== undefined && html`${count(churn.connection_created)} <span class="quiet">${rate(churn.connection_created_details?.rate)}/s</span>`],
+        ['Connections opened', churn.connection_created !== undefined && html`${count(churn.connection_created)} <span class="quiet">(${rate(churn.connection_created_details?.rate)}/s)</span>`],
         ['Queues declared', churn.queue_declared !== undefined && count(churn.queue_declared)],
         ['Queues deleted', churn.queue_deleted !== undefined && count(churn.queue_deleted)],
       ]} />

@@ -45,7 +45,7 @@ function Now({ q, live, range, vhost, name }) {
     <//>
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what])} />
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} />
-    ${can_have_waiting(q) && html`<${Due} vhost=${vhost} name=${name} />`}
+    ${q.messages_delayed > 0 && html`<${Due} vhost=${vhost} name=${name} />`}
     <div class="columns">
       <${Panel} title="Details">
         <${Facts} of=${[
