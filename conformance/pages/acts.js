@@ -1,7 +1,7 @@
 // What one does on the pages: declare, publish, get, reject, move, purge, delete; each seen afterwards by the API.
 'use strict';
 const amqp = require('amqplib');
-const { drawn, log_in, open, reached, visit } = require('./browser.js');
+const { drawn, log_in, open, visit } = require('./browser.js');
 const { until } = require('./seed.js');
 const { equal, expect, none } = require('./walks.js');
 
@@ -217,19 +217,18 @@ check('a connection is closed with a reason', async (world) => {
   none(troubles);
 });
 
-check('what waits is redelivered now, and dropped', async (world) => {
+check('what waits is retried now, and dropped', async (world) => {
   const { page, troubles } = await admin(world);
   const { api, base } = world;
   await visit(page, base, 'queues/%2F/mails?tab=waiting');
-  await page.locator('.waiting-rows tbody tr').first().waitFor();
   const before = await queue(api, 'mails');
-  await page.locator('.waiting-rows tbody input[type=checkbox]').first().check();
-  await button(page, 'Redeliver now').click();
-  await in_dialog(page, 'Redeliver now').click();
-  await page.getByText('1 redelivered').waitFor();
+  await page.locator('.found tbody input[type=checkbox]').first().check();
+  await button(page, 'Retry …').click();
+  await in_dialog(page, 'Retry 1 message').click();
+  await page.getByText('1 message sent back').waitFor();
   await until('it is ready', async () => (await queue(api, 'mails')).messages_ready === before.messages_ready + 1);
   await button(page, 'Drop').click();
-  await in_dialog(page, 'Drop').click();
+  await in_dialog(page, 'Drop 3 messages').click();
   await until('nothing waits', async () => (await queue(api, 'mails')).messages_delayed === 0);
   await page.getByText('No messages are waiting').waitFor();
   none(troubles);
@@ -257,21 +256,21 @@ check('dead letters are redriven to where they died, and a queue moved to anothe
   const { api, base } = world;
   const before = (await queue(api, 'failed')).messages_ready;
   await visit(page, base, 'queues/%2F/payments?tab=dead');
-  await page.locator('.letter').first().waitFor();
-  await button(page, 'Redrive').first().click();
+  await button(page.locator('.list-head'), 'Move').click();
   const dialog = page.locator('dialog');
-  await in_dialog(page, 'Count matching messages').click();
-  await dialog.getByText(`${before} message`).waitFor();
+  await dialog.getByLabel('To', { exact: true }).selectOption('origin');
+  await dialog.getByText(`${before} dead letters will leave failed`).waitFor();
   await dialog.getByLabel('Message limit').fill('3');
-  await in_dialog(page, 'Redrive').click();
-  await reached(page, 'Dead letters');
+  await in_dialog(page, 'Move 3 messages').click();
+  await page.getByText('The redrive is complete: 3 dead letters have left failed').waitFor();
+  await visit(page, base, 'failures?tab=redrives');
   await page.locator('tbody tr', { hasText: 'failed' }).first().waitFor();
   await until('they are back', async () => (await queue(api, 'payments')).messages_ready === 3);
   await api.call('PUT', 'queues/%2F/aside', { durable: true });
   await visit(page, base, 'queues/%2F/payments');
   await button(page, 'Move').click();
   await dialog.getByLabel('Target queue').fill('aside');
-  await in_dialog(page, 'Move').click();
+  await in_dialog(page, 'Move 3 messages').click();
   await until('they are moved', async () => (await queue(api, 'aside')).messages_ready === 3);
   await api.call('DELETE', 'queues/%2F/aside');
   none(troubles);

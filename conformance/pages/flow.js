@@ -120,17 +120,17 @@ check('flow settings are overridden, and a rate that is reached is named', { 'x-
   equal((await flow()).override, {}, 'the removed override');
 });
 
-check('halted messages are found behind other waiting ones, and redelivered', STRICT, Array.from({ length: 61 }, (_, i) => `k${i}`), async ({ page, show, fail, api }) => {
+check('halted messages are found behind other waiting ones, and retried', STRICT, Array.from({ length: 61 }, (_, i) => `k${i}`), async ({ page, show, fail, api }) => {
   await fail({ 'x-retry-permanent': true });
   for (let i = 0; i < 60; ++i) await fail();
   await show('queues?name=flowing');
   await page.getByText('1 group halted').waitFor();
   await show(HERE);
   await held(page, '1 group is halted').getByRole('link', { name: 'Show halted messages' }).click();
-  await page.getByRole('row', { name: /halted.*group k0/ }).waitFor();
+  await page.getByRole('row', { name: /group k0.*halted/ }).waitFor();
   await looks_right(page, 'flow-halted');
-  await button(page, 'Redeliver now: halted messages').click();
-  await button(dialog(page), 'Redeliver now').click();
+  await button(page, 'Retry …').click();
+  await button(dialog(page), 'Retry 1 message').click();
   await held(page).waitFor({ state: 'detached' });
   const q = await api.call('GET', HERE);
   equal([q.messages_ready, q.messages_delayed], [1, 60], 'ready and waiting messages');

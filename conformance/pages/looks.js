@@ -22,7 +22,7 @@ const PAGES = [
   ['exchange', at('exchanges', '/', 'events'), 'text=order.#'],
   ['queues', 'queues?size=25', 'tbody >> text=audit'],
   ['queue', at('queues', '/', 'orders'), '.u-over >> nth=0'],
-  ['queue-waiting', at('queues', '/', 'orders') + '?tab=waiting', '.waiting-rows', (page) => page.getByRole('button', { name: 'More' }).first().click()],
+  ['queue-waiting', at('queues', '/', 'orders') + '?tab=waiting', '.found', (page) => page.getByRole('button', { name: 'More filters' }).click()],
   ['queue-retry', at('queues', '/', 'orders') + '?tab=retry', '.schedule'],
   ['queue-retry-by-rule', at('queues', '/', 'legacy.jobs') + '?tab=retry', 'text=covers this queue'],
   ['queue-messages', at('queues', '/', 'thumbnails') + '?tab=messages', 'text=Get messages', async (page) => {
@@ -30,15 +30,15 @@ const PAGES = [
     await page.getByRole('button', { name: 'Get', exact: true }).click();
     await page.locator('.card').first().waitFor();
   }],
-  ['queue-dead', at('queues', '/', 'payments') + '?tab=dead', '.letter', (page) => page.getByRole('button', { name: 'More' }).first().click()],
+  ['queue-dead', at('queues', '/', 'payments') + '?tab=dead', '.found'],
   ['queue-bindings', at('queues', '/', 'orders') + '?tab=bindings', 'text=order.#'],
   ['queue-companion', at('queues', '/', 'amq.retry-orders'), 'text=Rejected messages of'],
   ['queue-with-a-long-name', at('queues', '/', LONG), '.u-over >> nth=0'],
   ['retries', 'retries', 'text=payments'],
   ['retry-rules', 'retries?tab=rules', 'text=^legacy'],
   ['retries-calculator', 'retries?tab=calculator', '.schedule'],
-  ['dead-letters', 'dead-letters?size=25', 'text=payments'],
-  ['redrives', 'dead-letters?tab=redrives', '.tabs'],
+  ['failures', 'failures', '.causes'],
+  ['redrives', 'failures?tab=redrives', '.tabs'],
   ['policies', 'policies', 'text=^orders'],
   ['operator-policies', 'policies?tab=operator', 'text=no-longer-than'],
   ['users', 'users', 'text=watcher'],
@@ -59,7 +59,7 @@ const PAGES = [
   }],
   ['dialog-publish', at('queues', '/', 'orders'), 'text=Publish', (page) => page.getByRole('button', { name: 'Publish' }).click()],
   ['dialog-purge', at('queues', '/', 'orders'), 'text=Purge', (page) => page.getByRole('button', { name: 'Purge' }).click()],
-  ['dialog-redrive', at('queues', '/', 'payments') + '?tab=dead', '.letter', (page) => page.getByRole('button', { name: 'Redrive' }).first().click()],
+  ['dialog-redrive', at('queues', '/', 'payments') + '?tab=dead', '.found', (page) => page.locator('.list-head').getByRole('button', { name: 'Move' }).click()],
 ];
 const LOOKS = [['wide', 'light'], ['narrow', 'dark'], ['wide', 'dark'], ['narrow', 'light']];
 

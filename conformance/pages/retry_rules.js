@@ -147,9 +147,9 @@ check('retries are turned on and off for a queue, and what waits stays visible',
   await button(top_dialog(page), 'Turn off').click();
   await page.getByText('1 message is still waiting').waitFor();
   await page.locator('.tabs').getByRole('link', { name: 'Waiting' }).click();
-  await page.locator('.waiting-rows tbody tr').waitFor();
-  await button(page, 'Redeliver now').click();
-  await button(top_dialog(page), 'Redeliver now').click();
+  await page.locator('.found tbody tr').waitFor();
+  await button(page, 'Retry …').click();
+  await button(top_dialog(page), 'Retry 1 message').click();
   await page.getByText('No messages are waiting. Retries are off').waitFor();
   await page.close();
   await api.call('DELETE', here);

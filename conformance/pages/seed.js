@@ -135,4 +135,59 @@ async function seed(api, url) {
   };
 }
 
-module.exports = { Api, LONG, seed, until };
+const TRACE = ['Traceback (most recent call last):',
+  ...['worker', 'payments', 'money'].map((name, i) => `  File "/srv/shop/${name}.py", line ${41 + 30 * i}, in step_${i}\n    return step_${i + 1}(order)`), "KeyError: 'CHF'"].join('\n');
+/** The errors of the shop's payments, each with its numbers of dead letters and of waiting messages. */
+const PAYMENT_ERRORS = [
+  [(order) => `HTTP 503 from the bank: Service Unavailable (order ${order})`, 40, 24],
+  [(order) => `ReadTimeout: the gateway did not answer in ${30000 + order % 97} ms`, 18, 10],
+  [(order) => `CardDeclined: insufficient funds for order ${order}`, 7, 0],
+  [() => TRACE, 3, 0],
+];
+
+/**
+ * Builds a shop that is having a bad night, on an empty broker. The dead letters of two queues share the queue "failed". Order 4711
+ * has died in payments after a timeout and two 503s, waits in mails, and is ready in invoices. The user "deploy" has purged "search".
+ */
+async function seed_shop(api, url) {
+  await api.call('PUT', 'users/deploy', { password: 'secret', tags: '' });
+  await api.call('PUT', 'permissions/%2F/deploy', { configure: '.*', write: '.*', read: '.*' });
+  const connection = await amqp.connect(url, { clientProperties: { connection_name: 'worker on jobs-3' }, noDelay: true });
+  const channel = await connection.createConfirmChannel();
+  const retries = { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'failed', 'x-delayed-retry-min': 3600000, 'x-delivery-limit': 2 };
+  for (const queue of ['failed', 'invoices', 'search']) await channel.assertQueue(queue);
+  for (const queue of ['payments', 'mails', 'stock']) await channel.assertQueue(queue, { arguments: retries });
+  const publish = (queue, order) => channel.sendToQueue(queue, Buffer.from(JSON.stringify({ order, total: 990 + order * 37 % 20000 })),
+    { contentType: 'application/json', messageId: `${queue}-${order}`, correlationId: `order-${order}` });
+  /** Publishes the orders and fails each of them `times` times. The last failure ends in a long wait or a dead letter. */
+  async function fail(queue, first, orders, times, error, more = {}) {
+    for (let i = 0; i < orders; ++i) publish(queue, first + i);
+    let left = orders * times;
+    const { consumerTag } = await channel.consume(queue, (message) => {
+      --left;
+      const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
+      channel.publish('amq.retry', String(message.fields.deliveryTag), Buffer.alloc(0), { headers: {
+        'x-retry-error': error(JSON.parse(message.content).order, attempt), ...(attempt < times ? { 'x-retry-delay': 1 } : more) } });
+    });
+    await until(`the deliveries of ${queue}`, () => left === 0);
+    await channel.cancel(consumerTag);
+  }
+  let first = 4700;
+  for (const [error, dead, waiting] of PAYMENT_ERRORS) {
+    await fail('payments', first, dead, 3, (order, attempt) => (order === 4711 && attempt === 1 ? PAYMENT_ERRORS[1][0] : error)(order));
+    await fail('payments', first + 1000, waiting, 2, error);
+    first += dead;
+  }
+  await fail('stock', 3000, 5, 1, PAYMENT_ERRORS[1][0], { 'x-retry-permanent': true });
+  await fail('mails', 4708, 6, 1, (order) => `SMTP 421 Try again later, customer${order}@example.com`);
+  for (const order of [4711, 14711]) publish('invoices', order);
+  for (let order = 1; order <= 12; ++order) publish('search', order);
+  await channel.waitForConfirms();
+  await until('the dead letters', async () => (await channel.checkQueue('failed')).messageCount === 73);
+  await connection.close();
+  const deploy = await amqp.connect(url.replace('guest:guest', 'deploy:secret'), { clientProperties: { connection_name: 'release script' } });
+  await (await deploy.createChannel()).purgeQueue('search');
+  await deploy.close();
+}
+
+module.exports = { Api, LONG, seed, seed_shop, until };

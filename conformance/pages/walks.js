@@ -7,6 +7,7 @@ const path = require('path');
 const amqp = require('amqplib');
 const { Broker, free_port } = require('./broker.js');
 const { drawn, log_in, open, reached, visit } = require('./browser.js');
+const { until } = require('./seed.js');
 
 function expect(condition, why) {
   if (!condition) throw new Error(why);
@@ -95,6 +96,8 @@ check('the earlier address of the failures leads to them', async ({ browser, bas
   await visit(page, base, 'dead-letters?tab=redrives');
   equal(new URL(page.url()).hash, '#/failures?tab=redrives', 'the address');
   equal(await page.locator('.menu [aria-current]').textContent(), 'Failures', 'the page');
+  await visit(page, base, 'dead-letters?size=25&sort=name');
+  await page.locator('.causes').waitFor();
   none(troubles);
 });
 
@@ -355,12 +358,13 @@ check('a connection tells its TLS, and whose certificate came with it', async ({
   }
 });
 
-check('a page of what waits that is gone leads to the first one', async ({ browser, base }) => {
+check('a page of what waits that is gone leads to the first one', async ({ browser, base, api }) => {
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await visit(page, base, 'queues/%2F/orders?tab=waiting&page=99');
-  await page.locator('.waiting-rows').waitFor();
-  expect(!page.url().includes('page=99'), page.url());
+  const { next } = await api.call('GET', 'messages?queue=mails&state=waiting&limit=1');   // Mails are due after all orders.
+  await visit(page, base, `queues/%2F/orders?tab=waiting&page=99&cursor=${encodeURIComponent(next)}`);
+  await page.locator('.found').waitFor();
+  expect(next && !page.url().includes('page=99'), page.url());
   none(troubles);
 });
 
@@ -379,35 +383,28 @@ check('a long name pushes no column of the list of queues off the screen', async
   none(troubles);
 });
 
-check('a dead letter with a long stack trace takes a few lines until one wants more', async ({ browser, base, api }) => {
+check('a dead letter with a long stack trace takes a few lines until one wants more', async ({ browser, base, broker }) => {
   const trace = 'IllegalStateException: no\n' + Array.from({ length: 60 }, (_, i) => `\tat com.example.deep.Handler.line${i}(Handler.java:${i})`).join('\n');
-  await api.call('PUT', 'queues/%2F/traces', { durable: true });
-  await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'traces', payload: 'x', payload_encoding: 'string', properties: { headers: { 'x-last-error': trace } } });
+  const connection = await amqp.connect(broker.url);
+  const channel = await connection.createConfirmChannel();
+  await channel.assertQueue('traces');
+  await channel.assertQueue('thrower', { arguments: { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'traces' } });
+  channel.sendToQueue('thrower', Buffer.from('x'));
+  const message = await until('a message', () => channel.get('thrower'));
+  channel.publish('amq.retry', String(message.fields.deliveryTag), Buffer.alloc(0), { headers: { 'x-retry-error': trace, 'x-retry-permanent': true } });
+  await until('the dead letter', async () => (await channel.checkQueue('traces')).messageCount === 1);
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
   await visit(page, base, 'queues/%2F/traces?tab=dead');
-  const letter = page.locator('.letter').first();
-  await letter.waitFor();
-  const height = async () => (await letter.boundingBox()).height;
-  expect(await height() < 150, `it is ${await height()} high`);
-  await letter.getByRole('button', { name: 'More' }).click();
-  await letter.getByText('line59').waitFor();
-  expect(await height() > 600, `more is ${await height()} high`);
-  await api.call('DELETE', 'queues/%2F/traces');
-  none(troubles);
-});
-
-check('rows with the same dead-letter queue ask for it once a round', async ({ browser, base, api }) => {
-  for (let i = 0; i < 20; ++i) await api.call('PUT', `queues/%2F/giver.${i}`, { arguments: { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'failed' } });
-  const { page, troubles } = await open(browser, base);
-  await log_in(page, base);
-  let asked = 0;
-  page.on('request', (request) => { if (request.url().endsWith('/api/queues/%2F/failed?columns=messages_ready')) ++asked; });
-  await visit(page, base, 'dead-letters?name=giver.');
-  await page.waitForFunction(() => document.querySelectorAll('tbody tr').length === 20 && document.querySelectorAll('.targets').length === 20);
-  await answers(page, 'queues?', 2);
-  expect(asked > 0 && asked < 20, `it was asked ${asked} times`);
-  for (let i = 0; i < 20; ++i) await api.call('DELETE', `queues/%2F/giver.${i}`);
+  const letter = page.locator('.found tbody tr', { hasText: 'IllegalStateException: no' });
+  const height = async (of) => (await of.boundingBox()).height;
+  expect(await height(letter) < 150, `it is ${await height(letter)} high`);
+  await letter.getByRole('link').click();
+  const whole = page.locator('.trace', { hasText: 'line59' });
+  expect(await height(whole) > 600, `the whole is ${await height(whole)} high`);
+  await page.close();
+  for (const queue of ['thrower', 'traces']) await channel.deleteQueue(queue);
+  await connection.close();
   none(troubles);
 });
 

@@ -2,6 +2,7 @@
 // another site cannot make this browser act, and a wrong password opens no dialog of the browser.
 import { parse_exactly } from './format.js';
 import { keep, store } from './lib.js';
+import { query_text } from './route.js';
 
 /** What went wrong, in the API's own words. status 0: no answer came. */
 export class ApiError extends Error {
@@ -40,10 +41,7 @@ export function vhost_header(vhost) {
 }
 
 /** `path` with the parameters that are neither undefined nor "" nor false. */
-export function query(base, parameters) {
-  const pairs = Object.entries(parameters).filter(([, v]) => v !== undefined && v !== null && v !== '' && v !== false);
-  return pairs.length ? base + '?' + new URLSearchParams(pairs) : base;
-}
+export const query = (base, parameters) => base + query_text(parameters);
 
 async function reason_of(response) {
   const text = await response.text();
@@ -86,7 +84,7 @@ export async function call(method, target, body, { patience_ms = method === 'GET
   }
 }
 
-async function answer_of(method, target, body, { signal, headers = {}, as = authorization }) {
+async function answer_of(method, target, body, { signal, headers = {}, as = authorization, read }) {
   // A look that was due just after the log-out: the page is about to go, and its end is not awaited.
   if (!as) throw new ApiError(401, 'You are logged out.');
   let response;
@@ -113,6 +111,7 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
     log_out('You were logged out: the user or the password has changed.');
   }
   if (!response.ok) throw new ApiError(response.status, await reason_of(response));
+  if (read) return read(response);
   if (response.status === 204) return null;
   const text = await response.text();
   if (!text) return null;
@@ -123,7 +122,7 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
 
 export const get = (target, options) => call('GET', target, undefined, options);
 export const put = (target, body = {}) => call('PUT', target, body);
-export const post = (target, body = {}) => call('POST', target, body);
+export const post = (target, body = {}, options) => call('POST', target, body, options);
 export const del = (target, headers) => call('DELETE', target, undefined, { headers });
 
 function remember(field) {

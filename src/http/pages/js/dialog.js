@@ -1,4 +1,5 @@
 // Questions, forms and short messages over the page.
+import { visible } from './format.js';
 import { html, store, useEffect, useRef, useState } from './lib.js';
 import { useStore } from './use.js';
 
@@ -45,6 +46,13 @@ export async function attempt(work, text) {
   }
 }
 
+/** Lets the browser save `blob` as a download. */
+export function save_file(blob, name) {
+  const href = URL.createObjectURL(blob);
+  Object.assign(document.createElement('a'), { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 10000);
+}
+
 function Dialog({ id, title, view, answer, is_top }) {
   const element = useRef(null);
   const close = (value) => {
@@ -58,7 +66,7 @@ function Dialog({ id, title, view, answer, is_top }) {
   }, []);
   return html`
     <dialog ref=${element} aria-labelledby=${`title-${id}`} onCancel=${(e) => { e.preventDefault(); close(undefined); }}>
-      <header><h2 id=${`title-${id}`}>${title}</h2>
+      <header><h2 id=${`title-${id}`}>${visible(title)}</h2>
         <button type="button" class="plain" aria-label="Close" onClick=${() => close(undefined)}>✕</button></header>
       ${view(close)}
       ${is_top && html`<${Messages} />`}
@@ -70,7 +78,7 @@ function Messages() {
   return html`
     <div class="messages" role="status" aria-live="polite">
       ${said.map((m) => html`
-        <div key=${m.id} class="message ${m.kind}"><span>${m.text}</span>
+        <div key=${m.id} class="message ${m.kind}"><span>${visible(m.text)}</span>
           <button type="button" class="plain" aria-label="Dismiss" onClick=${() => dismiss(m.id)}>✕</button></div>`)}
     </div>`;
 }
@@ -89,7 +97,7 @@ export function Dialogs() {
 }
 
 /** A form in a dialog. It stays open if `send()` returns false, or if it throws, in which case it shows the message. */
-export function Form({ close, action, cancel = 'Cancel', danger = false, send, children }) {
+export function Form({ close, action, cancel = 'Cancel', danger = false, ready = true, send, children }) {
   const [error, set_error] = useState(null);
   const [busy, set_busy] = useState(false);
   const form = useRef(null);
@@ -116,10 +124,10 @@ export function Form({ close, action, cancel = 'Cancel', danger = false, send, c
   return html`
     <form ref=${form} onSubmit=${submit} class="form">
       ${children}
-      ${error && html`<p class="problem" role="alert">${error.message}</p>`}
+      ${error && html`<p class="problem" role="alert">${visible(error.message)}</p>`}
       <div class="buttons">
         <button type="button" onClick=${() => close(undefined)}>${cancel}</button>
-        <button class=${danger ? 'danger' : 'primary'} disabled=${busy}>${action}</button>
+        <button class=${danger ? 'danger' : 'primary'} disabled=${busy || !ready}>${action}</button>
       </div>
     </form>`;
 }

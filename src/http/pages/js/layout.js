@@ -96,6 +96,22 @@ const ThemeChoice = () => {
     </select>`;
 };
 
+export const search_link = (text) => link(['failures'], { text, state: 'any' });
+
+/** Finds messages in all queues by an id, or by a part of their body, headers or error. */
+function SearchBox() {
+  const { search } = useStore(route);
+  const shown = search.state === 'any' ? search.text ?? '' : '';
+  const [text, set_text] = useState(shown);
+  useEffect(() => set_text(shown), [shown]);
+  const submit = (event) => {
+    event.preventDefault();
+    if (text.trim()) location.hash = search_link(text.trim());
+  };
+  return html`<form class="search" role="search" onSubmit=${submit}><input type="search" aria-label="Find a message" placeholder="Find a message by id, body or error"
+    value=${text} onInput=${(e) => set_text(e.target.value)} spellcheck=${false} autocomplete="off" autocapitalize="off" /></form>`;
+}
+
 function Reach() {
   const { ok, at } = useStore(reach);
   const seconds = useStore(refresh);
@@ -145,6 +161,7 @@ export function Layout({ children }) {
     <header class="top">
       ${narrow && html`<button aria-expanded=${unfolded} aria-controls="menu" onClick=${() => unfold(!unfolded)}>Menu</button>`}
       <a class="brand" href="#/">TarryMQ</a>
+      <${SearchBox} />
       <span class="spring" />
       <${VhostChoice} key=${who.name} />
       ${(!narrow || unfolded) && html`<span class="settings"><${RefreshChoice} /><${ThemeChoice} />

@@ -16,23 +16,12 @@ scope.watch((vhost) => keep.set(sessionStorage, 'vhost', vhost));
 const PAUSE_FACTOR = 3;
 const PAUSE_MAX_MS = 15000;
 
-const SHARED_MS = 1000;
-const shared_answers = new Map();   // path -> {at, answer}
-
-/** One call for all parts of a page that ask the same at nearly the same time. */
-function get_shared(path) {
-  const now = Date.now();
-  for (const [key, { at }] of shared_answers) if (now - at >= SHARED_MS) shared_answers.delete(key);
-  if (!shared_answers.has(path)) shared_answers.set(path, { at: now, answer: get(path) });
-  return shared_answers.get(path).answer;
-}
-
 /**
- * {data, error, at, path, again()} of a GET; `path` null: nothing is read. While a new path is on its way the old data
- * stays, and after an error too: `error` tells that it is old. With every: false it is read once; shared: many parts of
- * the page want the same.
+ * {data, error, at, path, busy, again()} of a GET; `path` null: nothing is read. While a new path is on its way the old data
+ * stays, and after an error too: `error` tells that it is old. `busy` is true until a new path or again() has its answer. With
+ * every: false it is read once.
  */
-export function useLive(path, { every = true, headers = {}, shared = false } = {}) {
+export function useLive(path, { every = true, headers = {}, patience_ms = undefined } = {}) {
   const seconds = useStore(refresh);
   const [state, set] = useState({ data: null, error: null, at: 0, path: null });
   const [asked, ask] = useState(0);
@@ -49,12 +38,12 @@ export function useLive(path, { every = true, headers = {}, shared = false } = {
     async function look() {
       const began = performance.now();
       try {
-        const data = await (shared ? get_shared(path) : get(path, { signal: controller.signal, headers: extra.current }));
+        const data = await get(path, { signal: controller.signal, headers: extra.current, patience_ms });
         took_ms = performance.now() - began;
-        if (!ended) set({ data, error: null, at: Date.now(), path });
+        if (!ended) set({ data, error: null, at: Date.now(), path, asked });
       } catch (error) {
         if (!ended && error.name !== 'AbortError') {
-          set((old) => ({ ...old, data: old.path === path ? old.data : null, error, path }));
+          set((old) => ({ ...old, data: old.path === path ? old.data : null, error, path, asked }));
         }
       }
       wait();
@@ -69,8 +58,8 @@ export function useLive(path, { every = true, headers = {}, shared = false } = {
       clearTimeout(timer);
       controller.abort();
     };
-  }, [path, extra_text, every, seconds, asked, shared]);
+  }, [path, extra_text, every, seconds, asked]);
 
   const again = useCallback(() => ask((n) => n + 1), []);
-  return { ...state, again };
+  return { ...state, busy: path !== null && (state.path !== path || state.asked !== asked), again };
 }

@@ -5,16 +5,18 @@ import { html, render, useEffect, useState } from './lib.js';
 import { Empty } from './parts.js';
 import { route } from './route.js';
 import { useStore } from './use.js';
+import { Audit } from '../views/audit.js';
 import { Channels } from '../views/channels.js';
 import { Cluster } from '../views/cluster.js';
 import { Connection } from '../views/connection.js';
 import { Connections } from '../views/connections.js';
 import { Consumers } from '../views/consumers.js';
-import { DeadLetters } from '../views/dead_letters.js';
 import { Exchange } from '../views/exchange.js';
 import { Exchanges } from '../views/exchanges.js';
+import { Failures } from '../views/failures.js';
 import { LogIn } from '../views/log_in.js';
 import { Logs } from '../views/logs.js';
+import { MessagePage } from '../views/message_page.js';
 import { Overview } from '../views/overview.js';
 import { Policies } from '../views/policies.js';
 import { Queue } from '../views/queue.js';
@@ -32,7 +34,8 @@ const PAGES = {
   exchanges: ['Exchanges', Exchanges, Exchange, 2],
   queues: ['Queues', Queues, Queue, 2],
   retries: ['Retries', Retries],
-  failures: ['Failures', DeadLetters],
+  failures: ['Failures', Failures, MessagePage, 2],
+  audit: ['Audit', Audit],
   policies: ['Policies', Policies],
   users: ['Users', Users],
   vhosts: ['Vhosts', Vhosts],

@@ -1,5 +1,5 @@
 // Small things that every page is made of.
-import { DASH, bytes, clock, count, from_now, rate, utc, value_text, visible } from './format.js';
+import { DASH, bytes, clock, count, duration, from_now, rate, utc, value_text, visible } from './format.js';
 import { html } from './lib.js';
 import { link } from './route.js';
 import { useNow } from './use.js';
@@ -18,7 +18,7 @@ export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 /** An error of the API, in its words; old figures may stand beside it. */
 export const Problem = ({ error, stale = false, again }) => error && html`
   <p class="problem" role="alert">
-    ${error.message}${stale && html` <span class="quiet">The data shown may be out of date.</span>`}
+    ${visible(error.message)}${stale && html` <span class="quiet">The data shown may be out of date.</span>`}
     ${again && html` <button class="plain" onClick=${again}>Try again</button>`}
   </p>`;
 
@@ -71,7 +71,7 @@ export const Table = ({ of, none = 'none' }) => {
   const pairs = Object.entries(of ?? {});
   if (!pairs.length) return html`<span class="quiet">${none}</span>`;
   return html`<ul class="pairs">${pairs.map(([key, value]) => html`
-    <li key=${key}><span class="key">${key}</span> <span class="data">${value === '' ? '""' : value_text(value)}</span></li>`)}</ul>`;
+    <li key=${key}><span class="key name">${visible(key)}</span> <span class="data name">${value === '' ? '""' : visible(value_text(value))}</span></li>`)}</ul>`;
 };
 
 export const Time = ({ at }) => at ? html`<time title=${utc(at)}>${clock(at)}</time>` : DASH;
@@ -80,6 +80,14 @@ export const Time = ({ at }) => at ? html`<time title=${utc(at)}>${clock(at)}</t
 export function Countdown({ at }) {
   const now = useNow();
   return at ? html`<time title=${`${clock(at)} · ${utc(at)}`}>${from_now(at, now)}</time>` : DASH;
+}
+
+/** How long ago, in one unit, so that a list of times stands still. */
+export function Ago({ at }) {
+  const ms = useNow() - at;
+  if (!at || !Number.isFinite(at)) return DASH;
+  const unit = [864e5, 36e5, 6e4].find((size) => ms >= size);
+  return html`<time title=${`${clock(at)} · ${utc(at)}`}>${unit ? `${duration(ms - ms % unit)} ago` : 'just now'}</time>`;
 }
 
 export const Count = ({ of }) => html`<span class=${of ? '' : 'zero'}>${count(of)}</span>`;
@@ -108,8 +116,8 @@ export function QueueFeatures({ queue, all = false }) {
 }
 
 /** Parts of a page that one switches between; which one is in the address. */
-export const Tabs = ({ tabs, now, at }) => html`
-  <nav class="tabs" aria-label="Sections of this page">
+export const Tabs = ({ tabs, now, at, label = 'Sections of this page' }) => html`
+  <nav class="tabs" aria-label=${label}>
     ${tabs.map(([key, label, number]) => html`
       <a key=${key} href=${at(key)} aria-current=${now === key ? 'page' : undefined}>
         ${label}${number !== undefined && html` <span class="number">${count(number)}</span>`}

@@ -3,25 +3,30 @@
 import { store } from './lib.js';
 
 function parse() {
-  // Bookmarks may still have the earlier address of the failures.
-  if (/^#\/?dead-letters($|\?)/.test(location.hash)) history.replaceState(null, '', location.hash.replace('dead-letters', 'failures'));
+  // Bookmarks may still have the earlier address of the failures, whose other parameters would now be taken for a filter.
+  if (/^#\/?dead-letters($|\?)/.test(location.hash)) history.replaceState(null, '', location.hash.includes('tab=redrives') ? '#/failures?tab=redrives' : '#/failures');
   const text = location.hash.replace(/^#\/?/, '');
   const [way, search = ''] = text.split(/\?(.*)/s);
   const decode = (part) => {
     try { return decodeURIComponent(part); } catch { return part; }
   };
-  return { parts: way === '' ? [] : way.split('/').map(decode), search: Object.fromEntries(new URLSearchParams(search)) };
+  const given = new URLSearchParams(search);
+  const value_of = (key) => (given.getAll(key).length > 1 ? given.getAll(key) : given.get(key));
+  return { parts: way === '' ? [] : way.split('/').map(decode), search: Object.fromEntries([...given.keys()].map((key) => [key, value_of(key)])) };
 }
 
 export const route = store(parse());
 addEventListener('hashchange', () => route.write(parse()));
 
-/** link(['queues', vhost, name], {tab: 'waiting'}) -> "#/queues/...". Empty values are left out. */
-export function link(parts, search = {}) {
-  const pairs = Object.entries(search).filter(([, v]) => v !== undefined && v !== null && v !== '' && v !== false);
-  const tail = pairs.length ? '?' + new URLSearchParams(pairs) : '';
-  return '#/' + parts.map(encodeURIComponent).join('/') + tail;
+/** Returns "?a=1&b=2", or "". Empty values are left out, and a list repeats its key. */
+export function query_text(parameters) {
+  const pairs = Object.entries(parameters).flatMap(([key, value]) => [value].flat().map((one) => [key, one]))
+    .filter(([, v]) => v !== undefined && v !== null && v !== '' && v !== false);
+  return pairs.length ? '?' + new URLSearchParams(pairs) : '';
 }
+
+/** link(['queues', vhost, name], {tab: 'waiting'}) -> "#/queues/...". */
+export const link = (parts, search = {}) => '#/' + parts.map(encodeURIComponent).join('/') + query_text(search);
 
 export function go(parts, search) {
   location.hash = link(parts, search);

@@ -17,7 +17,7 @@ export const ROWS_AT_ONCE = 500;
  * left out, and of the others zeros, but for always? ones. The first column is a row's heading. `selected`: a Set of keys, with `onSelect(set)`.
  * `total` is the number of rows that exist, if the API has returned only the first of them.
  */
-export function Rows({ label, columns, rows: given, total = given.length, row_key, sort, reverse, onSort, selected, onSelect }) {
+export function Rows({ label, columns, rows: given, total = given.length, row_key, row_name = row_key, sort, reverse, onSort, selected, onSelect }) {
   const [most, set_most] = useState(ROWS_AT_ONCE);
   const rows = given.slice(0, most);
   const narrow = useNarrow();
@@ -45,7 +45,7 @@ export function Rows({ label, columns, rows: given, total = given.length, row_ke
         <tbody role="rowgroup">
           ${rows.map((row) => html`
             <tr key=${row_key(row)} role="row" class=${selected?.has(row_key(row)) ? 'picked' : ''}>
-              ${selected && html`<td role="cell" class="pick"><input type="checkbox" aria-label="Select ${row_key(row)}"
+              ${selected && html`<td role="cell" class="pick"><input type="checkbox" aria-label="Select ${row_name(row)}"
                   checked=${selected.has(row_key(row))} onChange=${(e) => toggle([row_key(row)], e.target.checked)} /></td>`}
               ${shown.map((c, i) => {
                 const inside = c.cell(row);

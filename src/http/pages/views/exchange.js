@@ -10,6 +10,7 @@ import { Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Panel, QueueLink, 
 import { go } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useSettled } from '../js/use.js';
+import { RecentChanges } from './audit.js';
 import { ExchangeFeatures } from './exchanges.js';
 import { Publish } from './publish.js';
 
@@ -102,5 +103,6 @@ export function Exchange({ of: [vhost, name] }) {
       <${Panel} title="Bindings from this exchange"><${Bindings} live=${out} vhost=${vhost} end="destination"
           none="This exchange has no bindings. Unless it has an alternate exchange, messages published to it are dropped, or returned if they are mandatory." /><//>
       <${Panel} title="Bindings to this exchange"><${Bindings} live=${into} vhost=${vhost} end="source" none="No other exchange routes to this one." /><//>`}`}
-    <//>`;
+    <//>
+    <${RecentChanges} kind="exchange" vhost=${vhost} name=${name} />`;
 }

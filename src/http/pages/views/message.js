@@ -1,18 +1,18 @@
 // One message, as one reads it: where from, why it failed, headers, payload.
-import { bytes, count, parse_exactly, timestamp_text, value_text } from '../js/format.js';
+import { bytes, count, parse_exactly, timestamp_text, value_text, visible } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
-import { Badge, Table } from '../js/parts.js';
+import { Badge, Name, Table } from '../js/parts.js';
 
 /** The newest entry of x-death, or undefined. */
-export const last_death = (m) => (Array.isArray(m.properties?.headers?.['x-death']) ? m.properties.headers['x-death'][0] : undefined);
+const last_death = (m) => (Array.isArray(m.properties?.headers?.['x-death']) ? m.properties.headers['x-death'][0] : undefined);
 
-export const Reason = ({ of }) => of ? html`<${Badge} kind="warn">${of}<//>` : null;
+const Reason = ({ of }) => of ? html`<${Badge} kind="warn">${visible(of)}<//>` : null;
 
 function pretty(text) {
   try { return JSON.stringify(parse_exactly(text), null, 2); } catch { return null; }
 }
 
-export function Payload({ m }) {
+function Payload({ m }) {
   const [raw, set_raw] = useState(false);
   const shown = m.payload ?? '';
   const nice = m.payload_encoding === 'string' ? pretty(shown) : null;
@@ -21,29 +21,30 @@ export function Payload({ m }) {
     <div class="payload">
       <span class="quiet">${bytes(m.payload_bytes)}${m.payload_encoding === 'base64' ? ', shown as base64' : ''}${cut ? ', truncated' : ''}</span>
       ${nice && html` <button class="plain" onClick=${() => set_raw(!raw)}>${raw ? 'indented' : 'as sent'}</button>`}
-      ${shown === '' ? html`<p class="quiet">empty</p>` : html`<pre tabindex="0" aria-label="Payload">${nice && !raw ? nice : shown}</pre>`}
+      ${shown === '' ? html`<p class="quiet">empty</p>` : html`<pre tabindex="0" aria-label="Payload">${visible(nice && !raw ? nice : shown)}</pre>`}
     </div>`;
 }
 
 const Deaths = ({ list }) => html`
-  <ul class="deaths">${list.map((d, i) => html`
-    <li key=${i}><${Reason} of=${d.reason} /> ${count(d.count)} × in <span class="name">${d.queue}</span>${d.exchange !== undefined && html`
-      <span class="quiet"> from exchange ${d.exchange === '' ? '(default)' : d.exchange}, key ${(d['routing-keys'] ?? []).join(', ')}</span>`}
-      ${d.time !== undefined && html` <span class="quiet">${timestamp_text(d.time)}</span>`}</li>`)}</ul>`;
+  <ul class="deaths">${list.filter(Boolean).map((d, i) => html`
+    <li key=${i}><${Reason} of=${d.reason && value_text(d.reason)} /> ${count(d.count)} × in <${Name}>${value_text(d.queue ?? '')}<//>${d.exchange !== undefined && html`
+      <span class="quiet"> from exchange <${Name}>${value_text(d.exchange || '(default)')}<//>, key <${Name}>${[d['routing-keys']].flat().join(', ')}<//></span>`}
+      ${d.time !== undefined && html` <span class="quiet">${visible(timestamp_text(d.time))}</span>`}</li>`)}</ul>`;
 
 /** Properties without the headers, then headers without what is shown on its own. */
-export function Details({ m }) {
+export function Details({ m, with_error = true }) {
   const { headers = {}, ...properties } = m.properties ?? {};
   const { 'x-death': deaths, 'x-last-error': error, ...others } = headers;
+  if (m.attempts) delete others['x-tarry-attempts'];
   return html`
     <div class="details">
-      ${error !== undefined && html`<p class="last-error"><span class="label">Last error</span> <span class="data">${value_text(error)}</span></p>`}
-      ${Array.isArray(deaths) && html`<h3>Dead-letter history</h3><${Deaths} list=${deaths} />`}
+      ${with_error && error !== undefined && html`<p class="last-error"><span class="label">Last error</span> <span class="data">${visible(value_text(error))}</span></p>`}
+      <h3>Payload</h3><${Payload} m=${m} />
       <div class="side-by-side">
         <div><h3>Headers</h3><${Table} of=${others} /></div>
         <div><h3>Properties</h3><${Table} of=${properties} /></div>
       </div>
-      <h3>Payload</h3><${Payload} m=${m} />
+      ${Array.isArray(deaths) && html`<h3>Dead-letter history</h3><${Deaths} list=${deaths} />`}
     </div>`;
 }
 
@@ -52,7 +53,7 @@ export const MessageCard = ({ m, number }) => {
   return html`
     <article class="card">
       <header><b>${count(number)}</b>
-        <span>exchange <span class="name">${m.exchange === '' ? '(default)' : m.exchange}</span>, key <span class="name mono">${m.routing_key}</span></span>
+        <span>exchange <${Name}>${m.exchange || '(default)'}<//>, key <span class="name mono">${visible(m.routing_key)}</span></span>
         ${m.redelivered && html`<${Badge} title="This message was delivered before">redelivered<//>`}
         ${death && html`<${Reason} of=${death.reason} />`}
       </header>

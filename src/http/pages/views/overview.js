@@ -1,6 +1,6 @@
 // The broker as a whole: what is wrong, what it holds and what moves.
 import { call, may, path, query, vhost_header } from '../js/api.js';
-import { attempt, confirm, done, failed } from '../js/dialog.js';
+import { attempt, confirm, done, failed, save_file } from '../js/dialog.js';
 import { bytes, count, duration, many, rate } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
@@ -81,12 +81,7 @@ function Definitions() {
     await attempt(async () => {
       const text = await call('GET', 'definitions', undefined, { patience_ms: 0 });
       const blob = new Blob([JSON.stringify(text, null, 2)], { type: 'application/json' });
-      const address = URL.createObjectURL(blob);
-      const anchor = document.createElement('a');
-      anchor.href = address;
-      anchor.download = `tarrymq-definitions-${new Date().toISOString().slice(0, 10)}.json`;
-      anchor.click();
-      setTimeout(() => URL.revokeObjectURL(address), 10000);
+      save_file(blob, `tarrymq-definitions-${new Date().toISOString().slice(0, 10)}.json`);
     });
   }
   async function load(event) {

@@ -9,6 +9,7 @@ import { Badge, Name, Table, Tabs } from '../js/parts.js';
 import { link, route } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
+import { RecentChanges } from './audit.js';
 import { useVhosts } from './exchanges.js';
 
 const KNOWN = {
@@ -76,5 +77,6 @@ export function Policies() {
     <${List} key=${kind} what="policies" path=${vhost ? `${kind}/` + path`${vhost}` : kind} columns=${columns} live_out=${list}
       row_key=${(p) => p.vhost + ' ' + p.name} sort="name"
       empty=${is_operator ? 'There are no operator policies. An operator policy caps the limits that arguments and policies set: the lower value applies.'
-        : 'There are no policies. A policy applies settings, such as a dead-letter exchange, to all queues whose names match a pattern.'} />`;
+        : 'There are no policies. A policy applies settings, such as a dead-letter exchange, to all queues whose names match a pattern.'} />
+    <${RecentChanges} kind=${is_operator ? 'operator_policy' : 'policy'} vhost=${vhost} />`;
 }

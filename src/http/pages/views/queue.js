@@ -10,6 +10,8 @@ import { Badge, Countdown, Empty, Facts, Figure, Figures, Loaded, Name, Panel, Q
 import { go, link, route } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
+import { RecentChanges } from './audit.js';
+import { causes_path } from './causes.js';
 import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
 import { Publish } from './publish.js';
@@ -30,8 +32,8 @@ function Now({ q, live, range, vhost, name }) {
   const per_second = (key) => rate(stats[key + '_details']?.rate ?? 0) + '/s';
   const moves = [['publish', 'published'], ['deliver_get', 'delivered'], ['ack', 'acked'], ...(q.retry_enabled ? [['retry_scheduled', 'retried']] : [])];
   const dropped = Object.entries(q.retry_stats?.dropped ?? {});
-  const own = useLive(query(path`failures/${vhost}`, { queue: name })).data?.dead;
-  const stored = useLive(query(path`failures/${vhost}`, { stored_in: name })).data?.dead;
+  const own = useLive(causes_path(vhost, { queue: name })).data?.dead;
+  const stored = useLive(causes_path(vhost, { stored_in: name })).data?.dead;
   const tab_link = (tab) => link(['queues', vhost, name], { tab });
   return html`
     <${Figures}>
@@ -95,7 +97,7 @@ export function Queue({ of: [vhost, name] }) {
   const changed = () => { live.again(); flow.again(); };
 
   const publish = () => ask(`Publish to ${name}`, (close) => html`<${Publish} close=${close} vhost=${vhost} queue=${name} />`).then(live.again);
-  const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} move />`)
+  const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} />`)
     .then((id) => { if (id) { done('The move has started. Its progress is shown under Failures.'); go(['failures'], { tab: 'redrives' }); } });
   const purge = async () => {
     const n = (q.messages_ready ?? 0) + (q.messages_delayed ?? 0);
@@ -128,16 +130,17 @@ export function Queue({ of: [vhost, name] }) {
       <${Held} q=${q} flow=${flow} changed=${changed} />
       <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
-      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${flow.data?.effective.group_by} halted=${q.groups_halted} changed=${changed} />`}
+      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${flow.data?.effective.group_by} halted=${q.messages_halted} changed=${changed} />`}
       ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} changed=${changed} />`}
       ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} changed=${changed} />`}
       ${tab === 'messages' && html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`}
-      ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} />`}
+      ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0
         ? html`<${Empty}>This queue has no consumers. Ready messages stay until a consumer subscribes.<//>`
         : html`<${Rows} label="Consumers" columns=${CONSUMER_COLUMNS.filter((c) => c.key !== 'queue' && c.key !== 'vhost')} rows=${q.consumer_details} total=${q.consumer_details.length < ROWS_AT_ONCE ? undefined : q.consumers} row_key=${consumer_key} />`)}
       ${tab === 'bindings' && html`<div class="toolbar"><button onClick=${bind}>Bind to an exchange …</button></div>
         <${Bindings} live=${bindings} vhost=${vhost} end="source" none="Only the default exchange routes to this queue." />`}`)}
-    <//>`;
+    <//>
+    ${(q ? tab === '' : live.error) && html`<${RecentChanges} kind="queue" vhost=${vhost} name=${name} />`}`;
 }

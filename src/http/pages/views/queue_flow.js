@@ -8,7 +8,6 @@ import { Badge, Countdown, Facts, Loaded, Panel, Time } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { FLOW_KEYS, FlowFields, flow_text, flow_texts, flow_values } from './flow_fields.js';
 import { RuleLink, Settings, has_values } from './queue_retry.js';
-import { halted_page } from './queue_waiting.js';
 import { field_number } from './schedule.js';
 
 const queue_path = (q) => path`queues/${q.vhost}/${q.name}`;
@@ -44,7 +43,7 @@ function remedy(q, data, changed) {
   if (data.paused) return html`<button class="primary" onClick=${resume}>Resume</button>`;
   if (data.breaker.state === 'open') return html`<button onClick=${close_breakers}>Close the breaker …</button>`;
   if (data.rate_reached) return html`<a href=${tab_link(q, { tab: 'flow' })}>Show the flow settings</a>`;
-  if (data.groups_halted > 0) return html`<a href=${tab_link(q, { tab: 'waiting', page: halted_page(q) })}>Show halted messages</a>`;
+  if (data.groups_halted > 0) return html`<a href=${tab_link(q, { tab: 'waiting', halted: true })}>Show halted messages</a>`;
   if (data.groups_breaker_open === 0) return html`<a href=${tab_link(q, { tab: 'groups', state: 'paused' })}>Show these groups</a>`;
   return html`<a href=${tab_link(q, { tab: 'groups', state: 'breaker' })}>Show these groups</a>
     <button onClick=${close_breakers}>Close the breakers …</button>`;

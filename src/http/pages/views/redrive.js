@@ -1,52 +1,105 @@
 // Moving messages in the background: dead letters back to where they died, or a queue's messages to another queue.
 import { del, path, post } from '../js/api.js';
 import { Form, attempt, confirm } from '../js/dialog.js';
-import { count, rate } from '../js/format.js';
+import { count, many, rate, visible } from '../js/format.js';
 import { Check, Choice, Text, useForm } from '../js/form.js';
-import { html, useState } from '../js/lib.js';
+import { html, useEffect, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Badge, Count, Countdown, Empty, Loaded, Name, QueueLink, Time } from '../js/parts.js';
+import { Badge, Count, Countdown, Empty, Loaded, Name, Problem, QueueLink, Time } from '../js/parts.js';
 import { Rows } from '../js/table.js';
+import { useSettled } from '../js/use.js';
+import { causes_path } from './causes.js';
+import { Filter, filter_of } from './message_filter.js';
 
-const REASONS = [['', 'any'], ['rejected', 'rejected'], ['delivery_limit', 'delivery_limit'], ['expired', 'expired'], ['maxlen', 'maxlen'], ['max_age', 'max_age']];
+/** Calls `run(signal)` whenever `options` have settled. `ready` says that `data` is the answer for the present options. */
+export function useDryRun(options, run) {
+  const now = JSON.stringify(options);
+  const settled = useSettled(now, 300);
+  const [state, set] = useState({ data: null, error: null, of: null });
+  useEffect(() => {
+    if (settled !== now) return undefined;
+    const controller = new AbortController();
+    const end = (result) => { if (!controller.signal.aborted) set({ data: null, error: null, ...result, of: now }); };
+    run(controller.signal).then((data) => end({ data }), (error) => end({ error }));
+    return () => controller.abort();
+  }, [settled, now]);
+  return { ...state, busy: state.of !== now, ready: state.of === now && !state.error };
+}
 
-/** A form in a dialog; closes with the redrive's id. `move`: to a queue that is named, whatever the message went through. */
-export function Redrive({ close, vhost, queue, move = false }) {
-  const [v, change] = useForm({ where: move ? 'named' : 'origin', target: '', limit: '', rate: '', reason: '', queue: '', header: '', value: '', reset: true });
-  const [found, set_found] = useState(null);
+export const DryRun = ({ dry, children }) => (dry.error && !dry.busy ? html`<${Problem} error=${dry.error} />` : html`
+  <div class="dry-run ${dry.busy ? 'old' : ''}" role="status" aria-busy=${dry.busy}>${dry.data ? children(dry.data) : html`<p>Counting …</p>`}</div>`);
+
+function RedriveFrom({ close, vhost, queue, filter, children }) {
+  const [v, change] = useForm({ where: 'named', target: '', limit: '', rate: '', reset: true });
+  const [own, change_own] = useForm({});
   const names = useLive(path`queues/${vhost}` + '?page=1&page_size=500&columns=name', { every: false });
-  const body = (dry_run) => {
-    const filter = Object.fromEntries(['reason', 'queue', 'header', 'value'].filter((k) => v[k].trim() !== '').map((k) => [k, v[k].trim()]));
-    const out = { target: v.where === 'origin' ? 'origin' : v.target, reset_budget: v.reset, dry_run };
-    if (v.limit) out.limit = Number(v.limit);
-    if (v.rate) out.rate = Number(v.rate);
-    if (Object.keys(filter).length) out.filter = filter;
-    return out;
-  };
   const here = path`queues/${vhost}/${queue}/redrive`;
-  const dry = () => attempt(async () => set_found(await post(here, body(true))));
+  const limit = Number(v.limit) || undefined;
+  const conditions = filter ? { ...filter, state: 'dead' } : filter_of(own);
+  const body = { target: v.where === 'origin' ? 'origin' : v.target, filter: conditions, limit };
+  const dry = useDryRun([here, body], async (signal) => (body.target ? post(here, { ...body, dry_run: true }, { signal }) : {}));
+  const n = Math.min(dry.data?.matched ?? 0, limit ?? Infinity);
+  // The oldest go first, so this limit keeps out what has arrived since the dry run.
+  const send = async () => (await post(here, { ...body, limit: n, rate: Number(v.rate) || undefined, reset_budget: v.reset })).id;
   return html`
-    <${Form} close=${close} action=${move ? 'Move' : 'Redrive'} send=${async () => (await post(here, body(false)))?.id}>
-      ${!move && html`<${Choice} label="To" value=${v.where} onChange=${(where) => change({ where })}
-          options=${[['origin', 'the original queue of each message'], ['named', 'another queue']]} />`}
-      ${v.where === 'named' && html`<${Text} label="Target queue" value=${v.target} onChange=${(target) => change({ target })} required list="redrive-names" />
-        <datalist id="redrive-names">${(names.data?.items ?? []).map((q) => q.name).filter((n) => n !== queue && !n.startsWith('amq.retry-')).map((n) => html`<option key=${n} value=${n} />`)}</datalist>`}
-      <div class="row">
-        <${Text} label="Message limit" type="number" min="1" value=${v.limit} onChange=${(limit) => change({ limit })} placeholder="all" />
+    <${Form} close=${close} action=${n > 0 ? `Move ${many(n, 'message')}` : 'Move'} send=${send} ready=${dry.ready && n > 0}>
+      <${DryRun} dry=${dry}>${({ matched, reason }) => (matched === undefined ? html`<p>Choose a target to see how many messages would leave <${Name}>${queue}<//>.</p>` : html`
+        <p>${many(n, filter ? 'dead letter' : 'ready message')} will leave <${Name}>${queue}<//>, the oldest first.</p>
+        ${reason && html`<p class="caution">${visible(reason)}</p>`}`)}<//>
+      ${children}
+      <div class="row two">
+        <${Choice} label="To" value=${v.where} onChange=${(where) => change({ where })} options=${[['named', 'another queue'], ['origin', 'the queue in which each died']]} />
+        ${v.where === 'named' && html`<${Text} label="Target queue" value=${v.target} onChange=${(target) => change({ target })} required list="redrive-names" />
+          <datalist id="redrive-names">${(names.data?.items ?? []).map((q) => q.name).filter((name) => name !== queue && !name.startsWith('amq.retry-')).map((name) => html`<option key=${name} value=${name} />`)}</datalist>`}
+      </div>
+      <div class="row two">
+        <${Text} label="Message limit" type="number" min="1" value=${v.limit} onChange=${(most) => change({ limit: most })} placeholder="all" />
         <${Text} label="Messages per second" type="number" min="1" value=${v.rate} onChange=${(r) => change({ rate: r })} placeholder="no limit" />
       </div>
-      <fieldset class="inset"><legend>Filter</legend>
-        <div class="row two">
-          <${Choice} label="Reason" value=${v.reason} onChange=${(reason) => change({ reason })} options=${REASONS} />
-          <${Text} label="Original queue" value=${v.queue} onChange=${(q) => change({ queue: q })} />
-          <${Text} label="Header" value=${v.header} onChange=${(header) => change({ header })} />
-          <${Text} label="Header value" value=${v.value} onChange=${(value) => change({ value })} />
-        </div>
-      </fieldset>
-      <${Check} label="reset the retry counter" hint="otherwise each message keeps its current count" value=${v.reset} onChange=${(reset) => change({ reset })} />
-      <p><button type="button" onClick=${dry}>Count matching messages</button>${found && html` <b>${count(found.matched)}</b> ${found.matched === 1 ? 'message' : 'messages'}`}
-        ${found?.reason && html`<br /><span class="${found.missing ? 'bad' : 'quiet'}">${found.reason}</span>`}</p>
+      <${Check} label="Give a fresh budget of attempts" value=${v.reset} onChange=${(reset) => change({ reset })} />
+      ${!filter && html`<${Filter} values=${own} change=${change_own} brief hidden=${['state', 'stored_in']} state="dead" />`}
     <//>`;
+}
+
+/**
+ * A form in a dialog, which closes with the redrive's id. It moves the ready messages of `queue`, or else the dead letters that
+ * match `filter`. A redrive has one source, so one chooses among the queues that hold some.
+ */
+export function Redrive({ close, vhost, queue, filter }) {
+  const live = useLive(filter ? causes_path(vhost, filter) : null, { every: false });
+  const [chosen, choose] = useState('0');
+  if (!filter) return html`<${RedriveFrom} close=${close} vhost=${vhost} queue=${queue} />`;
+  return html`<${Loaded} live=${live}>${({ causes }) => {
+    const rows = causes.filter((row) => !filter.cause || [filter.cause].flat().some((cause) => cause === row.id || cause === row.cause));
+    const sources = [...new Map(rows.flatMap((row) => Object.keys(row.stored_in).map((name) => [JSON.stringify([row.vhost, name]), [row.vhost, name]]))).values()];
+    if (sources.length === 0) return html`<${Empty}>No dead letter matches any more.<//>`;
+    return html`<${RedriveFrom} close=${close} vhost=${sources[chosen][0]} queue=${sources[chosen][1]} filter=${filter}>
+      ${sources.length > 1 && html`<${Choice} label="From" value=${chosen} onChange=${choose}
+        options=${sources.map(([its_vhost, name], i) => [String(i), visible(vhost ? name : `${name} in ${its_vhost}`)])} />`}<//>`;
+  }}<//>`;
+}
+
+async function cancel(r, live) {
+  const sure = await confirm({ title: 'Cancel this redrive?', text: `The messages already moved (${count(r.moved)}) stay where they are now. The rest stay in ${visible(r.queue)}.`, action: 'Cancel the redrive' });
+  if (sure && await attempt(() => del(path`redrives/${String(r.id)}`), 'Redrive cancelled.')) live.again();
+}
+
+/** Follows the redrives with these ids, and calls `ended` when the last of them has. */
+export function RedriveProgress({ ids, ended }) {
+  const [settled, settle] = useState(0);   // how many of them are known to have ended
+  const live = useLive(ids.length > settled ? 'redrives' : null);
+  const own = (live.data ?? []).filter((r) => ids.includes(r.id));
+  useEffect(() => {
+    if (ids.length === settled || !own.some((r) => r.id === ids.at(-1)) || own.some((r) => !r.finished_at)) return;
+    settle(ids.length);
+    ended();
+  }, [live.data]);
+  return own.map((r) => html`
+    <p key=${r.id} class=${r.state === 'stopped' || r.failed ? 'problem' : 'progress'} role="status">
+      <span>${r.finished_at ? `The redrive ${r.state === 'completed' ? 'is complete' : `was ${r.state}`}` : 'A redrive is running'}:
+        ${' '}${many(r.moved, 'dead letter has', 'dead letters have')} left <${Name}>${r.queue}<//>.${r.state === 'stopped' && ` ${visible(r.reason)}`}</span>
+      ${!r.finished_at && html`<progress max=${r.matched || 1} value=${r.moved} aria-label="Progress" /><button class="small" onClick=${() => cancel(r, live)}>Cancel …</button>`}
+    </p>`);
 }
 
 const state_kind = (s) => ({ running: 'wait', completed: 'good', stopped: 'bad', cancelled: 'warn' }[s] ?? '');
@@ -54,25 +107,21 @@ const state_kind = (s) => ({ running: 'wait', completed: 'good', stopped: 'bad',
 /** Those that run and those that ended lately. */
 export function Redrives() {
   const live = useLive('redrives');
-  const cancel = async (r) => {
-    const sure = await confirm({ title: 'Cancel this redrive?', text: `The messages already moved (${count(r.moved)}) stay where they are now. The rest stay in ${r.queue}.`, action: 'Cancel the redrive' });
-    if (sure && await attempt(() => del(path`redrives/${String(r.id)}`), 'Redrive cancelled.')) live.again();
-  };
   const columns = [
     { key: 'queue', label: 'From', cell: (r) => (r.vhost ? html`<${QueueLink} vhost=${r.vhost} name=${r.queue} />` : html`<${Name}>${r.queue}<//>`) },
-    { key: 'target', label: 'To', cell: (r) => html`<span class="name">${r.target === 'origin' || r.target === undefined ? 'original queues' : r.target}</span>` },
-    { key: 'state', label: 'State', cell: (r) => html`<${Badge} kind=${state_kind(r.state)}>${r.state}<//> ${r.reason && html`<span class="quiet">${r.reason}</span>`}` },
+    { key: 'target', label: 'To', cell: (r) => html`<${Name}>${r.target === 'origin' ? 'original queues' : r.target}<//>` },
+    { key: 'state', label: 'State', cell: (r) => html`<${Badge} kind=${state_kind(r.state)}>${r.state}<//> ${r.reason && html`<span class="quiet name">${visible(r.reason)}</span>`}` },
     { key: 'moved', label: 'Moved', num: true, cell: (r) => html`<${Count} of=${r.moved} />` },
     { key: 'skipped', label: 'Skipped', num: true, title: 'Messages that do not match the filter or have no target', cell: (r) => html`<${Count} of=${r.skipped} />` },
     { key: 'failed', label: 'Refused', num: true, title: 'Messages that the target refused; they stay in the source queue', cell: (r) => html`<span class=${r.failed ? 'bad' : 'zero'}>${count(r.failed)}</span>` },
     { key: 'rate', label: 'Limit /s', num: true, wide: true, cell: (r) => (r.rate === null ? 'no limit' : rate(r.rate)) },
     { key: 'begun', label: 'Started', num: true, cell: (r) => html`<${Countdown} at=${r.started_at} />` },
     { key: 'ended', label: 'Ended', num: true, wide: true, cell: (r) => html`<${Time} at=${r.finished_at} />` },
-    { key: 'cancel', label: '', num: true, cell: (r) => !r.finished_at && html`<button class="small" onClick=${() => cancel(r)}>Cancel …</button>` },
+    { key: 'cancel', label: '', num: true, cell: (r) => !r.finished_at && html`<button class="small" onClick=${() => cancel(r, live)}>Cancel …</button>` },
   ];
   return html`<${Loaded} live=${live} missing="This broker does not support redrives.">${(data) => {
     const list = (data.items ?? data).slice().reverse();   // the API tells the oldest first
-    return list.length === 0 ? html`<${Empty}>There are no running or recent redrives. To move dead letters back, open a dead-letter queue and choose Redrive.<//>`
+    return list.length === 0 ? html`<${Empty}>There are no running or recent redrives. One starts when you retry, move or drop dead letters.<//>`
       : html`<${Rows} label="Redrives" columns=${columns} rows=${list} row_key=${(r) => String(r.id)} />`;
   }}<//>`;
 }

@@ -6,6 +6,7 @@ import { count, many } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
+import { RecentChanges } from './audit.js';
 import { useVhosts } from './exchanges.js';
 import { FLOW_KEYS, FlowFields, flow_text, flow_texts, flow_values } from './flow_fields.js';
 import { Coverage, Skipped } from './rule_coverage.js';
@@ -114,5 +115,6 @@ export function RetryRules({ vhost, list }) {
     <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns} live_out=${list}
       row_key=${(r) => JSON.stringify([r.vhost, r.name])} sort="name"
       empty="There are no retry rules. A rule gives retries or flow settings to all queues whose names match a pattern, without changes to the programs that declare them." />
-    ${!writes && html`<p class="quiet">Changing rules needs the tag policymaker.</p>`}`;
+    ${!writes && html`<p class="quiet">Changing rules needs the tag policymaker.</p>`}
+    <${RecentChanges} kind="retry_rule" vhost=${vhost} />`;
 }

@@ -8,6 +8,7 @@ import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Badge, Empty, Loaded, Name } from '../js/parts.js';
 import { List, Rows } from '../js/table.js';
+import { RecentChanges } from './audit.js';
 import { useVhosts } from './exchanges.js';
 
 const TAGS = [['administrator', 'full access'], ['monitoring', 'can view all connections and the totals of all vhosts; queues need permissions'], ['policymaker', 'can manage policies in the user\'s vhosts'],
@@ -104,5 +105,6 @@ export function Users() {
   return html`
     <${Title} tools=${html`<button onClick=${() => edit(null)}>Add a user …</button>`}>Users<//>
     <${List} what="users" path="users" columns=${columns} row_key=${(u) => u.name} sort="name" live_out=${list}
-      fixed=${{ columns: 'name,tags,password_hash,hashing_algorithm,vhosts' }} empty="There are no users." />`;
+      fixed=${{ columns: 'name,tags,password_hash,hashing_algorithm,vhosts' }} empty="There are no users." />
+    <${RecentChanges} kind="user" title="Recent changes of users" /><${RecentChanges} kind="permission" title="Recent changes of permissions" />`;
 }

@@ -9,6 +9,7 @@ import { scope, useLive } from '../js/live.js';
 import { Badge, Count, Rate } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
+import { RecentChanges } from './audit.js';
 
 const LIMITS = [['max-queues', 'Maximum queues'], ['max-connections', 'Maximum connections']];
 
@@ -69,5 +70,6 @@ export function Vhosts() {
   return html`
     <${Title} tools=${may().administrator && html`<button onClick=${() => edit(null)}>Add a vhost …</button>`}>Vhosts<//>
     <${List} what="vhosts" path="vhosts" columns=${columns} row_key=${(v) => v.name} sort="name" live_out=${list}
-      empty="You have no permissions in any vhost. An administrator can grant them under Users." />`;
+      empty="You have no permissions in any vhost. An administrator can grant them under Users." />
+    <${RecentChanges} kind="vhost" />`;
 }

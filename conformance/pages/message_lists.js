@@ -1,0 +1,201 @@
+// Lists of failed messages, the actions on them, the search and the audit, in the shop of seed.js.
+'use strict';
+const fs = require('fs');
+const amqp = require('amqplib');
+const { all_match, in_shop, lines, looks_right } = require('./questions.js');
+const { until } = require('./seed.js');
+const { equal, expect } = require('./walks.js');
+
+const checks = [];
+const check = (name, run, options = {}) => checks.push({ name, run: ({ browser }) => in_shop(browser, options, run) });
+const button = (within, name) => within.getByRole('button', { name });
+const dialog = (page) => page.locator('dialog').last();
+const counted = (page, text) => page.locator('.counts > b').getByText(text, { exact: true }).waitFor();
+const matched = async (api, filter) => (await api.call('GET', `messages?limit=0&${filter}`)).matched;
+
+async function act(page, verb, summary, n) {
+  await button(page.locator('main'), `${verb} …`).click();
+  await dialog(page).getByText(summary).waitFor();
+  await button(dialog(page), `${verb} ${n} message`).click();
+  await dialog(page).waitFor({ state: 'detached' });
+}
+
+/** Declares `queue` in the vhost of `url`, and fails a message there with `text` for each of the headers in `ways`. */
+async function fail(url, queue, text, ways) {
+  const connection = await amqp.connect(url, { clientProperties: { connection_name: text } });
+  const channel = await connection.createConfirmChannel();
+  await channel.assertQueue('failed');
+  await channel.assertQueue(queue, { arguments: { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'failed', 'x-delayed-retry-min': 3600000, 'x-delivery-limit': 2 } });
+  for (const headers of ways) {
+    channel.sendToQueue(queue, Buffer.from(text), { messageId: text, correlationId: text, headers: { [text]: text } });
+    const message = await until('a message', () => channel.get(queue));
+    channel.publish('amq.retry', String(message.fields.deliveryTag), Buffer.alloc(0), { headers: { 'x-retry-error': text, ...headers } });
+  }
+  await channel.waitForConfirms();
+  await connection.close();
+}
+const DEAD = { 'x-retry-permanent': true };
+
+check('two causes of one queue are redriven, and no more than the dry run has counted', async ({ page, api, broker, show }) => {
+  await show('queues/%2F/payments?tab=dead');
+  await counted(page, '68 dead letters');
+  for (const cause of ['HTTP 503', 'ReadTimeout']) await page.getByLabel(`Select ${cause}`).check();
+  await counted(page, '58 dead letters');
+  await looks_right(page, 'shop-queue-dead');
+  await page.reload();
+  await counted(page, '58 dead letters');
+  await button(page, 'Retry …').click();
+  await dialog(page).getByText('58 dead letters match.').waitFor();
+  await looks_right(page, 'shop-retry');
+  await fail(broker.url, 'payments', 'HTTP 503 from the bank: Service Unavailable (order 9999)', [DEAD]);
+  await until('the late letter', async () => (await matched(api, 'state=dead&error=503')).dead === 41);
+  await button(dialog(page), 'Retry 58 messages').click();
+  await page.getByText('The redrive is complete: 58 dead letters have left failed').waitFor();
+  await counted(page, '1 dead letter');
+  equal(await matched(api, 'state=any&stored_in=payments'), { dead: 0, ready: 58, waiting: 34 }, 'messages in payments');
+  await show('queues/%2F/failed?tab=dead');
+  await counted(page, '16 dead letters');
+});
+
+check('every dead letter is reached, newest first, and a slow redrive is cancelled', async ({ page, api, show }) => {
+  await show('queues/%2F/failed?tab=dead');
+  await counted(page, '73 dead letters');
+  const names = () => lines(page.locator('.found tbody a'));
+  const first = await names();
+  await button(page, 'Next page').click();
+  await until('the second page', async () => (await names()).length === 23);
+  const { items } = await api.call('GET', 'messages?state=dead&limit=500');
+  equal([...first, ...await names()], items.map((m) => m.properties.message_id), 'both pages');
+  equal(first[0], 'stock-3004', 'the first row');
+  await counted(page, '73 dead letters');
+  await button(page, 'Previous page').click();
+  await page.getByRole('link', { name: first[0] }).waitFor();
+
+  await button(page, 'Retry …').click();
+  await dialog(page).getByLabel('Messages per second').fill('0.01');
+  await dialog(page).getByText('At this rate it takes about 2 hours').waitFor();
+  await button(dialog(page), 'Retry 73 messages').click();
+  await button(page.locator('.progress'), 'Cancel').click();
+  await button(dialog(page), 'Cancel the redrive').click();
+  await page.getByText('The redrive was cancelled').waitFor();
+  equal((await api.call('GET', 'redrives')).map((r) => [r.state, r.rate]), [['cancelled', 0.01]], 'the redrives');
+});
+
+check('a filter is kept in the address, and one that is refused offers no action', async ({ page, show }) => {
+  await show('failures');
+  for (const cause of ['SMTP 421', 'KeyError']) await page.getByLabel(`Select ${cause}`).check();
+  await button(page, 'Show their messages').click();
+  await counted(page, '9 messages');
+  await show('failures?tab=messages');
+  await counted(page, '113 messages');
+  await page.getByLabel('Queue', { exact: true }).fill('payments');
+  await page.keyboard.press('Enter');
+  await button(page, 'More filters').click();
+  await page.getByLabel('Error contains').fill('gateway');
+  await page.keyboard.press('Enter');
+  await counted(page, '28 messages');
+  await looks_right(page, 'shop-filter');
+  await page.reload();
+  await counted(page, '28 messages');
+  await button(page, 'Remove the condition Error contains').click();
+  await counted(page, '102 messages');
+  for (const [wrong, reason] of [['eror=503', "'eror' is not a key"], ['age_min=soon', "'age_min' must be"], ['queue=a&queue=b', 'only once']]) {
+    await show(`failures?${wrong}`);
+    await page.getByRole('alert').getByText(reason).waitFor();
+    equal(await page.locator('.list-head button, .found').count(), 0, `actions and rows for ${wrong}`);
+  }
+}, { expect_status: (answer) => answer.status() === 400 });
+
+check('one message, a selection and all vhosts are acted on', async ({ page, api, broker, show }) => {
+  await show('failures?queue=mails');
+  for (const order of [4708, 4709]) await page.getByLabel(`Select mails-${order}`).check();
+  await act(page, 'Dead-letter', '2 match.', 2);
+  await until('the dead letters', async () => (await matched(api, 'queue=mails')).dead === 2);
+  await page.getByRole('link', { name: 'mails-4711' }).click();
+  await button(page.locator('.title'), 'Postpone …').click();
+  await dialog(page).getByLabel('Postpone for').fill('5h');
+  await dialog(page).getByText('No retry comes for at least 5').waitFor();
+  await button(dialog(page), 'Postpone 1 message').click();
+  await page.locator('.timeline').getByText(/in (4 h 5\d min|5 h)/).waitFor();
+  await act(page, 'Drop', 'cannot be brought back', 1);
+  await page.getByText('This message is no longer here').waitFor();
+  equal(await matched(api, 'queue=mails'), { dead: 2, ready: 0, waiting: 3 }, 'what is left of mails');
+
+  await api.call('PUT', 'vhosts/other', {});
+  await api.call('PUT', 'permissions/other/guest', { configure: '.*', write: '.*', read: '.*' });
+  await fail(broker.url.replace('%2F', 'other'), 'payments', 'the gateway is away', [{}]);
+  await show('failures?error=gateway&state=waiting');
+  await counted(page, '11 waiting messages');
+  await act(page, 'Retry', /Vhost \/: 10 match, and 10 are on their last attempt/, 11);
+  equal(await matched(api, 'state=waiting'), { dead: 0, ready: 0, waiting: 27 }, 'what still waits');
+});
+
+check('a search is cancelled by its button and by leaving the page', async ({ page, show }) => {
+  await page.route(/\/api\/messages/, () => {});   // as from a search that takes long
+  for (const leave of [() => button(page, 'Cancel').click(), () => show('queues')]) {
+    await show('');
+    await page.getByLabel('Find a message').fill('4711');
+    await Promise.all([page.waitForRequest(/\/api\/messages/), page.keyboard.press('Enter')]);
+    await Promise.all([page.waitForEvent('requestfailed', (request) => request.url().includes('/api/messages')), leave()]);
+  }
+});
+
+check('the audit is filtered, shows old and new values, and remembers a deleted queue', async ({ page, api, show }) => {
+  for (const length of [5, 7]) await api.call('PUT', 'policies/%2F/cap', { pattern: '^search$', definition: { 'max-length': length } });
+  await api.call('DELETE', 'queues/%2F/search');
+  await show('policies');
+  await page.locator('.changes').getByText('max-length 5 → 7').waitFor();
+  await show('queues/%2F/search');
+  await page.getByText('This queue does not exist').waitFor();
+  await page.locator('.changes').waitFor();
+  all_match(await lines(page.locator('.changes .deed')), [/^guest deleted/, /^deploy purged 12/], 'the changes of the queue');
+  await show('audit');
+  await page.locator('.with-subjects').waitFor();
+  await looks_right(page, 'shop-audit');
+  await page.getByLabel('Action').selectOption('purge');
+  await until('only the purge', async () => await page.locator('.audit > li').count() === 1);
+  await page.getByLabel('User').fill('guest');
+  await page.keyboard.press('Enter');
+  await page.getByText('No entry matches').waitFor();
+}, { expect_status: (answer) => answer.status() === 404 && answer.url().includes('/search') });
+
+const ODD_TEXTS = ['<script>globalThis.hit=1</script><img src=x onerror=globalThis.hit=1>', "=cmd|' /C calc'!A0", '\x1b[31mred\x1b[0m\x07\u009b', 'abc\u202egnp.exe'];
+
+check('odd texts stay text in every view and export', async ({ page, api, broker, show }) => {
+  for (const text of ODD_TEXTS) await fail(broker.url, text, text, [{}, DEAD]);
+  await until('the dead letters', async () => (await matched(api, 'state=dead')).dead === 73 + ODD_TEXTS.length);
+  async function stays_text(where, wanted) {
+    await page.locator(where).getByText(wanted).first().waitFor();
+    const found = await page.evaluate(() => [globalThis.hit, document.querySelector('img'), /(?![\t\n])[\p{Cc}\u202a-\u202e]/u.exec(document.body.innerText)?.[0]]);
+    equal(found, [null, null, null], `a script, an image or a control character in ${where}`);
+  }
+  for (const text of ODD_TEXTS) {
+    const shown = text.replace(/[\p{Cc}\u202e]/gu, (c) => '\\u' + c.charCodeAt(0).toString(16).padStart(4, '0'));
+    await api.call('PUT', `queues/%2F/${encodeURIComponent(text)}/pause`, { note: 'odd' });
+    await show(`audit?name=${encodeURIComponent(text)}`);
+    await stays_text('.audit', shown);
+    await show('failures');
+    await stays_text('.causes', shown);
+    await show(`failures?queue=${encodeURIComponent(text)}&vhost=%2F`);
+    await stays_text('.found', shown);
+    await page.locator('.found tbody a').first().click();
+    await stays_text('.timeline', shown);
+  }
+  await looks_right(page, 'shop-odd-message');
+
+  await show('failures?state=dead');
+  const exported = {};
+  for (const format of ['csv', 'jsonl']) {
+    await button(page, 'Export …').click();
+    await dialog(page).getByText('77 messages match').waitFor();
+    await dialog(page).getByLabel('Format').selectOption(format);
+    const [download] = await Promise.all([page.waitForEvent('download'), button(dialog(page), 'Export').click()]);
+    exported[format] = fs.readFileSync(await download.path(), 'utf8');
+  }
+  const payloads = exported.jsonl.trim().split('\n').map((line) => JSON.parse(line).payload);
+  equal([payloads.length, payloads.filter((payload) => ODD_TEXTS.includes(payload)).length], [77, ODD_TEXTS.length], 'JSON lines, and those with odd texts');
+  equal(exported.csv.split('\r\n').length, 1 + 77 + 1, 'rows of the CSV file');
+  expect(exported.csv.includes(`"'=cmd`) && !/(^|,)"?=/m.test(exported.csv), 'a cell starts a formula');
+});
+
+module.exports = { checks };

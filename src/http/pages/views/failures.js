@@ -1,0 +1,51 @@
+// The failures of all queues: their causes, their messages, and the redrives that bring them back. A search ends here too.
+import { path, query } from '../js/api.js';
+import { count, many } from '../js/format.js';
+import { Title } from '../js/layout.js';
+import { html } from '../js/lib.js';
+import { scope, useLive } from '../js/live.js';
+import { Empty, Loaded, Name, QueueLink, Tabs } from '../js/parts.js';
+import { link, route } from '../js/route.js';
+import { useStore } from '../js/use.js';
+import { Causes, causes_path } from './causes.js';
+import { filter_of } from './message_filter.js';
+import { MessageList } from './message_list.js';
+import { Redrives } from './redrive.js';
+
+const NO_FAILURES = 'No message waits for a retry, and no dead letters are stored.';
+
+/** Dead letters that no queue took have no cause to be counted by. */
+function Dropped({ vhost }) {
+  const { data } = useLive(query(vhost ? path`queues/${vhost}` : 'queues',
+    { page: 1, page_size: 5, sort: 'message_stats.dropped', sort_reverse: true, columns: 'name,vhost,retry_stats.dropped' }), { every: false });
+  const queues = (data?.items ?? []).map((q) => ({ ...q, n: Object.values(q.retry_stats?.dropped ?? {}).reduce((a, b) => a + b, 0) })).filter((q) => q.n > 0);
+  return queues.length > 0 && html`<p class="caution">Since the broker started, dead letters were dropped because no queue took them:
+    ${queues.map((q, i) => html`${i > 0 ? ',' : ''} ${count(q.n)} of <${QueueLink} vhost=${q.vhost} name=${q.name} tab="dead" />`)}.</p>`;
+}
+
+function AllCauses({ vhost }) {
+  const live = useLive(causes_path(vhost));
+  return html`
+    <${Loaded} live=${live}>${({ causes, waiting, dead }) => (causes.length === 0 ? html`<${Empty}>${NO_FAILURES}<//>` : html`
+      <p class="lead"><a href=${link(['failures'], { state: 'waiting' })}>${many(waiting, 'message waits', 'messages wait')}</a> for a retry,
+        and <a href=${link(['failures'], { state: 'dead' })}>${many(dead, 'is dead', 'are dead')}</a>. Choose a cause to act on its messages.</p>
+      <${Causes} rows=${causes} />`)}<//>
+    <${Dropped} vhost=${vhost} />`;
+}
+
+export function Failures() {
+  const { search } = useStore(route);
+  const chosen = useStore(scope);
+  const vhost = String(search.vhost || chosen);
+  const filter = filter_of(search);
+  const tab = search.tab === 'redrives' ? 'redrives' : search.tab === 'messages' || Object.keys(filter).length > 0 ? 'messages' : '';
+  const is_search = filter.state === 'any';
+  const note = vhost && tab !== 'redrives' && html`
+    ${filter.queue && html`of <${QueueLink} vhost=${vhost} name=${String(filter.queue)} /> `}in vhost <${Name}>${vhost}<//>`;
+  return html`
+    <${Title} note=${note}>${is_search ? 'Search' : 'Failures'}<//>
+    ${!is_search && html`<${Tabs} tabs=${[['', 'Causes'], ['messages', 'Messages'], ['redrives', 'Redrives']]} now=${tab} at=${(key) => link(['failures'], { tab: key })} />`}
+    ${tab === '' && html`<${AllCauses} vhost=${vhost} />`}
+    ${tab === 'messages' && html`<${MessageList} vhost=${vhost} with_causes=${!is_search && Boolean(filter.cause || filter.queue || filter.stored_in)} empty=${NO_FAILURES} />`}
+    ${tab === 'redrives' && html`<${Redrives} />`}`;
+}

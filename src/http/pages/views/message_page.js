@@ -1,0 +1,83 @@
+// One message at its own address: where it is, why it failed, what was tried, and what it says.
+import { count, duration, many, visible } from '../js/format.js';
+import { Title, search_link } from '../js/layout.js';
+import { html, useState } from '../js/lib.js';
+import { useLive } from '../js/live.js';
+import { Ago, Countdown, Empty, ExchangeLink, Facts, Loaded, Name, Panel, QueueLink, Time } from '../js/parts.js';
+import { link, route } from '../js/route.js';
+import { ActionsOn, messages_path } from './message_actions.js';
+import { REASONS } from './message_filter.js';
+import { ONCE, State, error_line, message_name } from './message_list.js';
+import { Details } from './message.js';
+import { RedriveProgress } from './redrive.js';
+
+const PAYLOAD_BYTES = 100000;
+
+const RETURNS = {
+  reject: 'was rejected', nack: 'was rejected with a nack', retry: 'failed, and the consumer asked for a retry',
+  permanent: 'failed, and the consumer gave up for good', channel_closed: 'ended when the consumer\'s channel closed',
+  timeout: 'was not acknowledged in time', recover: 'was given back with basic.recover',
+};
+
+const Step = ({ at, kind = '', children }) => html`<li class=${kind}><span class="when">${at ? html`<${Time} at=${at} />` : ''}</span><div>${children}</div></li>`;
+
+function History({ m }) {
+  const missing = (m.attempts[0]?.attempt ?? m.attempt + 1) - 1;
+  const began = m.attempts[0]?.time ?? m.failed_at ?? Infinity;
+  return html`
+    <ol class="timeline">
+      ${m.state !== 'dead' && m.published_at <= began && html`<${Step} at=${m.published_at}><b>Arrived</b> in <${Name}>${m.queue}<//><//>`}
+      ${missing > 0 && html`<${Step}><span class="quiet">${many(missing, 'earlier attempt is', 'earlier attempts are')} not on record.</span><//>`}
+      ${m.attempts.map((a, i) => html`
+        <${Step} key=${i} at=${a.time} kind="attempt">
+          <b>Attempt ${count(a.attempt)}</b> ${RETURNS[a.kind] ?? a.kind}
+          ${a.error && html`<div class="error-line name">${visible(a.error)}</div>`}
+          <div class="below"><${Name}>${a.consumer || 'unknown consumer'}<//>${i > 0 && ` · ${duration(Math.max(0, a.time - m.attempts[i - 1].time))} later`}</div>
+        <//>`)}
+      ${m.state === 'dead' && html`<${Step} at=${m.failed_at} kind="dead"><b>Dead-lettered</b> to <${Name}>${m.stored_in}<//>: ${REASONS[m.reason] ?? visible(m.reason)}<//>`}
+      ${m.state === 'waiting' && (m.halted ? html`<${Step} kind="next"><b>Halted</b>: it is never due, and its group waits behind it.<//>`
+        : html`<${Step} at=${m.due_at} kind="next"><b>Attempt ${count(m.attempt + 1)}</b> is due <${Countdown} at=${m.due_at} />${m.last_attempt && ', and is the last'}<//>`)}
+      ${m.state === 'ready' && html`<${Step} kind="next"><b>Ready</b> for a consumer<//>`}
+      ${m.state === 'unacked' && html`<${Step} kind="next"><b>Delivered</b>, and not yet acknowledged<//>`}
+      ${m.state === 'moving' && html`<${Step} kind="next"><b>On its way</b> to another queue<//>`}
+    </ol>`;
+}
+
+function Found({ m }) {
+  const tab = { waiting: 'waiting', dead: 'dead' }[m.state];
+  const related = m.properties?.correlation_id;
+  return html`
+    ${m.cause && html`<${Panel} title="Last error" tools=${m.cause_id && html`<a href=${link(['failures'], { cause: m.cause_id, vhost: m.vhost })}>All messages with this cause</a>`}>
+      <p class="exception name ${m.last_error ? '' : 'quiet'}">${visible(error_line(m))}</p>
+      ${m.last_error && m.last_error.trim() !== error_line(m).trim() && html`<pre class="trace">${visible(m.last_error)}</pre>`}<//>`}
+    <div class="message-page">
+      <${Panel} title="History"><${History} m=${m} /><//>
+      <div>
+        <${Panel} title="Where it is"><${Facts} of=${[
+          [m.state === 'dead' ? 'Died in' : 'Queue', html`<${QueueLink} vhost=${m.vhost} name=${m.queue} tab=${tab} />`],
+          ['Stored in', m.stored_in !== m.queue && html`<${QueueLink} vhost=${m.vhost} name=${m.stored_in} tab=${tab} />`],
+          ['Vhost', html`<${Name}>${m.vhost}<//>`],
+          ['Exchange', html`<${ExchangeLink} vhost=${m.vhost} name=${m.exchange} />`],
+          ['Routing key', html`<${Name}>${m.routing_key}<//>`],
+          ['Same correlation id', related ? html`<${Name} to=${link(['failures'], { correlation_id: related, state: 'any' })}>${related}<//>` : null],
+        ]} /><//>
+        <${Panel} title="Content"><${Details} m=${m} with_error=${false} /><//>
+      </div>
+    </div>`;
+}
+
+export function MessagePage({ of: [vhost, id] }) {
+  const live = useLive(messages_path(vhost, { id, limit: 1, payload_bytes: PAYLOAD_BYTES }), ONCE);
+  const [redrives, set_redrives] = useState([]);
+  const m = live.data?.items[0];
+  const { find } = route.read().search;
+  const changed = (started = []) => { set_redrives([...redrives, ...started]); live.again(); };
+  return html`
+    <${Title} note=${m && html`<${State} m=${m} /> in <${Name}>${m.queue}<//>${m.failed_at && html`, failed <${Ago} at=${m.failed_at} />`}`}
+      tools=${m && html`<${ActionsOn} messages=${[m]} what="this message" changed=${changed} />`}>
+      <${Name}>${m ? message_name(m) : 'Message'}<//><//>
+    <${RedriveProgress} ids=${redrives} ended=${changed} />
+    <${Loaded} live=${live}>${({ problems }) => (m ? html`<${Found} m=${m} />` : html`
+      <${Empty}>${problems.length ? visible(problems.join('; ')) : 'This message is no longer here. It was acknowledged, dropped or moved to another queue.'}
+        ${find && html` <a href=${search_link(find)}>Search for <${Name}>${String(find)}<//></a>`}<//>`)}<//>`;
+}
