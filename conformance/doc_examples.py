@@ -138,10 +138,12 @@ def waiting_messages_over_http(s: Session) -> None:
 
 def finding_out_why_messages_fail(s: Session) -> None:
     s.orders_with_waiting_messages()
-    s.fail("orders", "d", {"x-retry-permanent": True, "x-retry-error": "bad checksum"})
+    s.fail("orders", "order 4711", {"x-retry-permanent": True, "x-retry-error": "bad checksum"})
     until(lambda: s.api("queues/%2F/orders")["retry_stats"]["dead_lettered"], "the dead letter is counted")
-    for command, part in zip(example("diagnosis").splitlines(), ("rejected", "read timeout", "bad checksum"),
-                             strict=True):
+    page = ("docs/on-call.md",)
+    commands = example("diagnosis", page).splitlines() + example("finding", page).splitlines()
+    parts = ("bad checksum", "read timeout", "bad checksum", "failed-messages")
+    for command, part in zip(commands, parts, strict=True):
         check(part in s.shell(command), f"{command} does not show {part!r}")
     s.expect("failed-messages", messages_ready=1)
 

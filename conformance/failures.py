@@ -205,7 +205,8 @@ def test_an_export_has_every_match_and_no_formula(broker):
     shop.channel.basic_publish("", "pay", bytes([255]) * (3 << 20))
     shop.channel.tx_commit()
     until(lambda: shop.ready("failed") == 2500, "the dead letters did not arrive")
-    lines = [json.loads(line) for line in broker.request("GET", "/api/messages?state=any&format=jsonl", None).raw.splitlines()]
+    export = broker.request("GET", "/api/messages?state=any&format=jsonl", None).raw
+    lines = [json.loads(line) for line in export.splitlines()]
     assert len({line["id"] for line in lines}) == len(lines) == 2506
     assert [len(line["payload"]) for line in lines if line["state"] == "ready"] == [4 << 20]
     rows = list(csv.DictReader(io.StringIO(broker.request("GET", "/api/messages?format=csv", None).text, newline="")))

@@ -33,7 +33,7 @@ pytestmark = pytest.mark.clients
 
 PAGES = {
     Path(name).name: Path(ROOT, "docs", name + ".md").read_text()
-    for name in ("install", "sizing", "security", "operations", "monitoring", "troubleshooting", "clustering",
+    for name in ("install", "sizing", "security", "operations", "monitoring", "on-call", "troubleshooting", "clustering",
                  "reference/settings", "reference/command-line", "reference/http-api", "reference/metrics",
                  "reference/definitions", "reference/compatibility")
 }
@@ -41,8 +41,8 @@ RULES = Path(ROOT, "config", "prometheus-alerts.yml").read_text()
 RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_text()
 # http_tools.py runs the curl lines of http-api.md, and cluster_docs.py the examples of clustering.md.
 # tests/crash/quorum_priorities.py runs the one in compatibility.md.
-PAGES_WITH_EXAMPLES = ("settings", "security", "command-line", "monitoring", "operations", "troubleshooting",
-                       "definitions")
+PAGES_WITH_EXAMPLES = ("settings", "security", "command-line", "monitoring", "operations", "on-call",
+                       "troubleshooting", "definitions")
 # Names that the programs do not print in the state that Site creates, or that belong to other software.
 OTHER_NAMES = {
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
@@ -283,7 +283,7 @@ def settings_and_fields_exist(site: Site) -> None:
     until(lambda: "idle_since" in site.get("/api/queues")[1], "a queue is idle")
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
                  "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics",
-                 "/api/queues/%2F/grouped/flow"):
+                 "/api/queues/%2F/grouped/flow", "/api/failures", "/api/messages", "/api/attention"):
         output += site.get(path)[1]
     words = {word for piece in CODE for word in re.findall(r"^[a-z]+(?:_[a-z0-9]+)+(?=$|[ .=])", piece)}
     metrics = {word for word in words if word.startswith("tarrymq_")}

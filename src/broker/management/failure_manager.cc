@@ -125,7 +125,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     round->queues = std::move(queues);
     round->ask = [this](const Handle& queue, auto done) {
       if (outcome_.at_ms == 0) set_limit_in_time();
-      queue->search({.filter = order_.filter}, std::move(done));
+      queue->search({.filter = order_.filter, .counts_last_attempts = true}, std::move(done));
     };
     round->take = [this](const Handle& queue, const SearchResult& found) { plan(queue, found); };
     round->done = [self = shared_from_this()] {

@@ -83,11 +83,17 @@ FieldTable to_table(const RedriveInfo& info, QueueId queue,
       more.entries.emplace_back(key, FieldValue::text(std::move(value)));
     }
   }
-  if (!more.entries.empty()) t.set("filter", FieldValue::table(std::move(more)));
+  std::string reason = info.reason;
+  if (!more.entries.empty() && info.state == kRunning) {
+    t.set("filter", FieldValue::table(std::move(more)));
+  } else if (!more.entries.empty()) {
+    // An older release would refuse to start for as long as the redrive is listed.
+    reason += "; the filter had more conditions, which are in the audit record";
+  }
   t.set("reset_budget", FieldValue::boolean(request.reset_budget));
   if (plan) t.set("plan", FieldValue::text(plan->text()));
   t.set("state", FieldValue::text(info.state));
-  t.set("reason", FieldValue::text(info.reason));
+  t.set("reason", FieldValue::text(std::move(reason)));
   number("started_ms", info.started_ms);
   number("finished_ms", info.finished_ms);
   number("matched", info.matched);

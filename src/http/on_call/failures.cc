@@ -49,6 +49,11 @@ BodyWriter causes_writer(std::vector<CauseRow> rows, TimeOfDay day) {
 void list_causes(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const auto vhost = listed_vhost(context, *request, request->caller.administrator());
   if (!vhost) return responder.send(vhost.error());
+  for (const auto& [key, value] : request->query) {
+    if (key == "queue" || key == "stored_in") continue;
+    return responder.send(Response::bad_request(
+        "'" + key + "' is not a parameter of this route; valid ones: queue, stored_in"));
+  }
   const std::string* stored_in = request->query_value("stored_in");
   context.broker.failures->causes(
       login_of(*request), *vhost, stored_in ? *stored_in : "",
@@ -69,6 +74,8 @@ std::string matches_text(const MatchCounts& matched) {
   if (matched.waiting + matched.dead == 0) return "No message matches.";
   if (matched.waiting == 0)
     return counted(matched.dead, "dead letter matches.", "dead letters match.");
+  if (matched.dead + matched.last_attempt == 0)
+    return counted(matched.waiting, "waiting message matches.", "waiting messages match.");
   const std::string text =
       matched.dead == 0
           ? counted(matched.waiting, "matches", "match")

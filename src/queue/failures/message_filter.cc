@@ -12,7 +12,7 @@
 namespace tarry {
 namespace {
 
-constexpr size_t kTermsMax = 1100, kTermBytesMax = 4096;
+constexpr size_t kTermsMax = 1100, kFilterIdsMax = 1000, kTermBytesMax = 4096;
 
 struct TextKey {
   std::string_view name;
@@ -125,6 +125,7 @@ std::string set_term(MessageFilter& filter, const std::string& name, const std::
   if (name != "id") return unknown_key();
   const auto id = MessageId::parse(value);
   if (!id) return "must be the id of a message, as a list of messages shows it";
+  if (filter.ids.size() == kFilterIdsMax) return "may be given at most 1000 times";
   filter.ids.insert(std::ranges::upper_bound(filter.ids, *id), *id);
   return {};
 }
@@ -145,7 +146,7 @@ bool MessageFilter::allows(MessageState state) const {
 
 Result<MessageFilter, std::string> MessageFilter::parse(const FilterTerms& terms, TimeOfDay day,
                                                         uint64_t now_ms) {
-  if (terms.size() > kTermsMax) return std::string("a filter may have at most 1000 ids or causes");
+  if (terms.size() > kTermsMax) return std::string("it has too many values");
   MessageFilter filter;
   for (const auto& [name, value] : terms) {
     if (const std::string wrong = set_term(filter, name, value, day, now_ms); !wrong.empty())

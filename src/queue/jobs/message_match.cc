@@ -127,6 +127,11 @@ bool entry_matches(const MessageFilter& filter, const DueEntry& entry) {
          is_within(filter, entry.counter, delay_start_ms(entry));
 }
 
+bool has_entry_conditions(const MessageFilter& filter) {
+  return has_bounds(filter) || filter.halted.has_value() || filter.due_before_ms ||
+         filter.due_after_ms;
+}
+
 bool id_matches(const MessageFilter& filter, QueueId queue, uint8_t lane,
                 const Position& position) {
   return filter.ids.empty() ||

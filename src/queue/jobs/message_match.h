@@ -12,6 +12,7 @@ namespace tarry {
 
 /// Checks the conditions on the counter and the times of a waiting message.
 bool entry_matches(const MessageFilter& filter, const DueEntry& entry);
+bool has_entry_conditions(const MessageFilter& filter);
 bool id_matches(const MessageFilter& filter, QueueId queue, uint8_t lane, const Position& position);
 /// Checks all conditions other than the id, and for a waiting message those of entry_matches().
 bool facts_match(const MessageFilter& filter, const QueueContext& queue, MessageFacts& facts);

@@ -59,6 +59,11 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
         if (sieve_->has_moved()) note_progress();
         return false;
       }
+      counts_entries_ =
+          query_.counts && (query_.counts_last_attempts || has_entry_conditions(query_.filter));
+      if (query_.counts && !counts_entries_)
+        result_.counts.waiting =
+            sieve_ ? sieve_->left() : parts_.waiting.companion()->histogram().count();
       // The next step comes only when no other job holds a scan.
       stage_ = Stage::scan;
       again();
@@ -155,24 +160,26 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     return true;
   }
 
-  bool has_seen_enough() const {
+  /// Returns true if no entry from this due time on is needed.
+  bool ends_before(uint64_t due_ms) const {
     if (sieve_ && sieve_->left() == 0) return true;
-    if (next_ < found_.size()) return false;
-    return ended_ || (!query_.counts && is_full() && page_.rbegin()->first.time_ms < from_.due_ms);
+    return !counts_entries_ && is_full() &&
+           (page_.empty() || page_.rbegin()->first < MessageKey{MessageState::waiting, due_ms, {}});
   }
 
   bool scan_waiting() {
     if (scanning_) return false;
-    for (; next_ < found_.size(); ++next_) {
+    for (; next_ < found_.size() && !ends_before(found_[next_].entry.due_ms); ++next_) {
       if (!parts_.work.may_step() || see(found_[next_]) == Fetch::pending) return false;
       note_progress();
     }
-    if (has_seen_enough()) {
+    if (ended_ || next_ < found_.size() || ends_before(from_.due_ms)) {
       stage_ = Stage::read;
       return true;
     }
     scanning_ = true;
-    const size_t count = query_.counts || sieve_ ? kSearchScanCount : query_.limit + 2;
+    const bool all_match = matcher_.entry_decides() && !has_entry_conditions(query_.filter);
+    const size_t count = all_match && !counts_entries_ ? query_.limit + 2 : kSearchScanCount;
     parts_.waiting.companion()->scan(
         from_, 0, count, [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
           if (!alive.expired()) take_scan(std::move(found), whole);
@@ -205,8 +212,10 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
                                   : Fetch::none;
       if (fetch != Fetch::ok) return fetch;
     }
-    ++result_.counts.waiting;
-    result_.counts.last_attempt += is_last_attempt(entry) ? 1 : 0;
+    if (counts_entries_) {
+      ++result_.counts.waiting;
+      result_.counts.last_attempt += is_last_attempt(entry) ? 1 : 0;
+    }
     keep(key, entry);
     return Fetch::ok;
   }
@@ -283,6 +292,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   DueKey from_;
   std::vector<DueFound> found_;
   size_t next_ = 0;
+  bool counts_entries_ = false;  // Otherwise the sieve or the companion knows the count.
   bool scanning_ = false, ended_ = false;
 };
 

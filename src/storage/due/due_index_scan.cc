@@ -11,7 +11,7 @@
 namespace tarry {
 namespace {
 
-bool by_key(const DueItem& a, const DueItem& b) { return a.key() < b.key(); }
+constexpr auto by_key = [](const DueItem& a, const DueItem& b) { return a.key() < b.key(); };
 
 std::vector<DueFound> found_in(const std::vector<DueItem>& items, size_t skip, size_t count) {
   std::vector<DueFound> found;
