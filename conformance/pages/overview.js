@@ -102,6 +102,7 @@ check('each finding leads to where one acts', async (world) => {
     const [way, search] = new URL(page.url()).hash.split('?');
     const { cause, queue, vhost } = Object.fromEntries(new URLSearchParams(search));
     equal([way, cause, queue, vhost], ['#/failures', causes.find((row) => row.cause === text).id, 'payments', '/'], text);
+    await page.locator('main').getByText(text).first().waitFor();
     await visit(page, world.base, '');
   }
   await page.locator('.finding', { hasText: 'Paused' }).click();
