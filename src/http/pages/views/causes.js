@@ -45,7 +45,7 @@ export function Causes({ rows, filter: given }) {
   const all = by_cause(rows, states);
   const chosen = [filter.cause ?? []].flat();
   const is_chosen = (c) => chosen.includes(c.id) || chosen.includes(c.cause);
-  const only_chosen = most === null && chosen.length > 0;
+  const only_chosen = most === null && all.some(is_chosen);
   const causes = all.filter((c, i) => is_chosen(c) || (!only_chosen && i < (most ?? CAUSES_SHOWN)));
   if (causes.length === 0) return null;
   const largest = causes[0].waiting + causes[0].dead;

@@ -1,6 +1,6 @@
 // The one list of messages, for the failures, a search and the tabs of a queue: causes, filter, counts, actions and pages.
 import { count, many, value_text, visible } from '../js/format.js';
-import { html, useEffect, useState } from '../js/lib.js';
+import { html, useEffect, useRef, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Ago, Countdown, Empty, Name, Problem, Time } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
@@ -91,7 +91,10 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   const any = matched && matched.waiting + matched.dead + matched.ready > 0;
   const selection = (data?.items ?? []).filter((m) => picked.has(m.id));
   const is_filtered = Object.keys(own).length > 0;
-  const names = Object.fromEntries([...(causes.data?.causes ?? []).map((c) => [c.id, c.cause]), ...(data?.items ?? []).map((m) => [m.cause_id, m.cause])]);
+  const names = useRef(Object.create(null)).current;   // of the chosen causes, also after their last message is gone
+  for (const id of [own.cause ?? []].flat()) {
+    names[id] ??= causes.data?.causes.find((c) => c.id === id)?.cause ?? data?.items.find((m) => m.cause_id === id)?.cause;
+  }
   const progress = html`<${RedriveProgress} ids=${redrives} ended=${after_action} />`;
   const is_past_end = matched && search.cursor && data.items.length === 0 && !data.next;
   useEffect(() => { if (is_past_end) change({}); }, [is_past_end]);

@@ -47,6 +47,7 @@ function Now({ q, live, range, vhost, name }) {
     <//>
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what])} />
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} />
+    <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
     ${q.messages_delayed > 0 && html`<${Due} vhost=${vhost} name=${name} />`}
     <div class="columns">
       <${Panel} title="Details">
@@ -142,5 +143,5 @@ export function Queue({ of: [vhost, name] }) {
       ${tab === 'bindings' && html`<div class="toolbar"><button onClick=${bind}>Bind to an exchange …</button></div>
         <${Bindings} live=${bindings} vhost=${vhost} end="source" none="Only the default exchange routes to this queue." />`}`)}
     <//>
-    ${(q ? tab === '' : live.error) && html`<${RecentChanges} kind="queue" vhost=${vhost} name=${name} />`}`;
+    ${(q ? q.internal : live.error) && html`<${RecentChanges} kind="queue" vhost=${vhost} name=${name} />`}`;
 }

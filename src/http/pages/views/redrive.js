@@ -121,7 +121,7 @@ export function Redrives() {
   ];
   return html`<${Loaded} live=${live} missing="This broker does not support redrives.">${(data) => {
     const list = (data.items ?? data).slice().reverse();   // the API tells the oldest first
-    return list.length === 0 ? html`<${Empty}>There are no running or recent redrives. One starts when you retry, move or drop dead letters.<//>`
+    return list.length === 0 ? html`<${Empty}>There are no running or recent redrives. One starts when you retry or move dead letters.<//>`
       : html`<${Rows} label="Redrives" columns=${columns} rows=${list} row_key=${(r) => String(r.id)} />`;
   }}<//>`;
 }
