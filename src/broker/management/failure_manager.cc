@@ -239,12 +239,12 @@ class FailureManager final : public FailureOperations {
   FailureManager(Core& core, RetryOperations& retries) : core_(core), retries_(retries) {}
 
   void causes(const Login& login, std::string vhost, std::string stored_in,
-              Answer<std::vector<CauseRow>> answer) override {
+              Answer<CauseList> answer) override {
     MessageFilter failed{.states = {MessageState::waiting, MessageState::dead}};
     if (!stored_in.empty()) failed.stored_in = stored_in;
     struct Sum {
       std::map<std::tuple<std::string, std::string, std::string>, CauseRow> rows;
-      std::optional<PeerError> error;
+      std::vector<std::string> problems;
     };
     const auto sum = std::make_shared<Sum>();
     const auto round = std::make_shared<QueueRound<CauseCensus>>();
@@ -252,19 +252,18 @@ class FailureManager final : public FailureOperations {
     round->at_once = 16;
     round->ask = [](const Handle& queue, auto done) { queue->count_causes(std::move(done)); };
     round->take = [sum](const Handle& queue, const CauseCensus& census) {
-      if (has_failed(*queue, census.error)) sum->error = census.error;
+      if (has_failed(*queue, census.error)) add_problem(sum->problems, census.error->text);
       const QueueIdentity& holder = queue->identity;
       for (const CauseCount& count : census.counts)
         add_to_row(sum->rows[{holder.vhost, count.queue, count.id}], holder, count);
     };
     round->done = [sum, answer = std::move(answer)] {
-      if (sum->error) return answer(*sum->error);
       std::vector<CauseRow> rows;
       rows.reserve(sum->rows.size());
       for (auto& [key, row] : sum->rows) rows.push_back(std::move(row));
       std::ranges::stable_sort(rows, std::greater<>(),
                                [](const CauseRow& row) { return row.waiting + row.dead; });
-      answer(std::move(rows));
+      answer(CauseList{std::move(rows), std::move(sum->problems)});
     };
     round->start(core_);
   }

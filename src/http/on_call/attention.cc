@@ -12,8 +12,6 @@
 namespace tarry::http {
 namespace {
 
-using CauseResult = Result<std::vector<CauseRow>, PeerError>;
-
 constexpr size_t kConcernsMax = 100;
 /// A failure or a death is recent for this long.
 constexpr uint64_t kRecentFailureMs = 15 * 60'000;
@@ -90,14 +88,12 @@ class Attention {
         now_ms_(context.broker.node->now().floor_ms()) {}
 
   /// `causes` must outlive this object.
-  Json survey(const std::string& vhost, const CauseResult& causes) {
+  Json survey(const std::string& vhost, const CauseList& causes) {
     add_alarms(context_.broker.node->status());
     if (context_.cluster != nullptr) add_cluster(context_.cluster->status());
-    if (causes) {
-      for (const CauseRow& row : *causes) count_cause(row);
-    } else {  // A bad disk is the worst moment to withhold the rest.
-      add({ConcernKind::alarm, true, "Failed messages cannot be counted: " + causes.error().text});
-    }
+    for (const CauseRow& row : causes.rows) count_cause(row);
+    for (const std::string& problem : causes.problems)
+      add({ConcernKind::alarm, true, "Failed messages cannot be counted: " + problem});
     context_.broker.queues->each({vhost, caller_.user}, [this](const QueueSummary& queue) {
       if (!queue.internal) add_queue(queue);
     });
@@ -303,8 +299,10 @@ class Attention {
 void get_attention(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const auto vhost = listed_vhost(context, *request, request->caller.monitoring());
   if (!vhost) return responder.send(vhost.error());
-  const auto answer = [&context, request, responder, vhost = *vhost](CauseResult result) {
-    responder.send_later([&context, request, vhost, causes = std::move(result)] {
+  const auto answer = [&context, request, responder,
+                       vhost = *vhost](Result<CauseList, PeerError> result) {
+    if (!result) return responder.send(error_response(result.error()));
+    responder.send_later([&context, request, vhost, causes = std::move(*result)] {
       return Response::json(Attention(context, *request).survey(vhost, causes));
     });
   };

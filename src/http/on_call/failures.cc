@@ -29,19 +29,22 @@ Json cause_json(const CauseRow& row, TimeOfDay day) {
           {"last_dead_at", instant(row.last_dead_ms)}};
 }
 
-BodyWriter causes_writer(std::vector<CauseRow> rows, TimeOfDay day) {
+BodyWriter causes_writer(const std::shared_ptr<const CauseList>& list, TimeOfDay day) {
   constexpr size_t kCausesPerSlice = 256;
-  return [rows = std::make_shared<std::vector<CauseRow>>(std::move(rows)), day, next = size_t{0},
-          waiting = uint64_t{0}, dead = uint64_t{0}](std::string& text) mutable {
+  return [list, day, next = size_t{0}, waiting = uint64_t{0},
+          dead = uint64_t{0}](std::string& text) mutable {
     if (next == 0) text += R"({"causes":[)";
-    for (const size_t end = std::min(next + kCausesPerSlice, rows->size()); next < end; ++next) {
-      const CauseRow& row = (*rows)[next];
+    for (const size_t end = std::min(next + kCausesPerSlice, list->rows.size()); next < end;
+         ++next) {
+      const CauseRow& row = list->rows[next];
       text += (next > 0 ? "," : "") + json_text(cause_json(row, day));
       waiting += row.waiting;
       dead += row.dead;
     }
-    if (next < rows->size()) return true;
-    text += "]," + json_text({{"waiting", waiting}, {"dead", dead}}).substr(1);
+    if (next < list->rows.size()) return true;
+    text +=
+        "]," +
+        json_text({{"waiting", waiting}, {"dead", dead}, {"problems", list->problems}}).substr(1);
     return false;
   };
 }
@@ -58,13 +61,14 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
   context.broker.failures->causes(
       login_of(*request), *vhost, stored_in ? *stored_in : "",
       [request, responder,
-       day = context.broker.node->time_of_day()](Result<std::vector<CauseRow>, PeerError> result) {
+       day = context.broker.node->time_of_day()](Result<CauseList, PeerError> result) {
         if (!result) return responder.send(error_response(result.error()));
-        responder.go_on_later([request, responder, day, rows = std::move(*result)]() mutable {
-          if (const std::string* queue = request->query_value("queue"))
-            std::erase_if(rows, [&](const CauseRow& row) { return row.queue != *queue; });
-          send_in_pieces(responder, {}, causes_writer(std::move(rows), day));
-        });
+        responder.go_on_later(
+            [request, responder, day, list = std::make_shared<CauseList>(std::move(*result))] {
+              if (const std::string* queue = request->query_value("queue"))
+                std::erase_if(list->rows, [&](const CauseRow& row) { return row.queue != *queue; });
+              send_in_pieces(responder, {}, causes_writer(list, day));
+            });
       });
 }
 

@@ -122,7 +122,7 @@ TEST_F(Attention, WhatExpiresInAWaitQueueNeedsNoAction) {
 }
 
 TEST_F(Attention, TheRestIsListedIfFailuresCannotBeCounted) {
-  broker.cause_error = PeerError::precondition_failed("a file cannot be read");
+  broker.cause_problems = {"a file cannot be read"};
   queue("held", {{Figure::paused, 1}});
   EXPECT_THAT(said(), ElementsAre("action alarm", "notice paused held"));
   EXPECT_EQ(items()[0]["text"], "Failed messages cannot be counted: a file cannot be read");

@@ -36,7 +36,7 @@ struct FakeState {
   std::vector<VhostInfo> vhost_list{{.name = "/"}, {.name = "tenant"}};
   std::vector<QueueInfo> queue_list;
   std::vector<CauseRow> cause_list;
-  std::optional<PeerError> cause_error;
+  std::vector<std::string> cause_problems;
   std::vector<BindingInfo> binding_list;
   std::vector<PolicyInfo> policy_list;
   std::vector<std::shared_ptr<const ConnectionFigures>> connection_list;
@@ -415,10 +415,8 @@ struct FakeRetryOperations : RetryOperations, virtual FakeState {
 };
 
 struct FakeFailureOperations : FailureOperations, virtual FakeState {
-  void causes(const Login&, std::string, std::string,
-              Answer<std::vector<CauseRow>> answer) override {
-    if (cause_error) return answer(*cause_error);
-    answer(cause_list);
+  void causes(const Login&, std::string, std::string, Answer<CauseList> answer) override {
+    answer(CauseList{cause_list, cause_problems});
   }
   void search(const Login&, std::string, SearchQuery, Answer<MessagePage> answer) override {
     answer(MessagePage{});

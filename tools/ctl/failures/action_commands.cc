@@ -42,11 +42,6 @@ Json action_body(const ActionOptions& o) {
   return body;
 }
 
-void say_problems(const Session& session, const Json& answer) {
-  for (const Json& problem : answer.at("problems"))
-    session.say("tarrymqctl: warning: " + cell(problem));
-}
-
 /// Asks after a dry run, and then narrows `body` so that it covers nothing that matches only later.
 void confirm_action(Session& session, const std::string& vhost, const std::string& action,
                     Json& body) {

@@ -51,8 +51,11 @@ void print_with_errors(const Session& session, const Json& rows,
 
 /// The broker keeps counts for each queue. Any other filter needs a walk through the matches.
 Json count_causes(Session& session, const VhostFilter& vhosts, const Json& filter) {
-  if (filter.size() == filter.count("queue") + filter.count("stored_in"))
-    return session.client().get(path_in(vhosts, "failures"), query_of(filter)).at("causes");
+  if (filter.size() == filter.count("queue") + filter.count("stored_in")) {
+    const Json counted = session.client().get(path_in(vhosts, "failures"), query_of(filter));
+    say_problems(session, counted);
+    return counted.at("causes");
+  }
   std::map<Json, Json> found;
   for_each_page(session, vhosts, filter, 0, 0, [&](Json& messages) {
     for (Json& message : messages) {

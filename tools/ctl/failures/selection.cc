@@ -119,6 +119,11 @@ std::string path_in(const VhostFilter& vhosts, std::string_view route) {
   return vhosts.name ? path(route, *vhosts.name) : path(route);
 }
 
+void say_problems(const Session& session, const Json& answer) {
+  for (const Json& problem : answer.at("problems"))
+    session.say("tarrymqctl: warning: " + cell(problem));
+}
+
 uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,
                        uint64_t limit, uint32_t payload_bytes,
                        const std::function<void(Json& messages)>& take) {

@@ -22,6 +22,8 @@ Query query_of(const Json& filter);
 /// Returns the path of a route that covers all vhosts or one.
 std::string path_in(const VhostFilter& vhosts, std::string_view route);
 
+/// Prints a warning for each of the `problems` in an answer.
+void say_problems(const Session& session, const Json& answer);
 /// Passes the matches to `take` in pages, of which the first is passed even if it is empty. It
 /// stops after `limit` messages unless that is 0, and returns how many match.
 uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,

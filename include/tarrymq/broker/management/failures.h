@@ -21,6 +21,11 @@ struct CauseRow {
   uint64_t first_ms = 0, last_ms = 0, last_dead_ms = 0;  // in broker time; 0 if unknown
 };
 
+struct CauseList {
+  std::vector<CauseRow> rows;         // the largest first
+  std::vector<std::string> problems;  // They say which queues could not be counted.
+};
+
 /// A page of the messages in several queues that match a filter.
 struct MessagePage {
   std::vector<FoundMessage> messages;
@@ -54,9 +59,9 @@ struct FailureOutcome {
 class FailureOperations {
  public:
   virtual ~FailureOperations() = default;
-  /// Answers with the largest row first. `stored_in` is a queue, or "" for all.
+  /// `stored_in` is a queue, or "" for all.
   virtual void causes(const Login& login, std::string vhost, std::string stored_in,
-                      Answer<std::vector<CauseRow>> answer) = 0;
+                      Answer<CauseList> answer) = 0;
   virtual void search(const Login& login, std::string vhost, SearchQuery query,
                       Answer<MessagePage> answer) = 0;
   /// Counts the matches, and then acts on one queue after the other. What one of them refuses is a
