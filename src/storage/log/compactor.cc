@@ -146,7 +146,8 @@ bool Compactor::compact_acks(Segment& segment) {
   }
   if (segment.rewrite) {
     AckRewrite& work = *segment.rewrite;
-    if (!log_.shard.passed(work.ticket) || log_.shard.awaits_events(*segment.files, work.old_end))
+    if (!log_.shard.passed(work.ticket) ||
+        log_.shard.first_awaited_event(*segment.files) < work.old_end)
       return true;
     if (store.replicator && !store.replicator->begin_rewrite(*segment.files)) {
       segment.rewrite.reset();

@@ -12,25 +12,28 @@ namespace {
 constexpr uint32_t kLengthBytes = 4;
 constexpr size_t kTextBlockBytes = kLengthBytes + kErrorTextBytesMax;
 
-/// Returns how much to read for a text. What follows it is of use only as far as it is written.
-size_t block_bytes(SegmentFiles& files, uint64_t start, uint32_t text_bytes) {
-  const uint64_t written = std::max(files.acks().durable_end(), start) - start;
-  return std::clamp<uint64_t>(written, kLengthBytes + text_bytes, kTextBlockBytes);
+/// Returns how much to read for a text. What follows it is of use only as far as it is written, and
+/// in the same part of the file.
+uint32_t block_bytes(const LogContext& log, const Segment& segment, uint64_t start,
+                     uint32_t text_bytes) {
+  const uint64_t end =
+      std::min({segment.events_offset, log.shard.first_awaited_event(*segment.files),
+                segment.files->acks().part_end(start)});
+  return static_cast<uint32_t>(std::clamp<uint64_t>(std::max(end, start) - start,
+                                                    kLengthBytes + text_bytes, kTextBlockBytes));
 }
 
 }  // namespace
 
 class ErrorTexts::Reading final : public LogReading {
  public:
-  Reading(ErrorTexts& texts, const Segment& of, uint64_t place, uint32_t text_bytes)
-      : LogReading(Kind::error_text, of.number, place, text_bytes),
-        texts_(texts),
-        files_(of.files) {
+  Reading(ErrorTexts& texts, const Segment& of, uint64_t place, uint32_t size)
+      : LogReading(Kind::error_text, of.number, place, size), texts_(texts), files_(of.files) {
     ack_replacements = of.ack_replacements;
   }
 
   std::string run() override {
-    block.resize(block_bytes(*files_, start, bytes));
+    block.resize(bytes);
     const auto n = files_->acks().read(std::as_writable_bytes(std::span(block)), start);
     block.resize(n ? *n : 0);
     return n ? "" : n.error();
@@ -87,7 +90,8 @@ Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ord
   if (place == 0) return Fetch::ok;
   if (log_.readings.has(LogReading::Kind::error_text, segment, place)) return Fetch::pending;
   const uint32_t text_bytes = places.place(ordinal).bytes;
-  std::string block(block_bytes(*segment.files, place, text_bytes), '\0');
+  const uint32_t size = block_bytes(log_, segment, place, text_bytes);
+  std::string block(size, '\0');
   const auto n = segment.files->acks().read_nowait(std::as_writable_bytes(std::span(block)), place);
   if (adopt_ack_log(segment, log_.shard)) return load(segment, places, ordinal, text);
   if (n && *n >= kLengthBytes + text_bytes) {
@@ -98,7 +102,7 @@ Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ord
     keep(segment, place, std::move(block));
     return Fetch::ok;
   }
-  log_.readings.start(std::make_shared<Reading>(*this, segment, place, text_bytes));
+  log_.readings.start(std::make_shared<Reading>(*this, segment, place, size));
   return Fetch::pending;
 }
 
@@ -115,7 +119,8 @@ std::string ErrorTexts::text_of(const Position& position) {
   const uint64_t place = place_of(*segment, segment->errors, position.ordinal, text);
   if (place == 0) return text;
   // This is not the record that was read last.
-  Reading reading(*this, *segment, place, segment->errors.place(position.ordinal).bytes);
+  Reading reading(*this, *segment, place,
+                  kLengthBytes + segment->errors.place(position.ordinal).bytes);
   (void)reading.run();  // after a failure the text stays on disk for the next reader
   if (adopt_ack_log(*segment, log_.shard)) return text_of(position);
   return text_behind_length(as_bytes(reading.block));

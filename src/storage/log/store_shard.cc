@@ -183,10 +183,9 @@ std::optional<std::string> StoreShard::Impl::event_text(const SegmentFiles& file
   return {};
 }
 
-bool StoreShard::Impl::awaits_events(const SegmentFiles& files, uint64_t ack_offset) const {
-  return std::ranges::any_of(handed_events_, [&](const HandedEvents& handed) {
-    return handed.files == &files && handed.offset < ack_offset;
-  });
+uint64_t StoreShard::Impl::first_awaited_event(const SegmentFiles& files) const {
+  const auto first = std::ranges::find(handed_events_, &files, &HandedEvents::files);
+  return first == handed_events_.end() ? UINT64_MAX : first->offset;
 }
 
 void StoreShard::Impl::move_events(const SegmentFiles& files, uint64_t from, uint64_t to) {

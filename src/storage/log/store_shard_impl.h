@@ -51,8 +51,8 @@ class StoreShard::Impl : public TurnHook {
 
   /// Events that were handed over and are not back yet: a piece of their text.
   std::optional<std::string> event_text(const SegmentFiles& files, uint64_t ack_offset) const;
-  /// Reports whether some of those events lie before `ack_offset`.
-  bool awaits_events(const SegmentFiles& files, uint64_t ack_offset) const;
+  /// Returns where the events begin that were handed over and are not written yet, or UINT64_MAX.
+  uint64_t first_awaited_event(const SegmentFiles& files) const;
   /// Says that the events from the offset `from` on now begin at `to`.
   void move_events(const SegmentFiles& files, uint64_t from, uint64_t to);
 
