@@ -176,6 +176,11 @@ def test_a_selection_is_postponed_dead_lettered_and_dropped_for_good(shop):
     assert len(shop.page(message_id="m501")["items"][0]["attempts"]) == 1
 
 
+def test_the_time_of_a_dry_run_also_fixes_an_age(shop):
+    old, now = (shop.act("drop", filter=terms, dry_run=True)["at"] for terms in ({"age_min": "1h"}, {"queue": "pay"}))
+    assert old + HOUR_MS <= now
+
+
 def test_a_dry_run_names_what_is_in_the_way(shop):
     shop.broker.api("queues/%2F/mail", method="DELETE")
     [problem] = shop.act("retry", all=True, dry_run=True)["problems"]

@@ -33,9 +33,9 @@ pytestmark = pytest.mark.clients
 
 PAGES = {
     Path(name).name: Path(ROOT, "docs", name + ".md").read_text()
-    for name in ("install", "sizing", "security", "operations", "monitoring", "on-call", "troubleshooting", "clustering",
-                 "reference/settings", "reference/command-line", "reference/http-api", "reference/metrics",
-                 "reference/definitions", "reference/compatibility")
+    for name in ("install", "sizing", "security", "operations", "monitoring", "on-call", "troubleshooting",
+                 "clustering", "reference/settings", "reference/command-line", "reference/http-api",
+                 "reference/metrics", "reference/definitions", "reference/compatibility")
 }
 RULES = Path(ROOT, "config", "prometheus-alerts.yml").read_text()
 RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_text()

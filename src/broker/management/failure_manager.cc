@@ -144,9 +144,9 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
 
   /// A message that fails again during the action must not be taken a second time.
   void set_limit_in_time() {
-    outcome_.at_ms = core_.clock.wall_now().ceil_ms() + 1;
     std::optional<uint64_t>& before_ms = order_.filter.failed_before_ms;
-    before_ms = std::min(outcome_.at_ms, before_ms.value_or(UINT64_MAX));
+    before_ms = std::min(core_.clock.wall_now().ceil_ms() + 1, before_ms.value_or(UINT64_MAX));
+    outcome_.at_ms = *before_ms;
   }
 
   void plan(const Handle& queue, const SearchResult& found) {

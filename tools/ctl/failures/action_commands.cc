@@ -2,7 +2,6 @@
 #include <iostream>
 
 #include "ctl/failures/selection.h"
-#include "tarrymq/runtime/duration.h"
 
 namespace ctl {
 namespace {
@@ -56,10 +55,7 @@ void confirm_action(Session& session, const std::string& vhost, const std::strin
         [&] { return action + " " + counted(count, "message") + " in vhost '" + vhost + "'"; });
   }
   body.erase("all");
-  const uint64_t until_ms =
-      number_at(plan, "at") - tarry::parse_duration_ms(text_at(body, "filter.age_min")).value_or(0);
-  Json& before = body["filter"]["failed_before"];
-  if (before.is_null() || before > until_ms) before = until_ms;
+  body["filter"]["failed_before"] = plan.at("at");
 }
 
 void act(Session& session, const std::string& vhost, const Action& action, const ActionOptions& o) {

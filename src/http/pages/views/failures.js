@@ -1,6 +1,6 @@
 // The failures of all queues: their causes, their messages, and the redrives that bring them back. A search ends here too.
 import { path, query } from '../js/api.js';
-import { count, many } from '../js/format.js';
+import { count, many, visible } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
@@ -26,7 +26,8 @@ function Dropped({ vhost }) {
 function AllCauses({ vhost }) {
   const live = useLive(causes_path(vhost));
   return html`
-    <${Loaded} live=${live}>${({ causes, waiting, dead }) => (causes.length === 0 ? html`<${Empty}>${NO_FAILURES}<//>` : html`
+    <${Loaded} live=${live}>${({ causes, waiting, dead, problems }) => (causes.length + problems.length === 0 ? html`<${Empty}>${NO_FAILURES}<//>` : html`
+      ${problems.map((text) => html`<p key=${text} class="caution">These counts are incomplete: ${visible(text)}</p>`)}
       <p class="lead"><a href=${link(['failures'], { state: 'waiting' })}>${many(waiting, 'message waits', 'messages wait')}</a> for a retry,
         and <a href=${link(['failures'], { state: 'dead' })}>${many(dead, 'is dead', 'are dead')}</a>. Choose a cause to act on its messages.</p>
       <${Causes} rows=${causes} />`)}<//>

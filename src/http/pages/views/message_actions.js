@@ -1,7 +1,7 @@
 // What one may do with the messages that match a filter. Nothing happens before a dry run has said what follows.
 import { get, path, post, query } from '../js/api.js';
 import { Form, ask, done, failed, save_file } from '../js/dialog.js';
-import { bytes, count, many, parse_duration, visible } from '../js/format.js';
+import { bytes, count, many, visible } from '../js/format.js';
 import { Check, Choice, Text, useForm } from '../js/form.js';
 import { html, useEffect, useRef, useState } from '../js/lib.js';
 import { Name } from '../js/parts.js';
@@ -27,10 +27,6 @@ async function vhosts_of(vhost, signal) {
   return vhost ? [vhost] : [...new Set((await get('failures', { signal })).causes.map((row) => row.vhost))];
 }
 
-/** Keeps out what has failed, or has become old enough, since the dry run. */
-const no_more_than_counted = (filter, at) =>
-  ({ ...filter, failed_before: Math.min(at - (parse_duration(String(filter.age_min)) || 0), ...[filter.failed_before ?? []].flat()) });
-
 function Action({ close, action, vhost, filter, matched }) {
   const { verb, danger } = ACTIONS[action];
   const [v, change] = useForm({ rate: '', fresh: matched.waiting === 0, delay: '30m' });
@@ -49,7 +45,7 @@ function Action({ close, action, vhost, filter, matched }) {
   async function send() {
     const answers = [];
     for (const counted of dry.data) {   // A refusal in one vhost must not hide what was done in the others.
-      answers.push(await post(route_in(counted.vhost), { filter: no_more_than_counted(filter, counted.at), ...options })
+      answers.push(await post(route_in(counted.vhost), { filter: { ...filter, failed_before: counted.at }, ...options })
         .catch((error) => ({ affected: 0, redrives: [], problems: [error.message] })));
     }
     return answers;
