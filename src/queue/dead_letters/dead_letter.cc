@@ -217,7 +217,7 @@ Rewritten rewrite_dead_letter(const Death& death) {
   if (!death.last_error.empty())
     headers.set("x-last-error", FieldValue::text(std::string(death.last_error)));
   if (view && !death.attempts.empty())
-    headers.set(kAttemptsHeader, attempts_field(attempts_of(view->headers, death.attempts)));
+    headers.set(kAttemptsHeader, attempts_field(view->headers, death.attempts));
   out.has_delivery_count = headers.find("x-delivery-count") != nullptr;
 
   if (death.new_routing_key) {

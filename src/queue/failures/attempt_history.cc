@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <span>
 
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/table_view.h"
@@ -18,9 +19,9 @@ constexpr size_t kLateAttemptsMax = 4096;  // messages of one lane
 // An attempt is its time (8 bytes), number (4), kind (1) and the sizes of its two texts (1 each),
 // and then those texts.
 constexpr size_t kNumberAt = 8, kKindAt = 12, kConsumerSizeAt = 13, kErrorSizeAt = 14;
-constexpr size_t kAttemptFixedBytes = 15;
-constexpr std::array kAttemptKindNames{"reject",         "nack",    "retry",  "permanent",
-                                       "channel_closed", "timeout", "recover"};
+constexpr size_t kAttemptFixedBytes = 15, kTableBytesMax = 80;
+constexpr std::array<std::string_view, 7> kAttemptKindNames{
+    "reject", "nack", "retry", "permanent", "channel_closed", "timeout", "recover"};
 
 size_t octet_at(std::string_view bytes, size_t at) { return static_cast<unsigned char>(bytes[at]); }
 
@@ -33,13 +34,42 @@ std::string_view take_attempt(std::string_view& encoded) {
   return std::exchange(encoded, encoded.substr(size)).substr(0, size);
 }
 
-std::string_view latest_attempts(std::string_view encoded) {
+size_t count_attempts(std::string_view encoded) {
   size_t count = 0;
-  std::string_view rest = encoded;
-  while (!take_attempt(rest).empty()) ++count;
-  encoded.remove_suffix(rest.size());
-  for (; count > kAttemptsKept; --count) take_attempt(encoded);
+  while (!take_attempt(encoded).empty()) ++count;
+  return count;
+}
+
+std::string_view latest_attempts(std::string_view encoded) {
+  for (size_t count = count_attempts(encoded); count > kAttemptsKept; --count)
+    take_attempt(encoded);
   return encoded;
+}
+
+/// Appends the name and the type of an entry of a table, and then a number or the size of a text.
+template <class Integer>
+void append_entry(std::string& out, std::string_view name, Integer number) {
+  std::array<std::byte, 1 + sizeof number> value{std::byte{sizeof number == 8 ? 'l' : 'S'}};
+  store_be(&value[1], number);
+  out += static_cast<char>(name.size());
+  out.append(name).append(as_text(value));
+}
+
+void append_as_table(std::string& out, std::string_view attempt) {
+  const auto append_text = [&](std::string_view name, std::string_view text) {
+    append_entry(out, name, static_cast<uint32_t>(text.size()));
+    out += text;
+  };
+  const size_t kind = octet_at(attempt, kKindAt);
+  const size_t error_at = kAttemptFixedBytes + octet_at(attempt, kConsumerSizeAt);
+  const size_t start = out.append("F....").size();
+  append_entry(out, "attempt", uint64_t{load_le<uint32_t>(&as_bytes(attempt)[kNumberAt])});
+  append_entry(out, "time", load_le<uint64_t>(as_bytes(attempt).data()));
+  append_text("kind", kind < kAttemptKindNames.size() ? kAttemptKindNames.at(kind) : "");
+  append_text("consumer", attempt.substr(kAttemptFixedBytes, error_at - kAttemptFixedBytes));
+  if (error_at < attempt.size()) append_text("error", attempt.substr(error_at));
+  store_be(&std::as_writable_bytes(std::span(out))[start - sizeof(uint32_t)],
+           static_cast<uint32_t>(out.size() - start));
 }
 
 Fetch append_to_stored(Lane& lane, const Position& position, std::string_view attempts) {
@@ -49,7 +79,7 @@ Fetch append_to_stored(Lane& lane, const Position& position, std::string_view at
     segment->set_attempts(position.ordinal, attempts);
     return Fetch::ok;
   }
-  std::string all;
+  static thread_local std::string all;
   const Fetch fetch = segment->attempts(position.ordinal, all);
   if (fetch == Fetch::ok)
     segment->set_attempts(position.ordinal, latest_attempts(all.append(attempts)));
@@ -136,42 +166,32 @@ uint64_t last_attempt_time(std::string_view encoded) {
 }
 
 std::vector<Attempt> attempts_of(ByteSpan headers, std::string_view encoded) {
+  const FieldValue field = attempts_field(headers, encoded);
   std::vector<Attempt> attempts;
-  const auto add = [&](Attempt attempt) {
-    if (attempts.size() == kAttemptsKept) attempts.erase(attempts.begin());
-    attempts.push_back(std::move(attempt));
-  };
-  if (const auto field = find_field(headers, kAttemptsHeader); field && field->type == 'A') {
-    ArrayReader elements(field->value);
-    for (FieldView element; elements.next(element);) {
-      if (element.type == 'F') add(attempt_in_table(element.value));
-    }
-  }
-  for (std::string_view one; !(one = take_attempt(encoded)).empty();) {
-    const size_t kind = octet_at(one, kKindAt), consumer_bytes = octet_at(one, kConsumerSizeAt);
-    add({load_le<uint32_t>(&as_bytes(one)[kNumberAt]), load_le<uint64_t>(as_bytes(one).data()),
-         kind < kAttemptKindNames.size() ? kAttemptKindNames.at(kind) : "",
-         std::string(one.substr(kAttemptFixedBytes, consumer_bytes)),
-         std::string(one.substr(kAttemptFixedBytes + consumer_bytes))});
-  }
+  ArrayReader elements(as_bytes(std::get<std::string>(field.value)));
+  for (FieldView element; elements.next(element);)
+    attempts.push_back(attempt_in_table(element.value));
   return attempts;
 }
 
-FieldValue attempts_field(const std::vector<Attempt>& attempts) {
-  std::string elements;
-  FieldTable table;
-  for (const Attempt& attempt : attempts) {
-    table.entries.clear();
-    table.entries.emplace_back("attempt", FieldValue::int64(attempt.number));
-    table.entries.emplace_back("time",
-                               FieldValue::int64(static_cast<int64_t>(attempt.time_of_day_ms)));
-    table.entries.emplace_back("kind", FieldValue::text(attempt.kind));
-    table.entries.emplace_back("consumer", FieldValue::text(attempt.consumer));
-    if (!attempt.error.empty())
-      table.entries.emplace_back("error", FieldValue::text(attempt.error));
-    elements += 'F';
-    table.encode(elements);
+/// To build a FieldTable for each attempt would take longer than all the rest of a dead letter.
+FieldValue attempts_field(ByteSpan headers, std::string_view encoded) {
+  encoded = latest_attempts(encoded);
+  const size_t count = count_attempts(encoded);
+  std::vector<ByteSpan> earlier;
+  if (const auto field = find_field(headers, kAttemptsHeader); field && field->type == 'A') {
+    ArrayReader tables(field->value);
+    for (FieldView table; tables.next(table);) {
+      if (table.type == 'F') earlier.push_back(table.value);
+    }
   }
+  std::string elements;
+  elements.reserve(encoded.size() + count * kTableBytesMax);
+  for (const ByteSpan table :
+       std::span(earlier).last(std::min(earlier.size(), kAttemptsKept - count)))
+    elements.append(1, 'F').append(as_text(table));
+  for (std::string_view one; !(one = take_attempt(encoded)).empty();)
+    append_as_table(elements, one);
   return {'A', std::move(elements)};  // An array is encoded like a string.
 }
 

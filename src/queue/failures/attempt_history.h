@@ -38,7 +38,7 @@ Fetch read_attempts(Lane& lane, const Position& position, std::string& encoded);
 uint64_t last_attempt_time(std::string_view encoded);
 /// Returns the latest attempts of those in a header table and the `encoded` ones that followed.
 std::vector<Attempt> attempts_of(ByteSpan headers, std::string_view encoded);
-/// Returns the value of the header kAttemptsHeader.
-FieldValue attempts_field(const std::vector<Attempt>& attempts);
+/// Returns the same as the value of the header kAttemptsHeader.
+FieldValue attempts_field(ByteSpan headers, std::string_view encoded);
 
 }  // namespace tarry

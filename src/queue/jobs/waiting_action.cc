@@ -10,7 +10,7 @@
 namespace tarry {
 namespace {
 
-constexpr size_t kScanCount = 1024;
+constexpr size_t kScanCount = 1024, kFilteredScanCount = 8192;
 constexpr size_t kActsPerTurn = 1024;
 constexpr size_t kGroup = 1024;  // taken out of the companion together
 constexpr uint64_t kReadBytesPerTurn = 1 << 20;
@@ -160,7 +160,7 @@ bool WaitingAction::start() {
 /// Starts the next scan. Returns false if nothing is left to look for.
 bool WaitingAction::scan() {
   if (!companion() || !whole_ || (sieve_ && sieve_->left() == 0)) return false;
-  size_t count = kScanCount;
+  size_t count = order_.filter ? kFilteredScanCount : kScanCount;
   if (!order_.ids.empty()) {
     if (ids_.empty()) return false;
     // The scan jumps to the next id. Few entries share its millisecond.

@@ -33,6 +33,8 @@ bool AckRewrite::write() {
     for (uint32_t i = state_->gone_prefix; i < state_->count && !error; ++i) {
       if (!state_->is_gone(i)) put_record(i);
     }
+    // The histories lie elsewhere in the old log, so a pass of their own needs fewer reads.
+    for (uint32_t i = state_->gone_prefix; i < state_->count && !error; ++i) put_attempts(i);
     // The notes follow, because a park event or a raise cancels some of them.
     put_notes(state_->notes.undelivered, DeliveryNote::undelivered);
     put_notes(state_->notes.shown, DeliveryNote::shown);
@@ -91,10 +93,14 @@ void AckRewrite::put_record(uint32_t ordinal) {
   const uint32_t counter = state_->counters.get(ordinal);
   if (counter > 0 || (park_at != 0 && !is_dying && !replay_.parked.test(ordinal)))
     put_raise(events_, {ordinal, 1}, counter);
-  if (const ErrorPlace old = state_->attempts().place(ordinal); old.bytes > 0) {
-    put_error(events_, ordinal | kAttemptsBit, as_text(read_old(old.offset, old.bytes)));
-    attempts.set(ordinal, {staged->end() + events_.size() - old.bytes, old.bytes});
-  }
+  flush(StagedAcks::kPieceBytes);
+}
+
+void AckRewrite::put_attempts(uint32_t ordinal) {
+  const ErrorPlace old = state_->attempts().place(ordinal);
+  if (old.bytes == 0) return;
+  put_error(events_, ordinal | kAttemptsBit, as_text(read_old(old.offset, old.bytes)));
+  attempts.set(ordinal, {staged->end() + events_.size() - old.bytes, old.bytes});
   flush(StagedAcks::kPieceBytes);
 }
 

@@ -42,6 +42,7 @@ class AckRewrite {
 
  private:
   void put_record(uint32_t ordinal);
+  void put_attempts(uint32_t ordinal);
   void put_notes(const Bitmap& ordinals, DeliveryNote note);
   ByteSpan read_old(uint64_t offset, size_t bytes);
   void flush(size_t bytes_min);

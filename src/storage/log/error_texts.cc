@@ -10,6 +10,7 @@ namespace tarry {
 namespace {
 
 constexpr uint32_t kLengthBytes = 4;
+constexpr size_t kBlocksKept = 64;  // The messages of each attempt have theirs in another place.
 constexpr size_t kTextBlockBytes = kLengthBytes + kErrorTextBytesMax;
 
 /// Returns how much to read for a text. What follows it is of use only as far as it is written, and
@@ -63,7 +64,7 @@ uint64_t ErrorTexts::place_of(const Segment& segment, const ErrorPlaces& places,
   if (place.bytes == 0) return 0;
   const uint64_t start = place.offset - kLengthBytes;
   if (start >= segment.events_offset) {
-    text = text_behind_length(ByteSpan(segment.events).subspan(start - segment.events_offset));
+    text = as_text(segment.events).substr(place.offset - segment.events_offset, place.bytes);
     return 0;
   }
   if (auto read = read_.upper_bound({segment.number, segment.ack_replacements, start});
@@ -72,7 +73,8 @@ uint64_t ErrorTexts::place_of(const Segment& segment, const ErrorPlaces& places,
     // A file that is too short gives the block of a text without that text, which is then lost.
     if (number == segment.number && replacements == segment.ack_replacements &&
         (from == start || place.offset + place.bytes <= from + read->second.size())) {
-      text = text_behind_length(as_bytes(read->second).subspan(start - from));
+      const std::string_view block = read->second;
+      text = block.substr(std::min<size_t>(place.offset - from, block.size()), place.bytes);
       return 0;
     }
   }
@@ -98,7 +100,7 @@ Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ord
     block.resize(*n);
     text = text_behind_length(as_bytes(block));
     // One turn may look at thousands of records. The page cache has the texts that are dropped.
-    trim(1);
+    trim();
     keep(segment, place, std::move(block));
     return Fetch::ok;
   }
@@ -106,8 +108,15 @@ Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ord
   return Fetch::pending;
 }
 
+void ErrorTexts::trim_blocks(bool idle) {
+  if (!idle && read_.size() <= (process_memory.read_windows.tight() ? 1 : kBlocksKept)) return;
+  read_.clear();
+  claim_.set(0);
+}
+
 void ErrorTexts::keep(const Segment& segment, uint64_t place, std::string block) {
   read_.insert_or_assign({segment.number, segment.ack_replacements, place}, std::move(block));
+  claim_.set(read_.size() * kTextBlockBytes);
   log_.list_sweep();
   log_.list_lazy();
 }

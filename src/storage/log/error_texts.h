@@ -23,21 +23,23 @@ class ErrorTexts {
     return load(segment, segment.errors, ordinal, unused);
   }
   std::string text_of(const Position& position);
-  /// Forgets what was read if that is more than `kept_max` blocks.
-  void trim(size_t kept_max) {
-    if (read_.size() > kept_max) read_.clear();
+  /// Forgets what was read if that is too much, or in any case if the log is `idle`.
+  void trim(bool idle = false) {
+    if (!read_.empty()) trim_blocks(idle);
   }
 
  private:
   class Reading;
   uint64_t place_of(const Segment& segment, const ErrorPlaces& places, uint32_t ordinal,
                     std::string& text) const;
+  void trim_blocks(bool idle);
   void keep(const Segment& segment, uint64_t place, std::string block);
 
   LogContext& log_;
   /// A block begins with the text that it was read for, and often has those of the next records.
   /// The key is the segment, its count of replaced ack logs, and the place.
   std::map<std::tuple<uint32_t, uint32_t, uint64_t>, std::string> read_;
+  MemoryClaim claim_{process_memory.read_windows};
 };
 
 }  // namespace tarry

@@ -164,16 +164,15 @@ void LogReader::leave_segment(size_t index) {
 }
 
 void LogReader::sweep() {
-  constexpr size_t kErrorTextsKept = 16;
   windows_.sweep();
-  errors_.trim(kErrorTextsKept);
+  errors_.trim();
 }
 
 void LogReader::tick(bool idle) {
   windows_.tick(idle);
   if (!idle) return;
   cursor_.chunk = nullptr;  // the next take() then asks for a tick, which writes its mark
-  errors_.trim(0);
+  errors_.trim(true);
 }
 
 // -- Damage
