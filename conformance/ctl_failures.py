@@ -78,7 +78,7 @@ def causes_are_counted_with_any_filter(shop: Shop) -> None:
     check(len(shop.names("list_messages", *causes)) == 4, "two causes")
     with Terminal(shop, "list_failures") as terminal:
         contains(terminal.finish(), " ago\n  KeyError: 'CHF'\n")
-    check(shop.run("list_failures", "--queue", "mail") == ("", "no failed messages\n"), "an empty list")
+    check(shop.run("list_failures", "--queue", "mail") == ("", "no failed message matches the filter\n"), "an empty list")
 
 
 def lists_and_exports_reach_every_message(shop: Shop) -> None:
@@ -132,6 +132,8 @@ def the_older_commands_take_the_filter(shop: Shop) -> None:
     for words, count in (("--error", "503", "--queue", "pay"), 1), (("--error", "503", "--from", "mail"), 0):
         check(shop.json("redrive", "dead", *words, "--dry-run")["matched"] == count, words)
     shop.run("redrive", "dead", "--from", "pay", "--queue", "mail", status=USAGE)
+    shop.run("drop_messages", "--error", "--dry-run", status=USAGE)
+    shop.run("redrive", "dead", "--limit", "", status=USAGE)
     shop.run("delayed_drop", "pay", "--error", "5", "--filter", '{"error": "x"}', status=USAGE)
     check(shop.json("delayed_drop", "pay", "--attempt-min", "2")["affected"] == 1, "the count")
     check(shop.names("list_messages", "--state", "waiting") == ["order-1", "order-2"], "the wrong one was dropped")

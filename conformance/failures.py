@@ -5,6 +5,7 @@ Run it with `tools/test conformance/failures.py`.
 import csv
 import io
 import json
+import time
 import urllib.parse
 
 import pika
@@ -129,7 +130,9 @@ def test_every_key_of_the_filter_selects_the_same_for_a_list_and_an_action(shop)
 def test_a_mistake_never_widens_an_action(shop):
     for path, body in [("drop", {"filter": terms}) for terms in (
             {"eror": "x"}, {"error": ""}, {"error": None}, {"cause": []}, {"id": []}, {"queue": ""}, {}, "x", None,
-            {"state": "ready"}, {"age_min": 30}, {"error": {"like": "x"}})] + [
+            {"state": "ready"}, {"age_min": 30}, {"error": {"like": "x"}}, {"error": " "},
+            {"failed_after": int(time.time())})] + [
+            ("drop", {"all": True, "dry_run": None}),
             ("drop", {}), ("drop", {"filtr": {"error": "x"}, "all": True}), ("drop", {"all": True, "dryrun": True}),
             ("drop", {"all": True, "filter": {"error": "x"}}), ("drop?error=x", {"all": True}),
             ("postpone", {"all": True}), ("dead-letter", {"filter": {"state": "dead"}})]:
@@ -137,6 +140,9 @@ def test_a_mistake_never_widens_an_action(shop):
     for path in ("failed/redrive", "pay/delayed/drop"):
         for terms in ({"eror": None}, {"error": ""}):
             assert shop.broker.request("POST", "/api/queues/%2F/" + path, {"filter": terms}).status == 400
+        for query in ("?dry_run=true", "?cause=x"):
+            body = {"filter": {"error": "HTTP"}}
+            assert shop.broker.request("POST", "/api/queues/%2F/" + path + query, body).status == 400
     assert "'eror' is not a key" in shop.broker.request("GET", "/api/messages?eror=x", None).body["reason"]
     assert shop.causes() == COUNTS
 
@@ -154,10 +160,11 @@ def test_a_redrive_of_two_causes_moves_exactly_those_across_crashes(shop):
 def test_a_cause_is_retried_across_queues_and_states(shop):
     dry = shop.act("retry", filter={"cause": TIMEOUT}, dry_run=True)
     assert dry["summary"].startswith("9 waiting messages and 12 dead letters match, and 5 are on their last attempt.")
+    assert " They failed in 'mail' (7) and 'pay' (14). " in dry["summary"]
     until(lambda: shop.act("drop", all=True, dry_run=True)["at"] > dry["at"] + 2, "the clock stands still")
     shop.fail("mail", [800], TIMEOUT)
     done = shop.act("retry", filter={"cause": TIMEOUT, "failed_before": dry["at"]}, reset_budget=True)
-    assert (done["queues"], done["problems"]) == ({"pay": 5, "mail": 4, "failed": 12}, [])
+    assert (done["queues"], done["problems"]) == ({"pay": 14, "mail": 7, "failed": 12}, [])
     shop.await_redrives()
     assert (shop.ready("pay"), shop.ready("mail"), shop.orders(cause=TIMEOUT)) == (14, 7, [800])
     assert "x-delivery-count" not in shop.channel.basic_get("pay")[1].headers
@@ -169,7 +176,7 @@ def test_a_selection_is_postponed_dead_lettered_and_dropped_for_good(shop):
 
     assert shop.act("postpone", filter=ids(500, 700, 100), delay="2d")["affected"] == 2
     assert shop.act("dead-letter", filter=ids(501))["affected"] == 1
-    assert shop.act("drop", filter=ids(502, 101, 400))["queues"] == {"pay": 1, "failed": 2}
+    assert shop.act("drop", filter=ids(502, 101, 400))["queues"] == {"pay": 2, "mail": 1, "failed": 2}
     shop.crash()
     assert sorted(shop.orders(due_after=shop.act("drop", all=True, dry_run=True)["at"] + 24 * HOUR_MS)) == [500, 700]
     assert shop.causes() == {**COUNTS, ("pay", BANK): (8, 20), ("mail", TIMEOUT): (4, 2)}
@@ -195,8 +202,11 @@ def test_a_user_sees_and_changes_only_what_the_permissions_allow(shop):
     shop.broker.api("permissions/%2F/reader", {"configure": "", "write": "", "read": "^mail$"}, "PUT")
     assert shop.causes(reader) == {("mail", TIMEOUT): (4, 0)}
     assert reader.api("messages?state=any")["matched"] == {"waiting": 4, "dead": 0, "ready": 0}
+    for path in ("failures", "messages"):
+        assert reader.api(path)["problems"] == ["the user may not read 2 queues with messages"]
     assert reader.api("messages/%2F/drop", {"all": True})["queues"] == {"mail": 4}
     shop.broker.api("permissions/%2F/reader", {"configure": "", "write": "", "read": "^failed$"}, "PUT")
+    assert "cannot be redriven" in reader.api("messages/%2F/retry", {"all": True, "dry_run": True})["problems"][0]
     refused = reader.api("messages/%2F/retry", {"all": True})
     assert (refused["affected"], refused["failed"], shop.ready("failed")) == (0, 38, 38)
 

@@ -27,4 +27,4 @@ def pages():
 
 @pytest.mark.parametrize("name", RUNS)
 def test(name, pages, report):
-    report.run(["node", "run.js", *RUNS[name]], cwd=pages, env=with_ports(20))
+    report.run(["node", "run.js", *RUNS[name]], cwd=pages, env=with_ports(40))

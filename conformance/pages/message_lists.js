@@ -109,7 +109,7 @@ check('a filter is kept in the address, and one that is refused offers no action
 check('one message, a selection and all vhosts are acted on', async ({ page, api, broker, show }) => {
   await show('failures?queue=mails');
   for (const order of [4708, 4709]) await page.getByLabel(`Select mails-${order}`).check();
-  await act(page, 'Dead-letter', '2 match.', 2);
+  await act(page, 'Dead-letter', '2 waiting messages match.', 2);
   await until('the dead letters', async () => (await matched(api, 'queue=mails')).dead === 2);
   await page.getByRole('link', { name: 'mails-4711' }).click();
   await button(page.locator('.title'), 'Postpone …').click();

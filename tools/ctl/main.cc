@@ -94,6 +94,44 @@ bool takes_value(const CLI::App& app, const std::string& option_name) {
                      [&](const CLI::App* command) { return takes_value(*command, option_name); });
 }
 
+/// CLI11 would take an empty number as one that was not given, which often means no limit.
+void refuse_empty_numbers(CLI::App& app) {
+  for (CLI::Option* option : app.get_options()) {
+    const std::string type = option->get_type_name();
+    if (type.starts_with("INT") || type.starts_with("UINT") || type.starts_with("FLOAT"))
+      option->check(ctl::not_empty());
+  }
+  for (CLI::App* command : app.get_subcommands([](CLI::App*) { return true; }))
+    refuse_empty_numbers(*command);
+}
+
+/// Looks in a command and in those above it.
+const CLI::Option* find_option(const CLI::App& command, const std::string& word) {
+  if (!word.starts_with("--")) return nullptr;
+  const CLI::Option* option = command.get_option_no_throw(word.substr(0, word.find('=')));
+  if (option != nullptr || command.get_parent() == nullptr) return option;
+  return find_option(*command.get_parent(), word);
+}
+
+/// An empty shell variable leaves no word, and the option before it would then take the next
+/// option, such as --dry-run, as its value.
+void refuse_options_as_values(const CLI::App& app, const std::vector<std::string>& words) {
+  const CLI::App* command = &app;
+  for (size_t i = 0; i + 1 < words.size() && words[i] != "--"; ++i) {
+    for (const CLI::App* inner : all_commands(*command)) {
+      if (inner->check_name(words[i])) command = inner;
+    }
+    const CLI::Option* option = find_option(*command, words[i]);
+    if (option == nullptr || option->get_items_expected_max() == 0 ||
+        words[i].find('=') != std::string::npos)
+      continue;
+    if (find_option(*command, words[++i]) == nullptr) continue;
+    throw ctl::Failure{ctl::kExitUsage, words[i - 1] + " needs a value, but the option " +
+                                            words[i] +
+                                            " follows; if that is the value, join the two with ="};
+  }
+}
+
 /// Returns the arguments in the reverse order that CLI11 wants. CLI11 would take the word after
 /// `--vhost=` as the value, so such an option is split into its name and an empty value.
 std::vector<std::string> arguments_to_parse(const CLI::App& app, int argc, char** argv) {
@@ -108,6 +146,7 @@ std::vector<std::string> arguments_to_parse(const CLI::App& app, int argc, char*
     else
       words.push_back(word);
   }
+  refuse_options_as_values(app, words);
   std::reverse(words.begin(), words.end());
   return words;
 }
@@ -194,6 +233,7 @@ int main(int argc, char** argv) {
   ctl::add_definition_commands(app, session);
   ctl::add_config_commands(app, session);
   ctl::add_completion_command(app);
+  refuse_empty_numbers(app);
   try {
     app.parse(arguments_to_parse(app, argc, argv));
   } catch (const CLI::ParseError& error) {

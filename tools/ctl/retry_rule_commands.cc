@@ -111,9 +111,12 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
   const std::string dead =
       o.dead_letter_queue.empty() ? setup.present_queue() : o.dead_letter_queue;
   if (!dead.empty()) setup.apply(dead, body, o.dry_run);
-  if (o.dry_run) body["dry_run"] = true;
   const std::string at = path("retry-rules", vhost, o.name);
-  Json rule = session.client().send("PUT", at, body);
+  // Only a dry run tells which queues lose the rule that this one replaces.
+  Json trial = body;
+  trial["dry_run"] = true;
+  const Json preview = session.client().send("PUT", at, trial);
+  Json rule = o.dry_run ? preview : session.client().send("PUT", at, body);
   const bool replaced = rule.is_null();  // The broker then answers without a body.
   if (replaced) rule = session.client().get(at);
   add_dead_letter_fields(rule, setup, dead);
@@ -125,6 +128,8 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
     std::cout << "the pattern leaves out the dead-letter queue: " << cell(body["pattern"]) << "\n";
   if (gives_retries(rule)) print_schedule(preview_schedule(session, o.settings.given()));
   print_notable_queues(rule);
+  print_queue_section(preview, "queue_names_no_longer_covered",
+                      "queues that the rule no longer covers");
   print_rule_totals(rule, false);
   if (number_at(rule, "queues") == 0)
     std::cout << "--dry-run shows whether no queue matches yet or another rule wins\n";

@@ -140,6 +140,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     Handle queue;
     bool dead;
     uint64_t count;
+    RedriveTargets origins{};
   };
 
   /// A message that fails again during the action must not be taken a second time.
@@ -154,7 +155,9 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     if (found.error) return;
     add_counts(outcome_.matched, found.counts);
     if (found.counts.waiting > 0) steps_.push_back({queue, false, found.counts.waiting});
-    if (found.counts.dead > 0) steps_.push_back({queue, true, found.counts.dead});
+    if (found.counts.dead > 0) steps_.push_back({queue, true, found.counts.dead, found.origins});
+    if (found.counts.waiting > 0) outcome_.failed_in[queue->identity.name] += found.counts.waiting;
+    for (const auto& [origin, count] : found.origins) outcome_.failed_in[origin] += count;
     if (!order_.dry_run) return;
     std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(queue->identity.vhost);
@@ -164,6 +167,10 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
         !core_.registry.effective(entry->identity(), *entry).dead_letter_exchange) {
       add_problem(outcome_.problems, queue_named(queue->identity.name, vhost->name) +
                                          " has no dead-letter exchange, so its messages stay");
+    }
+    if (order_.act == WaitingAct::redeliver && found.counts.dead > 0) {
+      if (auto right = check_right(*vhost, &login_, Right::write, "exchange", ""); !right)
+        add_problem(outcome_.problems, "dead letters cannot be redriven: " + right.error().text);
     }
     for (const auto& [origin, count] : found.origins) {
       if (order_.act != WaitingAct::redeliver || vhost->find_queue(origin)) continue;
@@ -216,7 +223,10 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     const QueueIdentity& identity = step.queue->identity;
     outcome_.affected += result.affected;
     outcome_.failed += result.error ? step.count : result.failed;
-    if (result.affected > 0) outcome_.queues[identity.name] += result.affected;
+    if (result.affected > 0) {
+      outcome_.queues[identity.name] += result.affected;
+      for (const auto& [origin, count] : step.origins) outcome_.queues[origin] += count;
+    }
     if (result.error) add_problem(outcome_.problems, result.error->text);
     if (!result.reason.empty())
       add_problem(outcome_.problems,
@@ -244,26 +254,26 @@ class FailureManager final : public FailureOperations {
     if (!stored_in.empty()) failed.stored_in = stored_in;
     struct Sum {
       std::map<std::tuple<std::string, std::string, std::string>, CauseRow> rows;
-      std::vector<std::string> problems;
+      CauseList list;
     };
     const auto sum = std::make_shared<Sum>();
     const auto round = std::make_shared<QueueRound<CauseCensus>>();
-    round->queues = queues_for(login, vhost, failed);
+    round->queues = queues_for(login, vhost, failed, sum->list.unreadable);
     round->at_once = 16;
     round->ask = [](const Handle& queue, auto done) { queue->count_causes(std::move(done)); };
     round->take = [sum](const Handle& queue, const CauseCensus& census) {
-      if (has_failed(*queue, census.error)) add_problem(sum->problems, census.error->text);
+      if (has_failed(*queue, census.error)) add_problem(sum->list.problems, census.error->text);
       const QueueIdentity& holder = queue->identity;
       for (const CauseCount& count : census.counts)
         add_to_row(sum->rows[{holder.vhost, count.queue, count.id}], holder, count);
     };
     round->done = [sum, answer = std::move(answer)] {
-      std::vector<CauseRow> rows;
+      std::vector<CauseRow>& rows = sum->list.rows;
       rows.reserve(sum->rows.size());
       for (auto& [key, row] : sum->rows) rows.push_back(std::move(row));
       std::ranges::stable_sort(rows, std::greater<>(),
                                [](const CauseRow& row) { return row.waiting + row.dead; });
-      answer(CauseList{std::move(rows), std::move(sum->problems)});
+      answer(std::move(sum->list));
     };
     round->start(core_);
   }
@@ -272,7 +282,7 @@ class FailureManager final : public FailureOperations {
               Answer<MessagePage> answer) override {
     const auto page = std::make_shared<MessagePage>();
     const auto round = std::make_shared<QueueRound<SearchResult>>();
-    round->queues = queues_for(login, vhost, query.filter);
+    round->queues = queues_for(login, vhost, query.filter, page->unreadable);
     round->take = [page, limit = query.limit](const Handle& queue, SearchResult found) {
       if (has_failed(*queue, found.error)) add_problem(page->problems, found.error->text);
       if (found.error) return;
@@ -299,22 +309,24 @@ class FailureManager final : public FailureOperations {
                       (takes_dead ? " and dead letters" : " only")));
     }
     order.filter.states = std::move(states);
-    std::vector<Handle> queues = queues_for(login, vhost, order.filter);
+    uint64_t unreadable = 0;
+    std::vector<Handle> queues = queues_for(login, vhost, order.filter, unreadable);
     std::make_shared<FailureAction>(core_, retries_, login, std::move(order), std::move(answer))
         ->count(std::move(queues));
   }
 
  private:
   std::vector<Handle> queues_for(const Login& login, const std::string& vhost_name,
-                                 const MessageFilter& filter) {
+                                 const MessageFilter& filter, uint64_t& unreadable) {
     return gather<Handle>(core_, [&](RegistryReader& reader, std::vector<Handle>& out) {
-      reader.each_vhost({vhost_name}, [&](const Vhost& vhost) {
-        reader.each_queue(
-            vhost, {.name = true, .figures = true}, [&](const QueueIndex::Item& queue) {
-              if (may_have_match(queue, filter) &&
-                  check_right(vhost, &login, Right::read, "queue", queue.identity->name))
-                out.push_back(queue.entry->handle);
-            });
+      reader.each_vhost({vhost_name, login.user}, [&](const Vhost& vhost) {
+        const auto visit = [&](const QueueIndex::Item& queue) {
+          if (!may_have_match(queue, filter)) return;
+          if (check_right(vhost, &login, Right::read, "queue", queue.identity->name))
+            return out.push_back(queue.entry->handle);
+          ++unreadable;
+        };
+        reader.each_queue(vhost, {.name = true, .figures = true}, visit);
       });
     });
   }

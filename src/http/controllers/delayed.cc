@@ -198,6 +198,7 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
   BodyReader reader(*request);
   WaitingOrder order = read_order(context, reader);
   order.act = *act;
+  read_dry_run(*request, reader);  // The body may not have one either.
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.retries->act_on_waiting(login_of(*request), request->capture(0),
                                          request->capture(1), std::move(order),

@@ -23,7 +23,6 @@ RedriveRequest read_redrive(Context& context, BodyReader& reader) {
   request.rate = read_rate(reader);
   request.filter = filter_of_terms(context, filter_terms(reader, true), reader);
   request.reset_budget = reader.flag("reset_budget", true);
-  request.dry_run = reader.flag("dry_run", false);
   return request;
 }
 
@@ -43,6 +42,7 @@ Response counted_response(const RedriveStarted& counted) {
 void start_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
   RedriveRequest redrive = read_redrive(context, reader);
+  redrive.dry_run = read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   const bool dry_run = redrive.dry_run;
   context.broker.retries->start_redrive(

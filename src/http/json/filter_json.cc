@@ -48,6 +48,24 @@ Json filter_json(const MessageFilter& filter, TimeOfDay day) {
   return object;
 }
 
+bool read_dry_run(const Request& request, BodyReader& reader) {
+  for (const auto& [key, value] : request.query) {
+    if (key == "dry_run" || key == "limit" || MessageFilter::is_key(key))
+      reader.fail(
+          "'" + key +
+          "' has no effect in the query of an action; options and the filter belong in its body");
+  }
+  if (reader.body().contains("dry_run") && !reader.has("dry_run"))
+    reader.fail("'dry_run' must be true or false");
+  return reader.flag("dry_run", false);
+}
+
+void note_unreadable(uint64_t queues, std::vector<std::string>& problems) {
+  if (queues > 0)
+    problems.push_back("the user may not read " + counted(queues, "queue", "queues") +
+                       " with messages");
+}
+
 std::optional<double> read_rate(BodyReader& reader) {
   constexpr double kRateMax = 1'000'000;
   if (!reader.has("rate")) return std::nullopt;

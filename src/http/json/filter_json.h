@@ -17,6 +17,11 @@ MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyRe
 /// `skips_unset`, null counts as absent, and so does "" where the first routes took it that way.
 FilterTerms filter_terms(BodyReader& reader, bool skips_unset);
 Json filter_json(const MessageFilter& filter, TimeOfDay day);
+/// Reads `dry_run`. An action ignores its query and takes null for false, so this fails the reader
+/// if either could have been meant to prevent the action or to narrow it.
+bool read_dry_run(const Request& request, BodyReader& reader);
+/// Adds a sentence about the queues that a list leaves out, so that "none" is not taken for a fact.
+void note_unreadable(uint64_t queues, std::vector<std::string>& problems);
 /// Reads `rate`, a number of messages a second.
 std::optional<double> read_rate(BodyReader& reader);
 

@@ -67,6 +67,7 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
             [request, responder, day, list = std::make_shared<CauseList>(std::move(*result))] {
               if (const std::string* queue = request->query_value("queue"))
                 std::erase_if(list->rows, [&](const CauseRow& row) { return row.queue != *queue; });
+              note_unreadable(list->unreadable, list->problems);
               send_in_pieces(responder, {}, causes_writer(list, day));
             });
       });
@@ -113,10 +114,35 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
                            : counted(rounded(seconds / 3600), "hour.", "hours."));
 }
 
+std::string why_no_match(const MessageFilter& filter) {
+  std::string text;
+  if (filter.queue) text += " The queue is the one in which a message failed, by its whole name.";
+  if (!filter.cause_ids.empty()) text += " A cause needs its whole id or name.";
+  if (filter.error || filter.body || filter.text) text += " Upper and lower case differ.";
+  return text;
+}
+
+/// A filter may match in a queue that nobody had in mind.
+std::string places_text(const std::map<std::string, uint64_t>& failed_in) {
+  constexpr size_t kNamedMax = 5;
+  if (failed_in.size() < 2) return "";
+  std::string text;
+  size_t named = 0;
+  for (const auto& [queue, count] : failed_in) {
+    if (named++ == kNamedMax) return text + ", and in other queues.";
+    text += (named == 1                  ? " They failed in '"
+             : named == failed_in.size() ? " and '"
+                                         : ", '") +
+            queue + "' (" + std::to_string(count) + ")";
+  }
+  return text + ".";
+}
+
 /// Says what matches and what follows for it, in words that fit a dry run too.
-std::string summary_of(const FailureOrder& order, const MatchCounts& matched) {
-  std::string text = matches_text(matched);
-  if (matched.waiting + matched.dead == 0) return text;
+std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome) {
+  const MatchCounts& matched = outcome.matched;
+  const std::string text = matches_text(matched) + places_text(outcome.failed_in);
+  if (matched.waiting + matched.dead == 0) return text + why_no_match(order.filter);
   if (order.act == WaitingAct::redeliver) return text + retry_text(order, matched);
   if (order.act == WaitingAct::postpone)
     return text + " No retry comes for at least " + duration_text(order.delay_ms) + ".";
@@ -146,7 +172,6 @@ FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& re
   } else {
     only_known(body, {"filter", "all", "dry_run"}, "the body", reader);
   }
-  order.dry_run = reader.flag("dry_run", false);
   const FilterTerms terms = filter_terms(reader, false);
   if (reader.flag("all", false) && body.contains("filter"))
     reader.fail("the body must have either 'filter' or 'all'");
@@ -171,7 +196,8 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
   BodyReader reader(*request);
   // The filter of a list is in its query. Here it would be ignored, and the action would take more.
   if (!request->query.empty()) reader.fail("an action takes no query; put the filter in the body");
-  const FailureOrder order = read_failure_order(context, act->second, reader);
+  FailureOrder order = read_failure_order(context, act->second, reader);
+  order.dry_run = read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.failures->act(
       login_of(*request), request->capture(0), order,
@@ -180,7 +206,7 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
         const MatchCounts& matched = outcome.matched;
         return Response::json({{"matched", {{"waiting", matched.waiting}, {"dead", matched.dead}}},
                                {"last_attempt", matched.last_attempt},
-                               {"summary", summary_of(order, matched)},
+                               {"summary", summary_of(order, outcome)},
                                {"at", day.from_broker_ms(outcome.at_ms)},
                                {"affected", outcome.affected},
                                {"failed", outcome.failed},

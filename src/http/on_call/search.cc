@@ -114,6 +114,7 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
   }
 
   void send_page(const std::shared_ptr<MessagePage>& page, const Responder& responder) const {
+    note_unreadable(page->unreadable, page->problems);
     Json about{{"next", page->next ? Json(page->next->text()) : Json()},
                {"problems", page->problems}};
     const MatchCounts& counts = page->counts;

@@ -69,6 +69,9 @@ std::string set_number(MessageFilter& filter, const NumberKey& key, const std::s
     return key.kind == NumberKey::Kind::instant ? "must be a time in milliseconds since 1970"
                                                 : "must be an integer that is not negative";
   } else if (key.kind == NumberKey::Kind::instant) {
+    // Seconds would pass for a day in January 1970, and every message is later than that.
+    if (now_ms > 0 && number > now_ms / 2000 && number < now_ms / 500)
+      return "seems to be in seconds, but must be in milliseconds since 1970";
     number = day.to_broker_ms(number);
   }
   // Two keys may set the same bound, and both must hold.
@@ -104,6 +107,8 @@ std::string set_term(MessageFilter& filter, const std::string& name, const std::
   if (const auto* key = std::ranges::find(kTextKeys, name, &TextKey::name);
       key != kTextKeys.end()) {
     if (value.empty() && !key->may_be_empty) return "must not be empty";
+    if ((name == "error" || name == "body" || name == "text") && without_spaces(value).empty())
+      return "must have more than spaces";
     if (name == "group" && value.size() > kGroupKeyBytesMax) return "must have 1 to 255 bytes";
     return std::exchange(filter.*key->field, value) ? "may be given only once" : "";
   }
@@ -124,7 +129,9 @@ std::string set_term(MessageFilter& filter, const std::string& name, const std::
   }
   if (name != "id") return unknown_key();
   const auto id = MessageId::parse(value);
-  if (!id) return "must be the id of a message, as a list of messages shows it";
+  if (!id)
+    return "must be an id that the broker has listed; for an id of your own, use message_id or "
+           "text";
   if (filter.ids.size() == kFilterIdsMax) return "may be given at most 1000 times";
   filter.ids.insert(std::ranges::upper_bound(filter.ids, *id), *id);
   return {};

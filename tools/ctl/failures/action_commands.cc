@@ -100,7 +100,9 @@ void add_retry_options(CLI::App& command, ActionOptions& o) {
       .add_option_function<double>(
           "--rate", [&o](const double& rate) { o.body["rate"] = rate; },
           "Maximum number of messages per second")
-      ->check(not_empty());
+      ->transform([](const std::string& rate) {
+        return rate.ends_with("/s") ? rate.substr(0, rate.size() - 2) : rate;
+      });
   const auto add_budget = [&](const char* name, bool reset, const char* help) {
     return command.add_flag_function(
         name, [&o, reset](int64_t count) { o.body["reset_budget"] = (count > 0) == reset; }, help);

@@ -83,7 +83,9 @@ Json count_causes(Session& session, const VhostFilter& vhosts, const Json& filte
 void list_failures(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
   Json rows = count_causes(session, vhosts, o.filter);
   if (session.format() == Format::json) return print_object(rows, Format::json);
-  if (rows.empty()) return session.say("no failed messages");
+  if (rows.empty())
+    return session.say(o.filter.empty() ? "no failed messages"
+                                        : "no failed message matches the filter");
   for (Json& row : rows) {
     for (const char* key : {"first_seen", "last_seen"}) row[key] = time_text(row[key]);
   }

@@ -24,6 +24,7 @@ struct CauseRow {
 struct CauseList {
   std::vector<CauseRow> rows;         // the largest first
   std::vector<std::string> problems;  // They say which queues could not be counted.
+  uint64_t unreadable = 0;  // queues that were left out, because the user lacks the permission
 };
 
 /// A page of the messages in several queues that match a filter.
@@ -32,6 +33,7 @@ struct MessagePage {
   std::optional<MessageKey> next;  // as in SearchResult
   MatchCounts counts;
   std::vector<std::string> problems;  // They say which queues could not be searched.
+  uint64_t unreadable = 0;            // as in CauseList
 };
 
 /// Dead letters are redriven by `redeliver` and discarded by `drop`. The other acts leave them.
@@ -48,7 +50,9 @@ struct FailureOutcome {
   MatchCounts matched;
   uint64_t at_ms = 0;                      // The matches had failed before this broker time.
   uint64_t affected = 0, failed = 0;       // A redrive counts as affected when it has started.
-  std::map<std::string, uint64_t> queues;  // the affected messages, by the queue that held them
+  std::map<std::string, uint64_t> failed_in;  // the matches, by the queue in which they failed
+  /// The affected messages by queue. A dead letter counts where it was, and where it died.
+  std::map<std::string, uint64_t> queues;
   std::vector<uint64_t> redrives;
   std::vector<std::string> problems;
 };

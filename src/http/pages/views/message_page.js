@@ -45,6 +45,7 @@ function History({ m }) {
 
 function Found({ m }) {
   const tab = { waiting: 'waiting', dead: 'dead' }[m.state];
+  const death = m.state === 'dead' ? m.properties.headers['x-death'][0] : {};
   const related = m.properties?.correlation_id;
   return html`
     ${m.cause && html`<${Panel} title="Last error" tools=${m.cause_id && html`<a href=${link(['failures'], { cause: m.cause_id, vhost: m.vhost })}>All messages with this cause</a>`}>
@@ -57,8 +58,8 @@ function Found({ m }) {
           [m.state === 'dead' ? 'Died in' : 'Queue', html`<${QueueLink} vhost=${m.vhost} name=${m.queue} tab=${tab} />`],
           ['Stored in', m.stored_in !== m.queue && html`<${QueueLink} vhost=${m.vhost} name=${m.stored_in} tab=${tab} />`],
           ['Vhost', html`<${Name}>${m.vhost}<//>`],
-          ['Exchange', html`<${ExchangeLink} vhost=${m.vhost} name=${m.exchange} />`],
-          ['Routing key', html`<${Name}>${m.routing_key}<//>`],
+          ['Exchange', html`<${ExchangeLink} vhost=${m.vhost} name=${death.exchange ?? m.exchange} />`],
+          ['Routing key', html`<${Name}>${death['routing-keys']?.[0] ?? m.routing_key}<//>`],
           ['Same correlation id', related ? html`<${Name} to=${link(['failures'], { correlation_id: related, state: 'any' })}>${related}<//>` : null],
         ]} /><//>
         <${Panel} title="Content"><${Details} m=${m} with_error=${false} /><//>

@@ -32,7 +32,8 @@ function Now({ q, live, range, vhost, name }) {
   const per_second = (key) => rate(stats[key + '_details']?.rate ?? 0) + '/s';
   const moves = [['publish', 'published'], ['deliver_get', 'delivered'], ['ack', 'acked'], ...(q.retry_enabled ? [['retry_scheduled', 'retried']] : [])];
   const dropped = Object.entries(q.retry_stats?.dropped ?? {});
-  const own = useLive(causes_path(vhost, { queue: name })).data?.dead;
+  const failures = useLive(causes_path(vhost, { queue: name })).data;
+  const [own, top] = [failures?.dead, failures?.causes[0]];
   const stored = useLive(causes_path(vhost, { stored_in: name })).data?.dead;
   const tab_link = (tab) => link(['queues', vhost, name], { tab });
   return html`
@@ -45,6 +46,8 @@ function Now({ q, live, range, vhost, name }) {
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${lost_consumer(q, stored) ? 'bad' : ''} to=${tab_link('consumers')}
         note=${q.consumer_left_at ? html`the last left <${Countdown} at=${q.consumer_left_at} />` : undefined} />
     <//>
+    ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
+      <span class="quiet">${count(top.waiting)} waiting, ${count(top.dead)} dead</span></p>`}
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what])} />
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} />
     <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
