@@ -170,9 +170,9 @@ std::string Daemon::open_clock() {
         "was stepped, delays and TTLs may end early or late by the size of the step");
   }
   StoredTime stored = known->value_or(StoredTime{});
-  clock_ = std::make_unique<SystemClock>(
-      offset_at_start(stored, boot_time_now(), SystemClock().system_now()),
-      WallTime{stored.broker_ns});
+  const BootTime boot = boot_time_now();  // It is read first, so that no retry is early.
+  clock_ = std::make_unique<SystemClock>(offset_at_start(stored, boot, SystemClock().system_now()),
+                                         WallTime{stored.broker_ns});
   return {};
 }
 

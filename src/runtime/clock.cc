@@ -16,9 +16,10 @@ int64_t read(clockid_t id) {
 }  // namespace
 
 // CLOCK_BOOTTIME counts the time that the machine is suspended, which CLOCK_MONOTONIC does not.
+// It is read last, so that a pause between the two reads cannot put broker time ahead.
 SystemClock::SystemClock(int64_t offset_ns, WallTime not_before)
-    : steady_start_{read(CLOCK_BOOTTIME)},
-      wall_start_{std::max(read(CLOCK_REALTIME) + offset_ns, not_before.ns)} {}
+    : wall_start_{std::max(read(CLOCK_REALTIME) + offset_ns, not_before.ns)},
+      steady_start_{read(CLOCK_BOOTTIME)} {}
 
 SteadyTime SystemClock::steady_now() const { return {read(CLOCK_BOOTTIME)}; }
 WallTime SystemClock::wall_now() const {

@@ -50,8 +50,8 @@ class SystemClock final : public Clock {
   int64_t offset_ns() const;
 
  private:
-  SteadyTime steady_start_;
   WallTime wall_start_;
+  SteadyTime steady_start_;
 };
 
 /// Stands still until a test moves it.
