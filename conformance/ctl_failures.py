@@ -78,7 +78,8 @@ def causes_are_counted_with_any_filter(shop: Shop) -> None:
     check(len(shop.names("list_messages", *causes)) == 4, "two causes")
     with Terminal(shop, "list_failures") as terminal:
         contains(terminal.finish(), " ago\n  KeyError: 'CHF'\n")
-    check(shop.run("list_failures", "--queue", "mail") == ("", "no failed message matches the filter\n"), "an empty list")
+    check(shop.run("list_failures", "--queue", "mail") == ("", "no failed message matches the filter\n"),
+          "an empty list")
 
 
 def lists_and_exports_reach_every_message(shop: Shop) -> None:
