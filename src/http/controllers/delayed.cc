@@ -198,7 +198,8 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
   BodyReader reader(*request);
   WaitingOrder order = read_order(context, reader);
   order.act = *act;
-  read_dry_run(*request, reader);  // The body may not have one either.
+  // This route has no dry run, so the call only refuses one in the query.
+  read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.retries->act_on_waiting(login_of(*request), request->capture(0),
                                          request->capture(1), std::move(order),

@@ -11,6 +11,8 @@ inline constexpr const char* kNoCondition =
     "'filter' must be an object with at least one condition; to select all messages, use "
     "{\"all\": true}";
 
+inline Json text_or_null(const std::string& text) { return text.empty() ? Json() : Json(text); }
+
 /// Fails the reader if the terms are no valid filter.
 MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader);
 /// Returns the terms of the object `filter` in a body. A list gives one term for each value. With

@@ -4,6 +4,7 @@
 
 #include "http/api/common.h"
 #include "http/json/cluster_view.h"
+#include "http/json/filter_json.h"
 #include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
@@ -275,15 +276,14 @@ class Attention {
   }
 
   Json json_of(const Concern& concern) const {
-    const auto or_null = [](const std::string& text) { return text.empty() ? Json() : Json(text); };
     const TimeOfDay day = context_.broker.node->time_of_day();
     return Json{{"kind", kConcernNames.at(static_cast<size_t>(concern.kind))},
                 {"level", concern.needs_action ? "action" : "notice"},
-                {"vhost", or_null(concern.vhost)},
-                {"queue", or_null(concern.queue)},
+                {"vhost", text_or_null(concern.vhost)},
+                {"queue", text_or_null(concern.queue)},
                 {"text", concern.text},
                 {"cause", concern.cause ? Json(concern.cause->cause) : Json()},
-                {"cause_id", concern.cause ? or_null(concern.cause->id) : Json()},
+                {"cause_id", concern.cause ? text_or_null(concern.cause->id) : Json()},
                 {"since", concern.since_ms ? Json(day.from_broker_ms(concern.since_ms)) : Json()}};
   }
 

@@ -14,10 +14,9 @@ Json cause_json(const CauseRow& row, TimeOfDay day) {
   const auto instant = [day](uint64_t ms) {
     return ms == 0 ? Json() : Json(day.from_broker_ms(ms));
   };
-  const auto text = [](const std::string& given) { return given.empty() ? Json() : Json(given); };
-  return {{"id", text(row.id)},
+  return {{"id", text_or_null(row.id)},
           {"cause", row.cause},
-          {"example", text(row.example)},
+          {"example", text_or_null(row.example)},
           {"vhost", row.vhost},
           {"queue", row.queue},
           {"waiting", row.waiting},

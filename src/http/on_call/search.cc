@@ -33,7 +33,6 @@ constexpr std::array kCsvColumns{"id",
                                  "payload"};
 
 ShownMessage shown_found(FoundMessage& message, TimeOfDay day) {
-  const auto text = [](const std::string& given) { return given.empty() ? Json() : Json(given); };
   ShownMessage shown = shown_waiting(message, day);
   Json& out = shown.fields;
   out["failed_at"] = message.rejected_ms == 0 ? Json() : out["rejected_at"];
@@ -43,9 +42,9 @@ ShownMessage shown_found(FoundMessage& message, TimeOfDay day) {
   out["queue"] = message.queue;
   out["stored_in"] = message.stored_in;
   out["state"] = message_state_name(message.state);
-  out["reason"] = text(message.reason);
-  out["cause"] = text(message.cause);
-  out["cause_id"] = text(message.cause_id);
+  out["reason"] = text_or_null(message.reason);
+  out["cause"] = text_or_null(message.cause);
+  out["cause_id"] = text_or_null(message.cause_id);
   out["last_attempt"] = message.last_attempt;
   out["published_at"] = day.from_broker_ms(message.published_ms);
   out["attempts"] = Json::array();
@@ -54,7 +53,7 @@ ShownMessage shown_found(FoundMessage& message, TimeOfDay day) {
                                {"time", attempt.time_of_day_ms},
                                {"consumer", attempt.consumer},
                                {"kind", attempt.kind},
-                               {"error", text(attempt.error)}});
+                               {"error", text_or_null(attempt.error)}});
   }
   return shown;
 }
