@@ -118,7 +118,8 @@ def dump(broker: Broker, status: int, text: str, *flags: str, environment: dict[
     return run.stdout
 
 
-def expect_queue(broker: Broker, numbers: Iterable[int], delayed: int = 0, damage: bool = False) -> None:
+def expect_queue(broker: Broker, numbers: Iterable[int], delayed: int = 0, damage: bool = False,
+                 may_repeat: str | None = None) -> None:
     seen = len(broker.log())
     wire = connect(broker.start())
     expected = list(numbers)
@@ -128,7 +129,8 @@ def expect_queue(broker: Broker, numbers: Iterable[int], delayed: int = 0, damag
     found += [int(delivery.body) for delivery in receive(wire, 0)]
     check(found == expected, f"the queue holds {found}")
     until(lambda: broker.api("queues/%2F/q")["messages_delayed"] == delayed, "a delay is lost")
-    errors = re.findall(r".* error .*", broker.log()[seen:])
+    errors = [line for line in re.findall(r".* error .*", broker.log()[seen:])
+              if not (may_repeat and line.endswith(may_repeat))]
     check(bool(errors) == damage, f"the errors in the log are {errors}")
 
 
@@ -331,6 +333,9 @@ def missing_journal_files(missing: list[int], kill: bool, broker: Broker) -> Non
     expect_queue(broker, left, damage=True)
     broker.flags.pop()
     check(broker.kill() == "", "the broker had ended")
+    # The loss of the file is accepted for good, but the kill may come before the emptied segment is removed.
+    expect_queue(broker, left, may_repeat=": 5 messages skipped")
+    check(broker.stop() == 0, "the stop failed")
     expect_queue(broker, left)
 
 
