@@ -61,7 +61,8 @@ def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), d
     """Starts the broker, publishes and settles the messages with these numbers, and stops it.
 
     Each message is a write of its own. The other messages that the consumer receives are requeued when its connection
-    closes.
+    closes. With to_files, acknowledge at most an eighth: otherwise the broker seals and compacts the segment once the
+    queue has been idle for five seconds, and the files depend on the machine's speed.
     """
     wire = connect(broker.start())
     wire.declare(1, "q", {"x-delayed-retry-min": 3_600_000, "x-delayed-retry-type": "returned"})
@@ -135,14 +136,14 @@ def expect_queue(broker: Broker, numbers: Iterable[int], delayed: int = 0, damag
 
 
 def whole_files(broker: Broker) -> None:
-    work(broker, range(20), ack=range(10), delay=[10], to_files=True)
+    work(broker, range(20), ack=[0, 1], delay=[2], to_files=True)
     set_aside(broker)
     work(broker, range(20, 40), to_files=True)
     work(broker)  # This start seals the newer segment.
     dump(broker, 0, "renamed to", "--recover")
     dump(broker, 0, "0 restored, 0 left aside", "--recover")
     dump(broker, 0, " 0 findings of damage")
-    expect_queue(broker, range(11, 40), delayed=1)
+    expect_queue(broker, range(3, 40), delayed=1)
 
 
 def listed_in_inventory(broker: Broker) -> None:
@@ -153,24 +154,24 @@ def listed_in_inventory(broker: Broker) -> None:
 
 
 def ack_log_alone(broker: Broker) -> None:
-    work(broker, range(20), ack=range(5), delay=[5, 6, 19], to_files=True)
+    work(broker, range(20), ack=[0, 1], delay=[2, 3, 19], to_files=True)
     set_aside(broker, "*.ack")
-    work(broker, ack=[6, 7], prefetch=8)
+    work(broker, ack=[3, 4], prefetch=5)
     dump(broker, 0, IN_JOURNAL)
     dump(broker, 0, "merged", "--recover")
-    dump(broker, 0, "12 ready, 1 delayed, 0 dying, 7 gone; 0 findings")
-    # Messages 0 to 5 were requeued after the ack log was lost. That does not undo the acks of 0 to 4, but it ends the
-    # delay of 5. Message 19 has no newer event, so it waits again.
-    expect_queue(broker, [5, *range(8, 19)], delayed=1)
+    dump(broker, 0, "15 ready, 1 delayed, 0 dying, 4 gone; 0 findings")
+    # Messages 0 to 2 were requeued after the ack log was lost. That does not undo the acks of 0 and 1, but it ends
+    # the delay of 2. Message 19 has no newer event, so it waits again.
+    expect_queue(broker, [2, *range(5, 19)], delayed=1)
 
 
 def lost_headers(broker: Broker) -> None:
-    work(broker, range(20), ack=range(5), to_files=True)
+    work(broker, range(20), ack=[0, 1], to_files=True)
     for path in files(broker, "*"):
         overwrite_start(path, 64)
     work(broker)
     dump(broker, 0, "header was rebuilt", "--recover")
-    expect_queue(broker, range(5, 20))
+    expect_queue(broker, range(2, 20))
 
 
 def lost_block(broker: Broker) -> None:
