@@ -34,7 +34,8 @@ Cell = Callable[[Figures], str]
 Lines = Iterator[str]
 
 FAILED = "failed"
-TITLES = {"tarrymq": "TarryMQ", "rabbitmq": "RabbitMQ, classic queues", "quorum": "RabbitMQ, quorum queues"}
+TITLES = {"tarrymq": "TarryMQ", "lavinmq": "LavinMQ", "rabbitmq": "RabbitMQ, classic queues",
+          "quorum": "RabbitMQ, quorum queues"}
 MANY, BUSY = "50 durable queues at full speed", "One busy queue, persistent messages of 1 KiB"
 
 
@@ -327,7 +328,9 @@ class Manual:
             "Median time of an `fdatasync`": lambda: duration(fdatasync_seconds()),
             "TarryMQ": lambda: output(PROGRAM, "--version").split()[1],
             "etcd": lambda: field(output("etcd", "--version"), "etcd Version")}
-        if set(self.brokers) - {"tarrymq"}:
+        if "lavinmq" in self.brokers:
+            facts["LavinMQ"] = lambda: output(str(self.options.lavinmq), "--version")
+        if {"rabbitmq", "quorum"} & set(self.brokers):
             facts["RabbitMQ"] = lambda: rabbitmq_version(self.options.rabbitmq)
         yield head("Part", "This run", align="---")
         yield from (row(title, attempt(fact) or FAILED) for title, fact in facts.items())

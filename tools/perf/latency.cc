@@ -171,10 +171,10 @@ int run_confirm_latency(const Options& options) {
     threads.emplace_back([&, i] {
       Link link(options);
       link.call(85, 10, std::string(1, '\0'), 11);
-      auto message = encode_publish(exchange_name(options),
-                                    routing_key(options, i % options.queues), options.persistent,
-                                    std::string(options.size_bytes, 'x'), link.frame_max());
+      auto message = encode_publish(options, i % options.queues, link.frame_max());
       for (uint64_t n = 0; n < share && now_ns() < end; ++n) {
+        message.blanks.identify(message.bytes.data(), MessageNumber::make(i, n),
+                                static_cast<uint64_t>(::time(nullptr)));
         int64_t start = now_ns();
         link.tell(message.bytes);
         if (!link.confirmed()) ++refused;

@@ -218,8 +218,15 @@ std::string exchange_name(const Options& options) {
 std::string routing_key(const Options& options, uint32_t queue) {
   if (options.exchange_type == "fanout") return "";
   if (options.exchange_type.empty()) return queue_name(options, queue);
-  std::string number = std::to_string(queue);
-  return "perf.k" + std::string(6 - std::min<size_t>(6, number.size()), '0') + number + ".event";
+  std::string key = "perf.00000000.00000000";
+  store_topic(key.data() + key.size(), queue, 0);
+  return key;
+}
+
+EncodedPublish encode_publish(const Options& options, uint32_t queue, uint32_t frame_max) {
+  return encode_publish(exchange_name(options), routing_key(options, queue), options.persistent,
+                        std::string(options.size_bytes, 'x'), frame_max, options.keys > 0,
+                        options.bare);
 }
 
 void declare_queue(Link& link, const std::string& name, bool durable, const Arguments& arguments) {
@@ -258,11 +265,12 @@ void declare_queues(const Options& options, const Arguments& extra) {
     declare_queue(link, queue_name(options, i), options.durable, arguments);
     if (options.exchange_type == "fanout") bind(i, "");
     if (options.exchange_type == "topic") {
-      // One binding that matches, by `#`, and two that a matcher has to turn down.
-      std::string key = routing_key(options, i);
-      bind(i, key.substr(0, key.rfind('.')) + ".#");
-      bind(i, "*.nobody." + queue_name(options, i));
-      bind(i, "#.never." + std::to_string(i));
+      // One binding that matches, by `#`, and others that a matcher has to turn down.
+      const std::string key = routing_key(options, i), stem = key.substr(0, key.rfind('.') + 1);
+      const std::string others[] = {stem + "*.", "*.nobody.", "#.never.", stem};
+      bind(i, stem + "#");
+      for (uint32_t n = 1; n < options.bindings; ++n)
+        bind(i, others[n % std::size(others)] + std::to_string(i) + "-" + std::to_string(n));
     }
   }
 }

@@ -104,6 +104,13 @@ void each_frame(Link& link, OnFrame&& on_frame) {
 /// The exchange that publishers use, and the key that leads to a queue there.
 std::string exchange_name(const Options& options);
 std::string routing_key(const Options& options, uint32_t queue);
+/// A topic's key is `perf.QUEUE.EVENT`. This writes both numbers into the key that ends at `end`.
+inline void store_topic(char* end, uint32_t queue, uint32_t event) {
+  store_hex(end - 17, queue);
+  store_hex(end - 8, event);
+}
+/// The message that the options describe, addressed to one of the queues.
+EncodedPublish encode_publish(const Options& options, uint32_t queue, uint32_t frame_max);
 using Arguments = std::vector<std::pair<std::string, std::string>>;
 void declare_queue(Link& link, const std::string& name, bool durable, const Arguments& arguments);
 void delete_queue(Link& link, const std::string& name);

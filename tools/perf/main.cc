@@ -71,7 +71,10 @@ void add_scenarios(CLI::App& app, Options& options) {
   app.add_subcommand("fanout",
                      "Like throughput, but a fanout exchange copies each message to every queue");
   app.add_subcommand("topic",
-                     "Like throughput, but through a topic exchange with three bindings per queue");
+                     "Like throughput, but through a topic exchange. Each message goes to one "
+                     "queue, and has a routing key of its own unless it is bare")
+      ->add_option("--bindings", options.bindings, "Number of bindings per queue (default 3)")
+      ->check(CLI::Range(1, 10000));
   app.add_subcommand(
       "latency", "Measures the time from publish to delivery at --rate (default 1000 per second)");
   app.add_subcommand(
@@ -176,6 +179,8 @@ int main(int argc, char** argv) {
                  "Seconds to publish for (default 5, unless --count is given)");
   app.add_option("--count", options.count, "Total number of messages from all publishers");
   app.add_flag("--persistent", options.persistent, "Publish persistent messages (delivery mode 2)");
+  app.add_flag("--bare", options.bare,
+               "Omit the message_id, timestamp, content type and three headers of each message");
   app.add_flag("--durable", options.durable, "Declare durable queues");
   app.add_option("--confirm-window", options.confirm_window,
                  "Maximum number of unconfirmed messages per publisher; 0 turns confirms off");

@@ -17,7 +17,7 @@ struct Options {
   uint32_t size_bytes = 16;
   double seconds = 0;
   uint64_t count = 0;
-  bool persistent = false, durable = false;
+  bool persistent = false, durable = false, bare = false;
   uint32_t confirm_window = 0, ack_batch = 0, prefetch = 0;
   uint64_t rate = 0;
   uint32_t keys = 0;
@@ -33,6 +33,8 @@ struct Options {
   uint32_t rejects = 1;
   uint64_t retry_min_ms = 100, retry_multiplier = 0, retry_max_ms = 0;
   bool wait_queue = false;
+  // Scenario `topic`.
+  uint32_t bindings = 3;
   // Scenario `churn`.
   std::string churned = "connections";
   uint32_t hold = 0;

@@ -1,6 +1,7 @@
 #include "perf/publisher.h"
 
 #include <algorithm>
+#include <ctime>
 
 #include "perf/ledger.h"
 #include "perf/process_stats.h"
@@ -21,28 +22,38 @@ Publisher::Publisher(const Options& options, uint32_t index, uint64_t count, Cou
       index_(index),
       window_(options.confirm_window),
       keys_(options.keys),
+      topics_(options.exchange_type == "topic" ? options.queues : 0),
       keys_in_turn_(options.keys_in_turn),
+      bare_(options.bare),
       count_(count),
       rate_(options.rate),
       numbered_(options.size_bytes >= kNumberBytes),
       stamped_(options.stamped) {
   if (window_ > 0) link_.call(85, 10, std::string(1, '\0'), 11);
-  auto encode = [&](uint32_t queue) {
-    return encode_publish(exchange_name(options), routing_key(options, queue), options.persistent,
-                          std::string(options.size_bytes, 'x'), link_.frame_max(), keys_ > 0);
-  };
-  auto message = encode(index % options.queues);
+  const auto message = encode_publish(options, index % options.queues, link_.frame_max());
   stride_ = message.bytes.size();
-  body_offset_ = message.body_offset;
-  key_offset_ = message.key_offset;
+  blanks_ = message.blanks;
   batch_messages_ = std::max<uint64_t>(1, kBatchBytes / stride_);
-  for (uint64_t i = 0; i < batch_messages_; ++i) {
-    // A topic's keys are all of one length.
-    if (options.exchange_type == "topic")
-      message = encode(static_cast<uint32_t>((index + i) % options.queues));
-    batch_ += message.bytes;
-  }
+  if (window_ > 0) batch_messages_ = std::min<uint64_t>(batch_messages_, window_);
+  for (uint64_t i = 0; i < batch_messages_; ++i) batch_ += message.bytes;
   link_.make_asynchronous();
+}
+
+void Publisher::fill_blanks(uint64_t messages, int64_t now) {
+  const auto unix_seconds = static_cast<uint64_t>(std::time(nullptr));
+  for (uint64_t i = 0; i < messages; ++i) {
+    char* message = batch_.data() + i * stride_;
+    const uint64_t sequence = sequence_ + i, number = MessageNumber::make(index_, sequence);
+    blanks_.identify(message, number, unix_seconds);
+    if (numbered_) store64(message + blanks_.body, number);
+    if (stamped_) store64(message + blanks_.body + kNumberBytes, static_cast<uint64_t>(now));
+    if (keys_ > 0) store64(message + blanks_.key, MessageNumber::key(number, keys_, keys_in_turn_));
+    if (topics_ > 0) {
+      store_topic(message + blanks_.routing_key_end,
+                  static_cast<uint32_t>((index_ + sequence) % topics_),
+                  bare_ ? 0 : static_cast<uint32_t>(sequence));
+    }
+  }
 }
 
 bool Publisher::begin_batch(int64_t now) {
@@ -56,17 +67,7 @@ bool Publisher::begin_batch(int64_t now) {
     n = std::min(n, allowed - std::min(allowed, sequence_));
   }
   if (n == 0) return false;
-  if (numbered_) {
-    char* at = batch_.data() + body_offset_;
-    for (uint64_t i = 0; i < n; ++i, at += stride_) {
-      store64(at, MessageNumber::make(index_, sequence_ + i));
-      if (stamped_) store64(at + kNumberBytes, static_cast<uint64_t>(now));
-    }
-  }
-  for (uint64_t i = 0; keys_ > 0 && i < n; ++i) {
-    store64(batch_.data() + i * stride_ + key_offset_,
-            MessageNumber::key(MessageNumber::make(index_, sequence_ + i), keys_, keys_in_turn_));
-  }
+  fill_blanks(n, now);
   sequence_ += n;
   if (window_ > 0) unconfirmed_.push_back({sequence_, now_ns()});
   batch_at_ = 0;

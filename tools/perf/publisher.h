@@ -48,16 +48,19 @@ class Publisher {
  private:
   uint64_t in_flight() const { return sequence_ - settled_to_ - settled_ahead_.size(); }
   bool begin_batch(int64_t now);
+  void fill_blanks(uint64_t messages, int64_t now);
   void settle(uint64_t tag, bool multiple, bool well, int64_t now);
   void time_confirms(uint64_t first_tag, uint64_t last_tag, int64_t now);
 
   Link link_;
   Counters& counters_;
   const uint32_t index_, window_, keys_;
-  const bool keys_in_turn_;
+  const uint32_t topics_;  // the queues that the routing keys name in turn; 0 if the key is fixed
+  const bool keys_in_turn_, bare_;
   const uint64_t count_, rate_;
   std::string batch_;  // of kept messages, each `stride_` long
-  size_t stride_ = 0, body_offset_ = 0, key_offset_ = 0;
+  size_t stride_ = 0;
+  Blanks blanks_;
   bool numbered_ = false, stamped_ = false;
   uint64_t batch_messages_ = 1;
   size_t batch_at_ = 0, batch_end_ = 0;

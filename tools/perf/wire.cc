@@ -35,19 +35,34 @@ std::string method_frame(uint16_t channel, uint16_t class_id, uint16_t method_id
 
 EncodedPublish encode_publish(std::string_view exchange, std::string_view routing_key,
                               bool persistent, std::string_view body, uint32_t frame_max,
-                              bool keyed) {
-  constexpr uint16_t kChannel = 1, kHeadersFlag = 1 << 13, kDeliveryModeFlag = 1 << 12;
+                              bool keyed, bool bare) {
+  constexpr uint16_t kChannel = 1, kContentType = 1 << 15, kHeaders = 1 << 13,
+                     kDeliveryMode = 1 << 12, kMessageId = 1 << 7, kTimestamp = 1 << 6;
   EncodedPublish out;
   Encoder publish;
   publish.u16(0).short_string(exchange).short_string(routing_key).u8(0);
   out.bytes = method_frame(kChannel, 60, 40, publish.bytes);
+  out.blanks.routing_key_end = out.bytes.size() - 2;
+  std::vector<std::pair<std::string, std::string>> headers;
+  if (!bare) headers = {{"tenant", "acme"}, {"source", "checkout"}, {"version", "2"}};
+  if (keyed) headers.emplace_back("key", "0");
   Encoder header;
-  header.u16(60).u16(0).u64(body.size()).u16(kDeliveryModeFlag | (keyed ? kHeadersFlag : 0));
-  if (keyed) header.u32(13).short_string("key").u8('l').u64(0);
-  out.key_offset = out.bytes.size() + kFrameHead + header.bytes.size() - 8;
+  auto last = [&](size_t bytes) {
+    return out.bytes.size() + kFrameHead + header.bytes.size() - bytes;
+  };
+  header.u16(60).u16(0).u64(body.size());
+  header.u16(kDeliveryMode | (headers.empty() ? 0 : kHeaders) |
+             (bare ? 0 : kContentType | kMessageId | kTimestamp));
+  if (!bare) header.short_string("application/json");
+  if (!headers.empty()) header.raw(encode_table(headers));
+  if (keyed) out.blanks.key = last(8);
   header.u8(persistent ? 2 : 1);
+  if (!bare) {
+    header.short_string("5f0c9a7e3b1d48260000000000000000").u64(0);
+    out.blanks.id = last(24);
+  }
   out.bytes += frame(kHeaderFrame, kChannel, header.bytes);
-  out.body_offset = out.bytes.size() + kFrameHead;
+  out.blanks.body = out.bytes.size() + kFrameHead;
   size_t part_max = frame_max - kFrameOverhead;
   for (size_t at = 0; at < body.size(); at += part_max) {
     out.bytes += frame(kBodyFrame, kChannel, body.substr(at, std::min(part_max, body.size() - at)));

@@ -16,6 +16,15 @@ inline void store64(char* at, uint64_t v) {
   v = __builtin_bswap64(v);
   std::memcpy(at, &v, sizeof v);
 }
+/// Writes eight hexadecimal digits.
+inline void store_hex(char* at, uint32_t number) {
+  uint64_t v = number;
+  v = (v | v << 16) & 0x0000ffff0000ffff;
+  v = (v | v << 8) & 0x00ff00ff00ff00ff;
+  v = (v | v << 4) & 0x0f0f0f0f0f0f0f0f;
+  const uint64_t letters = (v + 0x0606060606060606) >> 4 & 0x0101010101010101;
+  store64(at, v + 0x3030303030303030 + letters * ('a' - '9' - 1));
+}
 inline uint64_t load64(const char* at) {
   uint64_t v;
   std::memcpy(&v, at, sizeof v);
@@ -75,15 +84,30 @@ inline constexpr uint32_t kConnectionClose = method_key(10, 50), kChannelClose =
                           kBasicAck = method_key(60, 80), kBasicNack = method_key(60, 120),
                           kBasicCancel = method_key(60, 30);
 
+/// The places in an encoded publish that differ from one message to the next.
+struct Blanks {
+  /// Gives the publish at `message` its own message_id and timestamp, unless it is bare.
+  void identify(char* message, uint64_t number, uint64_t unix_seconds) const {
+    if (id == 0) return;
+    store_hex(message + id, static_cast<uint32_t>(number >> 32));
+    store_hex(message + id + 8, static_cast<uint32_t>(number));
+    store64(message + id + 16, unix_seconds);
+  }
+
+  size_t routing_key_end = 0;
+  size_t key = 0;  // the 8 bytes of the header `key`, if there is one
+  size_t id = 0;   // the last 16 characters of the message_id, which the timestamp follows
+  size_t body = 0;
+};
+
 /// A whole basic.publish: method, header and body frames, the body split at frame_max.
-/// `body_offset` is where the body's first byte is.
 struct EncodedPublish {
   std::string bytes;
-  size_t body_offset = 0;
-  size_t key_offset = 0;  // of the 8 bytes of the header `key`, if it has one
+  Blanks blanks;
 };
+/// A message that is not `bare` has a content type, three headers, a message_id and a timestamp.
 EncodedPublish encode_publish(std::string_view exchange, std::string_view routing_key,
                               bool persistent, std::string_view body, uint32_t frame_max,
-                              bool keyed = false);
+                              bool keyed = false, bool bare = true);
 
 }  // namespace tarry::perf
