@@ -91,10 +91,7 @@ void Consumer::on_message() {
 }
 
 void Consumer::acknowledge() {
-  static const std::string kAck = method_frame(1, 60, 80, std::string(8, '\0') + '\1');  // multiple
-  size_t at = link_.out.size();
-  link_.out += kAck;
-  store64(link_.out.data() + at + kFrameHead + 4, whole_tag_);
+  link_.settle(kBasicAck, whole_tag_, unacked_ > 1 ? 1 : 0);  // multiple
   unacked_ = 0;
 }
 

@@ -57,8 +57,6 @@ class Undertaker {
     readers_.resize(links_.size());
   }
   void run(const std::atomic<bool>& stop) {
-    const std::string reject =
-        method_frame(1, 60, 90, std::string(8, '\0') + (options_.rejects > 0 ? '\1' : '\0'));
     while (!stop) {
       for (size_t i = 0; i < links_.size(); ++i)
         polled_[i].events = POLLIN | (links_[i]->out.empty() ? 0 : POLLOUT);
@@ -66,7 +64,6 @@ class Undertaker {
       for (size_t i = 0; i < links_.size(); ++i) {
         Link& link = *links_[i];
         bool dead = i + 1 == links_.size();
-        int64_t now = 0;  // The clock is read once for all deliveries that have arrived together.
         readers_[i].read(link, [&](const Delivery& delivery) {
           if (dead) {
             if (!ledger_.note(delivery.number))
@@ -75,11 +72,8 @@ class Undertaker {
               buried.fetch_add(1, std::memory_order_relaxed);
             return;
           }
-          if (now == 0) now = now_ns();
-          time_retry(delivery.number, now);
-          size_t at = link.out.size();
-          link.out += reject;
-          store64(link.out.data() + at + kFrameHead + 4, delivery.tag);
+          time_retry(delivery.number, readers_[i].arrived_ns());
+          link.settle(kBasicReject, delivery.tag, options_.rejects > 0 ? 1 : 0);  // requeue
           rejected.fetch_add(1, std::memory_order_relaxed);
         });
         (void)link.flush();

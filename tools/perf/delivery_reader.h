@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "perf/link.h"
+#include "perf/process_stats.h"
 #include "perf/wire.h"
 
 namespace tarry::perf {
@@ -25,6 +26,7 @@ class DeliveryReader {
     bool moved = false;
     while (link.receive() > 0) {
       moved = true;
+      arrived_ns_ = now_ns();
       each_frame(link, [&](uint8_t type, std::string_view payload) {
         if (on_frame(type, payload)) on_delivery(static_cast<const Delivery&>(delivery_));
       });
@@ -32,6 +34,8 @@ class DeliveryReader {
     }
     return moved;
   }
+  /// When the latest bytes were received.
+  int64_t arrived_ns() const { return arrived_ns_; }
 
  private:
   /// True: with this frame a delivery is whole.
@@ -59,6 +63,7 @@ class DeliveryReader {
   }
 
   Delivery delivery_;
+  int64_t arrived_ns_ = 0;
   uint64_t body_bytes_ = 0, body_left_ = 0;
 };
 

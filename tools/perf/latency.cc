@@ -64,7 +64,7 @@ class Timekeeper {
     times.record(now_ns() - static_cast<int64_t>(delivery.stamp));
     if (!ledger_.note(delivery.number)) ++doubled;
     if (ack_batch_ > 0 && ++unacked_[at] >= ack_batch_) {
-      links_[at]->out += method_frame(1, 60, 80, Encoder().u64(delivery.tag).u8(1).bytes);
+      links_[at]->settle(kBasicAck, delivery.tag, 1);  // multiple
       unacked_[at] = 0;
     }
     received.fetch_add(1, std::memory_order_relaxed);

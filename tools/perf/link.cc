@@ -170,6 +170,15 @@ void Link::finish() {
   (void)send_some(method_frame(0, 10, 50, Encoder().u16(200).short_string("").u16(0).u16(0).bytes));
 }
 
+void Link::settle(uint32_t key, uint64_t tag, uint8_t bits) {
+  static const std::string kBlank = method_frame(1, 0, 0, std::string(9, '\0'));
+  out += kBlank;
+  char* payload = out.data() + out.size() - kBlank.size() + kFrameHead;
+  store64(payload, uint64_t{key} << 32);
+  store64(payload + 4, tag);
+  payload[12] = static_cast<char>(bits);
+}
+
 bool Link::flush() {
   while (out_begin_ < out.size()) {
     ssize_t sent = send_bytes(std::string_view(out).substr(out_begin_));

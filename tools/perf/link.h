@@ -53,6 +53,8 @@ class Link {
   /// connection.close without waiting for its answer, when the socket takes it; what was sent
   /// before is handled first.
   void finish();
+  /// Appends a basic.ack, basic.nack or basic.reject to `out`. `bits` is its last octet.
+  void settle(uint32_t key, uint64_t tag, uint8_t bits);
   /// Sends what it can of `out`. False: the socket is full, wait for EPOLLOUT.
   bool flush();
   /// Sends what it can of foreign bytes while `out` is empty; how many the socket took.

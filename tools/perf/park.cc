@@ -42,9 +42,7 @@ class Parker {
   }
 
   void run(uint64_t messages) {
-    const std::string nack =
-        method_frame(1, 60, 120, std::string(8, '\0') + '\3');  // multiple, requeue
-    const std::string ack = method_frame(1, 60, 80, std::string(8, '\0') + '\1');
+    constexpr uint8_t kMultiple = 1, kRequeue = 2;
     int64_t last_move = now_ns(), patience = static_cast<int64_t>(options_.drain_seconds * 1e9);
     bool flushed = false;
     while (received < messages || !flushed) {
@@ -57,9 +55,7 @@ class Parker {
         Link& link = *links_[i];
         uint64_t tag = 0;
         auto settle = [&](uint64_t to) {
-          size_t at = link.out.size();
-          link.out += rejects_ ? nack : ack;
-          store64(link.out.data() + at + kFrameHead + 4, to);
+          link.settle(rejects_ ? kBasicNack : kBasicAck, to, kMultiple | (rejects_ ? kRequeue : 0));
           open_[i] = 0;
         };
         readers_[i].read(link, [&](const Delivery& delivery) {

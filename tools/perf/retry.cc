@@ -3,7 +3,6 @@
 // the rejection is sent.
 
 #include <poll.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
@@ -12,11 +11,12 @@
 #include <thread>
 #include <vector>
 
+#include "perf/delivery_reader.h"
+#include "perf/filler.h"
 #include "perf/histogram.h"
 #include "perf/ledger.h"
 #include "perf/link.h"
 #include "perf/process_stats.h"
-#include "perf/publisher.h"
 #include "perf/report.h"
 #include "perf/wire.h"
 
@@ -24,7 +24,6 @@ namespace tarry::perf {
 namespace {
 
 constexpr int64_t kMs = 1'000'000;
-constexpr useconds_t kPublisherNapUs = 200;
 
 /// Retry-spec 1: linear without a multiplier; else min * multiplier^(n-1); capped.
 int64_t delay_ns(const Options& options, uint32_t rejections) {
@@ -59,6 +58,7 @@ class Rejector {
       links_.back()->make_asynchronous();
       polled_.push_back({links_.back()->fd(), POLLIN, 0});
     }
+    readers_.resize(links_.size());
   }
 
   void run(uint64_t messages, std::atomic<bool>& stop) {
@@ -66,15 +66,12 @@ class Rejector {
       for (size_t i = 0; i < links_.size(); ++i)
         polled_[i].events = POLLIN | (links_[i]->out.empty() ? 0 : POLLOUT);
       ::poll(polled_.data(), polled_.size(), 20);
-      for (auto& link : links_) {
-        while (link->receive() > 0) {
-          arrived_ns_ = now_ns();
-          each_frame(*link, [&](uint8_t type, std::string_view payload) {
-            on_frame(*link, type, payload);
-          });
-          if (link->drained()) break;
-        }
-        (void)link->flush();  // the rest waits for POLLOUT
+      for (size_t i = 0; i < links_.size(); ++i) {
+        Link& link = *links_[i];
+        readers_[i].read(link, [&](const Delivery& delivery) {
+          on_message(link, delivery, readers_[i].arrived_ns());
+        });
+        (void)link.flush();  // the rest waits for POLLOUT
       }
     }
     // Acknowledgements that are still in the buffer.
@@ -92,27 +89,14 @@ class Rejector {
   Histogram lags;  // behind the due time, of all returns
 
  private:
-  void on_frame(Link& link, uint8_t type, std::string_view payload) {
-    if (type == kMethodFrame) {
-      uint32_t key = load32(payload.data());
-      if (key != kBasicDeliver) return Link::check_close(key, payload.substr(4));
-      tag_ = load64(payload.data() + 5 + static_cast<uint8_t>(payload[4]));
-    } else if (type == kHeaderFrame) {
-      body_bytes_ = body_left_ = load64(payload.data() + 4);
-    } else if (type == kBodyFrame) {
-      if (body_left_ == body_bytes_) number_ = load64(payload.data());
-      body_left_ -= payload.size();
-      if (body_left_ == 0) on_message(link);
-    }
-  }
-  void on_message(Link& link) {
-    uint32_t publisher = MessageNumber::publisher(number_);
-    uint64_t sequence = MessageNumber::sequence(number_);
+  void on_message(Link& link, const Delivery& delivery, int64_t arrived_ns) {
+    uint32_t publisher = MessageNumber::publisher(delivery.number);
+    uint64_t sequence = MessageNumber::sequence(delivery.number);
     if (publisher >= states_.size() || sequence >= states_[publisher].size())
       die("received a message that was never sent");
     MessageState& state = states_[publisher][sequence];
     if (state.due_ns != 0) {
-      int64_t lag = arrived_ns_ - state.due_ns;
+      int64_t lag = arrived_ns - state.due_ns;
       lags.record(lag);
       if (lag < 0) {
         ++early;
@@ -121,14 +105,13 @@ class Rejector {
     }
     if (state.done) ++doubled;
     if (state.rejections >= options_.rejects) {
-      link.out += method_frame(1, 60, 80, Encoder().u64(tag_).u8(0).bytes);
+      link.settle(kBasicAck, delivery.tag, 0);
       if (!state.done) completed.fetch_add(1, std::memory_order_relaxed);
       state.done = true;
     } else {
       // A rejection; by the wait-queue pattern one without requeue, which dead-letters to the queue
       // that waits.
-      link.out +=
-          method_frame(1, 60, 90, Encoder().u64(tag_).u8(options_.wait_queue ? 0 : 1).bytes);
+      link.settle(kBasicReject, delivery.tag, options_.wait_queue ? 0 : 1);
       state.due_ns = now_ns() + delay_ns(options_, ++state.rejections);
       rejected.fetch_add(1, std::memory_order_relaxed);
     }
@@ -138,8 +121,7 @@ class Rejector {
   std::vector<std::vector<MessageState>> states_;  // by publisher and sequence
   std::vector<std::unique_ptr<Link>> links_;
   std::vector<pollfd> polled_;
-  int64_t arrived_ns_ = 0;
-  uint64_t tag_ = 0, number_ = 0, body_bytes_ = 0, body_left_ = 0;
+  std::vector<DeliveryReader> readers_;
 };
 
 std::string wait_queue_name(const Options& options, uint32_t queue) {
@@ -183,13 +165,8 @@ int run_retry(const Options& options) {
     declare_wait_queues(options);
   else
     declare_queues(options, retry_arguments(options));
-  Counters counters;
   uint64_t share = options.count / options.publishers, messages = share * options.publishers;
   Rejector rejector(options, share);
-  std::vector<std::unique_ptr<Publisher>> publishers;
-  for (uint32_t i = 0; i < options.publishers; ++i) {
-    publishers.push_back(std::make_unique<Publisher>(options, i, share, counters));
-  }
   ProcessStats before = process_stats(options.broker_pid);
   int64_t began = now_ns();
   std::atomic<bool> stop{false};
@@ -197,17 +174,9 @@ int run_retry(const Options& options) {
     rejector.run(messages, stop);
     stop = true;
   });
-  std::thread publishing([&] {
-    for (;;) {
-      bool open = false, moved = false;
-      for (auto& publisher : publishers) {
-        moved = publisher->pump(now_ns(), true) || moved;
-        open = open || !publisher->sent_all() || !publisher->all_confirmed();
-      }
-      if (!open || stop) return;
-      if (!moved) ::usleep(kPublisherNapUs);
-    }
-  });
+  Options published = options;
+  published.count = messages;
+  auto filler = std::make_unique<Filler>(published);
   // The slowest way through: every delay, one after another, and the patience on top of the last
   // sign of life.
   uint64_t last = 0;
@@ -217,15 +186,15 @@ int run_retry(const Options& options) {
     while (!stop && now_ns() < began + second * 1'000 * kMs) ::poll(nullptr, 0, 10);
     uint64_t moved = rejector.completed + rejector.rejected;
     if (!options.json_only && !stop) {
-      std::printf("%4d s  sent %lu  rejected %lu  completed %lu\n", second, counters.sent.load(),
-                  rejector.rejected.load(), rejector.completed.load());
+      std::printf("%4d s  sent %lu  rejected %lu  completed %lu\n", second,
+                  filler->counters.sent.load(), rejector.rejected.load(),
+                  rejector.completed.load());
       std::fflush(stdout);
     }
     if (moved != last) last_move = now_ns();
     last = moved;
     if (now_ns() - last_move > longest) stop = true;
   }
-  publishing.join();
   rejecting.join();
   double seconds = static_cast<double>(now_ns() - began) * 1e-9;
   ProcessStats after = options.broker_pid > 0 ? process_stats(options.broker_pid) : before;
@@ -249,7 +218,7 @@ int run_retry(const Options& options) {
       .real("seconds", seconds, 3)
       .costs(before, after, messages)
       .print();
-  publishers.clear();
+  filler.reset();
   if (!options.keep_queues) delete_queues(options);
   if (options.wait_queue) {
     Link link(options);

@@ -82,7 +82,7 @@ constexpr uint32_t method_key(uint16_t class_id, uint16_t method_id) {
 inline constexpr uint32_t kConnectionClose = method_key(10, 50), kChannelClose = method_key(20, 40),
                           kBasicReturn = method_key(60, 50), kBasicDeliver = method_key(60, 60),
                           kBasicAck = method_key(60, 80), kBasicNack = method_key(60, 120),
-                          kBasicCancel = method_key(60, 30);
+                          kBasicCancel = method_key(60, 30), kBasicReject = method_key(60, 90);
 
 /// The places in an encoded publish that differ from one message to the next.
 struct Blanks {
