@@ -34,6 +34,7 @@ Cell = Callable[[Figures], str]
 Lines = Iterator[str]
 
 FAILED = "failed"
+COMPARED_SECONDS = 1.5   # of one round, when several brokers take turns
 TITLES = {"tarrymq": "TarryMQ", "lavinmq": "LavinMQ", "rabbitmq": "RabbitMQ, classic queues",
           "quorum": "RabbitMQ, quorum queues"}
 MANY, BUSY = "50 durable queues at full speed", "One busy queue, persistent messages of 1 KiB"
@@ -66,6 +67,7 @@ def times(prefix: str) -> Cell:
 RATE, CONFIRM = cell("received_per_s"), times("confirm_")
 CPU = cell("broker_cpu_ns_per_message", lambda us: f"{number(us)} µs", 1e-3)
 MEMORY_EACH = cell("heap_bytes_each", size)
+LATENESS = cell("lag_p99_ms", duration, 1e-3)
 
 
 def row(*cells: str) -> str:
@@ -121,9 +123,10 @@ def field(text: str, name: str) -> str:
 
 class Manual:
     def __init__(self, options: argparse.Namespace, brokers: list[str], scenarios: dict[str, Any],
-                 run: Callable[[str, Sequence[str], int], dict[str, Figures]]) -> None:
-        """`run` takes a scenario's name, the brokers and the rounds. Its result omits the brokers that failed."""
-        self.options, self.brokers, self.scenarios, self.run = options, brokers, scenarios, run
+                 new_bench: Callable[[], Any]) -> None:
+        """`new_bench` makes a Bench of tools/bench. Each section gets its own."""
+        self.options, self.brokers, self.scenarios, self.new_bench = options, brokers, scenarios, new_bench
+        self.bench: Any = None
         self.queue_count = max(100, int(100_000 * options.scale))
 
     def print_sections(self, names: list[str]) -> int:
@@ -150,15 +153,20 @@ class Manual:
         with contextlib.redirect_stdout(sys.stderr):
             for name in names or sections:
                 began, (title, section) = time.monotonic(), sections[name]
-                complete = attempt(print_section, title, section())
+                with self.new_bench() as self.bench:
+                    complete = attempt(print_section, title, section())
                 print(f"Section {name} {'took' if complete else 'failed after'} {time.monotonic() - began:.0f} s.")
                 failed |= not complete
         return int(failed)
 
+    def run(self, name: str, brokers: Sequence[str], rounds: int, seconds: float = 0) -> dict[str, Figures]:
+        """The result omits the brokers that failed."""
+        return dict(self.bench.figures(self.scenarios[name], brokers, rounds, seconds))
+
     def compare(self, name: str, *rows: tuple[str, Cell]) -> Lines:
         """Runs a scenario on all brokers that it applies to, and gives each a column."""
         brokers = [broker for broker in self.brokers if broker in self.scenarios[name].brokers]
-        found = attempt(self.run, name, brokers, self.options.rounds) or {}
+        found = attempt(self.run, name, brokers, self.options.rounds, COMPARED_SECONDS) or {}
         for title, form in rows:
             yield row(title, *(form(found[broker]) if broker in found else FAILED if broker in brokers else ""
                                for broker in self.brokers))
@@ -174,15 +182,22 @@ class Manual:
         yield from self.compare("M2", ("20 durable queues at 5,000/s in all: time to confirm", CONFIRM),
                                 ("CPU time for each of those messages", CPU))
         yield from self.compare("M3", ("50 queues with transient messages at full speed", RATE))
-        yield from self.compare("L1", ("One persistent message of 16 bytes at a time: time to confirm", times("")))
+        yield from self.compare("W1", ("One durable queue and 50 consumers with a prefetch count of 1", RATE))
+        yield from self.compare("F3", ("A topic exchange with 500 bindings to 50 queues, transient messages", RATE))
+        yield from self.compare("F1", ("Fan-out of transient messages of 16 bytes to ten queues: deliveries", RATE))
+        yield from self.compare("L3", ("One persistent message at a time: time to confirm", times("")),
+                                ("Its 99.9th percentile", cell("p999_us", duration, 1e-6)))
 
     def busy(self) -> Lines:
         yield head("Workload", *(TITLES[broker] for broker in self.brokers))
+        yield from self.compare("T1", ("Transient messages of 16 bytes", RATE))
         yield from self.compare("T0", ("Transient messages of 500 bytes", RATE))
         yield from self.compare("T3", ("Persistent messages of 1 KiB", RATE))
-        yield from self.compare("T5", ("Persistent messages of 64 KiB", RATE))
+        yield from self.compare("T6", ("Persistent messages of 64 KiB", RATE), ("Time to confirm them", CONFIRM))
         yield from self.compare("R0", ("Persistent messages of 500 bytes, each retried once", cell("completed_per_s")),
-                                ("99th percentile of a retry's lateness", cell("lag_p99_ms", duration, 1e-3)))
+                                ("99th percentile of a retry's lateness", LATENESS))
+        yield from self.compare("R5", ("The same messages with a prefetch count of 10", cell("completed_per_s")))
+        yield from self.compare("R4", ("A burst that fails four times: 99th percentile of the lateness", LATENESS))
 
     def retries(self) -> Lines:
         restart = "Start after `kill -9` with them", cell("restart_ms", duration, 1e-3)
@@ -190,7 +205,7 @@ class Manual:
         backlog, parked = (f"{self.scenarios[name].count * self.options.scale:,.0f}" for name in ("B1r", "P1r"))
         yield head("Workload", "Result")
         yield from self.alone("R3", ("Lateness of a retry at 2,000/s: median", cell("lag_p50_ms", duration, 1e-3)),
-                              ("Its 99th percentile", cell("lag_p99_ms", duration, 1e-3)))
+                              ("Its 99th percentile", LATENESS))
         yield from self.alone("R2", ("Dead-lettering after three retries of 1 ms", cell("dead_per_s")))
         yield from self.alone("P1r", (f"Publishing and rejecting {parked} messages", cell("rejected_per_s")), memory,
                               restart)
