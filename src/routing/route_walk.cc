@@ -96,7 +96,7 @@ void walk_route(RouteLookup& lookup, const RouteQuery& query, RouteResult& out) 
   if (query.exchange.empty()) {
     visit_default(lookup, message, out);
   } else {
-    const Exchange* first = lookup.find_exchange(query.exchange);
+    const Exchange* first = query.found ? query.found : lookup.find_exchange(query.exchange);
     if (first == nullptr) {
       out.exchange_missing = true;
       return;

@@ -32,8 +32,18 @@ class Words {
   bool done_;
 };
 
+/// Picks one of 64 bits for a word, at much less cost than a hash.
+uint64_t word_bit(std::string_view word) {
+  if (word.empty()) return 1;
+  const size_t first = static_cast<uint8_t>(word.front()), last = static_cast<uint8_t>(word.back());
+  return uint64_t{1} << (word.size() * 11 + first * 5 + last) % 64;
+}
+
 struct TopicNode {
   TopicNode *star = nullptr, *hash = nullptr;  // the children for `*` and `#`
+  /// Has the word_bit() of each other child, and perhaps of former ones. It saves most lookups that
+  /// would find nothing.
+  uint64_t word_bits = 0;
   uint32_t word_children = 0;
   bool below_hash = false;  // One of the node's ancestors is a `#`.
   DestinationSet ends_here;
@@ -120,6 +130,7 @@ class TopicIndex : public BindingIndex {
         below_hash = true;
       } else if (nodes_.size() != nodes_before) {
         ++at->word_children;
+        at->word_bits |= word_bit(word);
       }
       at = &node;
     }
@@ -144,8 +155,8 @@ class TopicIndex : public BindingIndex {
         parent.star = nullptr;
       } else if (parent.hash == &entry.value) {
         parent.hash = nullptr;
-      } else {
-        --parent.word_children;
+      } else if (--parent.word_children == 0) {
+        parent.word_bits = 0;
       }
       nodes_.erase(entry);
     }
@@ -190,14 +201,14 @@ class TopicIndex : public BindingIndex {
     // The `#` nodes that this step reaches do not see its word.
     const size_t hashes_before = search.hashes.size();
     // In a message's key, `*` and `#` are words like any other, which only wildcards can match.
-    const bool spelled_out = word != "*" && word != "#";
+    const uint64_t bit = word != "*" && word != "#" ? word_bit(word) : 0;
     size_t word_hash = 0;
     const auto reach = [&](const TopicNode* node) {
       search.then.push_back(node);
       reach_hash(search, *node);
     };
     const auto follow = [&](const TopicNode& from) {
-      if (from.word_children != 0 && spelled_out) {
+      if ((from.word_bits & bit) != 0) {
         if (word_hash == 0) word_hash = tarry::hash_of(word);
         if (const auto* edge = nodes_.find(TopicProbe{&from, word, word_hash})) reach(&edge->value);
       }

@@ -36,6 +36,7 @@ struct RouteQuery {
   const PropertiesView* properties =
       nullptr;                // of the message: what may be delayed or hashed; may be missing
   bool ignore_delay = false;  // where it would go when its delay is over
+  const Exchange* found = nullptr;  // `exchange`, if the caller has looked it up
 };
 
 struct RouteResult {

@@ -360,17 +360,16 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
   std::shared_lock lock(core_.registry.mutex);
   if (auto right = check_right(*vhost_, &login, Right::write, "exchange", exchange); !right)
     return right.error();
-  std::shared_ptr<ExchangeFigures> figures = vhost_->default_exchange;
+  const Exchange* found = nullptr;
   if (exchange.empty()) {
     if (is_internal_queue_name(routing_key)) return internal_queue(routing_key, name());
   } else {
-    const Exchange* found = vhost_->find_exchange(exchange);
+    found = vhost_->find_exchange(exchange);
     if (!found) return no_exchange(exchange, name());
     if (found->spec().internal) {
       return PeerError::access_refused("cannot publish to internal " +
                                        exchange_named(exchange, name()));
     }
-    figures = found->figures();
     if (auto topic = check_topic(&login, Right::write, exchange, routing_key); !topic)
       return topic.error();
   }
@@ -383,6 +382,7 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
   VhostWalk lookup(*vhost_);
   RouteQuery query{exchange, routing_key, more_keys, properties ? properties->headers : ByteSpan(),
                    properties};
+  query.found = found;
   walk_route(lookup, query, walked);
   if (walked.bad_delay) {
     return PeerError::precondition_failed(
@@ -393,7 +393,8 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
     auto it = vhost_->by_id.find(id);
     if (it != vhost_->by_id.end()) targets.push_back(it->second);
   }
-  Routed routed{walked.cacheable && more_keys.empty(), std::move(figures), walked.held, false,
+  Routed routed{walked.cacheable && more_keys.empty(),
+                found ? found->figures() : vhost_->default_exchange, walked.held, false,
                 walked.deduplicates};
   if (walked.held) {
     query.ignore_delay = true;
