@@ -39,6 +39,10 @@ class LinkShard {
   /// While messages are small: a turn takes in no more than it can hand on, or consumers would
   /// starve.
   static constexpr size_t kSmallReceiveBytes = 64 << 10;
+  /// Publishes for several queues are read in up to this many times as much. With more, a single
+  /// read would often make its publisher wait for another shard.
+  static constexpr size_t kWidthMax = 3;
+  static_assert(kSmallReceiveBytes * kWidthMax <= kReceiveBytes);
   /// While many connections hold input at once (ConnectionMemory::input).
   static constexpr size_t kTightReceiveBytes = 8 << 10;
   static constexpr size_t kSmallFrameBytes = 8 << 10;

@@ -94,8 +94,10 @@ bool TcpLink::receive() {
   const bool in_place = pending_.size() > LinkShard::kCopiedBytes;
   const size_t kept = pending_.size();
   // Half a large frame here: the rest of it, and more of its kind, is worth a larger bite.
-  size_t wanted =
-      kept > LinkShard::kSmallFrameBytes ? LinkShard::kReceiveBytes : LinkShard::kSmallReceiveBytes;
+  // So are publishes for many queues, or each of their consumers would get only a few in a send.
+  const size_t width = std::min(connection_->publish_width(), LinkShard::kWidthMax);
+  size_t wanted = kept > LinkShard::kSmallFrameBytes ? LinkShard::kReceiveBytes
+                                                     : LinkShard::kSmallReceiveBytes * width;
   if (connection_memory.input.tight()) wanted = LinkShard::kTightReceiveBytes;
   if (in_place) {
     pending_.resize(kept + wanted);

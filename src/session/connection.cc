@@ -117,6 +117,7 @@ void ConnectionImpl::note_copies(uint64_t bytes) {
 
 void ConnectionImpl::wait_if_held_up(uint64_t bytes) {
   resumed_ = published_in_read_ = false;
+  publish_width_ = std::exchange(spread_, {}).width();
   if (home_.publisher_must_wait(share_, bytes + std::exchange(copied_bytes_, 0))) wait_for_room();
 }
 

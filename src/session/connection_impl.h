@@ -14,6 +14,7 @@
 #include "session/consume/body_sender.h"
 #include "session/consume/consumer.h"
 #include "session/consume/queue_refs.h"
+#include "session/publish/queue_spread.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
 #include "tarrymq/amqp/methods.h"
@@ -40,6 +41,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // -- Connection
   ConnectionId id() const override { return id_; }
   size_t on_bytes(ByteSpan bytes) override;
+  size_t publish_width() const override { return publish_width_; }
   void on_sent() override;
   bool ready_to_end() override;
   void on_closed() override;
@@ -194,6 +196,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void note_pause_told(Consumer& consumer) { pause_sweep_.note_told(consumer); }
   void note_publisher();
   void note_published() { published_in_read_ = true; }
+  QueueSpread& spread() { return spread_; }
   void count_size(uint64_t body_bytes) { figures_->published_sizes.observe(body_bytes); }
   /// Counts the extra copies of a message with several targets. It may stop the input in mid-read.
   void note_copies(uint64_t bytes);
@@ -412,6 +415,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool resumed_ = false;  // it has waited, and has not published since
   bool published_in_read_ = false;
   uint64_t copied_bytes_ = 0, copied_bytes_max_ = 0;  // in this read
+  QueueSpread spread_;                                // likewise
+  size_t publish_width_ = 1;
   PublishShare share_;
   bool outbound_full_ = false;
   bool unread_ = false;           // so many answers are unsent that no more input is taken

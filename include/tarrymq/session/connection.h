@@ -57,6 +57,8 @@ class Connection {
   /// call. Returns how many were consumed: less than all when a frame is incomplete or after it
   /// asked the port to stop reading.
   virtual size_t on_bytes(ByteSpan bytes) = 0;
+  /// Returns n if no queue got more than an nth of the bytes that were last published together.
+  virtual size_t publish_width() const = 0;
   /// The socket took some of outbound().
   virtual void on_sent() = 0;
   /// The port has lost its peer. If this returns false, the connection still has work to do in

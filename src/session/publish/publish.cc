@@ -1,3 +1,5 @@
+#include <cstring>
+
 #include "session/channel.h"
 #include "session/connection_impl.h"
 #include "session/consume/own_word.h"
@@ -14,12 +16,13 @@ namespace {
 constexpr size_t kCopyOverheadBytes = 32;
 constexpr size_t kTargetsAtOnce = 1024;
 
-/// False if publish_alike would find nothing, told by the end of the last property: of messages
+/// False if publish_alike would find nothing, told by the end of the properties: of messages
 /// with an id or a time each, that is where most differ, and to look closer has its price.
 bool may_be_alike(ByteSpan first, ByteSpan behind) {
-  constexpr size_t kEnd = 3;  // two bytes and the frame's end
-  return behind.size() > first.size() && load_le<uint16_t>(behind.data() + first.size() - kEnd) ==
-                                             load_le<uint16_t>(first.data() + first.size() - kEnd);
+  constexpr size_t kEnd = 16;  // the frame's end, a timestamp and the end of an id before it
+  const size_t at = first.size() - kEnd;
+  return behind.size() > first.size() &&
+         std::memcmp(behind.data() + at, first.data() + at, kEnd) == 0;
 }
 
 }  // namespace
@@ -150,7 +153,6 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
                                vhost.name() + "' is internal: clients cannot publish to it"));
     return nullptr;
   }
-  const QueueHandle* before = asked_targets_.empty() ? nullptr : asked_targets_.front().get();
   asked_targets_.clear();
   auto routed =
       vhost.route(connection_.login(), names.exchange, names.routing_key, &view, asked_targets_);
@@ -160,16 +162,18 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
   }
   // A queue that is not in the CPU's caches takes as long as copying this much.
   constexpr uint64_t kOtherQueueBytes = 4096;
-  if (counts && !asked_targets_.empty() && asked_targets_.front().get() != before)
+  if (counts && !asked_targets_.empty() &&
+      connection_.spread().first_reaches(asked_targets_.front()->id))
     connection_.note_copies(kOtherQueueBytes);
   routed_ = {routed->held, routed->nowhere, routed->deduplicates, routed->held_for_quorum};
-  if (asked_targets_.empty() || routed->nowhere) asked_exchange_ = routed->figures;
   if (routed->cacheable && !extra_keys) {
-    routes_.put(route, version, asked_targets_, std::move(routed->figures));
+    const auto* kept = routes_.put(route, version, asked_targets_, std::move(routed->figures));
+    asked_targets_.clear();
     if (!counts) routes_.forget_use();
-  } else if (routed->figures && counts) {
-    routed->figures->add(1, asked_targets_.size());
+    return kept;
   }
+  if (routed->figures && counts) routed->figures->add(1, asked_targets_.size());
+  if (asked_targets_.empty() || routed->nowhere) asked_exchange_ = std::move(routed->figures);
   return &asked_targets_;
 }
 
@@ -275,13 +279,19 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
   }
   noted_.reset();
   connection_.note_published();
+  const size_t bytes = kCopyOverheadBytes + request.route.size() + request.header.size() +
+                       request.body.bytes().size();
   if (targets.size() > 1) {
-    const size_t bytes = request.route.size() + request.header.size() + request.body.bytes().size();
-    connection_.note_copies((targets.size() - 1) * (kCopyOverheadBytes + bytes));
+    connection_.note_copies((targets.size() - 1) * bytes);
     if (targets.size() > kTargetsAtOnce) return post_in_slices(targets, request, whole_header);
   }
   if (!routed_.held) [[likely]] {
-    for (const auto& queue : targets) queue->publish(request);
+    QueueSpread& spread = connection_.spread();
+    if (!targets.empty()) spread.count_message(bytes);
+    for (const auto& queue : targets) {
+      spread.count_copy(queue->id, bytes);
+      queue->publish(request);
+    }
     return;
   }
   const ByteSpan shown = request.header;

@@ -14,27 +14,26 @@ uint64_t RouteCache::hash(ByteSpan route) {
   return h ^ (h >> 32);
 }
 
-void RouteCache::put(ByteSpan route, uint64_t version, const RouteTargets& targets,
-                     std::shared_ptr<ExchangeFigures> figures) {
+const RouteTargets* RouteCache::put(ByteSpan route, uint64_t version, RouteTargets& targets,
+                                    std::shared_ptr<ExchangeFigures> figures) {
   if (version != version_) clear(version);
   if (entries_.empty()) {
     entries_.resize(kEntries);
     counted_.reserve(kEntries);
   }
   Entry& entry = entries_[hash(route) & (kEntries - 1)];
-  if (entry.uses > 0) flush_counts();
+  if (entry.uses > 0 && entry.figures != figures) flush_counts();
   entry.route.assign(as_text(route));
-  entry.targets = targets;
+  entry.targets.swap(targets);
   entry.figures = std::move(figures);
-  entry.used = true;
   last_ = &entry;
-  count_use(entry);
+  return count_use(entry);
 }
 
 void RouteCache::flush_counts() {
   for (Entry* entry : counted_) {
-    if (entry->figures) entry->figures->add(entry->uses, entry->uses * entry->targets.size());
-    entry->uses = 0;
+    if (entry->figures) entry->figures->add(entry->uses, entry->copies);
+    entry->uses = entry->copies = 0;
   }
   counted_.clear();
 }
@@ -42,7 +41,7 @@ void RouteCache::flush_counts() {
 void RouteCache::clear(uint64_t version) {
   flush_counts();
   for (Entry& entry : entries_) {
-    entry.used = false;
+    entry.route.clear();
     entry.targets.clear();
     entry.figures.reset();
   }

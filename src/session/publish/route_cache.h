@@ -29,18 +29,23 @@ class RouteCache {
     if (last_ && matches(*last_, route)) return count_use(*last_);
     if (entries_.empty()) return nullptr;
     Entry& entry = entries_[hash(route) & (kEntries - 1)];
-    if (!entry.used || !matches(entry, route)) return nullptr;
+    if (!matches(entry, route)) return nullptr;
     last_ = &entry;
     return count_use(entry);
   }
-  /// `version`: as read before the route was asked for. Its first use is counted with it.
-  void put(ByteSpan route, uint64_t version, const RouteTargets& targets,
-           std::shared_ptr<ExchangeFigures> figures);
+  /// `version`: as read before the route was asked for. Its first use is counted with it. The cache
+  /// takes the targets and returns them as find() would. It leaves others in their place.
+  const RouteTargets* put(ByteSpan route, uint64_t version, RouteTargets& targets,
+                          std::shared_ptr<ExchangeFigures> figures);
   void clear(uint64_t version);
   /// So many more uses of what find() found last.
-  void count_again(uint64_t uses) { last_->uses += uses; }
+  void count_again(uint64_t uses) {
+    last_->uses += uses;
+    last_->copies += uses * last_->targets.size();
+  }
   /// Takes back the use that the last find() or put() counted.
   void forget_use() {
+    last_->copies -= last_->targets.size();
     if (--last_->uses == 0) counted_.pop_back();
   }
   /// Returns the figures of the exchange of what find() found last. They may be null.
@@ -52,14 +57,14 @@ class RouteCache {
  private:
   static constexpr size_t kEntries = 64;
   struct Entry {
-    std::string route;
+    std::string route;  // empty if the entry is unused
     RouteTargets targets;
     std::shared_ptr<ExchangeFigures> figures;
-    uint64_t uses = 0;  // not yet added to the figures
-    bool used = false;
+    uint64_t uses = 0, copies = 0;  // not yet added to the figures
   };
   const RouteTargets* count_use(Entry& entry) {
     if (entry.uses++ == 0) counted_.push_back(&entry);
+    entry.copies += entry.targets.size();
     return &entry.targets;
   }
 

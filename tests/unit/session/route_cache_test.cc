@@ -7,11 +7,16 @@ namespace {
 
 ByteSpan route(std::string_view text) { return as_bytes(text); }
 
+void put(RouteCache& cache, uint64_t version, size_t queues,
+         std::shared_ptr<ExchangeFigures> figures) {
+  RouteTargets targets(queues);
+  EXPECT_EQ(cache.put(route("x"), version, targets, std::move(figures))->size(), queues);
+}
+
 TEST(RouteCacheTest, UsesAreAddedToTheExchangesFiguresOnceATurn) {
   auto figures = std::make_shared<ExchangeFigures>();
   RouteCache cache;
-  const RouteTargets two(2);
-  cache.put(route("x"), 1, two, figures);
+  put(cache, 1, 2, figures);
   ASSERT_NE(cache.find(route("x"), 1), nullptr);
   ASSERT_NE(cache.find(route("x"), 1), nullptr);
   cache.count_again(4);
@@ -27,10 +32,10 @@ TEST(RouteCacheTest, WhatWasCountedIsNotLostWhenRoutesAreForgotten) {
   auto figures = std::make_shared<ExchangeFigures>();
   {
     RouteCache cache;
-    cache.put(route("x"), 1, RouteTargets(1), figures);
+    put(cache, 1, 1, figures);
     EXPECT_EQ(cache.find(route("x"), 2), nullptr);  // another version: all is forgotten
     EXPECT_EQ(figures->in, 1u);
-    cache.put(route("x"), 2, RouteTargets(1), figures);
+    put(cache, 2, 1, figures);
   }
   EXPECT_EQ(figures->in, 2u);
 }
@@ -38,11 +43,23 @@ TEST(RouteCacheTest, WhatWasCountedIsNotLostWhenRoutesAreForgotten) {
 TEST(RouteCacheTest, ARouteThatTakesAnothersPlaceLeavesItsCountBehind) {
   auto figures = std::make_shared<ExchangeFigures>(), other = std::make_shared<ExchangeFigures>();
   RouteCache cache;
-  cache.put(route("x"), 1, RouteTargets(1), figures);
-  cache.put(route("x"), 1, RouteTargets(3), other);
+  put(cache, 1, 1, figures);
+  put(cache, 1, 3, other);
   cache.flush_counts();
   EXPECT_EQ(figures->in, 1u);
   EXPECT_EQ(other->out, 3u);
+}
+
+TEST(RouteCacheTest, CopiesAreCountedWithTheTargetsThatEachUseHad) {
+  auto figures = std::make_shared<ExchangeFigures>();
+  RouteCache cache;
+  put(cache, 1, 1, figures);
+  put(cache, 1, 3, figures);
+  put(cache, 1, 5, figures);
+  cache.forget_use();
+  cache.flush_counts();
+  EXPECT_EQ(figures->in, 2u);
+  EXPECT_EQ(figures->out, 4u);
 }
 
 }  // namespace
