@@ -3,7 +3,7 @@
 #include "amqp/append_be.h"
 #include "tarrymq/amqp/method_writer.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
-#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/amqp/table_writer.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -52,32 +52,36 @@ PropertiesView checked_view(ByteSpan payload) {
   return view;
 }
 
-std::string rewrite(ByteSpan payload, const FieldTable& headers, bool keep_expiration) {
-  const PropertiesView view = checked_view(payload);
-  uint16_t flags = view.flags & ~property_flag::headers;
-  if (!headers.empty()) flags |= property_flag::headers;
-  if (!keep_expiration) flags &= ~property_flag::expiration;
+uint16_t flags_with_headers(const PropertiesView& view, bool has_headers) {
+  return has_headers ? view.flags | property_flag::headers : view.flags & ~property_flag::headers;
+}
+
+}  // namespace
+
+std::string with_headers(ByteSpan header_payload, const FieldTable& headers) {
+  const PropertiesView view = checked_view(header_payload);
   std::string out;
-  append_front(out, payload, view, flags);
+  append_front(out, header_payload, view, flags_with_headers(view, !headers.empty()));
   if (!headers.empty()) headers.encode(out);
-  ByteSpan back = back_of(payload, view);
-  if (!keep_expiration && view.expiration) {
+  append(out, back_of(header_payload, view));
+  return out;
+}
+
+std::string without_expiration(ByteSpan header_payload, const PropertiesView& view,
+                               const TableWriter& headers) {
+  std::string out;
+  out.reserve(header_payload.size() - view.headers.size() + headers.size());
+  append_front(out, header_payload, view,
+               flags_with_headers(view, !headers.empty()) & ~property_flag::expiration);
+  if (!headers.empty()) headers.encode(out);
+  ByteSpan back = back_of(header_payload, view);
+  if (view.expiration) {
     const size_t at = as_bytes(*view.expiration).data() - 1 - back.data();  // its size octet
     append(out, back.first(at));
     back = back.subspan(at + 1 + view.expiration->size());
   }
   append(out, back);
   return out;
-}
-
-}  // namespace
-
-std::string with_headers(ByteSpan header_payload, const FieldTable& headers) {
-  return rewrite(header_payload, headers, true);
-}
-
-std::string without_expiration(ByteSpan header_payload, const FieldTable& headers) {
-  return rewrite(header_payload, headers, false);
 }
 
 void append_with_delivery_count(std::string& out, ByteSpan header_payload,

@@ -2,7 +2,7 @@
 
 #include "fuzz/fuzz_support.h"
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/amqp/table_writer.h"
 
 /// Whatever a client may publish can be rewritten in each way that the broker does it, and is
 /// well-formed afterwards.
@@ -36,7 +36,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   FUZZ_CHECK(stripped_view.has_value() && !stripped_view->has_delivery_count);
   if (!view->headers.empty() && !view->has_delivery_count) FUZZ_CHECK(stripped == as_text(in));
 
-  const std::string dead = without_expiration(in, headers);
+  const std::string dead = without_expiration(in, *view, TableWriter(view->headers));
   const auto dead_view = PropertiesView::parse(as_bytes(dead));
   FUZZ_CHECK(dead_view.has_value() && !dead_view->expiration && dead_view->app_id == view->app_id);
   FUZZ_CHECK(PropertiesView::parse(as_bytes(with_headers(in, {})))->headers.empty());

@@ -11,6 +11,8 @@
 
 namespace tarry {
 
+class TableWriter;
+
 /// Bits of the property flags word, from content-type down (AMQP 0-9-1, 4.2.6.1).
 namespace property_flag {
 inline constexpr uint16_t content_type = 1 << 15, content_encoding = 1 << 14, headers = 1 << 13,
@@ -64,7 +66,8 @@ void append_with_last_error(std::string& out, ByteSpan header_payload, const Pro
 void append_without_header(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                            std::string_view name);
 /// The header payload without its expiration property, and with other headers (dead-lettering).
-std::string without_expiration(ByteSpan header_payload, const FieldTable& headers);
+std::string without_expiration(ByteSpan header_payload, const PropertiesView& view,
+                               const TableWriter& headers);
 
 /// A content header payload from values, for messages that the broker or HTTP makes.
 struct PropertiesBuilder {

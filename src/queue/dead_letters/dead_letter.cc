@@ -1,15 +1,15 @@
 #include "queue/dead_letters/dead_letter.h"
 
 #include <algorithm>
+#include <array>
 #include <functional>
 #include <limits>
 #include <map>
 
 #include "queue/failures/attempt_history.h"
-#include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
-#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/amqp/table_writer.h"
 
 namespace tarry {
 namespace {
@@ -86,29 +86,18 @@ std::string with_duplicates_merged(ByteSpan history, const std::vector<PastDeath
     copied_to = table.data() + table.size();
     if (group.written) continue;
     group.written = true;
-    auto newest = std::get<FieldTable>(field_value(entry.element).value);
-    newest.set("count", FieldValue::int64(group.count));
-    merged.push_back('F');
-    newest.encode(merged);
+    TableWriter newest(table);
+    newest.set_number("count", group.count);
+    newest.encode(merged += 'F');
   }
   merged.append(as_text(ByteSpan(copied_to, history.data() + history.size())));
   return merged;
 }
 
-/// Decodes a checked table but for the value of x-death, whose encoded elements go to `history`.
-FieldTable decode_around_history(ByteSpan table, ByteSpan& history) {
-  constexpr size_t kUsualHeaderCount = 10;
-  FieldTable headers;
-  headers.entries.reserve(kUsualHeaderCount);
-  bool found = false;
-  TableReader fields(table);
-  for (FieldView field; fields.next(field);) {
-    const bool is_history = !found && field.name == kDeath;
-    found |= is_history;
-    if (is_history && field.type == 'A') history = field.value;  // any other type is replaced
-    headers.entries.emplace_back(field.name, is_history ? FieldValue{} : field_value(field));
-  }
-  return headers;
+/// Returns the encoded elements of a header, or none if it is no array.
+ByteSpan elements_of(ByteSpan headers, std::string_view name) {
+  const auto field = find_field(headers, name);
+  return field && field->type == 'A' ? field->value : ByteSpan();
 }
 
 /// The queues between this death and the last one that a consumer caused, newest first, of those
@@ -126,53 +115,60 @@ std::vector<std::string> cycle_queues(const Death& death, const std::vector<Past
   return queues;
 }
 
-FieldArray keys_of(const std::vector<std::string>& keys) {
-  FieldArray array;
-  for (const std::string& key : keys) array.push_back(FieldValue::text(key));
-  return array;
+std::string encoded_keys(const std::vector<std::string>& keys) {
+  std::string elements;
+  for (const std::string& key : keys) {
+    std::array<std::byte, 1 + sizeof(uint32_t)> head{std::byte{'S'}};
+    store_be(&head[1], static_cast<uint32_t>(key.size()));
+    elements.append(as_text(head)).append(key);
+  }
+  return elements;
 }
 
 /// Takes the entry of this queue and reason out of `history`, or makes one, and puts it in front
 /// with one more count.
-FieldValue add_death(ByteSpan history, const std::vector<PastDeath>& past, const Death& death,
-                     std::string_view exchange, const std::vector<std::string>& keys,
-                     const std::optional<std::string_view>& expiration) {
-  const std::string reason = death_reason_name(death.reason);
+std::string add_death(ByteSpan history, const std::vector<PastDeath>& past, const Death& death,
+                      std::string_view exchange, const std::vector<std::string>& keys,
+                      const std::optional<std::string_view>& expiration) {
+  const std::string_view reason = death_reason_name(death.reason);
   auto it = std::find_if(past.begin(), past.end(), [&](const PastDeath& entry) {
     return entry.queue == death.queue && entry.reason == reason;
   });
-  FieldTable entry;
+  TableWriter entry(it != past.end() ? it->element.value : ByteSpan());
   ByteSpan before = history, behind;
+  std::string routing_keys;
   if (it != past.end()) {
-    entry = std::get<FieldTable>(field_value(it->element).value);
     const auto at = static_cast<size_t>(it->element.value.data() - history.data());
     before = history.first(at - 1);  // without the entry's type letter
     behind = history.subspan(at + it->element.value.size());
-    entry.set("count", FieldValue::int64(sum_of_counts(it->count, 1)));
-    entry.set("time", FieldValue::timestamp(death.time_s));
+    entry.set_number("count", sum_of_counts(it->count, 1));
+    entry.set_number("time", death.time_s, 'T');
   } else {
-    entry.set("count", FieldValue::int64(1));
-    entry.set("reason", FieldValue::text(reason));
-    entry.set("queue", FieldValue::text(std::string(death.queue)));
-    entry.set("time", FieldValue::timestamp(death.time_s));
-    entry.set("exchange", FieldValue::text(std::string(exchange)));
-    entry.set("routing-keys", FieldValue::array(keys_of(keys)));
+    routing_keys = encoded_keys(keys);
+    entry.set_number("count", 1);
+    entry.set_text("reason", reason);
+    entry.set_text("queue", death.queue);
+    entry.set_number("time", death.time_s, 'T');
+    entry.set_text("exchange", exchange);
+    entry.set({"routing-keys", 'A', as_bytes(routing_keys)});
   }
-  if (expiration) entry.set("original-expiration", FieldValue::text(std::string(*expiration)));
+  if (expiration) entry.set_text("original-expiration", *expiration);
   std::string elements = "F";
   entry.encode(elements);
   elements.append(as_text(before)).append(as_text(behind));
-  return {'A', std::move(elements)};  // an array is encoded like a string: its size, then its bytes
+  return elements;
 }
 
-void set_first_and_last(FieldTable& headers, const Death& death, std::string_view exchange) {
-  const auto set = [&](const std::string& prefix) {
-    headers.set(prefix + "reason", FieldValue::text(death_reason_name(death.reason)));
-    headers.set(prefix + "queue", FieldValue::text(std::string(death.queue)));
-    headers.set(prefix + "exchange", FieldValue::text(std::string(exchange)));
-  };
-  if (!headers.find("x-first-death-reason")) set("x-first-death-");
-  set("x-last-death-");
+void set_first_and_last(TableWriter& headers, const Death& death, std::string_view exchange) {
+  const std::string_view reason = death_reason_name(death.reason);
+  if (!headers.has("x-first-death-reason")) {
+    headers.set_text("x-first-death-reason", reason);
+    headers.set_text("x-first-death-queue", death.queue);
+    headers.set_text("x-first-death-exchange", exchange);
+  }
+  headers.set_text("x-last-death-reason", reason);
+  headers.set_text("x-last-death-queue", death.queue);
+  headers.set_text("x-last-death-exchange", exchange);
 }
 
 }  // namespace
@@ -189,15 +185,14 @@ Rewritten rewrite_dead_letter(const Death& death) {
   // Both were checked when the message came in; if its bytes are damaged all the same, it goes on
   // as it is.
   auto view = PropertiesView::parse(death.header);
-  ByteSpan history;
-  FieldTable headers = decode_around_history(view ? view->headers : ByteSpan(), history);
+  const ByteSpan table = view ? view->headers : ByteSpan();
+  ByteSpan history = view && view->has_death ? elements_of(table, kDeath) : ByteSpan();
   if (view) out.priority = view->priority;
 
   std::vector<std::string> keys{std::string(routing_key)};
-  if (const FieldValue* cc = headers.find("CC"); cc && cc->array()) {
-    for (const FieldValue& key : *cc->array()) {
-      if (key.text()) keys.push_back(*key.text());
-    }
+  ArrayReader copies(view && view->has_cc ? elements_of(table, "CC") : ByteSpan());
+  for (FieldView key; copies.next(key);) {
+    if (key.type == 'S') keys.emplace_back(as_text(key.value));
   }
 
   std::vector<PastDeath> past = well_formed(history);
@@ -208,17 +203,16 @@ Rewritten rewrite_dead_letter(const Death& death) {
     past = well_formed(history);
   }
   out.cycle_queues = cycle_queues(death, past);
-  headers.set(kDeath, add_death(history, past, death, exchange, keys,
-                                view ? view->expiration : std::nullopt));
+  const std::string deaths =
+      add_death(history, past, death, exchange, keys, view ? view->expiration : std::nullopt);
+  const std::string attempts = death.attempts.empty() ? "" : attempts_field(table, death.attempts);
+  TableWriter headers(table);
+  headers.set({kDeath, 'A', as_bytes(deaths)});
   set_first_and_last(headers, death, exchange);
-  if (death.delivery_count > 0) {
-    headers.set("x-delivery-count", FieldValue::int64(static_cast<int64_t>(death.delivery_count)));
-  }
-  if (!death.last_error.empty())
-    headers.set("x-last-error", FieldValue::text(std::string(death.last_error)));
-  if (view && !death.attempts.empty())
-    headers.set(kAttemptsHeader, attempts_field(view->headers, death.attempts));
-  out.has_delivery_count = headers.find("x-delivery-count") != nullptr;
+  if (death.delivery_count > 0) headers.set_number("x-delivery-count", death.delivery_count);
+  if (!death.last_error.empty()) headers.set_text("x-last-error", death.last_error);
+  if (!death.attempts.empty()) headers.set({kAttemptsHeader, 'A', as_bytes(attempts)});
+  out.has_delivery_count = headers.has("x-delivery-count");
 
   if (death.new_routing_key) {
     headers.erase("CC");
@@ -227,7 +221,7 @@ Rewritten rewrite_dead_letter(const Death& death) {
     out.routing_keys = std::move(keys);
   }
   out.header =
-      view ? without_expiration(death.header, headers) : std::string(as_text(death.header));
+      view ? without_expiration(death.header, *view, headers) : std::string(as_text(death.header));
   return out;
 }
 

@@ -5,7 +5,7 @@
 #include <span>
 
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/amqp/table_writer.h"
 #include "tarrymq/retry/cause.h"
 #include "tarrymq/runtime/utf8.h"
 
@@ -46,30 +46,16 @@ std::string_view latest_attempts(std::string_view encoded) {
   return encoded;
 }
 
-/// Appends the name and the type of an entry of a table, and then a number or the size of a text.
-template <class Integer>
-void append_entry(std::string& out, std::string_view name, Integer number) {
-  std::array<std::byte, 1 + sizeof number> value{std::byte{sizeof number == 8 ? 'l' : 'S'}};
-  store_be(&value[1], number);
-  out += static_cast<char>(name.size());
-  out.append(name).append(as_text(value));
-}
-
 void append_as_table(std::string& out, std::string_view attempt) {
-  const auto append_text = [&](std::string_view name, std::string_view text) {
-    append_entry(out, name, static_cast<uint32_t>(text.size()));
-    out += text;
-  };
   const size_t kind = octet_at(attempt, kKindAt);
   const size_t error_at = kAttemptFixedBytes + octet_at(attempt, kConsumerSizeAt);
-  const size_t start = out.append("F....").size();
-  append_entry(out, "attempt", uint64_t{load_le<uint32_t>(&as_bytes(attempt)[kNumberAt])});
-  append_entry(out, "time", load_le<uint64_t>(as_bytes(attempt).data()));
-  append_text("kind", kind < kAttemptKindNames.size() ? kAttemptKindNames.at(kind) : "");
-  append_text("consumer", attempt.substr(kAttemptFixedBytes, error_at - kAttemptFixedBytes));
-  if (error_at < attempt.size()) append_text("error", attempt.substr(error_at));
-  store_be(&std::as_writable_bytes(std::span(out))[start - sizeof(uint32_t)],
-           static_cast<uint32_t>(out.size() - start));
+  TableWriter table;
+  table.set_number("attempt", load_le<uint32_t>(&as_bytes(attempt)[kNumberAt]));
+  table.set_number("time", load_le<uint64_t>(as_bytes(attempt).data()));
+  table.set_text("kind", kind < kAttemptKindNames.size() ? kAttemptKindNames.at(kind) : "");
+  table.set_text("consumer", attempt.substr(kAttemptFixedBytes, error_at - kAttemptFixedBytes));
+  if (error_at < attempt.size()) table.set_text("error", attempt.substr(error_at));
+  table.encode(out += 'F');
 }
 
 Fetch append_to_stored(Lane& lane, const Position& position, std::string_view attempts) {
@@ -166,16 +152,15 @@ uint64_t last_attempt_time(std::string_view encoded) {
 }
 
 std::vector<Attempt> attempts_of(ByteSpan headers, std::string_view encoded) {
-  const FieldValue field = attempts_field(headers, encoded);
+  const std::string field = attempts_field(headers, encoded);
   std::vector<Attempt> attempts;
-  ArrayReader elements(as_bytes(std::get<std::string>(field.value)));
+  ArrayReader elements(as_bytes(field));
   for (FieldView element; elements.next(element);)
     attempts.push_back(attempt_in_table(element.value));
   return attempts;
 }
 
-/// To build a FieldTable for each attempt would take longer than all the rest of a dead letter.
-FieldValue attempts_field(ByteSpan headers, std::string_view encoded) {
+std::string attempts_field(ByteSpan headers, std::string_view encoded) {
   encoded = latest_attempts(encoded);
   const size_t count = count_attempts(encoded);
   std::vector<ByteSpan> earlier;
@@ -192,7 +177,7 @@ FieldValue attempts_field(ByteSpan headers, std::string_view encoded) {
     elements.append(1, 'F').append(as_text(table));
   for (std::string_view one; !(one = take_attempt(encoded)).empty();)
     append_as_table(elements, one);
-  return {'A', std::move(elements)};  // An array is encoded like a string.
+  return elements;
 }
 
 }  // namespace tarry

@@ -6,7 +6,6 @@
 #include <vector>
 
 #include "queue/ready/lane.h"
-#include "tarrymq/amqp/field_table.h"
 #include "tarrymq/queue/failures.h"
 
 // The latest attempts of a failed message (retry-spec 47). While the message is in the queue, its
@@ -38,7 +37,7 @@ Fetch read_attempts(Lane& lane, const Position& position, std::string& encoded);
 uint64_t last_attempt_time(std::string_view encoded);
 /// Returns the latest attempts of those in a header table and the `encoded` ones that followed.
 std::vector<Attempt> attempts_of(ByteSpan headers, std::string_view encoded);
-/// Returns the same as the value of the header kAttemptsHeader.
-FieldValue attempts_field(ByteSpan headers, std::string_view encoded);
+/// Returns the same as the encoded elements of the array in the header kAttemptsHeader.
+std::string attempts_field(ByteSpan headers, std::string_view encoded);
 
 }  // namespace tarry

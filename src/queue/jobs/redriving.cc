@@ -4,9 +4,9 @@
 #include <cmath>
 
 #include "queue/jobs/message_match.h"
-#include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
+#include "tarrymq/amqp/table_writer.h"
 
 namespace tarry {
 namespace {
@@ -370,14 +370,11 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
   uint8_t priority = 0;
   if (auto view = PropertiesView::parse(record.header)) {
     priority = view->priority;
-    FieldTable headers;
-    if (!view->headers.empty()) {
-      if (auto table = FieldTable::decode(view->headers)) headers = std::move(*table);
-    }
+    TableWriter headers(view->headers);
     headers.erase("x-delivery-count");
     if (candidate.fetched.has_error && !facts_.error.empty())
-      headers.set("x-last-error", FieldValue::text(std::string(facts_.error)));
-    out.header = without_expiration(record.header, headers);
+      headers.set_text("x-last-error", facts_.error);
+    out.header = without_expiration(record.header, *view, headers);
   }
   const std::string route = make_route(death.exchange, death.routing_key);
   DeadLetter& letter = out.letter;

@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "tarrymq/amqp/delivered_header.h"
-#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/amqp/table_writer.h"
 #include "unit/amqp/amqp_support.h"
 
 namespace tarry {
@@ -279,6 +279,28 @@ TEST(Properties, Rule15_AQueueThatCountsNeverDeliversTheCountOfAClient) {
   }
 }
 
+TEST(TableWriter, ChangesTheFirstEntryOfANameAndKeepsTheOthersAsTheyAre) {
+  FieldTable table;
+  table.entries = {{"twice", FieldValue::int32(1)}, {"gone", FieldValue::text("a")},
+                   {"twice", FieldValue::int32(2)}, {"gone", FieldValue::boolean(true)},
+                   {"bytes", {'x', "b"}},           {"table", FieldValue::table({})}};
+  for (int i = 0; i < 40; ++i)
+    table.set("array " + std::to_string(i), FieldValue::array({FieldValue::int32(i)}));
+  const std::string before = table.encode();
+  TableWriter writer(as_bytes(before));
+  writer.set_text("twice", "text");
+  writer.erase("gone");
+  writer.set_number("time", 7, 'T');
+  table.set("twice", FieldValue::text("text"));
+  table.erase("gone");
+  table.set("time", FieldValue::timestamp(7));
+  std::string after = "front";
+  writer.encode(after);
+  EXPECT_EQ(after, "front" + table.encode());
+  EXPECT_TRUE(writer.has("bytes"));
+  EXPECT_FALSE(writer.has("gone"));
+}
+
 TEST(Properties, WithHeadersAndWithoutExpirationChangeNothingElse) {
   FieldTable headers;
   headers.set("x-death", FieldValue::array({}));
@@ -288,7 +310,10 @@ TEST(Properties, WithHeadersAndWithoutExpirationChangeNothingElse) {
     EXPECT_EQ(with_headers(as_bytes(payload), headers), b.build(8));
     PropertiesBuilder lasting = b;
     lasting.expiration.reset();
-    EXPECT_EQ(without_expiration(as_bytes(payload), headers), lasting.build(8));
+    TableWriter writer;
+    writer.set({"x-death", 'A', {}});
+    const PropertiesView view = *PropertiesView::parse(as_bytes(payload));
+    EXPECT_EQ(without_expiration(as_bytes(payload), view, writer), lasting.build(8));
     b.headers.reset();
     EXPECT_EQ(with_headers(as_bytes(payload), {}), b.build(8))
         << "an empty table: no headers property";
