@@ -10,6 +10,7 @@ namespace tarry {
 namespace {
 
 constexpr size_t kDyingRunsMin = 128;
+constexpr uint64_t kYieldingLetterCost = 16 << 10;  // About 30 letters spend the budget of a turn.
 constexpr const char* kNoExchange = "no dead-letter exchange is set";
 
 }  // namespace
@@ -163,7 +164,9 @@ bool DeadLetterStage::start_move() {
   Fetched fetched;
   const Fetch fetch = lane.log->read(position, fetched);
   if (fetch == Fetch::pending) return false;
-  work_.count_letter(fetched.record.body.size());
+  // A retry is owed on time and a letter is not, until so many wait that they would stop retries.
+  const bool yields = !lane.returns.empty() && dying_count_ < kMovesMax / 2;
+  work_.count_letter(fetched.record.body.size() + (yields ? kYieldingLetterCost : 0));
   if (dying.guessed && fetch == Fetch::ok && !queue_.serves_delayed_exchange())
     guess_death(dying, fetched);
 

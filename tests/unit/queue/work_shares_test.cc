@@ -1,6 +1,7 @@
 // Tests the rules of docs/internals/scheduling.md by counting turns and bytes.
 #include <gtest/gtest.h>
 
+#include <array>
 #include <future>
 
 #include "storage/store_impl.h"
@@ -110,6 +111,28 @@ TEST_F(WorkShares, RetriesThatAreDueAtOnceReturnInBoundedTurns) {
   fill_with_retries(5, 3000);
   clock_.advance_ms(1002);
   EXPECT_LT(most_per_turn(Figure::delayed), 5000U);
+}
+
+TEST_F(WorkShares, LettersLeaveInShortTurnsWhileRetriesAreDue) {
+  dead_letter_to("end");
+  retry_queue(1000);
+  fill(1, 1001);
+  consume(1);
+  on_shard([&] { queue_->cancel(ConsumerId(1), here(), ++token_); });
+  std::vector<Got> got = sink_.take();
+  settle(Outcome::reject_requeue, {got.back()});
+  got.pop_back();
+  advance(1002);
+  ASSERT_EQ(ready(), 1U);
+  shard_->post([&] {
+    for (const Got& one : got) queue_->settle(Outcome::drop, std::array{one.run()});
+  });
+  size_t sent = 0;
+  wait_until([&] {
+    EXPECT_LT(letters_->letters.size() - sent, 100U);
+    sent = letters_->letters.size();
+    return sent == got.size();
+  });
 }
 
 TEST_F(WorkShares, WaitingRetriesArePurgedInBoundedTurns) {
