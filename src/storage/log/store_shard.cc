@@ -17,6 +17,7 @@ constexpr size_t kSpillsAtOnce = 128;
 // Confirms wait while the barrier makes a directory and a file, which takes about 0.2 ms.
 constexpr size_t kNewSpillFilesMax = 8;
 constexpr uint64_t kRestingBytesMin = 32u << 10;
+constexpr uint64_t kKeptUpBytesMax = 1u << 20;  // that wait for consumers who keep up
 
 /// The parts of a log list their context, and the shard calls the whole.
 LogState& state_of(LogContext& log) { return static_cast<LogState&>(log); }
@@ -295,7 +296,10 @@ void StoreShard::Impl::on_turn_end() {
   // more.
   for (LogContext* log : sweep_.take()) state_of(*log).sweep();
   for (LogContext* log : std::vector<LogContext*>(dirty_.waiting())) {
-    if (log->urgent) submit_some(*log);
+    // During a sync, the records would only wait at the barrier. If consumers keep up, they settle
+    // most of them meanwhile, and the next commit does not have to write those.
+    const bool may_be_settled_first = sync_outstanding_ && log->fresh_bytes < kKeptUpBytesMax;
+    if (log->urgent && !may_be_settled_first) submit_some(*log);
   }
   // The sweeps that follow each slice bring this function back for the next one.
   const bool spills = !spillable_.empty() && memory_short();
