@@ -98,12 +98,16 @@ void Journal::extend_to(uint64_t end) {
     file.size_bytes = wanted;  // the records do not need them
 }
 
+/// Linux caches a file in pieces as large as the writes that made them, and each later write and
+/// sync goes through all blocks of its piece. The zeros therefore go out in small writes.
 FileError Journal::write_zeros(File& file, uint64_t from, uint64_t to) {
   static const std::array<std::byte, kExtensionBytesMin> kZeros{};
-  std::vector<ByteSpan> zeros;
-  for (uint64_t at = from; at < to; at += kZeros.size())
-    zeros.emplace_back(kZeros.data(), std::min<uint64_t>(kZeros.size(), to - at));
-  return file.pwritev(zeros, from);
+  while (from < to) {
+    const size_t bytes = std::min(kZeros.size() - from % kZeros.size(), to - from);
+    if (FileError error = write_at(file, ByteSpan(kZeros).first(bytes), from)) return error;
+    from += bytes;
+  }
+  return {};
 }
 
 FileError Journal::write_pending() {
