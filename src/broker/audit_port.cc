@@ -7,7 +7,7 @@ namespace tarry {
 Lifetime lifetime_of(const QueueEntry& queue) {
   const QueueIdentity& identity = queue.identity();
   if (identity.exclusive) return Lifetime::exclusive;
-  if (identity.auto_delete || queue.declared.expires_ms || identity.name.starts_with("amq.gen-"))
+  if (identity.auto_delete || queue.declared->expires_ms || identity.name.starts_with("amq.gen-"))
     return Lifetime::temporary;
   return identity.durable ? Lifetime::durable : Lifetime::transient;
 }

@@ -36,78 +36,78 @@ class ActorHandle final : public QueueHandle {
       return actor_->settle(outcome, runs);
     send(here, [&](RemoteBatch& batch) { batch.settle(actor_, outcome, runs); });
   }
-  void settle_by_word(OwnWord word) override { tell<&QueueActor::settle_by_word>(std::move(word)); }
+  void settle_by_word(OwnWord word) override { tell<&AwakeQueue::settle_by_word>(std::move(word)); }
   void consume(ConsumeRequest request, uint64_t token) override {
-    tell<&QueueActor::consume>(std::move(request), token);
+    tell<&AwakeQueue::consume>(std::move(request), token);
   }
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries) override {
-    tell<&QueueActor::cancel>(consumer, from, token, last_deliveries);
+    tell<&AwakeQueue::cancel>(consumer, from, token, last_deliveries);
   }
   void set_paused(ConsumerId consumer, bool paused) override {
-    tell<&QueueActor::set_paused>(consumer, paused);
+    tell<&AwakeQueue::set_paused>(consumer, paused);
   }
   void set_channel_limited(ConsumerId consumer, bool limited) override {
-    tell<&QueueActor::set_channel_limited>(consumer, limited);
+    tell<&AwakeQueue::set_channel_limited>(consumer, limited);
   }
   void grant(ConsumerId consumer, uint32_t credits) override {
-    tell<&QueueActor::grant>(consumer, credits);
+    tell<&AwakeQueue::grant>(consumer, credits);
   }
   void get(bool no_ack, Requester from, uint64_t token) override {
-    tell<&QueueActor::get>(no_ack, from, token, false);
+    tell<&AwakeQueue::get>(no_ack, from, token, false);
   }
   void peek(Requester from, uint64_t token) override {
-    tell<&QueueActor::get>(false, from, token, true);
+    tell<&AwakeQueue::get>(false, from, token, true);
   }
   void stat(bool is_use, Requester from, uint64_t token) override {
-    tell<&QueueActor::stat>(is_use, from, token);
+    tell<&AwakeQueue::stat>(is_use, from, token);
   }
-  void purge(Requester from, uint64_t token) override { tell<&QueueActor::purge>(from, token); }
-  void sync(Requester from, uint64_t token) override { tell<&QueueActor::sync>(from, token); }
+  void purge(Requester from, uint64_t token) override { tell<&AwakeQueue::purge>(from, token); }
+  void sync(Requester from, uint64_t token) override { tell<&AwakeQueue::sync>(from, token); }
   void remove(bool if_unused, bool if_empty, Requester from, uint64_t token) override {
-    tell<&QueueActor::remove>(if_unused, if_empty, from, token);
+    tell<&AwakeQueue::remove>(if_unused, if_empty, from, token);
   }
-  void close_move(const Origin& origin) override { tell<&QueueActor::close_move>(origin); }
-  void apply(QueueSettings settings) override { tell<&QueueActor::apply>(std::move(settings)); }
+  void close_move(const Origin& origin) override { tell<&AwakeQueue::close_move>(origin); }
+  void apply(QueueSettings settings) override { tell<&AwakeQueue::apply>(std::move(settings)); }
   void consumers(std::function<void(std::vector<ConsumerInfo>)> done) override {
-    run([done = std::move(done)](QueueActor& actor) { done(actor.consumer_infos()); });
+    run([done = std::move(done)](AwakeQueue& queue) { done(queue.consumer_infos()); });
   }
   void look(std::function<void(QueueLook)> done) override {
-    run([done = std::move(done)](QueueActor& actor) { done(actor.look()); });
+    run([done = std::move(done)](AwakeQueue& queue) { done(queue.look()); });
   }
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) override {
-    tell<&QueueActor::list_waiting>(query, std::move(done));
+    tell<&AwakeQueue::list_waiting>(query, std::move(done));
   }
   void act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done) override {
-    tell<&QueueActor::act_on_waiting>(std::move(order), std::move(done));
+    tell<&AwakeQueue::act_on_waiting>(std::move(order), std::move(done));
   }
   void park_given(std::vector<GivenMessage> messages,
                   std::function<void(WaitingOutcome)> done) override {
-    tell<&QueueActor::park_given>(std::move(messages), std::move(done));
+    tell<&AwakeQueue::park_given>(std::move(messages), std::move(done));
   }
   void count_causes(std::function<void(CauseCensus)> done) override {
-    tell<&QueueActor::count_causes>(std::move(done));
+    tell<&AwakeQueue::count_causes>(std::move(done));
   }
   void search(SearchQuery query, std::function<void(SearchResult)> done) override {
-    tell<&QueueActor::search>(std::move(query), std::move(done));
+    tell<&AwakeQueue::search>(std::move(query), std::move(done));
   }
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) override {
-    tell<&QueueActor::list_groups>(std::move(query), std::move(done));
+    tell<&AwakeQueue::list_groups>(std::move(query), std::move(done));
   }
   void purge_group(std::string key, std::function<void(GroupAnswer)> done) override {
-    tell<&QueueActor::purge_group>(std::move(key), std::move(done));
+    tell<&AwakeQueue::purge_group>(std::move(key), std::move(done));
   }
-  void close_breakers() override { tell<&QueueActor::close_breakers>(); }
+  void close_breakers() override { tell<&AwakeQueue::close_breakers>(); }
   void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                RedriveEvents events) override {
-    tell<&QueueActor::redrive>(std::move(order), std::move(progress), std::move(events));
+    tell<&AwakeQueue::redrive>(std::move(order), std::move(progress), std::move(events));
   }
-  void go_redrive(uint64_t redrive) override { tell<&QueueActor::go_redrive>(redrive); }
-  void cancel_redrive(uint64_t redrive) override { tell<&QueueActor::cancel_redrive>(redrive); }
+  void go_redrive(uint64_t redrive) override { tell<&AwakeQueue::go_redrive>(redrive); }
+  void cancel_redrive(uint64_t redrive) override { tell<&AwakeQueue::cancel_redrive>(redrive); }
   void dead_letter_done(uint64_t token, DeadLetterResult result) override {
-    actor_->dead_letter_done(token, result);
+    actor_->awake().dead_letter_done(token, result);
   }
   bool finish_move(const Origin& origin, std::vector<QueueId> holders) override {
-    return actor_->finish_move(origin, std::move(holders));
+    return actor_->awake().finish_move(origin, std::move(holders));
   }
 
  private:
@@ -122,15 +122,16 @@ class ActorHandle final : public QueueHandle {
   template <class Command>
   void run(Command command) {
     QueueShard* here = QueueShard::current();
-    if (here == &home_) return command(*actor_);
+    if (here == &home_) return command(actor_->awake());
     send(here, [&](RemoteBatch& batch) {
-      batch.call(actor_, [to = actor_.get(), owned = std::move(command)]() mutable { owned(*to); });
+      batch.call(actor_,
+                 [to = actor_.get(), owned = std::move(command)]() mutable { owned(to->awake()); });
     });
   }
   template <auto Function, class... Arguments>
   void tell(Arguments... arguments) {
-    run([... owned = std::move(arguments)](QueueActor& actor) mutable {
-      (actor.*Function)(std::move(owned)...);
+    run([... owned = std::move(arguments)](AwakeQueue& queue) mutable {
+      (queue.*Function)(std::move(owned)...);
     });
   }
 

@@ -40,13 +40,13 @@ void FigurePublisher::publish(const QueueParts& parts) {
   const QueueSettings& settings = queue.settings();
   figures.set(Figure::expires_onward, settings.message_ttl_ms && settings.dead_letter_exchange);
   const uint64_t activity = activity_of(queue.counts, ready + delayed, consumers);
-  if (std::exchange(last_activity_, activity) != activity)
+  if (std::exchange(marks.last_activity, activity) != activity)
     figures.set(Figure::active_at_ns, static_cast<uint64_t>(queue.time().ns));
   publish_consumer_use(queue, parts.consumers);
   figures.publish(queue.counts);
   // The sizes cost a look at every segment. The logs also publish them after they have written.
-  if (queue.now_ms() >= sizes_published_ms_ + kSizesMs) {
-    sizes_published_ms_ = queue.now_ms();
+  if (queue.now_ms() >= marks.sizes_published_ms + kSizesMs) {
+    marks.sizes_published_ms = queue.now_ms();
     parts.lanes.publish_sizes();
   }
 }

@@ -17,6 +17,7 @@ class Intake {
          DeadLetterStage& dead_letters, Expiry& expiry, const Consumers& consumers);
 
   void publish(const PublishRequest& request);
+  bool idle() const { return !deduplicator_; }
 
  private:
   enum class Room : uint8_t {

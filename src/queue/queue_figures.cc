@@ -97,10 +97,20 @@ void QueueNumbers::add_counters(const QueueNumbers& more) {
 }
 
 void QueueFigures::publish(const QueueCounters& counters) {
+  const QueueCounters::Cells& cells = counters.cells();
   // Every active queue runs this once a turn, and compilers do not unroll atomic stores unasked.
 #pragma GCC unroll 64
-  for (size_t i = 0; i < figure_cells::kLayout.counters; ++i)
-    cells_[i].store(counters.cells()[i], std::memory_order_relaxed);
+  for (size_t i = kCommonBegin; i < cells.size(); ++i)
+    common_[i - kCommonBegin].store(cells[i], std::memory_order_relaxed);
+  if (rare_.load(std::memory_order_relaxed) == nullptr) {
+    uint64_t any = 0;
+#pragma GCC unroll 64
+    for (size_t i = 0; i < kCommonBegin; ++i) any |= cells[i];
+    if (any == 0) return;
+  }
+  AllCells& rare = made_rare();
+#pragma GCC unroll 64
+  for (size_t i = 0; i < kCommonBegin; ++i) rare[i].store(cells[i], std::memory_order_relaxed);
 }
 
 void QueueFigures::publish(const ConsumerUse& use) {
@@ -109,15 +119,31 @@ void QueueFigures::publish(const ConsumerUse& use) {
   consumers_able_share_.store(use.share, std::memory_order_relaxed);
 }
 
+inline uint64_t QueueFigures::load(size_t cell, const AllCells* rare) const {
+  if (figure_cells::kLayout.is_common(cell))
+    return common_[cell - kCommonBegin].load(std::memory_order_relaxed);
+  return rare ? (*rare)[cell].load(std::memory_order_relaxed) : 0;
+}
+
+template <class Cells>
+Cells QueueFigures::load_first() const {
+  const AllCells* rare = rare_.load(std::memory_order_acquire);
+  Cells cells;
+#pragma GCC unroll 128
+  for (size_t i = 0; i < cells.size(); ++i) cells[i] = load(i, rare);
+  return cells;
+}
+
 uint64_t QueueFigures::operator[](Figure figure) const {
-  return cells_[first_cell(figure, FigureShape::single)].load(std::memory_order_relaxed);
+  return load(first_cell(figure, FigureShape::single), rare_.load(std::memory_order_acquire));
+}
+
+QueueCounters QueueFigures::counters() const {
+  return QueueCounters(load_first<QueueCounters::Cells>());
 }
 
 QueueNumbers QueueFigures::read() const {
-  QueueNumbers::Cells cells;
-#pragma GCC unroll 128
-  for (size_t i = 0; i < cells.size(); ++i) cells[i] = cells_[i].load(std::memory_order_relaxed);
-  return {cells,
+  return {load_first<QueueNumbers::Cells>(),
           {consumers_able_.load(std::memory_order_relaxed),
            consumers_able_since_ns_.load(std::memory_order_relaxed),
            consumers_able_share_.load(std::memory_order_relaxed)}};

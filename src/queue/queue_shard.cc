@@ -44,10 +44,10 @@ std::shared_ptr<ActorHandle> make_actor_queue(QueueShard& home, QueueId id, Queu
                                               QueueSettings settings) {
   auto profile = std::make_shared<QueueProfile>();
   profile->identity = std::move(identity);
-  std::shared_ptr<QueueActor> actor(new QueueActor(home, id, profile, std::move(settings)),
+  std::shared_ptr<QueueActor> actor(new QueueActor(home, id, profile),
                                     EndActor{home.impl().open, &home.shard()});
   auto handle = std::make_shared<ActorHandle>(id, home, std::move(profile), std::move(actor));
-  handle->actor()->attach(handle);
+  handle->actor()->attach(handle, std::move(settings));
   return handle;
 }
 
@@ -114,7 +114,7 @@ void QueueShard::set_dead_letter_sink(DeadLetterSink& sink) { impl_->dead_letter
 std::shared_ptr<QueueHandle> QueueShard::create(QueueId id, QueueIdentity identity,
                                                 QueueSettings settings) {
   auto handle = make_actor_queue(*this, id, std::move(identity), std::move(settings));
-  handle->actor()->owe_definition();
+  handle->actor()->awake().owe_definition();
   if (Shard::current() == &impl_->shard) {
     handle->actor()->start();
   } else {
@@ -130,8 +130,9 @@ std::shared_ptr<QueueHandle> QueueShard::recover(QueueId id, QueueIdentity ident
                                                  std::vector<std::pair<Origin, QueueId>>& origins) {
   const bool expires = settings.expires_ms.has_value();
   auto handle = make_actor_queue(*this, id, std::move(identity), std::move(settings));
-  handle->actor()->recover(origins);
+  handle->actor()->awake().recover(origins);
   handle->actor()->start();
+  handle->actor()->sleep_if_idle();  // No turn comes until all queues are recovered.
   // Nobody can use the queue until all queues are recovered, so x-expires starts again then.
   if (expires) {
     impl_->shard.post([shard = &impl_->shard, weak = std::weak_ptr(handle->actor())] {

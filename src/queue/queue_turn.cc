@@ -1,15 +1,15 @@
 // The order of a queue's turn, and of its end.
 #include <utility>
 
+#include "queue/awake_queue.h"
 #include "queue/jobs/waiting_action.h"
-#include "queue/queue_actor.h"
 #include "queue/ready/length_limits.h"
 #include "queue/retries/delayed_exchange.h"
 #include "queue/shard/queue_shard_impl.h"
 
 namespace tarry {
 
-void QueueActor::on_turn_end() {
+void AwakeQueue::run_turn() {
   queue_.begin_turn();
   if (queue_.gone()) return refuse_commands();
   queue_.refresh_time();
@@ -59,7 +59,7 @@ void QueueActor::on_turn_end() {
 
 /// Deliveries come first, because a message that a consumer can take now neither expires by a TTL
 /// of 0 nor counts against a length limit.
-void QueueActor::deliver_and_trim() {
+void AwakeQueue::deliver_and_trim() {
   deliveries_.deliver();
   const bool consumer_can_take = deliveries_.consumer_can_take();
   expiry_.expire(consumer_can_take);
@@ -68,7 +68,7 @@ void QueueActor::deliver_and_trim() {
     drop_overflow(queue_, lanes_, work_, dead_letters_);
 }
 
-void QueueActor::run_late_commands() {
+void AwakeQueue::run_late_commands() {
   while (!late_commands_.empty() && !queue_.gone() && !queue_.ending()) {
     const LateCommand command = late_commands_.front();
     late_commands_.pop_front();
@@ -93,7 +93,7 @@ void QueueActor::run_late_commands() {
   }
 }
 
-void QueueActor::run_remove(const LateCommand& command) {
+void AwakeQueue::run_remove(const LateCommand& command) {
   // Other dead letters do not count, because the queue sends them before it ends.
   const auto would_lose_letters = [this] {
     return dead_letters_.count() > 0 &&
@@ -117,7 +117,7 @@ void QueueActor::run_remove(const LateCommand& command) {
 /// Until the source of a move has durably dropped its copy, only the target's record shows that the
 /// message has moved. If either queue ended before that, a crash could lose the message or repeat
 /// the move (docs/dead-letters.md).
-bool QueueActor::has_unfinished_moves() {
+bool AwakeQueue::has_unfinished_moves() {
   if (lanes_.disk_error()) return false;  // Deleting the queue may be the way to repair the disk.
   return dead_letters_.has_unfinished_moves() || jobs_.move_count() > 0 ||
          (queue_.settings().dead_letter_exchange && retries_.has_undecided()) ||
@@ -126,7 +126,7 @@ bool QueueActor::has_unfinished_moves() {
 
 /// Ends the queue at once if it can. Otherwise the queue stops accepting and delivering messages,
 /// and requests get their answers when it has ended.
-void QueueActor::begin_ending() {
+void AwakeQueue::begin_ending() {
   if (!has_unfinished_moves()) return end();
   queue_.begin_ending();
   ++home().impl().ending_count;
@@ -134,7 +134,7 @@ void QueueActor::begin_ending() {
 }
 
 /// Replaces the usual turn while the queue is ending.
-void QueueActor::continue_ending() {
+void AwakeQueue::continue_ending() {
   retries_.begin_turn();
   if (Companion* companion = waiting_.companion()) companion->pause();
   if (!dead_letters_.holds_refused_letters()) dead_letters_.try_held();
@@ -150,7 +150,7 @@ void QueueActor::continue_ending() {
   if (--shard.ending_count == 0) shard.resume_stop();
 }
 
-void QueueActor::end() {
+void AwakeQueue::end() {
   queue_.mark_gone();
   queue_.figures().gone.store(true, std::memory_order_release);
   deliveries_.end();
@@ -165,7 +165,8 @@ void QueueActor::end() {
   refuse_commands();
 }
 
-void QueueActor::close_parts() {
+void AwakeQueue::close_parts() {
+  turn_timer_.cancel();
   flow_.reset();
   deliveries_.close();
   auto_deletion_.close();
@@ -176,7 +177,7 @@ void QueueActor::close_parts() {
 
 /// The deliveries of this turn still point into the logs, so the logs live until the next one. The
 /// broker removes a durable queue's files once the removal of its definition is stored.
-void QueueActor::release_lanes() {
+void AwakeQueue::release_lanes() {
   auto lanes = std::make_shared<Lanes::List>(lanes_.release());
   // The shard owns them, because the task may never run and they must not outlive the store.
   QueueShard::Impl& shard = home().impl();
@@ -192,7 +193,7 @@ void QueueActor::release_lanes() {
 }
 
 /// Answers whatever has reached a queue that is gone.
-void QueueActor::refuse_commands() {
+void AwakeQueue::refuse_commands() {
   const QueueReply gone{.error = queue_.gone_error()};
   answers_.send_replies();
   gets_.refuse_all(gone);

@@ -116,7 +116,7 @@ struct LogWorld {
     MessageLog::Options log_options;
     log_options.directory = store->queue_directory(QueueId(1)) + "/0";
     log_options.durable = durable;
-    log_options.label = "bench";
+    log_options.label = [] { return "bench"; };
     auto made = MessageLog::open(*store_shard, log_options);
     if (!made) std::abort();
     log = std::move(*made);

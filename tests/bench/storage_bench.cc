@@ -51,7 +51,7 @@ struct Bench {
     MessageLog::Options o;
     o.directory = store->queue_directory(QueueId{1}) + (durable ? "/0" : "/1");
     o.durable = durable;
-    o.label = "bench";
+    o.label = [] { return "bench"; };
     auto opened_log = MessageLog::open(*store_shard, o);
     if (!opened_log) std::abort();
     log = std::move(*opened_log);

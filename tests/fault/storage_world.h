@@ -69,7 +69,7 @@ class StorageWorld {
       MessageLog::Options o;
       o.directory = store_->queue_directory(QueueId{i + 1}) + "/0";
       o.queue_id = i + 1;
-      o.label = "test";
+      o.label = [] { return "test"; };
       o.in_batch = [this, i](const RecoveredPark&) { ++in_batches_[i]; };
       in_batches_[i] = 0;
       o.see_dying = [this, i](const RecoveredDying& dying) { dying_[i].push_back(dying); };

@@ -60,7 +60,7 @@ class StoreThreads : public testing::Test {
         MessageLog::Options o;
         o.queue_id = i * 1000 + n + 1;
         o.directory = store_->queue_directory(QueueId{o.queue_id}) + "/0";
-        o.label = "test";
+        o.label = [] { return "test"; };
         auto log = MessageLog::open(*worker->store, o);
         ASSERT_TRUE(log);
         worker->logs.push_back(std::move(*log));

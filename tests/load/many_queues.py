@@ -2,8 +2,8 @@
 
 It prints the rate of confirmed publishes, the times of HTTP requests, the confirms of a neighbour during a scrape and
 during changes of a policy and a retry rule, the disk space, and the times to stop and to start. It fails if a
-message is lost or an answer is wrong, but never because the broker is slow. The data directory is below TMPDIR.
-docs/performance.md has the figures.
+message is lost, an answer is wrong or a queue takes too much memory, but never because the broker is slow. The data
+directory is below TMPDIR. docs/performance.md has the figures.
 
     tools/test tests/load/many_queues.py
     TARRY_TEST_QUEUES=100000 TARRY_TEST_BATCH=1000 tools/test tests/load/many_queues.py -n 0 -s --timeout 0
@@ -233,6 +233,21 @@ def run(broker: Broker) -> None:
     take_messages(broker, names, 2)
 
 
-@cases({f"{QUEUES} queues": run})
+def small_queues_take_little_memory(broker: Broker) -> None:
+    """Each takes about 3 KiB. The first queues also pay for buffers and caches, so they do not count."""
+    names = [f"many-queues.orders.{n}" for n in range(10_000)]
+    broker.start()
+    used_kib = []
+    for some in names[:2000], names[2000:]:
+        for batch in batches(some, 1000):
+            declare(broker, batch)
+            publish(broker, batch, 1, 100)
+        used_kib.append(broker.status("RssAnon"))
+    each_kib = (used_kib[1] - used_kib[0]) / 8000
+    show("memory of a queue with one message", f"{each_kib:.1f} KiB")
+    check(each_kib < 5, f"a queue with one message takes {each_kib:.1f} KiB")
+
+
+@cases({f"{QUEUES} queues": run, "small queues take little memory": small_queues_take_little_memory})
 def test(case, broker):
     case(broker)

@@ -13,7 +13,7 @@
 
 // The three places in which the figures of figure_table.h are kept. A queue counts in its
 // QueueCounters, publishes them to its QueueFigures once a turn, and readers copy those into
-// QueueNumbers. All three are arrays of cells with the same layout.
+// QueueNumbers. All three number their cells in the same way.
 namespace tarry {
 
 namespace figure_cells {
@@ -35,22 +35,42 @@ constexpr size_t width(FigureShape shape) {
   return 0;
 }
 
+/// Most queues keep all other figures at 0, and QueueFigures then has no cells for those.
+inline constexpr std::array kCommon{
+    Figure::ready,       Figure::unacked,          Figure::persistent,
+    Figure::ready_bytes, Figure::unacked_bytes,    Figure::active_at_ns,
+    Figure::consumers,   Figure::consumer_left_ms, Figure::memory_bytes,
+    Figure::disk_bytes,  Figure::segments,         Figure::published,
+    Figure::confirmed,   Figure::delivered,        Figure::delivered_no_ack,
+    Figure::got,         Figure::got_no_ack,       Figure::got_empty,
+    Figure::acked,       Figure::acked_manually,   Figure::redelivered,
+    Figure::rejected};
+
 struct Layout {
   std::array<uint16_t, kFigureTable.size()> first{};  // Indexed by Figure.
-  size_t counters = 0, all = 0;
+  size_t common_begin = 0, counters = 0, common_end = 0, all = 0;
+
+  constexpr bool is_common(size_t cell) const { return cell >= common_begin && cell < common_end; }
 };
 
-/// The counters come first, so that QueueCounters needs no cells for the other figures.
+/// The counters come first, so that QueueCounters needs no cells for the other figures. The common
+/// figures are in the middle, so that they are together too.
 inline constexpr Layout kLayout = [] {
   Layout layout;
-  for (const bool counters : {true, false}) {
+  const auto place = [&layout](bool counters, bool common) {
     for (const FigureRow& row : kFigureTable) {
-      if ((row.kind == FigureKind::counter) != counters) continue;
+      if ((row.kind == FigureKind::counter) != counters ||
+          (std::count(kCommon.begin(), kCommon.end(), row.figure) > 0) != common)
+        continue;
       layout.first[static_cast<size_t>(row.figure)] = static_cast<uint16_t>(layout.all);
       layout.all += width(row.shape);
     }
-    if (counters) layout.counters = layout.all;
-  }
+    return layout.all;
+  };
+  layout.common_begin = place(true, false);
+  layout.counters = place(true, true);
+  layout.common_end = place(false, true);
+  place(false, false);
   return layout;
 }();
 
@@ -82,6 +102,8 @@ class QueueCounters {
  public:
   using Cells = std::array<uint64_t, figure_cells::kLayout.counters>;
 
+  explicit QueueCounters(const Cells& cells = {}) : cells_(cells) {}
+
   void add(figure_cells::Counter figure, uint64_t count = 1) { cells_[figure.index] += count; }
   void add(figure_cells::ByReason figure, DeathReason reason, uint64_t count = 1) {
     cells_[figure.index + static_cast<size_t>(reason)] += count;
@@ -96,7 +118,7 @@ class QueueCounters {
   const Cells& cells() const { return cells_; }
 
  private:
-  Cells cells_{};
+  Cells cells_;
 };
 
 /// A copy of the figures of one queue, or the totals of several queues.
@@ -140,8 +162,14 @@ class QueueNumbers {
 /// time. The figures are exact after each turn, but a reader may see parts of two turns.
 class QueueFigures {
  public:
+  ~QueueFigures() { delete rare_.load(); }
+
   void set(figure_cells::Level figure, uint64_t value) {
-    cells_[figure.index].store(value, std::memory_order_relaxed);
+    if (figure_cells::kLayout.is_common(figure.index)) {
+      common_[figure.index - kCommonBegin].store(value, std::memory_order_relaxed);
+    } else if (value != 0 || rare_.load(std::memory_order_relaxed) != nullptr) {
+      made_rare()[figure.index].store(value, std::memory_order_relaxed);
+    }
   }
   void publish(const QueueCounters& counters);
   void publish(const ConsumerUse& use);
@@ -149,6 +177,7 @@ class QueueFigures {
   /// Reads one figure with the shape single.
   uint64_t operator[](Figure figure) const;
   QueueNumbers read() const;
+  QueueCounters counters() const;
 
   // Sessions and listings need this state of the queue.
   std::atomic<uint64_t> consumer_timeout_ms{0};  // The effective setting; 0 means none.
@@ -159,10 +188,23 @@ class QueueFigures {
   std::atomic<bool> gone{false};                 // The queue has been deleted.
 
  private:
+  static constexpr size_t kCommonBegin = figure_cells::kLayout.common_begin;
+  using AllCells = std::array<std::atomic<uint64_t>, figure_cells::kLayout.all>;
+
+  AllCells& made_rare() {
+    if (rare_.load(std::memory_order_relaxed) == nullptr) [[unlikely]]
+      rare_.store(new AllCells{}, std::memory_order_release);
+    return *rare_.load(std::memory_order_relaxed);
+  }
+  uint64_t load(size_t cell, const AllCells* rare) const;
+  template <class Cells>
+  Cells load_first() const;
+
   std::atomic<bool> consumers_able_{false};
   std::atomic<int64_t> consumers_able_since_ns_{0};
   std::atomic<double> consumers_able_share_{0};
-  std::array<std::atomic<uint64_t>, figure_cells::kLayout.all> cells_{};
+  std::array<std::atomic<uint64_t>, figure_cells::kLayout.common_end - kCommonBegin> common_{};
+  std::atomic<AllCells*> rare_{nullptr};  // It is owned, and its common cells are unused.
 };
 
 }  // namespace tarry

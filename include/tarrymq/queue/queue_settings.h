@@ -25,7 +25,7 @@ struct QueueIdentity {
   bool auto_delete = false;
   uint16_t max_priority = 0;  // 0: no priorities; else lanes 0..max_priority (<= 255)
   bool single_active_consumer = false;
-  std::optional<Deduplication> deduplication{};
+  std::shared_ptr<const Deduplication> deduplication{};  // null if it is off
   /// The name of the delayed exchange, if the type is `holding`.
   std::string holds_for{};
 };
@@ -49,6 +49,8 @@ struct QueueSettings {
   std::optional<uint64_t> consumer_timeout_ms;
   RetrySettings retry;  // only meaningful when retry_enabled
   std::shared_ptr<const FlowSettings> flow;  // null unless a flow setting or a pause is in effect
+
+  friend bool operator==(const QueueSettings&, const QueueSettings&) = default;
 };
 
 }  // namespace tarry

@@ -155,7 +155,8 @@ class MessageLog {
     bool durable = true;    // false: files only when memory asks for it, and removed at open
     uint64_t queue_id = 0;  // for log lines
     uint8_t lane = 0;
-    std::string label;                   // vhost and queue, for log lines
+    /// Names the vhost and the queue, for log lines. It is called on the log's shard.
+    std::function<std::string()> label = [] { return std::string("a queue"); };
     uint64_t queue_ttl_ms = UINT64_MAX;  // of the queue, for when waits end that recovery finds
     /// If given, segments with many parked records (StoreOptions::parked_listed_max) are told as
     /// batches, each of their records once to this while the log is opened.
@@ -167,7 +168,7 @@ class MessageLog {
   /// Opens what is there (nothing: an empty log). Cost: segments and their ack logs, not messages,
   /// except for the unsealed tail. Damage is reported in the log and in damaged_count(), skipped
   /// and never served.
-  static Result<std::unique_ptr<MessageLog>> open(StoreShard& shard, Options options);
+  static Result<std::unique_ptr<MessageLog>> open(StoreShard& shard, const Options& options);
   ~MessageLog();
   MessageLog(const MessageLog&) = delete;
   MessageLog& operator=(const MessageLog&) = delete;

@@ -274,7 +274,7 @@ class Export {
         reader.each_queue_by_name(vhost, "", [&](const QueueEntry& queue) {
           if (!is_exported(queue)) return;
           out.push_back({queue.identity().name, queue.durable, queue.identity().auto_delete,
-                         heeded_arguments(queue), queue.retry_override, queue.flow().changes,
+                         heeded_arguments(queue), *queue.retry_override, queue.flow().changes,
                          queue.flow().exceptions});
         });
       });

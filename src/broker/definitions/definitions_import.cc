@@ -374,7 +374,7 @@ class Import : public std::enable_shared_from_this<Import> {
     else if (!same)
       note(entry.label + kKeepsItsSettings + ": " + same.error().text);
     const auto& wanted_override = entry.value.retry_override;
-    if (wanted_override && *wanted_override != existing->retry_override)
+    if (wanted_override && *wanted_override != *existing->retry_override)
       note(entry.label + ": retry_override left out: the queue" + kKeepsItsSettings);
     const QueueFlow& flow = existing->flow();
     if (entry.value.flow_override && !entry.value.flow_override->equivalent(flow.changes))

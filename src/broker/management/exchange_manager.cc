@@ -96,7 +96,7 @@ class BindingLister {
       add_default(queue->identity());
     list_to(Destination::to_queue(queue->handle->id, name), ends, [&] {
       const QueueEntry* now = find();
-      return now != nullptr ? &now->sources : nullptr;
+      return now != nullptr ? &now->sources.view() : nullptr;
     });
   }
 

@@ -29,7 +29,7 @@ Result<void, PeerError> check_has_groups(const QueueEntry& entry) {
 }
 
 Result<void, PeerError> check_flow_override(const QueueEntry& entry, const FlowValues& changes) {
-  const bool retries = has_retries(entry.identity(), entry, entry.retry_override);
+  const bool retries = has_retries(entry.identity(), entry, *entry.retry_override);
   const MergedFlow merged =
       merge_flow(entry.identity(), entry, retries, changes, entry.flow().rule_values());
   for (const auto& [key, reason] : merged.skipped) {

@@ -39,8 +39,8 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   info.exclusive = identity.exclusive;
   info.auto_delete = identity.auto_delete;
   info.arguments = entry.arguments;
-  info.policy = entry.policy;
-  info.operator_policy = entry.operator_policy;
+  info.policy = *entry.policy;
+  info.operator_policy = *entry.operator_policy;
   info.effective_policy_definition = entry.definition;
   const QueueSettings settings = registry.effective(identity, entry);
   info.retry_enabled = settings.retry_enabled;
@@ -107,7 +107,7 @@ class SummaryBuffer {
     copy.vhost = vhost.name;
     copy.name = identity.name;
     copy.owner = identity.holds_for;
-    copy.policy = vhost.policies.empty() ? std::string_view() : queue.entry->policy;
+    copy.policy = vhost.policies.empty() ? std::string_view() : *queue.entry->policy;
     copy.type = identity.type;
     copy.durable = identity.exclusive ? queue.entry->durable : identity.durable;
     copy.exclusive = identity.exclusive;

@@ -269,10 +269,11 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
     if (changes) {
       if (auto valid = check_override(entry, *changes, login == nullptr); !valid) return valid;
       if (auto allowed = check_flow_format(core); changes->delays && !allowed) return allowed;
-      if (changes->has_first_delay() && !has_retries(entry.identity(), entry, entry.retry_override))
+      if (changes->has_first_delay() &&
+          !has_retries(entry.identity(), entry, *entry.retry_override))
         note_retries_turned_on(entry);
     }
-    entry.retry_override = changes.value_or(RetryOverride());
+    entry.retry_override = SharedValue(changes.value_or(RetryOverride()));
     ++entry.revision;
     definition::put_queue(entry, batch);
     return {};

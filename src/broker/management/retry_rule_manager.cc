@@ -41,7 +41,7 @@ RuleEffect effect_on(const Vhost& vhost, const QueueEntry& entry, bool wins_retr
     out.is_own_target = dead_letters_to_itself(vhost, entry);
   }
   if (flow.empty()) return out;
-  const bool retries = has_own_retries(identity, entry, entry.retry_override) ||
+  const bool retries = has_own_retries(identity, entry, *entry.retry_override) ||
                        (has_rule_retries && obstacle.empty());
   const QueueFlow& own = entry.flow();
   const MergedFlow merged = merge_flow(identity, entry, retries, own.changes, flow);

@@ -16,7 +16,7 @@ MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bo
 
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry) {
   const QueueFlow& flow = entry.flow();
-  return merge_flow(identity, entry, has_retries(identity, entry, entry.retry_override),
+  return merge_flow(identity, entry, has_retries(identity, entry, *entry.retry_override),
                     flow.changes, flow.rule_values());
 }
 

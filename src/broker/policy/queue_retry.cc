@@ -16,7 +16,7 @@ std::string_view declared_retry_type(const QueueEntry& entry) {
 }
 
 RetryOverride declared_retry_settings(const QueueEntry& entry) {
-  const RetrySettings& retry = entry.declared.retry;
+  const RetrySettings& retry = entry.declared->retry;
   RetryOverride out;
   if (entry.arguments.find("x-delayed-retry-min")) out.min_ms = retry.min_ms;
   if (entry.arguments.find("x-delayed-retry-jitter")) out.jitter_percent = retry.jitter_percent;
@@ -24,7 +24,7 @@ RetryOverride declared_retry_settings(const QueueEntry& entry) {
   out.delays = retry.delays;
   out.max_ms = retry.max_ms;
   out.max_age_ms = retry.max_age_ms;
-  out.limit = entry.declared.delivery_limit;
+  out.limit = entry.declared->delivery_limit;
   return out;
 }
 
@@ -36,7 +36,7 @@ const std::string* argument_or_policy(const std::optional<std::string>& declared
 }
 
 const std::string* dead_letter_key_of(const QueueEntry& entry) {
-  return argument_or_policy(entry.declared.dead_letter_routing_key, entry,
+  return argument_or_policy(entry.declared->dead_letter_routing_key, entry,
                             "dead-letter-routing-key");
 }
 
@@ -64,7 +64,7 @@ const RetryRule* ruling_retry_rule(const QueueIdentity& identity, const QueueEnt
 
 bool has_own_retries(const QueueIdentity& identity, const QueueEntry& entry,
                      const RetryOverride& changes) {
-  return entry.declared.retry_enabled ||
+  return entry.declared->retry_enabled ||
          (changes.has_first_delay() && retry_obstacle(identity).empty());
 }
 
@@ -75,13 +75,13 @@ bool has_retries(const QueueIdentity& identity, const QueueEntry& entry,
 
 void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry,
                           QueueSettings& settings) {
-  settings.retry_enabled = has_retries(identity, entry, entry.retry_override);
+  settings.retry_enabled = has_retries(identity, entry, *entry.retry_override);
   if (!settings.retry_enabled) {
     // With the type `disabled`, the declaration may have settings that must not count.
     settings.retry = {};
     return;
   }
-  RetryOverride merged = with_fallback(entry.retry_override, declared_retry_settings(entry));
+  RetryOverride merged = with_fallback(*entry.retry_override, declared_retry_settings(entry));
   if (const RetryRule* rule = ruling_retry_rule(identity, entry))
     merged = with_fallback(merged, rule->info.settings);
   settings.retry = with_override(settings.retry, merged);
@@ -90,7 +90,7 @@ void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry
 
 RetryInfo retry_info(const Registry& registry, const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
-  QueueSettings own = entry.declared;
+  QueueSettings own = *entry.declared;
   merge_retry_settings(identity, entry, own);
   const QueueSettings effective = registry.effective(identity, entry);
   RetryInfo info;
@@ -98,7 +98,7 @@ RetryInfo retry_info(const Registry& registry, const QueueEntry& entry) {
   info.obstacle = retry_obstacle(identity);
   info.declared = declared_retry_settings(entry);
   info.type = declared_retry_type(entry);
-  info.changes = entry.retry_override;
+  info.changes = *entry.retry_override;
   if (const RetryRule* rule = ruling_retry_rule(identity, entry)) {
     info.rule = rule->info.name;
     info.rule_settings = rule->info.settings;
@@ -114,7 +114,7 @@ RetryInfo retry_info(const Registry& registry, const QueueEntry& entry) {
 }
 
 const std::string* dead_letter_exchange_of(const QueueEntry& entry) {
-  return argument_or_policy(entry.declared.dead_letter_exchange, entry, "dead-letter-exchange");
+  return argument_or_policy(entry.declared->dead_letter_exchange, entry, "dead-letter-exchange");
 }
 
 std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry) {

@@ -34,9 +34,9 @@ class RetryWarnings {
     if (source == "override") return "the override";
     if (source == "rule") return "retry rule '" + info_.rule + "'";
     if (source != "policy") return "the queue's arguments";
-    if (entry_.operator_policy.empty()) return "policy '" + entry_.policy + "'";
-    return (entry_.policy.empty() ? "" : "policy '" + entry_.policy + "' or ") +
-           "operator policy '" + entry_.operator_policy + "'";
+    if (entry_.operator_policy->empty()) return "policy '" + *entry_.policy + "'";
+    return (entry_.policy->empty() ? "" : "policy '" + *entry_.policy + "' or ") +
+           "operator policy '" + *entry_.operator_policy + "'";
   }
 
   /// A cap is meant to end the growth of a formula, but not to cut a delay that was spelt out.
@@ -77,7 +77,7 @@ class RetryWarnings {
                        in_words(delay_source_) + ".");
     }
     const bool is_unasked = limit_source_ == "default" && !retry_.delays;
-    if (entry_.declared.retry_enabled || by_override) return;
+    if (entry_.declared->retry_enabled || by_override) return;
     if (is_unasked || (asks_for_no_limit(entry_) && limit_source_ != "policy")) {
       found_.push_back("The queue has no delivery limit of its own, but retries need one, so a " +
                        ("message now gets at most " + limit) +
@@ -100,7 +100,7 @@ class RetryWarnings {
     }
     if (ttl_ms && *ttl_ms <= total_ms(limit_)) {
       found_.push_back("The message TTL of " + duration_text(*ttl_ms) + " from " +
-                       in_words(ttl_ms == entry_.declared.message_ttl_ms ? "declared" : "policy") +
+                       in_words(ttl_ms == entry_.declared->message_ttl_ms ? "declared" : "policy") +
                        ending);
     }
   }

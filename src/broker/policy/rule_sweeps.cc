@@ -102,7 +102,7 @@ void RuleSweeps::sweep_names(Vhost& vhost, Sweep& sweep, Slice& slice, Updates& 
 
 bool RuleSweeps::visit(const Vhost& vhost, QueueEntry& entry, Sweep& sweep) {
   const QueueIdentity& identity = entry.identity();
-  const bool had_retries = has_retries(identity, entry, entry.retry_override);
+  const bool had_retries = has_retries(identity, entry, *entry.retry_override);
   const bool has_new_policy = Registry::refresh_policy(vhost, identity, entry);
   if (!Registry::refresh_retry_rule(vhost, identity, entry)) return has_new_policy;
   log_if_rule_skips(entry);

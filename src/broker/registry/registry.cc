@@ -138,7 +138,7 @@ std::unique_ptr<Exchange> Vhost::take_exchange(std::string_view name_) {
 void Vhost::forget_source(const Destination& destination, const std::string& source) {
   if (destination.is_queue()) {
     const auto queue = queues.find(destination.name);
-    if (queue != queues.end()) queue->second->sources.erase(source);
+    if (queue != queues.end()) queue->second->sources.get().erase(source);
   } else if (const auto bound = exchange_sources.find(destination.name);
              bound != exchange_sources.end()) {
     bound->second.erase(source);
@@ -216,7 +216,8 @@ Result<bool, PeerError> Registry::bind(Vhost& vhost, const BindingSpec& spec,
   }
   auto added = exchange->bind(*destination, spec.routing_key, spec.arguments);
   if (!added || !*added) return added;
-  if (spec.destination_is_queue) vhost.find_queue(spec.destination)->sources.insert(spec.source);
+  if (spec.destination_is_queue)
+    vhost.find_queue(spec.destination)->sources.get().insert(spec.source);
   else
     vhost.exchange_sources[spec.destination].insert(spec.source);
   if (stored && exchange->spec().durable) {
@@ -253,8 +254,8 @@ bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
       identity.type == QueueType::quorum ? PolicyTarget::quorum_queue : PolicyTarget::classic_queue;
   const Policy* policy = ruling_policy(vhost.policies, identity.name, target);
   const Policy* operator_policy = ruling_policy(vhost.operator_policies, identity.name, target);
-  entry.policy = policy ? policy->info.name : std::string();
-  entry.operator_policy = operator_policy ? operator_policy->info.name : std::string();
+  entry.policy = SharedValue(policy ? policy->info.name : std::string());
+  entry.operator_policy = SharedValue(operator_policy ? operator_policy->info.name : std::string());
   FieldTable merged = merge_definitions(policy, operator_policy);
   if (merged == entry.definition) return false;
   entry.definition = std::move(merged);
@@ -284,7 +285,7 @@ void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {
 }
 
 QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntry& entry) const {
-  QueueSettings own = entry.declared;
+  QueueSettings own = *entry.declared;
   own.revision = entry.revision;
   merge_retry_settings(identity, entry, own);
   own.flow = effective_flow(identity, entry);

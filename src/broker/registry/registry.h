@@ -23,8 +23,10 @@
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/routing/exchange.h"
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/lazy_container.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/runtime/shared_value.h"
 #include "tarrymq/session/vhost_port.h"
 #include "tarrymq/storage/definition_store.h"
 
@@ -40,8 +42,8 @@ template <class T>
 using ByName = std::unordered_map<std::string, T, NameHash, std::equal_to<>>;
 /// Its elements move when it grows. That takes a tenth of the time of a map with nodes, whose
 /// growth at 100,000 elements is felt by every client that waits for the lock.
-template <class T>
-using FlatByName = boost::unordered_flat_map<std::string, T, NameHash, std::equal_to<>>;
+template <class T, class Name = std::string>
+using FlatByName = boost::unordered_flat_map<Name, T, NameHash, std::equal_to<>>;
 
 /// The sources of a queue's flow settings (flow-spec 3), its pause and its exceptions.
 struct QueueFlow {
@@ -64,8 +66,8 @@ struct QueueEntry {
   uint32_t position = 0;         // in Vhost::queue_index
   uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
   FieldTable arguments;          // as declared
-  QueueSettings declared;        // by the arguments alone
-  RetryOverride retry_override;  // retry-spec 36
+  SharedValue<QueueSettings> declared;        // by the arguments alone
+  SharedValue<RetryOverride> retry_override;  // retry-spec 36
   SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.
   std::unique_ptr<QueueFlow> own_flow;  // Most queues never need it.
   uint32_t revision = 0;         // of the settings; raise it whenever one of their sources changes
@@ -73,9 +75,9 @@ struct QueueEntry {
   /// retries_scheduled when an operator deleted the companion: it is back with the next one
   /// (retry-spec 18).
   std::optional<uint64_t> companion_gone_at;
-  std::string policy, operator_policy;
+  SharedValue<std::string> policy, operator_policy;
   FieldTable definition;          // of both policies, merged
-  std::set<std::string> sources;  // exchanges with a binding to it
+  LazyContainer<std::set<std::string>> sources;  // exchanges with a binding to it
   MemoryClaim claim{process_memory.definitions, kQueueClaimBytes};
 
   const QueueIdentity& identity() const { return handle->identity; }
@@ -114,7 +116,7 @@ struct Vhost {
   std::map<std::string_view, Exchange*> exchanges_by_name;
   /// For each exchange that is the destination of bindings, the exchanges that they come from.
   ByName<std::set<std::string>> exchange_sources;
-  FlatByName<std::shared_ptr<QueueEntry>> queues;
+  FlatByName<std::shared_ptr<QueueEntry>, std::string_view> queues;  // Each entry owns its name.
   std::map<std::string_view, QueueEntry*> queues_by_name;
   QueueIndex queue_index;
   boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;

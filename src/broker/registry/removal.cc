@@ -42,7 +42,8 @@ void Removal::remove_queue(QueueEntry& entry) {
         batch_.erases.push_back(definition::exception_key(vhost_->name, name, named.first));
     }
   }
-  add_leftover({Destination::to_queue(id, name), entry.stored(), std::move(entry.sources), {}});
+  add_leftover(
+      {Destination::to_queue(id, name), entry.stored(), std::move(entry.sources.get()), {}});
   vhost_->drop_queue(entry);
 }
 

@@ -223,8 +223,8 @@ std::string queue_value(const QueueEntry& entry) {
   t.set("arguments", FieldValue::table(entry.arguments));
   // A release of format 3 would apply only the limit of an override on a queue that was declared
   // without retries. It refuses a field that it does not know instead.
-  const char* field = entry.declared.retry_enabled ? "retry_override" : "added_retries";
-  if (!entry.retry_override.empty()) t.set(field, retry_settings_value(entry.retry_override));
+  const char* field = entry.declared->retry_enabled ? "retry_override" : "added_retries";
+  if (!entry.retry_override->empty()) t.set(field, retry_settings_value(*entry.retry_override));
   // This field only makes an older release refuse the queue, whose arguments it would ignore.
   if (!entry.ignores_flow_arguments && needs_flow_format(entry.arguments))
     t.set("flow_arguments", FieldValue::boolean(true));

@@ -1,7 +1,5 @@
 #include "broker/stored/recovery.h"
 
-#include <sys/mman.h>
-
 #include <algorithm>
 #include <latch>
 #include <map>
@@ -17,6 +15,7 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/definition_schema.h"
 #include "broker/stored/flow_format.h"
+#include "broker/stored/thread_heap.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
@@ -47,7 +46,7 @@ struct StoredDefinition {
 struct Returning {
   Vhost* vhost = nullptr;
   QueueId id;
-  QueueIdentity identity;  // The queue takes it when it is opened.
+  std::unique_ptr<QueueIdentity> identity;  // The queue takes it when it is opened.
   std::shared_ptr<QueueEntry> entry;  // The vhost takes it.
   bool has_changed = false;           // Its definition has to be written again.
 };
@@ -62,19 +61,6 @@ bool must_ignore_flow_arguments(const Core& core, const std::string& vhost, Queu
                           queue_named(declare.name, vhost),
                           usable ? "now take effect" : "have no effect: " + usable.error().text);
   return !usable;
-}
-
-/// glibc extends the heap of a thread with a system call for each page, and each page then causes a
-/// fault. Taking, filling and returning one large block does both in one step.
-void grow_thread_heap() {
-  constexpr size_t kStepBytes = size_t{512} << 10, kPageBytes = 4096;
-  void* volatile block = ::operator new(kStepBytes, std::nothrow);
-  void* pages = block;
-  size_t bytes = kStepBytes;
-  // The call fails before Linux 5.14 and with larger pages, which only costs time.
-  if (pages != nullptr && std::align(kPageBytes, kPageBytes, pages, bytes) != nullptr)
-    (void)::madvise(pages, bytes - bytes % kPageBytes, MADV_POPULATE_WRITE);
-  ::operator delete(block);
 }
 
 /// A newer library may refuse an expression that was stored. That must not stop the start, because
@@ -127,6 +113,8 @@ class Recovery {
     }
     if (auto made = make_names(); !made) return made;
     if (auto made = make_queues(queues); !made) return made;
+    queues = decltype(queues)();  // The queues need the memory of their raw definitions.
+    everything = decltype(everything)();
     find_rest_of_deleted_vhosts();
     bring_queues_back();
     if (!refusal_.empty()) return refusal_;
@@ -369,12 +357,13 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
     return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
   if (auto spelt = check_spelling(vhost->name, stored.declare, {}); !spelt)
     log_for("broker")->warn("a stored argument has no effect: {}", spelt.error().text);
-  r = {vhost, stored.id, std::move(checked->identity), std::make_shared<QueueEntry>()};
+  r = {vhost, stored.id, std::make_unique<QueueIdentity>(std::move(checked->identity)),
+       std::make_shared<QueueEntry>()};
   r.entry->durable = true;
   r.entry->arguments = std::move(stored.declare.arguments);
-  r.entry->declared = std::move(checked->settings);
+  r.entry->declared = SharedValue(std::move(checked->settings));
   if (!checked->flow.empty()) r.entry->changed_flow().declared = std::move(checked->flow);
-  r.entry->retry_override = stored.retry_override;
+  r.entry->retry_override = SharedValue(stored.retry_override);
   r.entry->ignores_flow_arguments = ignores;
   if (!stored.flow_override.empty()) r.entry->changed_flow().changes = stored.flow_override;
   const bool pause_has_ended = stored.pause && stored.pause->until_ms.value_or(UINT64_MAX) <=
@@ -384,8 +373,8 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   r.has_changed = pause_has_ended || (is_older && !ignores);
   const auto own = exceptions_.empty() ? exceptions_.end() : exceptions_.find({vhost->name, name});
   if (own != exceptions_.end()) r.entry->changed_flow().set_exceptions(own->second);
-  Registry::refresh_policy(*vhost, r.identity, *r.entry);
-  Registry::refresh_retry_rule(*vhost, r.identity, *r.entry);
+  Registry::refresh_policy(*vhost, *r.identity, *r.entry);
+  Registry::refresh_retry_rule(*vhost, *r.identity, *r.entry);
   return {};
 }
 
@@ -465,9 +454,10 @@ void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueI
       if (i > 0) grow_thread_heap();
     }
     Returning& r = *by_id[i].second;
-    QueueSettings settings = core_.registry.effective(r.identity, *r.entry);
-    r.entry->handle = core_.queue_shards[shard]->recover(r.id, std::move(r.identity),
+    QueueSettings settings = core_.registry.effective(*r.identity, *r.entry);
+    r.entry->handle = core_.queue_shards[shard]->recover(r.id, std::move(*r.identity),
                                                          std::move(settings), origins);
+    r.identity.reset();
   }
 }
 

@@ -95,7 +95,8 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
   if (auto complaint = check_flow_arguments(declare.arguments, out)) return refuse(*complaint);
   auto deduplication = deduplication_of(declare.arguments);
   if (!deduplication) return refuse(deduplication.error());
-  out.identity.deduplication = std::move(*deduplication);
+  if (*deduplication)
+    out.identity.deduplication = std::make_shared<Deduplication>(std::move(**deduplication));
   if (asks_for_stream(declare.arguments)) {
     return PeerError::connection(540, "x-queue-type 'stream' is not implemented for " +
                                           queue_named(declare.name, vhost) +

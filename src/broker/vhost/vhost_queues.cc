@@ -286,7 +286,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   auto entry = std::make_shared<QueueEntry>();
   entry->durable = declare.durable;
   entry->arguments = std::move(declare.arguments);
-  entry->declared = checked->settings;
+  entry->declared = SharedValue(checked->settings);
   if (!checked->flow.empty()) entry->changed_flow().declared = std::move(checked->flow);
   if (declare.exclusive) entry->exclusive_owner = actor.connection;
   QueueShard& home = *core_.queue_shards[core_.shard_index_of(*id)];
@@ -328,7 +328,7 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
   if (!entry || (*entry)->sources.size() <= kSourcesCheckedMax)
     keys.emplace().push_back(definition::queue_key(name(), queue));
   if (entry && keys) {
-    for (const std::string& source : (*entry)->sources)
+    for (const std::string& source : (*entry)->sources.view())
       keys->push_back(definition::exchange_key(name(), source));
   }
   lock.unlock();

@@ -6,18 +6,19 @@
 namespace tarry::http {
 
 struct HistoryChange {
-  int64_t at_ms;
+  static constexpr int64_t kAllAlong = -(int64_t{1} << 47);
+  int64_t at_ms : 48;
+  uint64_t index : 16;  // of the value
   int64_t value;
 };
-using HistorySeries = std::vector<HistoryChange>;  // by time; empty: has been `last` all along
 
+/// There is one for each queue, so all its values share one list.
 struct HistoryThing {
   int64_t first_ms = 0;
-  int64_t changed_ms = 0;  // the last round in which a value changed
   uint64_t seen_in_round = 0;
+  std::vector<HistoryChange> changes;  // by index and time; a value is 0 before its first change
+  uint16_t value_count = 0;
   Keep keep = Keep::minutes;
-  std::vector<int64_t> last;          // as of the last round, or of the first look
-  std::vector<HistorySeries> series;  // none while nothing has ever changed
 };
 
 namespace {
@@ -46,21 +47,32 @@ int64_t bucket_ms(int64_t age_ms, int64_t fine_ms) {
   return age_ms <= 3'660'000 ? 60'000 : 600'000;
 }
 
-int64_t value_at(const HistorySeries& series, int64_t last, int64_t at_ms) {
-  if (series.empty()) return last;
-  auto after =
-      std::upper_bound(series.begin(), series.end(), at_ms,
-                       [](int64_t at, const HistoryChange& change) { return at < change.at_ms; });
-  return after == series.begin() ? series.front().value : std::prev(after)->value;
+HistoryChange change_of(size_t i, int64_t at_ms, int64_t value) {
+  return {at_ms, static_cast<uint16_t>(i), value};
+}
+
+/// Most lists stay short, and doubling them would waste a third of their memory.
+void make_room(std::vector<HistoryChange>& changes) {
+  if (changes.size() == changes.capacity()) changes.reserve(changes.size() * 9 / 8 + 1);
+}
+
+/// Returns the place behind the changes of value `i` up to `at_ms`.
+auto behind(const HistoryThing& thing, size_t i, int64_t at_ms = INT64_MAX) {
+  return std::ranges::partition_point(thing.changes, [&](const HistoryChange& change) {
+    return change.index < i || (change.index == i && change.at_ms <= at_ms);
+  });
+}
+
+int64_t value_at(const HistoryThing& thing, size_t i, int64_t at_ms) {
+  const auto after = behind(thing, i, at_ms);
+  return after != thing.changes.begin() && after[-1].index == i ? after[-1].value : 0;
 }
 
 double rate_since(HistoryBook::Round base, const HistoryThing& thing, size_t i, int64_t value,
                   int64_t now_ms) {
   const int64_t passed = now_ms - base.began_ms;
   if (passed < kRateBaseMs) return 0;
-  const bool unchanged = thing.series.empty() || thing.changed_ms <= base.label_ms;
-  const int64_t then =
-      unchanged ? thing.last[i] : value_at(thing.series[i], thing.last[i], base.label_ms);
+  const int64_t then = value_at(thing, i, base.label_ms);
   return static_cast<double>(value - then) * 1000 / static_cast<double>(passed);
 }
 
@@ -70,10 +82,14 @@ HistoryBook::HistoryBook() = default;
 HistoryBook::~HistoryBook() = default;
 
 HistoryThing& HistoryBook::thing_in(Slot& slot, Values values, int64_t at_ms) const {
-  if (!slot || slot->last.size() != values.size()) {
+  if (!slot || slot->value_count != values.size()) {
     slot = std::make_shared<HistoryThing>();
     slot->first_ms = at_ms;
-    slot->last.assign(values.begin(), values.end());
+    slot->value_count = static_cast<uint16_t>(values.size());
+    for (size_t i = 0; i < values.size(); ++i) {
+      if (values[i] != 0)
+        slot->changes.push_back(change_of(i, HistoryChange::kAllAlong, values[i]));
+    }
     slot->seen_in_round = round_number_ + 1;  // the next round may forget it
   }
   return *slot;
@@ -102,21 +118,17 @@ void HistoryBook::record_in(Slot& slot, Values values, Keep keep) {
   thing.keep = keep;
   thing.seen_in_round = round_number_;
   for (size_t i = 0; i < values.size(); ++i) {
-    if (values[i] == thing.last[i]) continue;
-    if (thing.series.empty()) thing.series.resize(values.size());
-    HistorySeries& series = thing.series[i];
-    if (series.empty()) {
-      series.push_back({std::min(thing.first_ms, round_ms_ - 1), thing.last[i]});
-      ++changes_;
+    const auto place = behind(thing, i) - thing.changes.cbegin();
+    const auto end = thing.changes.begin() + place;
+    HistoryChange* last = end != thing.changes.begin() && end[-1].index == i ? &end[-1] : nullptr;
+    if (values[i] == (last ? last->value : 0)) continue;
+    if (last && last->at_ms == round_ms_) {
+      last->value = values[i];  // a round repeated
+      continue;
     }
-    if (series.back().at_ms == round_ms_) {
-      series.back().value = values[i];  // a round repeated
-    } else {
-      series.push_back({round_ms_, values[i]});
-      ++changes_;
-    }
-    thing.last[i] = values[i];
-    thing.changed_ms = round_ms_;
+    changes_ += last && last->at_ms != HistoryChange::kAllAlong ? 1 : 2;  // The first value counts.
+    make_room(thing.changes);
+    thing.changes.insert(thing.changes.begin() + place, change_of(i, round_ms_, values[i]));
   }
 }
 
@@ -147,24 +159,24 @@ void HistoryBook::thin() {
 void HistoryBook::thin(HistoryThing& thing, bool full, int64_t fine_ms) {
   const bool cut = full && thing.keep != Keep::day;
   const int64_t oldest = round_ms_ - (cut ? kKeptWhenFullMs : kept_ms(thing.keep));
-  for (HistorySeries& series : thing.series) {
-    size_t kept = 0;
-    for (size_t i = 0; i < series.size(); ++i) {
-      const bool has_next = i + 1 < series.size();
-      if (has_next) {
-        const HistoryChange& next = series[i + 1];
-        if (next.at_ms <= oldest)
-          continue;  // of what is too old, the last one is where the rest begins
-        const int64_t bucket = bucket_ms(round_ms_ - series[i].at_ms, fine_ms);
-        if (kept > 0 && series[i].at_ms / bucket == next.at_ms / bucket) continue;
-      }
-      series[kept++] = series[i];
+  std::vector<HistoryChange>& changes = thing.changes;
+  size_t kept = 0;
+  for (size_t i = 0; i < changes.size(); ++i) {
+    HistoryChange change = changes[i];
+    const bool has_next = i + 1 < changes.size() && changes[i + 1].index == change.index;
+    if (change.at_ms <= oldest) {
+      // Of what is too old, the last one is where the rest begins.
+      if (change.value == 0 || (has_next && changes[i + 1].at_ms <= oldest)) continue;
+      change.at_ms = HistoryChange::kAllAlong;
+    } else {
+      const int64_t bucket = bucket_ms(round_ms_ - change.at_ms, fine_ms);
+      if (has_next && change.at_ms / bucket == changes[i + 1].at_ms / bucket) continue;
+      changes_ += has_next ? 1 : 2;
     }
-    series.resize(kept);
-    if (cut) series.shrink_to_fit();
-    if (series.size() == 1 && series[0].at_ms <= oldest) HistorySeries().swap(series);
-    changes_ += series.size();
+    changes[kept++] = change;
   }
+  changes.resize(kept);
+  if (cut || kept < changes.capacity() / 4) changes.shrink_to_fit();
 }
 
 HistoryBook::Round HistoryBook::base_for(const HistoryThing& thing, int64_t now_ms) const {
@@ -224,14 +236,12 @@ int64_t HistoryBook::View::age_ms() const { return now_ms_ - thing_->first_ms; }
 std::vector<HistoryBook::Sample> HistoryBook::View::samples(size_t i, HistoryRange range) const {
   std::vector<Sample> out;
   if (!range.wanted()) return out;
-  static const HistorySeries kNone;
   const std::lock_guard lock(book_->mutex_);
-  const HistorySeries& series = thing_->series.empty() ? kNone : thing_->series[i];
   const int64_t newest = book_->rounds_.empty() ? now_ms_ : book_->rounds_.back().label_ms;
   for (int64_t back = 0; back <= int64_t{range.age_s} * 1000;
        back += int64_t{range.incr_s} * 1000) {
     const int64_t at = newest - back;
-    out.push_back({now_ms_ - at, value_at(series, thing_->last[i], at)});
+    out.push_back({now_ms_ - at, value_at(*thing_, i, at)});
   }
   return out;
 }

@@ -73,11 +73,28 @@ static_assert(std::ranges::none_of(kFigureTable,
                                    }),
               "QueueSnapshot keeps one number for a metric that is not a retry_metric");
 
+/// The labels of many queues, in one block of memory.
+class LabelList {
+ public:
+  void reserve(size_t count) { ends_.reserve(count); }
+  void push_back(std::string_view labels) { ends_.push_back(text_.append(labels).size()); }
+  size_t size() const { return ends_.size(); }
+  size_t capacity() const { return ends_.capacity(); }
+  std::string_view operator[](size_t i) const {
+    const size_t begin = i == 0 ? 0 : ends_[i - 1];
+    return std::string_view(text_).substr(begin, ends_[i] - begin);
+  }
+
+ private:
+  std::string text_;
+  std::vector<size_t> ends_;
+};
+
 /// What the metrics show of the queues, copied at one time. A scrape holds it until it is sent.
 struct QueueSnapshot {
   struct Column {
     const FigureRow* row;
-    std::vector<double> values;  // one for each of labels_of(*row)
+    std::vector<double> values;  // for labels_of(*row), without the zeros at the end
   };
   struct Retrying {
     std::string labels;
@@ -93,7 +110,7 @@ struct QueueSnapshot {
     labels.reserve(expected);
     for (const FigureRow& row : kFigureTable) {
       if (has_plain_metric(row) && !metric_names(row, selection).empty())
-        columns.emplace_back(Column{&row, {}}).values.reserve(row.needs_flow ? 0 : expected);
+        columns.push_back({&row, {}});
     }
     for (const Scope& scope : selection.scopes()) add(broker, scope, selection);
   }
@@ -102,29 +119,33 @@ struct QueueSnapshot {
     broker.queues->each(scope, [&](const QueueSummary& queue) {
       if (queue.internal && queue.type != QueueType::holding) return;
       if (selection.queue_names && !selection.queue_names->contains(queue.name)) return;
-      std::string own = metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}});
+      const std::string own = metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}});
       if (with_state && has_retry_metrics(queue)) retrying.push_back({own, queue.numbers});
       if (queue.internal) return;  // Of a delayed exchange, only the drops are shown.
       if (queue.has_flow) flow_labels.push_back(own);
-      labels.push_back(std::move(own));
+      labels.push_back(own);
       types.push_back(queue.type);
       for (Column& column : columns) {
         const FigureRow& row = *column.row;
         if (row.needs_flow && !queue.has_flow) continue;
-        column.values.push_back(row.shape == FigureShape::consumer_use
-                                    ? queue.numbers.consumer_capacity(now_ns)
-                                    : metric_value(row, queue.numbers[row.figure]));
+        const double value = row.shape == FigureShape::consumer_use
+                                 ? queue.numbers.consumer_capacity(now_ns)
+                                 : metric_value(row, queue.numbers[row.figure]);
+        if (value == 0) continue;  // Many figures are 0 for all queues, and then take no memory.
+        column.values.reserve(labels_of(row).capacity());
+        column.values.resize(labels_of(row).size());
+        column.values.back() = value;
       }
     });
   }
 
-  const std::vector<std::string>& labels_of(const FigureRow& row) const {
+  const LabelList& labels_of(const FigureRow& row) const {
     return row.needs_flow ? flow_labels : labels;
   }
 
   bool with_state;  // The scrape selects more than the counters of deliveries and publishes.
   int64_t now_ns;
-  std::vector<std::string> labels, flow_labels;
+  LabelList labels, flow_labels;
   std::vector<QueueType> types;
   std::vector<Column> columns;
   std::deque<Retrying> retrying;
@@ -157,9 +178,10 @@ MetricSeries series_of(const std::shared_ptr<const QueueSnapshot>& queues, const
             }};
   }
   const auto column = std::ranges::find(queues->columns, &row, &QueueSnapshot::Column::row);
-  return {name, row.help, metric_type(row), column->values.size(),
+  return {name, row.help, metric_type(row), queues->labels_of(row).size(),
           [queues, column](size_t i, SampleWriter& out) {
-            out.sample(queues->labels_of(*column->row)[i], column->values[i]);
+            out.sample(queues->labels_of(*column->row)[i],
+                       i < column->values.size() ? column->values[i] : 0);
           }};
 }
 
@@ -172,7 +194,7 @@ MetricSeries queue_info_series(const std::shared_ptr<const QueueSnapshot>& queue
             const char* type = queues->types[i] == QueueType::quorum
                                    ? R"(,queue_type="rabbit_quorum_queue",membership="leader")"
                                    : R"(,queue_type="rabbit_classic_queue",membership="leader")";
-            out.sample(queues->labels[i] + type, 1);
+            out.sample(std::string(queues->labels[i]) + type, 1);
           }};
 }
 

@@ -22,9 +22,12 @@ class AutoDeletion {
   bool take_due() { return std::exchange(triggered_, false) && consumers_.count() == 0; }
 
   void note_use() { last_use_ = queue_.shard.steady_now(); }
+  SteadyTime last_use() const { return last_use_; }
+  void set_last_use(SteadyTime time) { last_use_ = time; }
   void note_consumer_left();
   /// Starts to watch x-expires. Call it again when the settings have changed.
   void watch();
+  bool idle() const { return !triggered_ && !timer_.scheduled(); }
   void close() { timer_.cancel(); }
 
  private:

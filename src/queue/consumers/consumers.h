@@ -11,9 +11,9 @@
 #include <unordered_map>
 #include <vector>
 
-#include "queue/core/lazy_container.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/connection_memory.h"
+#include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
 
@@ -73,6 +73,7 @@ class Consumers {
 
   size_t count() const { return all_.size(); }
   const std::list<Consumer>& all() const { return all_; }
+  bool idle() const { return all_.empty() && leavers_.empty(); }
   bool exclusive() const { return all_.size() == 1 && all_.front().request.exclusive; }
   /// The caller must make sure that an exclusive consumer is the only one.
   Consumer& add(ConsumeRequest request);

@@ -28,6 +28,7 @@ class Settlement {
 
   uint64_t unacked() const { return unacked_; }
   uint64_t unacked_bytes() const { return unacked_bytes_; }
+  bool idle() const { return unacked_ == 0 && !has_late_attempts_; }
   void note_delivered(uint64_t count, uint64_t body_bytes) {
     unacked_ += count;
     unacked_bytes_ += body_bytes;

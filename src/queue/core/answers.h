@@ -75,6 +75,11 @@ class Answers {
 
   /// Call this for a new durable queue. Nothing is promised until its definition is stored too.
   void wait_for_definition() { definition_owed_ = true; }
+  bool waits_for_definition() const { return definition_owed_; }
+  bool idle() const {
+    return confirms_.empty() && replies_.empty() && next_batch_.empty() && batches_.empty() &&
+           held_replies_.empty();
+  }
 
   // -- The end of a turn
 

@@ -14,6 +14,7 @@ QueueContext::QueueContext(QueueShard& queue_home, TurnHook& turn, QueueId queue
       store(queue_home.store()),
       id(queue_id),
       identity(profile->identity),
+      counts(profile->figures.counters()),
       profile_(std::move(profile)),
       turn_(turn) {
   set_settings(std::move(settings));
@@ -27,10 +28,10 @@ void QueueContext::attach(const std::shared_ptr<QueueHandle>& handle, std::weak_
   actor_ = std::move(actor);
 }
 
-std::string QueueContext::label(std::string_view rest) const {
+std::string queue_label(const QueueIdentity& identity) {
   std::string text = "queue '";
   text.append(identity.name).append("' in vhost '").append(identity.vhost).append("'");
-  return text.append(rest);
+  return text;
 }
 
 DeadLetterSink* QueueContext::letter_sink() const { return home.impl().dead_letters; }

@@ -24,6 +24,9 @@ inline constexpr int64_t kDiskCheckMs = 1000;
 /// after this time.
 inline constexpr uint64_t kSourcePatienceMs = 10'000;
 
+/// Returns "queue 'q' in vhost '/'".
+std::string queue_label(const QueueIdentity& identity);
+
 /// Holds what all parts of one queue share: its identity, settings, counters and time. A part never
 /// calls the actor. It asks for a turn through schedule(), and the actor then calls the parts in
 /// order. Only the queue's shard may use it, except for the constructor and attach().
@@ -43,10 +46,10 @@ class QueueContext {
   const QueueIdentity& identity;
   Flow* flow = nullptr;  // It exists while the settings have a `flow`.
   QueueCounters counts;
+  const std::shared_ptr<QueueProfile>& profile() const { return profile_; }
   QueueFigures& figures() const { return profile_->figures; }
 
-  /// Returns "queue 'q' in vhost '/'", followed by `rest`.
-  std::string label(std::string_view rest = {}) const;
+  std::string label(std::string_view rest = {}) const { return queue_label(identity).append(rest); }
   PeerError gone_error() const { return PeerError::not_found("no " + label()); }
   /// Do not use the handle once the queue is gone, because its holders may have released it.
   QueueHandle& handle() const { return *handle_; }
@@ -96,12 +99,21 @@ class QueueContext {
   /// Asks for a turn when everything that the shard has written so far is durable.
   void schedule_after_barrier();
   bool waits_for_barrier() const { return waits_for_barrier_; }
-  /// Wraps a callback, so that it does nothing once the queue has been destroyed.
+  /// Wraps a callback, so that it does nothing once the queue has been destroyed. It must be called
+  /// only once, and the queue stays awake until then.
   template <class Callback>
-  auto while_alive(Callback callback) const {
-    return [owner = owner_, callback = std::move(callback)] {
-      if (const auto alive = owner.lock()) callback();
+  auto while_alive(Callback callback) {
+    ++callbacks_due_;
+    return [this, owner = owner_, callback = std::move(callback)] {
+      const auto alive = owner.lock();
+      if (!alive) return;
+      --callbacks_due_;
+      callback();
     };
+  }
+  bool idle() const {
+    return !gone_ && !ending() && callbacks_due_ == 0 && !disk_timer_.scheduled() &&
+           !disk_check_due_;
   }
 
   // -- The disk
@@ -140,6 +152,7 @@ class QueueContext {
   uint64_t now_floor_ms_ = 0, now_ceil_ms_ = 0;
   uint64_t ending_since_ms_ = 0;
   LazyTimer disk_timer_;
+  size_t callbacks_due_ = 0;
   bool counts_deliveries_ = false;
   bool scheduled_ = false;
   bool waits_for_barrier_ = false;

@@ -7,7 +7,9 @@
 namespace tarry {
 
 WorkShare::WorkShare(QueueContext& queue)
-    : shard_work_(queue.home.impl().background), member_{queue.owner()} {}
+    : shard_work_(queue.home.impl().background),
+      member_{queue.owner()},
+      published_before_(queue.counts[Figure::published]) {}
 
 void WorkShare::count_steps(uint64_t count, uint64_t bytes) {
   const uint64_t free = std::min(free_steps_, count);

@@ -38,6 +38,9 @@ class WorkShare {
 
   void join_line(BackgroundWork::Kind kind) { shard_work_.join_line(kind, member_); }
   bool in_line(BackgroundWork::Kind kind) const { return member_.in_line[kind]; }
+  bool idle() const {
+    return !in_line(BackgroundWork::kSteps) && !in_line(BackgroundWork::kLetters);
+  }
   /// Returns true during a turn that the queue got by waiting in line.
   bool is_served() const { return shard_work_.serves(member_); }
   size_t queues_waiting_to_send() const { return shard_work_.waiting(BackgroundWork::kLetters); }
@@ -45,7 +48,7 @@ class WorkShare {
  private:
   BackgroundWork& shard_work_;
   BackgroundWork::Member member_;
-  uint64_t published_before_ = 0;  // the total at the last turn, plus the moves since
+  uint64_t published_before_;  // the total at the last turn, plus the moves since
   uint64_t arrivals_ = 0;
   uint64_t free_steps_ = 0;
 };

@@ -7,12 +7,12 @@
 
 #include "queue/core/answers.h"
 #include "queue/core/fifo.h"
-#include "queue/core/lazy_container.h"
 #include "queue/core/work_share.h"
 #include "queue/dead_letters/drop_log.h"
 #include "queue/dead_letters/held_letters.h"
 #include "queue/dead_letters/outgoing_letter.h"
 #include "queue/ready/lanes.h"
+#include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
 
@@ -38,6 +38,8 @@ class DeadLetterStage {
 
   /// Returns how many messages are dying, moving or held.
   uint64_t count() const { return dying_count_ + moves_.size() + held_.count(); }
+  /// A stage that has ever sent or dropped a message keeps its tokens and the pace of its log.
+  bool idle() const { return next_token_ == 1 && count() == 0 && !drops_.used(); }
   /// Returns false if too many letters are queued. Expiry and length limits then pause.
   bool has_room() const;
   /// A rejection cannot wait for room, so deliveries stop while this is true.

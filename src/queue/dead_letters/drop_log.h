@@ -18,6 +18,7 @@ class DropLog {
   void dropped_copy(DeadLetterResult why);
   /// Logs the drops that have not been logged yet.
   void flush();
+  bool used() const { return last_line_ms_ != 0 || unlogged_ > 0; }
 
  private:
   struct Cause {

@@ -6,9 +6,9 @@
 #include <vector>
 
 #include "queue/core/answers.h"
-#include "queue/core/lazy_container.h"
 #include "queue/failures/cause_table.h"
 #include "queue/jobs/queue_job.h"
+#include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
 
@@ -20,6 +20,7 @@ class RunningJobs {
 
   const std::vector<std::shared_ptr<QueueJob>>& all() const { return jobs_; }
   bool companion_is_being_emptied() const;
+  bool idle() const { return jobs_.empty() && last_token_ == kTokenBit && !causes_; }
 
   void start(std::shared_ptr<QueueJob> job);
   /// Lets each job take a step.

@@ -73,6 +73,10 @@ class Expiry {
   bool take_postponed_expiry() { return std::exchange(postponed_expires_, false); }
   /// Asks for a turn at the next expiry.
   void set_timer();
+  bool idle() const {
+    return !fresh_index_ && !old_fresh_index_ && !came_back_index_ && checks_.empty() &&
+           !timer_.scheduled() && !has_ttl_zero_;
+  }
   void purge();
   void close();
 

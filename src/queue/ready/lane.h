@@ -11,9 +11,9 @@
 #include <utility>
 #include <vector>
 
-#include "queue/core/lazy_container.h"
 #include "queue/core/sparse_map.h"
 #include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/runtime/lazy_container.h"
 #include "tarrymq/storage/failure_log.h"
 #include "tarrymq/storage/message_log.h"
 #include "tarrymq/storage/store_shard.h"
@@ -229,6 +229,12 @@ struct Lane {
   uint64_t ready() const { return unpaced() + (paced ? paced->runs().count() : 0); }
   uint64_t ready_bytes() const {
     return unpaced_bytes() + (paced ? paced->runs().body_bytes() : 0);
+  }
+  /// Returns true if the lane knows nothing that its log does not, apart from `arrivals_ticket`.
+  bool idle() const {
+    return requeued.empty() && !paced && returns.empty() && returns_out.empty() &&
+           late_attempts.empty() && !own_ttl_seen && !ttl_search && urgent_turns == 0 && !changes &&
+           !open_arrivals.first();
   }
   /// Returns whether a message that is out with this counter can be in `returns_out`.
   bool may_be_return(uint32_t counter) const {

@@ -7,6 +7,25 @@
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
+namespace {
+
+struct LogSizes {
+  uint64_t disk_bytes = 0, memory_bytes = 0, segments = 0;
+
+  LogSizes& add(const MessageLog& log) {
+    disk_bytes += log.disk_bytes();
+    memory_bytes += log.memory_bytes();
+    segments += log.segment_count();
+    return *this;
+  }
+  void publish(QueueFigures& figures) const {
+    figures.set(Figure::disk_bytes, disk_bytes);
+    figures.set(Figure::memory_bytes, memory_bytes);
+    figures.set(Figure::segments, segments);
+  }
+};
+
+}  // namespace
 
 MessageLog::Options Lanes::log_options(uint8_t number) const {
   const Store& store = queue_.store.store();
@@ -18,7 +37,7 @@ MessageLog::Options Lanes::log_options(uint8_t number) const {
   options.durable = durable;
   options.queue_id = queue_.id.value;
   options.lane = number;
-  options.label = queue_.label();
+  options.label = [&identity = queue_.identity] { return queue_label(identity); };
   return options;
 }
 
@@ -58,7 +77,7 @@ Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked
   options.queue_ttl_ms = queue_.ttl_ms();
   options.in_batch = std::move(in_batch);
   options.see_dying = std::move(see_dying);
-  return MessageLog::open(queue_.store, std::move(options));
+  return MessageLog::open(queue_.store, options);
 }
 
 Lane& Lanes::adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log) {
@@ -74,10 +93,32 @@ Lane& Lanes::adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log) {
 
 Lanes::List Lanes::release() {
   for (Lane* lane : std::exchange(existing_, {})) {
-    lane->log->set_waker([] {});
+    // The log may outlive the queue, and its label refers to the profile.
+    lane->log->set_waker([profile = queue_.profile()] {});
     lane->log->set_size_watcher({});
   }
   return std::exchange(by_number_, {});
+}
+
+bool Lanes::idle() const {
+  if (existing_.size() != 1) return existing_.empty() && last_open_error_ms_ == 0;
+  const Lane& lane = *existing_.front();
+  return lane.idle() && (lane.arrivals_ticket == 0 || queue_.store.passed(lane.arrivals_ticket));
+}
+
+SleepingLanes Lanes::fall_asleep(std::function<void()> ask_for_turn) {
+  if (existing_.empty()) return {};
+  Lane& lane = *existing_.front();
+  lane.log->set_waker(std::move(ask_for_turn));
+  lane.log->set_size_watcher(
+      [&log = *lane.log, &figures = queue_.figures()] { LogSizes().add(log).publish(figures); });
+  return {std::move(lane.log), transient_seen_, persistent_seen_, lane.number};
+}
+
+void Lanes::wake(SleepingLanes lanes) {
+  if (lanes.log) adopt(lanes.number, std::move(lanes.log)).greatest_own_expiry = UINT64_MAX;
+  transient_seen_ = lanes.transient_seen;
+  persistent_seen_ = lanes.persistent_seen;
 }
 
 Lane* Lanes::find_live(uint8_t number, const Position& position) const {
@@ -92,15 +133,9 @@ size_t Lanes::returns_weight() const {
 }
 
 void Lanes::publish_sizes() {
-  uint64_t disk = 0, memory = 0, segments = 0;
-  for (const Lane* lane : existing_) {
-    disk += lane->log->disk_bytes();
-    memory += lane->log->memory_bytes();
-    segments += lane->log->segment_count();
-  }
-  queue_.figures().set(Figure::disk_bytes, disk);
-  queue_.figures().set(Figure::memory_bytes, memory);
-  queue_.figures().set(Figure::segments, segments);
+  LogSizes sizes;
+  for (const Lane* lane : existing_) sizes.add(*lane->log);
+  sizes.publish(queue_.figures());
 }
 
 Fetch Lanes::head_of(Lane& lane, Head& out) {

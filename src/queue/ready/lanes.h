@@ -32,6 +32,13 @@ struct Head {
   uint64_t due_ms = 0;  // of one that is among_returned
 };
 
+/// What is left of a queue's lanes while it sleeps.
+struct SleepingLanes {
+  std::unique_ptr<MessageLog> log;  // null if there is no lane
+  uint64_t transient_seen = 0, persistent_seen = 0;
+  uint8_t number = 0;
+};
+
 /// Owns the lanes of a queue, one for each priority, and decides which ready message is the next
 /// (retry-spec 24). A lane is created with its first message.
 class Lanes {
@@ -72,6 +79,10 @@ class Lanes {
   Lane& adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log);
   /// Gives up all lanes. Their logs no longer call this queue.
   List release();
+  bool idle() const;
+  /// Requires idle(). The log goes on publishing its sizes.
+  SleepingLanes fall_asleep(std::function<void()> ask_for_turn);
+  void wake(SleepingLanes lanes);
 
   // -- Sizes
 

@@ -30,6 +30,7 @@ class Retries {
   /// Returns how many messages wait, including the undecided ones.
   uint64_t waiting_count() const { return waiting_.count() + undecided_.size(); }
   bool has_undecided() const { return !undecided_.empty(); }
+  bool idle() const { return undecided_.empty() && waiting_replies_.empty(); }
   /// Returns true if a message that was rejected at or before this time is still undecided.
   bool has_undecided_from(uint64_t time_ms) {
     return !undecided_.empty() && undecided_.front().rejected_ms <= time_ms;

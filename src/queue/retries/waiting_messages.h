@@ -7,13 +7,13 @@
 #include <utility>
 
 #include "queue/core/due_entries.h"
-#include "queue/core/lazy_container.h"
 #include "queue/core/lazy_timer.h"
 #include "queue/dead_letters/dead_letter_stage.h"
 #include "queue/jobs/running_jobs.h"
 #include "queue/ready/expiry.h"
 #include "queue/ready/lanes.h"
 #include "tarrymq/retry/companion.h"
+#include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
 
@@ -39,6 +39,7 @@ class WaitingMessages {
   /// Returns null until a message has waited.
   Companion* companion() const { return companion_.get(); }
   uint64_t count() const { return companion_ ? companion_->count() : 0; }
+  bool idle() const { return !companion_ && moving_.empty(); }
   /// Returns how many park events are not known to be durable yet.
   uint64_t gated_count() const { return companion_ ? companion_->gated_count() : 0; }
   /// Returns true while due retries stay in the companion until consumers make room.

@@ -110,8 +110,8 @@ void Compactor::finish_compaction(Compaction& work, const Result<uint64_t>& punc
   const bool needs_room = work.lacks_footer || means_out_of_room(punched.error());
   const bool again = work.was_being_copied || (needs_room && log_.store().barrier->alarm().on());
   if (!punched && !again) {
-    log_for("storage")->warn("{}: could not reclaim space in {}: {}", log_.options.label, work.path,
-                             punched.error().message());
+    log_for("storage")->warn("{}: could not reclaim space in {}: {}", log_.options.label(),
+                             work.path, punched.error().message());
   } else if (punched && *punched > 0) {
     segment->hole_bytes = *punched;
   }
@@ -184,7 +184,7 @@ void Compactor::finish_rewrite(Segment& segment) {
     if (std::exchange(next_rewrite_, log_.shard.shard().steady_now().plus_ms(kRewritePauseMs)) ==
         SteadyTime{}) {
       log_for("storage")->warn("{}: could not compact {}: {}; the broker will try again",
-                               log_.options.label, segment.files->acks().path(),
+                               log_.options.label(), segment.files->acks().path(),
                                work->error.message());
     }
     return;
@@ -200,7 +200,7 @@ void Compactor::finish_rewrite(Segment& segment) {
     log_for("storage")->error(
         "{}: {} was damaged; after a restart, messages that were delayed there may be delivered "
         "early",
-        log_.options.label, segment.files->acks().path());
+        log_.options.label(), segment.files->acks().path());
   }
 }
 

@@ -67,8 +67,8 @@ uint64_t ErrorTexts::place_of(const Segment& segment, const ErrorPlaces& places,
     text = as_text(segment.events).substr(place.offset - segment.events_offset, place.bytes);
     return 0;
   }
-  if (auto read = read_.upper_bound({segment.number, segment.ack_replacements, start});
-      read != read_.begin()) {
+  if (auto read = read_.view().upper_bound({segment.number, segment.ack_replacements, start});
+      read != read_.view().begin()) {
     const auto& [number, replacements, from] = (--read)->first;
     // A file that is too short gives the block of a text without that text, which is then lost.
     if (number == segment.number && replacements == segment.ack_replacements &&
@@ -115,7 +115,7 @@ void ErrorTexts::trim_blocks(bool idle) {
 }
 
 void ErrorTexts::keep(const Segment& segment, uint64_t place, std::string block) {
-  read_.insert_or_assign({segment.number, segment.ack_replacements, place}, std::move(block));
+  read_.get().insert_or_assign({segment.number, segment.ack_replacements, place}, std::move(block));
   claim_.set(read_.size() * kTextBlockBytes);
   log_.list_sweep();
   log_.list_lazy();

@@ -38,7 +38,7 @@ class ErrorTexts {
   LogContext& log_;
   /// A block begins with the text that it was read for, and often has those of the next records.
   /// The key is the segment, its count of replaced ack logs, and the place.
-  std::map<std::tuple<uint32_t, uint32_t, uint64_t>, std::string> read_;
+  LazyContainer<std::map<std::tuple<uint32_t, uint32_t, uint64_t>, std::string>> read_;
   MemoryClaim claim_{process_memory.read_windows};
 };
 

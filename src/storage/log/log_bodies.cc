@@ -113,7 +113,8 @@ class LogBodies::Copy final : public Reading {
 LogBodies::LogBodies(LogContext& log) : log_(log), store_(*log.store().bodies) {}
 
 Origin LogBodies::pin_of(const Position& position) const {
-  return {QueueId{log_.options.queue_id}, log_.options.lane, position.segment, position.ordinal};
+  const SegmentKey key = log_.place.key(position.segment);
+  return {QueueId{key.queue_id}, key.lane, position.segment, position.ordinal};
 }
 
 void LogBodies::add(const Position& position, std::shared_ptr<StoredBody> body) {
@@ -138,7 +139,7 @@ Fetch LogBodies::check(const Position& position) {
     const std::string damage = std::exchange(entry.reading, nullptr)->damage;
     if (!damage.empty()) {
       ++log_.damaged;
-      log_for("storage")->error("{}: {}: 1 message skipped", log_.options.label, damage);
+      log_for("storage")->error("{}: {}: 1 message skipped", log_.options.label(), damage);
       return Fetch::none;
     }
   }

@@ -11,11 +11,10 @@ Segment* LogContext::new_segment(uint32_t number, uint64_t incarnation, bool bod
   segment->log = this;
   segment->number = number;
   segment->takes_body_files = body_files;
-  SegmentFiles::Identity identity{options.directory, number,       incarnation,
-                                  options.queue_id,  options.lane, body_files};
   Barrier& barrier = *store().barrier;
-  segment->files = std::make_shared<SegmentFiles>(store().files, barrier.open_files(),
-                                                  barrier.journal().index(), identity);
+  segment->files = std::make_shared<SegmentFiles>(SegmentHome{store().files, barrier.open_files(),
+                                                              barrier.journal().index(), place,
+                                                              incarnation, number, body_files});
   segment->files->durable = options.durable;
   segments.push_back(std::move(segment));
   return segments.back().get();
@@ -86,7 +85,7 @@ void LogContext::settle(const Run& run) {
       segment->put_gone_event({first, std::min(end, segment->handed_ordinal) - first});
       touch(*segment, true);
     }
-    const auto& origins = segment->unhanded_origins;  // in ascending order
+    const auto& origins = segment->unhanded_origins.view();  // in ascending order
     for (auto it = std::lower_bound(origins.begin(), origins.end(), first);
          it != origins.end() && *it < end; ++it) {
       segment->put_gone_event({*it, 1});
@@ -119,7 +118,7 @@ void LogContext::report_damage(const Segment& segment, uint32_t offset, uint32_t
   damaged += records;
   if (store().replicator) store().replicator->gave_up_records(segment.files->key());
   log_for("storage")->error("{}: segment {:08x} of {} is damaged at byte {}: {} messages skipped",
-                            options.label, segment.number, options.directory, offset, records);
+                            options.label(), segment.number, place.directory(), offset, records);
 }
 
 }  // namespace tarry

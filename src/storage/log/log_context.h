@@ -8,6 +8,7 @@
 #include "storage/log/log_bodies.h"
 #include "storage/log/log_readings.h"
 #include "storage/log/store_shard_impl.h"
+#include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
 
@@ -15,8 +16,12 @@ namespace tarry {
 /// part calls the log. It asks the shard for a hand-over, a sweep or a tick instead.
 class LogContext {
  public:
-  LogContext(StoreShard::Impl& home, MessageLog::Options o, uint64_t& count, uint64_t& bytes)
-      : options(std::move(o)), shard(home), fresh_count(count), fresh_bytes(bytes) {}
+  LogContext(StoreShard::Impl& home, const MessageLog::Options& o, uint64_t& count, uint64_t& bytes)
+      : options{o.durable, o.label},
+        place(o.directory, o.queue_id, o.lane),
+        shard(home),
+        fresh_count(count),
+        fresh_bytes(bytes) {}
 
   StoreContext& store() const { return shard.context(); }
   bool writes_events() const { return options.durable; }
@@ -47,13 +52,18 @@ class LogContext {
   }
   void report_damage(const Segment& segment, uint32_t offset, uint32_t records);
 
-  const MessageLog::Options options;
+  /// The rest of MessageLog::Options is in `place`, or serves only the recovery.
+  const struct {
+    bool durable;
+    std::function<std::string()> label;
+  } options;
+  const LogPlace place;
   StoreShard::Impl& shard;
   uint64_t& fresh_count;
   uint64_t& fresh_bytes;
   std::vector<std::unique_ptr<Segment>> segments;  // ascending numbers; the last may be open
   std::vector<Segment*> dirty_segments;
-  std::map<Origin, Position> open_moves;
+  LazyContainer<std::map<Origin, Position>> open_moves;
   LogReadings readings{*this};
   std::unique_ptr<LogBodies> bodies;  // null until the first large message
   std::vector<Run>* changes = nullptr;  // the owner's list, if it has asked for them

@@ -16,14 +16,14 @@ Fetch LogReader::read(const Position& position, Fetched& out, Use use) {
   Fetch result = find_record(*segment, position, offset, at, use);
   if (result == Fetch::none && segment->compaction && segment->compaction->running)
     return Fetch::pending;
-  const auto doubt = std::find(doubted_.begin(), doubted_.end(), position);
-  if (result == Fetch::none && doubt == doubted_.end()) {
-    doubted_.push_back(position);
+  const bool doubted = std::ranges::count(doubted_.view(), position) > 0;
+  if (result == Fetch::none && !doubted) {
+    doubted_.get().push_back(position);
     forget(*segment);
     return read(position, out);
   }
   if (result == Fetch::none && awaits_repair(*segment, offset)) return Fetch::pending;
-  if (result != Fetch::pending && doubt != doubted_.end()) doubted_.erase(doubt);
+  if (result != Fetch::pending && doubted) std::erase(doubted_.get(), position);
   if (result == Fetch::none) {
     log_.report_damage(*segment, offset, 1);
     take_fresh(position, 0);
@@ -74,7 +74,7 @@ Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
     const Chunk& chunk = **(behind - 1);
     start_from(chunk.first_ordinal, chunk.start);
   }
-  const LookUps::Place place = segment.look_ups.before(ordinal);
+  const LookUps::Place place = segment.look_ups.view().before(ordinal);
   start_from(place.ordinal, place.offset);
   if (&segment == cursor_.segment) start_from(cursor_.ordinal, cursor_.offset);
   bool on_disk = false;
@@ -99,10 +99,10 @@ Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
       if (result == Fetch::ok) continue;
     }
     // The next try goes on from here.
-    if (result == Fetch::pending) segment.look_ups.keep(place, {at_ordinal, at_offset});
+    if (result == Fetch::pending) segment.look_ups.get().keep(place, {at_ordinal, at_offset});
     if (result != Fetch::ok) return result;
     if (!on_disk && at_offset - marked >= LookUps::kMarkBytes && !segment.find_chunk(at_offset)) {
-      segment.look_ups.mark({at_ordinal, at_offset});
+      segment.look_ups.get().mark({at_ordinal, at_offset});
       marked = at_offset;
     }
     if (at.head.kind == RecordKind::skip) {
@@ -114,7 +114,7 @@ Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
     }
   }
   if (at_ordinal != ordinal) return Fetch::none;  // inside of what was never written
-  segment.look_ups.keep(place, {at_ordinal, at_offset});
+  segment.look_ups.get().keep(place, {at_ordinal, at_offset});
   offset = at_offset;
   return Fetch::ok;
 }

@@ -76,8 +76,8 @@ uint32_t LogReader::lose_fresh(Segment& segment, uint32_t first, uint32_t end) {
 /// The cursor came to the end though there should be more: damaged files disagree with each other.
 Fetch LogReader::lost_count() {
   ++log_.damaged;
-  log_for("storage")->error("{}: {} messages are missing from {}", log_.options.label,
-                            log_.fresh_count, log_.options.directory);
+  log_for("storage")->error("{}: {} messages are missing from {}", log_.options.label(),
+                            log_.fresh_count, log_.place.directory());
   log_.fresh_count = log_.fresh_bytes = 0;
   return Fetch::none;
 }
@@ -293,12 +293,13 @@ bool LogReader::awaits_repair(const Segment& segment, uint32_t offset) {
   if (!log_.store().replicator || !log_.options.durable || offset < kFileHeaderBytes ||
       offset >= segment.published_offset)
     return false;
-  for (const auto& repair : repairs_) {
+  auto& repairs = repairs_.get();
+  for (const auto& repair : repairs) {
     if (repair->segment == segment.number && repair->start == offset) return !repair->finished();
   }
-  if (repairs_.size() >= kRememberedMax && repairs_.front()->finished())
-    repairs_.erase(repairs_.begin());
-  log_.readings.start(repairs_.emplace_back(std::make_shared<Repair>(*this, segment, offset)));
+  if (repairs.size() >= kRememberedMax && repairs.front()->finished())
+    repairs.erase(repairs.begin());
+  log_.readings.start(repairs.emplace_back(std::make_shared<Repair>(*this, segment, offset)));
   return true;
 }
 

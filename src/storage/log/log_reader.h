@@ -101,8 +101,8 @@ class LogReader {
   Position last_scattered_;
   ReadWindows windows_;
   ErrorTexts errors_;
-  std::vector<Position> doubted_;  // not found at the first look
-  std::vector<std::shared_ptr<Repair>> repairs_;
+  LazyContainer<std::vector<Position>> doubted_;  // not found at the first look
+  LazyContainer<std::vector<std::shared_ptr<Repair>>> repairs_;
 };
 
 }  // namespace tarry

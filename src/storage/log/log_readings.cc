@@ -76,7 +76,7 @@ void LogReadings::fail(LogReading& reading, const std::string& failure) {
   reading.failed_ = true;
   reading.release_memory();
   failure_->text = failure;
-  log_.store().read_alarm.raise(this, log_.options.label + ": " + failure);
+  log_.store().read_alarm.raise(this, log_.options.label() + ": " + failure);
   log_.wake();
 }
 

@@ -22,19 +22,20 @@ void StoreContext::repair(Repairs wanted) {
   repairs.take_over(std::move(wanted));
 }
 
-LogRecovery::LogRecovery(LogState& log, StoreShard::Impl& shard)
+LogRecovery::LogRecovery(LogState& log, const MessageLog::Options& options)
     : log_(log),
-      shard_(shard),
-      files_(shard.context().files),
-      journal_(shard.context().barrier->journal().index()),
-      inventory_(shard.context().inventory.of(log.options.directory)) {}
+      options_(options),
+      shard_(log.shard),
+      files_(log.store().files),
+      journal_(log.store().barrier->journal().index()),
+      inventory_(log.store().inventory.of(options.directory)) {}
 
-FileError LogState::recover(std::string& why) {
-  LogRecovery recovery(*this, shard);
+FileError LogState::recover(const MessageLog::Options& given, std::string& why) {
+  LogRecovery recovery(*this, given);
   const FileError error = recovery.run();
   if (!error) store().repair(std::move(recovery.repairs));
   if (damaged > 0) store().bodies->doubt_references();
-  if (damaged > 0 && store().replicator) store().replicator->found_damage(options.queue_id);
+  if (damaged > 0 && store().replicator) store().replicator->found_damage(given.queue_id);
   why = recovery.failure;
   return error;
 }
@@ -247,7 +248,7 @@ FileError LogRecovery::load_index(Opening& opening) {
     return {};
   }
   log_for("storage")->error("{}: the index of segment {:08x} of {} is damaged and will be rebuilt",
-                            log_.options.label, opening.segment->number, log_.options.directory);
+                            options_.label(), opening.segment->number, options_.directory);
   ++log_.damaged;
   return scan(opening);
 }

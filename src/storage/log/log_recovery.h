@@ -21,7 +21,7 @@ namespace tarry {
 /// makes it give up.
 class LogRecovery {
  public:
-  LogRecovery(LogState& log, StoreShard::Impl& shard);
+  LogRecovery(LogState& log, const MessageLog::Options& options);
   [[nodiscard]] FileError run();
 
   std::string failure;  // after an error: the file and the cause
@@ -43,9 +43,7 @@ class LogRecovery {
 
   // log_recovery_files.cc: what is done about the files that the opener has found
   Result<std::map<uint32_t, ListedSegment>> list();
-  SegmentKey key_of(uint32_t number) const {
-    return {log_.options.queue_id, log_.options.lane, number};
-  }
+  SegmentKey key_of(uint32_t number) const { return {options_.queue_id, options_.lane, number}; }
   void report_vanished(const std::vector<DirectoryEntry>& entries);
   void report_lost_ends();
   void finish_removal(const ListedSegment& found);
@@ -89,6 +87,7 @@ class LogRecovery {
   }
 
   LogState& log_;
+  const MessageLog::Options& options_;
   StoreShard::Impl& shard_;
   FileSystem& files_;
   JournalIndex& journal_;

@@ -67,7 +67,7 @@ void LogRecovery::report_damaged_acks(uint32_t segment, size_t from, size_t to) 
   log_for("storage")->error(
       "{}: the ack log of segment {:08x} of {} is damaged at bytes {} to {}; messages that were "
       "settled or delayed there may be delivered again",
-      log_.options.label, segment, log_.options.directory, from, to);
+      options_.label(), segment, options_.directory, from, to);
 }
 
 /// Counts what is there, from the summary alone if nothing is out of the ordinary, else by the
@@ -94,7 +94,7 @@ FileError LogRecovery::take_stock(Opening& opening) {
   size_t parked = 0;
   for (uint32_t i = 0; (i = events.parked.find(i, segment.count, true)) < segment.count; ++i)
     parked += !segment.is_gone(i);
-  opening.in_batch = log_.options.in_batch && parked > shard_.store().options().parked_listed_max;
+  opening.in_batch = options_.in_batch && parked > shard_.store().options().parked_listed_max;
   uint32_t ordinal = 0, offset = kFileHeaderBytes;
   IndexReader index(opening.index);
   bool first_found = false;
@@ -147,8 +147,8 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
         origin.sole = load_head(head).hops == 0;
         origin.body_bytes = run.body_bytes;
         Position position{segment.number, i, offset};
-        log_.recovered_origins.push_back({origin, position});
-        log_.open_moves[origin] = position;
+        log_.recovered.get().origins.push_back({origin, position});
+        log_.open_moves.get()[origin] = position;
         keep_numbers_above(origin, shard_.context().origin_floor);
         ++segment.open_moves;
       }
@@ -185,7 +185,7 @@ void LogRecovery::add_dying(Opening& opening, const Position& position, uint32_t
   const uint64_t place = opening.events.last_dying.get(position.ordinal);
   if (!opening.acks.read_buffered(event, place, opening.segment->events_offset)) return;
   const AckDying dying = load_dying(event.data());
-  if (const auto& see = log_.options.see_dying)
+  if (const auto& see = options_.see_dying)
     see({position, dying.reason, dying.delivery_count, dying.died_ms, body_bytes});
   opening.segment->not_fresh.set(position.ordinal);
   opening.segment->dying.set(position.ordinal);
@@ -198,7 +198,7 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   const uint64_t place = opening.events.last_park.get(ordinal);
   if (!opening.acks.read_buffered(event, place, segment.events_offset)) return;
   const AckPark park = load_park(event.data());
-  const uint64_t queue_ttl_ms = log_.options.queue_ttl_ms;
+  const uint64_t queue_ttl_ms = options_.queue_ttl_ms;
   RecoveredPark out =
       park_of(park, {segment.number, ordinal, offset}, run, queue_ttl_ms,
               [&](uint32_t at, std::span<std::byte> head) { return read_at(opening, at, head); });
@@ -209,7 +209,7 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   if (out.due_ms >= kHaltedMs) segment.halted.set(ordinal);
   out.admitted = segment.notes.admitted.test(ordinal);
   if (!opening.in_batch) {
-    log_.recovered_parked.push_back(out);
+    log_.recovered.get().parked.push_back(out);
     return;
   }
   if (!segment.parked) segment.parked = std::make_unique<ParkedKept>();
@@ -222,7 +222,7 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   batch.body_bytes += out.body_bytes;
   batch.first_ms = std::min(batch.first_ms, ends_ms);
   batch.last_ms = std::max(batch.last_ms, ends_ms);
-  log_.options.in_batch(out);
+  options_.in_batch(out);
 }
 
 void LogRecovery::keep_batch(Opening& opening) {
@@ -233,11 +233,11 @@ void LogRecovery::keep_batch(Opening& opening) {
   kept.records_end = segment.end;
   kept.index_bytes = opening.summary.index_bytes;
   if (!opening.index_written) kept.index = std::make_shared<std::vector<std::byte>>(opening.index);
-  kept.queue_ttl_ms = log_.options.queue_ttl_ms;
+  kept.queue_ttl_ms = options_.queue_ttl_ms;
   kept.count = static_cast<uint32_t>(opening.batch.count);
   opening.batch.segment = segment.number;
   opening.batch.ordinals = segment.count;
-  log_.recovered_batches.push_back(opening.batch);
+  log_.recovered.get().batches.push_back(opening.batch);
 }
 
 }  // namespace tarry

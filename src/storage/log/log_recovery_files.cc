@@ -26,7 +26,7 @@ std::vector<std::string> paths_of(const std::vector<PartFile>& parts) {
 
 void LogRecovery::report_file(const std::string& path, const std::string& what) {
   ++log_.damaged;
-  log_for("storage")->error("{}: {} {}", log_.options.label, path, what);
+  log_for("storage")->error("{}: {} {}", options_.label(), path, what);
 }
 
 std::optional<uint64_t> LogRecovery::size_at_stop(const std::string& path) const {
@@ -36,13 +36,13 @@ std::optional<uint64_t> LogRecovery::size_at_stop(const std::string& path) const
 }
 
 void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
-  if (!inventory_ || !log_.options.durable) return;
+  if (!inventory_ || !options_.durable) return;
   for (const auto& [name, bytes] : *inventory_) {
     const std::string& wanted = name;  // C++20, but not Clang 14, lets a lambda capture a binding
     const bool there = std::any_of(entries.begin(), entries.end(),
                                    [&wanted](const auto& e) { return e.name == wanted; });
     if (there || bytes <= kFileHeaderBytes) continue;
-    report_file(log_.options.directory + "/" + name,
+    report_file(options_.directory + "/" + name,
                 "existed at the last stop (" + std::to_string(bytes) + " bytes) but is missing");
   }
 }
@@ -50,12 +50,12 @@ void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
 /// Without the inventory of a follower, a lost end would look like a torn tail.
 void LogRecovery::report_lost_ends() {
   const auto& held = shard_.context().inventory.held();
-  if (!log_.options.durable || shard_.context().writing) return;
+  if (!options_.durable || shard_.context().writing) return;
   for (auto one = held.lower_bound(key_of(0)), last = held.upper_bound(key_of(UINT32_MAX));
        one != last; ++one) {
     const Segment* segment = log_.find(one->first.number);
     if (segment != nullptr && segment->end >= one->second) continue;
-    const std::string base = segment_base_name(log_.options.directory, one->first.number);
+    const std::string base = segment_base_name(options_.directory, one->first.number);
     report_file(
         LogStream::part_name(base, false, 0),
         "is damaged; at the last stop its records ended at byte " + std::to_string(one->second));
@@ -73,11 +73,11 @@ Result<std::map<uint32_t, ListedSegment>> LogRecovery::list() {
       std::max(number_from_clock(now) + gap, shard_.context().segment_floor.load()));
   // Most small queues are only in the journal, and need no call to the file system.
   const auto& directories = shard_.context().found_directories;
-  const bool has_none = log_.options.durable && !shard_.context().writing && directories &&
-                        !std::ranges::binary_search(*directories, log_.options.queue_id);
+  const bool has_none = options_.durable && !shard_.context().writing && directories &&
+                        !std::ranges::binary_search(*directories, options_.queue_id);
   const auto entries =
-      has_none ? std::vector<DirectoryEntry>() : list_if_present(files_, log_.options.directory);
-  if (!entries) return fail(read_failure(log_.options.directory, entries.error()));
+      has_none ? std::vector<DirectoryEntry>() : list_if_present(files_, options_.directory);
+  if (!entries) return fail(read_failure(options_.directory, entries.error()));
   report_vanished(*entries);
   for (const DirectoryEntry& entry : *entries) {
     auto name = SegmentFileName::parse(entry.name);
@@ -87,13 +87,12 @@ Result<std::map<uint32_t, ListedSegment>> LogRecovery::list() {
     if (entry.name.ends_with(".damaged") && !shard_.context().writing) {
       log_for("storage")->warn(
           "{}: {}/{} was set aside earlier; tarrymq-dump --recover may restore it",
-          log_.options.label, log_.options.directory, entry.name);
+          options_.label(), options_.directory, entry.name);
     }
-    if (name->known && !log_.options.durable)
-      repairs.unlink(log_.options.directory + "/" + entry.name);
+    if (name->known && !options_.durable) repairs.unlink(options_.directory + "/" + entry.name);
   }
-  if (!log_.options.durable) return {};
-  auto found = list_segments(log_.options.directory, key_of(0), *entries, &journal_);
+  if (!options_.durable) return {};
+  auto found = list_segments(options_.directory, key_of(0), *entries, &journal_);
   if (!found.empty()) log_.writer.number_from(uint64_t{found.rbegin()->first} + 1 + gap);
   return found;
 }
@@ -104,13 +103,13 @@ void LogRecovery::finish_removal(const ListedSegment& found) {
   const std::string& base = found.base;
   const std::vector<std::string> records = paths_of(found.records), acks = paths_of(found.acks);
   if (found.journal.incarnation == 0)
-    return repairs.unlink_in_order(log_.options.directory,
+    return repairs.unlink_in_order(options_.directory,
                                    {records, acks, {LogStream::retired_name(base)}});
   // Until the journal has forgotten the segment, only the mark keeps it from coming back. The other
   // files go at once, because the journal may need their space.
-  repairs.unlink_in_order(log_.options.directory, {records, acks});
+  repairs.unlink_in_order(options_.directory, {records, acks});
   Repairs last;
-  last.unlink_in_order(log_.options.directory, {records, acks, {LogStream::retired_name(base)}});
+  last.unlink_in_order(options_.directory, {records, acks, {LogStream::retired_name(base)}});
   repairs.in_journal([key = found.key, last, &files = files_](Journal& journal) {
     journal.append({.kind = JournalKind::remove_segment, .segment = key});
     journal.when_committed([last = last, &files]() mutable { (void)last.apply(files); });

@@ -196,10 +196,12 @@ void MessageLog::purge() {
 }
 
 void MessageLog::close_move(const Origin& origin) {
-  auto it = state_->open_moves.find(origin);
-  if (it == state_->open_moves.end()) return;
+  if (!has_open_moves()) return;
+  auto& open_moves = state_->open_moves.get();
+  auto it = open_moves.find(origin);
+  if (it == open_moves.end()) return;
   Position position = it->second;
-  state_->open_moves.erase(it);
+  open_moves.erase(it);
   Segment* segment = state_->find(position.segment);
   if (!segment) return;
   --segment->open_moves;

@@ -15,7 +15,7 @@ struct LogState : LogContext {
 
   /// Opens what is on the disk (log_recovery.cc). After an error, `why` names the file and the
   /// cause.
-  FileError recover(std::string& why);
+  FileError recover(const MessageLog::Options& given, std::string& why);
   /// Frees what is no longer needed, at the end of a turn.
   void sweep();
   /// Writes delivered marks, compacts, and closes what is idle. Returns false when there is nothing
@@ -26,9 +26,12 @@ struct LogState : LogContext {
   Compactor compactor{*this, reader};
   LogWriter writer{*this, reader, compactor};
   std::function<void()> size_watcher;
-  std::vector<RecoveredPark> recovered_parked;
-  std::vector<ParkedBatch> recovered_batches;
-  std::vector<RecoveredOrigin> recovered_origins;
+  struct Recovered {
+    std::vector<RecoveredPark> parked;
+    std::vector<ParkedBatch> batches;
+    std::vector<RecoveredOrigin> origins;
+  };
+  LazyContainer<Recovered> recovered;
 };
 
 }  // namespace tarry

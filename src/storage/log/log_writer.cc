@@ -113,7 +113,7 @@ Result<Position> LogWriter::append(const RecordParts& parts) {
         log_for("storage")->error(
             "{} has used up its segment numbers and refuses new messages; declare it anew, or "
             "restart the broker once it is empty",
-            log_.options.label);
+            log_.options.label());
       }
       return make_error_code(StoreError::disk_full);
     }
@@ -139,8 +139,8 @@ Result<Position> LogWriter::append(const RecordParts& parts) {
   segment->may_hold_letters |= parts.hops > 0;
   if (parts.origin) [[unlikely]] {
     ++segment->open_moves;
-    segment->unhanded_origins.push_back(position.ordinal);
-    log_.open_moves[*parts.origin] = position;
+    segment->unhanded_origins.get().push_back(position.ordinal);
+    log_.open_moves.get()[*parts.origin] = position;
   }
   if (!segment->dirty) log_.touch(*segment, false);
   if (log_.options.durable) {
@@ -163,7 +163,7 @@ void LogWriter::hand_over_records(Segment& segment, Submission& submission) {
     uint32_t from = segment.handed_offset, bytes = chunk.start + chunk.used - from;
     uint32_t first = segment.handed_ordinal, count = chunk.end_ordinal - first;
     std::vector<OrdinalRun> dead =
-        segment.gone_runs(first, chunk.end_ordinal, segment.unhanded_origins);
+        segment.gone_runs(first, chunk.end_ordinal, segment.unhanded_origins.view());
     if (!chunk.data || (dead.size() == 1 && dead[0].count == count)) {
       note_dead(segment, chunk);
       log_.list_sweep();
@@ -341,6 +341,7 @@ void LogWriter::sweep() {
 
 bool LogWriter::rest() {
   chunk_bytes_ = ChunkPool::kSmallest;
+  if (log_.dirty_segments.empty()) log_.dirty_segments = std::vector<Segment*>();
   if (log_.segments.empty()) return false;
   Segment& last = *log_.segments.back();
   // An empty queue at rest keeps neither file nor memory.
@@ -352,6 +353,7 @@ bool LogWriter::rest() {
   const Chunk& tail = *last.chunks.back();
   if (tail.barrier_refs > 0) return true;
   if (tail.published == tail.used) free_chunk(last, last.chunks.size() - 1);
+  if (last.chunks.empty()) last.chunks = std::vector<Chunk*>();
   return false;
 }
 

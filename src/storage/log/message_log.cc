@@ -39,16 +39,17 @@ bool LogState::lazy_tick() {
 MessageLog::MessageLog() = default;
 MessageLog::~MessageLog() = default;
 
-Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, Options options) {
+Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, const Options& options) {
   std::unique_ptr<MessageLog> log(new MessageLog);
-  log->state_ = std::make_unique<LogState>(shard.impl(), std::move(options), log->fresh_count_,
-                                           log->fresh_bytes_);
+  log->state_ =
+      std::make_unique<LogState>(shard.impl(), options, log->fresh_count_, log->fresh_bytes_);
   std::string why;
-  if (FileError error = log->state_->recover(why)) {
+  if (FileError error = log->state_->recover(options, why)) {
     if (log->state_->options.durable) {
       StoreContext& store = context_of(shard.store());
       std::lock_guard lock(store.start_mutex);
-      if (store.unopened_log.empty()) store.unopened_log = log->state_->options.label + ": " + why;
+      if (store.unopened_log.empty())
+        store.unopened_log = log->state_->options.label() + ": " + why;
     }
     return error;
   }
@@ -110,19 +111,15 @@ void MessageLog::set_size_watcher(std::function<void()> watcher) {
 void MessageLog::set_waker(std::function<void()> waker) { state_->waker = std::move(waker); }
 const std::string& MessageLog::read_failure() const { return state_->readings.failure(); }
 const std::vector<RecoveredPark>& MessageLog::recovered_parked() const {
-  return state_->recovered_parked;
+  return state_->recovered.view().parked;
 }
 const std::vector<ParkedBatch>& MessageLog::recovered_batches() const {
-  return state_->recovered_batches;
+  return state_->recovered.view().batches;
 }
 const std::vector<RecoveredOrigin>& MessageLog::recovered_origins() const {
-  return state_->recovered_origins;
+  return state_->recovered.view().origins;
 }
-void MessageLog::forget_recovered() {
-  std::vector<RecoveredPark>().swap(state_->recovered_parked);
-  std::vector<ParkedBatch>().swap(state_->recovered_batches);
-  std::vector<RecoveredOrigin>().swap(state_->recovered_origins);
-}
+void MessageLog::forget_recovered() { state_->recovered.clear(); }
 uint64_t MessageLog::damaged_count() const { return state_->damaged; }
 uint64_t MessageLog::segment_count() const { return state_->segments.size(); }
 uint64_t MessageLog::disk_bytes() const { return state_->disk_bytes(); }

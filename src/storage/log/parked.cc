@@ -74,7 +74,7 @@ class ParkedReading final : public LogReading {
       log_for("storage")->error(
           "{}: the ack log of segment {:08x} of {} has become damaged; the due times of {} "
           "waiting messages are unknown",
-          log.options.label, segment, log.options.directory, unreadable_);
+          log.options.label(), segment, log.place.directory(), unreadable_);
     }
     done_(std::move(read_));
   }

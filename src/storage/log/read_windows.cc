@@ -181,7 +181,7 @@ bool ReadWindows::locate_alone(Segment& segment, const Position& position, uint3
   const auto head = check_record({data.get(), *read}, segment.files->seed());
   if (!head || head->kind != RecordKind::record || head->ordinal != position.ordinal) return false;
   out = {data.get(), *head};
-  lent_.push_back({std::move(data), segment.number, offset, bytes});
+  lent_.get().push_back({std::move(data), segment.number, offset, bytes});
   log_.list_sweep();
   return true;
 }
@@ -232,7 +232,7 @@ Fetch ReadWindows::request(Segment& segment, uint32_t offset, uint32_t bytes, bo
 
 void ReadWindows::keep(ReadWindow window, bool at_cursor) {
   if (at_cursor) {
-    if (window_.data) lent_.push_back(std::move(window_));
+    if (window_.data) lent_.get().push_back(std::move(window_));
     window_ = std::move(window);
   } else {
     // Older ones that cover the same bytes must not answer first.
@@ -244,9 +244,9 @@ void ReadWindows::keep(ReadWindow window, bool at_cursor) {
 
 void ReadWindows::forget(Segment& segment) {
   if (window_.data && window_.segment == segment.number)
-    lent_.push_back(std::exchange(window_, {}));
+    lent_.get().push_back(std::exchange(window_, {}));
   for (ReadWindow& window : windows_) {
-    if (window.segment == segment.number) lent_.push_back(std::move(window));
+    if (window.segment == segment.number) lent_.get().push_back(std::move(window));
   }
   std::erase_if(windows_, [](const ReadWindow& window) { return !window.data; });
   for (const auto& one : log_.readings.pending())
@@ -257,7 +257,7 @@ void ReadWindows::forget(Segment& segment) {
 }
 
 void ReadWindows::sweep() {
-  lent_.clear();
+  if (!lent_.empty()) lent_.get().clear();
   const bool all = std::exchange(ticked_, false);
   // Long windows are freed for other logs when they have done their job, and after a tick.
   if (LongReads::scarce()) {
@@ -271,7 +271,8 @@ void ReadWindows::tick(bool idle) {
   ticked_ = true;
   if (!idle) return;
   window_ = {};
-  windows_.clear();
+  windows_ = std::vector<ReadWindow>();
+  if (lent_.empty()) lent_.clear();
 }
 
 uint64_t ReadWindows::memory_bytes() const {

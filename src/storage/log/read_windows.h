@@ -100,7 +100,7 @@ class ReadWindows {
   const LogCursor& cursor_;
   ReadWindow window_;                // at the cursor
   std::vector<ReadWindow> windows_;  // elsewhere, newest first
-  std::vector<ReadWindow> lent_;     // replaced, but lent out until the turn's end
+  LazyContainer<std::vector<ReadWindow>> lent_;  // replaced, but lent out until the turn's end
   uint32_t head_bytes_ = kHeadBytes;  // what recent records had besides their bodies
   bool ticked_ = false;              // since the last sweep
 };

@@ -14,6 +14,7 @@
 #include "storage/segment/failure_notes.h"
 #include "storage/segment/look_ups.h"
 #include "storage/segment/segment_files.h"
+#include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
 
@@ -35,7 +36,7 @@ class CounterMap {
   struct Value {
     uint32_t count, counter;
   };
-  std::map<uint32_t, Value> runs_;
+  LazyContainer<std::map<uint32_t, Value>> runs_;
 };
 
 /// A segment as its shard knows it: what was appended, handed over, delivered and settled. Bitmaps
@@ -63,14 +64,16 @@ struct Segment {
   bool seal_handed = false;
   bool takes_body_files = false;  // its header has the version that allows them
   bool has_files = false;      // the barrier was told to write something
+  bool removal_deferred = false;  // it was purged, and waits for its turn to be removed
+  bool dirty = false;             // in the log's list of segments to hand over
+  bool found_ttl = false;         // it was recovered, and some record may have its own time to live
+  bool may_hold_letters = false;  // Some record may have come here as a dead letter.
   uint32_t first_ordinal = 0;  // where a cursor that comes in begins
   uint32_t first_offset = kFileHeaderBytes;
-  LookUps look_ups;
+  LazyContainer<LookUps> look_ups;
   /// Where records are not whole, by offset, and where the next whole one is. Asked for only by who
   /// comes by there.
   std::unique_ptr<std::map<uint32_t, LookUps::Place>> gaps;
-  bool removal_deferred = false;  // it was purged, and waits for its turn to be removed
-  bool dirty = false;  // in the log's list of segments to hand over
 
   // States of records. gone: below the watermark, or in the set.
   uint32_t gone_prefix = 0, gone_count = 0;
@@ -83,16 +86,14 @@ struct Segment {
   uint32_t redelivered_below = 0;  // see found_delivered()
   DeliveryNotes notes;
   Bitmap found_undelivered, found_shown;  // as the notes were at recovery
-  bool found_ttl = false;     // it was recovered, and some record may have its own time to live
   CounterMap counters;
   ErrorPlaces errors;
   std::unique_ptr<FailureNotes> failures;  // null until one is needed
   uint32_t revision = 0;                   // changes with the state of any record
-  bool may_hold_letters = false;           // Some record may have come here as a dead letter.
 
   // Space given back of what is gone.
-  std::shared_ptr<Compaction> compaction;  // under way
   uint32_t compacted_gone = 0;             // how many were gone the last time
+  std::shared_ptr<Compaction> compaction;  // under way
   uint64_t hole_bytes = 0;
 
   // The compaction of the ack log.
@@ -104,7 +105,7 @@ struct Segment {
 
   // Records that came from another queue and may not be forgotten yet.
   uint32_t open_moves = 0;
-  std::vector<uint32_t> unhanded_origins;  // never elided
+  LazyContainer<std::vector<uint32_t>> unhanded_origins;  // never elided
 
   // Ack events not handed over yet, and where in the ack log they begin.
   std::vector<std::byte> events;

@@ -15,9 +15,9 @@ ReplicaSegments::Segment& ReplicaSegments::add(const SegmentKey& key, uint64_t i
   Segment& segment = segments_.try_emplace(segments_.end(), key)->second;
   segment.extent.incarnation = incarnation;
   segment.files = std::make_shared<SegmentFiles>(
-      disk_.files(), barrier.open_files(), barrier.journal().index(),
-      SegmentFiles::Identity{log_directory(disk_.options().data_dir, key), key.number, incarnation,
-                             key.queue_id, key.lane, body_files});
+      SegmentHome{disk_.files(), barrier.open_files(), barrier.journal().index(),
+                  LogPlace(log_directory(disk_.options().data_dir, key), key.queue_id, key.lane),
+                  incarnation, key.number, body_files});
   return segment;
 }
 

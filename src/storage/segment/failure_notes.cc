@@ -7,8 +7,8 @@ namespace tarry {
 
 void ErrorPlaces::set(uint32_t ordinal, ErrorPlace place) {
   const size_t number = ordinal / kPageRecords;
-  if (number >= pages_.size()) pages_.resize(number + 1);
-  std::unique_ptr<Page>& page = pages_[number];
+  if (number >= pages_.size()) pages_.get().resize(number + 1);
+  std::unique_ptr<Page>& page = pages_.get()[number];
   if (!page) {
     page = std::make_unique<Page>();
     held_bytes_ += sizeof(Page);
@@ -26,7 +26,7 @@ void ErrorPlaces::set(uint32_t ordinal, ErrorPlace place) {
 void ErrorPlaces::keep(uint32_t ordinal, std::string text) {
   erase({ordinal, 1});
   held_bytes_ += kKeptTextBytes + text.size();
-  texts_[ordinal] = std::move(text);
+  texts_.get()[ordinal] = std::move(text);
 }
 
 void ErrorPlaces::erase(OrdinalRun run) {
@@ -34,14 +34,13 @@ void ErrorPlaces::erase(OrdinalRun run) {
     const uint32_t ordinal = run.first + i;
     if (place(ordinal).bytes != 0) set(ordinal, {});
     if (texts_.empty()) continue;
-    if (const auto node = texts_.extract(ordinal))
+    if (const auto node = texts_.get().extract(ordinal))
       held_bytes_ -= kKeptTextBytes + node.mapped().size();
   }
 }
 
 const std::string* ErrorPlaces::text(uint32_t ordinal) const {
-  const auto it = texts_.empty() ? texts_.end() : texts_.find(ordinal);
-  return it == texts_.end() ? nullptr : &it->second;
+  return texts_.contains(ordinal) ? &texts_.view().at(ordinal) : nullptr;
 }
 
 }  // namespace tarry

@@ -9,6 +9,7 @@
 
 #include "storage/format/ack_events.h"
 #include "storage/format/bitmap.h"
+#include "tarrymq/runtime/lazy_container.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/storage/failure_log.h"
 
@@ -34,14 +35,14 @@ class ErrorPlaces {
   }
   ErrorPlace place(uint32_t ordinal) const {
     const size_t page = ordinal / kPageRecords;
-    if (page >= pages_.size() || !pages_[page]) return {};
-    const uint64_t packed = pages_[page]->at[ordinal % kPageRecords];
+    if (page >= pages_.size() || !pages_.view()[page]) return {};
+    const uint64_t packed = pages_.view()[page]->at[ordinal % kPageRecords];
     return {packed / kLengths, static_cast<uint32_t>(packed % kLengths)};
   }
   /// Returns the sum of the lengths of the texts in the ack log.
   uint64_t text_bytes() const { return text_bytes_; }
   const std::string* text(uint32_t ordinal) const;
-  size_t memory_bytes() const { return pages_.capacity() * sizeof pages_[0] + held_bytes_; }
+  size_t memory_bytes() const { return pages_.view().capacity() * sizeof(void*) + held_bytes_; }
 
  private:
   static constexpr uint64_t kLengths = 2 * kErrorTextBytesMax;
@@ -51,9 +52,9 @@ class ErrorPlaces {
     uint32_t used = 0;
   };
 
-  std::vector<std::unique_ptr<Page>> pages_;  // null where no record has a text
+  LazyContainer<std::vector<std::unique_ptr<Page>>> pages_;  // null where no record has a text
   uint64_t text_bytes_ = 0, held_bytes_ = 0;
-  std::unordered_map<uint32_t, std::string> texts_;
+  LazyContainer<std::unordered_map<uint32_t, std::string>> texts_;
 };
 
 /// FailureLog and SegmentView describe these.

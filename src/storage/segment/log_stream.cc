@@ -8,15 +8,24 @@
 
 namespace tarry {
 
-LogStream::LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files,
-                     const JournalIndex& journal, std::string base,
-                     // cppcheck-suppress passedByValue  // a handful of numbers, kept
-                     FileHeader header)
-    : files_(files),
-      journal_(journal),
-      cached_(std::move(open_files)),
-      base_(std::move(base)),
-      header_(header) {}
+LogStream::Disk& LogStream::disk() const {
+  Disk* found = disk_.load(std::memory_order_acquire);
+  if (found) return *found;
+  auto made = std::make_unique<Disk>(home_.open_files);
+  return disk_.compare_exchange_strong(found, made.get()) ? *made.release() : *found;
+}
+
+FileHeader LogStream::header() const {
+  const SegmentKey key = home_.key();
+  FileHeader header;
+  header.ack_log = ack_log_;
+  header.number = key.number;
+  header.incarnation = home_.incarnation;
+  header.queue_id = key.queue_id;
+  header.lane = key.lane;
+  if (home_.body_files && !ack_log_) header.version = kFormatVersion;
+  return header;
+}
 
 std::string LogStream::part_name(const std::string& base, bool ack_log, uint32_t part) {
   std::string name = base;
@@ -25,11 +34,13 @@ std::string LogStream::part_name(const std::string& base, bool ack_log, uint32_t
 }
 
 void LogStream::restore(std::vector<Part> parts, uint64_t clean_end, bool cut) {
-  parts_ = std::move(parts);
   end_ = durable_end_ = clean_end;
-  on_disk_ = has_durable_file_ = std::ranges::any_of(parts_, &Part::on_disk);
-  part_created_ = parts_.back().on_disk;
-  in_journal_ = journal_.holds(key(), header_.ack_log);
+  on_disk_ = has_durable_file_ = std::ranges::any_of(parts, &Part::on_disk);
+  part_created_ = parts.back().on_disk;
+  const bool as_new =
+      !on_disk_ && parts.size() == 1 && parts[0].index == 0 && parts[0].start == kFileHeaderBytes;
+  if (!as_new || has_disk()) disk().parts = std::move(parts);
+  in_journal_ = home_.journal.holds(home_.key(), ack_log_);
   if (cut) start_new_part();
 }
 
@@ -53,16 +64,16 @@ void LogStream::add_owned(uint64_t offset, std::vector<std::byte> bytes) {
 }
 
 Result<std::shared_ptr<File>> LogStream::open_part(bool& created) {
-  if (writing_) return writing_;
-  const Part part = parts_.back();
-  if (auto open = cached_.get(part.index); open.writable && part_created_) return open.file;
-  std::string path = part_name(base_, header_.ack_log, part.index);
-  if (!part_created_ && pool_ && part.index == 0 && !written_over_) {
-    written_over_ = pool_->take(path);
-    if (written_over_) blocks_bytes_ = pool_->written_min();
+  if (disk().writing) return disk().writing;
+  const Part part = disk().parts.back();
+  if (auto open = disk().cached.get(part.index); open.writable && part_created_) return open.file;
+  std::string path = part_path(part.index);
+  if (!part_created_ && disk().pool && part.index == 0 && !written_over_) {
+    written_over_ = disk().pool->take(path);
+    if (written_over_) disk().blocks_bytes = disk().pool->written_min();
   }
   const bool there = part_created_ || written_over_;
-  auto file = files_.open(path, there ? FileSystem::Open::write : FileSystem::Open::create);
+  auto file = home_.files.open(path, there ? FileSystem::Open::write : FileSystem::Open::create);
   if (!file) {
     // Whoever removed the directory took it along: the next try makes a new one.
     if (is_absent(file.error())) written_over_ = false;
@@ -73,18 +84,18 @@ Result<std::shared_ptr<File>> LogStream::open_part(bool& created) {
     if (FileError error = write_header(*opened, part)) return error;
     on_disk_ = true;
     part_created_ = true;
-    std::lock_guard lock(mutex_);
-    parts_.back().on_disk = true;
+    std::lock_guard lock(disk().mutex);
+    disk().parts.back().on_disk = true;
     created = true;
-    writing_ = opened;
+    disk().writing = opened;
     unsynced_ = true;
   }
-  cached_.put({opened, part.index, true});
+  disk().cached.put({opened, part.index, true});
   return opened;
 }
 
 FileError LogStream::write_header(File& file, const Part& part) const {
-  FileHeader header = header_;
+  FileHeader header = this->header();
   header.written_over = written_over_ && part.index == 0;
   header.part = part.index;
   header.start = part.start;
@@ -107,9 +118,9 @@ FileError LogStream::write(bool& created) {
       at += p.bytes;
     }
     if (FileError error = (*file)->pwritev(group, start)) return error;
-    writing_ = *file;
+    disk().writing = *file;
     unsynced_ = true;
-    blocks_bytes_ += at - start;
+    disk().blocks_bytes += at - start;
     unwritten_from_ = next = i;
   }
   return written_over_ ? write_end() : FileError{};
@@ -117,13 +128,13 @@ FileError LogStream::write(bool& created) {
 
 /// Of a file that was longer before.
 FileError LogStream::write_end() {
-  const std::string path = part_name(base_, header_.ack_log, 0);
+  const std::string path = part_path(0);
   const Piece& last = pieces_.back();
   const uint64_t end = last.offset + last.bytes;
-  pool_->note_end(path, end);
+  disk().pool->note_end(path, end);
   if (!ends_here_) return {};
-  if (FileError error = writing_->truncate(end)) return error;
-  pool_->forget_end(path);
+  if (FileError error = disk().writing->truncate(end)) return error;
+  disk().pool->forget_end(path);
   written_over_ = false;
   return {};
 }
@@ -134,9 +145,12 @@ uint64_t LogStream::unsynced_bytes() const {
   return bytes;
 }
 
-std::optional<std::string> LogStream::give_to_pool() {
-  if (!pool_ || !part_created_ || !single_part() || blocks_bytes_ < pool_->written_min()) return {};
-  return pool_->put(part_name(base_, header_.ack_log, 0));
+std::unique_ptr<std::string> LogStream::give_to_pool() {
+  if (!uses_pool() || !part_created_ || !single_part() ||
+      disk().blocks_bytes < disk().pool->written_min())
+    return {};
+  auto name = disk().pool->put(part_path(0));
+  return name ? std::make_unique<std::string>(std::move(*name)) : nullptr;
 }
 
 void LogStream::clear_durable() {
@@ -146,19 +160,19 @@ void LogStream::clear_durable() {
   }
   pieces_.erase(pieces_.begin(), pieces_.begin() + static_cast<ptrdiff_t>(unwritten_from_));
   unwritten_from_ = 0;
-  writing_.reset();
+  release_file();
   unsynced_ = false;
 }
 
 /// Without giving the space back, each attempt would leave a copy behind and fill the disk.
 void LogStream::leave_failed_file() {
   if (part_created_) {
-    const Part& part = parts_.back();
-    const std::string name = part_name(base_, header_.ack_log, part.index);
+    const Part& part = disk().parts.back();
+    const std::string name = part_path(part.index);
     // Part 0 always stays, because an ack log without it would look like a lost segment.
-    if (part.index > 0 && part.start == durable_end_ && !files_.unlink(name)) {
+    if (part.index > 0 && part.start == durable_end_ && !home_.files.unlink(name)) {
       part_created_ = false;  // it held nothing durable, so a new file takes its number
-    } else if (auto file = files_.open(name, FileSystem::Open::write)) {
+    } else if (auto file = home_.files.open(name, FileSystem::Open::write)) {
       (void)(*file)->truncate(durable_end_);  // if this fails, the next part overrules the rest
     }
   }
@@ -166,102 +180,103 @@ void LogStream::leave_failed_file() {
 }
 
 void LogStream::start_new_part() {
-  cached_.clear();
-  std::lock_guard lock(mutex_);
+  disk().cached.clear();
+  std::lock_guard lock(disk().mutex);
   if (part_created_) {
-    if (written_over_) pool_->forget_end(part_name(base_, header_.ack_log, 0));
+    if (written_over_) disk().pool->forget_end(part_path(0));
     written_over_ = false;
-    parts_.push_back({parts_.back().index + 1, durable_end_});
+    disk().parts.push_back({disk().parts.back().index + 1, durable_end_});
   }
-  parts_.back().on_disk = false;
+  disk().parts.back().on_disk = false;
   part_created_ = false;
-  writing_.reset();
+  disk().writing.reset();
   unsynced_ = false;
   unwritten_from_ = 0;
 }
 
 void LogStream::drop_pieces() {
-  cached_.clear();  // an open descriptor would keep the space of the unlinked file
+  if (has_disk())
+    disk().cached.clear();  // an open descriptor would keep the space of the unlinked file
   pieces_.clear();
   unwritten_from_ = 0;
-  writing_.reset();
+  release_file();
   unsynced_ = false;
 }
 
 FileError LogStream::replace_with(const std::string& path, uint64_t end) {
-  const uint32_t index = parts_.back().index;
-  const std::string name = part_name(base_, header_.ack_log, index);
+  const uint32_t index = disk().parts.back().index;
+  const std::string name = part_path(index);
   // Freeing the old file's blocks takes long, and this descriptor keeps that out of the rename.
-  auto old_file = files_.open(name, FileSystem::Open::read);
-  const std::lock_guard lock(mutex_);
-  if (FileError error = files_.rename(path, name)) return error;
-  if (old_file) replaced_ = std::move(*old_file);
-  cached_.clear();
-  parts_ = {{index}};
-  ++replacements_;
+  auto old_file = home_.files.open(name, FileSystem::Open::read);
+  const std::lock_guard lock(disk().mutex);
+  if (FileError error = home_.files.rename(path, name)) return error;
+  if (old_file) disk().replaced = std::move(*old_file);
+  disk().cached.clear();
+  disk().parts = {{index}};
+  ++disk().replacements;
   end_ = durable_end_ = end;
   on_disk_ = has_durable_file_ = part_created_ = true;
   return {};
 }
 
 void LogStream::drop_replaced(SegmentPool& pool) {
-  pool.close_later(std::move(replaced_));
-  for (uint32_t part = 0; part < parts_.back().index; ++part)
-    (void)files_.unlink(part_name(base_, header_.ack_log, part));  // A start ignores it.
+  pool.close_later(std::move(disk().replaced));
+  for (uint32_t part = 0; part < disk().parts.back().index; ++part)
+    (void)home_.files.unlink(part_path(part));  // A start ignores it.
 }
 
 FileError LogStream::retire() {
   uint32_t last;
   {
-    std::lock_guard lock(mutex_);
-    last = parts_.back().index;
+    std::lock_guard lock(disk().mutex);
+    last = disk().parts.back().index;
   }
   for (uint32_t part = 0; part <= last; ++part) {
-    FileError error = files_.rename(part_name(base_, true, part), retired_name(base_));
+    FileError error = home_.files.rename(part_path(part), retired_name(home_.base_name()));
     if (!is_absent(error)) return error;
   }
-  const FileError error = files_.open(retired_name(base_), FileSystem::Open::create).error();
+  const FileError error =
+      home_.files.open(retired_name(home_.base_name()), FileSystem::Open::create).error();
   return is_absent(error) ? FileError{} : error;
 }
 
 void LogStream::empty_retired() {
-  if (const auto file = files_.open(retired_name(base_), FileSystem::Open::write))
+  if (const auto file = home_.files.open(retired_name(home_.base_name()), FileSystem::Open::write))
     (void)(*file)->truncate(0);  // it is unlinked later in any case
 }
 
 FileError LogStream::unlink_all(SegmentPool* discard_to) {
-  cached_.clear();
+  disk().cached.clear();
   FileError first_error;
-  if (written_over_) pool_->forget_end(part_name(base_, header_.ack_log, 0));
+  if (written_over_) disk().pool->forget_end(part_path(0));
   // All numbers up to the last: a part that failed or was superseded may lie there too.
   const auto unlink = [&](const std::string& path) {
     if (discard_to && discard_to->discard(path)) return;
-    FileError error = files_.unlink(path);
+    FileError error = home_.files.unlink(path);
     if (error && !is_absent(error) && !first_error) first_error = error;
   };
-  for (uint32_t part = 0; part <= parts_.back().index; ++part)
-    unlink(part_name(base_, header_.ack_log, part));
-  if (header_.ack_log && !first_error) unlink(retired_name(base_));
+  for (uint32_t part = 0; part <= disk().parts.back().index; ++part) unlink(part_path(part));
+  if (ack_log_ && !first_error) unlink(retired_name(home_.base_name()));
   return first_error;
 }
 
 void LogStream::unlink_later(SegmentPool& pool) {
-  cached_.clear();
-  for (uint32_t part = 0; part <= parts_.back().index; ++part)
-    pool.unlink_later(part_name(base_, header_.ack_log, part));
+  disk().cached.clear();
+  for (uint32_t part = 0; part <= disk().parts.back().index; ++part)
+    pool.unlink_later(part_path(part));
 }
 
 LogStream::Reader LogStream::reader(uint64_t offset) {
-  std::lock_guard lock(mutex_);
-  size_t i = parts_.size() - 1;
-  while (i > 0 && parts_[i].start > offset) --i;
-  return {cached_.get(parts_[i].index).file, parts_[i],
-          i + 1 < parts_.size() ? parts_[i + 1].start : UINT64_MAX, replacements_};
+  if (!has_disk()) return {nullptr, Part{.on_disk = false}};
+  std::lock_guard lock(disk().mutex);
+  size_t i = disk().parts.size() - 1;
+  while (i > 0 && disk().parts[i].start > offset) --i;
+  return {disk().cached.get(disk().parts[i].index).file, disk().parts[i],
+          i + 1 < disk().parts.size() ? disk().parts[i + 1].start : UINT64_MAX,
+          disk().replacements};
 }
 
-std::string LogStream::path(uint64_t offset) {
-  return part_name(base_, header_.ack_log, reader(offset).part.index);
-}
+std::string LogStream::path(uint64_t offset) { return part_path(reader(offset).part.index); }
 
 Result<size_t> LogStream::read_file(Reader from, std::span<std::byte> out, uint64_t offset,
                                     Blocking blocking) {
@@ -271,15 +286,16 @@ Result<size_t> LogStream::read_file(Reader from, std::span<std::byte> out, uint6
   }
   if (!from.file) {
     // Opening it for reading works even after the file system has become read-only.
-    auto file =
-        files_.open(part_name(base_, header_.ack_log, from.part.index), FileSystem::Open::read);
+    auto file = home_.files.open(part_path(from.part.index), FileSystem::Open::read);
     if (!file) return file.error();
     from.file = std::move(*file);
-    const std::lock_guard lock(mutex_);
-    if (from.replacements == replacements_) cached_.put({from.file, from.part.index, false});
+    const std::lock_guard lock(disk().mutex);
+    if (from.replacements == disk().replacements)
+      disk().cached.put({from.file, from.part.index, false});
   }
   auto bytes = from.file->pread(out, offset);
-  if (!bytes) cached_.clear();  // the descriptor may be stale, so the next attempt opens a new one
+  if (!bytes)
+    disk().cached.clear();  // the descriptor may be stale, so the next attempt opens a new one
   return bytes;
 }
 
@@ -294,7 +310,8 @@ Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocki
                                std::string* failed_journal_path) {
   constexpr size_t kPiecesWithoutBlockingMax = 128;  // each takes a system call on the shard
   if (!in_journal()) return read_file(reader(offset), out, offset, blocking);
-  const JournalSlice slice = journal_.slice(key(), header_.ack_log, offset, offset + out.size());
+  const JournalSlice slice =
+      home_.journal.slice(home_.key(), ack_log_, offset, offset + out.size());
   const Reader from = reader(offset);
   // The journal forgets a segment that was removed, and the missing file reports that.
   if (!slice.known || (slice.empty() && from.part.on_disk))
@@ -320,10 +337,12 @@ Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocki
 }
 
 StreamReader LogStream::snapshot() {
-  StreamReader snapshot(files_, base_, header_.ack_log);
-  if (in_journal()) snapshot.journal = journal_.slice(key(), header_.ack_log);
-  std::lock_guard lock(mutex_);
-  snapshot.parts = parts_;
+  StreamReader snapshot(home_.files, home_.base_name(), ack_log_);
+  if (in_journal()) snapshot.journal = home_.journal.slice(home_.key(), ack_log_);
+  snapshot.parts = {Part{.on_disk = false}};
+  if (!has_disk()) return snapshot;
+  std::lock_guard lock(disk().mutex);
+  snapshot.parts = disk().parts;
   return snapshot;
 }
 

@@ -11,12 +11,12 @@
 #include "storage/files/segment_pool.h"
 #include "storage/format/record_codec.h"
 #include "storage/journal/journal_slice.h"
+#include "storage/segment/segment_home.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
 
 class Journal;
-class JournalIndex;
 class StreamReader;
 
 /// One append-only byte stream of a segment (its records, or its ack events) in one file or, after
@@ -31,8 +31,8 @@ class LogStream {
     uint64_t start = kFileHeaderBytes;
     bool on_disk = true;  // false while it has no file
   };
-  LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files, const JournalIndex& journal,
-            std::string base, FileHeader header);
+  LogStream(const SegmentHome& home, bool ack_log) : home_(home), ack_log_(ack_log) {}
+  ~LogStream() { delete disk_.load(); }
   LogStream(const LogStream&) = delete;
   LogStream& operator=(const LogStream&) = delete;
 
@@ -42,9 +42,9 @@ class LogStream {
   void restore(std::vector<Part> parts, uint64_t clean_end, bool cut);
 
   /// Its file may be one that was written before, and go to the pool in the end. Before use.
-  void use_pool(std::shared_ptr<SegmentPool> pool) { pool_ = std::move(pool); }
-  bool uses_pool() const { return pool_ != nullptr; }
-  const FileHeader& header() const { return header_; }
+  void use_pool(std::shared_ptr<SegmentPool> pool) { disk().pool = std::move(pool); }
+  bool uses_pool() const { return has_disk() && disk().pool != nullptr; }
+  FileHeader header() const;
 
   // -- Writing
 
@@ -97,9 +97,11 @@ class LogStream {
   bool has_durable_file() const { return has_durable_file_; }
   /// The file that was written. It stays open until its sync or release_file(), because the kernel
   /// may forget the write errors of a closed file.
-  const std::shared_ptr<File>& unsynced_file() const { return writing_; }
+  std::shared_ptr<File> unsynced_file() const { return has_disk() ? disk().writing : nullptr; }
   /// After this, only syncfs can make the stream durable.
-  void release_file() { writing_.reset(); }
+  void release_file() {
+    if (has_disk()) disk().writing.reset();
+  }
   /// What was written is durable at the level that counts: the memory is no longer needed.
   void clear_durable();
   /// After a failed write or sync: what is not durable goes to a new file, and the failed one gives
@@ -111,7 +113,7 @@ class LogStream {
   /// Written, but perhaps not on the disk.
   uint64_t unsynced_bytes() const;
   /// Gives the file to the pool, if it is one that is worth it. The name it has there.
-  std::optional<std::string> give_to_pool();
+  std::unique_ptr<std::string> give_to_pool();
   /// Of an ack log: renames one of its parts to `.gone`, which says that the segment is being
   /// removed. If the ack log has no file, it makes an empty one of that name.
   [[nodiscard]] FileError retire();
@@ -125,8 +127,9 @@ class LogStream {
   bool on_disk() const { return on_disk_; }
   /// Any thread, as reading.
   bool single_part() {
-    std::lock_guard lock(mutex_);
-    return parts_.size() == 1 && parts_[0].index == 0;
+    if (!has_disk()) return true;
+    std::lock_guard lock(disk().mutex);
+    return disk().parts.size() == 1 && disk().parts[0].index == 0;
   }
   uint64_t end() const { return end_; }  // of what was added
 
@@ -168,12 +171,32 @@ class LogStream {
     uint64_t end = UINT64_MAX;  // where the part ceases to rule
     uint32_t replacements = 0;
   };
+  /// Most streams of small queues stay in the journal, so this is made when it is first needed.
+  struct Disk {
+    explicit Disk(std::shared_ptr<OpenFiles> open_files) : cached(std::move(open_files)) {}
+
+    OpenFiles::Slot cached;
+    std::shared_ptr<SegmentPool> pool;  // null: it has nothing to do with it
+    uint64_t blocks_bytes = 0;          // of part 0 that were written at some time
+    std::shared_ptr<File> writing;
+    std::vector<size_t> parts_written_back;  // by the last write_back()
+    std::unique_ptr<File> replaced;          // between replace_with() and drop_replaced()
+
+    std::mutex mutex;  // the rest; taken once a batch or read window
+    std::vector<Part> parts{Part{.on_disk = false}};
+    uint32_t replacements = 0;
+  };
+  bool has_disk() const { return disk_.load(std::memory_order_acquire) != nullptr; }
+  /// Any thread.
+  Disk& disk() const;
+  std::string part_path(uint32_t part) const {
+    return part_name(home_.base_name(), ack_log_, part);
+  }
   Reader reader(uint64_t offset);
   Result<size_t> read(std::span<std::byte> out, uint64_t offset, Blocking blocking,
                       std::string* failed_journal_path);
   Result<size_t> read_file(Reader from, std::span<std::byte> out, uint64_t offset,
                            Blocking blocking);
-  SegmentKey key() const { return {header_.queue_id, header_.lane, header_.number}; }
   JournalRecord journal_record(uint64_t offset) const;
   Result<std::shared_ptr<File>> open_part(bool& created);
   [[nodiscard]] FileError write_header(File& file, const Part& part) const;
@@ -184,30 +207,19 @@ class LogStream {
   [[nodiscard]] FileError write_end();
   void start_new_part();
 
-  FileSystem& files_;
-  const JournalIndex& journal_;
-  OpenFiles::Slot cached_;
-  const std::string base_;
-  const FileHeader header_;
-  std::shared_ptr<SegmentPool> pool_;  // null: it has nothing to do with it
-  bool written_over_ = false;          // part 0 may go on behind what was written
-  bool ends_here_ = false;
-  uint64_t blocks_bytes_ = 0;  // of part 0 that were written at some time
+  const SegmentHome& home_;
+  mutable std::atomic<Disk*> disk_ = nullptr;  // owned
   std::vector<Piece> pieces_;  // not durable yet
   size_t unwritten_from_ = 0;
-  bool unsynced_ = false;
-  std::shared_ptr<File> writing_;
-  std::atomic<bool> on_disk_ = false, in_journal_ = false;
-  bool has_durable_file_ = false;
-  std::vector<size_t> parts_written_back_;  // by the last write_back()
-  std::unique_ptr<File> replaced_;          // between replace_with() and drop_replaced()
-  bool part_created_ = false;
   uint64_t end_ = kFileHeaderBytes;
   std::atomic<uint64_t> durable_end_ = kFileHeaderBytes;
-
-  std::mutex mutex_;  // the rest; taken once a batch or read window
-  std::vector<Part> parts_{Part{.on_disk = false}};
-  uint32_t replacements_ = 0;
+  const bool ack_log_;
+  bool written_over_ = false;  // part 0 may go on behind what was written
+  bool ends_here_ = false;
+  bool unsynced_ = false;
+  std::atomic<bool> on_disk_ = false, in_journal_ = false;
+  bool has_durable_file_ = false;
+  bool part_created_ = false;
 };
 
 }  // namespace tarry

@@ -18,10 +18,10 @@ bool LogStream::suits_journal(uint32_t bytes_max) const {
 
 JournalRecord LogStream::journal_record(uint64_t offset) const {
   return {.kind = JournalKind::write,
-          .segment = key(),
-          .incarnation = header_.incarnation,
+          .segment = home_.key(),
+          .incarnation = home_.incarnation,
           .offset = static_cast<uint32_t>(offset),
-          .ack_log = header_.ack_log};
+          .ack_log = ack_log_};
 }
 
 void LogStream::write_to(Journal& journal, bool segment_has_file) {
@@ -40,6 +40,8 @@ void LogStream::write_to(Journal& journal, bool segment_has_file) {
     journal.append(record, group);
   }
   pieces_.clear();
+  // With very many queues, most streams are written only once.
+  if (durable_end_ == kFileHeaderBytes || ends_here_) pieces_ = std::vector<Piece>();
   durable_end_ = end_;
 }
 
@@ -55,39 +57,40 @@ void LogStream::overwrite_in(Journal& journal, uint64_t offset, ByteSpan bytes) 
 FileError LogStream::cut(uint64_t offset, Journal& journal) {
   const auto shorten = [this](const Part& part, uint64_t size_bytes) -> FileError {
     if (!part.on_disk) return {};
-    return change_file(files_, part_name(base_, header_.ack_log, part.index), [&](File& file) {
+    return change_file(home_.files, part_path(part.index), [&](File& file) {
       const auto size = file.size();
       if (!size || *size <= size_bytes) return size.error();
       const FileError error = file.truncate(size_bytes);
       return error ? error : file.sync_data();
     });
   };
-  cached_.clear();
-  size_t kept = parts_.size();
-  while (kept > 1 && parts_[kept - 1].start > offset) --kept;
+  disk().cached.clear();
+  size_t kept = disk().parts.size();
+  while (kept > 1 && disk().parts[kept - 1].start > offset) --kept;
   end_ = durable_end_ = offset;
   // A footer vouches for the bytes before it, so it has to go before any of them. An unfinished
   // write-back may have put it into the file as well.
-  const JournalSlice slice = journal_.slice(key(), header_.ack_log, offset);
+  const JournalSlice slice = home_.journal.slice(home_.key(), ack_log_, offset);
   if (on_disk_ && slice.sealed && !slice.empty()) {
-    if (FileError error = shorten(parts_.back(), slice.end() - 1)) return error;
+    if (FileError error = shorten(disk().parts.back(), slice.end() - 1)) return error;
     cut_in(journal);
     if (FileError error = journal.commit()) return error;
-  } else if (FileError error =
-                 kept < parts_.size() ? shorten(parts_.back(), kFileHeaderBytes) : FileError{}) {
+  } else if (FileError error = kept < disk().parts.size()
+                                   ? shorten(disk().parts.back(), kFileHeaderBytes)
+                                   : FileError{}) {
     return error;
   }
   // The void bytes of this part would count again once the later parts are gone.
-  if (FileError error = shorten(parts_[kept - 1], offset)) return error;
-  while (parts_.size() > kept) {
-    FileError error = files_.unlink(part_name(base_, header_.ack_log, parts_.back().index));
-    if (!error) error = files_.sync_directory(base_.substr(0, base_.rfind('/')));
+  if (FileError error = shorten(disk().parts[kept - 1], offset)) return error;
+  while (disk().parts.size() > kept) {
+    FileError error = home_.files.unlink(part_path(disk().parts.back().index));
+    if (!error) error = home_.files.sync_directory(home_.place.directory());
     if (error && !is_absent(error)) return error;
-    const std::lock_guard lock(mutex_);
-    parts_.pop_back();
+    const std::lock_guard lock(disk().mutex);
+    disk().parts.pop_back();
   }
-  if (std::exchange(written_over_, false)) pool_->forget_end(part_name(base_, header_.ack_log, 0));
-  part_created_ = parts_.back().on_disk;
+  if (std::exchange(written_over_, false)) disk().pool->forget_end(part_path(0));
+  part_created_ = disk().parts.back().on_disk;
   ends_here_ = false;
   if (in_journal()) cut_in(journal);
   return {};
@@ -95,8 +98,8 @@ FileError LogStream::cut(uint64_t offset, Journal& journal) {
 
 FileError LogStream::write_back(const JournalSlice& slice, std::vector<std::byte>& buffer,
                                 std::vector<std::shared_ptr<File>>& written, bool& created) {
-  parts_written_back_.clear();
-  for (size_t i = 0; i < parts_.size(); ++i) {
+  disk().parts_written_back.clear();
+  for (size_t i = 0; i < disk().parts.size(); ++i) {
     if (FileError error = write_back_part(i, slice, buffer, written, created)) return error;
   }
   return {};
@@ -106,10 +109,10 @@ FileError LogStream::write_back_part(size_t index, const JournalSlice& slice,
                                      std::vector<std::byte>& buffer,
                                      std::vector<std::shared_ptr<File>>& written, bool& created) {
   constexpr uint32_t kWriteBytes = uint32_t{512} << 10;
-  const Part part = parts_[index];
-  const bool last = index + 1 == parts_.size();
-  const uint64_t part_end = last ? UINT64_MAX : parts_[index + 1].start;
-  const std::string path = part_name(base_, header_.ack_log, part.index);
+  const Part part = disk().parts[index];
+  const bool last = index + 1 == disk().parts.size();
+  const uint64_t part_end = last ? UINT64_MAX : disk().parts[index + 1].start;
+  const std::string path = part_path(part.index);
   std::shared_ptr<File> file;
   uint64_t written_end = 0;
   for (const JournalSlice::Run& run : slice.runs(kWriteBytes)) {
@@ -118,11 +121,11 @@ FileError LogStream::write_back_part(size_t index, const JournalSlice& slice,
     if (from >= to) continue;
     if (!file) {
       auto opened =
-          files_.open(path, part.on_disk ? FileSystem::Open::write : FileSystem::Open::create);
+          home_.files.open(path, part.on_disk ? FileSystem::Open::write : FileSystem::Open::create);
       if (!opened) return opened.error();
       file = written.emplace_back(std::move(*opened));
       on_disk_ = true;
-      parts_written_back_.push_back(index);
+      disk().parts_written_back.push_back(index);
       // If a part's first bytes are still in the journal, its header may never have been synced.
       if (!part.on_disk || from == part.start) {
         created = true;
@@ -132,25 +135,26 @@ FileError LogStream::write_back_part(size_t index, const JournalSlice& slice,
     buffer.resize(to - from);
     if (FileError error = slice.overlay(buffer, from, Blocking::yes)) return error;
     if (FileError error = write_at(*file, buffer, from)) return error;
-    blocks_bytes_ += buffer.size();
+    disk().blocks_bytes += buffer.size();
     written_end = to;
   }
   if (!file || !last) return {};
   if (slice.sealed) {
     if (FileError error = file->truncate(written_end)) return error;
-    if (std::exchange(written_over_, false)) pool_->forget_end(path);
+    if (std::exchange(written_over_, false)) disk().pool->forget_end(path);
   } else if (written_over_) {
-    pool_->note_end(path, std::max(written_end, pool_->end_of(path).value_or(0)));
+    disk().pool->note_end(path, std::max(written_end, disk().pool->end_of(path).value_or(0)));
   }
   return {};
 }
 
 void LogStream::written_back() {
-  if (!parts_written_back_.empty()) {
+  if (has_disk() && !disk().parts_written_back.empty()) {
     has_durable_file_ = true;
-    const std::lock_guard lock(mutex_);
-    for (const size_t index : std::exchange(parts_written_back_, {})) parts_[index].on_disk = true;
-    part_created_ = parts_.back().on_disk;
+    const std::lock_guard lock(disk().mutex);
+    for (const size_t index : std::exchange(disk().parts_written_back, {}))
+      disk().parts[index].on_disk = true;
+    part_created_ = disk().parts.back().on_disk;
   }
   in_journal_.store(false, std::memory_order_release);
 }

@@ -48,8 +48,6 @@ class LookUps {
     marks_.insert(std::ranges::upper_bound(marks_, place.ordinal, {}, &Place::ordinal), place);
   }
 
-  void clear() { *this = {}; }
-
  private:
   static constexpr uint32_t kNear = 1024;  // records
 

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
@@ -9,6 +10,7 @@
 #include "storage/format/ack_events.h"
 #include "storage/format/segment_index.h"
 #include "storage/segment/log_stream.h"
+#include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
 
@@ -17,16 +19,7 @@ namespace tarry {
 /// (any thread) and calls nothing else.
 class SegmentFiles {
  public:
-  struct Identity {
-    std::string directory;
-    uint32_t number = 0;
-    uint64_t incarnation = 0;
-    uint64_t queue_id = 0;
-    uint8_t lane = 0;
-    bool body_files = false;  // its records may refer to body files
-  };
-  SegmentFiles(FileSystem& files, const std::shared_ptr<OpenFiles>& open_files,
-               const JournalIndex& journal, const Identity& identity);
+  explicit SegmentFiles(SegmentHome home);
 
   /// Records at `offset`, of which the ordinals in `dead` (ascending, disjoint) are gone for good
   /// and are not written. Sets their checksums in place. `bytes` must live until durable. Returns
@@ -46,45 +39,36 @@ class SegmentFiles {
   /// Nothing of it is written from now on.
   void drop();
 
-  const std::string& directory() const { return directory_; }
-  const SegmentKey& key() const { return key_; }
+  std::string directory() const { return home_.place.directory(); }
+  SegmentKey key() const { return home_.key(); }
   uint32_t seed() const { return seed_; }
-  uint64_t incarnation() const { return incarnation_; }
-  bool takes_body_files() const { return records_.header().version == kFormatVersion; }
+  uint64_t incarnation() const { return home_.incarnation; }
+  bool takes_body_files() const { return home_.body_files; }
   LogStream& records() { return records_; }
   LogStream& acks() { return acks_; }
   bool dropped() const { return dropped_; }
 
   // The barrier's own notes.
-  bool durable = true;                 // false: nobody waits for its syncs
-  std::optional<std::string> in_pool;  // the name of its file there, until that is prepared
-  bool journaled = false;              // the journal's index knows it
-  uint32_t records_end = 0;            // of the last whole record, on a cluster's node
+  std::unique_ptr<std::string> in_pool;  // the name of its file there, until that is prepared
+  uint32_t records_end = 0;              // of the last whole record, on a cluster's node
+  bool durable = true;                   // false: nobody waits for its syncs
+  bool journaled = false;                // the journal's index knows it
   bool listed_unwritten = false, listed_unsynced = false;
 
  private:
   void write_pending_skip();
 
-  const std::string directory_;
-  const SegmentKey key_;
-  const uint64_t incarnation_;
-  const uint32_t seed_;
-  LogStream records_;
-  LogStream acks_;
-  SegmentIndex index_;
+  const SegmentHome home_;
+  LogStream records_{home_, false};
+  LogStream acks_{home_, true};
+  LazyContainer<SegmentIndex> index_;  // until the footer is made
   struct Skip {
     uint32_t offset = 0, bytes = 0;
     OrdinalRun ordinals;
   } skip_;  // gone, but not yet said so in the file
+  const uint32_t seed_;
   bool dropped_ = false;
 };
-
-/// `directory/NNNNNNNN`, in hexadecimal digits.
-std::string segment_base_name(const std::string& directory, uint32_t number);
-/// The id in 16 hexadecimal digits.
-std::string queue_directory_name(uint64_t queue_id);
-/// The directory of a durable segment.
-std::string log_directory(const std::string& data_dir, const SegmentKey& segment);
 
 /// NNNNNNNN[.part].seg, NNNNNNNN[.part].ack or NNNNNNNN.gone.
 struct SegmentFileName {

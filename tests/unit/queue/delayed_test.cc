@@ -136,7 +136,7 @@ TEST_F(Holding, APurgeTakesWhatWaitsHoweverLong) {
 }
 
 TEST_F(QueueWorld, ADuplicateIsConfirmedAndNotKept) {
-  identity_.deduplication = Deduplication{};
+  identity_.deduplication = std::make_shared<Deduplication>();
   declare();
   auto with = [](const char* value, uint64_t number) {
     Message m;
@@ -158,7 +158,7 @@ TEST_F(QueueWorld, ADuplicateIsConfirmedAndNotKept) {
 }
 
 TEST_F(QueueWorld, WhatTheDiskRefusedIsNoDuplicateWhenItComesAgain) {
-  identity_.deduplication = Deduplication{};
+  identity_.deduplication = std::make_shared<Deduplication>();
   declare();
   auto with = [](const char* value, uint64_t number) {
     Message m;

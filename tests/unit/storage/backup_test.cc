@@ -46,7 +46,7 @@ class BackupTest : public testing::Test {
     MessageLog::Options log;
     log.directory = store_->queue_directory(QueueId{7}) + "/0";
     log.queue_id = 7;
-    log.label = "/ test";
+    log.label = [] { return "/ test"; };
     auto opened = MessageLog::open(*store_shard_, log);
     ASSERT_TRUE(opened);
     log_ = std::move(*opened);

@@ -60,7 +60,7 @@ class LogTest : public testing::Test {
     options.directory = store_->queue_directory(QueueId{7}) + "/" + name;
     options.durable = durable;
     options.queue_id = 7;
-    options.label = "/ test";
+    options.label = [] { return "/ test"; };
     collect_dying(options);
     auto log = MessageLog::open(*store_shard_, options);
     EXPECT_TRUE(log) << log.error().message();

@@ -23,7 +23,7 @@ class LogParkedTest : public LogTest {
     MessageLog::Options options;
     options.directory = store_->queue_directory(QueueId{7}) + "/0";
     options.queue_id = 7;
-    options.label = "/ test";
+    options.label = [] { return "/ test"; };
     options.queue_ttl_ms = queue_ttl_ms;
     options.in_batch = [this](const RecoveredPark& park) { seen_.push_back(park); };
     collect_dying(options);

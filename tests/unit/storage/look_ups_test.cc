@@ -27,8 +27,6 @@ TEST(LookUps, OneThatComesFromFarLeavesThePlaceThatItCameFrom) {
   look_ups.keep(look_ups.before(9'000), {9'000, 900'000});
   EXPECT_EQ(look_ups.before(8'999).ordinal, 10u);
   EXPECT_EQ(look_ups.before(9'001).ordinal, 9'000u);
-  look_ups.clear();
-  EXPECT_EQ(look_ups.before(9'001).offset, 0u);
 }
 
 }  // namespace

@@ -204,9 +204,8 @@ TEST_F(OldestJournalFile, ItsSegmentsAreFoundInSteps) {
 }
 
 TEST_F(OldestJournalFile, ASegmentThatLeftItCountsAgainAfterANewWrite) {
-  const auto owner =
-      std::make_shared<SegmentFiles>(posix_file_system(), open_files_, index_,
-                                     SegmentFiles::Identity{.directory = "unused", .queue_id = 1});
+  const auto owner = std::make_shared<SegmentFiles>(
+      SegmentHome{posix_file_system(), open_files_, index_, LogPlace("unused", 1, 0)});
   index_.adopt(owner);
   add_file(1);
   apply(JournalKind::write, 1);

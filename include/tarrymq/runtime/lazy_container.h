@@ -5,7 +5,7 @@
 
 namespace tarry {
 
-/// A map or set that takes one word until it is first used. Most queues never need theirs, and a
+/// A container that takes one word until it is first used. Most queues never need theirs, and a
 /// broker may have a hundred thousand queues.
 template <class Container>
 class LazyContainer {
@@ -18,6 +18,11 @@ class LazyContainer {
     return container_ && container_->contains(key);
   }
 
+  /// Returns the container, or an empty one.
+  const Container& view() const {
+    static const Container none{};
+    return container_ ? *container_ : none;
+  }
   /// Returns the container, and creates it if necessary.
   Container& get() {
     if (!container_) container_ = std::make_unique<Container>();

@@ -1,0 +1,279 @@
+// The commands of a queue. queue_turn.cc has what follows from them.
+#include "queue/awake_queue.h"
+
+#include <tuple>
+#include <utility>
+
+#include "queue/jobs/cause_count.h"
+#include "queue/jobs/group_jobs.h"
+#include "queue/jobs/message_search.h"
+#include "queue/jobs/redriving.h"
+#include "queue/jobs/waiting_action.h"
+#include "queue/jobs/waiting_listing.h"
+#include "queue/queue_recovery.h"
+#include "queue/ready/length_limits.h"
+#include "queue/retries/given_messages.h"
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/amqp/properties.h"
+
+namespace tarry {
+namespace {
+
+template <class Answer>
+Answer gone_answer(const QueueContext& queue) {
+  Answer answer;
+  answer.error = queue.gone_error();
+  return answer;
+}
+
+/// Returns the settings that act on the messages at rest. The others matter only to later returns
+/// and deliveries, so their change needs no turn, which may have to read from the disk.
+auto settings_at_rest(const QueueSettings& s) {
+  return std::tie(s.message_ttl_ms, s.expires_ms, s.max_length, s.max_length_bytes, s.overflow,
+                  s.dead_letter_exchange, s.dead_letter_routing_key, s.dead_letter_at_least_once,
+                  s.flow);
+}
+
+QueueSettings with_revision(QueueSettings settings, uint32_t revision) {
+  settings.revision = revision;
+  return settings;
+}
+
+Redriving* find_redrive(const RunningJobs& jobs, uint64_t id) {
+  for (const auto& job : jobs.all()) {
+    auto* redriving = dynamic_cast<Redriving*>(job.get());
+    if (redriving && redriving->id() == id) return redriving;
+  }
+  return nullptr;
+}
+
+}  // namespace
+
+/// This may run on the declaring thread, so no part may touch the queue's shard before start().
+AwakeQueue::AwakeQueue(QueueShard& home, TurnHook& turn, QueueId id,
+                       std::shared_ptr<QueueProfile> profile, SleepingQueue sleeping)
+    : queue_(home, turn, id, std::move(profile),
+             with_revision(*sleeping.settings, sleeping.revision)) {
+  lanes_.wake(std::move(sleeping.lanes));
+  figures_.marks = sleeping.figure_marks;
+  auto_deletion_.set_last_use(sleeping.last_use);
+  if (sleeping.waits_for_definition) answers_.wait_for_definition();
+  make_flow();
+}
+
+bool AwakeQueue::other_parts_idle() const {
+  return answers_.idle() && queue_.idle() && lanes_.idle() && work_.idle() && !flow_ &&
+         dead_letters_.idle() && expiry_.idle() && jobs_.idle() && waiting_.idle() &&
+         retries_.idle() && settlement_.idle() && auto_deletion_.idle() && gets_.empty() &&
+         intake_.idle() && late_commands_.empty();
+}
+
+SleepingQueue AwakeQueue::fall_asleep(std::function<void()> ask_for_turn) {
+  queue_.figures().publish(queue_.counts);  // The next QueueContext reads them from there.
+  return {.lanes = lanes_.fall_asleep(std::move(ask_for_turn)),
+          .settings = SharedValue(with_revision(queue_.settings(), 0)),
+          .figure_marks = figures_.marks,
+          .last_use = auto_deletion_.last_use(),
+          .revision = queue_.settings().revision,
+          .waits_for_definition = answers_.waits_for_definition()};
+}
+
+void AwakeQueue::schedule_in(uint64_t ms) {
+  if (!turn_timer_.scheduled()) queue_.schedule_at(turn_timer_, queue_.now_ms() + ms);
+}
+
+void AwakeQueue::let_go() {
+  // The last holder of a deleted queue may send a request and let go before the turn ends.
+  if (queue_.gone() && queue_.scheduled()) refuse_commands();
+  jobs_.close();  // Jobs refer to parts that are destroyed before jobs_.
+}
+
+void AwakeQueue::recover(std::vector<std::pair<Origin, QueueId>>& origins) {
+  recover_queue(parts(), origins);
+}
+
+void AwakeQueue::start() {
+  auto_deletion_.note_use();
+  auto_deletion_.watch();
+  queue_.schedule();
+}
+
+bool AwakeQueue::hand_over_all() {
+  dead_letters_.log_all_deaths();
+  for (Lane* lane : lanes_.all()) lane->log->hand_over_all();
+  return !retries_.has_undecided();
+}
+
+void AwakeQueue::close() {
+  queue_.mark_gone();
+  jobs_.close();
+  close_parts();
+  lanes_.release();
+}
+
+void AwakeQueue::consume(ConsumeRequest request, uint64_t token) {
+  const Requester from = request.from;
+  answers_.reply_at_turn_end(from, token, {.error = deliveries_.add_consumer(std::move(request))});
+}
+
+void AwakeQueue::cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries) {
+  if (last_deliveries) {
+    late_commands_.push_back({LateCommand::Kind::cancel, from, token, consumer});
+    return queue_.schedule();
+  }
+  deliveries_.remove_consumer(consumer);
+  answers_.reply_at_turn_end(from, token, {});
+}
+
+void AwakeQueue::get(bool no_ack, Requester from, uint64_t token, bool peek) {
+  auto_deletion_.note_use();
+  gets_.add({from, token, no_ack, peek});
+  queue_.schedule();
+}
+
+void AwakeQueue::stat(bool is_use, Requester from, uint64_t token) {
+  if (is_use) auto_deletion_.note_use();
+  late_commands_.push_back({LateCommand::Kind::stat, from, token});
+  queue_.schedule();
+}
+
+void AwakeQueue::purge(Requester from, uint64_t token) {
+  const uint64_t purged = message_count();
+  lanes_.purge();
+  waiting_.purge();
+  expiry_.purge();
+  retries_.purge();
+  if (flow_) flow_->purge();
+  answers_.reply_when_durable({from, token, purged});
+  queue_.schedule();
+}
+
+void AwakeQueue::sync(Requester from, uint64_t token) {
+  retries_.reply_when_durable({from, token});
+  queue_.schedule();
+}
+
+void AwakeQueue::remove(bool if_unused, bool if_empty, Requester from, uint64_t token) {
+  late_commands_.push_back({LateCommand::Kind::remove, from, token, {}, if_unused, if_empty});
+  queue_.schedule();
+}
+
+void AwakeQueue::apply(QueueSettings settings) {
+  // The difference tells which is newer even after the revisions have wrapped.
+  if (queue_.gone() || static_cast<int32_t>(settings.revision - queue_.settings().revision) < 0)
+    return;
+  const bool needs_turn = settings_at_rest(settings) != settings_at_rest(queue_.settings());
+  const bool counted_before = queue_.counts_deliveries();
+  const uint64_t ttl_before_ms = queue_.ttl_ms();
+  const bool refused_before = refuses_when_full(queue_.settings());
+  const bool grouped_before = queue_.has_groups();
+  queue_.set_settings(std::move(settings));
+  make_flow();
+  if (flow_) {
+    queue_.refresh_time();
+    flow_->configure();
+  }
+  if (queue_.has_groups() && !grouped_before) dead_letters_.log_all_deaths();
+  if (queue_.counts_deliveries() && !counted_before) settlement_.begin_counting();
+  if (!needs_turn) return;
+  if (refuses_when_full(queue_.settings()) && !refused_before) waiting_.note_all_admitted();
+  if (queue_.ttl_ms() != ttl_before_ms) {
+    expiry_.watch_again();
+    retime_waiting(parts());
+  }
+  auto_deletion_.watch();
+  queue_.schedule();
+}
+
+void AwakeQueue::make_flow() {
+  if (!queue_.settings().flow) return flow_.reset();
+  if (!flow_) flow_ = std::make_unique<Flow>(queue_, lanes_, work_, consumers_);
+}
+
+QueueLook AwakeQueue::look() {
+  QueueLook look{.consumers = consumers_.infos()};
+  if (flow_) {
+    queue_.refresh_time();
+    look.flow = flow_->look();
+  }
+  Lane* lane = lanes_.highest_ready();
+  Head head;
+  if (!lane || lanes_.head_of(*lane, head) != Fetch::ok) return look;
+  if (const auto view = PropertiesView::parse(head.fetched.record.header))
+    look.head_timestamp_s = view->timestamp;
+  return look;
+}
+
+void AwakeQueue::list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) {
+  if (queue_.gone()) return done(gone_answer<WaitingPage>(queue_));
+  jobs_.start(std::make_shared<WaitingListing>(parts(), query, std::move(done)));
+}
+
+void AwakeQueue::act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done) {
+  if (queue_.gone()) return done(gone_answer<WaitingOutcome>(queue_));
+  jobs_.start(std::make_shared<WaitingAction>(parts(), std::move(order), std::move(done)));
+}
+
+void AwakeQueue::park_given(std::span<const GivenMessage> messages,
+                            std::function<void(WaitingOutcome)> done) {
+  if (queue_.gone()) return done(gone_answer<WaitingOutcome>(queue_));
+  park_given_messages(parts(), messages, std::move(done));
+}
+
+void AwakeQueue::count_causes(std::function<void(CauseCensus)> done) {
+  if (queue_.gone()) return done(gone_answer<CauseCensus>(queue_));
+  start_cause_count(parts(), std::move(done));
+}
+
+void AwakeQueue::search(SearchQuery query, std::function<void(SearchResult)> done) {
+  if (queue_.gone()) return done(gone_answer<SearchResult>(queue_));
+  start_search(parts(), std::move(query), std::move(done));
+}
+
+void AwakeQueue::list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) {
+  if (queue_.gone()) return done(gone_answer<GroupAnswer>(queue_));
+  start_group_listing(parts(), std::move(query), std::move(done));
+}
+
+void AwakeQueue::purge_group(std::string key, std::function<void(GroupAnswer)> done) {
+  if (queue_.gone()) return done(gone_answer<GroupAnswer>(queue_));
+  queue_.refresh_time();
+  start_group_purge(parts(), std::move(key), std::move(done));
+}
+
+void AwakeQueue::close_breakers() {
+  if (flow_) flow_->close_breakers();
+  queue_.schedule();
+}
+
+void AwakeQueue::redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
+                         RedriveEvents events) {
+  if (queue_.gone()) return events.ended(RedriveEnd::stopped, queue_.gone_error().text);
+  queue_.refresh_time();
+  jobs_.start(std::make_shared<Redriving>(parts(), std::move(order), std::move(progress),
+                                          std::move(events)));
+}
+
+void AwakeQueue::go_redrive(uint64_t id) {
+  if (Redriving* redriving = find_redrive(jobs_, id)) redriving->go();
+}
+
+void AwakeQueue::cancel_redrive(uint64_t id) {
+  if (Redriving* redriving = find_redrive(jobs_, id)) redriving->cancel();
+}
+
+bool AwakeQueue::finish_move(const Origin& origin, std::vector<QueueId> holders) {
+  return finish_interrupted_move(parts(), origin, std::move(holders));
+}
+
+void AwakeQueue::dead_letter_done(uint64_t token, DeadLetterResult result) {
+  // To wait for the full targets would keep the move open in the others, which holds them up.
+  if (result == DeadLetterResult::stored_in_part) {
+    dead_letters_.note_dropped_copy(result);
+    result = DeadLetterResult::stored;
+  }
+  if (RunningJobs::owns_token(token)) return jobs_.move_done(token, result);
+  dead_letters_.move_done(token, result);
+}
+
+}  // namespace tarry
