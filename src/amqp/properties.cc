@@ -30,7 +30,7 @@ class Reader {
         p_(start_ + kContentHeaderFixedBytes),
         end_(start_ + payload.size()) {}
 
-  void short_text(std::optional<std::string_view>& out) {
+  [[gnu::always_inline]] void short_text(std::optional<std::string_view>& out) {
     if (p_ == end_) return fail("truncated property", p_);
     const size_t size = std::to_integer<uint8_t>(*p_);
     if (static_cast<size_t>(end_ - p_) <= size)
@@ -110,13 +110,23 @@ constexpr size_t octets_end(uint16_t flags) {
          ((flags & property_flag::priority) != 0);
 }
 
-/// Back to a new one, if it is new or as a parse left it. What parse has filled is what the flags
-/// of that time name, and mostly that is little: clearing all of a view costs more than parsing an
-/// ordinary header.
+/// Makes a view like a new one. Assigning a new one would cost as much as parsing a header does.
 void reset(PropertiesView& out) {
   if ((out.flags & ~kOctets) != 0) {
-    out = PropertiesView{};
-    return;
+    out.headers = {};
+    out.expiration.reset();
+    out.user_id.reset();
+    out.reply_to.reset();
+    out.content_type.reset();
+    out.content_encoding.reset();
+    out.correlation_id.reset();
+    out.message_id.reset();
+    out.type.reset();
+    out.app_id.reset();
+    out.cluster_id.reset();
+    out.timestamp.reset();
+    out.has_cc = out.has_bcc = out.has_delivery_count = out.has_death = out.has_delay =
+        out.has_deduplication = false;
   }
   out.body_size = 0;
   out.flags = 0;

@@ -9,33 +9,15 @@ namespace tarry {
 
 namespace table_walk {
 
-Fault check_value(const std::byte*& p, const std::byte* end, int depth) {
-  if (p == end) return {"missing value", p};
-  const std::byte* letter = p++;
-  const int8_t size = kValueSizes[std::to_integer<uint8_t>(*letter)];
-  if (size >= 0) {
-    if (end - p < size) return {"truncated value", letter};
-    p += size;
-    return {};
-  }
-  if (size == kUnknown) return {"unknown field type", letter};
-  const std::byte* inner_end = nullptr;
-  if (Fault fault = check_size(p, end, inner_end)) return fault;
-  if (size == kSized) {
-    p = inner_end;
-    return {};
-  }
+Fault check_nested(const std::byte* letter, const std::byte* p, const std::byte* end, int depth) {
   if (depth >= kTableDepthMax) {
     count_limit_hit(Limit::table_depth);
     return {"more than 64 levels of nesting", letter};
   }
-  if (size == kTable) {
-    const Fault fault = check_entries(p, inner_end, depth + 1, [](std::string_view) {});
-    p = inner_end;
-    return fault;
-  }
-  while (p != inner_end) {
-    if (Fault fault = check_value(p, inner_end, depth + 1)) return fault;
+  if (kValueSizes[std::to_integer<uint8_t>(*letter)] == kTable)
+    return check_entries(p, end, depth + 1, [](std::string_view) {});
+  while (p != end) {
+    if (Fault fault = check_value(p, end, depth + 1)) return fault;
   }
   return {};
 }

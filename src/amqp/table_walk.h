@@ -3,6 +3,7 @@
 #include <array>
 #include <cstdint>
 #include <string>
+#include <utility>
 
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/bytes.h"
@@ -60,10 +61,6 @@ inline std::string describe(const Fault& fault, const std::byte* start) {
   return std::string(fault.what) + " at byte " + std::to_string(fault.at - start);
 }
 
-/// Checks one value whose letter is at `p`, and moves `p` behind it. `depth`: of what holds it; a
-/// table alone is 1.
-Fault check_value(const std::byte*& p, const std::byte* end, int depth);
-
 /// Checks the size at `p` against `end` and moves `p` behind the size; `inner_end` is where the
 /// content ends.
 inline Fault check_size(const std::byte*& p, const std::byte* end, const std::byte*& inner_end) {
@@ -74,6 +71,28 @@ inline Fault check_size(const std::byte*& p, const std::byte* end, const std::by
   p += 4;
   inner_end = p + size;
   return {};
+}
+
+/// Checks the content p..end of the table or array that begins with `letter`.
+Fault check_nested(const std::byte* letter, const std::byte* p, const std::byte* end, int depth);
+
+/// Checks one value whose letter is at `p`, and moves `p` behind it. `depth`: of what holds it; a
+/// table alone is 1.
+[[gnu::always_inline]] inline Fault check_value(const std::byte*& p, const std::byte* end,
+                                                int depth) {
+  if (p == end) return {"missing value", p};
+  const std::byte* letter = p++;
+  const int8_t size = kValueSizes[std::to_integer<uint8_t>(*letter)];
+  if (size >= 0) {
+    if (end - p < size) return {"truncated value", letter};
+    p += size;
+    return {};
+  }
+  if (size == kUnknown) return {"unknown field type", letter};
+  const std::byte* inner_end = nullptr;
+  if (Fault fault = check_size(p, end, inner_end)) return fault;
+  const std::byte* inner = std::exchange(p, inner_end);
+  return size == kSized ? Fault{} : check_nested(letter, inner, inner_end, depth);
 }
 
 /// Checks a short string at `p` and moves `p` behind it.
