@@ -37,6 +37,9 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
     queue_shards.push_back(std::make_unique<QueueShard>(*shard, store));
     desks.push_back(std::make_unique<ShardDesk>(*this, *queue_shards.back()));
   }
+  std::vector<QueueShard*> homes;
+  for (const auto& home : queue_shards) homes.push_back(home.get());
+  for (QueueShard* home : homes) home->set_shards(homes);
   // A new leader may be the only node that has the definitions that it finds. Answers about them
   // wait as if they were written now.
   if (is_replicated(store))

@@ -29,12 +29,13 @@ Connection::Peer peer_of(const boost::asio::ip::tcp::socket& socket) {
 }
 
 LinkShard::LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& list,
-                     const SessionSettings& settings, std::atomic<size_t>& open_links)
+                     const SessionSettings& settings, LinkShards& shared)
     : home_(home),
       access_(access),
       list_(list),
       settings_(settings),
-      open_links_(open_links),
+      shared_(shared),
+      poller_(home.shard()),
       buffer_(kReceiveBytes + kCopiedBytes) {}
 
 LinkShard::~LinkShard() { abort_all(); }
@@ -46,7 +47,7 @@ void LinkShard::adopt(int fd, const ListenerKind& kind, std::optional<Connection
   // Gone already: nothing was promised to it.
   if (::getsockname(fd, reinterpret_cast<sockaddr*>(&address), &length) != 0) {
     ::close(fd);
-    open_links_.fetch_sub(1, std::memory_order_relaxed);
+    shared_.open_links.fetch_sub(1, std::memory_order_relaxed);
     return;
   }
   tcp::socket socket(home_.shard().io());
@@ -55,7 +56,7 @@ void LinkShard::adopt(int fd, const ListenerKind& kind, std::optional<Connection
   if (ec) {
     log_for("net")->warn("dropped a new connection: {}", ec.message());
     ::close(fd);
-    open_links_.fetch_sub(1, std::memory_order_relaxed);
+    shared_.open_links.fetch_sub(1, std::memory_order_relaxed);
     return;
   }
   Connection::Peer peer = passed ? *passed : peer_of(socket);
@@ -68,7 +69,7 @@ void LinkShard::adopt(int fd, const ListenerKind& kind, std::optional<Connection
 
 void LinkShard::begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,
                       std::unique_ptr<TlsStream> tls) {
-  auto link = std::make_shared<TcpLink>(*this, std::move(socket), std::move(tls));
+  auto link = std::make_shared<TcpLink>(*this, Descriptor(socket.release()), std::move(tls));
   links_.emplace(link.get(), link);
   link->start(std::move(peer));
 }
@@ -110,14 +111,24 @@ void LinkShard::abort_clients_of(const std::string& node) {
   }
 }
 
+std::shared_ptr<TcpLink> LinkShard::see_off(TcpLink& link) {
+  ++shared_.departures;
+  return std::move(links_.extract(&link).mapped());
+}
+
+void LinkShard::welcome(std::shared_ptr<TcpLink> link) {
+  links_[link.get()] = link;
+  ++shared_.arrivals;
+}
+
 void LinkShard::remove(TcpLink& link) {
-  if (links_.erase(&link) > 0) open_links_.fetch_sub(1, std::memory_order_relaxed);
+  if (links_.erase(&link) > 0) shared_.open_links.fetch_sub(1, std::memory_order_relaxed);
 }
 
 /// Its socket is closed, or has become a link's.
 void LinkShard::remove(Greeting& greeting) {
   if (greetings_.erase(&greeting) > 0 && !greeting.handed_over())
-    open_links_.fetch_sub(1, std::memory_order_relaxed);
+    shared_.open_links.fetch_sub(1, std::memory_order_relaxed);
 }
 
 }  // namespace tarry

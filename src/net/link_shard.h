@@ -8,6 +8,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "net/link_poller.h"
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/tls.h"
 #include "tarrymq/io/tls_stream.h"
@@ -30,8 +31,18 @@ struct ListenerKind {
 /// Who is at the other end of a socket, as the kernel sees it.
 Connection::Peer peer_of(const boost::asio::ip::tcp::socket& socket);
 
-/// What the links of one shard share: the receive buffer and the set of them. Own shard, but for
-/// `open_links`.
+class LinkShard;
+
+/// What the links of all shards share. Any shard may use it.
+struct LinkShards {
+  std::atomic<size_t> open_links{0};
+  std::atomic<uint64_t> departures{0}, arrivals{0};  // of links that move
+  std::vector<std::unique_ptr<LinkShard>> all;       // in the order of the shards' ids
+
+  LinkShard& of(const Shard& shard) const { return *all[shard.id().value]; }
+};
+
+/// What the links of one shard share: the receive buffer and the set of them. Own shard.
 class LinkShard {
  public:
   /// Most that one recv takes of one connection in a turn.
@@ -51,7 +62,7 @@ class LinkShard {
   static constexpr size_t kCopiedBytes = 64 << 10;
 
   LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& list,
-            const SessionSettings& settings, std::atomic<size_t>& open_links);
+            const SessionSettings& settings, LinkShards& shared);
   ~LinkShard();
 
   /// Takes a connected socket over, which counts among `open_links` already. On the shard.
@@ -75,6 +86,12 @@ class LinkShard {
   const SessionSettings& settings() const { return settings_; }
   std::byte* buffer() { return buffer_.data(); }
 
+  LinkPoller& poller() { return poller_; }
+  LinkShards& shared() { return shared_; }
+
+  /// A link that moves is on no shard between these two calls.
+  std::shared_ptr<TcpLink> see_off(TcpLink& link);
+  void welcome(std::shared_ptr<TcpLink> link);
   void remove(TcpLink& link);
   void remove(Greeting& greeting);
 
@@ -85,7 +102,8 @@ class LinkShard {
   AccessPort& access_;
   ConnectionList& list_;
   const SessionSettings& settings_;
-  std::atomic<size_t>& open_links_;
+  LinkShards& shared_;
+  LinkPoller poller_;
   std::vector<std::byte> buffer_;
   std::unordered_map<TcpLink*, std::shared_ptr<TcpLink>> links_;
   std::unordered_map<Greeting*, std::shared_ptr<Greeting>> greetings_;

@@ -16,6 +16,7 @@
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/session/shard_loads.h"
 
 namespace tarry {
 namespace {
@@ -40,8 +41,8 @@ Connection::Peer peer_of_passed(const PassedClient& client) {
 struct AmqpListener::Impl {
   SessionSettings settings;
   StoppedPublishers stopped;
-  std::atomic<size_t> open_links{0};
-  std::vector<std::unique_ptr<LinkShard>> shards;
+  std::optional<ShardLoads> loads;
+  LinkShards links;
   std::vector<std::shared_ptr<Acceptor>> acceptors;
   std::vector<std::unique_ptr<ListenerKind>> kinds;
   std::vector<uint16_t> ports;
@@ -60,7 +61,7 @@ struct AmqpListener::Impl {
   Timer room_made{[this] { admit_passed(); }};
   bool accepting = true;
 
-  Shard& first() { return shards.front()->shard(); }
+  Shard& first() { return links.all.front()->shard(); }
 
   /// AMQP has no word for it before its header: the socket is closed.
   void refuse(int fd) {
@@ -72,12 +73,31 @@ struct AmqpListener::Impl {
     said_full = now;
     log_for("net")->warn(
         "closed a new connection: {} connections are already open and connections_max is {}",
-        open_links.load(), connections_max.load());
+        links.open_links.load(), connections_max.load());
   }
 
   bool full() const {
-    return open_links.load(std::memory_order_relaxed) >=
+    return links.open_links.load(std::memory_order_relaxed) >=
            connections_max.load(std::memory_order_relaxed);
+  }
+
+  /// Runs `step` on every shard, and then `done` on the accepting one. It does so again if a link
+  /// may have slipped through by moving.
+  void on_each_shard(const std::function<void(LinkShard&)>& step,
+                     const std::function<void()>& done) {
+    // This is behind the sockets that the accepting shard has handed out.
+    first().post([this, step, done] {
+      const auto end = [this, step, done, arrived = links.arrivals.load()] {
+        links.departures == arrived ? done() : on_each_shard(step, done);
+      };
+      const auto left = std::make_shared<std::atomic<size_t>>(links.all.size());
+      for (auto& one : links.all) {
+        one->shard().post([this, &one, step, left, end] {
+          step(*one);
+          if (left->fetch_sub(1) == 1) first().post(end);
+        });
+      }
+    });
   }
 
   void admit_passed() {
@@ -93,9 +113,9 @@ struct AmqpListener::Impl {
     if (full()) return refuse(fd);
     // Here and not where it arrives, or a burst would be let in while its first sockets are on
     // their way.
-    const size_t count = open_links.fetch_add(1, std::memory_order_relaxed) + 1;
+    const size_t count = links.open_links.fetch_add(1, std::memory_order_relaxed) + 1;
     limit_socket_buffers(fd, connection_memory.limit, count);
-    LinkShard* to = shards[next_shard++ % shards.size()].get();
+    LinkShard* to = links.all[next_shard++ % links.all.size()].get();
     if (&to->shard() == Shard::current()) return to->adopt(fd, *kind, std::move(peer));
     to->shard().post([to, kind, socket = Descriptor(fd), peer = std::move(peer)]() mutable {
       to->adopt(socket.release(), *kind, std::move(peer));
@@ -113,9 +133,10 @@ Result<std::unique_ptr<AmqpListener>, std::string> AmqpListener::open(
   auto impl = std::make_unique<Impl>();
   impl->settings = settings;
   impl->settings.stopped_publishers = &impl->stopped;
+  if (homes.size() > 1) impl->settings.shard_loads = &impl->loads.emplace(homes);
   for (ConnectionHome* home : homes) {
-    impl->shards.push_back(
-        std::make_unique<LinkShard>(*home, access, list, impl->settings, impl->open_links));
+    impl->links.all.push_back(
+        std::make_unique<LinkShard>(*home, access, list, impl->settings, impl->links));
   }
   Shard& first = impl->first();
   const Acceptor::Places places{
@@ -170,8 +191,7 @@ void AmqpListener::adopt(PassedClient client) {
 }
 
 void AmqpListener::abort_clients_of(const std::string& node) {
-  for (auto& links : impl_->shards)
-    links->shard().post([links = links.get(), node] { links->abort_clients_of(node); });
+  impl_->on_each_shard([node](LinkShard& links) { links.abort_clients_of(node); }, [] {});
 }
 
 void AmqpListener::stop() {
@@ -184,22 +204,13 @@ void AmqpListener::stop() {
 }
 
 void AmqpListener::abort_all(std::function<void()> done) {
-  // Behind whatever sockets are still on their way: the accepting shard posts to each of them.
-  impl_->first().post([impl = impl_.get(), done = std::move(done)] {
-    auto left = std::make_shared<std::atomic<size_t>>(impl->shards.size());
-    for (auto& links : impl->shards) {
-      links->shard().post([impl, links = links.get(), left, done] {
-        links->abort_all();
-        if (left->fetch_sub(1) == 1) impl->first().post([done] { done(); });
-      });
-    }
-  });
+  impl_->on_each_shard([](LinkShard& links) { links.abort_all(); }, done);
 }
 
 void AmqpListener::set_connections_max(size_t count) { impl_->connections_max = count; }
 
 size_t AmqpListener::open_links() const {
-  return impl_->open_links.load(std::memory_order_relaxed);
+  return impl_->links.open_links.load(std::memory_order_relaxed);
 }
 
 }  // namespace tarry

@@ -1,16 +1,15 @@
 #include "net/tcp_link.h"
 
 #include <netinet/tcp.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 
 #include "net/socket_state.h"
 #include "tarrymq/runtime/invariant.h"
-#include "tarrymq/runtime/shard_handler.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
-
-using boost::asio::ip::tcp;
 
 // How long a peer may take to read our last bytes, and to close its side afterwards.
 constexpr int64_t kFlushMs = 5'000;
@@ -23,8 +22,8 @@ bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || 
 
 }  // namespace
 
-TcpLink::TcpLink(LinkShard& links, tcp::socket socket, std::unique_ptr<TlsStream> tls)
-    : links_(links),
+TcpLink::TcpLink(LinkShard& links, Descriptor socket, std::unique_ptr<TlsStream> tls)
+    : links_(&links),
       socket_(std::move(socket)),
       tls_(std::move(tls)),
       close_timer_([this] { finish(); }) {}
@@ -32,42 +31,40 @@ TcpLink::TcpLink(LinkShard& links, tcp::socket socket, std::unique_ptr<TlsStream
 TcpLink::~TcpLink() = default;
 
 void TcpLink::start(Connection::Peer peer) {
-  boost::system::error_code ignored;  // options are wishes
-  socket_.set_option(tcp::no_delay(true), ignored);
-  socket_.set_option(boost::asio::socket_base::keep_alive(true), ignored);
+  const int on = 1;  // The link also works without these options.
+  (void)::setsockopt(socket_.get(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+  (void)::setsockopt(socket_.get(), SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
   via_node_ = peer.via_node;
-  connection_ = Connection::create(links_.home(), links_.access(), links_.settings(),
-                                   std::move(peer), *this, &links_.list());
-  if (!tls_) return wait_readable();
-  more_there_ = true;  // came with the end of the handshake, perhaps
+  connection_ = Connection::create(links_->home(), links_->access(), links_->settings(),
+                                   std::move(peer), *this, &links_->list());
+  more_there_ = tls_ != nullptr;  // came with the end of the handshake, perhaps
   read_on();
 }
 
-void TcpLink::wait_readable() {
-  if (waiting_readable_ || state_ == State::closed) return;
-  waiting_readable_ = true;
-  socket_.async_wait(
-      tcp::socket::wait_read,
-      shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
-        self->waiting_readable_ = false;
-        if (!ec) self->on_readable();
-      }));
+void TcpLink::watch(uint32_t events) {
+  if (state_ == State::closed) events = 0;
+  if (links_->poller().change(*this, socket_.get(), watched_, events)) {
+    watched_ = events;
+  } else if (!failed_) {
+    log_for("net")->warn("dropped a connection, because the kernel cannot watch its socket");
+    abort();
+  }
 }
 
-void TcpLink::wait_writable() {
-  if (waiting_writable_ || state_ == State::closed) return;
-  waiting_writable_ = true;
-  socket_.async_wait(
-      tcp::socket::wait_write,
-      shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
-        self->waiting_writable_ = false;
-        if (!ec && self->state_ != State::closed) self->request_flush();
-      }));
+void TcpLink::on_ready(uint32_t events) {
+  const auto self = shared_from_this();
+  if ((events & ~EPOLLIN) != 0 && (watched_ & EPOLLOUT) != 0) {
+    watch(watched_ & ~EPOLLOUT);
+    request_flush();
+  }
+  if (events != EPOLLOUT) on_readable();
 }
 
 void TcpLink::on_readable() {
   if (state_ == State::draining) return drain();
-  if (state_ != State::open || !reading_) return;
+  if (state_ != State::open || !reading_) return watch(watched_ & ~EPOLLIN);
+  const uint64_t turn = links_->shard().turn_number();
+  if (std::exchange(read_in_turn_, turn) == turn) return;
   more_there_ = receive();
   read_wanted_ = true;
   request_flush();
@@ -78,11 +75,11 @@ void TcpLink::on_readable() {
 void TcpLink::read_on() {
   read_wanted_ = false;
   if (state_ != State::open || !reading_) return;
-  if (!more_there_) return wait_readable();
-  if (waiting_readable_) return;
-  waiting_readable_ = true;  // without asking the kernel first
-  links_.shard().post([self = shared_from_this()] {
-    self->waiting_readable_ = false;
+  watch(watched_ | EPOLLIN);
+  // The kernel does not know of the bytes that TLS has read ahead.
+  if (!more_there_ || std::exchange(read_posted_, true)) return;
+  links_->shard().post([self = shared_from_this()] {
+    self->read_posted_ = false;
     self->on_readable();
   });
 }
@@ -103,11 +100,11 @@ bool TcpLink::receive() {
     pending_.resize(kept + wanted);
     at = pending_.data();
   } else {
-    at = links_.buffer();
+    at = links_->buffer();
     if (kept > 0) std::memcpy(at, pending_.data(), kept);
   }
   ssize_t n = tls_ ? tls_->read({at + kept, wanted})
-                   : ::recv(socket_.native_handle(), at + kept, wanted, MSG_DONTWAIT);
+                   : ::recv(socket_.get(), at + kept, wanted, MSG_DONTWAIT);
   if (n <= 0) {
     const int error = errno;
     pending_.resize(kept);
@@ -115,7 +112,7 @@ bool TcpLink::receive() {
     finish();
     return false;
   }
-  links_.shard().refresh_now();
+  links_->shard().refresh_now();
   if (in_place) {
     pending_.resize(kept + static_cast<size_t>(n));
     offer_pending();
@@ -152,7 +149,7 @@ void TcpLink::trim_pending() {
 }
 
 void TcpLink::request_flush() {
-  if (state_ != State::closed) links_.shard().at_turn_end(TurnStage::connections, *this);
+  if (state_ != State::closed) links_->shard().at_turn_end(TurnStage::connections, *this);
 }
 
 void TcpLink::set_reading(bool on) {
@@ -174,7 +171,7 @@ void TcpLink::close_after_flush() {
   if (state_ != State::open) return;
   state_ = State::flushing;
   reading_ = false;
-  links_.shard().timers().schedule(close_timer_, links_.shard().steady_now().plus_ms(kFlushMs));
+  links_->shard().timers().schedule(close_timer_, links_->shard().steady_now().plus_ms(kFlushMs));
   request_flush();
 }
 
@@ -196,9 +193,25 @@ void TcpLink::send_and_abort() {
   abort();
 }
 
-bool TcpLink::closed_by_peer() { return socket_closed_by_peer(socket_.native_handle()); }
+bool TcpLink::closed_by_peer() { return socket_closed_by_peer(socket_.get()); }
 
-int64_t TcpLink::unanswered_ms() { return socket_unanswered_ms(socket_.native_handle()); }
+int64_t TcpLink::unanswered_ms() { return socket_unanswered_ms(socket_.get()); }
+
+bool TcpLink::leave_shard() {
+  if (state_ != State::open || failed_ || read_posted_ || close_timer_.scheduled()) return false;
+  watch(0);
+  leave_turn();
+  travelling_ = links_->see_off(*this);
+  return true;
+}
+
+/// It sends what is left, and watches the socket again when the connection resumes reading.
+void TcpLink::join_shard(Shard& shard) {
+  links_ = &links_->shared().of(shard);
+  links_->welcome(std::move(travelling_));
+  read_in_turn_ = 0;
+  request_flush();
+}
 
 void TcpLink::on_turn_end() {
   auto self = shared_from_this();
@@ -211,26 +224,26 @@ void TcpLink::on_turn_end() {
 
 ssize_t TcpLink::write(ByteSpan bytes) {
   if (tls_) return tls_->write(bytes);
-  return ::send(socket_.native_handle(), bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
+  return ::send(socket_.get(), bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
 }
 
 void TcpLink::send() {
   ByteSpan bytes = outbound_.unsent();
-  if (!bytes.empty() && !waiting_writable_) {
+  if (!bytes.empty() && (watched_ & EPOLLOUT) == 0) {
     ssize_t n = write(bytes);
     if (n < 0 && !would_block(errno)) {
       if (state_ != State::open || reading_ || pending_.empty()) return finish();
       // The peer's last input is waiting for its turn, and it may hold acknowledgements.
       if (!close_timer_.scheduled())
-        links_.shard().timers().schedule(close_timer_,
-                                         links_.shard().steady_now().plus_ms(kLastInputMs));
+        links_->shard().timers().schedule(close_timer_,
+                                          links_->shard().steady_now().plus_ms(kLastInputMs));
       return;
     }
     if (n > 0) {
       outbound_.consume(static_cast<size_t>(n));
       connection_->on_sent();
     }
-    if (n < 0 || static_cast<size_t>(n) < bytes.size()) return wait_writable();
+    if (n < 0 || static_cast<size_t>(n) < bytes.size()) return watch(watched_ | EPOLLOUT);
   }
   if (state_ == State::flushing && outbound_.unsent_bytes() == 0) begin_drain();
 }
@@ -240,25 +253,23 @@ void TcpLink::begin_drain() {
   pending_ = {};
   if (!peer_closes_first_) {
     if (tls_) tls_->end_writing();
-    boost::system::error_code ignored;  // the peer may be gone already
-    socket_.shutdown(tcp::socket::shutdown_send, ignored);
+    (void)::shutdown(socket_.get(), SHUT_WR);  // The peer may be gone already.
   }
-  links_.shard().timers().schedule(close_timer_, links_.shard().steady_now().plus_ms(kDrainMs));
+  links_->shard().timers().schedule(close_timer_, links_->shard().steady_now().plus_ms(kDrainMs));
   end_connection();
   drain();
 }
 
 void TcpLink::drain() {
-  ssize_t n =
-      ::recv(socket_.native_handle(), links_.buffer(), LinkShard::kReceiveBytes, MSG_DONTWAIT);
+  ssize_t n = ::recv(socket_.get(), links_->buffer(), LinkShard::kReceiveBytes, MSG_DONTWAIT);
   if (n == 0 || (n < 0 && !would_block(errno))) return finish();
-  wait_readable();
+  watch(watched_ | EPOLLIN);
 }
 
 void TcpLink::end_connection() {
   if (!connection_) return;
   // The peer may have left after the clock was read, and retry delays and x-expires start here.
-  links_.shard().refresh_now();
+  links_->shard().refresh_now();
   // Moved out first: what the connection does on its way out finds no way back in.
   auto connection = std::move(connection_);
   connection->on_closed();
@@ -267,7 +278,7 @@ void TcpLink::end_connection() {
 void TcpLink::finish() {
   if (!connection_) {
     // Only the socket is left. A crowd of those is closed in slices too.
-    Shard& shard = links_.shard();
+    Shard& shard = links_->shard();
     const auto close = [&shard, weak = weak_from_this()] {
       shard.spend(kSocketCloseSteps);
       if (const auto self = weak.lock()) self->finish_now();
@@ -277,7 +288,7 @@ void TcpLink::finish() {
     return shard.post_slice(close);
   }
   // The connection begins to give its deliveries back here, and their retry delays start with that.
-  links_.shard().refresh_now();
+  links_->shard().refresh_now();
   if (connection_->ready_to_end()) return finish_now();
   failed_ = true;  // The connection calls abort() when it is ready.
   reading_ = false;
@@ -288,10 +299,10 @@ void TcpLink::finish_now() {
   auto self = shared_from_this();
   state_ = State::closed;
   close_timer_.cancel();
-  boost::system::error_code ignored;  // nothing to be done about a failed close
-  socket_.close(ignored);
+  watch(0);
+  socket_ = {};
   // The place is free before the connection leaves the list, or a waiting client might see neither.
-  links_.remove(*this);
+  links_->remove(*this);
   end_connection();
 }
 

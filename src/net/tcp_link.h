@@ -1,25 +1,24 @@
 #pragma once
 
-#include <boost/asio/ip/tcp.hpp>
 #include <memory>
 #include <vector>
 
 #include "net/link_shard.h"
+#include "tarrymq/runtime/descriptor.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection.h"
 #include "tarrymq/session/outbound_port.h"
 
 namespace tarry {
 
-/// One TCP socket and the connection behind it. Asio only tells when the socket is readable or
-/// writable; one recv a readiness, one send a turn (at its end). Own shard. The LinkShard holds it;
-/// a wait in flight holds it too.
+/// One TCP socket and the connection behind it. It reads once per turn and sends once, at the
+/// turn's end. Only its present shard may use it, whose LinkShard holds it.
 class TcpLink final : public OutboundPort,
                       public TurnHook,
                       public std::enable_shared_from_this<TcpLink> {
  public:
   /// `tls`: on that socket, its handshake done; null: none.
-  TcpLink(LinkShard& links, boost::asio::ip::tcp::socket socket, std::unique_ptr<TlsStream> tls);
+  TcpLink(LinkShard& links, Descriptor socket, std::unique_ptr<TlsStream> tls);
   ~TcpLink() override;
 
   /// After construction by make_shared: makes the connection and begins to read.
@@ -37,7 +36,11 @@ class TcpLink final : public OutboundPort,
   int64_t unanswered_ms() override;
   /// At the end of the turn: whoever calls may be in the middle of the connection's work.
   void abort() override;
+  bool leave_shard() override;
+  void join_shard(Shard& shard) override;
   void on_turn_end() override;
+  /// Takes the socket's epoll events from the LinkPoller.
+  void on_ready(uint32_t events);
   /// Ends it at once: the connection is told, and the link leaves its shard.
   void finish_now();
   /// Ends it as soon as the connection is ready for that.
@@ -53,8 +56,7 @@ class TcpLink final : public OutboundPort,
     closed,
   };
 
-  void wait_readable();
-  void wait_writable();
+  void watch(uint32_t events);
   void on_readable();
   void read_on();
   bool receive();
@@ -67,8 +69,9 @@ class TcpLink final : public OutboundPort,
   void drain();
   void end_connection();
 
-  LinkShard& links_;
-  boost::asio::ip::tcp::socket socket_;
+  LinkShard* links_;
+  std::shared_ptr<TcpLink> travelling_;  // holds it between two shards
+  Descriptor socket_;
   const std::unique_ptr<TlsStream> tls_;  // asked for once a read or write, never once a message
   OutboundBuffer outbound_;
   std::unique_ptr<Connection> connection_;
@@ -77,13 +80,14 @@ class TcpLink final : public OutboundPort,
   MemoryClaim input_charge_{
       connection_memory.input};  // pending_, and what was received in this turn
   Timer close_timer_;
+  uint32_t watched_ = 0;  // EPOLLIN may stay on while nothing is read, until it is reported
+  uint64_t read_in_turn_ = 0;
   State state_ = State::open;
   bool reading_ = true;
   bool offer_wanted_ = false;  // pending_ is worth offering again
   bool read_wanted_ = false;   // at the turn's end
   bool more_there_ = false;    // the last bite was a full one
-  bool waiting_readable_ = false;
-  bool waiting_writable_ = false;
+  bool read_posted_ = false;
   bool failed_ = false;             // finish at the turn's end
   bool peer_closes_first_ = false;  // no half-close from our side
 };

@@ -24,9 +24,9 @@ class ActorHandle final : public QueueHandle {
   const std::shared_ptr<QueueActor>& actor() const { return actor_; }
 
   void publish(const PublishRequest& request) override {
-    QueueShard* here = QueueShard::current();
-    if (here == &home_) [[likely]]
+    if (Shard::current() == &shard()) [[likely]]
       return actor_->publish(request);
+    QueueShard* here = QueueShard::current();
     if (here) return here->impl().batches.publish(home_, actor_, request);
     send(here, [&](RemoteBatch& batch) { batch.publish(actor_, request); });
   }

@@ -101,6 +101,20 @@ bool QueueShard::publisher_must_wait(PublishShare& share, uint64_t bytes) {
 }
 void QueueShard::tell_of_room(ConnectionId id) { impl_->gate.tell_of_room(id); }
 
+void QueueShard::reach(Requester to, std::function<void(DeliverySink*)> visit) {
+  RemoteBatch* batch = impl_->addresses.batch_for(to);
+  if (batch == nullptr) return visit(find_sink(to.connection));
+  batch->call([id = to.connection, visit = std::move(visit)] { visit(current()->find_sink(id)); });
+}
+void QueueShard::hold_answers(ConnectionId id, Task then) {
+  impl_->addresses.hold_answers(id, std::move(then));
+}
+void QueueShard::follow_commands(ConnectionHome& to, Task then) {
+  impl_->addresses.follow_commands(static_cast<QueueShard&>(to), std::move(then));
+}
+void QueueShard::claim_answers(ConnectionId id) { impl_->addresses.claim_answers(id); }
+void QueueShard::forget(ConnectionId id) { impl_->addresses.forget(id); }
+
 uint64_t QueueShard::begin_letter(QueueId source, uint64_t bytes, uint64_t copies) {
   return impl_->background.begin_letter(source, bytes, copies);
 }
@@ -109,6 +123,9 @@ bool QueueShard::letters_held_up() const { return impl_->background.window_full(
 
 StoreShard& QueueShard::store() { return impl_->store_shard; }
 
+void QueueShard::set_shards(std::vector<QueueShard*> all) {
+  impl_->addresses.shards = std::move(all);
+}
 void QueueShard::set_dead_letter_sink(DeadLetterSink& sink) { impl_->dead_letters = &sink; }
 
 std::shared_ptr<QueueHandle> QueueShard::create(QueueId id, QueueIdentity identity,

@@ -1,5 +1,7 @@
 #include "tarrymq/runtime/shard.h"
 
+#include <pthread.h>
+
 #include <algorithm>
 #include <atomic>
 #include <boost/asio/executor_work_guard.hpp>
@@ -80,6 +82,7 @@ struct Shard::Wakeup {
   size_t receipts_due = 0;  // of shards that have mail from a turn with long work
   bool may_borrow = false;  // at the end of this turn
   SteadyTime borrow_again_at{INT64_MIN};
+  std::atomic<clockid_t> cpu_clock{0};  // of the thread in run()
   std::mutex mutex;
   std::vector<Task> inbox;             // guarded by mutex
   std::atomic<bool> signalled{false};  // a handler for it is on its way
@@ -143,8 +146,10 @@ bool Shard::Wakeup::borrow_turn(Outbox& box) {
   return true;
 }
 
-TurnHook::~TurnHook() {
-  if (scheduled_on_) scheduled_on_->drop_hook(*this);
+TurnHook::~TurnHook() { leave_turn(); }
+
+void TurnHook::leave_turn() {
+  if (scheduled_on_) std::exchange(scheduled_on_, nullptr)->drop_hook(*this);
 }
 
 Shard::Shard(ShardId id, const Clock& clock)
@@ -325,16 +330,20 @@ void Shard::refresh_now() {
   time_is_stale_ = false;
 }
 
+int Shard::handlers_left() const {
+  return kHandlersPerTurn + std::min(postponed_, kPostponedPerTurn) - handlers_;
+}
+
 bool Shard::turn(bool may_wait) {
+  handlers_ = postponed_ = 0;
   if (may_wait && !wakeup_->has_work()) wakeup_->wait();
   refresh_now();
-  int handlers = 0;
-  postponed_ = 0;
-  while (handlers < kHandlersPerTurn + std::min(postponed_, kPostponedPerTurn) &&
-         io_->poll_one() > 0)
-    ++handlers;
-  wakeup_->may_borrow = may_wait && handlers < kHandlersPerTurn;
-  bool any = handlers > 0;
+  // If the wait has served sockets, asking the kernel again would seldom find more.
+  if (handlers_ == 0) {
+    while (handlers_left() > 0 && io_->poll_one() > 0) ++handlers_;
+  }
+  wakeup_->may_borrow = may_wait && handlers_ < kHandlersPerTurn;
+  bool any = handlers_ > 0;
   any = take_mail() || any;
   any = run_slices() || any;
   if (auto due = timers_.next_due(); due && *due <= steady_now_) {
@@ -348,11 +357,19 @@ bool Shard::turn(bool may_wait) {
 void Shard::run() {
   TARRY_INVARIANT(current_shard == nullptr);
   current_shard = this;
+  if (clockid_t clock = 0; ::pthread_getcpuclockid(::pthread_self(), &clock) == 0)
+    wakeup_->cpu_clock = clock;
   const std::lock_guard lock(wakeup_->ownership.mutex);
   while (!stopping_) turn(true);
   wakeup_->may_borrow = false;
   flush_outboxes();
   current_shard = nullptr;
+}
+
+int64_t Shard::cpu_ns() const {
+  timespec used{};
+  if (const clockid_t clock = wakeup_->cpu_clock; clock != 0) ::clock_gettime(clock, &used);
+  return used.tv_sec * 1'000'000'000 + used.tv_nsec;
 }
 
 void Shard::stop() {

@@ -31,7 +31,7 @@ bool StoppedPublishers::close_one() {
 void ConnectionImpl::set_stopped(bool stopped) {
   StoppedPublishers* all = settings_.stopped_publishers;
   if (std::exchange(stopped_, stopped) == stopped || !all) return;
-  stopped ? all->add(id_, home_) : all->remove(id_);
+  stopped ? all->add(id_, *home_) : all->remove(id_);
 }
 
 void ConnectionImpl::watch_blocked_peer() {

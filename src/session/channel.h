@@ -93,6 +93,7 @@ class Channel {
  private:
   friend class ConnectionImpl;
   friend class ChannelEnding;
+  friend class Placement;
 
   struct Content {
     enum class State : uint8_t { none, header, body } state = State::none;

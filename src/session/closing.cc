@@ -219,7 +219,9 @@ void ConnectionImpl::on_closed() {
     auto_acks_.pop_front();
   }
   queues_.flush();
-  home_.remove_sink(id_);
+  *self_ = nullptr;
+  home_->remove_sink(id_);
+  home_->forget(id_);
   set_stopped(false);
   if (!announced_) return;
   figures_->state.store(ConnectionState::closed, std::memory_order_relaxed);

@@ -40,7 +40,7 @@ std::unique_ptr<Connection> Connection::create(ConnectionHome& home, AccessPort&
 ConnectionImpl::ConnectionImpl(ConnectionHome& home, AccessPort& access,
                                const SessionSettings& settings, Peer peer, OutboundPort& port,
                                ConnectionList* list)
-    : home_(home),
+    : home_(&home),
       access_(access),
       settings_(settings),
       peer_(std::move(peer)),
@@ -64,7 +64,7 @@ ConnectionImpl::ConnectionImpl(ConnectionHome& home, AccessPort& access,
       timeouts_([this] { check_timeouts(); }) {
   name_ = peer_.host + ":" + std::to_string(peer_.port) + " -> " + peer_.local_host + ":" +
           std::to_string(peer_.local_port);
-  home_.add_sink(id_, *this);
+  home_->add_sink(id_, *this);
   shard().timers().schedule(deadline_,
                             shard().steady_now().plus_ms(settings_.handshake_timeout_ms));
 }
@@ -103,12 +103,12 @@ void ConnectionImpl::on_room() {
 }
 
 void ConnectionImpl::wait_for_room() {
-  if (!std::exchange(held_up_, true)) home_.tell_of_room(id_);
+  if (!std::exchange(held_up_, true)) home_->tell_of_room(id_);
 }
 
 void ConnectionImpl::note_copies(uint64_t bytes) {
   if (copied_bytes_ == 0) {
-    const bool room = resumed_ || !home_.publishes_held_up();
+    const bool room = resumed_ || !home_->publishes_held_up();
     copied_bytes_max_ = room ? PublishShare::kTurnBytes : PublishShare::kLightBytes;
   }
   copied_bytes_ += bytes;
@@ -118,7 +118,7 @@ void ConnectionImpl::note_copies(uint64_t bytes) {
 void ConnectionImpl::wait_if_held_up(uint64_t bytes) {
   resumed_ = published_in_read_ = false;
   publish_width_ = std::exchange(spread_, {}).width();
-  if (home_.publisher_must_wait(share_, bytes + std::exchange(copied_bytes_, 0))) wait_for_room();
+  if (home_->publisher_must_wait(share_, bytes + std::exchange(copied_bytes_, 0))) wait_for_room();
 }
 
 size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
@@ -452,6 +452,7 @@ void ConnectionImpl::on_turn_end() {
     continue_ending();
   if (touched_.empty()) removed_.clear();  // Otherwise this hook runs again.
   queues_.flush();
+  placement_.review();
   const size_t unsent = port_.outbound().unsent_bytes();
   if (figures_) {
     figures_->consumer_count.store(consumer_count(), std::memory_order_relaxed);

@@ -14,6 +14,7 @@
 #include "session/consume/body_sender.h"
 #include "session/consume/consumer.h"
 #include "session/consume/queue_refs.h"
+#include "session/placement.h"
 #include "session/publish/queue_spread.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
@@ -26,8 +27,8 @@
 
 namespace tarry {
 
-/// The connection's state machine. Answers of the vhost and of queues find it by its id at the
-/// ConnectionHome, so that one that comes too late finds nothing.
+/// The connection's state machine. Answers of queues find it by its id at the ConnectionHome, and
+/// other answers by a Pin, so that one that comes too late finds nothing.
 class ConnectionImpl final : public Connection, public DeliverySink, public TurnHook {
  public:
   using Consumer = ChannelConsumer;
@@ -35,7 +36,11 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
                  Peer peer, OutboundPort& port, ConnectionList* list);
   ~ConnectionImpl() override;
 
-  /// Null when it is gone. On the home shard; `id` must be a connection's.
+  /// For a callback that is to run on this shard. The connection does not move while a copy
+  /// exists, and the pointer inside becomes null when it has closed.
+  using Pin = std::shared_ptr<ConnectionImpl*>;
+  Pin pin() const { return self_; }
+  /// Null when it is gone or has moved. On the home shard; `id` must be a connection's.
   static ConnectionImpl* find(ConnectionHome& home, ConnectionId id);
 
   // -- Connection
@@ -47,6 +52,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void on_closed() override;
   void close(uint16_t code, std::string text) override;
   void set_blocked(bool blocked, std::string reason) override;
+  void move_to(ConnectionHome& home) override { placement_.move_to(home); }
 
   // -- DeliverySink
   void on_deliver(ConsumerId consumer, std::span<const Delivery> batch) override;
@@ -67,12 +73,12 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   // -- For channels
 
-  ConnectionHome& home() { return home_; }
-  Shard& shard() { return home_.shard(); }
+  Shard& shard() { return home_->shard(); }
+  Placement& placement() { return placement_; }
   VhostPort& vhost() { return *vhost_; }
   const Login& login() const { return *login_; }
   const SessionSettings& settings() const { return settings_; }
-  Requester requester() { return {&home_, id_}; }
+  Requester requester() { return {home_, id_}; }
   Actor actor() { return {login_.get(), id_, requester()}; }
   QueueRefs& queues() { return queues_; }
   ConnectionList* list() { return list_; }  // may be null
@@ -207,6 +213,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   }
 
  private:
+  friend class Placement;
+
   /// What is unsent behind the last delivery are answers and returned messages: of a peer that does
   /// not read them, no more is asked for. Deliveries do not count: a client may well send something
   /// large while something large is on its way to it, and read only then.
@@ -342,7 +350,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void check_timeouts();
   void check_timeouts_by(SteadyTime at);
 
-  ConnectionHome& home_;
+  ConnectionHome* home_;
   AccessPort& access_;
   const SessionSettings& settings_;
   const Peer peer_;
@@ -350,6 +358,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   ConnectionList* const list_;
   const ConnectionId id_;
   ShardAffine affine_;
+  const Pin self_ = std::make_shared<ConnectionImpl*>(this);
+  Placement placement_{*this};
 
   State state_ = State::header;
   uint32_t frame_max_;  // before tune: 4096
@@ -447,9 +457,9 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
 template <class F>
 auto Channel::while_open(F then) {
-  return [home = &connection_.home(), id = connection_.id(), channel = number,
-          channel_serial = serial, then = std::move(then)](auto&&... result) {
-    ConnectionImpl* connection = ConnectionImpl::find(*home, id);
+  return [pin = connection_.pin(), channel = number, channel_serial = serial,
+          then = std::move(then)](auto&&... result) {
+    ConnectionImpl* connection = *pin;
     if (connection && connection->open_channel(channel, channel_serial))
       then(std::forward<decltype(result)>(result)...);
   };

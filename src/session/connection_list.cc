@@ -16,11 +16,23 @@ namespace {
 constexpr size_t kFewConnections = 128;
 constexpr size_t kChannelsPerLock = 2048;
 
-/// Runs `task` on the shard. For a member of a crowd it waits in the shard's line.
+/// Calls `visit` on the connection's shard, with null if it has closed. Call it on the shard of
+/// `home`, the connection's first one.
 template <class F>
-void post_to_connection(Shard& shard, bool in_crowd, F task) {
-  if (!in_crowd) return shard.post(std::move(task));
-  shard.post([&shard, task = std::move(task)]() mutable { shard.post_slice(std::move(task)); });
+void reach_connection(ConnectionHome& home, ConnectionId id, F visit) {
+  home.reach({&home, id}, [visit = std::move(visit)](DeliverySink* sink) {
+    visit(static_cast<ConnectionImpl*>(sink));
+  });
+}
+
+/// Does the same from any thread.
+template <class F>
+void post_to_connection(ConnectionHome& home, ConnectionId id, F visit) {
+  home.shard().post([&home, id, visit = std::move(visit)] { reach_connection(home, id, visit); });
+}
+
+void read_alarms_of(ConnectionImpl* connection) {
+  if (connection) connection->read_alarms();
 }
 
 }  // namespace
@@ -204,12 +216,14 @@ bool ConnectionList::close(ConnectionId id, const std::shared_ptr<const CloseOrd
     entry.figures->close_order_ = order;
     entry.figures->close_ordered = true;
   }
-  // The connection may be gone when this arrives, so it is looked up there.
-  post_to_connection(entry.home->shard(), in_crowd, [state = state_, home = entry.home, id, order] {
-    ConnectionImpl* connection = ConnectionImpl::find(*home, id);
+  const auto carry_out = [state = state_, order](ConnectionImpl* connection) {
     if (!connection) return state->end_close();
     connection->close(order->code, order->text);
     connection->after_jobs([state] { state->end_close(); });
+  };
+  post_to_connection(*entry.home, id, [carry_out, in_crowd](ConnectionImpl* connection) {
+    if (!connection || !in_crowd) return carry_out(connection);
+    connection->shard().post_slice([carry_out, pin = connection->pin()] { carry_out(*pin); });
   });
   return true;
 }
@@ -219,9 +233,8 @@ void ConnectionList::consumed_queues(
     std::function<void(std::vector<std::shared_ptr<QueueHandle>>)> done) const {
   ConnectionHome* home = home_of(id);
   if (home == nullptr) return done({});
-  home->shard().post([home, id, channel, done = std::move(done)] {
+  post_to_connection(*home, id, [channel, done = std::move(done)](ConnectionImpl* connection) {
     std::vector<std::shared_ptr<QueueHandle>> queues;
-    auto* connection = ConnectionImpl::find(*home, id);
     if (const Channel* found = connection ? connection->find_channel(channel) : nullptr) {
       for (const auto& [tag, consumer] : found->consumers())
         queues.push_back(consumer->queue.handle);
@@ -272,8 +285,8 @@ std::vector<std::string> ConnectionList::alarms() const {
 
 void ConnectionList::State::tell_alarms(ConnectionId id, ConnectionHome& home) const {
   std::string reason = alarms.empty() ? std::string() : alarms.front();
-  home.shard().post([&home, id, blocked = !alarms.empty(), reason = std::move(reason)] {
-    if (auto* connection = ConnectionImpl::find(home, id)) connection->set_blocked(blocked, reason);
+  post_to_connection(home, id, [blocked = !alarms.empty(), reason](ConnectionImpl* connection) {
+    if (connection) connection->set_blocked(blocked, reason);
   });
 }
 
@@ -300,7 +313,7 @@ void ConnectionList::set_blocked(bool blocked, const std::string& reason) {
     home->shard().post([home, ids = std::move(crowd.second)]() mutable {
       constexpr int64_t kAlarmSteps = 12;
       repeat_in_slices(home->shard(), kAlarmSteps, [home, left = std::move(ids)]() mutable {
-        if (auto* connection = ConnectionImpl::find(*home, left.back())) connection->read_alarms();
+        reach_connection(*home, left.back(), read_alarms_of);
         left.pop_back();
         return !left.empty();
       });
@@ -329,10 +342,7 @@ void ConnectionList::add(std::shared_ptr<ConnectionFigures> figures, ConnectionH
   state_->by_user.add(info.user, entry);
   state_->by_vhost.add(info.vhost, entry);
   state_->by_name.add(info.name, entry);
-  if (state_->alarms.empty()) return;
-  home.shard().post([&home, id = info.id] {
-    if (auto* connection = ConnectionImpl::find(home, id)) connection->read_alarms();
-  });
+  if (!state_->alarms.empty()) post_to_connection(home, info.id, read_alarms_of);
 }
 
 void ConnectionList::remove(ConnectionId id) {

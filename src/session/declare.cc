@@ -43,11 +43,11 @@ template <class T, class F>
 VhostAnswer<T> Channel::answer(bool lasting, F then) {
   connection_.queues().flush();
   connection_.begin_wait();
-  return [home = &connection_.home(), id = connection_.id(), channel = number, serial_then = serial,
+  return [pin = connection_.pin(), channel = number, serial_then = serial,
           method = connection_.method(),
           mark = lasting ? std::optional(connection_.lead_mark()) : std::nullopt,
           then = std::move(then)](Result<T, PeerError> result, Stored stored) mutable {
-    ConnectionImpl* connection = ConnectionImpl::find(*home, id);
+    ConnectionImpl* connection = *pin;
     if (!connection) return;
     if (Channel* c = connection->open_channel(channel, serial_then)) {
       if (!result) {

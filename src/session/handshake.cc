@@ -106,9 +106,8 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
     capability_blocked_ = announced("connection.blocked");
     capability_auth_close_ = announced("authentication_failure_close");
   }
-  auto answered = [home = &home_, connection_id = id_](std::unique_ptr<Login> login) {
-    if (auto* connection = find(*home, connection_id))
-      connection->log_in_answered(std::move(login));
+  auto answered = [pin = pin()](std::unique_ptr<Login> login) {
+    if (auto* connection = *pin) connection->log_in_answered(std::move(login));
   };
   LoginOrigin from{peer_.host, peer_.loopback};
   if (m.mechanism == "EXTERNAL" && peer_.tls && peer_.tls->user) {
@@ -210,7 +209,7 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
     login_->client = *own->text();
   figures_ = std::make_shared<ConnectionFigures>(info);
   announced_ = true;
-  if (list_) list_->add(figures_, home_);
+  if (list_) list_->add(figures_, *home_);
   admission = {};
   send(0, method::ConnectionOpenOk{});
   access_.connection_opened(info);

@@ -56,11 +56,11 @@ void ConnectionImpl::ask_for_disk() {
   if (asked_change_ == last_change_) return;
   asked_change_ = last_change_;
   release_hold();
-  const auto proven = [home = &home_, id = id_, change = last_change_] {
-    if (ConnectionImpl* connection = find(*home, id)) connection->changes_stored(change);
+  const auto proven = [pin = pin(), change = last_change_] {
+    if (ConnectionImpl* connection = *pin) connection->changes_stored(change);
   };
-  const auto stored = [home = &home_, id = id_, mark = change_mark_, proven] {
-    if (ConnectionImpl* connection = find(*home, id)) connection->when_led_after(mark, proven);
+  const auto stored = [pin = pin(), mark = change_mark_, proven] {
+    if (ConnectionImpl* connection = *pin) connection->when_led_after(mark, proven);
   };
   // A repeated declaration must not wait for what others write to a full disk.
   if (last_unstored_change_ <= stored_change_) return stored();

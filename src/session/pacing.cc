@@ -46,8 +46,8 @@ void ConnectionImpl::join_line() {
   if (std::exchange(in_line_, true)) return;
   begin_wait();
   shard().note_postponed();
-  shard().post_slice([home = &home_, id = id_] {
-    if (ConnectionImpl* connection = find(*home, id)) connection->leave_line();
+  shard().post_slice([pin = pin()] {
+    if (ConnectionImpl* connection = *pin) connection->leave_line();
   });
 }
 
@@ -90,8 +90,8 @@ void ConnectionImpl::run_jobs(Slice slice) {
     begin_wait();
     update_reading();
   }
-  shard().post_slice([home = &home_, id = id_] {
-    if (ConnectionImpl* connection = find(*home, id)) connection->run_jobs();
+  shard().post_slice([pin = pin()] {
+    if (ConnectionImpl* connection = *pin) connection->run_jobs();
   });
 }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "sim/sim_random.h"
 #include "tarrymq/runtime/bytes.h"
 
 namespace tarry::sim {
@@ -10,28 +11,52 @@ SimLink::SimLink(Broker& broker, size_t home, Shard& shard, const SessionSetting
                  size_t window, Ends ends)
     : broker_(broker),
       home_(home),
-      shard_(shard),
+      shard_(&shard),
       settings_(settings),
       window_(window),
       ends_(std::move(ends)) {}
 
 SimLink::~SimLink() = default;
 
+void SimLink::post(Task task) {
+  tasks_.push_back(std::move(task));
+  run_tasks_later();
+}
+
+void SimLink::run_tasks_later() {
+  shard_->post([this, self = shared_from_this()] {
+    for (; !travelling_ && Shard::current() == shard_ && !tasks_.empty(); tasks_.pop_front())
+      tasks_.front()();
+  });
+}
+
+bool SimLink::leave_shard() {
+  if (closing_ || failed_) return false;
+  leave_turn();
+  return travelling_ = true;
+}
+
+void SimLink::join_shard(Shard& shard) {
+  shard_ = &shard;
+  travelling_ = false;
+  request_flush();
+  run_tasks_later();
+}
+
 void SimLink::start() {
-  shard_.post([self = shared_from_this()] {
+  post([this] {
     Connection::Peer peer{"127.0.0.1", 40000, 5672, true, nullptr};
-    self->connection_ =
-        Connection::create(self->broker_.queue_shard(self->home_), self->broker_.access(),
-                           self->settings_, peer, *self, &self->broker_.connections());
+    connection_ = Connection::create(broker_.queue_shard(home_), broker_.access(), settings_, peer,
+                                     *this, &broker_.connections());
   });
 }
 
 bool SimLink::arrive(size_t most) {
   if (ended_ || closing_ || wire_.empty()) return false;
   size_t n = std::min(most, wire_.size());
-  shard_.post([self = shared_from_this(), bytes = wire_.substr(0, n)] {
-    self->pending_ += bytes;
-    self->offer();
+  post([this, bytes = wire_.substr(0, n)] {
+    pending_ += bytes;
+    offer();
   });
   wire_.erase(0, n);
   return true;
@@ -46,13 +71,15 @@ void SimLink::offer() {
   pending_.insert(0, bytes, used);
   consumed_ += used;
   ends_.consumed(consumed_);
+  if (Random random(consumed_ + home_); connection_ && random.one_in(3))
+    connection_->move_to(broker_.queue_shard(random.below(broker_.shard_count())));
 }
 
 std::string SimLink::read() {
   std::string out;
   out.swap(socket_);
   if (!ended_ && outbound_.unsent_bytes() > 0) {
-    shard_.post([self = shared_from_this()] { self->request_flush(); });
+    post([this] { request_flush(); });
   }
   return out;
 }
@@ -68,7 +95,7 @@ std::string SimLink::look_ahead() const {
 }
 
 void SimLink::cut() {
-  shard_.post([self = shared_from_this()] { self->finish(); });
+  post([this] { finish(); });
 }
 
 void SimLink::destroy() {
@@ -77,7 +104,7 @@ void SimLink::destroy() {
 }
 
 void SimLink::request_flush() {
-  if (!ended_) shard_.at_turn_end(TurnStage::connections, *this);
+  if (!ended_) shard_->at_turn_end(TurnStage::connections, *this);
 }
 
 void SimLink::set_reading(bool on) {
@@ -109,7 +136,7 @@ void SimLink::on_turn_end() {
   if (n > 0) {
     socket_ += as_text(bytes.first(n));
     outbound_.consume(n);
-    uint64_t now_ms = shard_.now().floor_ms();
+    uint64_t now_ms = shard_->now().floor_ms();
     if (!stamps_.empty() && stamps_.back().second == now_ms) {
       stamps_.back().first = outbound_.sent();
     } else {

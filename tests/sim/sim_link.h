@@ -13,7 +13,8 @@
 namespace tarry::sim {
 
 /// A connection at the end of a pipe, as net's link would hold it: bytes arrive when the simulation
-/// says so, and what the broker sends fits only as far as the client has read.
+/// says so, and what the broker sends fits only as far as the client has read. Its connection
+/// tries to move to another shard after about every third piece of input.
 class SimLink final : public OutboundPort,
                       public TurnHook,
                       public std::enable_shared_from_this<SimLink> {
@@ -47,7 +48,10 @@ class SimLink final : public OutboundPort,
   std::string look_ahead() const;
   size_t unsent() const { return outbound_.unsent_bytes(); }
   uint64_t appended() { return outbound_.appended(); }
-  Shard& shard() { return shard_; }
+  /// The shard that the connection is on, or that it is leaving.
+  Shard& shard() { return *shard_; }
+  /// Runs `task` on the connection's shard. The tasks keep their order across a move.
+  void post(Task task);
   /// The process is gone: no good-bye.
   void destroy();
 
@@ -58,15 +62,20 @@ class SimLink final : public OutboundPort,
   void set_reading(bool on) override;
   void close_after_flush() override;
   void abort() override;
+  bool leave_shard() override;
+  void join_shard(Shard& shard) override;
   void on_turn_end() override;
 
  private:
+  void run_tasks_later();
   void offer();
   void finish();
 
   Broker& broker_;
   const size_t home_;
-  Shard& shard_;
+  Shard* shard_;
+  std::deque<Task> tasks_;
+  bool travelling_ = false;
   const SessionSettings& settings_;
   const size_t window_;
   const Ends ends_;

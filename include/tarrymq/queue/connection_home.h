@@ -1,10 +1,13 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <unordered_map>
 
 #include "tarrymq/queue/delivery_sink.h"
+#include "tarrymq/queue/queue_requests.h"
 #include "tarrymq/runtime/ids.h"
+#include "tarrymq/runtime/task.h"
 
 namespace tarry {
 
@@ -33,7 +36,7 @@ class ConnectionHome {
 
   void add_sink(ConnectionId id, DeliverySink& sink) { sinks_[id] = &sink; }
   void remove_sink(ConnectionId id) { sinks_.erase(id); }
-  /// Returns null if the connection has closed.
+  /// Returns null if the connection has closed, or is on another shard.
   DeliverySink* find_sink(ConnectionId id) {
     const auto found = sinks_.find(id);
     return found == sinks_.end() ? nullptr : found->second;
@@ -45,6 +48,21 @@ class ConnectionHome {
   virtual bool publisher_must_wait(PublishShare& share, uint64_t bytes) = 0;
   /// Calls DeliverySink::on_room once when there is room, and never from within this call.
   virtual void tell_of_room(ConnectionId id) = 0;
+
+  /// Calls `visit` on the shard that the connection is on now, with null if it has closed. The
+  /// calls from one shard keep their order, also while the connection moves.
+  virtual void reach(Requester to, std::function<void(DeliverySink*)> visit) = 0;
+
+  // -- The steps of a connection's move to another shard (src/session/README.md)
+
+  /// Makes every shard hold its answers back. `then` runs here when no more are on their way.
+  virtual void hold_answers(ConnectionId id, Task then) = 0;
+  /// Runs `then` on `to`, when the queues have run all commands that this shard has given.
+  virtual void follow_commands(ConnectionHome& to, Task then) = 0;
+  /// Brings the held answers and all later ones to this shard.
+  virtual void claim_answers(ConnectionId id) = 0;
+  /// Undoes all that for a connection that has closed.
+  virtual void forget(ConnectionId id) = 0;
 
  protected:
   explicit ConnectionHome(Shard& shard) : shard_(shard) {}

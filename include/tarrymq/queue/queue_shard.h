@@ -28,12 +28,18 @@ class QueueShard final : public ConnectionHome {
   /// Returns the QueueShard of the calling thread, or null if the thread runs no shard.
   static QueueShard* current();
 
-  /// Must be called before the shard runs.
+  /// Both must be called before the shard runs. `all` includes this shard.
+  void set_shards(std::vector<QueueShard*> all);
   void set_dead_letter_sink(DeadLetterSink& sink);
 
   bool publishes_held_up() const override;
   bool publisher_must_wait(PublishShare& share, uint64_t bytes) override;
   void tell_of_room(ConnectionId id) override;
+  void reach(Requester to, std::function<void(DeliverySink*)> visit) override;
+  void hold_answers(ConnectionId id, Task then) override;
+  void follow_commands(ConnectionHome& to, Task then) override;
+  void claim_answers(ConnectionId id) override;
+  void forget(ConnectionId id) override;
 
   /// The dead-letter router reports a letter of `bytes` that goes to `copies` queues. It passes the
   /// result to end_letter() when all of them have answered.

@@ -30,6 +30,8 @@ class TurnHook {
  public:
   virtual ~TurnHook();
   virtual void on_turn_end() = 0;
+  /// Takes back the call, if one is scheduled.
+  void leave_turn();
 
  private:
   friend class Shard;
@@ -63,6 +65,8 @@ class Shard {
   void run();
   /// run() returns after the present turn. Mail that comes later is kept but not run.
   void stop();
+  /// Returns the CPU time of the thread in run(), or 0 if there is none.
+  int64_t cpu_ns() const;
 
   // -- Only within a turn of this shard
 
@@ -95,6 +99,9 @@ class Shard {
   void spend(int64_t steps) { steps_ += steps; }
   /// Returns true if long work may start at once, and false if it should join the line.
   bool has_room() const;
+  /// How many more sockets this turn may handle. An Asio handler that serves several counts each.
+  int handlers_left() const;
+  void note_handler() { ++handlers_; }
   /// Says that a socket's handler has put its work off, so the turn may run one more handler.
   void note_postponed() { ++postponed_; }
 
@@ -133,7 +140,7 @@ class Shard {
   std::unique_ptr<Wakeup> wakeup_;
   uint64_t turn_number_ = 1;
   int64_t steps_ = 0;  // in this turn
-  int postponed_ = 0;  // in this turn
+  int handlers_ = 0, postponed_ = 0;  // in this turn
   bool stopping_ = false;
 };
 

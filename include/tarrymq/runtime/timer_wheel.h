@@ -24,6 +24,8 @@ class Timer {
   Timer& operator=(const Timer&) = delete;
 
   bool scheduled() const { return wheel_ != nullptr; }
+  /// The tick at which a scheduled timer fires.
+  SteadyTime due() const { return SteadyTime{}.plus_ms(static_cast<int64_t>(due_tick_)); }
   void cancel();
 
  private:

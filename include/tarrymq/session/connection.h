@@ -16,6 +16,7 @@ namespace tarry {
 class BodyFiles;
 class ConnectionList;
 class LeadCheck;
+class ShardLoads;
 
 /// Limits and offers of the AMQP listener; from the settings.
 struct SessionSettings {
@@ -24,6 +25,7 @@ struct SessionSettings {
   uint16_t heartbeat_s = 60;  // offered; 0: none
   uint64_t max_message_bytes = 128ull << 20;
   StoppedPublishers* stopped_publishers = nullptr;  // set by the listener; may be null
+  ShardLoads* shard_loads = nullptr;  // the same; without it, connections do not move by themselves
   uint32_t handshake_timeout_ms = 10'000;
   uint32_t outbound_high_bytes = 1 << 20;  // above it consumers pause
   /// Takes large bodies and long transactions. It may be null while nothing limits their memory.
@@ -74,6 +76,8 @@ class Connection {
   /// An alarm: connection.blocked to one that has published, or does so while it is on; from the
   /// latter nothing is read until it is over (connection.unblocked).
   virtual void set_blocked(bool blocked, std::string reason) = 0;
+  /// Begins a move to another shard. The connection stays if it is waiting for something.
+  virtual void move_to(ConnectionHome& home) = 0;
 };
 
 }  // namespace tarry

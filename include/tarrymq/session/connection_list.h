@@ -133,6 +133,8 @@ class ConnectionList {
 
   /// How many commits are giving their publishes to the queues. A stop waits for them.
   std::atomic<uint32_t> commits{0};
+  /// How often a connection has moved to another shard.
+  std::atomic<uint64_t> moves{0};
 
   // -- For the session module
   /// Hold this from the check of a limit until the connection or channel is added. Otherwise two
@@ -144,7 +146,8 @@ class ConnectionList {
   void add_reply_consumer(uint64_t secret);
   void remove_reply_consumer(uint64_t secret);
   bool has_reply_consumer(uint64_t secret) const;
-  ConnectionHome* home_of(ConnectionId id) const;  // null: not there
+  /// Returns the connection's first home, for ConnectionHome::reach(), or null if it is not listed.
+  ConnectionHome* home_of(ConnectionId id) const;
 
  private:
   struct State;

@@ -10,6 +10,8 @@
 
 namespace tarry {
 
+class Shard;
+
 /// Bytes on their way to one socket: session appends whole frames, net sends and consumes them. One
 /// a connection; own shard. Capacity is kept between turns up to a mark, so that a busy connection
 /// does not allocate.
@@ -97,6 +99,10 @@ class OutboundPort {
   virtual bool closed_by_peer() { return false; }
   /// For how long the peer's host has not acknowledged what was sent; 0 if it answers.
   virtual int64_t unanswered_ms() { return 0; }
+  /// Parts from its shard, or returns false if it cannot now. Nothing may call or destroy the
+  /// connection until join_shard(), which is called on the new shard.
+  virtual bool leave_shard() { return false; }
+  virtual void join_shard(Shard&) {}
 };
 
 }  // namespace tarry

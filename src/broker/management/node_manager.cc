@@ -99,6 +99,7 @@ class NodeManager final : public NodeOperations {
         static_cast<uint64_t>((core_.clock.steady_now().ns - core_.started_at.ns) / 1'000'000);
     info.connections = core_.connections.size();
     info.connections_opened = core_.connections_opened.load(std::memory_order_relaxed);
+    info.connection_moves = core_.connections.moves.load(std::memory_order_relaxed);
     info.connections_closed = core_.connections_closed.load(std::memory_order_relaxed);
     info.queues_created = core_.queues_created.load(std::memory_order_relaxed);
     info.queues_declared =

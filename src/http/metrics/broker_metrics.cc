@@ -154,6 +154,8 @@ void put_own_metrics(MetricsText& out, const OverviewInfo& info, const NodeFigur
   out.counter("tarrymq_cpu_seconds_total",
               "User and system CPU time of the broker process in seconds",
               as_double(node.cpu_user_ms + node.cpu_system_ms) / 1000);
+  out.counter("tarrymq_connection_moves_total", "Times that a connection moved to another worker",
+              as_double(info.connection_moves));
   for (const LimitHits& limit : limit_hits()) {
     out.counter("tarrymq_limit_hits_total", "Times that a limit was reached", as_double(limit.hits),
                 {{"limit", limit.name}});

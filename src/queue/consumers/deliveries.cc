@@ -322,7 +322,7 @@ void Deliveries::send_batches() {
     Consumer* consumer = consumers_.find(id);
     if (!consumer) continue;  // It has left meanwhile, and its batch was taken back.
     const Requester to = consumer->request.from;
-    const bool remote = to.home != &queue_.home;
+    RemoteBatch* remote = queue_.home.impl().addresses.batch_for(to);
     batch.clear();
     batch.swap(consumer->batch);
     const uint64_t bytes = std::exchange(consumer->batch_bytes, 0);
@@ -333,8 +333,7 @@ void Deliveries::send_batches() {
       continue;
     }
     if (remote) {
-      queue_.home.impl().batches.to(*to.home).deliver(queue_.shared_actor(), to.connection, id,
-                                                      batch, counted);
+      remote->deliver(queue_.shared_actor(), to.connection, id, batch, counted);
     } else if (DeliverySink* sink = queue_.home.find_sink(to.connection)) {
       sink->on_deliver(id, batch);
     } else {

@@ -7,11 +7,12 @@
 namespace tarry {
 namespace {
 
-bool send_reply(QueueShard& home, const std::shared_ptr<QueueActor>& from, Requester to,
-                uint64_t token, const QueueReply& reply) {
+bool send_reply(QueueShard& home, QueueContext* from, Requester to, uint64_t token,
+                const QueueReply& reply) {
   if (!to.home) return true;  // Nobody waits for this reply.
-  if (to.home != &home) {
-    home.impl().batches.to(*to.home).reply(from, to.connection, token, reply);
+  if (RemoteBatch* batch = home.impl().addresses.batch_for(to)) {
+    // The other shard needs the actor to give back a message that it cannot hand over.
+    batch->reply(from ? from->shared_actor() : nullptr, to.connection, token, reply);
     return true;
   }
   DeliverySink* sink = home.find_sink(to.connection);
@@ -28,9 +29,7 @@ QueueReply reply_of(const PendingReply& pending) {
 }  // namespace
 
 bool Answers::reply(Requester to, uint64_t token, const QueueReply& reply) {
-  // The other shard needs the actor to give back a message that it cannot hand over.
-  const bool remote = to.home != &queue_.home;
-  return send_reply(queue_.home, remote ? queue_.shared_actor() : nullptr, to, token, reply);
+  return send_reply(queue_.home, &queue_, to, token, reply);
 }
 
 void Answers::reply_at_turn_end(Requester to, uint64_t token, QueueReply reply) {
@@ -48,10 +47,8 @@ void Answers::send_replies() {
 
 void send_note(QueueShard& home, Requester to, RemoteBatch::Note what, ConsumerId consumer,
                uint32_t count) {
-  if (to.home != &home) {
-    home.impl().batches.to(*to.home).note(to.connection, what, consumer, count);
-    return;
-  }
+  if (RemoteBatch* batch = home.impl().addresses.batch_for(to))
+    return batch->note(to.connection, what, consumer, count);
   DeliverySink* sink = home.find_sink(to.connection);
   if (!sink) return;
   switch (what) {
@@ -82,8 +79,8 @@ void Answers::send(std::span<const PendingConfirm> confirms) {
       ranges_.push_back(range);
       if (!range.refused) queue_.counts.add(Figure::confirmed, range.last - range.first + 1);
     }
-    if (to.home != &queue_.home) {
-      queue_.home.impl().batches.to(*to.home).confirm(to.connection, ranges_);
+    if (RemoteBatch* batch = queue_.home.impl().addresses.batch_for(to)) {
+      batch->confirm(to.connection, ranges_);
     } else if (DeliverySink* sink = queue_.home.find_sink(to.connection)) {
       sink->on_confirm(ranges_);
     }

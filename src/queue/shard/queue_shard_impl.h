@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "queue/shard/addresses.h"
 #include "queue/shard/background_work.h"
 #include "queue/shard/publish_gate.h"
 #include "queue/shard/remote_batch.h"
@@ -26,6 +27,7 @@ struct QueueShard::Impl {
         store_shard(st, s),
         scratch(st, s),
         batches(s, self),
+        addresses(self, batches),
         gate(s, self, store_shard),
         background(s, st, gate),
         log(log_for("queue")) {}
@@ -35,6 +37,7 @@ struct QueueShard::Impl {
   StoreShard store_shard;
   ScratchPages scratch;
   RemoteBatches batches;
+  Addresses addresses;
   PublishGate gate;
   BackgroundWork background;
   uint64_t returns_count = 0;  // due retries that the queues of this shard hold in memory

@@ -12,6 +12,9 @@ namespace {
 constexpr size_t kBlockBytesMin = 4096, kBlockBytesMax = 256 * 1024;
 constexpr size_t kBlocksKept = 2, kSpareMax = 4;
 constexpr uint64_t kPublishOverheadBytes = 64;
+// Further copies of a fan-out lengthen the target's turn, but no consumer falls behind through
+// them. At their full weight, the two shards would take turns instead of working at once.
+constexpr uint64_t kFurtherCopiesPerPublish = 8;
 constexpr uint64_t kReportedBytesMin = uint64_t{8} << 10;
 constexpr uint64_t kGoldenRatio = 0x9e3779b97f4a7c15;  // for Fibonacci hashing
 constexpr size_t kActorBytes = sizeof(uintptr_t);
@@ -112,10 +115,12 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<QueueActor>& actor,
                              .has_delivery_count = request.has_delivery_count};
   const size_t actors_before = kept_.size();
   QueueActor* const kept = keep(actor);
-  if (request.header.data() != last_header_ || !share_last_publish(kept, fields, request))
-    pack_publish(kept, fields, request);
+  const bool shared =
+      request.header.data() == last_header_ && share_last_publish(kept, fields, request);
+  if (!shared) pack_publish(kept, fields, request);
   if (request.origin) return 0;  // BackgroundWork limits moves
   uint64_t weight = kPublishOverheadBytes + payload_bytes(request);
+  if (shared) weight /= kFurtherCopiesPerPublish;
   // The first message for a queue costs more, because the queue is rarely in the CPU's caches.
   constexpr uint64_t kFirstForQueueBytes = 512;
   if (actors_before > 0 && kept_.size() > actors_before) weight += kFirstForQueueBytes;
@@ -193,7 +198,7 @@ void RemoteBatch::settle(const std::shared_ptr<QueueActor>& actor, Outcome outco
 
 void RemoteBatch::call(const std::shared_ptr<QueueActor>& actor, Task task) {
   keep(actor);
-  entries_.emplace_back(std::move(task));
+  call(std::move(task));
 }
 
 void RemoteBatch::deliver(const std::shared_ptr<QueueActor>& from, ConnectionId to,

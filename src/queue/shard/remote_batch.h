@@ -86,6 +86,7 @@ class RemoteBatch {
   void settle(const std::shared_ptr<QueueActor>& actor, Outcome outcome,
               std::span<const SettleRun> runs);
   void call(const std::shared_ptr<QueueActor>& actor, Task task);
+  void call(Task task) { entries_.emplace_back(std::move(task)); }
 
   // To sinks that are registered at the target.
   /// The actor hears QueueActor::arrived(consumer, bytes) when the sink has it, unless they are 0.

@@ -52,9 +52,9 @@ bool BodySender::spill_tail(size_t kept) {
 
   spilling_ = true;
   const auto file = disk->create(static_cast<uint32_t>(bytes.size()), {.uncommitted = true});
-  const auto done = [home = &connection_.home(), id = connection_.id(), file,
+  const auto done = [pin = connection_.pin(), file,
                      end = out.appended()](const std::string& failure) {
-    if (ConnectionImpl* connection = ConnectionImpl::find(*home, id))
+    if (ConnectionImpl* connection = *pin)
       connection->body_sender().tail_spilled(file, end, failure.empty());
   };
   spilled_at_ = out.sent();
@@ -88,12 +88,11 @@ void BodySender::read_piece() {
   const size_t whole_frames =
       std::max<size_t>(piece_bytes() / stream.frame_bytes, 1) * stream.frame_bytes;
   charge_.set_whole_kib(whole_frames);
-  stream.file->read(
-      connection_.shard(), stream.offset, whole_frames,
-      [home = &connection_.home(), id = connection_.id()](const BodyFile::Read& read) {
-        if (ConnectionImpl* connection = ConnectionImpl::find(*home, id))
-          connection->body_sender().take_piece(read);
-      });
+  stream.file->read(connection_.shard(), stream.offset, whole_frames,
+                    [pin = connection_.pin()](const BodyFile::Read& read) {
+                      if (ConnectionImpl* connection = *pin)
+                        connection->body_sender().take_piece(read);
+                    });
 }
 
 void BodySender::take_piece(const BodyFile::Read& read) {

@@ -29,6 +29,7 @@ class BodySender {
   /// Moves the tail of the outbound buffer to a file, except for its first `kept` bytes, because
   /// the client does not read. Returns false if the last attempt has failed or too much is there.
   bool spill_tail(size_t kept);
+  bool is_reading() const { return reading_; }
 
  private:
   struct Stream {

@@ -32,6 +32,7 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
       hold({tag, &consumer.queue, one, now});
     }
   }
+  connection_.placement().note_use(consumer.queue.handle->shard(), std::ssize(batch));
   (consumer.no_ack ? delivered_no_ack_ : delivered_) += batch.size();
   if (!consumer.no_ack &&
       consumer.queue.handle->figures().retry_enabled.load(std::memory_order_relaxed))
@@ -161,8 +162,8 @@ void ConnectionImpl::check_outbound() {
   if (pause_sweep_.finished() || released_) return;
   pause_sweep_.advance([](Consumer& consumer) { consumer.channel->pause_consumer(consumer); });
   if (pause_sweep_.finished() || std::exchange(sweep_in_line_, true)) return;
-  shard().post_slice([home = &home_, id = id_] {
-    ConnectionImpl* connection = find(*home, id);
+  shard().post_slice([pin = pin()] {
+    ConnectionImpl* connection = *pin;
     if (!connection) return;
     connection->sweep_in_line_ = false;
     connection->spend(kStepsOfSweep);

@@ -119,22 +119,23 @@ bool Channel::deliver_reply(const ReplyAddress& address, ByteSpan route, ByteSpa
 bool ConnectionImpl::send_reply(ByteSpan route, ByteSpan header, Body body) {
   ReplyAddress address;
   if (!ReplyAddress::parse(split_route(route).routing_key, address)) return false;
-  if (ConnectionImpl* near = find(home_, address.connection))
+  if (ConnectionImpl* near = find(*home_, address.connection))
     return near->take_reply(address, route, header, body);
   ConnectionHome* far = list_ ? list_->home_of(address.connection) : nullptr;
-  if (!far || far == &home_ || !list_->has_reply_consumer(address.key())) return false;
+  if (!far || !list_->has_reply_consumer(address.key())) return false;
   struct Mail {
     ReplyAddress address;
     std::string route, header, body;
     std::shared_ptr<BodyFile> file;
   };
   auto mail =
-      std::make_unique<Mail>(Mail{address, std::string(as_text(route)),
+      std::make_shared<Mail>(Mail{address, std::string(as_text(route)),
                                   std::string(as_text(header)), std::string(as_text(body.bytes())),
                                   body.in_file() ? body.file().shared_from_this() : nullptr});
-  far->shard().post([far, mail = std::move(mail)] {
-    ConnectionImpl* to = find(*far, mail->address.connection);
-    if (to)
+  // The pin keeps this connection from moving, after which a later reply could overtake this one.
+  home_->reach({far, address.connection}, [mail = std::move(mail),
+                                           pin = pin()](DeliverySink* sink) {
+    if (auto* to = static_cast<ConnectionImpl*>(sink))
       to->take_reply(mail->address, as_bytes(mail->route), as_bytes(mail->header),
                      mail->file ? Body(*mail->file) : Body(as_bytes(mail->body)));
   });
@@ -152,7 +153,7 @@ bool ConnectionImpl::reply_name_known(std::string_view name) {
   if (is_reply_name(name)) return true;
   ReplyAddress address;
   if (!ReplyAddress::parse(name, address)) return false;
-  if (ConnectionImpl* near = find(home_, address.connection)) {
+  if (ConnectionImpl* near = find(*home_, address.connection)) {
     Channel* c = near->open_channel(address.channel, address.serial);
     return c && c->hears(address);
   }

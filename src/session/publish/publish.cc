@@ -290,6 +290,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
     if (!targets.empty()) spread.count_message(bytes);
     for (const auto& queue : targets) {
       spread.count_copy(queue->id, bytes);
+      connection_.placement().note_use(queue->shard(), 1);
       queue->publish(request);
     }
     return;

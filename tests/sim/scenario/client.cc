@@ -147,7 +147,7 @@ void Client::send(const Step& step, int id) {
       break;
     case Action::cut:
       // The client still reads what was sent before, so the history has every delivery.
-      link_->shard().post([link = link_] { link->close_after_flush(); });
+      link_->post([link = link_.get()] { link->close_after_flush(); });
       leaving_ = &request;
       break;
     default:

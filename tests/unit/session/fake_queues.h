@@ -12,6 +12,7 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/queue/connection_home.h"
 #include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
@@ -90,6 +91,15 @@ class FakeHome final : public ConnectionHome {
   bool publishes_held_up() const override { return held_up_; }
   bool publisher_must_wait(PublishShare&, uint64_t) override { return held_up_; }
   void tell_of_room(ConnectionId id) override { waiting_.push_back(id); }
+  void reach(Requester to, std::function<void(DeliverySink*)> visit) override {
+    if (to.home == this) return visit(find_sink(to.connection));
+    to.home->shard().post([to, visit] { to.home->reach(to, visit); });
+  }
+  // Fake queues cannot follow a connection to another shard.
+  void hold_answers(ConnectionId, Task) override { TARRY_INVARIANT(false); }
+  void follow_commands(ConnectionHome&, Task) override {}
+  void claim_answers(ConnectionId) override {}
+  void forget(ConnectionId) override {}
 
  private:
   bool held_up_ = false;

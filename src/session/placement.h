@@ -1,0 +1,54 @@
+#pragma once
+
+#include <cstdint>
+#include <utility>
+#include <vector>
+
+#include "tarrymq/queue/connection_home.h"
+#include "tarrymq/runtime/shard.h"
+
+namespace tarry {
+
+class ConnectionImpl;
+
+/// Moves a connection to the shard of the queues that it mostly uses. README.md has the steps.
+class Placement {
+ public:
+  explicit Placement(ConnectionImpl& connection) : connection_(connection) {}
+
+  /// Counts messages to or from a queue on `shard`. This is the majority vote of Boyer and Moore.
+  void note_use(const Shard& shard, int64_t messages) {
+    messages_ += messages;
+    lead_ += &shard == favourite_ ? messages : -messages;
+    if (lead_ >= 0) return;
+    favourite_ = &shard;
+    lead_ = -lead_;
+  }
+  /// Call it at the end of a turn. It may begin a move.
+  void review() {
+    if (messages_ >= kMessagesPerReview) decide();
+  }
+  void move_to(ConnectionHome& to);
+
+ private:
+  static constexpr int64_t kMessagesPerReview = 32;
+  using Timers = std::vector<std::pair<Timer*, SteadyTime>>;
+
+  void decide();
+  void leave(ConnectionHome& to);
+  Timers take_timers();
+  void arrive(ConnectionHome& at, const Timers& timers);
+  void resume();
+
+  ConnectionImpl& connection_;
+  // These describe the time since the last review.
+  const Shard* favourite_ = nullptr;
+  int64_t messages_ = 0, lead_ = 0;
+  SteadyTime reviewed_at_;
+  uint64_t socket_ns_ = 0;  // the estimated CPU time of the socket's calls up to that review
+
+  SteadyTime stays_until_;
+  int64_t stay_ms_ = 0;  // after the last move
+};
+
+}  // namespace tarry
