@@ -30,7 +30,7 @@ struct Chunk {
 /// new pages.
 class ChunkPool {
  public:
-  static constexpr uint32_t kSmallest = 512, kLargest = 256u << 10;
+  static constexpr uint32_t kSmallest = 256, kLargest = 256u << 10;
   ~ChunkPool() { trim(); }
   /// Gives all spare memory back, when the shard is at rest.
   void trim() {
