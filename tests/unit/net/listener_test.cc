@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <boost/system/error_code.hpp>
 #include <condition_variable>
 #include <mutex>
 #include <set>
@@ -497,6 +498,8 @@ TEST_F(Net, AStopBeforeTheStartHolds) {
 }
 
 TEST_F(Net, OutOfDescriptorsItWaitsAndTriesAgain) {
+  // UBSan needs a pipe the first time that it checks a call on this category.
+  (void)boost::system::error_code(EMFILE, boost::system::system_category()).message();
   start(1);
   on_shard([] {});  // Under the sanitizers, a thread needs descriptors while it starts.
   Client client;
