@@ -14,6 +14,9 @@ constexpr int64_t kReviewMs = 25;
 constexpr int64_t kStayMsMin = 100, kStayMsMax = 60'000;
 // These estimate what a connection costs its shard. The next measurement corrects the error.
 constexpr uint64_t kSocketCallNs = 5'000, kSocketBytesPerNs = 2, kMessageNs = 100;
+// Handing such messages to another shard costs about as much as serving their socket does, so even
+// a full shard gains nothing from it.
+constexpr uint64_t kBulkyBytes = 16 << 10;
 
 }  // namespace
 
@@ -23,17 +26,21 @@ void Placement::decide() {
   if (now < reviewed_at_.plus_ms(kReviewMs) || c.waits_ > 0) return;
   // With this lead, the favourite has at least twice the messages of any other shard.
   const Shard& wanted = 2 * lead_ >= messages_ ? *favourite_ : c.shard();
-  const uint64_t messages_ns = static_cast<uint64_t>(messages_) * kMessageNs;
-  messages_ = lead_ = 0;
-  const uint64_t before_ns =
-      std::exchange(socket_ns_, (c.receives_ + c.sends_) * kSocketCallNs +
-                                    (c.bytes_in_ + c.outbound().sent()) / kSocketBytesPerNs);
-  const SteadyTime since = std::exchange(reviewed_at_, now);
+  const auto messages = static_cast<uint64_t>(std::exchange(messages_, 0));
+  lead_ = 0;
+  const uint64_t calls = c.receives_ + c.sends_ - calls_;
+  const uint64_t bytes = c.bytes_in_ + c.outbound().sent() - bytes_;
+  const bool first = calls_ == 0;
+  calls_ += calls;
+  bytes_ += bytes;
+  const int64_t passed_ns = now.ns - std::exchange(reviewed_at_, now).ns;
   ShardLoads* loads = c.settings_.shard_loads;
-  if (loads == nullptr || before_ns == 0 || now < stays_until_) return;
-  const auto cost = static_cast<double>(socket_ns_ - before_ns + messages_ns) /
-                    static_cast<double>(now.ns - since.ns);
-  move_to(loads->choose(c.shard(), wanted, cost));
+  if (loads == nullptr || first || now < stays_until_) return;
+  if (!c.peer_.tls && bytes / messages >= kBulkyBytes) return move_to(loads->home_of(wanted));
+  const uint64_t cost_ns =
+      calls * kSocketCallNs + bytes / kSocketBytesPerNs + messages * kMessageNs;
+  move_to(loads->choose(c.shard(), wanted,
+                        static_cast<double>(cost_ns) / static_cast<double>(passed_ns)));
 }
 
 void Placement::move_to(ConnectionHome& to) {

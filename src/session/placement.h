@@ -45,7 +45,7 @@ class Placement {
   const Shard* favourite_ = nullptr;
   int64_t messages_ = 0, lead_ = 0;
   SteadyTime reviewed_at_;
-  uint64_t socket_ns_ = 0;  // the estimated CPU time of the socket's calls up to that review
+  uint64_t calls_ = 0, bytes_ = 0;  // the socket's totals at that review
 
   SteadyTime stays_until_;
   int64_t stay_ms_ = 0;  // after the last move

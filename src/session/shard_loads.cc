@@ -33,6 +33,8 @@ size_t choose_shard(std::vector<double>& loads, size_t at, size_t wanted, double
 ShardLoads::ShardLoads(std::vector<ConnectionHome*> homes)
     : homes_(std::move(homes)), loads_(homes_.size()), cpu_ns_(homes_.size()) {}
 
+ConnectionHome& ShardLoads::home_of(const Shard& shard) const { return *homes_[shard.id().value]; }
+
 /// A load is CPU time, not time without waiting. A shard that has to share its core is therefore
 /// never full, which is right, because another shard would only compete for the same cores.
 ConnectionHome& ShardLoads::choose(Shard& at, const Shard& wanted, double cost) {

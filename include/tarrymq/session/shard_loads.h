@@ -20,6 +20,7 @@ class ShardLoads {
   /// `homes` are in the order of their shards' ids.
   explicit ShardLoads(std::vector<ConnectionHome*> homes);
 
+  ConnectionHome& home_of(const Shard& shard) const;
   /// Applies choose_shard() to the present loads.
   ConnectionHome& choose(Shard& at, const Shard& wanted, double cost);
 
