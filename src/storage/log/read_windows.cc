@@ -156,6 +156,7 @@ Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t o
         return Fetch::ok;
       }
       needed = head.length;
+      if (window_for(segment, offset, needed, use)) continue;  // An earlier request has read it.
     }
     if (const Fetch result = load(segment, offset, needed, use); result != Fetch::ok) return result;
   }
