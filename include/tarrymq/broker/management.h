@@ -34,6 +34,7 @@ struct Management {
   std::shared_ptr<class FlowOperations> flows;
   std::shared_ptr<class AuditOperations> audit;
   std::shared_ptr<class FailureOperations> failures;
+  std::shared_ptr<class LinkOperations> links;
 };
 
 }  // namespace tarry

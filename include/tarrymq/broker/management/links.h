@@ -1,0 +1,28 @@
+#pragma once
+
+#include "tarrymq/broker/management.h"
+#include "tarrymq/links/status.h"
+
+namespace tarry {
+
+/// Shovels and federation links. They are defined and deleted through their parameters.
+class LinkOperations {
+ public:
+  virtual ~LinkOperations() = default;
+  /// Returns the links in the order of vhost and name. It waits for the thread of the links, so a
+  /// shard must not call it.
+  virtual std::vector<LinkStatus> list(const Scope& scope) = 0;
+  /// Restarts the shovel with this name, or the federation link with this id. It returns false if
+  /// there is none, and waits as list() does.
+  virtual bool restart(LinkStatus::Kind kind, const std::string& vhost,
+                       const std::string& name) = 0;
+  /// Answers when the change is durable, with 404 if there is no such shovel, or with 409 if it is
+  /// in that state already.
+  virtual void set_paused(std::string vhost, std::string shovel, bool paused,
+                          Answer<void> answer) = 0;
+  /// Returns the parameter of a shovel without its passwords and secrets.
+  virtual std::optional<ParameterInfo> find_shovel(const std::string& vhost,
+                                                   const std::string& name) = 0;
+};
+
+}  // namespace tarry
