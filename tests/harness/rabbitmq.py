@@ -1,0 +1,82 @@
+"""A RabbitMQ of a test's own, on free ports, with its management API. `tools/setup clients` installs the program.
+
+It takes 10 to 20 seconds to start, so the cases of a script share one. TARRY_TEST_RABBITMQ names another
+rabbitmq-server.
+"""
+import shutil
+import tempfile
+from pathlib import Path
+from typing import Any, Sequence
+
+from .broker import ROOT
+from .checks import check, parameter, skip, until
+from .http_client import Http
+from .ports import free_ports
+from .process import Process
+
+START_S = 300
+# One scheduler that never spins leaves the processors to the other cases.
+ERLANG_FLAGS = ("+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -start_epmd false "
+                "-kernel inet_dist_use_interface {127,0,0,1}")
+
+
+class RabbitMQ(Process):
+    """As a context it is started on entry and ended on exit. After `kill`, `start` brings it back with its data."""
+
+    def __init__(self, plugins: Sequence[str] = (), settings: str = "") -> None:
+        self.program = Path(parameter("rabbitmq", f"{ROOT}/build/rabbitmq/bin/rabbitmq-server"))
+        if not self.program.exists():
+            skip("RabbitMQ is not installed (tools/setup clients)")
+        self.dir = tempfile.mkdtemp(prefix="tarrymq-test-rabbitmq-")
+        self.host = "127.0.0.1"
+        self.amqp, self.http, distribution, epmd = free_ports(4)
+        folder = Path(self.dir)
+        (folder / "plugins").write_text(f"[{','.join(['rabbitmq_management', *plugins])}].\n")
+        (folder / "rabbitmq.conf").write_text(
+            f"listeners.tcp.1 = {self.host}:{self.amqp}\nmanagement.tcp.ip = {self.host}\n"
+            f"management.tcp.port = {self.http}\n{settings}")
+        super().__init__(folder / "rabbitmq.log", {
+            "HOME": self.dir, "PATH": f"{self.program.parent}:/usr/bin:/bin", "LANG": "C.UTF-8",
+            "RUNNING_UNDER_SYSTEMD": "true",   # The script then becomes the server, and signals reach that.
+            "ERL_EPMD_ADDRESS": self.host, "ERL_EPMD_PORT": str(epmd), "RABBITMQ_DIST_PORT": str(distribution),
+            "RABBITMQ_NODENAME": f"test{self.amqp}@localhost", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
+            "RABBITMQ_MNESIA_BASE": f"{folder}/data", "RABBITMQ_LOG_BASE": self.dir, "RABBITMQ_LOGS": "-",
+            "RABBITMQ_CONFIG_FILE": f"{folder}/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE": f"{folder}/none",
+            "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins"})
+        # Erlang would otherwise start its name server as a daemon, which outlives the test.
+        self.epmd = Process(folder / "epmd.log", self.environment)
+
+    @property
+    def url(self) -> str:
+        return f"amqp://guest:guest@{self.host}:{self.amqp}/%2F"
+
+    def start(self) -> "RabbitMQ":
+        """Returns once clients may connect."""
+        def is_ready() -> bool:
+            check(self.running(), f"RabbitMQ did not start: {self.log_end()}")
+            return "Server startup complete" in self.log(log_start)
+
+        if not self.epmd.running():
+            self.epmd.spawn(["epmd"], env=self.environment)
+        log_start = Path(self.log_path).stat().st_size if self.process else 0
+        self.spawn([self.program], env=self.environment)
+        until(is_ready, "RabbitMQ starts", START_S)
+        return self
+
+    def end(self) -> None:
+        super().end()
+        self.epmd.end()
+        shutil.rmtree(self.dir, ignore_errors=True)
+
+    def __enter__(self) -> "RabbitMQ":
+        try:
+            return self.start()
+        except BaseException:
+            self.end()
+            raise
+
+    def __exit__(self, *_: object) -> None:
+        self.end()
+
+    def api(self, path: str, body: object = None, method: str | None = None) -> Any:
+        return Http(self.http, host=self.host).api(path, body, method)
