@@ -33,8 +33,9 @@ tarry_module(queue MODULES runtime amqp storage retry)
 tarry_module(session MODULES runtime amqp routing queue)
 tarry_module(net MODULES runtime io session)
 tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL)
+tarry_module(links COLD MODULES runtime io amqp queue)
 tarry_module(cluster COLD MODULES runtime io storage LINK nlohmann_json::nlohmann_json isal::isal)
-tarry_module(broker COLD MODULES runtime io amqp storage routing retry queue session net
+tarry_module(broker COLD MODULES runtime io amqp storage routing retry queue session net links
            LINK nlohmann_json::nlohmann_json OpenSSL::Crypto re2::re2 pcre2::pcre2 crypt)
 tarry_module(http COLD MODULES runtime io amqp broker LINK nlohmann_json::nlohmann_json prometheus::core)
 target_link_libraries(tarry_http INTERFACE tarry_pages)

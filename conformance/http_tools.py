@@ -135,8 +135,7 @@ def messages_move(world):
              "src-prefetch-count": 1000, "add-forward-headers": False, "ack-mode": "on-confirm", "src-delete-after": "queue-length"}
     path = "/api/parameters/shovel/%2F/Move%20from%20" + quote(source)
     body = {"component": "shovel", "vhost": "/", "name": "Move from " + source, "value": value}
-    for wrong, word in (({"dest-uri": "amqp://elsewhere.example"}, "another broker"), ({"dest-queue": "nowhere"}, "no queue 'nowhere'"),
-                        ({"dest-exchange": "x"}, "'dest-exchange'"), ({"src-delete-after": "never"}, "queue-length")):
+    for wrong, word in (({"dest-queue": source}, "loop"), ({"dest-exchange": "x"}, "'dest-exchange'")):
         status, text = world.send("PUT", path, dict(body, value=dict(value, **wrong)))
         check(status == 400 and word in text, "%s: %d %s" % (wrong, status, text))
     status, text = world.send("PUT", path, body)

@@ -38,7 +38,7 @@ function(tarry_tests target dir)
   gtest_discover_tests(${target} PROPERTIES LABELS ${T_LABEL} DISCOVERY_TIMEOUT 60)
 endfunction()
 
-foreach(module runtime io settings amqp storage routing retry queue session net broker http cluster)
+foreach(module runtime io settings amqp storage routing retry queue session net links broker http cluster)
   tarry_tests(${module}_test unit/${module} LABEL core MODULES ${module})
 endforeach()
 target_sources(session_test PRIVATE unit/session/fake_queues.cc)

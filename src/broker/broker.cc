@@ -6,6 +6,7 @@
 #include "broker/auth/access.h"
 #include "broker/core.h"
 #include "broker/definitions/definitions.h"
+#include "broker/management/link_manager.h"
 #include "broker/management/managers.h"
 #include "broker/moves/redrives.h"
 #include "broker/stored/recovery.h"
@@ -47,7 +48,8 @@ class BrokerImpl final : public Broker {
     management_.flows = make_flow_manager(core_);
     management_.failures = make_failure_manager(core_, *management_.retries);
     management_.policies = make_policy_manager(core_);
-    management_.parameters = make_parameter_manager(core_);
+    management_.parameters = make_parameter_manager(core_, *links_);
+    management_.links = links_;
     management_.definitions = make_definition_manager(core_, management_);
   }
 
@@ -68,6 +70,9 @@ class BrokerImpl final : public Broker {
     return {};
   }
 
+  void start_links(LinkOptions options) override { links_->start(std::move(options)); }
+  void stop_links(int64_t patience_ms) override { links_->begin_stop(patience_ms); }
+  void await_links() override { links_->await_stop(); }
   void close_connections() override;
   bool stop() override;
   void flush(std::function<void()> done) override;
@@ -90,6 +95,7 @@ class BrokerImpl final : public Broker {
 
   Core core_;
   Access access_;
+  const std::shared_ptr<LinkManager> links_ = std::make_shared<LinkManager>(core_);
   Management management_;
 };
 

@@ -23,14 +23,20 @@ int connect_error(int socket) {
 
 }  // namespace
 
-Connector::Connector(EventLoop& loop, const HostPort& where, int64_t timeout_ms, Done done)
+Connector::Connector(EventLoop& loop, const HostPort& where, int64_t timeout_ms, Done done,
+                     AddressCheck check)
     : loop_(loop), timeout_ms_(timeout_ms), done_(std::move(done)), deadline_(loop) {
   deadline_.set(kLookupTimeoutMs, [this] {
     finish(LinkEnd{LinkEnd::Cause::unreachable, "cannot resolve the host name in time"});
   });
-  lookup_.emplace(loop, where, [this](SocketAddresses found) {
+  lookup_.emplace(loop, where, [this, check = std::move(check)](const SocketAddresses& found) {
     if (!found) return finish(LinkEnd{LinkEnd::Cause::unreachable, found.error()});
-    addresses_ = std::move(*found);
+    std::string refusal;
+    for (const SocketAddress& address : *found) {
+      std::string why = check ? check(address) : "";
+      why.empty() ? addresses_.push_back(address) : refusal.swap(why);
+    }
+    if (addresses_.empty()) return finish(LinkEnd{LinkEnd::Cause::rejected, refusal});
     try_next_address();
   });
 }

@@ -33,7 +33,7 @@ Result<std::unique_ptr<EventLoop>, std::string> EventLoop::start(const char* thr
     });
     return loop;
   } catch (const std::exception& error) {
-    return std::string("cannot start a thread for the cluster: ") + error.what() +
+    return std::string("cannot start the thread ") + thread_name + ": " + error.what() +
            "; check the limits on open files and threads";
   }
 }

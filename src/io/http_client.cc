@@ -1,57 +1,36 @@
 #include "tarrymq/io/http_client.h"
 
-#include <openssl/ssl.h>
-#include <openssl/x509v3.h>
-
 #include <array>
-#include <boost/beast/http/parser.hpp>
-#include <boost/beast/http/string_body.hpp>
 
-#include "tarrymq/io/texts.h"
+#include "io/http_answer.h"
 
 namespace tarry {
-namespace {
 
-constexpr size_t kAnswerBytesMax = size_t{8} << 20;
-constexpr int kSilenceS = 6;
-constexpr char kAnswerTooLarge[] = "the answer is too large";
-
-/// Makes the session accept only a certificate for `host`.
-bool expect_certificate_of(ssl_st* session, const std::string& host) {
-  if (X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(session), host.c_str()) == 1) return true;
-  return SSL_set1_host(session, host.c_str()) == 1 &&
-         SSL_set_tlsext_host_name(session, host.c_str()) == 1;
-}
-
-}  // namespace
-
-struct HttpClient::Parser {
-  boost::beast::http::response_parser<boost::beast::http::string_body> http;
-};
-
-HttpClient::HttpClient(EventLoop& loop, HostPort where, TlsContext::Made tls,
-                       int64_t connect_timeout_ms, const Advice& advice)
-    : loop_(loop),
-      where_(std::move(where)),
-      tls_(std::move(tls)),
-      connect_timeout_ms_(connect_timeout_ms),
-      advice_(advice) {}
+HttpClient::HttpClient(EventLoop& loop, DialTarget server)
+    : loop_(loop), server_(std::move(server)) {}
 
 HttpClient::~HttpClient() = default;
 
 void HttpClient::post(Post request) {
+  constexpr size_t kSmallBytes = 64 << 10, kAnswerBytesMax = size_t{8} << 20;
   request_ = std::move(request);
-  unsent_ = "POST " + request_.path + " HTTP/1.1\r\nHost: " + where_.text() +
+  std::string host = server_.where.text();
+  if (server_.where.port == (server_.tls ? 443 : 80)) host.erase(host.rfind(':'));
+  unsent_ = "POST " + request_.path + " HTTP/1.1\r\nHost: " + host +
             "\r\nContent-Length: " + std::to_string(request_.body.size()) + "\r\n" +
-            request_.headers + "\r\n" + request_.body;
+            request_.headers + "\r\n";
+  if (request_.body.size() <= kSmallBytes) unsent_ += std::exchange(request_.body, {});
+  sent_bytes_ = 0;
   may_have_sent_ = keep_alive_ = false;
-  parser_ = std::make_unique<Parser>();
-  parser_->http.body_limit(UINT64_MAX);  // A stream has no end, so parse_received() sets limits.
+  reader_ =
+      std::make_unique<HttpAnswerReader>(request_.status_only ? kSmallBytes : kAnswerBytesMax);
   if (watch_) return watch_->when(SocketWatch::Event::turn, [this] { write_request(); });
-  connector_.emplace(loop_, where_, connect_timeout_ms_,
-                     [this](Result<Descriptor, LinkEnd> socket) {
-                       socket ? on_connected(std::move(*socket)) : finish(socket.error().text);
-                     });
+  dialer_.emplace(loop_, server_, [this](Result<SocketStream, std::string> stream) {
+    if (!stream) return finish(stream.error());
+    stream_ = std::move(*stream);
+    watch_.emplace(loop_, stream_.socket());
+    write_request();
+  });
 }
 
 bool HttpClient::is_reusable() {
@@ -62,102 +41,51 @@ bool HttpClient::is_reusable() {
   return keep_alive_;
 }
 
-void HttpClient::on_connected(Descriptor socket) {
-  tune_connection(socket.get(), kSilenceS);
-  stream_ = SocketStream(std::move(socket));
-  watch_.emplace(loop_, stream_.socket());
-  if (!tls_) return write_request();
-  if (!stream_.begin_tls(TlsHandle(SSL_new(tls_.get()))) ||
-      !expect_certificate_of(stream_.tls()->session(), where_.host))
-    return finish("cannot begin a TLS session: " + tls_error_text());
-  SSL_set_connect_state(stream_.tls()->session());
-  go_on_with_tls();
-}
-
-void HttpClient::go_on_with_tls() {
-  switch (stream_.tls()->shake_hands()) {
-    case TlsStream::Step::done:
-      return write_request();
-    case TlsStream::Step::want_read:
-      return watch_->when(SocketWatch::Event::readable, [this] { go_on_with_tls(); });
-    case TlsStream::Step::want_write:
-      return watch_->when(SocketWatch::Event::writable, [this] { go_on_with_tls(); });
-    case TlsStream::Step::failed:
-      break;
-  }
-  if (stream_.tls()->failure().peer_has_no_tls)
-    return finish(std::string("the server does not use TLS; write http://"));
-  const LinkEnd end = stream_.tls_end();
-  if (end.cause != LinkEnd::Cause::rejected) return finish(end.text + advice_.needs_no_tls);
-  const bool trusted = SSL_get_verify_result(stream_.tls()->session()) == X509_V_OK;
-  finish(end.text + (trusted ? advice_.untrusted_client : advice_.untrusted_server));
+void HttpClient::give_up(const std::string& why) {
+  watch_.reset();
+  dialer_.reset();
+  request_.status_only && reader_->has_header() ? finish(reader_->take()) : finish(why);
 }
 
 void HttpClient::write_request() {
   may_have_sent_ = true;
-  const Transfer sent = stream_.write(as_bytes(unsent_));
+  const Transfer sent = stream_.write(as_bytes(unsent_).subspan(sent_bytes_));
+  sent_bytes_ += sent.bytes;
+  if (sent_bytes_ == unsent_.size()) {
+    std::string(std::exchange(request_.body, {})).swap(unsent_);
+    sent_bytes_ = 0;
+  }
   // After a failed write, the read tells the cause, or finds an early answer.
-  if (sent.end || sent.bytes == unsent_.size())
+  if (sent.end || unsent_.empty())
     return watch_->when(SocketWatch::Event::readable, [this] { read_answer(); });
-  unsent_.erase(0, sent.bytes);
   watch_->when(SocketWatch::Event::writable, [this] { write_request(); });
 }
 
 void HttpClient::read_answer() {
-  auto& http = parser_->http;
   std::array<std::byte, 16 << 10> room;
   const Transfer got = stream_.read(room);
   if (got.end) {
-    boost::system::error_code ec;
-    if (http.is_header_done() && http.need_eof()) http.put_eof(ec);
+    reader_->feed_end();
     // With TLS 1.3, a server refuses a client's certificate only after the handshake.
-    const char* advice = tls_ ? advice_.untrusted_client : advice_.needs_tls;
-    if (ec || !http.is_done()) return finish(got.end->text + (ever_heard_ ? "" : advice));
+    const char* advice = server_.tls ? server_.advice.untrusted_client : server_.advice.needs_tls;
+    if (!reader_->done()) return give_up(got.end->text + (ever_heard_ ? "" : advice));
   }
   ever_heard_ = ever_heard_ || got.bytes > 0;
-  received_ += as_text({room.data(), got.bytes});
-  std::string fault = parse_received();
-  if (fault.empty()) fault = pass_lines();
-  if (!fault.empty()) return finish(std::move(fault));
-  if (!http.is_done()) {
+  if (const std::string fault = reader_->feed(as_text({room.data(), got.bytes})); !fault.empty())
+    return give_up(fault);
+  if (request_.on_line && !reader_->pass_lines(request_.on_line))
+    return give_up("the server has ended the stream");
+  if (!reader_->done()) {
     const bool more = got.bytes == room.size();
     return watch_->when(more ? SocketWatch::Event::turn : SocketWatch::Event::readable,
                         [this] { read_answer(); });
   }
-  keep_alive_ = http.keep_alive() && received_.empty();
-  finish(Answer{http.get().result_int(), std::move(http.get().body())});
-}
-
-std::string HttpClient::parse_received() {
-  auto& http = parser_->http;
-  while (!received_.empty() && !http.is_done()) {
-    boost::system::error_code ec;
-    received_.erase(0, http.put(boost::asio::const_buffer(received_.data(), received_.size()), ec));
-    if (ec == boost::beast::http::error::need_more) break;
-    if (ec) return "the answer is not HTTP (" + ec.message() + "); check the scheme and the port";
-    // The parser stops after the header, before it reserves the announced length.
-    if (http.is_header_done() && http.content_length().value_or(0) > kAnswerBytesMax)
-      return kAnswerTooLarge;
-  }
-  const bool too_large = received_.size() + http.get().body().size() > kAnswerBytesMax;
-  return too_large ? kAnswerTooLarge : "";
-}
-
-std::string HttpClient::pass_lines() {
-  auto& http = parser_->http;
-  if (!request_.on_line || !http.is_header_done() || http.get().result_int() != 200) return {};
-  std::string& body = http.get().body();
-  size_t begin = 0;
-  for (size_t end = 0; (end = body.find('\n', begin)) != std::string::npos; begin = end + 1) {
-    if (end > begin && !request_.on_line(std::string_view(body).substr(begin, end - begin)))
-      return "the server has ended the stream";
-  }
-  body.erase(0, begin);
-  return {};
+  keep_alive_ = reader_->keeps_alive() && unsent_.empty();
+  finish(reader_->take());
 }
 
 void HttpClient::finish(Result<Answer, std::string> result) {
-  parser_.reset();
+  reader_.reset();
   std::exchange(request_, {}).done(std::move(result));
 }
 

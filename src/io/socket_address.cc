@@ -4,6 +4,7 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -103,6 +104,25 @@ void tune_connection(int socket, int silence_s) {
   set(IPPROTO_TCP, TCP_KEEPIDLE, std::max(1, silence_s / 2));
   set(IPPROTO_TCP, TCP_KEEPINTVL, std::max(1, silence_s / 2 / kKeepAliveProbes));
   set(IPPROTO_TCP, TCP_KEEPCNT, kKeepAliveProbes);
+}
+
+void limit_socket_buffers(int fd, size_t memory_limit, size_t connections) {
+  constexpr size_t kConnectionsMin = 8, kSelfTunedFrom = 2 << 20;
+  // A smaller buffer would drop data that the window of the TCP handshake has already allowed.
+  constexpr size_t kReceiveBufferMin = 64 << 10, kUnsentMin = 4 << 10;
+  static const auto host_memory =
+      static_cast<size_t>(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
+  // The kernel keeps all sockets within a tenth of the host's memory (net.ipv4.tcp_mem).
+  if (host_memory / 10 <= memory_limit / 4) return;
+  const size_t bytes = memory_limit / 32 / std::max(connections, kConnectionsMin);
+  if (bytes >= kSelfTunedFrom) return;
+  const auto receive =
+      static_cast<int>(std::max(bytes, kReceiveBufferMin) / 2);  // Linux doubles it
+  // Unlike SO_SNDBUF, this does not limit the data in flight to a client that reads.
+  const auto unsent = static_cast<int>(std::max(bytes, kUnsentMin));
+  // The connection also works without these options.
+  (void)::setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive, sizeof receive);
+  (void)::setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof unsent);
 }
 
 void reset_on_close(int socket) {

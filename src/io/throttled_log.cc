@@ -13,7 +13,7 @@ void ThrottledLog::warn(const std::string& line) {
     written_.clear();
   }
   if (written_.size() < kLinesPerPeriod && written_.insert(line).second)
-    log_for("cluster")->warn("{}", line);
+    log_for(module_)->warn("{}", line);
 }
 
 }  // namespace tarry

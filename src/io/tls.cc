@@ -235,18 +235,27 @@ std::string user_in(const X509* certificate, const std::string& where) {
 }  // namespace
 
 std::string use_certificate(SSL_CTX* context, const char* cert_setting, const std::string& cert,
-                            const char* key_setting, const std::string& key) {
+                            const char* key_setting, const std::string& key,
+                            const std::string& passphrase) {
   ERR_clear_error();
   // Nobody is there to be asked for a pass phrase.
-  SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void*) { return -1; });
+  SSL_CTX_set_default_passwd_cb(context, [](char* room, int size, int, void* given) {
+    const auto* text = static_cast<const std::string*>(given);
+    if (text == nullptr || text->empty()) return -1;
+    return static_cast<int>(text->copy(room, static_cast<size_t>(size)));
+  });
   if (SSL_CTX_use_certificate_chain_file(context, cert.c_str()) != 1) {
     return failed_to(cert_setting, cert, "cannot read a PEM certificate: " + tls_error_text());
   }
   X509* const certificate = SSL_CTX_get0_certificate(context);
+  SSL_CTX_set_default_passwd_cb_userdata(context, const_cast<std::string*>(&passphrase));
   const bool read = SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) == 1;
+  SSL_CTX_set_default_passwd_cb_userdata(context, nullptr);
   const bool others = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_X509;
   if (!read && !others) {
-    return failed_to(key_setting, key, "cannot read an unencrypted PEM key: " + tls_error_text());
+    const char* what = passphrase.empty() ? "cannot read an unencrypted PEM key: "
+                                          : "cannot read the key with this password: ";
+    return failed_to(key_setting, key, what + tls_error_text());
   }
   ERR_clear_error();
   // A key of another kind is no error to OpenSSL before somebody needs it.

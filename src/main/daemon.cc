@@ -10,6 +10,7 @@
 #include "main/part_settings.h"
 #include "main/start_watch.h"
 #include "tarrymq/io/listening.h"
+#include "tarrymq/links/links.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"
@@ -23,6 +24,7 @@
 namespace tarry {
 namespace {
 
+constexpr int64_t kLinkPatienceMs = 5000, kLeaderLinkPatienceMs = 500;
 constexpr char kInterrupted[] = "the start was interrupted";
 constexpr char kImporting[] = "low on disk: load_definitions is not finished";
 
@@ -225,6 +227,11 @@ std::string Daemon::open() {
   broker_options.login_failures_per_minute =
       static_cast<uint32_t>(settings_.login_failures_per_minute);
   broker_options.audit_entries_max = settings_.audit_entries_max;
+  for (const uint64_t port : {settings_.amqp_port, settings_.amqps_port})
+    broker_options.amqp_ports.push_back(static_cast<uint16_t>(port));
+  broker_options.link_hosts =
+      *AllowedHosts::parse(settings_.link_allowed_hosts);  // It was checked.
+  broker_options.links_max = memory_.links_max;
   broker_options.frame_max = session_settings_.frame_max;
   broker_options.max_message_bytes = session_settings_.max_message_bytes;
   broker_options.goodbye_timeout_ms = static_cast<uint32_t>(settings_.goodbye_timeout_ms);
@@ -347,7 +354,6 @@ std::string Daemon::listen_amqp(std::vector<ListenerInfo>& listeners) {
   };
   add(settings_.amqp_port, "amqp", nullptr);
   add(settings_.amqps_port, "amqp/ssl", amqps_tls_.get());
-  if (addresses.empty()) return {};
   std::vector<ConnectionHome*> homes;
   for (size_t i = 0; i < broker_->shard_count(); ++i) homes.push_back(&broker_->queue_shard(i));
   auto listener = AmqpListener::open(homes, broker_->access(), broker_->connections(),
@@ -386,8 +392,27 @@ std::string Daemon::listen() {
   facts.descriptors_limit_connections = connections_max() == budget_.amqp_connections &&
                                         connections_max() != settings_.connections_max;
   broker_->management().node->set_facts(std::move(facts));
-  if (listener_) listener_->start();
+  listener_->start();
+  start_links();
   return {};
+}
+
+/// The sockets of the links take the place of clients, but at most of half of them.
+void Daemon::start_links() {
+  LinkOptions options{
+      *AllowedHosts::parse(settings_.link_allowed_hosts), broker_->management().node->status().node,
+      memory_.limit_bytes / 4,
+      [this](Descriptor socket, std::string owner) {
+        listener_->adopt_link(std::move(socket), std::move(owner));
+      },
+      [this, most = connections_max(), held = size_t{0}](size_t count) mutable {
+        if (count > held && (count > most / 2 || count + listener_->open_links() > most))
+          return false;
+        held = count;
+        listener_->set_connections_max(most - held);
+        return true;
+      }};
+  broker_->start_links(std::move(options));
 }
 
 std::string Daemon::where() const {
@@ -423,6 +448,7 @@ void Daemon::announce_listeners() {
 Operations::Daemon Daemon::hooks() {
   Operations::Daemon daemon;
   daemon.stop_listening = [this] {
+    broker_->stop_links(kLinkPatienceMs);
     if (listener_) listener_->stop();
     {
       std::lock_guard lock(listeners_mutex_);
@@ -475,7 +501,12 @@ void Daemon::close_clients() {
   if (management_) management_->stop();
   if (metrics_) metrics_->stop();
   if (operations_) operations_->stop();
-  if (started_) broker_->close_connections();
+  if (started_) {
+    // The next leader waits for this one, and a node that has lost the lead gets no confirms.
+    broker_->stop_links(lead_ ? kLeaderLinkPatienceMs : kLinkPatienceMs);
+    broker_->await_links();
+    broker_->close_connections();
+  }
   if (started_ && lead_) await_commits();
   if (listener_) end_sockets();
 }

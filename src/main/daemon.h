@@ -103,6 +103,7 @@ class Daemon {
   std::string listen();
   std::string listen_http(std::vector<ListenerInfo>& listeners);
   std::string listen_amqp(std::vector<ListenerInfo>& listeners);
+  void start_links();
   size_t connections_max() const;
   void end_sockets();  // and all shards have taken what these gave back
   void watch_memory();

@@ -61,6 +61,7 @@ MemoryBudget split_memory(const Settings& settings, const MachineSize& machine) 
                                    ? settings.large_message_bytes
                                    : std::clamp(limit / 256, 256 * kKiB, 16 * kMiB);
   budget.unfinished_bytes = std::max(limit / 16, 2 * kMiB);
+  budget.links_max = limit / (64 * kKiB);
   budget.record_bytes = limit / 8;
   budget.due_entries = std::min(limit / kKiB, 512 * kKiB);
   budget.parked_listed_max = std::min(limit / kMiB, kKiB);

@@ -24,6 +24,7 @@ struct MemoryBudget {
   uint64_t tail_memory_bytes = 0, outbound_high_bytes = 0, http_body_bytes = 0;
   uint64_t large_message_bytes = 0, unfinished_bytes = 0, record_bytes = 0;
   uint32_t http_listings = 0;
+  size_t links_max = 0;
   uint64_t due_entries = 0, parked_listed_max = 0;
   MemorySizes sizes;
 };

@@ -11,8 +11,8 @@
 
 #include "net/acceptor.h"
 #include "net/link_shard.h"
-#include "net/socket_state.h"
 #include "tarrymq/io/listening.h"
+#include "tarrymq/io/socket_address.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
@@ -48,6 +48,7 @@ struct AmqpListener::Impl {
   std::vector<uint16_t> ports;
   size_t next_shard = 0;  // the accepting shard's
   std::atomic<size_t> connections_max{SIZE_MAX};
+  std::atomic<uint16_t> link_number{0};  // It stands for a port, so that names differ.
   SteadyTime said_full{};  // the accepting shard's: when a refusal was last logged
 
   /// A client of another node. It waits here while a blocked publisher is closed to make room.
@@ -97,6 +98,14 @@ struct AmqpListener::Impl {
           if (left->fetch_sub(1) == 1) first().post(end);
         });
       }
+    });
+  }
+
+  void pass(Passed client) {
+    first().post([this, client = std::move(client)]() mutable {
+      if (!accepting) return;
+      passed.push_back(std::move(client));
+      if (passed.size() == 1) admit_passed();
     });
   }
 
@@ -182,12 +191,15 @@ void AmqpListener::adopt(PassedClient client) {
                                 client.peer_address, tls ? "amqps_port" : "amqp_port",
                                 client.via_node);
   }
-  Impl::Passed passed{std::move(socket), kind->get(), peer_of_passed(client)};
-  impl_->first().post([impl = impl_.get(), passed = std::move(passed)]() mutable {
-    if (!impl->accepting) return;
-    impl->passed.push_back(std::move(passed));
-    if (impl->passed.size() == 1) impl->admit_passed();
-  });
+  impl_->pass({std::move(socket), kind->get(), peer_of_passed(client)});
+}
+
+void AmqpListener::adopt_link(Descriptor socket, std::string owner) {
+  static constexpr ListenerKind kPlain;
+  Connection::Peer peer{.host = "link", .port = ++impl_->link_number, .loopback = true};
+  peer.local_host = "local";
+  peer.link_owner = std::move(owner);
+  impl_->pass({std::move(socket), &kPlain, std::move(peer)});
 }
 
 void AmqpListener::abort_clients_of(const std::string& node) {

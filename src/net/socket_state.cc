@@ -4,9 +4,6 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
-#include <unistd.h>
-
-#include <algorithm>
 
 namespace tarry {
 
@@ -27,25 +24,6 @@ int64_t socket_unanswered_ms(int fd) {
                                info.tcpi_last_data_sent >= kAnswerMs &&
                                info.tcpi_last_ack_recv > info.tcpi_last_data_sent;
   return data_unanswered || info.tcpi_probes >= kTriesMin ? info.tcpi_last_ack_recv : 0;
-}
-
-void limit_socket_buffers(int fd, size_t memory_limit, size_t connections) {
-  constexpr size_t kConnectionsMin = 8, kSelfTunedFrom = 2 << 20;
-  // A smaller buffer would drop data that the window of the TCP handshake has already allowed.
-  constexpr size_t kReceiveBufferMin = 64 << 10, kUnsentMin = 4 << 10;
-  static const auto host_memory =
-      static_cast<size_t>(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
-  // The kernel keeps all sockets within a tenth of the host's memory (net.ipv4.tcp_mem).
-  if (host_memory / 10 <= memory_limit / 4) return;
-  const size_t bytes = memory_limit / 32 / std::max(connections, kConnectionsMin);
-  if (bytes >= kSelfTunedFrom) return;
-  const auto receive =
-      static_cast<int>(std::max(bytes, kReceiveBufferMin) / 2);  // Linux doubles it
-  // Unlike SO_SNDBUF, this does not limit the data in flight to a client that reads.
-  const auto unsent = static_cast<int>(std::max(bytes, kUnsentMin));
-  // The connection also works without these options.
-  (void)::setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive, sizeof receive);
-  (void)::setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof unsent);
 }
 
 }  // namespace tarry

@@ -1,6 +1,5 @@
 #pragma once
 
-#include <cstddef>
 #include <cstdint>
 
 namespace tarry {
@@ -11,9 +10,5 @@ bool socket_closed_by_peer(int fd);
 /// For how long the peer's host has acknowledged nothing although the kernel keeps trying. It is 0
 /// for a host that answers, even if its program does not read.
 int64_t socket_unanswered_ms(int fd);
-
-/// Limits the kernel's buffers of a new socket, because they count towards a container's memory.
-/// The more `connections` are open, the less it gets (docs/internals/budgets.md).
-void limit_socket_buffers(int fd, size_t memory_limit, size_t connections);
 
 }  // namespace tarry

@@ -74,6 +74,9 @@ class ActorHandle final : public QueueHandle {
   void look(std::function<void(QueueLook)> done) override {
     run([done = std::move(done)](AwakeQueue& queue) { done(queue.look()); });
   }
+  void await_room(Consumers::RoomWaiter done) override {
+    tell<&AwakeQueue::await_room>(std::move(done));
+  }
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) override {
     tell<&AwakeQueue::list_waiting>(query, std::move(done));
   }

@@ -88,6 +88,10 @@ class AwakeQueue {
   void apply(QueueSettings settings);
   std::vector<ConsumerInfo> consumer_infos() const { return consumers_.infos(); }
   QueueLook look();
+  void await_room(Consumers::RoomWaiter done) {
+    consumers_.await_room(std::move(done));
+    queue_.schedule();
+  }
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done);
   void act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done);
   void park_given(std::span<const GivenMessage> messages, std::function<void(WaitingOutcome)> done);

@@ -49,6 +49,8 @@ void AwakeQueue::run_turn() {
   waiting_.end_turn();
   if (flow_) [[unlikely]]
     flow_->end_turn(message_count() + settlement_.unacked());
+  if (consumers_.room_awaited()) [[unlikely]]
+    consumers_.report_room(lanes_.ready() == 0);
   expiry_.set_timer();
   if (message_count() + settlement_.unacked() + dead_letters_.count() + jobs_.move_count() == 0) {
     lanes_.note_empty();

@@ -82,7 +82,10 @@ bool ChannelEnding::give_back(Channel& channel, Slice& slice) {
     note_queue(run.queue->handle);
     const auto timeout = channel.timed_out_at_ ? channel.timeout_of(run) : std::nullopt;
     const bool timed_out = timeout && *timeout <= *channel.timed_out_at_;
-    channel.give_back(run, timed_out ? Outcome::timed_out : Outcome::channel_closed);
+    // A link that pauses or loses its target must not use up the attempts of a message.
+    channel.give_back(run, connection_.login().of_link ? Outcome::put_back
+                           : timed_out                 ? Outcome::timed_out
+                                                       : Outcome::channel_closed);
     if (whole) connection_.queues().release(*run.queue);
   });
   // The channel may leave the connection's list before the turn ends, and the totals of closed

@@ -110,10 +110,13 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
     if (auto* connection = *pin) connection->log_in_answered(std::move(login));
   };
   LoginOrigin from{peer_.host, peer_.loopback};
-  if (m.mechanism == "EXTERNAL" && peer_.tls && peer_.tls->user) {
+  if (peer_.link_owner || (m.mechanism == "EXTERNAL" && peer_.tls && peer_.tls->user)) {
     state_ = State::logging_in;
     begin_wait();
-    return access_.log_in_verified(*peer_.tls->user, std::move(from), std::move(answered));
+    if (peer_.link_owner == "")
+      return answered(std::make_unique<Login>(Login{.user = "tarry-import", .unrestricted = true}));
+    return access_.log_in_verified(peer_.link_owner ? *peer_.link_owner : *peer_.tls->user,
+                                   std::move(from), std::move(answered));
   }
   Credentials credentials;
   bool parsed = false;
@@ -141,6 +144,7 @@ void ConnectionImpl::log_in_answered(std::unique_ptr<Login> login) {
   if (state_ == State::logging_in) {
     if (login) {
       login_ = std::move(login);
+      login_->of_link = peer_.link_owner.has_value();
       state_ = State::tune;
       frame_max_ = settings_.frame_max;  // a client may use what was offered from here on
       send(0, method::ConnectionTune{settings_.channel_max, settings_.frame_max,

@@ -4,6 +4,7 @@
 #include <charconv>
 
 #include "settings/addresses.h"
+#include "tarrymq/io/allowed_hosts.h"
 #include "tarrymq/io/networks.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/log.h"
@@ -118,6 +119,10 @@ std::string wrong_together(const Settings& s) {
     return "bad setting tls_user_from = \"" + s.tls_user_from +
            "\": with tls_verify = \"none\" the broker does not ask clients for a certificate; set "
            "tls_verify to peer or required";
+  }
+  if (const auto hosts = AllowedHosts::parse(s.link_allowed_hosts); !hosts) {
+    return "bad setting link_allowed_hosts = \"" + s.link_allowed_hosts + "\": " + hosts.error() +
+           "; expected host names, addresses and networks without a scheme or a port";
   }
   const std::string error =
       networks_fault("proxy_protocol_trusted_sources", s.proxy_protocol_trusted_sources);

@@ -380,6 +380,17 @@ const SettingRow kRows[] = {
      .default_text = "",
      .may_be_empty = true,
      .is_list = true},
+    {.name = "link_allowed_hosts",
+     .unit = "",
+     .text =
+         "Host names, addresses and networks that shovels, federation links and deliveries to a "
+         "URL may reach, separated by commas (for example *.example.org,10.0.0.0/8). Empty allows "
+         "all, but this machine only for an administrator's links. Link-local and cloud "
+         "metadata addresses are never allowed.",
+     .field = &S::link_allowed_hosts,
+     .default_text = "",
+     .may_be_empty = true,
+     .is_list = true},
     {.name = "etcd_endpoints",
      .unit = "",
      .text = "URLs of the etcd members that coordinate the cluster, separated by commas (for "

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "tarrymq/broker/objects.h"
+#include "tarrymq/io/allowed_hosts.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/result.h"
@@ -18,6 +19,7 @@ namespace tarry {
 class Shard;
 class Store;
 struct Definitions;
+struct LinkOptions;
 struct Management;
 
 struct BrokerOptions {
@@ -34,6 +36,9 @@ struct BrokerOptions {
   uint64_t got_bytes_max = UINT64_MAX;  // of the messages that one HTTP request gets
   size_t audit_entries_max = 0;         // With 0, changes are only logged.
   std::string node_name = "tarrymq@localhost";
+  std::vector<uint16_t> amqp_ports;  // by which a URI can be seen to lead here
+  AllowedHosts link_hosts;
+  size_t links_max = SIZE_MAX;
   uint32_t goodbye_timeout_ms = 1'000;  // most that close_connections() waits for clients to answer
   uint32_t stop_timeout_ms = 10'000;    // most that stop() waits for the disk
   /// start() asks this between queues, from any thread, and gives up once it is true. May be empty.
@@ -63,6 +68,13 @@ class Broker {
   /// the shards must be running. On return clients may connect. The error is one clear line
   /// (definitions missing over data, damage).
   virtual Result<void, std::string> start() = 0;
+
+  /// Lets the links run. Call it when clients can connect.
+  virtual void start_links(LinkOptions options) = 0;
+  /// Ends the links for good, which wait up to `patience_ms` for what is in flight. Any thread may
+  /// call it. Call await_links() after it and before close_connections().
+  virtual void stop_links(int64_t patience_ms) = 0;
+  virtual void await_links() = 0;
 
   /// Connections get 320 ("broker forced connection closure with reason 'shutdown'"). Blocks until
   /// all have ended, goodbye_timeout_ms at most. Who has not answered by then is for the listener

@@ -10,6 +10,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/broker/flow_values.h"
+#include "tarrymq/links/record.h"
 #include "tarrymq/queue/queue_figures.h"
 #include "tarrymq/queue/redrive.h"
 #include "tarrymq/retry/retry_override.h"
@@ -66,6 +67,9 @@ struct PolicyInfo {
 struct ParameterInfo {
   std::string component, vhost, name;  // global ones: component and vhost are ""
   std::string value_json;
+  /// Of a shovel, an upstream or a set, unless a release without links has stored it. Whoever puts
+  /// such a parameter gives only the owner.
+  std::optional<LinkRecord> link{};
 };
 /// Gives retries, flow settings or both to the queues whose names match a pattern (retry-spec 43,
 /// flow-spec 4).

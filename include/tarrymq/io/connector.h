@@ -16,7 +16,10 @@ namespace tarry {
 class Connector {
  public:
   using Done = std::function<void(Result<Descriptor, LinkEnd>)>;
-  Connector(EventLoop& loop, const HostPort& where, int64_t timeout_ms, Done done);
+  /// Returns "" or why an address must not be tried.
+  using AddressCheck = std::function<std::string(const SocketAddress&)>;
+  Connector(EventLoop& loop, const HostPort& where, int64_t timeout_ms, Done done,
+            AddressCheck check = {});
 
  private:
   void try_next_address();

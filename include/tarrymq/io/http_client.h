@@ -5,11 +5,11 @@
 #include <optional>
 #include <string>
 
-#include "tarrymq/io/connector.h"
-#include "tarrymq/io/socket_stream.h"
-#include "tarrymq/io/tls.h"
+#include "tarrymq/io/dialer.h"
 
 namespace tarry {
+
+class HttpAnswerReader;
 
 /// An HTTP/1.1 connection for one request at a time. It connects when the
 /// first request is made. Its owner limits the time, and destroys it after a failure.
@@ -18,6 +18,7 @@ class HttpClient {
   struct Answer {
     unsigned status = 0;
     std::string body;
+    std::string first_line{}, retry_after{};
   };
   struct Post {
     std::string path, headers, body;  // Each header ends with CR LF.
@@ -25,15 +26,11 @@ class HttpClient {
     /// If it is set, it gets the lines of a successful answer as they arrive. It returns false to
     /// end the request, and must not destroy the connection.
     std::function<bool(std::string_view)> on_line;
-  };
-  /// What the caller adds to the text of a failure that has this likely cause.
-  struct Advice {
-    const char *needs_no_tls, *needs_tls, *untrusted_server, *untrusted_client;
+    /// The answer is complete with its header, and its body is only read to keep the connection.
+    bool status_only = false;
   };
 
-  /// `tls` is null for a connection without TLS.
-  HttpClient(EventLoop& loop, HostPort where, TlsContext::Made tls, int64_t connect_timeout_ms,
-             const Advice& advice);
+  HttpClient(EventLoop& loop, DialTarget server);
   ~HttpClient();
 
   void post(Post request);
@@ -41,30 +38,25 @@ class HttpClient {
   bool may_have_sent() const { return may_have_sent_; }
   /// Reports whether the last answer was complete and the server still keeps the connection open.
   bool is_reusable();
+  /// Reports what the last answer has said about that.
+  bool keeps_alive() const { return keep_alive_; }
+  /// Ends a request that has had its time. If `status_only` is set, a header counts as the answer.
+  void give_up(const std::string& why);
 
  private:
-  struct Parser;
-
-  void on_connected(Descriptor socket);
-  void go_on_with_tls();
   void write_request();
   void read_answer();
-  /// These return "" or what is wrong.
-  std::string parse_received();
-  std::string pass_lines();
   void finish(Result<Answer, std::string> result);
 
   EventLoop& loop_;
-  const HostPort where_;
-  const TlsContext::Made tls_;
-  const int64_t connect_timeout_ms_;
-  const Advice advice_;
-  std::optional<Connector> connector_;
+  const DialTarget server_;
+  std::optional<Dialer> dialer_;
   SocketStream stream_;
   std::optional<SocketWatch> watch_;
   Post request_;
-  std::string unsent_, received_;
-  std::unique_ptr<Parser> parser_;
+  std::string unsent_;  // A large body follows it, and stays in the request until then.
+  size_t sent_bytes_ = 0;
+  std::unique_ptr<HttpAnswerReader> reader_;
   bool may_have_sent_ = false, keep_alive_ = false, ever_heard_ = false;
 };
 

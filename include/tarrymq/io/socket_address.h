@@ -47,6 +47,9 @@ std::string neighbourhood_of(const std::string& address);
 
 /// Turns off Nagle's algorithm, and lets the kernel notice a dead peer after about `silence_s`.
 void tune_connection(int socket, int silence_s);
+/// Limits the kernel's buffers of a new socket, because they count towards a container's memory.
+/// The more `connections` are open, the less it gets (docs/internals/budgets.md).
+void limit_socket_buffers(int fd, size_t memory_limit, size_t connections);
 /// Makes close() reset the connection and drop the bytes that are not sent yet.
 void reset_on_close(int socket);
 

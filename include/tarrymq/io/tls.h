@@ -62,7 +62,8 @@ class TlsContext {
 /// Gives a context its certificate chain and key. Returns "" or a line that names the setting, the
 /// file and the cause.
 std::string use_certificate(ssl_ctx_st* context, const char* cert_setting, const std::string& cert,
-                            const char* key_setting, const std::string& key);
+                            const char* key_setting, const std::string& key,
+                            const std::string& passphrase = {});
 
 /// What OpenSSL says of the last thing that failed on this thread, in one line; empties its queue.
 std::string tls_error_text();

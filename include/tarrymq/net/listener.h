@@ -9,6 +9,7 @@
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/tls.h"
 #include "tarrymq/queue/connection_home.h"
+#include "tarrymq/runtime/descriptor.h"
 #include "tarrymq/runtime/passed_client.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/session/connection.h"
@@ -49,6 +50,8 @@ class AmqpListener {
   /// Treats a client of another node as if it had connected to the same port here. It closes the
   /// socket if there is no such port, or after stop(). Any thread may call it after start().
   void adopt(PassedClient client);
+  /// Does the same for the local end of a link, which has the rights of `owner`.
+  void adopt_link(Descriptor socket, std::string owner);
   /// Ends the connections that the named node has passed on. Any thread may call it.
   void abort_clients_of(const std::string& node);
   /// No new connections from here on, nor after a start() to come; those that are open stay. Any

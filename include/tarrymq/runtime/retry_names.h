@@ -12,6 +12,10 @@ namespace tarry {
 /// The session handles it, and the exchange has no bindings.
 inline constexpr std::string_view kRetryExchange = "amq.retry";
 
+/// With this consumer argument, a link gets a name for each message in place of its exchange. The
+/// name is the same for all attempts, and no other message of the broker has it.
+inline constexpr std::string_view kIdentifyArgument = "tarry-identify";
+
 /// The companion `amq.retry-<queue>` holds the messages of a queue that wait for a retry
 /// (retry-spec 18).
 inline constexpr std::string_view kCompanionPrefix = "amq.retry-";

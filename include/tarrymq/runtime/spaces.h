@@ -11,4 +11,12 @@ constexpr std::string_view without_spaces(std::string_view text) {
   return text;
 }
 
+/// Does the same for tabs and line ends too.
+constexpr std::string_view without_white_space(std::string_view text) {
+  constexpr std::string_view kWhite = " \t\r\n";
+  const size_t begin = text.find_first_not_of(kWhite);
+  if (begin == std::string_view::npos) return {};
+  return text.substr(begin, text.find_last_not_of(kWhite) + 1 - begin);
+}
+
 }  // namespace tarry

@@ -46,6 +46,8 @@ class Connection {
     std::shared_ptr<const TlsFacts> tls{};  // null: without TLS
     std::string local_host{};               // as text
     std::string via_node{};                 // as in PassedClient
+    /// It is the local end of a link, which needs no password. This is its LinkRecord::owner.
+    std::optional<std::string> link_owner{};
   };
 
   /// All references outlive the connection. `list`: where it is listed while open; may be null.

@@ -28,6 +28,8 @@ struct Login {
   // For the audit record. The client is a connection's own name, or the User-Agent of a request.
   std::string address{}, client{};
   bool over_http = false;
+  bool of_link = false;       // It is the local end of a link.
+  bool unrestricted = false;  // The link was imported, so no user lends it rights.
 };
 
 /// Where a log-in comes from: some users may only come from this machine, and failures are counted

@@ -28,7 +28,7 @@ struct Settings {
   uint64_t goodbye_timeout_ms, shutdown_timeout_ms, login_failure_delay_ms,
       login_failures_per_minute, https_hsts_s;
   uint64_t large_message_bytes, audit_entries_max;
-  std::string default_vhost, loopback_users, http_allowed_hosts;
+  std::string default_vhost, loopback_users, http_allowed_hosts, link_allowed_hosts;
   bool default_user_loopback_only;
   // cluster_settings.h parses these and fills in their defaults.
   std::string cluster_name, cluster_node, cluster_bind, cluster_advertise, cluster_secret_file;

@@ -76,7 +76,7 @@ bool is_loopback_user(const BrokerOptions& options, const std::string& user) {
 
 Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Right right,
                                     std::string_view kind, std::string_view name) {
-  if (!login) return {};
+  if (!login || login->unrestricted) return {};
   // RabbitMQ's name for the default exchange in permissions.
   std::string_view matched =
       kind == "exchange" && name.empty() ? std::string_view("amq.default") : name;
@@ -210,7 +210,7 @@ Result<std::shared_ptr<VhostPort>, PeerError> Access::open_vhost(const Login& lo
     std::shared_lock lock(core_.registry.mutex);
     vhost = core_.registry.find_vhost(name);
     if (!vhost) return PeerError::connection(530, "vhost " + std::string(name) + " not found");
-    if (!vhost->rights.contains(login.user)) {
+    if (!vhost->rights.contains(login.user) && !login.unrestricted) {
       return PeerError::connection(
           530, "access to vhost '" + std::string(name) + "' refused for user '" + login.user + "'");
     }

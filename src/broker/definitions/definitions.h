@@ -58,7 +58,7 @@ struct Definitions {
   DefinedLimits vhost_limits, user_limits;
   std::vector<Defined<PermissionInfo>> permissions;
   std::vector<Defined<TopicPermissionInfo>> topic_permissions;
-  std::vector<Defined<ParameterInfo>> global_parameters;
+  std::vector<Defined<ParameterInfo>> global_parameters, links;
   std::vector<Defined<PolicyInfo>> policies, operator_policies;
   std::vector<Defined<RetryRuleInfo>> retry_rules;
   std::vector<Defined<ExchangeDeclare>> exchanges;

@@ -190,6 +190,11 @@ class Import : public std::enable_shared_from_this<Import> {
       spread_rules(core_, std::move(changed), step<void>("policies and retry rules"));
     });
     add_wait();
+    // A link would declare a queue that is missing, and without its arguments.
+    add_stage(all_->links, Slice::kStepsOfQueue, [this](const auto& link) {
+      management_.parameters->put(link.value, step<bool>(link.label));
+    });
+    add_wait();
   }
 
   /// Returns true if the import has ended, or has paused until its open steps have ended.

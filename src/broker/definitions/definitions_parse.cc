@@ -14,6 +14,7 @@
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/policy_keys.h"
+#include "tarrymq/links/definition.h"
 #include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/utf16.h"
@@ -284,8 +285,7 @@ class DefinitionsParser {
     add(in, out_.global_parameters, std::move(info));
   }
 
-  /// RabbitMQ keeps vhost limits and operator policies as parameters. This broker has none of the
-  /// other components.
+  /// RabbitMQ keeps vhost limits and operator policies as parameters, beside the links.
   void parameter(EntryReader& in) {
     const std::string component = in.name("component");
     if (component == "operator_policy") {
@@ -304,8 +304,8 @@ class DefinitionsParser {
     if (in.error()) return;
     if (component == "vhost-limits")
       limits(value, vhost_, out_.vhost_limits);
-    else if (component == "shovel" || component.starts_with("federation"))
-      leave_out("this broker does not support permanent shovels or federation");
+    else if (defines_link(component))
+      add(in, out_.links, ParameterInfo{component, vhost_, name, value->dump(), LinkRecord()});
     else
       leave_out("this broker has no such component");
   }

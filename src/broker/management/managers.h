@@ -25,7 +25,7 @@ std::shared_ptr<ExchangeOperations> make_exchange_manager(Core& core);
 std::shared_ptr<QueueOperations> make_queue_manager(Core& core, RetryOperations& retries);
 std::shared_ptr<ConnectionOperations> make_connection_manager(Core& core);
 std::shared_ptr<PolicyOperations> make_policy_manager(Core& core);
-std::shared_ptr<ParameterOperations> make_parameter_manager(Core& core);
+std::shared_ptr<ParameterOperations> make_parameter_manager(Core& core, class LinkManager& links);
 std::shared_ptr<DefinitionOperations> make_definition_manager(Core& core, const Management& broker);
 std::shared_ptr<RetryOperations> make_retry_manager(Core& core);
 std::shared_ptr<RetryRuleOperations> make_retry_rule_manager(Core& core);

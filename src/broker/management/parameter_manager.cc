@@ -1,16 +1,20 @@
+#include "broker/management/link_manager.h"
+#include "broker/management/link_parameters.h"
 #include "broker/management/managers.h"
+#include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/runtime/random.h"
 
 namespace tarry {
 namespace {
 
 class ParameterManager final : public ParameterOperations {
  public:
-  explicit ParameterManager(Core& core) : core_(core) {}
+  ParameterManager(Core& core, LinkManager& links) : core_(core), links_(links) {}
 
   std::vector<ParameterInfo> list() override {
     const Registry& registry = core_.registry;
@@ -32,12 +36,25 @@ class ParameterManager final : public ParameterOperations {
 
   void put(ParameterInfo parameter, Answer<bool> answer) override {
     if (parameter.name.empty()) return answer(bad_request("the parameter name must not be empty"));
+    if (parameter.link) {
+      if (auto checked = check_link_parameter(core_, parameter); !checked)
+        return answer(checked.error());
+    }
     RegistryChange change(core_, answer);
     if (!parameter.component.empty() && !core_.registry.find_vhost(parameter.vhost))
       return change.refuse(no_vhost(parameter.vhost));
+    ParameterKey key{parameter.component, parameter.vhost, parameter.name};
+    if (parameter.link) {
+      const ParameterInfo* old = find_in(core_.registry.parameters, key);
+      // load_definitions imports at every start, which must not end a pause.
+      if (parameter.link->owner.empty() && old && old->link &&
+          old->value_json == parameter.value_json)
+        return change.commit(success(false));
+      if (auto begun = begin_link(*parameter.link, old); !begun)
+        return change.refuse(begun.error());
+    }
     change.put(definition::parameter_key(parameter.component, parameter.vhost, parameter.name),
                definition::parameter_value(parameter));
-    ParameterKey key{parameter.component, parameter.vhost, parameter.name};
     const bool is_new =
         core_.registry.parameters.insert_or_assign(std::move(key), std::move(parameter)).second;
     change.commit(success(is_new));
@@ -49,18 +66,35 @@ class ParameterManager final : public ParameterOperations {
     const std::string key = definition::parameter_key(component, vhost, name);
     if (core_.registry.parameters.erase(ParameterKey{component, vhost, name}) == 0)
       return change.refuse_as_deleted(key, "no parameter '" + name + "'");
+    if (defines_link(component)) {
+      ++link_change_count;
+      links_.wake();
+    }
     change.erase(key);
     change.commit();
   }
 
  private:
+  /// Completes the record of a link that is being put. The registry's lock is held.
+  Result<void, PeerError> begin_link(LinkRecord& record, const ParameterInfo* old) {
+    if (!old && core_.registry.parameters.size() >= core_.options.links_max) {
+      return bad_request("there are " + std::to_string(core_.options.links_max) +
+                         " parameters, which is the most that memory_limit_bytes allows");
+    }
+    record.id = old && old->link ? old->link->id : random_name(8);
+    record.revision = ++link_change_count;
+    links_.wake();
+    return {};
+  }
+
   Core& core_;
+  LinkManager& links_;
 };
 
 }  // namespace
 
-std::shared_ptr<ParameterOperations> make_parameter_manager(Core& core) {
-  return std::make_shared<ParameterManager>(core);
+std::shared_ptr<ParameterOperations> make_parameter_manager(Core& core, LinkManager& links) {
+  return std::make_shared<ParameterManager>(core, links);
 }
 
 }  // namespace tarry

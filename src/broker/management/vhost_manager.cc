@@ -5,6 +5,7 @@
 #include "broker/moves/desk.h"
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
+#include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
@@ -132,6 +133,7 @@ class VhostDeletion {
     } else {
       erase(definition::parameter_key(component, vhost, name));
       parameters.erase(next);
+      ++link_change_count;
     }
     return true;
   }

@@ -3,6 +3,7 @@
 #include <array>
 
 #include "broker/policy/queue_arguments.h"
+#include "broker/registry/link_changes.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/broker/policy_keys.h"
@@ -51,6 +52,23 @@ std::optional<std::string> complaint_about(std::string_view key, const FieldValu
          *value.text() + "'";
 }
 
+constexpr char kNoExchangeFederation[] =
+    "exchange federation is not supported; apply the policy to queues, or use a shovel with "
+    "src-exchange";
+
+std::optional<std::string> complaint_about_federation(const PolicyInfo& info) {
+  const auto keys = std::ranges::count_if(info.definition.entries, is_federation_key);
+  if (keys > 0 && info.apply_to == "exchanges") return kNoExchangeFederation;
+  if (keys > 1)
+    return "a policy may have only one of federation-upstream, federation-upstream-set and "
+           "federation-upstream-pattern";
+  const FieldValue* text = info.definition.find("federation-upstream-pattern");
+  if (!text) return std::nullopt;
+  const auto pattern = Pattern::compile(*text->text());
+  if (!pattern) return "federation-upstream-pattern: " + pattern.error();
+  return std::nullopt;
+}
+
 bool applies(std::string_view to, PolicyTarget target) {
   if (to == "all") return true;
   if (target == PolicyTarget::exchange) return to == "exchanges";
@@ -80,12 +98,17 @@ Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_poli
     if (auto complaint = complaint_about(key, value, operator_policy))
       return bad_request(*complaint);
   }
+  if (auto complaint = complaint_about_federation(info)) return bad_request(*complaint);
   return std::make_shared<const Policy>(Policy{std::move(info), *pattern, pattern->clues()});
 }
 
 std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy) {
   std::vector<RemovedKey> removed;
   for (const auto& [key, value] : info.definition.entries) {
+    if (info.apply_to == "exchanges" && is_federation_key({key, {}})) {
+      removed.push_back({key, kNoExchangeFederation});
+      continue;
+    }
     // A bad value of a key without effect is no reason to lose the rest of the policy.
     const QueueArgument* row = find_policy_key(key, operator_policy);
     if (row && !row->has(QueueArgument::kNoEffect)) continue;

@@ -82,6 +82,10 @@ constexpr QueueArgument kRows[] = {
     {"x-deduplication-header", kName, 0},
     {"x-delayed-exchange", kBoolean, 0},
     {"x-alternate-exchange", kName, kPolicy},
+    // Only policies have these, and the links read them.
+    {"x-federation-upstream", kName, kPolicy},
+    {"x-federation-upstream-set", kName, kPolicy},
+    {"x-federation-upstream-pattern", kText, kPolicy},
     // These are about RabbitMQ's queue files, clusters and streams. What it refuses is refused here
     // too, so that a setting which does nothing does not look like one that works.
     {"x-queue-mode", one_of(kModes), kQueues | kPolicy | kNoEffect},

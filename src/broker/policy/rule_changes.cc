@@ -5,8 +5,10 @@
 #include "broker/policy/rule_sweeps.h"
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
+#include "broker/registry/link_changes.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/flow_format.h"
+#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 
@@ -119,6 +121,10 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
                                                bool for_operators) {
   const auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
   if (present && PolicyKind::value(present->info) == PolicyKind::value(info)) return present;
+  if (federates(info.definition)) {
+    if (auto allowed = check_format(core, kLinkFormat, "federated queues"); !allowed)
+      return allowed.error();
+  }
   return refuse_if_slow(core, check_policy(std::move(info), for_operators));
 }
 

@@ -4,6 +4,7 @@
 
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
+#include "broker/registry/link_changes.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
 #include "broker/wording.h"
@@ -85,6 +86,7 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
     if (owned.abandoned) ++abandoned_queues;
   }
   if (entry->identity().type == QueueType::holding) ++holding_queues;
+  note_if_federated(entry->identity(), entry->definition);
   entry->position = queue_index.add(*entry, *entry->handle);
   const std::string& queue = entry->identity().name;
   queues_by_name.emplace_hint(queues_by_name.end(), queue, entry.get());
@@ -106,6 +108,7 @@ void Vhost::drop_queue(const QueueEntry& entry) {
     if (of_owner.empty()) exclusive.erase(owned);
   }
   if (entry.identity().type == QueueType::holding) --holding_queues;
+  note_if_federated(entry.identity(), entry.definition);
   queues_by_name.erase(entry.identity().name);
   queues.erase(queues.find(entry.identity().name));
   ++version;
@@ -258,6 +261,8 @@ bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
   entry.operator_policy = SharedValue(operator_policy ? operator_policy->info.name : std::string());
   FieldTable merged = merge_definitions(policy, operator_policy);
   if (merged == entry.definition) return false;
+  note_if_federated(identity, entry.definition);
+  note_if_federated(identity, merged);
   entry.definition = std::move(merged);
   ++entry.revision;
   return true;

@@ -284,6 +284,16 @@ std::string retry_rule_value(const RetryRuleInfo& rule) {
 std::string parameter_value(const ParameterInfo& parameter) {
   FieldTable t;
   t.set("value", FieldValue::text(parameter.value_json));
+  if (const auto& record = parameter.link) {
+    FieldTable link;
+    link.set("owner", FieldValue::text(record->owner));
+    link.set("id", FieldValue::text(record->id));
+    link.set("paused", FieldValue::boolean(record->paused));
+    link.set("started_ms", FieldValue::int64(static_cast<int64_t>(record->started_ms)));
+    if (record->remaining)
+      link.set("remaining", FieldValue::int64(static_cast<int64_t>(*record->remaining)));
+    t.set("link", FieldValue::table(std::move(link)));
+  }
   return make_value(t);
 }
 
@@ -394,7 +404,12 @@ RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,
 }
 
 ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldTable& table) {
-  return {parts[0], parts[1], parts[2], text_of(table, "value")};
+  ParameterInfo parameter{parts[0], parts[1], parts[2], text_of(table, "value")};
+  if (const FieldTable link = table_of(table, "link"); !link.empty()) {
+    parameter.link = {text_of(link, "owner"), text_of(link, "id"), flag_of(link, "paused"),
+                      amount_of(link, "started_ms").value_or(0), amount_of(link, "remaining")};
+  }
+  return parameter;
 }
 
 }  // namespace tarry::definition

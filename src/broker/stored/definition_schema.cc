@@ -71,7 +71,9 @@ constexpr KnownField kBindingFields[] = {{"source", 'S'},
                                          {"arguments", 'F'}};
 constexpr KnownField kPolicyFields[] = {
     {"pattern", 'S'}, {"apply_to", 'S'}, {"priority", 'l'}, {"definition", 'F'}};
-constexpr KnownField kParameterFields[] = {{"value", 'S'}};
+constexpr KnownField kLinkFields[] = {
+    {"owner", 'S'}, {"id", 'S'}, {"paused", 't'}, {"started_ms", 'l'}, {"remaining", 'l'}};
+constexpr KnownField kParameterFields[] = {{"value", 'S'}, {"link", 'F', kLinkFields}};
 constexpr std::string_view kRedriveStates[] = {"running", "completed", "stopped", "cancelled"};
 constexpr KnownField kRedriveFields[] = {{"vhost", 'S'},         {"queue", 'S'},
                                          {"queue_id", 'l'},      {"target", 'S'},

@@ -11,6 +11,7 @@ namespace tarry {
 
 inline constexpr uint32_t kFlowFormat = 6;
 inline constexpr uint32_t kRedriveFilterFormat = 7;
+inline constexpr uint32_t kLinkFormat = 8;
 
 /// Returns 406 in a cluster that may still have a node that does not know `format`. `what` is a
 /// plural, such as "lists of delays".

@@ -257,7 +257,9 @@ Result<void, PeerError> VhostFace::may_publish(const Login& login, std::string_v
 bool VhostFace::may_impersonate(const Login& login) {
   std::shared_lock lock(core_.registry.mutex);
   const auto user = core_.registry.users.find(login.user);
-  return user != core_.registry.users.end() && user->second.has_tag("impersonator");
+  if (user == core_.registry.users.end()) return login.unrestricted;
+  return user->second.has_tag("impersonator") ||
+         (login.of_link && user->second.has_tag("administrator"));
 }
 
 Result<void, PeerError> VhostFace::check_binding(const Actor& actor,

@@ -1,7 +1,5 @@
 #include "tarrymq/cluster/etcd.h"
 
-#include <openssl/ssl.h>
-
 #include <algorithm>
 #include <map>
 
@@ -11,28 +9,6 @@
 
 namespace tarry::transport {
 namespace {
-
-Result<TlsContext::Made, std::string> open_etcd_tls(const EtcdAccess& access) {
-  const std::string& ca_file = access.ca_file;
-  TlsContext::Made context(SSL_CTX_new(TLS_client_method()), SSL_CTX_free);
-  if (!context) return "cannot initialize TLS: " + tls_error_text();
-  SSL_CTX_set_min_proto_version(context.get(), TLS1_2_VERSION);
-  SSL_CTX_set_options(context.get(), SSL_OP_NO_RENEGOTIATION | SSL_OP_IGNORE_UNEXPECTED_EOF);
-  SSL_CTX_set_mode(context.get(),
-                   SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-  SSL_CTX_set_verify(context.get(), SSL_VERIFY_PEER, nullptr);
-  X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context.get()), X509_V_FLAG_PARTIAL_CHAIN);
-  if (ca_file.empty()) {
-    SSL_CTX_set_default_verify_paths(context.get());
-  } else if (SSL_CTX_load_verify_file(context.get(), ca_file.c_str()) != 1) {
-    return "etcd_ca_file = \"" + ca_file + "\": cannot read PEM certificates: " + tls_error_text();
-  }
-  if (access.cert_file.empty()) return context;
-  const std::string error = use_certificate(context.get(), "etcd_cert_file", access.cert_file,
-                                            "etcd_key_file", access.key_file);
-  if (!error.empty()) return error;
-  return context;
-}
 
 class EtcdCoordinator final : public Etcd {
  public:
@@ -48,7 +24,8 @@ class EtcdCoordinator final : public Etcd {
   Result<void, std::string> reload(const EtcdAccess& access) override {
     TlsContext::Made tls;
     if (uses_tls_) {
-      auto opened = open_etcd_tls(access);
+      auto opened = open_client_tls({"etcd_ca_file", "etcd_cert_file", "etcd_key_file",
+                                     access.ca_file, access.cert_file, access.key_file});
       if (!opened) return opened.error();
       tls = std::move(*opened);
     }

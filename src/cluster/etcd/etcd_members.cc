@@ -51,14 +51,15 @@ void EtcdMembers::suspect(size_t member) {
 }
 
 std::unique_ptr<HttpClient> EtcdMembers::new_connection(size_t member) {
-  constexpr HttpClient::Advice kAdvice{
-      "; if etcd does not use TLS, write http://", "; if etcd uses TLS, write https://",
-      "; check etcd_ca_file and etcd's certificate",
+  constexpr DialTarget::Advice kAdvice{
+      "; write http://", "; if etcd does not use TLS, write http://",
+      "; if etcd uses TLS, write https://", "; check etcd_ca_file and etcd's certificate",
       "; if etcd requires a client certificate, check etcd_cert_file"};
   const EtcdEndpoint& endpoint = members_[member].endpoint;
   // The time allows for one lost SYN, which TCP repeats after a second.
-  return std::make_unique<HttpClient>(loop_, endpoint.where, endpoint.https ? tls_ : nullptr,
-                                      options_.patience_ms * 3 / 2, kAdvice);
+  return std::make_unique<HttpClient>(loop_,
+                                      DialTarget{endpoint.where, endpoint.https ? tls_ : nullptr,
+                                                 options_.patience_ms * 3 / 2, kAdvice});
 }
 
 std::unique_ptr<HttpClient> EtcdMembers::take_idle(size_t member, int64_t idle_ms_max) {

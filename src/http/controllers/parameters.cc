@@ -1,6 +1,5 @@
-// Runtime parameters. Global ones are kept, shown and exported. Those of a
-// component need one that takes them, and here there is none but for one use of shovels: moving the
-// messages of a queue. What an older version kept is still shown and may be deleted.
+// Runtime parameters. Global ones are kept, shown and exported. Those of a component define links.
+// What an older version kept for another component is still shown and may be deleted.
 #include "tarrymq/broker/management/parameters.h"
 #include "http/api/common.h"
 #include "http/controllers/shovel_move.h"
@@ -8,6 +7,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/links/definition.h"
 
 namespace tarry::http {
 namespace {
@@ -53,11 +53,6 @@ Response get_parameter(Context& context, const Request& request, const Parameter
 
 /// Kept and listed, settings of what is no part of this broker would be a lie.
 Response component_refusal(const std::string& component) {
-  for (const char* missing : {"federation-upstream", "federation-upstream-set", "federation"}) {
-    if (component != missing) continue;
-    return Response::bad_request("parameters of component '" + component +
-                                 "' are not supported by this broker");
-  }
   for (const auto& [other, where] :
        {std::pair{"vhost-limits", "vhost-limits/{vhost}/{limit}"},
         std::pair{"policy", "policies/{vhost}/{name}"},
@@ -71,25 +66,20 @@ Response component_refusal(const std::string& component) {
 
 /// "Move messages" of RabbitMQ's pages and tools. It becomes a redrive: durable before the answer,
 /// nothing lost or doubled over a crash, listed as one. As with RabbitMQ the parameter is gone when
-/// it has done its work; here it is never seen.
-void put_shovel(Context& context, const Request& request, const Json& value,
-                const Responder& responder) {
+/// it has done its work; here it is never seen. It returns false for any other shovel.
+bool move_by_redrive(Context& context, const Request& request, const Json& value,
+                     const Responder& responder) {
   const std::string& vhost = request.capture(1);
   std::vector<uint16_t> ports;
   for (const ListenerInfo& listener : context.broker.node->status().listeners) {
     if (listener.protocol == "amqp") ports.push_back(listener.port);
   }
-  auto move = move_of_shovel(value, vhost, ports);
-  if (!move) {
-    return responder.send(
-        Response::bad_request(move.error() +
-                              "; this broker supports only shovels that move a queue's messages "
-                              "once to another queue in the same vhost"));
-  }
-  if (!context.broker.queues->find(vhost, move->target)) {
-    return responder.send(Response::bad_request("'dest-queue': no queue '" + move->target +
-                                                "' in vhost '" + vhost + "'"));
-  }
+  const auto move = move_of_shovel(value, vhost, ports);
+  // A shovel declares its queues or waits for them, and replaces one of the same name.
+  if (!move || !context.broker.queues->find(vhost, move->source) ||
+      !context.broker.queues->find(vhost, move->target) ||
+      context.broker.parameters->find("shovel", vhost, request.capture(2)))
+    return false;
   RedriveRequest redrive;
   redrive.target = move->target;
   context.broker.retries->start_redrive(
@@ -97,6 +87,7 @@ void put_shovel(Context& context, const Request& request, const Json& value,
       [responder](const Result<RedriveStarted, PeerError>& started) {
         responder.send(started ? Response::created() : error_response(started.error()));
       });
+  return true;
 }
 
 void put_parameter(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -107,9 +98,14 @@ void put_parameter(Context& context, std::shared_ptr<Request> request, Responder
   if (!global) {
     if (auto refusal = vhost_refusal(context, *request, request->capture(1)))
       return responder.send(std::move(*refusal));
-    if (request->capture(0) == "shovel")
-      return put_shovel(context, *request, (*body)["value"], responder);
-    return responder.send(component_refusal(request->capture(0)));
+    const std::string& component = request->capture(0);
+    if (!defines_link(component)) return responder.send(component_refusal(component));
+    if (component == kShovel && move_by_redrive(context, *request, (*body)["value"], responder))
+      return;
+    return context.broker.parameters->put(
+        {component, request->capture(1), request->capture(2), (*body)["value"].dump(),
+         LinkRecord{login_of(*request).user}},
+        created_or_updated(responder));
   }
   context.broker.parameters->put({"", "", request->capture(0), (*body)["value"].dump()},
                                  created_or_updated(responder));

@@ -61,8 +61,9 @@ struct Consumer {
 };
 
 /// Decides which consumer gets the next message. Those of the highest priority that have capacity
-/// take turns, unless the queue has a single active consumer. Only infos(), take_all() and the
-/// callers of all() look at every consumer; any other step is O(1) or O(log n).
+/// take turns, unless the queue has a single active consumer. Only infos(), take_all(),
+/// report_room() and the callers of all() look at every consumer; any other step is O(1) or O(log
+/// n).
 class Consumers {
  public:
   /// With `preemptive`, a consumer of a higher priority takes over from the single active one.
@@ -73,7 +74,7 @@ class Consumers {
 
   size_t count() const { return all_.size(); }
   const std::list<Consumer>& all() const { return all_; }
-  bool idle() const { return all_.empty() && leavers_.empty(); }
+  bool idle() const { return all_.empty() && leavers_.empty() && !room_awaited(); }
   bool exclusive() const { return all_.size() == 1 && all_.front().request.exclusive; }
   /// The caller must make sure that an exclusive consumer is the only one.
   Consumer& add(ConsumeRequest request);
@@ -106,6 +107,12 @@ class Consumers {
   Consumer* next_with_spare_credit(bool queue_has_ready);
   /// Returns a consumer of the highest priority that lacks only credit and has not asked for it.
   Consumer* next_in_need_of_credit() { return needy_.empty() ? nullptr : &*needy_.begin(); }
+
+  // These three serve QueueHandle::await_room().
+  using RoomWaiter = std::weak_ptr<const std::function<void(uint32_t)>>;
+  void await_room(RoomWaiter waiter);
+  bool room_awaited() const { return room_waiters_ != nullptr; }
+  void report_room(bool queue_is_empty);
 
  private:
   struct HigherPriority {
@@ -143,6 +150,7 @@ class Consumers {
     uint32_t unsettled;
   };
   LazyContainer<std::unordered_map<ConsumerId, Leaver>> leavers_;
+  std::unique_ptr<std::vector<RoomWaiter>> room_waiters_;
 };
 
 }  // namespace tarry

@@ -2,6 +2,7 @@
 #include "session/connection_impl.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/random.h"
+#include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry {
@@ -61,6 +62,7 @@ void Channel::on(const method::BasicConsume& m) {
   Consumer& consumer = connection_.add_consumer(*this, tag, *queue);
   consumers_.emplace(tag, &consumer);
   consumer.no_ack = m.no_ack;
+  consumer.identifies = connection_.login().of_link && find_field(m.arguments, kIdentifyArgument);
   consumer.timeout_ms = timeout_ms;
   consumer_timeouts_ = consumer_timeouts_ || timeout_ms;
   consumer.limited = global_limit_ != 0;

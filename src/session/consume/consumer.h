@@ -41,6 +41,7 @@ struct ChannelConsumer {
   DeliverTemplate frames;
   Channel* channel = nullptr;  // null once cancelled
   bool no_ack = false;
+  bool identifies = false;             // kIdentifyArgument
   bool running = false;                // consume-ok was given
   bool paused = false;                 // as the queue was told
   bool limited = false;                // channel-limited: gets only what it was granted

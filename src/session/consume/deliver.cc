@@ -7,6 +7,19 @@
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
+namespace {
+
+/// The time tells apart two messages that had the same position before and after a crash. The
+/// result is valid until the next call.
+[[gnu::noinline]] ByteSpan route_with_identity(const QueueHandle& queue, const Delivery& d) {
+  thread_local std::string route;
+  route = make_route(fmt::format("{:x}-{:x}-{:x}-{:x}-{:x}", d.record.published_ms, queue.id.value,
+                                 d.lane, d.position.segment, d.position.ordinal),
+                     split_route(d.record.route).routing_key);
+  return as_bytes(route);
+}
+
+}  // namespace
 
 /// The result is valid until the next call.
 ByteSpan Channel::header_of(const Delivery& delivery) {
@@ -21,9 +34,11 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   for (const Delivery& d : batch) {
     const uint64_t tag = ++delivery_tag_;
     redelivered_ += d.redelivered;
-    consumer.frames.append(out, tag, d.redelivered, d.record.route,
-                           connection_.fit_into_frame(header_of(d)), d.record.body.bytes(),
-                           frame_max);
+    ByteSpan route = d.record.route;
+    if (consumer.identifies) [[unlikely]]
+      route = route_with_identity(*consumer.queue.handle, d);
+    consumer.frames.append(out, tag, d.redelivered, route, connection_.fit_into_frame(header_of(d)),
+                           d.record.body.bytes(), frame_max);
     send_if_in_file(d.record.body, tag);
     const SettleRun one{Run{d.position, 1}, d.lane, d.counter, consumer.id, d.record.body.size()};
     if (consumer.no_ack) {

@@ -455,18 +455,17 @@ TEST(ShovelMove, WhatToolsWriteIsUnderstood) {
         Json{{"src-consumer-args", {{"x-stream-offset", "first"}}}},
         Json{{"src-delete-after", nullptr}, {"delete-after", "queue-length"}}}) {
     const auto move = http::move_of_shovel(moving(changes), "/", {5673});
-    ASSERT_TRUE(move) << changes << move.error();
+    ASSERT_TRUE(move) << changes;
     EXPECT_EQ(move->source, "from");
     EXPECT_EQ(move->target, "to");
   }
 }
 
-TEST(ShovelMove, WhatIsMoreThanAMoveIsRefusedByName) {
+TEST(ShovelMove, WhatAsksForMoreIsNoMove) {
   for (const Json& changes : {Json{{"src-uri", "amqp://other"}},
                               Json{{"src-uri", "amqp://127.0.0.1"}},
                               Json{{"src-uri", "amqp://127.0.0.1:99999"}},
                               Json{{"src-uri", "amqps:///%2F"}},
-                              Json{{"src-uri", "amqp:///"}},
                               Json{{"src-uri", "amqp:///%"}},
                               Json{{"src-uri", Json::array()}},
                               Json{{"dest-uri", Json{"amqp://", "amqp://"}}},
@@ -485,10 +484,7 @@ TEST(ShovelMove, WhatIsMoreThanAMoveIsRefusedByName) {
                               Json{{"src-delete-after", "never"}},
                               Json{{"src-delete-after", 10}},
                               Json{{"src-delete-after", nullptr}}}) {
-    const auto move = http::move_of_shovel(moving(changes), "/", {5673});
-    ASSERT_FALSE(move) << changes;
-    EXPECT_NE(move.error().find("'" + changes.items().begin().key() + "'"), std::string::npos)
-        << changes << move.error();
+    EXPECT_FALSE(http::move_of_shovel(moving(changes), "/", {5673})) << changes;
   }
   EXPECT_FALSE(http::move_of_shovel(moving({{"dest-queue", "from"}}), "/", {}));
   EXPECT_FALSE(http::move_of_shovel(moving(), "other", {}));

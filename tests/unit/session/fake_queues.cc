@@ -155,6 +155,7 @@ class FakeHandle final : public QueueHandle {
   void apply(QueueSettings) override { unexpected(); }
   void consumers(std::function<void(std::vector<ConsumerInfo>)>) override { unexpected(); }
   void look(std::function<void(QueueLook)>) override { unexpected(); }
+  void await_room(std::weak_ptr<const std::function<void(uint32_t)>>) override { unexpected(); }
   void list_waiting(WaitingQuery, std::function<void(WaitingPage)>) override { unexpected(); }
   void act_on_waiting(WaitingOrder, std::function<void(WaitingOutcome)>) override { unexpected(); }
   void park_given(std::vector<GivenMessage>, std::function<void(WaitingOutcome)>) override {

@@ -10,7 +10,8 @@ class ParameterOperations {
   virtual std::vector<ParameterInfo> list() = 0;
   virtual std::optional<ParameterInfo> find(const std::string& component, const std::string& vhost,
                                             const std::string& name) = 0;
-  /// Kept, shown and exported; what no part of this broker reads has no effect. 404: no such vhost.
+  /// The parameter of a link is checked (400), and its link starts anew. An import of what is there
+  /// already changes nothing. Any other parameter is only kept. 404: no such vhost.
   virtual void put(ParameterInfo parameter, Answer<bool> answer) = 0;
   virtual void remove(std::string component, std::string vhost, std::string name,
                       Answer<void> answer) = 0;

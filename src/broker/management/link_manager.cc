@@ -1,0 +1,152 @@
+#include "broker/management/link_manager.h"
+
+#include <nlohmann/json.hpp>
+#include <set>
+
+#include "broker/management/link_parameters.h"
+#include "broker/management/managers.h"
+#include "broker/registry/link_changes.h"
+#include "broker/registry/registry_reader.h"
+#include "broker/stored/definition_codec.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+
+void LinkManager::start(LinkOptions options) {
+  {
+    const std::lock_guard lock(mutex_);
+    options_ = std::move(options);
+  }
+  std::shared_lock lock(core_.registry.mutex);
+  const bool any = std::ranges::any_of(core_.registry.parameters, [](const auto& one) {
+    return defines_link(one.second.component);
+  });
+  lock.unlock();
+  if (any) wake();
+}
+
+void LinkManager::wake() {
+  const std::lock_guard lock(mutex_);
+  if (options_ && !links_) {
+    auto started = Links::start(*this, *options_);
+    if (!started) return log_for("links")->error("{}", started.error());
+    links_ = std::move(*started);
+  }
+  if (links_) links_->wake();
+}
+
+Links* LinkManager::running() {
+  const std::lock_guard lock(mutex_);
+  return links_.get();
+}
+
+void LinkManager::begin_stop(int64_t patience_ms) {
+  const std::lock_guard lock(mutex_);
+  options_.reset();
+  if (links_) links_->begin_stop(patience_ms);
+}
+
+void LinkManager::await_stop() {
+  if (Links* links = running()) links->await_stop();
+}
+
+std::vector<LinkStatus> LinkManager::list(const Scope& scope) {
+  Links* links = running();
+  if (!links) return {};
+  std::set<std::string> vhosts;
+  RegistryReader(core_).each_vhost(scope, [&](const Vhost& vhost) { vhosts.insert(vhost.name); });
+  std::vector<LinkStatus> all = links->list();
+  std::erase_if(all, [&](const LinkStatus& link) { return !vhosts.contains(link.vhost); });
+  return all;
+}
+
+bool LinkManager::restart(LinkStatus::Kind kind, const std::string& vhost,
+                          const std::string& name) {
+  Links* links = running();
+  return links && links->restart(kind, vhost, name);
+}
+
+ParameterInfo* LinkManager::shovel_parameter(const std::string& vhost, const std::string& name) {
+  auto& all = core_.registry.parameters;
+  const auto found = all.find(ParameterKey{kShovel, vhost, name});
+  return found == all.end() || !core_.registry.find_vhost(vhost) ? nullptr : &found->second;
+}
+
+void LinkManager::set_paused(std::string vhost, std::string shovel, bool paused,
+                             Answer<void> answer) {
+  RegistryChange change(core_, answer);
+  ParameterInfo* parameter = shovel_parameter(vhost, shovel);
+  const std::string label = named("shovel", shovel, vhost);
+  if (!parameter) return change.refuse(PeerError::not_found("no " + label));
+  if (!parameter->link || parameter->link->paused == paused)
+    return change.refuse(
+        PeerError::soft(409, label + (paused ? " is not active" : " is not paused")));
+  parameter->link->paused = paused;
+  ++link_change_count;
+  wake();
+  change.put(definition::parameter_key(kShovel, vhost, shovel),
+             definition::parameter_value(*parameter));
+  change.commit();
+}
+
+std::optional<ParameterInfo> LinkManager::find_shovel(const std::string& vhost,
+                                                      const std::string& name) {
+  std::shared_lock lock(core_.registry.mutex);
+  const ParameterInfo* found = shovel_parameter(vhost, name);
+  if (!found) return std::nullopt;
+  ParameterInfo shown = *found;
+  lock.unlock();
+  nlohmann::json value = nlohmann::json::parse(shown.value_json, nullptr, false);
+  if (!value.is_object()) value = nlohmann::json::object();
+  for (const char* key : {"src-uri", "dest-uri"}) {
+    if (!value.contains(key)) continue;
+    // A loop over a string visits the string itself.
+    for (nlohmann::json& text : value[key]) {
+      const auto uri = LinkUri::parse(text.is_string() ? text.get<std::string>() : "");
+      text = uri ? uri->shown : "(not a valid URI)";
+    }
+  }
+  value.erase("dest-http-secret");
+  shown.value_json = value.dump();
+  return shown;
+}
+
+uint64_t LinkManager::link_changes() { return link_change_count; }
+
+std::vector<WantedLink> LinkManager::wanted_links() { return list_wanted_links(core_); }
+
+void LinkManager::save_shovel(const WantedLink& shovel) {
+  std::unique_lock lock(core_.registry.mutex);
+  ParameterInfo* parameter = shovel_parameter(shovel.vhost, shovel.name);
+  if (!parameter || parameter->link->revision != shovel.record.revision) return;
+  parameter->link->started_ms = shovel.record.started_ms;
+  parameter->link->remaining = shovel.record.remaining;
+  core_.commit(lock, {{{definition::parameter_key(kShovel, shovel.vhost, shovel.name),
+                        definition::parameter_value(*parameter)}},
+                      {}});
+}
+
+void LinkManager::remove_shovel(const WantedLink& shovel) {
+  std::unique_lock lock(core_.registry.mutex);
+  const ParameterInfo* parameter = shovel_parameter(shovel.vhost, shovel.name);
+  if (!parameter || parameter->link->revision != shovel.record.revision) return;
+  core_.registry.parameters.erase(ParameterKey{kShovel, shovel.vhost, shovel.name});
+  ++link_change_count;
+  core_.commit(lock, {{}, {definition::parameter_key(kShovel, shovel.vhost, shovel.name)}});
+}
+
+bool LinkManager::is_administrator(const std::string& user) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const UserInfo* found = find_in(core_.registry.users, user);
+  return found && found->has_tag("administrator");
+}
+
+std::shared_ptr<QueueHandle> LinkManager::find_queue(const std::string& vhost,
+                                                     const std::string& name) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto found = core_.registry.find_vhost(vhost);
+  const auto entry = found ? found->find_queue(name) : nullptr;
+  return entry ? entry->handle : nullptr;
+}
+
+}  // namespace tarry

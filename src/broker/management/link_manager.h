@@ -1,0 +1,50 @@
+#pragma once
+
+#include <memory>
+#include <mutex>
+#include <optional>
+
+#include "broker/core.h"
+#include "tarrymq/broker/management/links.h"
+#include "tarrymq/links/links.h"
+
+namespace tarry {
+
+/// Connects the links to the broker. Their thread exists only once there is a link to run.
+class LinkManager final : public LinkOperations, private LinkHost {
+ public:
+  explicit LinkManager(Core& core) : core_(core) {}
+
+  // Broker describes these three.
+  void start(LinkOptions options);
+  void begin_stop(int64_t patience_ms);
+  void await_stop();
+  /// A parameter of a link has changed.
+  void wake();
+
+  std::vector<LinkStatus> list(const Scope& scope) override;
+  bool restart(LinkStatus::Kind kind, const std::string& vhost, const std::string& name) override;
+  void set_paused(std::string vhost, std::string shovel, bool paused, Answer<void> answer) override;
+  std::optional<ParameterInfo> find_shovel(const std::string& vhost,
+                                           const std::string& name) override;
+
+ private:
+  uint64_t link_changes() override;
+  std::vector<WantedLink> wanted_links() override;
+  void save_shovel(const WantedLink& shovel) override;
+  void remove_shovel(const WantedLink& shovel) override;
+  bool is_administrator(const std::string& user) override;
+  std::shared_ptr<QueueHandle> find_queue(const std::string& vhost,
+                                          const std::string& name) override;
+
+  Links* running();
+  /// The caller holds the registry's lock.
+  ParameterInfo* shovel_parameter(const std::string& vhost, const std::string& name);
+
+  Core& core_;
+  std::mutex mutex_;                    // guards the next two
+  std::optional<LinkOptions> options_;  // between the start and the stop
+  std::unique_ptr<Links> links_;
+};
+
+}  // namespace tarry

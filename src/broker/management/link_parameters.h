@@ -1,0 +1,16 @@
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "broker/core.h"
+#include "tarrymq/links/links.h"
+
+namespace tarry {
+
+/// Returns 400 with all faults of a parameter that defines_link(). It takes the registry's lock.
+Result<void, PeerError> check_link_parameter(const Core& core, const ParameterInfo& parameter);
+/// Returns the shovels, and a link for each pair of a federated queue and one of its upstreams.
+std::vector<WantedLink> list_wanted_links(const Core& core);
+
+}  // namespace tarry

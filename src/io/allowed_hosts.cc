@@ -1,0 +1,89 @@
+#include "tarrymq/io/allowed_hosts.h"
+
+#include <netinet/in.h>
+
+#include <algorithm>
+#include <cstring>
+
+#include "tarrymq/io/networks.h"
+#include "tarrymq/runtime/lower_case.h"
+
+namespace tarry {
+namespace {
+
+using Ip = boost::asio::ip::address;
+
+/// After the link-local networks come the metadata services of Alibaba, Azure, Oracle, AWS and
+/// Google that are outside them.
+constexpr std::string_view kNeverAllowed =
+    "169.254.0.0/16,fe80::/10,100.100.100.200,168.63.129.16,192.0.0.192,fd00:c1::a9fe:a9fe,"
+    "fd00:ec2::/32,fd20:ce::254";
+constexpr std::string_view kThisMachine = "127.0.0.0/8,0.0.0.0/8,::/127";
+
+Ip ip_of(const SocketAddress& address) {
+  sockaddr_in v4{};
+  sockaddr_in6 v6{};
+  std::memcpy(&v4, &address.storage, sizeof v4);
+  std::memcpy(&v6, &address.storage, sizeof v6);
+  if (v4.sin_family == AF_INET) return boost::asio::ip::address_v4(ntohl(v4.sin_addr.s_addr));
+  return unmapped(boost::asio::ip::address_v6(std::to_array(v6.sin6_addr.s6_addr)));
+}
+
+/// Returns the IPv4 address to which a gateway would translate `ip`, or else `ip`.
+Ip translated(const Ip& ip) {
+  static const Networks at_end = *Networks::parse("::/96,::ffff:0:0:0/96,64:ff9b::/32");
+  static const Networks six_to_four = *Networks::parse("2002::/16");
+  if (!at_end.contains(ip) && !six_to_four.contains(ip)) return ip;
+  const auto bytes = ip.to_v6().to_bytes();
+  const size_t at = at_end.contains(ip) ? 12 : 2;
+  return boost::asio::ip::address_v4({bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]});
+}
+
+std::string plain_name(std::string_view host) {
+  return in_lower_case(host.ends_with('.') ? host.substr(0, host.size() - 1) : host);
+}
+
+}  // namespace
+
+Result<AllowedHosts, std::string> AllowedHosts::parse(std::string_view text) {
+  constexpr std::string_view kBetween = ", \t\r\n";
+  AllowedHosts hosts;
+  std::string networks;
+  for (size_t begin = 0; (begin = text.find_first_not_of(kBetween)) != std::string_view::npos;) {
+    const std::string_view part = text.substr(begin, text.find_first_of(kBetween, begin) - begin);
+    text.remove_prefix(begin + part.size());
+    if (part.find_first_of(":/") != std::string_view::npos ||
+        part.find_first_not_of("0123456789.") == std::string_view::npos)
+      networks.append(networks.empty() ? "" : ",").append(part);
+    else if (part == "*" || HostPort::parse(part.substr(part.starts_with("*.") ? 2 : 0), 0))
+      hosts.names_.push_back(plain_name(part));
+    else
+      return "'" + std::string(part) + "' is not a host name";
+  }
+  auto parsed = Networks::parse(networks);
+  if (!parsed) return parsed.error();
+  if (!parsed->empty()) hosts.networks_ = std::make_shared<const Networks>(std::move(*parsed));
+  return hosts;
+}
+
+std::string AllowedHosts::refusal(const std::string& host, const SocketAddress& address,
+                                  bool trusted) const {
+  static const Networks never = *Networks::parse(kNeverAllowed);
+  static const Networks here = *Networks::parse(kThisMachine);
+  const Ip ip = ip_of(address);
+  const std::string shown = ip.to_string();
+  if (never.contains(ip) || never.contains(translated(ip)))
+    return shown + " is a link-local or metadata address, which is never allowed";
+  if (names_.empty() && !networks_) {
+    if (trusted || !here.contains(ip)) return {};
+    return shown +
+           " is allowed only for an administrator's links, unless link_allowed_hosts has it";
+  }
+  const auto fits = [name = plain_name(host)](std::string_view allowed) {
+    return allowed.starts_with('*') ? name.ends_with(allowed.substr(1)) : name == allowed;
+  };
+  if ((networks_ && networks_->contains(ip)) || std::ranges::any_of(names_, fits)) return {};
+  return shown + " is not allowed by link_allowed_hosts";
+}
+
+}  // namespace tarry

@@ -1,0 +1,201 @@
+#include "links/amqp_client.h"
+
+#include "tarrymq/amqp/field_table.h"
+#include "tarrymq/amqp/frame_decoder.h"
+#include "tarrymq/runtime/printable.h"
+
+namespace tarry::links {
+namespace {
+
+std::string said(uint16_t code, std::string_view text) {
+  return std::to_string(code) + " " + printable(text);
+}
+
+}  // namespace
+
+AmqpClient::AmqpClient(const LinkUri& uri, std::string name, Events& events)
+    : uri_(uri), name_(std::move(name)), events_(events) {
+  out_.bytes = kProtocolHeader;
+}
+
+size_t AmqpClient::feed(ByteSpan bytes) {
+  size_t used = 0;
+  for (stalled_ = false; !ended();) {
+    const DecodedFrame frame = decode_frame(bytes.subspan(used), kFrameBytesMax);
+    if (frame.status == FrameStatus::need_more) break;
+    if (frame.status != FrameStatus::frame) {
+      fail(state_ == State::start
+               ? "the server does not speak AMQP 0-9-1; check the scheme and the port"
+               : "the server sent a malformed frame");
+    } else if (frame.type == FrameType::method) {
+      const auto parsed = parse_method(frame.payload);
+      if (!parsed)
+        fail("the server sent a bad method: " + printable(parsed.error().text));
+      else if (frame.channel == 0)
+        on_connection_method(*parsed, peek_method_id(frame.payload));
+      else if (state_ != State::closing)
+        on_channel_method(*parsed, peek_method_id(frame.payload));
+    } else if (frame.type != FrameType::heartbeat && state_ != State::closing) {
+      frame.type == FrameType::header ? on_header(frame.payload) : on_body(frame.payload);
+    }
+    if (stalled_) break;
+    used += frame.total_bytes;
+  }
+  return ended() ? bytes.size() : used;
+}
+
+void AmqpClient::log_in(const method::ConnectionStart& start) {
+  const std::string_view mechanism = uri_.external ? "EXTERNAL" : "PLAIN";
+  if (start.mechanisms.find(mechanism) == std::string_view::npos)
+    return fail("the server does not offer the login mechanism " + std::string(mechanism));
+  FieldTable capabilities, properties;
+  for (const char* name : {"publisher_confirms", "basic.nack", "consumer_cancel_notify",
+                           "connection.blocked", "authentication_failure_close"})
+    capabilities.set(name, FieldValue::boolean(true));
+  properties.set("capabilities", FieldValue::table(std::move(capabilities)));
+  properties.set("product", FieldValue::text("TarryMQ"));
+  properties.set("connection_name", FieldValue::text(name_));
+  const std::string login =
+      uri_.external ? ""
+                    : '\0' + uri_.user.value_or("guest") + '\0' + uri_.password.value_or("guest");
+  append_method(
+      out_, 0, method::ConnectionStartOk{as_bytes(properties.encode()), mechanism, login, "en_US"});
+  state_ = State::tune;
+}
+
+void AmqpClient::on_connection_method(const Method& method, uint32_t id) {
+  if (const auto* closed = std::get_if<method::ConnectionClose>(&method)) {
+    append_method(out_, 0, method::ConnectionCloseOk{});
+    fail("the server closed the connection: " + said(closed->reply_code, closed->reply_text));
+  } else if (const auto* alarm = std::get_if<method::ConnectionBlocked>(&method)) {
+    blocked_ = printable(alarm->reason);
+  } else if (id == method_id::connection_unblocked) {
+    blocked_.reset();
+  } else if (state_ == State::closing) {
+    if (id == method_id::connection_close_ok) state_ = State::ended;
+  } else if (state_ == State::start && id == method_id::connection_start) {
+    log_in(std::get<method::ConnectionStart>(method));
+  } else if (state_ == State::tune && id == method_id::connection_tune) {
+    const auto& offer = std::get<method::ConnectionTune>(method);
+    if (offer.frame_max != 0) frame_max_ = std::clamp(offer.frame_max, 4096U, kFrameBytesMax);
+    heartbeat_s_ = uri_.heartbeat_s;
+    append_method(out_, 0,
+                  method::ConnectionTuneOk{offer.channel_max, frame_max_,
+                                           static_cast<uint16_t>(heartbeat_s_)});
+    append_method(out_, 0, method::ConnectionOpen{*uri_.vhost});
+    state_ = State::opening;
+  } else if (state_ == State::opening && id == method_id::connection_open_ok) {
+    state_ = State::open;
+    call(method::ChannelOpen{});
+    events_.on_open();
+  } else {
+    fail("the server sent an unexpected " + method_name(id));
+  }
+}
+
+void AmqpClient::on_channel_method(const Method& method, uint32_t id) {
+  if (!open() || (arriving_ && id != method_id::channel_close))
+    return fail("the server sent an unexpected " + method_name(id));
+  if (const auto* deliver = std::get_if<method::BasicDeliver>(&method)) {
+    arriving_ = std::make_shared<Message>();
+    arriving_->tag = deliver->delivery_tag;
+    arriving_->redelivered = deliver->redelivered;
+    arriving_->exchange = deliver->exchange;
+    arriving_->key = deliver->routing_key;
+    is_return_ = false;
+  } else if (const auto* ack = std::get_if<method::BasicAck>(&method)) {
+    events_.on_confirm(ack->delivery_tag, ack->multiple, true);
+  } else if (const auto* nack = std::get_if<method::BasicNack>(&method)) {
+    events_.on_confirm(nack->delivery_tag, nack->multiple, false);
+  } else if (const auto* back = std::get_if<method::BasicReturn>(&method)) {
+    arriving_ = std::make_shared<Message>();
+    arriving_->exchange = back->exchange;
+    arriving_->key = back->routing_key;
+    is_return_ = true;
+  } else if (id == method_id::basic_cancel) {
+    events_.on_cancelled();
+  } else if (const auto* closed = std::get_if<method::ChannelClose>(&method)) {
+    if (!calls_.empty() && calls_.front().reply_id == method_id::channel_open_ok)
+      return fail("the server refused a channel: " + said(closed->reply_code, closed->reply_text));
+    calls_.clear();
+    large_.reset();
+    arriving_.reset();
+    send(method::ChannelCloseOk{});
+    call(method::ChannelOpen{});
+    events_.on_channel_error(closed->reply_code, said(closed->reply_code, closed->reply_text));
+  } else if (!calls_.empty() && calls_.front().reply_id == id) {
+    const Reply reply = std::move(calls_.front().reply);
+    calls_.pop_front();
+    ++replies_;
+    if (reply) reply(method);
+  } else {
+    fail("the server sent an unexpected " + method_name(id));
+  }
+}
+
+void AmqpClient::on_header(ByteSpan payload) {
+  constexpr size_t kSizeAt = 4, kHeaderBytesMin = 14;
+  if (!arriving_ || !arriving_->header.empty() || payload.size() < kHeaderBytesMin)
+    return fail("the server sent an unexpected content header");
+  const auto size = load_be<uint64_t>(payload.data() + kSizeAt);
+  if (size > INT64_MAX) return fail("the server announced a body that cannot exist");
+  const auto kept = events_.admit(size + payload.size());
+  stalled_ = !kept;
+  if (stalled_) return;
+  arriving_->header = as_text(payload);
+  bytes_to_come_ = arriving_->body_bytes = size;
+  bytes_to_keep_ = std::min(*kept, size);
+  arriving_->body.reserve(bytes_to_keep_);
+  on_body({});
+}
+
+void AmqpClient::on_body(ByteSpan payload) {
+  if (!arriving_ || arriving_->header.empty() || payload.size() > bytes_to_come_)
+    return fail("the server sent an unexpected body frame");
+  arriving_->body += as_text(payload).substr(0, bytes_to_keep_ - arriving_->body.size());
+  bytes_to_come_ -= payload.size();
+  if (bytes_to_come_ > 0) return;
+  MessagePtr whole = std::move(arriving_);
+  is_return_ ? events_.on_return(*whole) : events_.on_delivery(std::move(whole));
+}
+
+void AmqpClient::publish(MessagePtr message, bool mandatory) {
+  const bool is_large = message->body.size() > kOutputBytes;
+  send(method::BasicPublish{message->exchange, message->key, mandatory});
+  append_content(out_, 1, as_bytes(message->header),
+                 is_large ? ByteSpan() : as_bytes(message->body), frame_max_);
+  if (is_large) large_ = std::move(message);
+  large_sent_ = 0;
+}
+
+ByteSpan AmqpClient::output() {
+  if (out_.sent == out_.bytes.size()) {
+    out_.bytes.clear();
+    out_.sent = 0;
+    if (large_) {
+      const std::string_view part =
+          std::string_view(large_->body).substr(large_sent_, frame_max_ - kFrameOverheadBytes);
+      append_body(out_, 1, as_bytes(part), frame_max_);
+      large_sent_ += part.size();
+      if (large_sent_ == large_->body.size()) large_.reset();
+    }
+  }
+  // A server that provokes answers and does not read them must not fill the memory.
+  if (out_.bytes.size() > 32 * kOutputBytes) fail("the server does not read what is sent to it");
+  return as_bytes(out_.bytes).subspan(out_.sent);
+}
+
+void AmqpClient::close() {
+  if (state_ == State::closing) return;
+  if (open()) append_method(out_, 0, method::ConnectionClose{200, "the link stops"});
+  state_ = open() ? State::closing : State::ended;
+  large_.reset();
+}
+
+void AmqpClient::fail(std::string why) {
+  if (state_ != State::closing && !ended()) failure_ = std::move(why);
+  state_ = State::ended;
+  large_.reset();
+}
+
+}  // namespace tarry::links

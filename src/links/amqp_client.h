@@ -1,0 +1,116 @@
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "links/message.h"
+#include "tarrymq/amqp/frame_encoder.h"
+#include "tarrymq/links/uri.h"
+
+namespace tarry::links {
+
+/// The client's side of an AMQP connection with one channel. It does no I/O and reads no clock.
+class AmqpClient {
+ public:
+  /// None of these may destroy the client.
+  class Events {
+   public:
+    virtual ~Events() = default;
+    virtual void on_open() = 0;
+    /// The server has closed the channel, and calls that had no answer get none. A new channel is
+    /// already being opened.
+    virtual void on_channel_error(uint16_t code, const std::string& text) = 0;
+    /// Returns how many bytes of a body to keep. With nothing, feed() stops before this message.
+    virtual std::optional<uint64_t> admit(uint64_t /*message_bytes*/) { return 0; }
+    virtual void on_delivery(MessagePtr) {}
+    virtual void on_return(const Message&) {}
+    virtual void on_confirm(uint64_t /*number*/, bool /*multiple*/, bool /*accepted*/) {}
+    virtual void on_cancelled() {}
+  };
+  using Reply = std::function<void(const Method&)>;
+
+  /// `uri` and `events` outlive the client. The server shows `name` for the connection.
+  AmqpClient(const LinkUri& uri, std::string name, Events& events);
+
+  /// Handles the whole frames in `bytes`, and returns how many bytes they had.
+  size_t feed(ByteSpan bytes);
+  /// Returns the next bytes to send, which stay the same until sent() has taken them.
+  ByteSpan output();
+  void sent(size_t bytes) { out_.sent += bytes; }
+
+  /// These three use the channel. They require has_room() if anything has been published.
+  void send(const auto& method) { append_method(out_, 1, method); }
+  template <class M>
+  void call(const M& method, Reply reply = {}) {
+    send(method);
+    calls_.push_back({M::id + 1, std::move(reply)});  // So it is with all that a link calls.
+  }
+  /// The header must fit into a frame.
+  void publish(MessagePtr message, bool mandatory);
+  void heartbeat() { append_heartbeat(out_); }
+  void close();
+  /// Frees the buffer if it is empty.
+  void trim() {
+    if (out_.bytes.empty()) out_.bytes.shrink_to_fit();
+  }
+
+  bool open() const { return state_ == State::open; }
+  bool ended() const { return state_ == State::ended; }
+  /// Says why it has ended, or is "" if close() was the cause.
+  const std::string& failure() const { return failure_; }
+  bool has_room() const { return !large_ && out_.bytes.size() < kOutputBytes; }
+  bool has_output() const { return large_ || out_.sent < out_.bytes.size(); }
+  bool awaits_reply() const { return !calls_.empty(); }
+  bool stalled() const { return stalled_; }  // by admit()
+  uint64_t replies() const { return replies_; }
+  const std::optional<std::string>& blocked() const { return blocked_; }
+  uint32_t frame_max() const { return frame_max_; }
+  int64_t heartbeat_s() const { return heartbeat_s_; }
+
+ private:
+  static constexpr size_t kOutputBytes = 128 << 10;
+  static constexpr uint32_t kFrameBytesMax = 128 << 10;
+  enum class State : uint8_t { start, tune, opening, open, closing, ended };
+  struct Output {
+    std::byte* append(size_t size) {
+      bytes.resize(bytes.size() + size);
+      return reinterpret_cast<std::byte*>(bytes.data() + bytes.size() - size);
+    }
+    std::string bytes;
+    size_t sent = 0;
+  };
+  struct Call {
+    uint32_t reply_id;
+    Reply reply;
+  };
+
+  void on_connection_method(const Method& method, uint32_t id);
+  void on_channel_method(const Method& method, uint32_t id);
+  void on_header(ByteSpan payload);
+  void on_body(ByteSpan payload);
+  void log_in(const method::ConnectionStart& start);
+  void fail(std::string why);
+
+  const LinkUri& uri_;
+  const std::string name_;
+  Events& events_;
+  State state_ = State::start;
+  std::string failure_;
+  uint32_t frame_max_ = kFrameBytesMax;
+  int64_t heartbeat_s_ = 0;
+  std::optional<std::string> blocked_;
+  std::deque<Call> calls_;
+  uint64_t replies_ = 0;
+
+  Output out_;
+  MessagePtr large_;  // Its body goes out a frame at a time.
+  size_t large_sent_ = 0;
+
+  MessagePtr arriving_;
+  bool is_return_ = false, stalled_ = false;
+  uint64_t bytes_to_come_ = 0, bytes_to_keep_ = 0;
+};
+
+}  // namespace tarry::links

@@ -1,0 +1,243 @@
+#include "links/link.h"
+
+#include "links/broker_target.h"
+#include "links/url_target.h"
+#include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/random.h"
+
+namespace tarry::links {
+namespace {
+
+constexpr int64_t kPatienceMs = 5000, kNever = INT64_MAX;
+using State = LinkStatus::State;
+
+LinkStatus::End shown_end(const LinkDefinition::End& end) {
+  if (end.uris.empty()) return {"", "amqp091", end.place};
+  const LinkUri& uri = end.uris.front();
+  return {uri.shown, uri.scheme == LinkUri::Scheme::http ? "http" : "amqp091", end.place};
+}
+
+int64_t backoff_ms(int64_t delay_ms, int failures) {
+  constexpr int64_t kLongestMs = 60'000;
+  const int doublings = std::clamp(failures - 9, 0, 16);
+  const int64_t ms = std::max(delay_ms, std::min(delay_ms << doublings, kLongestMs));
+  return ms * static_cast<int64_t>(80 + random_seed() % 41) / 100;
+}
+
+}  // namespace
+
+struct Link::Ends {
+  Ends(Link& link, bool trusted, int64_t now_ms)
+      : soon(link.shared_.loop),
+        run{link.shared_,
+            link.wanted_,
+            *link.wanted_.definition,
+            link.status_,
+            trusted,
+            [this, &link] { soon.set(0, [&link] { link.advance(monotonic_ms()); }); }},
+        since_ms(now_ms) {
+    ++run.shared.runs;
+  }
+  ~Ends() { --run.shared.runs; }
+
+  LoopTimer soon;
+  Run run;
+  Source source{run};
+  std::unique_ptr<Target> target;  // null while it cleans up
+  const int64_t since_ms;
+  int64_t patience_end_ms = kNever, closing_end_ms = kNever;
+  bool announced = false;
+  bool obsolete = false;  // The link has moved on, so a failure of this run does not count.
+};
+
+Link::Link(Shared& shared, WantedLink wanted, std::string id)
+    : shared_(shared), wanted_(std::move(wanted)), saved_remaining_(wanted_.record.remaining) {
+  const LinkDefinition& definition = *wanted_.definition;
+  status_.kind = definition.kind;
+  status_.vhost = wanted_.vhost;
+  status_.name = wanted_.name;
+  status_.id = std::move(id);
+  status_.source = shown_end(definition.source);
+  status_.target = shown_end(definition.target);
+  if (wanted_.queue) {
+    status_.target.place.queue = wanted_.queue->identity.name;
+    if (!status_.source.place.queue) status_.source.place.queue = status_.target.place.queue;
+  }
+  status_.ack_mode = definition.ack_mode;
+  status_.consumer_tag = definition.consumer_tag;
+  if (status_.consumer_tag.empty()) {
+    const std::string tag = (wanted_.queue ? "federation-link-" : "tarry-shovel-") + wanted_.name;
+    status_.consumer_tag = short_text(tag);
+  }
+  restart();
+}
+
+Link::~Link() = default;
+
+void Link::set_state(State state, std::string reason) {
+  if (state != status_.state || status_.changed_ms == 0)
+    status_.changed_ms = static_cast<uint64_t>(time_of_day_ms());
+  status_.state = state;
+  status_.reason = std::move(reason);
+  status_.waiting_for.clear();
+  status_.blocked_status = "running";
+  status_.next_attempt_ms = status_.connected_since_ms = 0;
+}
+
+bool Link::follow(const WantedLink& wanted) {
+  if (wanted.record.revision != wanted_.record.revision || wanted.queue != wanted_.queue ||
+      wanted.set_revision != wanted_.set_revision)
+    return false;
+  if (std::exchange(wanted_.record.paused, wanted.record.paused) != wanted.record.paused) restart();
+  return true;
+}
+
+void Link::restart() {
+  if (retired_) return;
+  finish(kPatienceMs);
+  if (ends_) ends_->obsolete = true;
+  failures_ = 0;
+  status_.paused = wanted_.record.paused;
+  const std::string obstacle = status_.paused ? "paused" : wanted_.fault;
+  next_attempt_ms_ = obstacle.empty() ? 0 : kNever;
+  set_state(obstacle.empty() ? State::starting : State::terminated, obstacle);
+}
+
+void Link::retire(int64_t patience_ms) {
+  finish(patience_ms);
+  retired_ = true;
+  if (ends_) ends_->obsolete = true;
+  set_state(State::terminated, "the broker is stopping");
+}
+
+/// A successor reads the same queue, which still has the old binding.
+void Link::leave(const WantedLink* successor) {
+  retire(kPatienceMs);
+  const LinkDefinition::End& source = wanted_.definition->source;
+  if (source.place.exchange && wanted_.fault.empty() &&
+      (!successor || successor->definition->source.place != source.place))
+    cleanup_deletes_ = successor == nullptr;
+}
+
+void Link::finish(int64_t patience_ms) {
+  if (!ends_) return;
+  ends_->run.finishing = true;
+  ends_->patience_end_ms = std::min(ends_->patience_end_ms, monotonic_ms() + patience_ms);
+  ends_->run.wake();
+}
+
+bool Link::tick(int64_t now_ms, bool may_start) {
+  constexpr int64_t kLingerMs = 10'000;
+  if (eager || wanted_.queue->figures()[Figure::consumers] > 0) consumed_ms_ = now_ms;
+  const bool needed = now_ms < consumed_ms_ + kLingerMs;
+  measure(now_ms);
+  if (ends_) {
+    if (!needed) finish(kPatienceMs);
+    ends_->source.tick(now_ms);
+    if (ends_->target) ends_->target->tick(now_ms);
+    advance(now_ms);
+    return false;
+  }
+  if (!cleanup_deletes_ && (retired_ || now_ms < next_attempt_ms_)) return false;
+  if (!needed && status_.waiting_for.empty()) {
+    set_state(State::running);
+    status_.waiting_for = "consumers";
+  }
+  if (needed && may_start) start(now_ms);
+  return ends_ != nullptr;
+}
+
+void Link::start(int64_t now_ms) {
+  const std::string& owner = wanted_.record.owner;
+  ends_ =
+      std::make_unique<Ends>(*this, owner.empty() || shared_.host.is_administrator(owner), now_ms);
+  if (cleanup_deletes_) {
+    ends_->obsolete = true;
+    ends_->patience_end_ms = now_ms + kPatienceMs;
+    return ends_->source.clean_up(*std::exchange(cleanup_deletes_, std::nullopt));
+  }
+  if (wanted_.definition->calls_url())
+    ends_->target = std::make_unique<UrlTarget>(ends_->run, ends_->source);
+  else
+    ends_->target = std::make_unique<BrokerTarget>(ends_->run, ends_->source);
+  ends_->run.wake();
+}
+
+void Link::advance(int64_t now_ms) {
+  constexpr int64_t kClosingMs = 500;
+  Run& run = ends_->run;
+  Target* const target = ends_->target.get();
+  Source& source = ends_->source;
+  if (!run.finishing && target && target->ready()) source.start(*target);
+  if (!run.finishing && source.started() && !std::exchange(ends_->announced, true)) {
+    if (!wanted_.queue || status_.state == State::terminated)
+      log_for("links")->info("{} is running", run.label());
+    set_state(State::running);
+    status_.connected_since_ms = static_cast<uint64_t>(time_of_day_ms());
+    if (wanted_.record.started_ms == 0) {
+      wanted_.record.started_ms = status_.connected_since_ms;
+      save();
+    }
+    source.tick(now_ms);
+  }
+  const auto life_ms = run.definition.ends_after_ms;
+  if (life_ms && ends_->announced &&
+      time_of_day_ms() >= static_cast<int64_t>(wanted_.record.started_ms) + *life_ms)
+    run.done = true;
+  if (run.done || now_ms >= ends_->patience_end_ms) run.finishing = true;
+  if (!run.finishing) return;
+  ends_->patience_end_ms = std::min(ends_->patience_end_ms, now_ms + kPatienceMs);
+  const bool busy = source.busy() || (source.is_open() && target && target->busy());
+  if (busy && now_ms < ends_->patience_end_ms && ends_->closing_end_ms == kNever) return;
+  ends_->closing_end_ms = std::min(ends_->closing_end_ms, now_ms + kClosingMs);
+  const bool target_closed = !target || target->close();
+  if ((source.close() && target_closed) || now_ms >= ends_->closing_end_ms) end_run(now_ms);
+}
+
+void Link::end_run(int64_t now_ms) {
+  constexpr int64_t kSettledMs = 60'000;
+  const std::unique_ptr<Ends> ends = std::move(ends_);
+  Run& run = ends->run;
+  if (wanted_.record.remaining != saved_remaining_) save();
+  if (run.done) {
+    log_for("links")->info("{} is done and deletes itself", run.label());
+    next_attempt_ms_ = kNever;
+    return shared_.host.remove_shovel(wanted_);
+  }
+  if (ends->obsolete || run.failure.empty()) return;
+  run.note(run.failure);
+  set_state(State::terminated, status_.last_error);
+  failures_ = ends->announced && now_ms > ends->since_ms + kSettledMs ? 1 : failures_ + 1;
+  const int64_t delay_ms = run.for_good ? 0 : run.definition.reconnect_delay_ms;
+  const int64_t wait_ms = backoff_ms(delay_ms, failures_);
+  next_attempt_ms_ = delay_ms == 0 ? kNever : now_ms + wait_ms;
+  if (delay_ms != 0) status_.next_attempt_ms = static_cast<uint64_t>(time_of_day_ms() + wait_ms);
+}
+
+void Link::measure(int64_t now_ms) {
+  if (std::exchange(seen_count_, status_.forwarded) != status_.forwarded)
+    status_.last_message_ms = static_cast<uint64_t>(time_of_day_ms());
+  if (now_ms < measured_ms_ + 1000) return;
+  const uint64_t count = status_.forwarded - std::exchange(measured_count_, status_.forwarded);
+  status_.rate = static_cast<double>(count) * 1000 /
+                 static_cast<double>(now_ms - std::exchange(measured_ms_, now_ms));
+  if (wanted_.record.remaining != saved_remaining_) save();
+}
+
+void Link::save() {
+  saved_remaining_ = wanted_.record.remaining;
+  if (!wanted_.queue) shared_.host.save_shovel(wanted_);
+}
+
+const LinkStatus& Link::status() {
+  measure(monotonic_ms());
+  status_.pending = ends_ ? ends_->source.held() : 0;
+  const auto& left = wanted_.record.remaining;
+  status_.remaining_unacked = left ? left : wanted_.definition->ends_after_count;
+  status_.remaining = status_.remaining_unacked;
+  if (status_.remaining) *status_.remaining -= std::min(*status_.remaining, status_.pending);
+  return status_;
+}
+
+}  // namespace tarry::links

@@ -1,0 +1,53 @@
+#pragma once
+
+#include <memory>
+#include <optional>
+
+#include "links/run.h"
+
+namespace tarry::links {
+
+/// One shovel or federation link. It runs, fails and tries again until it is retired.
+class Link {
+ public:
+  Link(Shared& shared, WantedLink wanted, std::string id);
+  ~Link();
+
+  /// Returns true if it has begun an attempt, which it does only if it `may_start`.
+  bool tick(int64_t now_ms, bool may_start);
+  /// Reports whether `wanted` asks for this very link, and if so follows its pause.
+  bool follow(const WantedLink& wanted);
+  void restart();
+  /// Ends it for good, and waits up to `patience_ms` for what is in flight.
+  void retire(int64_t patience_ms);
+  /// Its parameter has been deleted, or replaced by `successor`.
+  void leave(const WantedLink* successor);
+  bool gone() const { return retired_ && !ends_ && !cleanup_deletes_; }
+  const LinkStatus& status();
+
+  /// A federation link that is not eager connects only while its queue has consumers.
+  bool eager = true;
+
+ private:
+  struct Ends;
+  void start(int64_t now_ms);
+  void finish(int64_t patience_ms);
+  void advance(int64_t now_ms);
+  void end_run(int64_t now_ms);
+  void measure(int64_t now_ms);
+  void save();
+  void set_state(LinkStatus::State state, std::string reason = {});
+
+  Shared& shared_;
+  WantedLink wanted_;
+  LinkStatus status_;
+  std::unique_ptr<Ends> ends_;  // null between two runs
+  bool retired_ = false;
+  std::optional<bool> cleanup_deletes_;  // as in Source::clean_up(), while that is to be done
+  int64_t next_attempt_ms_ = 0, consumed_ms_ = INT64_MIN / 2, measured_ms_ = 0;
+  int failures_ = 0;
+  uint64_t measured_count_ = 0, seen_count_ = 0;
+  std::optional<uint64_t> saved_remaining_;
+};
+
+}  // namespace tarry::links

@@ -1,0 +1,84 @@
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+
+#include "links/message.h"
+#include "tarrymq/io/dialer.h"
+#include "tarrymq/io/throttled_log.h"
+#include "tarrymq/links/links.h"
+#include "tarrymq/runtime/memory_pool.h"
+
+namespace tarry::links {
+
+int64_t time_of_day_ms();
+
+/// What all links share. Like everything in this namespace, it belongs to the links' thread.
+struct Shared {
+  EventLoop& loop;
+  LinkHost& host;
+  const LinkOptions options;
+  size_t sockets = 0, runs = 0;
+  /// All runs have equal shares of the first. The second is for messages larger than a share.
+  MemoryPool shares{}, large{};
+  ThrottledLog log{"links"};
+  /// Reading the system's authorities takes long, so connections with the same files share them.
+  std::map<std::string, std::weak_ptr<ssl_ctx_st>> tls{};
+};
+
+/// The right to hold one socket.
+class SocketPlace {
+ public:
+  /// Returns null if the links have all the sockets that they may have.
+  static std::unique_ptr<SocketPlace> take(Shared& shared);
+  ~SocketPlace() { shared_.options.hold_sockets(--shared_.sockets); }
+
+ private:
+  explicit SocketPlace(Shared& shared) : shared_(shared) {}
+  Shared& shared_;
+};
+inline constexpr char kNoSocket[] =
+    "no connection is left, and links may use only half of connections_max";
+
+/// What the two ends share during one attempt of a link, from connecting to closing.
+struct Run {
+  Shared& shared;
+  WantedLink& link;
+  const LinkDefinition& definition;
+  LinkStatus& status;
+  const bool trusted;  // An administrator has declared the link.
+  /// Lets the link look at its ends soon. They never call it directly, since it may destroy them.
+  const std::function<void()> wake;
+
+  std::string failure{};
+  bool finishing = false;  // The ends take nothing new.
+  bool for_good = false;   // The failure needs a person, so the link does not try again.
+  bool done = false;       // The shovel has moved all that it should.
+
+  void fail(std::string why);
+  /// Shows an error that does not end the run.
+  void note(const std::string& error);
+  /// Returns the link's name for logs and connections, such as "shovel 'a' in vhost '/'".
+  std::string label() const;
+  /// Returns how to reach a host, with the checks of where a link may go.
+  Result<DialTarget, std::string> dial_target(const LinkUri& uri);
+};
+
+/// Where a link's messages go.
+class Target {
+ public:
+  virtual ~Target() = default;
+  /// The source consumes only once this is true.
+  virtual bool ready() const = 0;
+  /// It reports the message's fate to the source, perhaps at once.
+  virtual void take(MessagePtr message) = 0;
+  virtual void tick(int64_t now_ms) = 0;
+  /// Reports whether waiting could still settle a message.
+  virtual bool busy() const = 0;
+  /// Begins to close, and returns true once it has.
+  virtual bool close() = 0;
+};
+
+}  // namespace tarry::links

@@ -1,0 +1,335 @@
+#include "links/source.h"
+
+#include <algorithm>
+
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/runtime/utf8.h"
+
+namespace tarry::links {
+namespace {
+
+constexpr uint64_t kMessageOverheadBytes = 400;
+
+std::string source_queue(const Run& run) {
+  if (run.status.source.place.queue) return *run.status.source.place.queue;
+  const std::string name =
+      "tarry.shovel." + run.shared.options.node_name + "." + run.link.vhost + "." + run.link.name;
+  return std::string(utf8_prefix(name, 240)) + "." + run.link.record.id;
+}
+
+}  // namespace
+
+Source::Source(Run& run)
+    : Peer(run, "source", run.definition.source, run.status.source),
+      definition_(run.definition),
+      queue_(source_queue(run)),
+      acks_at_once_(definition_.ack_mode == "no-ack"),
+      arriving_(run.shared),
+      claim_(run.shared.shares) {}
+
+void Source::start(Target& target) {
+  if (!std::exchange(target_, &target)) connect();
+}
+
+void Source::clean_up(bool deletes) {
+  cleanup_deletes_ = deletes;
+  connect();
+}
+
+void Source::on_open() {
+  const LinkPlace& place = definition_.source.place;
+  const auto finish = [this](const Method&) {
+    run_.finishing = true;
+    run_.wake();
+  };
+  if (!cleanup_deletes_)
+    client().call(method::QueueDeclare{.queue = queue_, .passive = true},
+                  [this](const Method& reply) { on_declared(reply); });
+  else if (*cleanup_deletes_)
+    client().call(method::QueueDelete{.queue = queue_}, finish);
+  else
+    client().call(method::QueueUnbind{queue_, *place.exchange, *place.key}, finish);
+}
+
+/// A queue that the link did not make for itself is declared only at the first start. A new, empty
+/// one would hide that the old one was deleted.
+void Source::on_channel_error(uint16_t code, const std::string& text) {
+  constexpr int32_t kDayMs = 86'400'000;
+  if (code != reply::not_found || !std::exchange(probing_, false)) return fail(text);
+  FieldTable arguments = definition_.source.queue_arguments;
+  if (definition_.source.place.exchange) {
+    if (!arguments.find("x-expires")) arguments.set("x-expires", FieldValue::int32(kDayMs));
+  } else if (definition_.source.predeclared || run_.link.record.started_ms != 0) {
+    return fail("the queue '" + queue_ + "' is missing, and the link waits for it");
+  }
+  const std::string table = arguments.encode();
+  client().call(
+      method::QueueDeclare{.queue = queue_, .durable = true, .arguments = as_bytes(table)},
+      [this](const Method& reply) { on_declared(reply); });
+}
+
+void Source::on_declared(const Method& reply) {
+  probing_ = false;
+  if (run_.finishing) return;
+  const LinkPlace& place = definition_.source.place;
+  if (place.exchange) client().call(method::QueueBind{queue_, *place.exchange, *place.key});
+  std::optional<uint64_t>& remaining = run_.link.record.remaining;
+  if (!remaining && definition_.ends_after_queue_length)
+    remaining = std::get<method::QueueDeclareOk>(reply).message_count;
+  if (!remaining) remaining = definition_.ends_after_count;
+  to_take_ = remaining;
+  arrived_ms_ = monotonic_ms();
+  if (definition_.is_federation()) {
+    started_ = true;
+    ask_for_room();
+  } else if (to_take_ == 0U) {
+    run_.done = true;
+  } else {
+    consume(static_cast<uint16_t>(
+        std::min<uint64_t>(definition_.prefetch, to_take_.value_or(UINT64_MAX))));
+  }
+  run_.wake();
+}
+
+/// A consumer that it replaces is cancelled afterwards, so an auto-delete queue stays.
+void Source::consume(uint16_t window) {
+  std::string tag = run_.status.consumer_tag;
+  if (!consumer_.empty())
+    tag = std::string(utf8_prefix(tag, 240)) + "." + std::to_string(++consumers_made_);
+  FieldTable arguments = definition_.consumer_arguments;
+  if (definition_.calls_url()) arguments.set(kIdentifyArgument, FieldValue::boolean(true));
+  const std::string table = arguments.encode();
+  client().call(method::BasicQos{.prefetch_count = window});
+  client().call(
+      method::BasicConsume{.queue = queue_, .consumer_tag = tag, .arguments = as_bytes(table)},
+      [this](const Method&) {
+        if (!std::exchange(started_, true)) run_.wake();
+      });
+  if (!consumer_.empty()) client().call(method::BasicCancel{consumer_});
+  consumer_ = std::move(tag);
+  window_ = window;
+  left_in_window_ = 0;
+  flush();
+}
+
+void Source::cancel() {
+  if (consumer_.empty()) return;
+  cancelling_ = true;
+  client().call(method::BasicCancel{std::exchange(consumer_, {})}, [this](const Method&) {
+    cancelling_ = false;
+    may_ask_ = true;
+    ask_for_room();
+  });
+  flush();
+}
+
+void Source::on_cancelled() { fail("the queue '" + queue_ + "' was deleted or is unavailable"); }
+
+/// A message that is larger than its link's share has to find room in the other pool. A link that
+/// is stuck therefore cannot keep the small messages of other links waiting.
+std::optional<uint64_t> Source::admit(uint64_t message_bytes) {
+  constexpr uint64_t kShareMax = 32 << 20;
+  Shared& shared = run_.shared;
+  const uint64_t bytes = message_bytes + kMessageOverheadBytes;
+  const uint64_t share = std::min(kShareMax, shared.shares.size() / shared.runs);
+  skipping_ = run_.finishing || to_take_ == 0U;
+  too_large_ = bytes > shared.large.size();
+  if (skipping_ || too_large_) return 0;
+  const bool large = bytes > share;
+  const bool fits = large
+                        ? held_.empty() && bytes <= shared.large.left()
+                        : held_.empty() || (held_bytes_ + bytes <= share && !shared.shares.full());
+  // The prefetch sets no limit if messages are acknowledged at once.
+  if (!fits || held_.size() >= 2U * definition_.prefetch) return std::nullopt;
+  arriving_.bytes = large ? 0 : bytes;
+  arriving_.large.set(large ? bytes : 0);
+  return bytes;
+}
+
+void Source::on_delivery(MessagePtr message) {
+  if (skipping_) return;
+  if (window_ == 0 || held_.contains(message->tag))
+    return fail("the server sent an unexpected delivery");
+  arrived_ms_ = monotonic_ms();
+  if (to_take_ && --*to_take_ == 0) cancel();
+  arriving_.since_ms = arrived_ms_;
+  held_bytes_ += arriving_.bytes;
+  held_.emplace_hint(held_.end(), message->tag, std::exchange(arriving_, Held(run_.shared)));
+  if (too_large_) {
+    const std::string why = "its " + std::to_string(message->body_bytes) +
+                            " bytes are more than a link may hold, which is an eighth of "
+                            "memory_limit_bytes";
+    return definition_.calls_url() ? retry(*message, "not sent: " + why, {}) : leave(*message, why);
+  }
+  if (acks_at_once_) acks_.push_back(message->tag);
+  target_->take(std::move(message));
+}
+
+void Source::release(const Message& message) {
+  held_bytes_ -= held_.extract(message.tag).mapped().bytes;
+  may_ask_ = true;
+  flush();
+  resume();
+}
+
+void Source::accept(const Message& message) {
+  if (!acks_at_once_) acks_.push_back(message.tag);
+  ++uncounted_;
+  release(message);
+}
+
+void Source::refuse(const Message& message, const std::string& why) {
+  if (acks_at_once_) {
+    ++run_.status.refused;
+    run_.note("a message is lost, because ack-mode is no-ack: " + why);
+    return accept(message);
+  }
+  if (uri().scheme != LinkUri::Scheme::local) return leave(message, why);
+  ++run_.status.refused;
+  run_.note(why);
+  settle_by_word(message, {{{"x-retry-error", FieldValue::text(why)},
+                            {"x-retry-permanent", FieldValue::boolean(true)}}});
+}
+
+void Source::retry(const Message& message, const std::string& why,
+                   std::optional<int64_t> delay_ms) {
+  ++run_.status.returned;
+  run_.note(why);
+  FieldTable headers{{{"x-retry-error", FieldValue::text(why)}}};
+  if (delay_ms) headers.set("x-retry-delay", FieldValue::int64(*delay_ms));
+  settle_by_word(message, std::move(headers));
+}
+
+void Source::settle_by_word(const Message& message, FieldTable headers) {
+  PropertiesBuilder properties;
+  properties.headers = std::move(headers);
+  auto word = std::make_shared<Message>();
+  word->exchange = kRetryExchange;
+  word->key = std::to_string(message.tag);
+  word->header = properties.build(0);
+  if (is_open()) client().publish(std::move(word), false);
+  ++uncounted_;
+  release(message);
+}
+
+/// Such messages fill the consumer's prefetch, and a new consumer has all of it again.
+void Source::leave(const Message& message, const std::string& why) {
+  constexpr size_t kLeftMax = 10'000;
+  ++run_.status.refused;
+  const auto view = PropertiesView::parse(as_bytes(message.header));
+  const std::string id =
+      view && view->message_id ? " with the id '" + std::string(*view->message_id) + "'" : "";
+  run_.note("a message" + id + " stays in the source: " + why);
+  if (left_++ == 0) first_left_ms_ = arrived_ms_;
+  first_left_tag_ = std::min(first_left_tag_, message.tag);
+  release(message);
+  if (2 * ++left_in_window_ > window_ && left_ < kLeftMax && !consumer_.empty() && is_open() &&
+      !run_.finishing)
+    consume(window_);
+}
+
+void Source::before_write() {
+  claim_.set_whole_kib(held_bytes_);
+  ask_for_room();
+  // Each acknowledgement lets the upstream deliver another message.
+  const bool withheld = definition_.is_federation() && !consumer_.empty() && !may_ack_;
+  may_ack_ = false;
+  if (withheld && !run_.finishing) return;
+  const bool holds = !held_.empty() && !acks_at_once_;
+  const uint64_t first_open = std::min(first_left_tag_, holds ? held_.begin()->first : UINT64_MAX);
+  uint64_t last_before = 0;
+  for (const uint64_t tag : acks_) {
+    if (tag < first_open)
+      last_before = std::max(last_before, tag);
+    else
+      client().send(method::BasicAck{tag, false});
+  }
+  if (last_before != 0) client().send(method::BasicAck{last_before, true});
+  acks_.clear();
+  count_settled();
+}
+
+/// A message counts as moved only when the source has certainly seen its acknowledgement. If that
+/// were lost in a cut, the message would count twice and the shovel would end too early.
+void Source::count_settled() {
+  if (!to_take_ || uncounted_ == 0) return;
+  client().call(method::BasicQos{.prefetch_count = window_},
+                [this, count = std::exchange(uncounted_, 0)](const Method&) {
+                  uint64_t& remaining = *run_.link.record.remaining;
+                  remaining -= std::min(remaining, count);
+                  run_.done = remaining == 0;
+                  if (run_.done || run_.finishing) run_.wake();
+                });
+}
+
+/// Others may have taken what a queue-length shovel has counted. Another consumer, such as the
+/// link's own from before a cut, may still give messages back.
+void Source::end_if_empty(int64_t now_ms) {
+  if (now_ms < arrived_ms_ + 1000 || !held_.empty() || left_ > 0 || client().awaits_reply()) return;
+  arrived_ms_ = now_ms;
+  client().call(method::QueueDeclare{.queue = queue_, .passive = true},
+                [this, expected = to_take_](const Method& reply) {
+                  const auto& queue = std::get<method::QueueDeclareOk>(reply);
+                  if (queue.message_count == 0 && queue.consumer_count <= 1 && to_take_ == expected)
+                    run_.done = true;
+                });
+  flush();
+}
+
+/// The queue here knows its room only when all that was fetched has arrived in it.
+void Source::ask_for_room() {
+  QueueHandle* queue = run_.link.queue.get();
+  if (!queue || !started_ || !may_ask_ || room_waiter_ || cancelling_ || !held_.empty() ||
+      run_.finishing || queue->figures()[Figure::consumers] == 0)
+    return;
+  room_waiter_ = std::make_shared<const std::function<void(uint32_t)>>(
+      [this, &loop = run_.shared.loop, alive = std::weak_ptr(alive_)](uint32_t room) {
+        loop.post([this, alive, room] {
+          if (!alive.expired()) on_room(room);
+        });
+      });
+  queue->await_room(room_waiter_);
+}
+
+void Source::on_room(uint32_t room) {
+  room_waiter_.reset();
+  // If messages have come meanwhile, it asks again when they are in the queue.
+  if (!is_open() || run_.finishing || cancelling_ || !held_.empty()) return;
+  const auto wanted = static_cast<uint16_t>(std::min<uint32_t>(room, definition_.prefetch));
+  room_ms_ = monotonic_ms();
+  may_ask_ = false;
+  if (consumer_.empty()) {
+    if (wanted > 0) consume(wanted);
+  } else if (wanted < window_ || wanted >= 2 * window_) {
+    return cancel();
+  }
+  may_ack_ = true;
+  flush();
+}
+
+void Source::tick(int64_t now_ms) {
+  constexpr int64_t kHoldMaxMs = 20 * 60'000, kNoRoomMs = 250;
+  keep_alive(now_ms);
+  resume();
+  if (!is_open() || !started_ || run_.finishing) return;
+  const int64_t oldest_ms = std::min(left_ > 0 ? first_left_ms_ : now_ms,
+                                     held_.empty() ? now_ms : held_.begin()->second.since_ms);
+  // RabbitMQ closes a channel that has held a delivery for 30 minutes.
+  if (now_ms > oldest_ms + kHoldMaxMs && !definition_.calls_url())
+    return fail("the link gives back the messages that it has held for 20 minutes");
+  if (definition_.ends_after_queue_length) end_if_empty(now_ms);
+  std::string& waiting_for = run_.status.waiting_for;
+  waiting_for = client().stalled() && held_.empty() ? "memory" : held_.empty() ? "messages" : "";
+  if (!definition_.is_federation()) return;
+  const bool consumed = run_.link.queue->figures()[Figure::consumers] > 0;
+  if (!consumed || now_ms > room_ms_ + kNoRoomMs) {
+    cancel();
+    if (held_.empty()) waiting_for = consumed ? "consumers with room" : "consumers";
+  }
+  may_ask_ = true;
+  ask_for_room();
+}
+
+}  // namespace tarry::links

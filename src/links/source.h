@@ -1,0 +1,96 @@
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "links/peer.h"
+
+namespace tarry::links {
+
+/// The end from which a link takes its messages. It decides how many to ask for, holds them until
+/// the target has reported their fate, and settles them.
+class Source final : public Peer {
+ public:
+  explicit Source(Run& run);
+
+  void start(Target& target);
+  /// Instead of consuming, deletes or unbinds the queue through which the link read an exchange.
+  void clean_up(bool deletes);
+  void tick(int64_t now_ms);
+  bool started() const { return started_; }
+  /// Reports whether an answer that counts is still to come.
+  bool busy() { return is_open() && to_take_ && (uncounted_ > 0 || client().awaits_reply()); }
+  size_t held() const { return held_.size() + left_; }
+
+  /// Acknowledges a message.
+  void accept(const Message& message);
+  /// Dead-letters a message of a queue here, and leaves any other one unacknowledged.
+  void refuse(const Message& message, const std::string& why);
+  /// Lets a queue here deliver the message again.
+  void retry(const Message& message, const std::string& why, std::optional<int64_t> delay_ms);
+
+ private:
+  struct Held {
+    explicit Held(Shared& shared) : large(shared.large) {}
+    uint64_t bytes = 0;  // of the link's share
+    MemoryClaim large;
+    int64_t since_ms = 0;
+  };
+
+  void on_open() override;
+  void on_channel_error(uint16_t code, const std::string& text) override;
+  std::optional<uint64_t> admit(uint64_t message_bytes) override;
+  void on_delivery(MessagePtr message) override;
+  void on_cancelled() override;
+  void before_write() override;
+
+  void on_declared(const Method& reply);
+  void consume(uint16_t window);
+  void cancel();
+  void release(const Message& message);
+  void leave(const Message& message, const std::string& why);
+  void settle_by_word(const Message& message, FieldTable headers);
+  void count_settled();
+  void end_if_empty(int64_t now_ms);
+  void ask_for_room();
+  void on_room(uint32_t room);
+
+  const LinkDefinition& definition_;
+  const std::string queue_;
+  const bool acks_at_once_;
+  Target* target_ = nullptr;
+  std::optional<bool> cleanup_deletes_;
+  bool probing_ = true, started_ = false;
+
+  std::string consumer_;  // its tag, or "" while there is none
+  uint16_t window_ = 0;   // its prefetch
+  size_t consumers_made_ = 0;
+  bool cancelling_ = false;
+
+  std::map<uint64_t, Held> held_;  // by delivery tag
+  Held arriving_;
+  uint64_t held_bytes_ = 0;
+  MemoryClaim claim_;
+  bool skipping_ = false, too_large_ = false;  // The message that is arriving stays in the source.
+  int64_t arrived_ms_ = 0;
+  std::vector<uint64_t> acks_;  // that have not been sent
+
+  // What is left unacknowledged for good:
+  uint64_t first_left_tag_ = UINT64_MAX;
+  int64_t first_left_ms_ = 0;
+  size_t left_ = 0, left_in_window_ = 0;
+
+  // Of a shovel that ends by itself:
+  std::optional<uint64_t> to_take_;
+  uint64_t uncounted_ = 0;
+
+  // Of a federation link:
+  std::shared_ptr<const std::function<void(uint32_t)>> room_waiter_;  // null unless it has asked
+  const std::shared_ptr<int> alive_ = std::make_shared<int>();  // for an answer that comes late
+  bool may_ask_ = true, may_ack_ = false;
+  int64_t room_ms_ = 0;  // when the queue last had room
+};
+
+}  // namespace tarry::links

@@ -1,0 +1,135 @@
+#include "links/webhook.h"
+
+#include <openssl/core_names.h>
+#include <openssl/evp.h>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <ctime>
+
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/io/percent.h"
+#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/printable.h"
+
+namespace tarry::links {
+namespace {
+
+std::string hmac_sha256(std::string_view key, std::string_view first, std::string_view second) {
+  static EVP_MAC* const hmac = EVP_MAC_fetch(nullptr, "HMAC", nullptr);
+  const std::unique_ptr<EVP_MAC_CTX, void (*)(EVP_MAC_CTX*)> context(EVP_MAC_CTX_new(hmac),
+                                                                     EVP_MAC_CTX_free);
+  std::string digest = "SHA256", mac(32, '\0');
+  const std::array options{
+      OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, digest.data(), 0),
+      OSSL_PARAM_construct_end()};
+  const auto raw = [](std::string_view text) {
+    return reinterpret_cast<const unsigned char*>(text.data());
+  };
+  size_t size = 0;
+  TARRY_INVARIANT(
+      context && EVP_MAC_init(context.get(), raw(key), key.size(), options.data()) == 1 &&
+      EVP_MAC_update(context.get(), raw(first), first.size()) == 1 &&
+      EVP_MAC_update(context.get(), raw(second), second.size()) == 1 &&
+      EVP_MAC_final(context.get(), reinterpret_cast<unsigned char*>(mac.data()), &size, 32) == 1);
+  return mac;
+}
+
+/// A message must not pose as a proxy, or replace what the link itself says. Some servers take "_"
+/// for "-".
+bool may_pass(std::string_view name) {
+  constexpr std::string_view kTaken[] = {
+      "message-id",        "shovel",    "delivery-count", "routing-key",     "host",
+      "real-ip",           "client-ip", "http-method",    "method-override", "rewrite-url",
+      "http-host-override"};
+  std::string plain = in_lower_case(name);
+  std::ranges::replace(plain, '_', '-');
+  return !name.empty() && percent_encode(name, "!#$%&'*+^`|") == name &&
+         std::ranges::count(kTaken, plain) == 0 && !plain.starts_with("forwarded") &&
+         !plain.starts_with("original-") && !plain.starts_with("http-method-") &&
+         name != "uri_path" && name != "x-delivery-count";
+}
+
+std::optional<std::string> text_of(const FieldView& field) {
+  if (field.type == 'S') return std::string(as_text(field.value));
+  if (std::string_view("AFVx").find(field.type) != std::string_view::npos) return std::nullopt;
+  return field_value(field).to_text();
+}
+
+}  // namespace
+
+HttpClient::Post webhook_request(Message& message, const LinkDefinition& definition,
+                                 const LinkUri& url, std::string_view shovel, int64_t now_s) {
+  HttpClient::Post post{url.path, "User-Agent: TarryMQ\r\n", std::move(message.body), {}, {}, true};
+  // printable() leaves no character that could end the line.
+  const auto add = [&post](std::string_view name, std::optional<std::string_view> value) {
+    if (value) post.headers.append(name).append(": ").append(printable(*value)).append("\r\n");
+  };
+  const auto parsed = PropertiesView::parse(as_bytes(message.header));
+  const PropertiesView view = parsed ? *parsed : PropertiesView();
+  if (url.user)
+    add("Authorization", "Basic " + base64_encode(*url.user + ":" + url.password.value_or("")));
+  const FieldValue* type = definition.properties.find("content_type");
+  add("Content-Type", type && type->text() ? *type->text() : view.content_type);
+  // Celery and others put a character set here, which is no encoding of HTTP.
+  for (const char* known : {"gzip", "deflate", "br", "zstd"}) {
+    if (view.content_encoding == known) add("Content-Encoding", known);
+  }
+  add("X-Message-Id", view.message_id);
+  add("X-Shovel", shovel);
+  add("X-Routing-Key", message.key);
+  const auto count = find_field(view.headers, "x-delivery-count");
+  add("X-Delivery-Count", std::to_string(count ? field_integer(*count).value_or(0) : 0));
+  FieldView field;
+  for (TableReader headers(view.headers); headers.next(field);) {
+    if (may_pass(field.name)) add("X-" + std::string(field.name), text_of(field));
+  }
+
+  const auto path = find_field(view.headers, "uri_path");
+  if (url.path.size() <= 1 && path && path->type == 'S') {
+    // With two slashes, some servers would take its beginning for a host.
+    const std::string target = request_target(as_text(path->value));
+    post.path = "/" + target.substr(std::min(target.find_first_not_of('/'), target.size()));
+  }
+  if (post.path.empty()) post.path = "/";
+  if (!url.query.empty())
+    post.path += (post.path.find('?') == std::string::npos ? "?" : "&") + url.query.substr(1);
+
+  // A full stop separates the parts of what is signed, so the id must have none.
+  const std::string id = view.message_id.value_or("").empty()
+                             ? "msg_" + message.exchange
+                             : percent_encode(*view.message_id, "!#$&'()*+,/:;<=>?@[]^`{|}");
+  std::string signed_id;
+  for (const char c : id) c == '.' ? signed_id += "%2E" : signed_id += c;
+  const std::string timestamp = std::to_string(now_s);
+  add("webhook-id", signed_id);
+  add("webhook-timestamp", timestamp);
+  std::string signatures;
+  for (const std::string& secret : definition.secrets) {
+    signatures += signatures.empty() ? "v1," : " v1,";
+    signatures += base64_encode(hmac_sha256(secret, signed_id + "." + timestamp + ".", post.body));
+  }
+  if (!signatures.empty()) add("webhook-signature", signatures);
+  return post;
+}
+
+std::optional<int64_t> retry_after_ms(const std::string& value, int64_t now_s) {
+  constexpr int64_t kLongestS = 365 * 86'400;
+  int64_t seconds = kLongestS;  // It stays if the number is too large.
+  if (!value.empty() && value.find_first_not_of("0123456789") == std::string::npos) {
+    std::from_chars(value.data(), value.data() + value.size(), seconds);
+    return std::min(seconds, kLongestS) * 1000;
+  }
+  for (const char* format : {"%a, %d %b %Y %T GMT", "%a, %d-%b-%y %T GMT", "%a %b %d %T %Y"}) {
+    std::tm date{};
+    if (::strptime(value.c_str(), format, &date))
+      return std::clamp<int64_t>(::timegm(&date) - now_s, 0, kLongestS) * 1000;
+  }
+  return std::nullopt;
+}
+
+}  // namespace tarry::links

@@ -1,0 +1,20 @@
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "links/message.h"
+#include "tarrymq/io/http_client.h"
+#include "tarrymq/links/definition.h"
+
+namespace tarry::links {
+
+/// Makes the request for a message, and takes its body. The message's `exchange` is its identity in
+/// its queue (kIdentifyArgument).
+HttpClient::Post webhook_request(Message& message, const LinkDefinition& definition,
+                                 const LinkUri& url, std::string_view shovel, int64_t now_s);
+
+/// Reads the header Retry-After, which has seconds or a date.
+std::optional<int64_t> retry_after_ms(const std::string& value, int64_t now_s);
+
+}  // namespace tarry::links
