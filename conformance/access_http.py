@@ -37,7 +37,9 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"PUT /api/feature-flags/.*", "administrator"),
     (r"POST /api/(rebalance/queues|backup|drain|queues/{vhost}/{name}/actions)", "administrator"),
     (r"GET /api/auth/hash_password/{password}", "administrator"),
-    (r"GET /api/(nodes|logs|backup|drain|shovels|federation-links).*", "monitoring"),
+    (r"GET /api/(nodes|logs|backup|drain).*", "monitoring"),
+    (r"GET /api/(shovels|federation-links).*", "links"),   # RabbitMQ admits only monitoring, and LavinMQ policymaker.
+    (r"\w+ /api/(shovels|federation-links).*", "policymaker"),
     (r"\w+ /api/auth/attempts.*", "monitoring"),
     (r"GET /metrics.*", "monitoring"),
     (r"\w+ /api/((policies|retry-rules)/{vhost}/{name}|parameters.*|global-parameters.*)", "policymaker"),
@@ -45,7 +47,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
 # Which tags may GET a route with a vhost in its path without permissions there. For all other routes, only administrator may.
 OPEN_TO_OUTSIDERS = [(re.compile(pattern + "$"), tags) for pattern, tags in (
     (r"/api/(consumers|health)/.*", LEVELS),
-    (r"/api/(vhost-limits|shovels|federation-links)/{vhost}", ("monitoring", "administrator")),
+    (r"/api/(vhost-limits|shovels|federation-links)/.*", ("monitoring", "administrator")),
     (r"/api/(aliveness-test/{vhost}|queues/{vhost}/{queue}/(delayed|flow|groups.*))", ()),
     (r".*", ("administrator",)))]
 # In which lists a tag sees a vhost without permissions there.
@@ -54,8 +56,8 @@ LISTED_TO_OUTSIDERS = {
                      "operator-policies", "retry-rules", "redrives"), ("administrator",)),
     **dict.fromkeys(("vhosts", "vhost-limits", "connections", "channels", "consumers"), ("monitoring", "administrator"))}
 # Who has what of a tag's rights.
-GRANTS = {"management": {"management"}, "policymaker": {"management", "policymaker"},
-          "monitoring": {"management", "monitoring"}, "administrator": set(LEVELS)}
+GRANTS = {"management": {"management"}, "policymaker": {"management", "policymaker", "links"},
+          "monitoring": {"management", "monitoring", "links"}, "administrator": {*LEVELS, "links"}}
 
 
 class World:

@@ -68,6 +68,8 @@ bool allowed(Access access, const Caller& caller) {
       return caller.monitoring();
     case Access::policymaker:
       return caller.policymaker();
+    case Access::monitoring_or_policymaker:
+      return caller.monitoring() || caller.policymaker();
     case Access::administrator:
       return caller.administrator();
   }
@@ -130,6 +132,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_definition_routes(router_, context_);
   add_policy_routes(router_, context_);
   add_parameter_routes(router_, context_);
+  add_link_routes(router_, context_);
   add_user_routes(router_, context_);
   add_login_attempt_routes(router_, context_);
   add_permission_routes(router_, context_);

@@ -15,39 +15,53 @@ bool names_a_secret(std::string name) {
   static constexpr const char* kWords[] = {"pass", "pwd",     "secret", "token",
                                            "auth", "private", "cookie", "credential"};
   return std::ranges::any_of(kWords, has) || name.ends_with("hash") || name == "pw" ||
-         name == "sig" || (name.ends_with("key") && !has("routing"));
+         name == "sig" || (name.ends_with("key") && !has("routing") && !has("exchange-key"));
 }
 
-void hide_secrets_in(std::string& text) {
-  // A careless password may contain any character, so everything up to the last @ goes.
-  const size_t scheme_end = text.find("://"), at = text.rfind('@');
-  if (scheme_end != std::string::npos && at != std::string::npos && at > scheme_end)
-    text.replace(scheme_end + 3, at - scheme_end - 3, kHiddenSecret);
-  // Connection strings and the queries of URIs have settings such as password=...
+/// Returns where the rest of the text may be a secret. Connection strings and the queries of URIs
+/// have settings such as password=..., and in the address of a link any setting may be one.
+size_t secret_tail(const std::string& text, bool is_address) {
   size_t word = 0;
   for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '=' && names_a_secret(text.substr(word, i - word))) {
-      text.replace(i + 1, std::string::npos, kHiddenSecret);
-      break;
-    }
+    if (text[i] == '?' && is_address) return i + 1;
+    if (text[i] == '=' && names_a_secret(text.substr(word, i - word))) return i + 1;
     if (std::string_view("=&;?/").find(text[i]) != std::string_view::npos) word = i + 1;
   }
+  return std::string::npos;
 }
 
-}  // namespace
+void hide_secrets_in(std::string& text, bool is_address) {
+  // A careless password may contain any character, so everything up to the last @ goes. If that is
+  // in the tail, it may belong to either secret, and nothing after the scheme is safe.
+  const size_t scheme_end = text.find("://"), at = text.rfind('@');
+  const bool has_login = at != std::string::npos && at > scheme_end;
+  size_t tail = secret_tail(text, is_address);
+  if (has_login && at >= tail) tail = std::min(tail, scheme_end + 3);
+  if (tail != std::string::npos) text.replace(tail, std::string::npos, kHiddenSecret);
+  if (has_login && at < tail) text.replace(scheme_end + 3, at - scheme_end - 3, kHiddenSecret);
+}
 
-nlohmann::json without_secrets(nlohmann::json value) {
-  if (value.is_string()) hide_secrets_in(value.get_ref<std::string&>());
-  if (!value.is_structured()) return value;
+void hide_secrets_below(nlohmann::json& value, bool is_address) {
+  if (value.is_string()) hide_secrets_in(value.get_ref<std::string&>(), is_address);
+  if (!value.is_structured()) return;
   // A parameter and a filter on a header name their value in another field.
   const bool is_secret_pair = std::ranges::any_of(std::array{"name", "header"}, [&](auto field) {
     const auto name = value.find(field);
     return name != value.end() && name->is_string() && names_a_secret(*name);
   });
   for (const auto& item : value.items()) {
-    const bool hide = names_a_secret(item.key()) || (is_secret_pair && item.key() == "value");
-    item.value() = hide ? kHiddenSecret : without_secrets(std::move(item.value()));
+    if (names_a_secret(item.key()) || (is_secret_pair && item.key() == "value")) {
+      item.value() = kHiddenSecret;
+    } else {
+      hide_secrets_below(item.value(), is_address || item.key().ends_with("uri"));
+    }
   }
+}
+
+}  // namespace
+
+nlohmann::json without_secrets(nlohmann::json value) {
+  hide_secrets_below(value, false);
   return value;
 }
 

@@ -79,6 +79,11 @@ constexpr AuditRow kAuditRows[] = {
      "/protected_from_deletion"},
     {"vhost-limits/*/*", "vhost", "the limits", "change", "vhost-limits/*", "/0/value"},
     {"parameters/*/*/*", "parameter", "the parameter", nullptr, "parameters/*/*/*"},
+    {"shovels/vhost/*/*", "link", "the shovel", nullptr, "shovels/vhost/*/*", "/value"},
+    {"shovels/vhost/*/*/restart", "link", "restarted the shovel", "restart"},
+    {"shovels/*/*/pause", "link", "paused the shovel", "pause"},
+    {"shovels/*/*/resume", "link", "resumed the shovel", "resume"},
+    {"federation-links/vhost/*/*/*/restart", "link", "restarted a link of the upstream", "restart"},
     {"global-parameters/*", "parameter", "the parameter", nullptr, "global-parameters/*"},
     {"definitions", "definitions", "imported definitions", "import"},
     {"definitions/*", "definitions", "imported definitions", "import"},
@@ -286,6 +291,8 @@ AuditEvent Auditor::Change::describe(const std::optional<Json>& now, const Json&
              text_at(shovel, "src-queue"),
              "started to move the messages to another queue"};
     event.new_value["target"] = text_at(shovel, "dest-queue");
+  } else if (row_.path.starts_with("federation-links/")) {
+    event.name = text_at(request.summary, "upstream");
   } else if (row_.path == "connections/*") {
     event.vhost = text_at(event.old_value, "vhost");
     event.new_value = nullptr;  // The connection may still be saying goodbye.

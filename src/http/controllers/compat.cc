@@ -69,13 +69,6 @@ void add_compat_routes(Router& router, Context& context) {
   router.add_direct(Method::get, "/api/deprecated-features/used", Access::management, empty_list);
   router.add_direct(Method::post, "/api/rebalance/queues", Access::administrator,
                     [](const Request&) { return Response::no_content(); });
-  for (const char* pattern : {"/api/shovels", "/api/shovels/{vhost}", "/api/federation-links",
-                              "/api/federation-links/{vhost}"}) {
-    router.add_direct(Method::get, pattern, Access::monitoring, [&context](const Request& request) {
-      const auto vhost = listed_vhost(context, request, true);
-      return vhost ? empty_list(request) : vhost.error();
-    });
-  }
   router.add_direct(Method::post, "/api/queues/{vhost}/{name}/actions", Access::administrator,
                     bound(context, queue_action));
 }

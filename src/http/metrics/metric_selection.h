@@ -42,6 +42,7 @@ inline constexpr MetricGroups kExchangeInOut = 1U << 18;
 inline constexpr MetricGroups kExchangeBindings = 1U << 19;
 inline constexpr MetricGroups kExchangeNames = 1U << 20;
 inline constexpr MetricGroups kVhostStatus = 1U << 21;
+inline constexpr MetricGroups kLinks = 1U << 22;
 
 /// A value of the parameter `family`, and what it selects.
 struct Family {
@@ -72,6 +73,7 @@ inline constexpr auto kFamilies = std::to_array<Family>({
     {"exchange_bindings", kExchangeBindings},
     {"exchange_names", kExchangeNames},
     {"vhost_status", kVhostStatus},
+    {"link_metrics", kLinks},  // our own
 });
 
 }  // namespace metric_group

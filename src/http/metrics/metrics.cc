@@ -5,6 +5,7 @@
 #include "http/api/common.h"
 #include "http/metrics/broker_metrics.h"
 #include "http/metrics/client_metrics.h"
+#include "http/metrics/link_metrics.h"
 #include "http/metrics/queue_metrics.h"
 #include "http/metrics/topology_metrics.h"
 #include "tarrymq/broker/management/node.h"
@@ -20,6 +21,7 @@ Response aggregated_metrics(Context& context, const Request&) {
   put_broker_metrics(out, context, info, {metric_group::kAggregated});
   put_client_sums(out, context.broker, info);
   put_queue_sums(out, info.totals);
+  put_link_sums(out, context.broker);
   return metrics_response(out.text());
 }
 
@@ -31,6 +33,7 @@ void send_selected_metrics(Context& context, const OverviewInfo& info,
   std::vector<MetricSeries> series;
   add_queue_series(context.broker, selection, series);
   add_topology_series(context.broker, selection, series);
+  add_link_series(context.broker, selection, series);
   add_client_series(context.broker, selection, series);
   add_login_source_series(context.broker, selection, series);
   send_metrics(std::move(responder), head.text(), std::move(series));

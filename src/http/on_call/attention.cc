@@ -5,7 +5,9 @@
 #include "http/api/common.h"
 #include "http/json/cluster_view.h"
 #include "http/json/filter_json.h"
+#include "http/json/link_view.h"
 #include "tarrymq/broker/management/failures.h"
+#include "tarrymq/broker/management/links.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/queues.h"
@@ -19,10 +21,14 @@ constexpr uint64_t kRecentFailureMs = 15 * 60'000;
 /// Fewer waiting retries than this are never a reason to act.
 constexpr uint64_t kFailingMin = 10;
 
+/// A link that holds messages needs action once it has moved none for this long.
+constexpr uint64_t kLinkHeldMs = 60'000;
+
 /// The most urgent kind comes first. The last three are equally urgent.
 enum class ConcernKind : uint8_t {
   alarm,
   cluster,
+  link,
   breaker,
   halted,
   paused,
@@ -30,7 +36,7 @@ enum class ConcernKind : uint8_t {
   no_consumer,
   failing
 };
-constexpr std::array kConcernNames{"alarm",  "cluster",      "breaker",     "halted",
+constexpr std::array kConcernNames{"alarm",  "cluster",      "link",        "breaker", "halted",
                                    "paused", "dead_letters", "no_consumer", "failing"};
 
 struct Concern {
@@ -79,6 +85,15 @@ struct QueueFailures {
   bool is_wait_queue = false;
 };
 
+/// Returns the words for what is wrong with a link, or null. Its first attempt to connect is fine.
+const char* trouble_of(const LinkStatus& link, uint64_t time_of_day_ms) {
+  if (link.paused) return "is paused";
+  if (is_down(link)) return link.reason.empty() && link.last_error.empty() ? nullptr : "is down";
+  if (is_holding(link)) return "holds messages that its target does not take";
+  const bool failed_lately = link.last_error_ms + kRecentFailureMs > time_of_day_ms;
+  return link.refused > 0 && failed_lately ? "has had messages refused by its target" : nullptr;
+}
+
 /// Gathers the concerns of one request, and keeps only the most urgent ones.
 class Attention {
  public:
@@ -92,6 +107,7 @@ class Attention {
   Json survey(const std::string& vhost, const CauseList& causes) {
     add_alarms(context_.broker.node->status());
     if (context_.cluster != nullptr) add_cluster(context_.cluster->status());
+    if (caller_.monitoring() || caller_.policymaker()) add_links(vhost);
     for (const CauseRow& row : causes.rows) count_cause(row);
     for (const std::string& problem : causes.problems)
       add({ConcernKind::alarm, true, "Failed messages cannot be counted: " + problem});
@@ -178,6 +194,37 @@ class Attention {
       } else if (!member.in_sync) {
         trouble(false, node + " is catching up.");
       }
+    }
+  }
+
+  /// An upstream may have thousands of links, so those with the same trouble are one concern.
+  void add_links(const std::string& vhost) {
+    const TimeOfDay day = context_.broker.node->time_of_day();
+    const uint64_t time_ms = day.from_broker_ms(now_ms_);
+    const std::vector<LinkStatus> links =
+        context_.broker.links->list(VhostFilter::for_totals(context_, caller_).scope(vhost));
+    std::map<std::tuple<Name, bool, std::string_view>, std::vector<const LinkStatus*>> troubled;
+    for (const LinkStatus& link : links) {
+      if (const char* trouble = trouble_of(link, time_ms))
+        troubled[{{link.vhost, link.name}, is_federation(link), trouble}].push_back(&link);
+    }
+    for (const auto& [key, alike] : troubled) {
+      const LinkStatus& link = *alike.front();
+      std::string text = is_federation(link)
+                             ? "The federation link of queue '" + queue_of(link) + "' to upstream '"
+                         : is_webhook(link) ? "Webhook '"
+                                            : "Shovel '";
+      text.append(link.name).append("' ").append(std::get<2>(key));
+      const std::string& why = link.reason.empty() ? link.last_error : link.reason;
+      if (!link.paused && !why.empty()) text += ": " + why;
+      if (!text.ends_with('.')) text += '.';
+      if (alike.size() > 1)
+        text += " The same goes for " + counted(alike.size() - 1, "other link", "other links") +
+                " of this upstream.";
+      const bool urgent = std::ranges::any_of(alike, [time_ms](const LinkStatus* one) {
+        return is_down(*one) || (is_holding(*one) && idle_ms(*one, time_ms) > kLinkHeldMs);
+      });
+      add({link.vhost, ""}, {ConcernKind::link, urgent, std::move(text), alike.size()});
     }
   }
 

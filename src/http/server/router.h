@@ -18,6 +18,7 @@ enum class Access : uint8_t {
   management,   // any tag, and permissions in the path's vhost
   monitoring,   // the tag monitoring
   policymaker,  // the tag policymaker, and permissions in the path's vhost
+  monitoring_or_policymaker,  // either tag; the handler decides as for any_tag
   administrator,
 };
 

@@ -13,6 +13,11 @@ TEST(AuditSecrets, AreHiddenAtAnyDepth) {
        R"js({"a":[{"Password":"(hidden)"}],"password_hash":"(hidden)"})js"},
       {R"("amqps://u:p/@ss@host/v")", R"js("amqps://(hidden)@host/v")js"},
       {R"("https://host/?a=1&token=t")", R"js("https://host/?a=1&token=(hidden)")js"},
+      {R"("amqps://u:p@host?password=a@b")", R"js("amqps://(hidden)")js"},
+      {R"({"dest-uri":["https://u:p@host/in?code=c"],"dest-http-secret":["s"]})",
+       R"js({"dest-uri":["https://(hidden)@host/in?(hidden)"],"dest-http-secret":"(hidden)"})js"},
+      {R"({"uri":"amqp://u:p?q@host","src-exchange-key":"k"})",
+       R"js({"uri":"amqp://(hidden)","src-exchange-key":"k"})js"},
       {R"("host=db password=p")", R"js("host=db password=(hidden)")js"},
       {R"({"header":"Authorization","value":"v"})",
        R"js({"header":"Authorization","value":"(hidden)"})js"}};

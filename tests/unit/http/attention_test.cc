@@ -56,6 +56,33 @@ TEST_F(Attention, AHealthyBrokerHasNothingToSay) {
   EXPECT_EQ(get("/api/attention").json(), nlohmann::json::parse(R"({"items": [], "more": 0})"));
 }
 
+TEST_F(Attention, LinksNeedActionWhenDownOrHeldUpForAMinute) {
+  const auto add_link = [this](const char* name, LinkStatus::State state) -> LinkStatus& {
+    LinkStatus& made = broker.link_list.emplace_back();
+    made.vhost = "/";
+    made.name = name;
+    made.state = state;
+    made.changed_ms = kAnHourAgoMs;
+    return made;
+  };
+  add_link("new", LinkStatus::State::starting);
+  add_link("refused long ago", LinkStatus::State::running).refused = 1;
+  add_link("held", LinkStatus::State::running).blocked_status = "blocked";
+  add_link("slow", LinkStatus::State::running).blocked_status = "flow";
+  broker.link_list.back().last_message_ms = kAttentionNowMs - 1000;
+  for (int i = 0; i < 5000; ++i) {
+    LinkStatus& made = add_link("old", LinkStatus::State::starting);
+    made.kind = LinkStatus::Kind::federation;
+    made.target.place.queue = "q" + std::to_string(i);
+    made.last_error = "no route";
+  }
+  EXPECT_THAT(said(), ElementsAre("action link", "action link", "notice link"));
+  EXPECT_EQ(items()[0]["text"],
+            "The federation link of queue 'q0' to upstream 'old' is down: no route. The same goes "
+            "for 4,999 other links of this upstream.");
+  EXPECT_EQ(items()[1]["text"], "Shovel 'held' holds messages that its target does not take.");
+}
+
 TEST_F(Attention, WhatNeedsActionComesFirst) {
   broker.overview_info.memory_alarm = true;
   queue("paused", {{Figure::paused, 1}});

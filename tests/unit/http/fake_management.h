@@ -6,6 +6,7 @@
 #include "tarrymq/broker/management/definitions.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/failures.h"
+#include "tarrymq/broker/management/links.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/parameters.h"
 #include "tarrymq/broker/management/permissions.h"
@@ -48,6 +49,7 @@ struct FakeState {
   ImportReport import_report;
   std::vector<TopicPermissionInfo> topic_permission_list;
   std::vector<ParameterInfo> parameter_list;
+  std::vector<LinkStatus> link_list;
   // What was asked for last.
   struct Limit {
     std::string whose, limit;
@@ -438,6 +440,22 @@ struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
   void remove(std::string, std::string, Answer<void> answer) override { give(answer); }
 };
 
+struct FakeLinkOperations : LinkOperations, virtual FakeState {
+  std::vector<LinkStatus> list(const Scope& scope) override {
+    std::vector<LinkStatus> found = link_list;
+    std::erase_if(found, [&](const LinkStatus& link) {
+      return (!scope.vhost.empty() && scope.vhost != link.vhost) ||
+             (scope.user && rights_in(permission_list, {link.vhost, scope.user}).empty());
+    });
+    return found;
+  }
+  bool restart(LinkStatus::Kind, const std::string&, const std::string&) override { return false; }
+  void set_paused(std::string, std::string, bool, Answer<void> answer) override { give(answer); }
+  std::optional<ParameterInfo> find_shovel(const std::string&, const std::string&) override {
+    return std::nullopt;
+  }
+};
+
 /// Management on a FakeState, whose members a test uses directly.
 struct FakeManagement : Management,
                         FakeUserOperations,
@@ -452,6 +470,7 @@ struct FakeManagement : Management,
                         FakeDefinitionOperations,
                         FakeRetryOperations,
                         FakeFailureOperations,
+                        FakeLinkOperations,
                         FakeRetryRuleOperations {
   FakeManagement() {
     const std::shared_ptr<FakeManagement> self(this, [](const FakeManagement*) {});
@@ -468,6 +487,7 @@ struct FakeManagement : Management,
     retries = self;
     failures = self;
     retry_rules = self;
+    links = self;
   }
 };
 

@@ -1,0 +1,215 @@
+// The status of shovels and federation links, and what operators do with them. They are defined
+// through their parameters.
+#include "tarrymq/broker/management/links.h"
+
+#include <array>
+
+#include "http/api/common.h"
+#include "http/json/link_view.h"
+#include "tarrymq/broker/management/parameters.h"
+
+namespace tarry::http {
+namespace {
+
+/// Returns the fields that both kinds of link have.
+ObjectWriter link_fields(const LinkStatus& link, const std::string& node, const Fields& fields) {
+  const auto instant = [](uint64_t ms) { return ms == 0 ? Json() : Json(ms); };
+  ObjectWriter out(fields);
+  out.put("node", node);
+  out.put("vhost", link.vhost);
+  out.lazy("timestamp", [&] {
+    return utc_text(static_cast<int64_t>(link.changed_ms)).substr(0, 19).replace(10, 1, " ");
+  });
+  out.put("ack_mode", link.ack_mode);
+  out.put("warning", link.ack_mode == "on-confirm" ? Json() : Json("may lose messages"));
+  out.put_name_or_null("waiting_for", link.waiting_for);
+  out.put("blocked_status", link.blocked_status);
+  out.put("pending", link.pending);
+  out.put("forwarded", link.forwarded);
+  out.put("returned", link.returned);
+  out.put("refused", link.refused);
+  out.put("rate", link.rate);
+  out.put_name_or_null("last_error", link.last_error);
+  out.put("last_error_at", instant(link.last_error_ms));
+  out.put("last_message_at", instant(link.last_message_ms));
+  out.put("next_attempt_at", instant(link.next_attempt_ms));
+  out.put("connected_since", instant(link.connected_since_ms));
+  return out;
+}
+
+void put_shovel_end(ObjectWriter& out, const std::string& prefix, const LinkStatus::End& end) {
+  const auto put = [&](const char* name, const std::optional<std::string>& value) {
+    if (value) out.put((prefix + name).c_str(), *value);
+  };
+  put("uri", end.uri);
+  // rabbitmqadmin refuses the whole list for one protocol that RabbitMQ does not have.
+  if (end.protocol != "http") put("protocol", end.protocol);
+  put("queue", end.place.queue);
+  put("exchange", end.place.exchange);
+  put("exchange_key", end.place.key);
+}
+
+Json shovel_json(const LinkStatus& link, const std::string& node, const Fields& fields) {
+  static constexpr std::array kStates{"starting", "running", "terminated"};
+  const auto limit = [](std::optional<uint64_t> left) {
+    return left ? Json(*left) : Json("unlimited");
+  };
+  ObjectWriter out = link_fields(link, node, fields);
+  out.put("name", link.name);
+  out.put("type", "dynamic");
+  out.put("state", kStates.at(static_cast<size_t>(link.state)));
+  out.put("paused", link.paused);
+  if (link.state == LinkStatus::State::terminated) out.put("reason", link.reason);
+  put_shovel_end(out, "src_", link.source);
+  put_shovel_end(out, "dest_", link.target);
+  out.put("remaining", limit(link.remaining));
+  out.put("remaining_unacked", limit(link.remaining_unacked));
+  // LavinMQ's names
+  out.put_name_or_null("error", is_down(link) ? link.reason : "");
+  out.put("message_count", link.forwarded);
+  return out.take();
+}
+
+Json federation_link_json(const LinkStatus& link, const std::string& node, const Fields& fields) {
+  static constexpr std::array kStates{"starting", "running", "error"};
+  ObjectWriter out = link_fields(link, node, fields);
+  out.put("id", link.id);
+  out.put("type", "queue");
+  out.put("upstream", link.name);
+  out.put("uri", link.source.uri);
+  out.put("queue", queue_of(link));
+  out.put("upstream_queue", link.source.place.queue.value_or(""));
+  out.put("consumer_tag", link.consumer_tag);
+  out.put("local_connection", "federation link " + link.id);
+  out.put("status", kStates.at(static_cast<size_t>(link.state)));
+  if (link.state == LinkStatus::State::terminated) out.put("error", link.reason);
+  return out.take();
+}
+
+/// Returns the links that the caller sees in the vhost of the request, or in all vhosts.
+Result<std::vector<LinkStatus>, Response> visible_links(Context& context, const Request& request,
+                                                        LinkStatus::Kind kind) {
+  const auto vhost = listed_vhost(context, request, request.caller.monitoring());
+  if (!vhost) return vhost.error();
+  std::vector<LinkStatus> links =
+      context.broker.links->list(VhostFilter::for_totals(context, request.caller).scope(*vhost));
+  std::erase_if(links, [kind](const LinkStatus& link) { return link.kind != kind; });
+  return links;
+}
+
+Result<Listing, Response> list_shovels(Context& context, const Request& request) {
+  auto links = visible_links(context, request, LinkStatus::Kind::shovel);
+  if (!links) return links.error();
+  return listing_of(std::move(*links), &LinkStatus::name,
+                    [&context](const LinkStatus& link, const Fields& fields) {
+                      return shovel_json(link, context.node, fields);
+                    });
+}
+
+Result<Listing, Response> list_federation_links(Context& context, const Request& request,
+                                                bool only_down) {
+  auto links = visible_links(context, request, LinkStatus::Kind::federation);
+  if (!links) return links.error();
+  std::erase_if(*links, [only_down](const LinkStatus& link) {
+    return !link.target.place.queue || (only_down && link.state != LinkStatus::State::terminated);
+  });
+  return listing_of(
+      std::move(*links),
+      [](const LinkStatus& link) -> std::string_view { return *link.target.place.queue; },
+      [&context](const LinkStatus& link, const Fields& fields) {
+        return federation_link_json(link, context.node, fields);
+      });
+}
+
+Response no_such_link(const std::string& kind, const Request& request) {
+  return Response::error(
+      404, "Object Not Found",
+      "no " + kind + " '" + request.capture(1) + "' in vhost '" + request.capture(0) + "'");
+}
+
+Response get_shovel_status(Context& context, const Request& request) {
+  const auto links = visible_links(context, request, LinkStatus::Kind::shovel);
+  if (!links) return links.error();
+  const auto link = std::ranges::find(*links, request.capture(1), &LinkStatus::name);
+  if (link == links->end()) return no_such_link("shovel", request);
+  return object_response(
+      request, [&](const Fields& fields) { return shovel_json(*link, context.node, fields); });
+}
+
+Response get_shovel_definition(Context& context, const Request& request) {
+  const std::string& vhost = request.capture(0);
+  if (auto refusal = vhost_refusal(context, request, vhost, request.caller.monitoring()))
+    return std::move(*refusal);
+  const auto shovel = context.broker.links->find_shovel(vhost, request.capture(1));
+  if (!shovel) return no_such_link("shovel", request);
+  return Response::json(Json{{"component", shovel->component},
+                             {"vhost", shovel->vhost},
+                             {"name", shovel->name},
+                             {"value", Json::parse(shovel->value_json)}});
+}
+
+/// As in RabbitMQ, this route also succeeds if the shovel is gone.
+void delete_shovel(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
+    return responder.send(std::move(*refusal));
+  context.broker.parameters->remove(
+      "shovel", request->capture(0), request->capture(1), [responder](const auto& result) {
+        const bool is_gone = result || result.error().code == 404;
+        responder.send(is_gone ? Response::no_content() : error_response(result.error()));
+      });
+}
+
+/// LavinMQ answers 422 if the shovel is in that state already.
+void set_shovel_paused(Context& context, std::shared_ptr<Request> request, Responder responder,
+                       bool paused) {
+  context.broker.links->set_paused(
+      request->capture(0), request->capture(1), paused, [responder](const auto& result) {
+        if (result) return responder.send(Response::no_content());
+        if (result.error().code != 409) return responder.send(error_response(result.error()));
+        responder.send(Response::error(422, "wrong_state", result.error().text));
+      });
+}
+
+Response restart_shovel(Context& context, const Request& request) {
+  const bool found = context.broker.links->restart(LinkStatus::Kind::shovel, request.capture(0),
+                                                   request.capture(1));
+  return found ? Response::no_content() : no_such_link("shovel", request);
+}
+
+/// The node in the path is ignored, because links move with the lead of a cluster.
+void restart_federation_link(Context& context, std::shared_ptr<Request> request,
+                             Responder responder) {
+  const auto links = visible_links(context, *request, LinkStatus::Kind::federation);
+  if (!links) return responder.send(links.error());
+  const auto link = std::ranges::find(*links, request->capture(1), &LinkStatus::id);
+  if (link == links->end() || !context.broker.links->restart(link->kind, link->vhost, link->id))
+    return responder.send(no_such_link("federation link", *request));
+  request->summary = {{"upstream", link->name}, {"queue", queue_of(*link)}};
+  responder.send(Response::no_content());
+}
+
+}  // namespace
+
+void add_link_routes(Router& router, Context& context) {
+  const Access sees = Access::monitoring_or_policymaker, changes = Access::policymaker;
+  for (const char* pattern : {"/api/shovels", "/api/shovels/{vhost}"})
+    add_list(router, context, pattern, sees, list_shovels);
+  const std::string status = "/api/shovels/{vhost}/{name}";
+  router.add_direct(Method::get, status, sees, Work::survey, bound(context, get_shovel_status));
+  router.add(Method::put, status + "/pause", changes, bound(context, set_shovel_paused, true));
+  router.add(Method::put, status + "/resume", changes, bound(context, set_shovel_paused, false));
+  const std::string definition = "/api/shovels/vhost/{vhost}/{name}";
+  router.add_direct(Method::get, definition, sees, bound(context, get_shovel_definition));
+  router.add(Method::del, definition, changes, bound(context, delete_shovel));
+  router.add_direct(Method::del, definition + "/restart", changes, Work::survey,
+                    bound(context, restart_shovel));
+  for (const char* pattern : {"/api/federation-links", "/api/federation-links/{vhost}"}) {
+    add_list(router, context, pattern, sees, list_federation_links, false);
+    add_list(router, context, pattern + std::string("/state/down"), sees, list_federation_links,
+             true);
+  }
+  router.add(Method::del, "/api/federation-links/vhost/{vhost}/{id}/{node}/restart", changes,
+             Work::survey, bound(context, restart_federation_link));
+}
+
+}  // namespace tarry::http
