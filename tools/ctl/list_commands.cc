@@ -28,6 +28,7 @@ struct List {
   /// has no row to learn them from.
   const char* other_fields = "";
   const char* vhost_field = "vhost";
+  const char* alias = nullptr;
 };
 
 std::vector<std::string> default_queue_columns() {
@@ -123,6 +124,29 @@ const List kLists[] = {
      "parameters",
      ListScope::all_vhosts,
      {"component", "vhost", "name", "value"}},
+    {"list_shovels",
+     "Lists shovels and webhooks, and what each waits for",
+     "shovels",
+     ListScope::all_vhosts,
+     {"vhost", "name", "state", "src_queue", "dest_uri", "forwarded", "pending", "waiting_for",
+      "reason"},
+     "dest_exchange dest_exchange_key dest_queue last_error paused rate refused remaining returned "
+     "src_exchange src_exchange_key src_uri warning",
+     "vhost",
+     "shovel_status"},
+    {"list_federation_upstreams",
+     "Lists federation upstreams, without their passwords",
+     "parameters/federation-upstream",
+     ListScope::all_vhosts,
+     {"vhost", "name", "value"}},
+    {"list_federation_links",
+     "Lists the links of federated queues, and what each waits for",
+     "federation-links",
+     ListScope::all_vhosts,
+     {"vhost", "queue", "upstream", "id", "status", "forwarded", "pending", "waiting_for", "error"},
+     "last_error rate refused returned upstream_queue uri warning",
+     "vhost",
+     "federation_status"},
     {"list_global_parameters",
      "Lists global parameters",
      "global-parameters",
@@ -189,6 +213,14 @@ void add_flow_column(Json& rule, Format format) {
   rule["flow"] = format == Format::json ? flow : Json(flow.empty() ? "" : settings_text(flow));
 }
 
+/// Hides the password in an upstream's URI or list of URIs. The query may hold that of a key.
+void hide_upstream_passwords(Json& uri) {
+  if (uri.is_array()) std::ranges::for_each(uri, hide_upstream_passwords);
+  if (!uri.is_string()) return;
+  const std::string text = uri.get<std::string>();
+  uri = without_password(text.substr(0, text.find('?')));
+}
+
 /// Prints the rows at the path `at` that `vhosts` selects.
 void list(Session& session, const List& what, const ListOptions& options, const std::string& at,
           const VhostFilter& vhosts) {
@@ -216,6 +248,11 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   Json rows = vhosts.select(session.client().get(at, query), what.vhost_field);
   if (of_rules) {
     for (Json& rule : rows) add_flow_column(rule, session.format());
+  }
+  if (std::string_view(what.base) == "parameters/federation-upstream") {
+    for (Json& row : rows) {
+      if (has_path(row, "value.uri")) hide_upstream_passwords(row["value"]["uri"]);
+    }
   }
   remark_on_unknown(session, what, at, rows, typed);
   session.print_list(std::move(rows), columns);
@@ -253,6 +290,7 @@ void add_list_commands(CLI::App& app, Session& session) {
   for (const List& what : kLists) {
     auto options = std::make_shared<ListOptions>();
     CLI::App* command = add_list_command(app, session, what, options);
+    if (what.alias != nullptr) command->alias(what.alias);
     std::string defaults;
     for (const std::string& column : what.columns) defaults += " " + column;
     command->add_option(
