@@ -1,4 +1,4 @@
-"""Runs the README's worker and the examples on retries, flow, dead letters and migration, as written.
+"""Runs the README's worker and the examples on retries, flow, dead letters, links and migration, as written.
 
 own_word.py and amqplib/own_word.js run the remaining examples. This script also checks the index of the pages and
 the installed links. Run it with `tools/test conformance/doc_examples.py`.
@@ -241,6 +241,17 @@ def migration(s: Session) -> None:
     check(waiting == [("old", 3), ("order 4711", 2)], f"{waiting} are waiting")
 
 
+def links(s: Session) -> None:
+    s.channel.queue_declare("orders", durable=True)
+    s.publish("orders", "old")
+    s.shell(example("shovel"))
+    s.expect("old-orders", messages_ready=1)
+    s.shell(example("federation"))
+    s.shell(example("webhook"))  # Its queue stays empty, so it calls nobody.
+    until(lambda: [link["state"] for link in s.api("shovels")] == ["running"] * 2, "both shovels run")
+    until(lambda: [link["status"] for link in s.api("federation-links")] == ["running"], "the federation link runs")
+
+
 @pytest.mark.core
 def test_every_example_is_tested() -> None:
     scripts = ""
@@ -293,7 +304,7 @@ def test(case, session):
 
 
 @pytest.mark.clients
-@cases([waiting_messages_over_http, redrives, migration])
+@cases([waiting_messages_over_http, redrives, links, migration])
 def test_with_curl(case, session):
     need("curl")
     case(session)

@@ -37,7 +37,9 @@ void BrokerTarget::prepare_channel() {
   probing_ = false;
   published_ = 0;
   const auto then = [this](const Method&) {
-    if (!std::exchange(ready_, true)) run_.wake();
+    if (std::exchange(ready_, true)) return;
+    if (run_.probe) unsent_.push_back(run_.probe);
+    run_.wake();
   };
   confirms_ ? client().call(method::ConfirmSelect{}, then) : then({});
 }
@@ -72,10 +74,10 @@ void BrokerTarget::on_publish_error(uint16_t code, const std::string& text) {
     message->suspect = !for_all;
     if (for_all || (in_flight_.size() == 1 && !by_content))
       hold(std::move(message), for_all, "the target refuses publishes: " + text);
-    else if (in_flight_.size() == 1 && ++message->refusals == 2)
-      source_.refuse(*message, why);
-    else
+    else if (in_flight_.size() > 1 || ++message->refusals < 2)
       again[message->tag] = message;
+    else if (!end_probe(*message))
+      source_.refuse(*message, why);
   }
   in_flight_.clear();
   publish_first(std::move(again));
@@ -157,7 +159,7 @@ void BrokerTarget::on_confirm(uint64_t number, bool multiple, bool accepted) {
       succeed(*message);
     } else if (run_.definition.source.place.exchange && !run_.definition.target.place.queue) {
       ++run_.status.returned;  // Nobody wants this event.
-      source_.accept(*message);
+      if (!end_probe(*message)) source_.accept(*message);
     } else {
       const std::string why = "the target has no queue for the exchange '" + message->exchange +
                               "' and the key '" + message->key + "'";
@@ -167,16 +169,26 @@ void BrokerTarget::on_confirm(uint64_t number, bool multiple, bool accepted) {
   if (run_.finishing && in_flight_.empty()) run_.wake();
 }
 
+bool BrokerTarget::end_probe(const Message& message) {
+  stuck_ = false;
+  if (&message != run_.probe.get()) return false;
+  run_.probe.reset();
+  run_.wake();
+  return true;
+}
+
 void BrokerTarget::succeed(const Message& message) {
   ++run_.status.forwarded;
   if (in_flight_max_ < SIZE_MAX) ++in_flight_max_;
   if (message.was_held) pause_ms_ = 0;
-  source_.accept(message);
+  if (!end_probe(message)) source_.accept(message);
 }
 
 void BrokerTarget::hold(MessagePtr message, bool stops_all, const std::string& why) {
   constexpr int64_t kPauseMinMs = 1000, kPauseMaxMs = 60'000;
   ++run_.status.returned;
+  if (!stops_all && end_probe(*message)) return;
+  stuck_ = stops_all;
   if (held_.empty()) {
     pause_ms_ = std::clamp(pause_ms_ * 2, kPauseMinMs, kPauseMaxMs);
     next_attempt_ms_ = monotonic_ms() + pause_ms_;
@@ -199,11 +211,18 @@ void BrokerTarget::tick(int64_t now_ms) {
     publish_first(std::exchange(held_, {}));
   }
   const bool blocked = client().blocked().has_value();
+  stuck_ = stuck_ || blocked;
   run_.status.blocked_status = blocked ? "blocked" : held_.empty() ? "running" : "flow";
   if (blocked)
     run_.status.waiting_for = "the end of the target's alarm (" + *client().blocked() + ")";
   else if (!held_.empty())
     run_.status.waiting_for = "the target to accept messages";
+}
+
+MessagePtr BrokerTarget::stuck_message() const {
+  if (!stuck_ || !confirms_) return nullptr;
+  if (!held_.empty()) return held_.begin()->second;
+  return in_flight_.empty() ? run_.probe : in_flight_.begin()->second;
 }
 
 bool BrokerTarget::busy() const {

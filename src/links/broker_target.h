@@ -13,10 +13,11 @@ class BrokerTarget final : public Target, private Peer {
  public:
   BrokerTarget(Run& run, Source& source);
 
-  bool ready() const override { return ready_; }
+  bool ready() const override { return ready_ && !run_.probe; }
   void take(MessagePtr message) override;
   void tick(int64_t now_ms) override;
   bool busy() const override;
+  MessagePtr stuck_message() const override;
   bool close() override { return Peer::close(); }
 
  private:
@@ -29,6 +30,8 @@ class BrokerTarget final : public Target, private Peer {
 
   void prepare_channel();
   void on_publish_error(uint16_t code, const std::string& text);
+  /// Returns true if `message` was the probe, which is none of the source's.
+  bool end_probe(const Message& message);
   void succeed(const Message& message);
   /// With `stops_all`, no other message is published either until the next attempt.
   void hold(MessagePtr message, bool stops_all, const std::string& why);
@@ -44,7 +47,7 @@ class BrokerTarget final : public Target, private Peer {
   std::map<uint64_t, MessagePtr> held_;       // for the next attempt, by delivery tag
   uint64_t published_ = 0;
   size_t in_flight_max_ = SIZE_MAX;
-  bool stopped_ = false;
+  bool stopped_ = false, stuck_ = true;
   bool lost_track_ = false;  // No confirm can be trusted any more.
   int64_t pause_ms_ = 0, next_attempt_ms_ = 0;
 };

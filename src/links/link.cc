@@ -97,7 +97,9 @@ void Link::restart() {
   if (retired_) return;
   finish(kPatienceMs);
   if (ends_) ends_->obsolete = true;
-  failures_ = 0;
+  failures_ = vain_runs_ = 0;
+  probe_.reset();
+  probe_claim_.set(0);
   status_.paused = wanted_.record.paused;
   const std::string obstacle = status_.paused ? "paused" : wanted_.fault;
   next_attempt_ms_ = obstacle.empty() ? 0 : kNever;
@@ -157,6 +159,7 @@ void Link::start(int64_t now_ms) {
     ends_->patience_end_ms = now_ms + kPatienceMs;
     return ends_->source.clean_up(*std::exchange(cleanup_deletes_, std::nullopt));
   }
+  ends_->run.probe = std::move(probe_);
   if (wanted_.definition->calls_url())
     ends_->target = std::make_unique<UrlTarget>(ends_->run, ends_->source);
   else
@@ -169,6 +172,7 @@ void Link::advance(int64_t now_ms) {
   Run& run = ends_->run;
   Target* const target = ends_->target.get();
   Source& source = ends_->source;
+  if (!run.probe) probe_claim_.set(0);
   if (!run.finishing && target && target->ready()) source.start(*target);
   if (!run.finishing && source.started() && !std::exchange(ends_->announced, true)) {
     if (!wanted_.queue || status_.state == State::terminated)
@@ -197,6 +201,7 @@ void Link::advance(int64_t now_ms) {
 
 void Link::end_run(int64_t now_ms) {
   constexpr int64_t kSettledMs = 60'000;
+  constexpr int kVainRunsMax = 3;
   const std::unique_ptr<Ends> ends = std::move(ends_);
   Run& run = ends->run;
   if (wanted_.record.remaining != saved_remaining_) save();
@@ -207,6 +212,12 @@ void Link::end_run(int64_t now_ms) {
   }
   if (ends->obsolete || run.failure.empty()) return;
   run.note(run.failure);
+  // RabbitMQ drops a message of a quorum queue that has been given back 20 times.
+  const MessagePtr stuck = ends->target->stuck_message();
+  vain_runs_ = stuck ? vain_runs_ + 1 : 0;
+  if (vain_runs_ >= kVainRunsMax && run.definition.source.uris[0].scheme != LinkUri::Scheme::local)
+    probe_ = stuck;
+  probe_claim_.set(probe_ ? probe_->body.size() : 0);
   set_state(State::terminated, status_.last_error);
   failures_ = ends->announced && now_ms > ends->since_ms + kSettledMs ? 1 : failures_ + 1;
   const int64_t delay_ms = run.for_good ? 0 : run.definition.reconnect_delay_ms;

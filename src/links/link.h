@@ -45,7 +45,9 @@ class Link {
   bool retired_ = false;
   std::optional<bool> cleanup_deletes_;  // as in Source::clean_up(), while that is to be done
   int64_t next_attempt_ms_ = 0, consumed_ms_ = INT64_MIN / 2, measured_ms_ = 0;
-  int failures_ = 0;
+  int failures_ = 0, vain_runs_ = 0;  // in a row
+  MessagePtr probe_;
+  MemoryClaim probe_claim_{shared_.large};
   uint64_t measured_count_ = 0, seen_count_ = 0;
   std::optional<uint64_t> saved_remaining_;
 };

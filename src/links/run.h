@@ -52,6 +52,9 @@ struct Run {
   /// Lets the link look at its ends soon. They never call it directly, since it may destroy them.
   const std::function<void()> wake;
 
+  /// A copy of a message that earlier runs could not hand over. The target must accept it before
+  /// the source consumes, because each delivery may count towards a limit there.
+  MessagePtr probe{};
   std::string failure{};
   bool finishing = false;  // The ends take nothing new.
   bool for_good = false;   // The failure needs a person, so the link does not try again.
@@ -77,6 +80,8 @@ class Target {
   virtual void tick(int64_t now_ms) = 0;
   /// Reports whether waiting could still settle a message.
   virtual bool busy() const = 0;
+  /// Returns the oldest message if it has taken none at all, or has stopped taking them.
+  virtual MessagePtr stuck_message() const { return nullptr; }
   /// Begins to close, and returns true once it has.
   virtual bool close() = 0;
 };

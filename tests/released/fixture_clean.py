@@ -6,8 +6,8 @@ from typing import Any
 
 from compare import STOP_S, Object, broker_on
 from fixture_definitions import (
-    BINDINGS, EVERY_PROPERTY, EVERY_TYPE, EXCHANGES, GLOBAL_PARAMETERS, L, OPERATOR_POLICIES, PERMISSIONS, POLICIES,
-    QUEUES, RETRY_RULES, S, TOPIC_PERMISSIONS, USERS, USER_LIMITS, VHOSTS, VHOST_LIMITS, YEAR, definitions)
+    BINDINGS, EVERY_PROPERTY, EVERY_TYPE, EXCHANGES, GLOBAL_PARAMETERS, L, LINKS, OPERATOR_POLICIES, PERMISSIONS,
+    POLICIES, QUEUES, RETRY_RULES, S, TOPIC_PERMISSIONS, USERS, USER_LIMITS, VHOSTS, VHOST_LIMITS, YEAR, definitions)
 from fixture_ledger import Ledger, now_ms
 from harness import Broker, holds_within, quote
 from typed_tables import Typed
@@ -54,6 +54,19 @@ def declare(ledger: Ledger) -> None:
         for p in policies:
             status, answer = ledger.broker.request("PUT", f"/api/{section}/shop/{p['name']}", p)
             assert status == 201, answer
+
+
+def link(broker: Broker) -> Object:
+    """Stores the links, and pauses the shovel once it has started. Returns what the API must show of them."""
+    shown: Object = {f"/api/parameters/{p['component']}/shop/{quote(p['name'])}": p for p in LINKS}
+    for path, parameter in shown.items():
+        assert broker.request("PUT", path, parameter)[0] == 201, path
+    shovel = f"/api/shovels/shop/{quote(LINKS[0]['name'])}"
+    assert holds_within(lambda: broker.request("GET", shovel)[1]["state"] == "running", STOP_S)
+    assert broker.request("PUT", shovel + "/pause")[0] == 204
+    shown[shovel] = {"paused": True, "remaining": 7}
+    shown["/api/federation-links/shop"] = [{"queue": "patient", "upstream": "old", "upstream_queue": "legacy"}]
+    return shown
 
 
 def fill(shop: Ledger) -> None:
@@ -386,6 +399,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         shop.channel.queue_declare("deleted", durable=True)
         shop.publish("deleted", "lost", expect=False)
         shop.channel.queue_delete("deleted")
+        flows.update(link(broker))
         answers = end(shop)
         assert broker.stop(STOP_S) == 0
     answers.update(

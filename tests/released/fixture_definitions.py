@@ -251,6 +251,14 @@ POLICIES: list[Object] = [
         "priority": 0,
         "definition": {"alternate-exchange": "lost"},
     },
+    {
+        "vhost": "shop",
+        "name": "federated",
+        "pattern": "^patient$",
+        "apply-to": "queues",
+        "priority": 0,
+        "definition": {"federation-upstream-set": "both"},
+    },
 ]
 OPERATOR_POLICIES: list[Object] = [
     {
@@ -265,6 +273,14 @@ OPERATOR_POLICIES: list[Object] = [
 GLOBAL_PARAMETERS: list[Object] = [
     {"name": "my-setting", "value": {"a": [1, "two", None], "b": 1.5}},
     {"name": "word", "value": "text"},
+]
+LINKS: list[Object] = [  # They stay within the broker, and their queues are empty or missing.
+    {"component": "shovel", "vhost": "shop", "name": "später", "value": {
+        "src-uri": "amqp://", "src-queue": "single", "dest-uri": "amqp://", "dest-queue": "patient",
+        "src-delete-after": 7}},
+    {"component": "federation-upstream", "vhost": "shop", "name": "old", "value": {"uri": "amqp:///%2F"}},
+    {"component": "federation-upstream-set", "vhost": "shop", "name": "both",
+     "value": [{"upstream": "old", "queue": "legacy"}]},
 ]
 USER_LIMITS = {"watch": {"max-connections": 50, "max-channels": 500}}
 VHOST_LIMITS = {"shop": {"max-connections": 500, "max-queues": 400}}

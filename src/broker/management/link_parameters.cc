@@ -2,6 +2,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "broker/auth/access.h"
 #include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/formats.h"
@@ -84,17 +85,41 @@ std::string fault_of_webhook(const Core& core, const LinkDefinition::End& source
          (queue ? " has none; give it a retry rule or an override" : " does not exist");
 }
 
-std::string fault_of_link(const Core& core, const ParameterInfo& parameter) {
-  constexpr size_t kValueBytesMax = 16 << 10;
-  if (parameter.name.size() > kNameBytesMax) return name_too_long("name", parameter.name).text;
-  if (parameter.value_json.size() > kValueBytesMax) return "'value' is larger than 16 KiB";
-  const FieldValue value = parameter_fields(parameter);
-  if (parameter.component == kUpstreamSet) return fault_of_set(core, parameter, value);
+/// Each connection of the link checks these rights again, and those that depend on a message.
+Result<void, PeerError> check_end_rights(const Core& core, const Login& owner,
+                                         const LinkDefinition::End& end, Right right) {
+  const std::shared_lock lock(core.registry.mutex);
+  for (const LinkUri& uri : end.uris) {
+    const auto vhost = core.registry.find_vhost(uri.vhost.value_or(""));
+    if (uri.scheme != LinkUri::Scheme::local || !vhost) continue;
+    const LinkPlace& place = end.place;
+    Result<void, PeerError> allowed;
+    if (place.exchange || (place.queue && right == Right::write))
+      allowed = check_right(*vhost, &owner, right, "exchange", place.exchange.value_or(""));
+    else if (place.queue)
+      allowed = check_right(*vhost, &owner, right, "queue", *place.queue);
+    if (allowed && place.queue && !end.predeclared && !vhost->find_queue(*place.queue))
+      allowed = check_right(*vhost, &owner, Right::configure, "queue", *place.queue);
+    if (!allowed) return allowed;
+  }
+  return {};
+}
+
+Result<void, PeerError> check_link(const Core& core, const ParameterInfo& parameter,
+                                   const FieldValue& value) {
   const ParsedLink link = parse_link(core, parameter, value);
-  if (!link) return link.error();
+  if (!link) return bad_request(link.error());
+  if (const Login owner{parameter.link->owner}; !owner.user.empty()) {
+    if (auto allowed = check_end_rights(core, owner, link->source, Right::read); !allowed)
+      return allowed;
+    if (auto allowed = check_end_rights(core, owner, link->target, Right::write); !allowed)
+      return allowed;
+  }
   std::string fault = fault_of_end(core, link->source);
   if (fault.empty()) fault = fault_of_end(core, link->target);
-  return fault.empty() && link->calls_url() ? fault_of_webhook(core, link->source) : fault;
+  if (fault.empty() && link->calls_url()) fault = fault_of_webhook(core, link->source);
+  if (!fault.empty()) return bad_request(std::move(fault));
+  return {};
 }
 
 WantedLink wanted_link(const Core& core, const ParameterInfo& parameter, const FieldValue& value) {
@@ -142,8 +167,17 @@ std::vector<WantedLink> upstreams_of(const Core& core, const std::vector<Paramet
 }  // namespace
 
 Result<void, PeerError> check_link_parameter(const Core& core, const ParameterInfo& parameter) {
-  if (std::string fault = fault_of_link(core, parameter); !fault.empty())
-    return bad_request(std::move(fault));
+  constexpr size_t kValueBytesMax = 16 << 10;
+  if (parameter.name.size() > kNameBytesMax) return name_too_long("name", parameter.name);
+  if (parameter.value_json.size() > kValueBytesMax)
+    return bad_request("'value' is larger than 16 KiB");
+  const FieldValue value = parameter_fields(parameter);
+  if (parameter.component == kUpstreamSet) {
+    if (std::string fault = fault_of_set(core, parameter, value); !fault.empty())
+      return bad_request(std::move(fault));
+  } else if (auto checked = check_link(core, parameter, value); !checked) {
+    return checked;
+  }
   return check_format(core, kLinkFormat, "shovels and upstreams");
 }
 

@@ -8,7 +8,8 @@
 
 namespace tarry {
 
-/// Returns 400 with all faults of a parameter that defines_link(). It takes the registry's lock.
+/// Returns 400 with all faults of a parameter that defines_link(), or 403 if its owner lacks a
+/// right. It takes the registry's lock.
 Result<void, PeerError> check_link_parameter(const Core& core, const ParameterInfo& parameter);
 /// Returns the shovels, and a link for each pair of a federated queue and one of its upstreams.
 std::vector<WantedLink> list_wanted_links(const Core& core);
