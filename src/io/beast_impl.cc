@@ -2,6 +2,10 @@
 // the part of <boost/beast/src.hpp> that HTTP needs, without WebSocket, zlib and the test streams.
 #define BOOST_BEAST_SOURCE
 #include <boost/beast/core/detail/config.hpp>
+// The parser of Boost 1.81 has a wrong assertion, which fails if the last chunk of a body arrives
+// in pieces. No peer may end the process, and the code is right without it.
+#define BOOST_DISABLE_ASSERTS
+#include <boost/assert.hpp>
 // The rest depends on the configuration.
 #include <boost/beast/core/detail/base64.ipp>
 #include <boost/beast/core/detail/impl/temporary_buffer.ipp>
@@ -16,3 +20,6 @@
 #include <boost/beast/http/impl/rfc7230.ipp>
 #include <boost/beast/http/impl/status.ipp>
 #include <boost/beast/http/impl/verb.ipp>
+// Other sources follow in the same unit.
+#undef BOOST_DISABLE_ASSERTS
+#include <boost/assert.hpp>

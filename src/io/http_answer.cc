@@ -15,14 +15,21 @@ void HttpAnswerReader::begin() {
 
 std::string HttpAnswerReader::feed(std::string_view bytes) {
   constexpr char kTooLarge[] = "the answer is too large";
+  constexpr size_t kStatusEnd = sizeof "HTTP/1.1 200" - 1, kInterimAnswersMax = 100;
   received_ += bytes;
   while (!received_.empty() && !done()) {
+    // Small servers leave out the space after the status, which Beast insists on.
+    if (!has_header() && received_.starts_with("HTTP/1.") && received_.find('\r') == kStatusEnd)
+      received_.insert(kStatusEnd, " ");
     boost::system::error_code ec;
     const boost::asio::const_buffer unparsed(received_.data(), received_.size());
     received_.erase(0, http_->put(unparsed, ec));
     if (ec == boost::beast::http::error::need_more) break;
     if (ec) return "the answer is not HTTP (" + ec.message() + "); check the scheme and the port";
-    if (has_header() && http_->get().result_int() / 100 == 1) begin();
+    if (has_header() && http_->get().result_int() / 100 == 1) {
+      begin();
+      if (++interim_answers_ > kInterimAnswersMax) return "the server sends only interim answers";
+    }
     // The parser stops after the header, before it reserves the announced length.
     if (has_header() && http_->content_length().value_or(0) > body_bytes_max_) return kTooLarge;
   }

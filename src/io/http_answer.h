@@ -31,6 +31,7 @@ class HttpAnswerReader {
 
   const size_t body_bytes_max_;
   std::string received_;
+  size_t interim_answers_ = 0;
   std::optional<boost::beast::http::response_parser<boost::beast::http::string_body>> http_;
 };
 

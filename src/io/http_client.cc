@@ -21,7 +21,7 @@ void HttpClient::post(Post request) {
             request_.headers + "\r\n";
   if (request_.body.size() <= kSmallBytes) unsent_ += std::exchange(request_.body, {});
   sent_bytes_ = 0;
-  may_have_sent_ = keep_alive_ = false;
+  may_have_sent_ = keep_alive_ = heard_ = false;
   reader_ =
       std::make_unique<HttpAnswerReader>(request_.status_only ? kSmallBytes : kAnswerBytesMax);
   if (watch_) return watch_->when(SocketWatch::Event::turn, [this] { write_request(); });
@@ -66,11 +66,12 @@ void HttpClient::read_answer() {
   const Transfer got = stream_.read(room);
   if (got.end) {
     reader_->feed_end();
+    was_stale_ = ever_heard_ && !heard_;
     // With TLS 1.3, a server refuses a client's certificate only after the handshake.
     const char* advice = server_.tls ? server_.advice.untrusted_client : server_.advice.needs_tls;
     if (!reader_->done()) return give_up(got.end->text + (ever_heard_ ? "" : advice));
   }
-  ever_heard_ = ever_heard_ || got.bytes > 0;
+  if (got.bytes > 0) ever_heard_ = heard_ = true;
   if (const std::string fault = reader_->feed(as_text({room.data(), got.bytes})); !fault.empty())
     return give_up(fault);
   if (request_.on_line && !reader_->pass_lines(request_.on_line))

@@ -21,7 +21,8 @@ BrokerTarget::BrokerTarget(Run& run, Source& source)
 /// target is looked at first.
 void BrokerTarget::on_open() {
   const bool local = uri().scheme == LinkUri::Scheme::local;
-  if (local || !uri().external)
+  // A user of an upstream is not the user of the same name here.
+  if (!run_.definition.is_federation() && (local || !uri().external))
     forwarder_.target_user = local ? run_.link.record.owner : uri().user.value_or("guest");
   const LinkPlace& place = run_.status.target.place;
   const auto then = [this](const Method&) { prepare_channel(); };

@@ -18,7 +18,7 @@ struct Message {
   // The target keeps these.
   bool returned = false;  // Its latest publish was unroutable.
   bool was_held = false;  // An earlier publish has failed.
-  bool suspect = false;   // It may have closed the channel, so it is published alone.
+  bool suspect = false;   // It may have closed the channel or connection.
   uint8_t refusals = 0;
 };
 using MessagePtr = std::shared_ptr<Message>;

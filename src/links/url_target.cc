@@ -60,12 +60,17 @@ void UrlTarget::on_answer(Connections::iterator connection,
                           const Result<HttpClient::Answer, std::string>& answer) {
   const MessagePtr message = std::move(connection->message);
   connection->since_ms = monotonic_ms();
+  // The server closed it just as the request left, which must not cost the message an attempt.
+  const bool again = connection->client->was_stale() && !std::exchange(message->suspect, true);
   if (connection->client->keeps_alive())
     idle_.splice(idle_.end(), busy_, connection);
   else
     busy_.erase(connection);
   const unsigned status = answer ? answer->status : 0;
-  if (!answer) {
+  if (again) {
+    idle_.clear();
+    waiting_.push_front(message);
+  } else if (!answer) {
     source_.retry(*message, answer.error(), {});
   } else if (status / 100 == 2) {
     ++run_.status.forwarded;

@@ -62,9 +62,9 @@ std::optional<std::string> text_of(const FieldView& field) {
 
 }  // namespace
 
-HttpClient::Post webhook_request(Message& message, const LinkDefinition& definition,
+HttpClient::Post webhook_request(const Message& message, const LinkDefinition& definition,
                                  const LinkUri& url, std::string_view shovel, int64_t now_s) {
-  HttpClient::Post post{url.path, "User-Agent: TarryMQ\r\n", std::move(message.body), {}, {}, true};
+  HttpClient::Post post{url.path, "User-Agent: TarryMQ\r\n", message.body, {}, {}, true};
   // printable() leaves no character that could end the line.
   const auto add = [&post](std::string_view name, std::optional<std::string_view> value) {
     if (value) post.headers.append(name).append(": ").append(printable(*value)).append("\r\n");

@@ -9,9 +9,9 @@
 
 namespace tarry::links {
 
-/// Makes the request for a message, and takes its body. The message's `exchange` is its identity in
+/// Makes the request for a message. The message's `exchange` is its identity in
 /// its queue (kIdentifyArgument).
-HttpClient::Post webhook_request(Message& message, const LinkDefinition& definition,
+HttpClient::Post webhook_request(const Message& message, const LinkDefinition& definition,
                                  const LinkUri& url, std::string_view shovel, int64_t now_s);
 
 /// Reads the header Retry-After, which has seconds or a date.

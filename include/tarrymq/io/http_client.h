@@ -40,6 +40,8 @@ class HttpClient {
   bool is_reusable();
   /// Reports what the last answer has said about that.
   bool keeps_alive() const { return keep_alive_; }
+  /// Reports whether the server closed a kept connection instead of answering the latest request.
+  bool was_stale() const { return was_stale_; }
   /// Ends a request that has had its time. If `status_only` is set, a header counts as the answer.
   void give_up(const std::string& why);
 
@@ -57,7 +59,8 @@ class HttpClient {
   std::string unsent_;  // A large body follows it, and stays in the request until then.
   size_t sent_bytes_ = 0;
   std::unique_ptr<HttpAnswerReader> reader_;
-  bool may_have_sent_ = false, keep_alive_ = false, ever_heard_ = false;
+  bool may_have_sent_ = false, keep_alive_ = false, ever_heard_ = false, heard_ = false,
+       was_stale_ = false;
 };
 
 }  // namespace tarry
