@@ -276,7 +276,7 @@ GLOBAL_PARAMETERS: list[Object] = [
 ]
 LINKS: list[Object] = [  # They stay within the broker, and their queues are empty or missing.
     {"component": "shovel", "vhost": "shop", "name": "später", "value": {
-        "src-uri": "amqp://", "src-queue": "retry-soon", "dest-uri": "amqp://", "dest-queue": "plain",
+        "src-uri": "amqp://", "src-queue": "retry-returned", "dest-uri": "amqp://", "dest-queue": "plain",
         "src-delete-after": 7}},
     {"component": "federation-upstream", "vhost": "shop", "name": "old", "value": {"uri": "amqp:///%2F"}},
     {"component": "federation-upstream-set", "vhost": "shop", "name": "both",
