@@ -78,7 +78,7 @@ constexpr AuditRow kAuditRows[] = {
     {"vhosts/*/deletion/protection", "vhost", "the protection from deletion", "change", "vhosts/*",
      "/protected_from_deletion"},
     {"vhost-limits/*/*", "vhost", "the limits", "change", "vhost-limits/*", "/0/value"},
-    {"parameters/*/*/*", "parameter", "the parameter", nullptr, "parameters/*/*/*"},
+    {"parameters/*/*/*", "link", "the ", nullptr, "parameters/*/*/*", "/value"},
     {"shovels/vhost/*/*", "link", "the shovel", nullptr, "shovels/vhost/*/*", "/value"},
     {"shovels/vhost/*/*/restart", "link", "restarted the shovel", "restart"},
     {"shovels/*/*/pause", "link", "paused the shovel", "pause"},
@@ -204,6 +204,7 @@ class Auditor::Change final : public Responder::Sink, public std::enable_shared_
   }
   void read(std::function<void(std::optional<Json>)> then);
   AuditEvent describe(const std::optional<Json>& now, const Json& answer) const;
+  void describe_parameter(AuditEvent& event) const;
   std::vector<AuditEvent> for_each_object(AuditEvent event, const Json& answer) const;
   void finish(std::optional<Json> now);
 
@@ -248,7 +249,6 @@ AuditEvent Auditor::Change::describe(const std::optional<Json>& now, const Json&
   for (size_t i = request.captures.size(); i-- > 0;)
     (i == route_.vhost_capture ? event.vhost : event.name) = request.capture(i);
   if (event.kind == "vhost") event.name = event.vhost;
-  if (event.kind == "parameter") event.name = request.captures.back();
   if (event.kind.empty()) event.kind = request.segments.at(1);
 
   const bool is_gone = request.method == Method::del && event.new_value.is_null();
@@ -281,16 +281,8 @@ AuditEvent Auditor::Change::describe(const std::optional<Json>& now, const Json&
   } else if (row_.path == "redrives/*") {
     event.vhost = text_at(event.old_value, "vhost");
     event.name = text_at(event.old_value, "queue");
-  } else if (row_.path == "parameters/*/*/*" && request.method == Method::put) {
-    // The only parameter that is accepted is a shovel, which becomes a redrive.
-    const Json shovel = audit_field(body_, "value");
-    event = {event.by,
-             "redrive",
-             "queue",
-             event.vhost,
-             text_at(shovel, "src-queue"),
-             "started to move the messages to another queue"};
-    event.new_value["target"] = text_at(shovel, "dest-queue");
+  } else if (row_.path == "parameters/*/*/*") {
+    describe_parameter(event);
   } else if (row_.path.starts_with("federation-links/")) {
     event.name = text_at(request.summary, "upstream");
   } else if (row_.path == "connections/*") {
@@ -302,6 +294,25 @@ AuditEvent Auditor::Change::describe(const std::optional<Json>& now, const Json&
     if (body_.contains("permissions")) event.new_value["permissions"] = body_["permissions"];
   }
   return event;
+}
+
+void Auditor::Change::describe_parameter(AuditEvent& event) const {
+  const std::string& component = request_->capture(0);
+  const Json given = audit_field(body_, "value");
+  if (!request_->summary.is_null()) {  // The shovel has become a redrive.
+    event = {event.by,
+             "redrive",
+             "queue",
+             event.vhost,
+             text_from_json(audit_field(given, "src-queue")).value_or(""),
+             "started to move the messages to another queue"};
+    event.new_value = request_->summary;
+    return;
+  }
+  // A shovel that ends by itself may be gone already.
+  if (request_->method == Method::put) event.new_value = given;
+  event.name = request_->capture(2);
+  event.text += component == "federation-upstream" ? "upstream" : component;
 }
 
 /// A request about several queues or users has an entry in the history of each.

@@ -67,7 +67,7 @@ Response component_refusal(const std::string& component) {
 /// "Move messages" of RabbitMQ's pages and tools. It becomes a redrive: durable before the answer,
 /// nothing lost or doubled over a crash, listed as one. As with RabbitMQ the parameter is gone when
 /// it has done its work; here it is never seen. It returns false for any other shovel.
-bool move_by_redrive(Context& context, const Request& request, const Json& value,
+bool move_by_redrive(Context& context, Request& request, const Json& value,
                      const Responder& responder) {
   const std::string& vhost = request.capture(1);
   std::vector<uint16_t> ports;
@@ -82,6 +82,7 @@ bool move_by_redrive(Context& context, const Request& request, const Json& value
     return false;
   RedriveRequest redrive;
   redrive.target = move->target;
+  request.summary = {{"target", move->target}};
   context.broker.retries->start_redrive(
       login_of(request), vhost, move->source, std::move(redrive),
       [responder](const Result<RedriveStarted, PeerError>& started) {
