@@ -196,5 +196,6 @@ export function may() {
     administrator,
     monitoring: administrator || tags.includes('monitoring'),
     policymaker: administrator || tags.includes('policymaker'),
+    links: administrator || tags.includes('monitoring') || tags.includes('policymaker'),
   };
 }

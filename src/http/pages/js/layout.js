@@ -12,7 +12,7 @@ import { useNarrow, useStore } from './use.js';
 const MENU = [
   ['', [['', 'Overview', 'o'], ['queues', 'Queues', 'q'], ['failures', 'Failures', 'f'], ['retries', 'Retries', 'r'], ['audit', 'Audit', 'a']]],
   ['Clients', [['connections', 'Connections', 'c'], ['channels', 'Channels', 'h'], ['consumers', 'Consumers', 'n']]],
-  ['Setup', [['exchanges', 'Exchanges', 'e'], ['policies', 'Policies', 'p'], ['vhosts', 'Vhosts', 'v'], ['users', 'Users', 'u', 'administrator']]],
+  ['Setup', [['exchanges', 'Exchanges', 'e'], ['policies', 'Policies', 'p'], ['links', 'Links', 'k', 'links'], ['vhosts', 'Vhosts', 'v'], ['users', 'Users', 'u', 'administrator']]],
   ['Broker', [['cluster', 'Cluster', 't', 'monitoring'], ['logs', 'Logs', 'l', 'monitoring']]],
 ];
 const allowed = (pages) => pages.filter(([, , , tag]) => !tag || may()[tag]);

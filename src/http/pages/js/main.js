@@ -14,6 +14,7 @@ import { Consumers } from '../views/consumers.js';
 import { Exchange } from '../views/exchange.js';
 import { Exchanges } from '../views/exchanges.js';
 import { Failures } from '../views/failures.js';
+import { Links } from '../views/links.js';
 import { LogIn } from '../views/log_in.js';
 import { Logs } from '../views/logs.js';
 import { MessagePage } from '../views/message_page.js';
@@ -37,6 +38,7 @@ const PAGES = {
   failures: ['Failures', Failures, MessagePage, 2],
   audit: ['Audit', Audit],
   policies: ['Policies', Policies],
+  links: ['Links', Links],
   users: ['Users', Users],
   vhosts: ['Vhosts', Vhosts],
   cluster: ['Cluster', Cluster],

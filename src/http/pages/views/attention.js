@@ -25,6 +25,7 @@ function alarm_page({ text }) {
 const KINDS = {
   alarm: ['Alarm', alarm_page],
   cluster: ['Cluster', () => (may().monitoring ? link(['cluster']) : undefined)],
+  link: ['Link', ({ text }) => link(['links'], { tab: text.startsWith('The federation') && 'federation' })],
   breaker: ['Breaker open', queue_tab('flow')],
   halted: ['Halted', (item) => link(['failures'], { queue: item.queue, vhost: item.vhost, halted: true })],
   dead_letters: ['Dead letters', cause_page],
@@ -44,7 +45,7 @@ function Finding({ item, with_cause }) {
   return html`
     <${to ? 'a' : 'div'} class="finding ${item.level}" href=${to}>
       <span class="kind">${label}</span>
-      <span class="says"><span role=${item.kind === 'alarm' ? 'alert' : undefined}>${item.text}</span>
+      <span class="says"><span role=${item.kind === 'alarm' ? 'alert' : undefined}>${visible(item.text)}</span>
         ${with_cause && html` <span class="cause"><span class="quiet">Top cause: </span><span class="name">${visible(item.cause)}</span></span>`}</span>
       ${item.since && html`<${Since} at=${item.since} />`}
     <//>`;

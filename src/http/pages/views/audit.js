@@ -14,8 +14,8 @@ const choices = (names) => [['', 'any'], ...names.split(' ').map((name) => [name
 const FIELDS = {
   name: { label: 'Name', placeholder: 'the whole name', 'data-filter': true },
   user: { label: 'User', placeholder: 'anybody' },
-  kind: { label: 'Kind', options: choices('queue exchange binding policy operator_policy retry_rule user permission vhost parameter connection definitions node cluster') },
-  action: { label: 'Action', options: choices('purge delete drop get create change bind unbind pause resume close_breakers retry postpone dead_letter redrive '
+  kind: { label: 'Kind', options: choices('queue exchange binding policy operator_policy retry_rule user permission vhost parameter link connection definitions node cluster') },
+  action: { label: 'Action', options: choices('purge delete drop get create change bind unbind pause resume restart close_breakers retry postpone dead_letter redrive '
     + 'cancel_redrive import close reset backup drain hand_over finish_upgrade recover') },
 };
 const LATEST = 5;

@@ -18,6 +18,7 @@ const KNOWN = {
   'max-length': 'maximum number of ready messages', 'max-length-bytes': 'maximum total size of ready messages, in bytes',
   overflow: 'drop-head, reject-publish or reject-publish-dlx', 'delivery-limit': 'maximum number of redeliveries; if the queue argument is also set, the lower value applies',
   'alternate-exchange': 'for exchanges: the exchange that receives unroutable messages', 'consumer-timeout': 'milliseconds within which a delivery must be acknowledged',
+  'federation-upstream': 'upstream from which a queue fetches messages; add it on the Links page',
 };
 
 function Edit({ close, kind, vhost, policy }) {
