@@ -188,6 +188,40 @@ groups:
         annotations:
           summary: "The backlog of {{ or $labels.queue $labels.instance }} has reached {{ $value }} messages and is growing."
 
+  - name: tarrymq-links
+    rules:
+      - alert: TarryMQLinkDown
+        expr: tarrymq_link_down > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A link of {{ or $labels.link $labels.instance }} has been down for 5 minutes."
+
+      # A link stops holding for a moment at each new attempt.
+      - alert: TarryMQLinkHolding
+        expr: avg_over_time(tarrymq_link_holding[5m]) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A link of {{ or $labels.link $labels.instance }} holds messages that its target does not take."
+
+      # The sum on /metrics falls when a link is deleted, which increase() would take for new refusals.
+      - alert: TarryMQLinkRefused
+        expr: delta(tarrymq_link_refused_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The target of a link of {{ or $labels.link $labels.instance }} has refused messages for good."
+
+      - alert: TarryMQLinkStuck
+        expr: |
+          tarrymq_link_messages_pending > 0
+          and changes(tarrymq_link_forwarded_total[10m]) == 0
+          and avg_over_time(tarrymq_link_holding[5m]) <= 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A link of {{ or $labels.link $labels.instance }} has {{ $value }} pending messages and moves none."
+
   # A single node has none of these metrics. The rules expect that the job scrapes the metrics_port of every node of one
   # cluster. If it covers several clusters, add a label that tells them apart to each "by (job)".
   - name: tarrymq-cluster

@@ -281,6 +281,59 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQBacklogGrowing", alertstate="firing", queue="orders"}', value: 1}]
 
+  - name: TarryMQLinkDown
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_link_down{job="tarrymq", instance="mq", link="old"}', values: 0x30 1x30}
+      - {series: 'tarrymq_link_down{job="tarrymq", instance="mq", link="paused"}', values: 0x60}
+      - {series: 'tarrymq_link_paused{job="tarrymq", instance="mq", link="paused"}', values: 1x60}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 37m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQLinkDown", alertstate="firing", link="old"}', value: 1}]
+
+  # The link moves nothing either, but that is not reported as well.
+  - name: TarryMQLinkHolding
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_link_holding{job="tarrymq", instance="mq", link="old"}', values: 0x30 1x10 0 1x30}
+      - {series: 'tarrymq_link_messages_pending{job="tarrymq", instance="mq", link="old"}', values: 5x70}
+      - {series: 'tarrymq_link_forwarded_total{job="tarrymq", instance="mq", link="old"}', values: 0+10x30 300x40}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 55m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQLinkHolding", alertstate="firing", link="old"}', value: 1}]
+
+  # The other counter falls, as a sum does when a link is deleted.
+  - name: TarryMQLinkRefused
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_link_refused_total{job="tarrymq", instance="mq", link="old"}', values: 2x30 3x30}
+      - {series: 'tarrymq_link_refused_total{job="tarrymq", instance="mq", link="sum"}', values: 9x25 4x35}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 32m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQLinkRefused", alertstate="firing", link="old"}', value: 1}]
+
+  # A link with nothing to move is fine.
+  - name: TarryMQLinkStuck
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_link_holding{job="tarrymq", instance="mq", link="old"}', values: 0x70}
+      - {series: 'tarrymq_link_messages_pending{job="tarrymq", instance="mq", link="old"}', values: 5x70}
+      - {series: 'tarrymq_link_forwarded_total{job="tarrymq", instance="mq", link="old"}', values: 0+10x30 300x40}
+      - {series: 'tarrymq_link_holding{job="tarrymq", instance="mq", link="idle"}', values: 0x70}
+      - {series: 'tarrymq_link_messages_pending{job="tarrymq", instance="mq", link="idle"}', values: 0x70}
+      - {series: 'tarrymq_link_forwarded_total{job="tarrymq", instance="mq", link="idle"}', values: 7x70}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 55m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQLinkStuck", alertstate="firing", link="old"}', value: 1}]
+
   # A follower never confirms, and the lead moves once before it is lost.
   - name: TarryMQClusterNotConfirming
     interval: 1m
