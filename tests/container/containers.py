@@ -253,6 +253,7 @@ def test_settings_that_cannot_be_read_stop_the_start(container):
 
 def test_a_command_may_enable_the_plugins_that_are_built_in(container):
     container.start("bash", "-c", "rabbitmq-plugins enable --offline rabbitmq_management && exec rabbitmq-server")
+    container.shell("rabbitmq-plugins enable rabbitmq_shovel rabbitmq_shovel_management rabbitmq_federation")
     assert "no equal here: rabbitmq_mqtt" in container.shell("rabbitmq-plugins enable rabbitmq_mqtt", 1)
 
 
