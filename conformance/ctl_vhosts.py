@@ -23,7 +23,8 @@ NAMING = "add_vhost; enable_vhost_deletion_protection; disable_vhost_deletion_pr
 LISTING = """list_queues vhost; list_exchanges vhost; list_bindings vhost; list_consumers queue.vhost; list_connections
 list_channels vhost; list_vhosts; list_permissions; list_topic_permissions; list_policies vhost
 list_operator_policies vhost; list_vhost_limits; list_user_permissions kim; list_redrives; export_definitions -
-list_retry_rules vhost; audit; list_failures; list_messages; find m; export_messages; top"""
+list_retry_rules vhost; audit; list_failures; list_messages; find m; export_messages; top
+list_shovels; list_federation_upstreams; list_federation_links"""
 # These run in order, on objects that only the chosen vhost has or that the other vhosts must keep.
 ACTING = """declare_queue new; declare_exchange topic x; bind x new k; unbind x new k; delete_exchange x; publish new m
 get new; purge_queue new; delete_queue new; retry chosen; retry_set chosen --min 600000; retry_clear chosen
@@ -37,8 +38,10 @@ clear_permissions kim; set_parameter shovel move SHOVEL; list_parameters; import
 retry_rule p; retry_rule_set p ^b --min 2; retry_rule_clear p; close_connection CONNECTION; close_all_connections
 flow_set chosen --group-by queue; flow chosen; list_groups chosen; group chosen *; group_set chosen * --paused
 group_clear chosen *; purge_group chosen *; breaker_close chosen; pause_queue chosen; resume_queue chosen
-flow_clear chosen; retry_messages --all; drop_messages --all"""
-# The broker keeps no parameter of a vhost, so there is none to clear. tail would never end on a queue that it finds.
+flow_clear chosen; retry_messages --all; drop_messages --all; pause_shovel s; resume_shovel s; restart_shovel s
+delete_shovel s; add_shovel t --src-queue a --dest-queue b; restart_federation_link empty
+delete_federation_upstream u; add_federation_upstream v NOWHERE"""
+# tail would never end on a queue that it finds.
 FAILING = "clear_parameter shovel absent; tail other"
 SHOVEL = """{"src-uri": "amqp://", "src-queue": "empty", "dest-uri": "amqp://", "dest-queue": "chosen",
              "src-delete-after": "queue-length"}"""
@@ -68,6 +71,7 @@ class Site(Rig):
     def fill(self) -> None:
         self.api("PUT", "users/kim", {"password": "kim", "tags": "management"})
         self.connections, self.redrives = {}, {}
+        self.nowhere = self.broker.url.replace("%2F", "absent")
         for vhost in "chosen", "other":
             self.api("PUT", f"vhosts/{vhost}", {})
             self.api("PUT", f"permissions/{vhost}/kim", {"configure": ".*", "write": ".*", "read": ".*"})
@@ -78,6 +82,10 @@ class Site(Rig):
             self.api("PUT", f"retry-rules/{vhost}/p", {"pattern": "^a", "min": 1})
             self.api("PUT", f"queues/{vhost}/{vhost}", RETRIES)
             self.api("PUT", f"queues/{vhost}/empty", {"durable": True})
+            self.api("PUT", f"parameters/federation-upstream/{vhost}/u", {"value": {"uri": self.nowhere}})
+            self.api("PUT", f"policies/{vhost}/f", {"pattern": "^empty$", "definition": {"federation-upstream": "u"}})
+            self.api("PUT", f"parameters/shovel/{vhost}/s", {"value": {
+                "src-uri": self.nowhere, "src-queue": "a", "dest-uri": self.nowhere, "dest-queue": "b"}})
             self.redrives[vhost] = str(self.api("POST", f"queues/{vhost}/{vhost}/redrive", {})["id"])
             self.api("POST", f"queues/{vhost}/{vhost}/delayed", {"messages": [{"payload": "m", "delay_ms": 600000}]})
             self.connections[vhost] = self.connect(vhost)
@@ -154,7 +162,7 @@ def actions_stay_in_that_vhost(site: Site) -> None:
     places = {"WAITING": site.api("GET", "queues/chosen/chosen/delayed")["items"][0]["id"],
               "MESSAGE": site.api("GET", "messages/chosen")["items"][0]["id"],
               "REDRIVE": site.redrives["chosen"], "CONNECTION": site.connection_name("chosen"),
-              "SHOVEL": SHOVEL, "SOURCE": site.broker.url.replace("%2F", "chosen")}
+              "SHOVEL": SHOVEL, "NOWHERE": site.nowhere, "SOURCE": site.broker.url.replace("%2F", "chosen")}
     for turn, words in enumerate(calls(ACTING)):
         site.run(*spelt([places.get(word, word) for word in words], "chosen", turn), stdin=IMPORTED)
         check(site.outside_chosen() == before, f"{words} changed something outside its vhost")

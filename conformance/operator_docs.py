@@ -52,6 +52,10 @@ OTHER_NAMES = {
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
     "close_breakers", "connection_name", "dead_letter", "finish_upgrade", "hand_over",
 }
+ADD_LINKS = """tarrymqctl add_shovel s --src-exchange amq.topic --src-exchange-key a --dest-queue b
+tarrymqctl add_shovel t --src-queue b --dest-exchange amq.direct --dest-exchange-key c
+tarrymqctl add_federation_upstream u amqp://guest:guest@127.0.0.1:5672 --queue orders
+tarrymqctl set_policy f '^failed' '{"federation-upstream": "u"}'"""
 SHELL_PRELUDE = """set -euo pipefail
 curl() { command curl --fail --silent --show-error --noproxy '*' "$@"; }
 """
@@ -282,10 +286,13 @@ def settings_and_fields_exist(site: Site) -> None:
     output = site.shell("tarrymq --print-config; tarrymqctl --help; tarrymqctl list_channels --help")
     output += site.shell(f"cat '{ROOT}'/docker/{{entrypoint,healthcheck}}")
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
+    site.shell(ADD_LINKS)
+    until(lambda: site.json("/api/federation-links"), "the queue is federated")
     until(lambda: "idle_since" in site.get("/api/queues")[1], "a queue is idle")
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
                  "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics",
-                 "/api/queues/%2F/grouped/flow", "/api/failures", "/api/messages", "/api/attention"):
+                 "/api/queues/%2F/grouped/flow", "/api/failures", "/api/messages", "/api/attention",
+                 "/api/shovels", "/api/federation-links"):
         output += site.get(path)[1]
     words = {word for piece in CODE for word in re.findall(r"^[a-z]+(?:_[a-z0-9]+)+(?=$|[ .=])", piece)}
     metrics = {word for word in words if word.startswith("tarrymq_")}
@@ -318,6 +325,7 @@ def metrics_exist(site: Site) -> None:
     site.shell("tarrymqctl declare_queue drops; tarrymqctl publish drops m; tarrymqctl get drops --mode dead-letter")
     until(lambda: "\ntarrymq_dropped_total{" in site.get("/metrics/per-object")[1], "the drop is counted")
     site.shell("tarrymqctl pause_queue drops")  # Only such a queue has the series of groups, breakers and pauses.
+    site.shell(ADD_LINKS)
     for path in ("/metrics", "/metrics/per-object"):
         samples = set(re.findall(r"^\w+", site.get(path)[1], re.M))
         require_known("metrics that " + path + " lacks", named, samples | {s.removesuffix("_bucket") for s in samples})
