@@ -60,10 +60,10 @@ def link(broker: Broker) -> Object:
     """Stores the links, and pauses the shovel once it has started. Returns what the API must show of them."""
     shown: Object = {f"/api/parameters/{p['component']}/shop/{quote(p['name'])}": p for p in LINKS}
     for path, parameter in shown.items():
-        assert broker.request("PUT", path, parameter)[0] == 201, path
+        assert broker.request("PUT", path, parameter).status == 201, path
     shovel = f"/api/shovels/shop/{quote(LINKS[0]['name'])}"
-    assert holds_within(lambda: broker.request("GET", shovel)[1]["state"] == "running", STOP_S)
-    assert broker.request("PUT", shovel + "/pause")[0] == 204
+    assert holds_within(lambda: broker.api(shovel.removeprefix("/api/"))["state"] == "running", STOP_S)
+    assert broker.request("PUT", shovel + "/pause").status == 204
     shown[shovel] = {"paused": True, "remaining": 7}
     shown["/api/federation-links/shop"] = [{"queue": "patient", "upstream": "old", "upstream_queue": "legacy"}]
     return shown
