@@ -65,9 +65,8 @@ std::string advice(CURLcode failure, const Target& target) {
     return "Use --cacert FILE to trust the broker's CA, or --insecure to skip the check.";
   if (failure == CURLE_SSL_CACERT_BADFILE)
     return "Check that " + target.ca_file + " (--cacert) contains a PEM certificate.";
-  if (target.scheme == "https")
-    return "Check that the broker is running and that --uri names its https_port.";
-  return "Check that the broker is running and that --uri names its http_port.";
+  return "Check that the broker is running and that " + target.option + " names its " +
+         target.scheme + "_port.";
 }
 
 /// What a path names that is not there, in words.
@@ -110,7 +109,7 @@ Json Answer::json() const {
 
 void Target::read_uri(const std::string& uri) {
   const auto bad = [&] {
-    return Failure{kExitUsage, "--uri '" + without_password(uri) +
+    return Failure{kExitUsage, option + " '" + without_password(uri) +
                                    "': expected http://user:password@host:port"};
   };
   std::string rest = uri;
@@ -242,15 +241,17 @@ void Client::fail(const std::string& method, const std::string& path, const Answ
                   "cluster_secret_file"};
   }
   if (answer.status == 401) {
-    throw Failure{kExitForbidden, "login failed for user '" + target_.user +
-                                      "'; check --user, --password and --uri"};
+    const char* others = target_.option == "--uri" ? "--user, --password and " : "";
+    throw Failure{kExitForbidden,
+                  "login failed for user '" + target_.user + "'; check " + others + target_.option};
   }
   if (answer.status == 403)
     throw Failure{kExitForbidden, "permission denied for user '" + target_.user + "': " + reason};
   if (answer.status == 404 && reason != "not found") throw Failure{kExitNotFound, reason};
   if (answer.status == 404) {
-    const std::string under =
-        target_.prefix.empty() ? "" : " (under the path " + target_.prefix + " of --uri)";
+    const std::string under = target_.prefix.empty() ? ""
+                                                     : " (under the path " + target_.prefix +
+                                                           " of " + target_.option + ")";
     throw Failure{kExitNotFound, missing_thing(path) + under};
   }
   if (answer.status == 405)

@@ -41,6 +41,7 @@ struct Target {
   std::string scheme = "http", host = "127.0.0.1", user = "guest", password = "guest", ca_file;
   std::string prefix;          // what a proxy expects before /api, without a final slash
   std::string cluster_secret;  // If it is set, it takes the place of the user and the password.
+  std::string option = "--uri";  // what gave the address, for error texts
   int port = 15672;
   int timeout_s = 60;
   bool insecure = false;

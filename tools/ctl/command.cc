@@ -182,6 +182,25 @@ void add_example(CLI::App& command, const std::string& lines) {
   command.footer("For example:\n" + lines + "\n\n" + command.get_footer());
 }
 
+std::string try_look(const std::function<void()>& look) {
+  try {
+    look();
+    return "";
+  } catch (const Failure& failure) {
+    if (failure.code != kExitUnreachable && failure.code != kExitRefused) throw;
+    return failure.line;
+  }
+}
+
+std::string literal_pattern(const std::string& name) {
+  std::string pattern;
+  for (const char c : name) {
+    if (std::string_view("\\^$.|?*+()[]{}").find(c) != std::string_view::npos) pattern += '\\';
+    pattern += c;
+  }
+  return pattern;
+}
+
 Json json_or_text(const std::string& text) {
   Json value = Json::parse(text, nullptr, false);
   return value.is_discarded() ? Json(text) : value;

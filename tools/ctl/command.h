@@ -79,6 +79,11 @@ CLI::Validator duration_in(uint64_t unit_ms);
 CLI::Validator with_unit();
 /// Accepts only these words, and suggests the nearest one for any other.
 CLI::Validator one_of(const std::vector<std::string>& words);
+/// Runs one look. It returns why the broker could not answer, or "", so that a restart or a
+/// failover does not end the command.
+std::string try_look(const std::function<void()>& look);
+/// Returns a regular expression that matches this text, without anchors.
+std::string literal_pattern(const std::string& name);
 /// Reads "3", "true", "{...}" and the like as JSON; what is none is text. For values of policies
 /// and parameters.
 Json json_or_text(const std::string& text);
@@ -91,6 +96,8 @@ bool is_utf16(const std::string& text);
 /// Returns the given password, or else the first line of standard input. A terminal does not echo
 /// it.
 std::string password_or_stdin(const std::string& given);
+/// Returns words such as "import 3 definitions (queues: 3)", or "" if there are none.
+std::string import_plan(const Json& definitions, const std::optional<std::string>& vhost);
 
 void add_status_commands(CLI::App& app, Session& session);
 void add_audit_command(CLI::App& app, Session& session);
@@ -111,6 +118,7 @@ void add_message_commands(CLI::App& app, Session& session);
 void add_action_commands(CLI::App& app, Session& session);
 void add_redrive_commands(CLI::App& app, Session& session);
 void add_migrate_commands(CLI::App& app, Session& session);
+void add_move_command(CLI::App& app, Session& session);
 void add_process_commands(CLI::App& app, Session& session);
 void add_cluster_commands(CLI::App& app, Session& session);
 void add_completion_command(CLI::App& app);

@@ -65,19 +65,6 @@ Json parse_definitions(const std::string& file, const std::string& bytes) {
   throw Failure{kExitUsage, file + " is not a definitions file: " + problem};
 }
 
-std::string import_plan(const Json& definitions, const std::optional<std::string>& vhost) {
-  std::string sections;
-  size_t total = 0;
-  for (const auto& [section, entries] : definitions.items()) {
-    if (!entries.is_array() || entries.empty()) continue;
-    total += entries.size();
-    sections += (sections.empty() ? "" : ", ") + section + ": " + std::to_string(entries.size());
-  }
-  if (total == 0) return "";
-  return "import " + counted(total, "definition") + " (" + sections + ")" +
-         (vhost ? " into vhost '" + *vhost + "'" : "");
-}
-
 /// Calls with a bar that shows how much has gone over the wire.
 Answer with_bar(Session& session, const std::string& what, const std::string& method,
                 const std::string& at, const std::string& body = "") {
@@ -123,6 +110,19 @@ void import_definitions(Session& session, const std::optional<std::string>& vhos
 }
 
 }  // namespace
+
+std::string import_plan(const Json& definitions, const std::optional<std::string>& vhost) {
+  std::string sections;
+  size_t total = 0;
+  for (const auto& [section, entries] : definitions.items()) {
+    if (!entries.is_array() || entries.empty()) continue;
+    total += entries.size();
+    sections += (sections.empty() ? "" : ", ") + section + ": " + std::to_string(entries.size());
+  }
+  if (total == 0) return "";
+  return "import " + counted(total, "definition") + " (" + sections + ")" +
+         (vhost ? " into vhost '" + *vhost + "'" : "");
+}
 
 void add_definition_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<DefinitionOptions>();

@@ -31,12 +31,7 @@ std::string pattern_without(const std::string& name, std::string pattern) {
     start += pattern.substr(0, size);
     pattern.erase(0, size);
   }
-  start += "^(?!";
-  for (const char c : name) {
-    if (std::string_view("\\^$.|?*+()[]{}").find(c) != std::string_view::npos) start += '\\';
-    start += c;
-  }
-  return start + "$).*?(?:" + pattern + ")";
+  return start + "^(?!" + literal_pattern(name) + "$).*?(?:" + pattern + ")";
 }
 
 bool preview_matches(const Json& preview, const std::string& queue) {

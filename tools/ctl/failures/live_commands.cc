@@ -15,18 +15,6 @@ namespace {
 
 using LiveClock = std::chrono::steady_clock;
 
-/// Runs one look. It returns why the broker could not answer, or "", so that a restart or a
-/// failover does not end the command.
-std::string try_look(const std::function<void()>& look) {
-  try {
-    look();
-    return "";
-  } catch (const Failure& failure) {
-    if (failure.code != kExitUnreachable && failure.code != kExitRefused) throw;
-    return failure.line;
-  }
-}
-
 // -- top
 
 struct TopOptions {

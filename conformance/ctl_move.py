@@ -1,0 +1,259 @@
+"""Runs `tarrymqctl move_from` with another TarryMQ as the old broker. move_in.py does it with RabbitMQ.
+
+Run it with `tools/test conformance/ctl_move.py`.
+"""
+import json
+import os
+from typing import Any, Callable
+
+import pytest
+from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, Rig, contains
+from examples import shell
+from harness import CTL, Broker, Process, cases, check, free_port, quote, until
+
+pytestmark = pytest.mark.clients
+
+ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+PASSWORD = "s3/cr@t"
+HOUR_MS = 3600000
+
+
+class Site(Rig):
+    def __init__(self, new: Broker, old: Broker) -> None:
+        super().__init__(new)
+        self.old, self.there = old, Rig(old)
+        self.there.opened = self.opened
+        old.api("users/mover", {"password": PASSWORD, "tags": "administrator"}, "PUT")
+        old.api("permissions/%2F/mover", ALL, "PUT")
+        self.uri = f"amqp://mover:{quote(PASSWORD)}@127.0.0.1:{old.amqp}"
+        self.options = ["--management", f"http://127.0.0.1:{old.http}", "--settle", "600ms"]
+        self.command = Process(os.path.join(new.dir, "move.log"), self.environment)
+
+    def queue(self, name: str, messages: int = 0, **arguments: object) -> None:
+        """Declares a queue on the old broker. The argument message_ttl stands for x-message-ttl."""
+        self.old.api("queues/%2F/" + quote(name), {"durable": True, "arguments": {
+            "x-" + key.replace("_", "-"): value for key, value in arguments.items()}}, "PUT")
+        for _ in range(messages):
+            publish(self.old, name)
+
+    def move(self, *options: str, **how: Any) -> tuple[str, str]:
+        out, err = self.run("move_from", self.uri, *self.options, *options, **how)
+        check("s3" not in out + err, f"the output has the password: {out} {err}")
+        return out, err
+
+    def start(self, *options: str) -> None:
+        self.command.spawn([CTL, "move_from", self.uri, *self.options, "--format", "json", "--quiet", *options])
+
+    def shows(self, holds: Callable[[dict[str, Any]], object], what: str) -> None:
+        def latest() -> Any:
+            check(self.command.running(), f"{what}: the command has ended: {self.command.log_end()}")
+            lines = self.command.log().split("\n")[:-1]
+            return lines and holds(json.loads(lines[-1]))
+        until(latest, lambda: f"{what}: {self.command.log_end(1)}")
+
+    def waits_for(self, queue: str, note: str, **figures: object) -> None:
+        self.shows(lambda state: any(
+            row["queue"] == queue and note in row["note"] and figures.items() <= row.items()
+            for row in state["queues"]), f"{queue} shows {note!r} and {figures}")
+
+    def ends(self) -> None:
+        check(self.command.wait() == 0 and json.loads(self.command.log_end(1))["done"], self.command.log_end())
+
+    def length(self, queue: str) -> int:
+        return int(self.api("GET", "queues/%2F/" + quote(queue))["messages"])
+
+
+def publish(broker: Broker, key: str, exchange: str = "amq.default", **properties: object) -> None:
+    broker.api(f"exchanges/%2F/{exchange}/publish", {
+        "routing_key": key, "payload": "m", "payload_encoding": "string", "properties": properties})
+
+
+def policy(broker: Broker, name: str, pattern: str, priority: int, definition: dict[str, object]) -> None:
+    broker.api("policies/%2F/" + name, {"pattern": pattern, "priority": priority, "definition": definition}, "PUT")
+
+
+def v3_it_copies_and_drains_and_leaves_no_trace(s: Site) -> None:
+    s.old.api("users/guest", {"password": "guest", "tags": "administrator"}, "PUT")
+    s.api("PUT", "users/mover", {"password": "another", "tags": "administrator"})
+    s.old.api("vhosts/shop", {}, "PUT")
+    s.old.api("permissions/shop/mover", ALL, "PUT")
+    s.old.api("queues/shop/empty", {"durable": True}, "PUT")
+    s.old.api("queues/%2F/temporary", {"auto_delete": True}, "PUT")
+    s.old.api("bindings/%2F/e/amq.fanout/q/temporary", {})
+    s.old.api("parameters/federation-upstream/%2F/own", {"value": {"uri": s.old.url}}, "PUT")
+    policy(s.old, "federated", "^q1$", 0, {"federation-upstream-pattern": "^none$"})
+    names = [f"q{number}" for number in range(12)] + ["x" * 255]
+    for name in names:
+        s.queue(name, 2)
+    before, here = s.old.api("definitions"), s.api("GET", "definitions")
+    out, err = s.move("--dry-run")
+    contains(out + err, "This would import", "q11", "no consumer", "dry run")
+    check(s.api("GET", "definitions") == here, "the dry run has changed something")
+
+    out, err = s.move("--user", "mover", "--password", "another")
+    contains(err, "'mover' exists here and stays", "federation-upstream 'own' in vhost '/' is left out")
+    check(out.endswith("\ndone\n") and "skipped" not in err, out + err)
+    s.run("authenticate_user", "mover", "another")
+    check([s.length(name) for name in names] == [2] * len(names), "messages are missing")
+    check(not any(queue["messages"] for queue in s.old.api("queues")), "messages were left")
+    check(s.old.api("definitions") == before, "the old broker's definitions have changed")
+    after = s.api("GET", "definitions")
+    check(after["policies"] == before["policies"] and after["parameters"] == [], after)
+    check({queue["name"] for queue in after["queues"]} == {"empty", *names}, after["queues"])
+
+
+def each_queue_keeps_its_policy_while_it_is_federated(s: Site) -> None:
+    def limits() -> dict[str, object]:
+        definitions = {one["name"]: one["effective_policy_definition"] for one in s.api("GET", "queues")}
+        return {name: keys.get("max-length") for name, keys in definitions.items() if "federation-upstream" in keys}
+
+    for name in "a", "ab", "abc", "z":
+        s.queue(name)
+    policy(s.old, "low", "^a", -500, {"max-length": 1})
+    policy(s.old, "tie-2", "^ab", 7, {"max-length": 2})
+    policy(s.old, "tie-1", "^abc", 7, {"max-length": 3})
+    client = s.there.connect("/")
+    s.start("--keep-links")
+    until(lambda: limits() == {"a": 1, "ab": 2, "abc": 3, "z": None}, lambda: f"the limits are {limits()}")
+    policy(s.broker, "low", "^a", 9, {"max-length": 4})
+    until(lambda: limits() == {"a": 4, "ab": 4, "abc": 4, "z": None}, "the copies follow a change")
+    s.api("DELETE", "policies/%2F/low")
+    until(lambda: limits() == {"a": None, "ab": 2, "abc": 3, "z": None}, "the copies follow a deletion")
+    client.close()
+    s.ends()
+    check(len(s.api("GET", "federation-links")) == 4, "--keep-links has not kept them")
+    s.run("move_from", "--remove-links")
+    check([one["name"] for one in s.api("GET", "policies")] == ["tie-1", "tie-2"], "policies are left")
+    check(s.api("GET", "parameters") == [], "the upstream is left")
+
+
+def nothing_is_drained_unasked_while_a_client_is_there(s: Site) -> None:
+    s.queue("parked", 3)
+    s.queue("backlog", 5)
+    client = s.there.connect("/")
+    channel = client.channel()
+    channel.basic_consume(channel.queue_declare("mine", exclusive=True).method.queue, print)
+    s.start("--drain", "backlog")
+    s.waits_for("mine", "belongs to its clients", consumers=1)
+    until(lambda: s.length("backlog") == 5, "the backlog is drained")
+    s.queue("late", 1)
+    s.waits_for("late", "no consumer", messages=1)
+    s.waits_for("parked", "no consumer", messages=3, consumers=0)
+    s.shows(lambda state: len(state["clients"]) == 1, "the links do not count as clients")
+    client.close()
+    s.ends()
+    check((s.length("parked"), s.length("late")) == (3, 1), "messages are missing")
+
+
+def it_waits_for_messages_that_no_length_shows(s: Site) -> None:
+    s.queue("work", delayed_retry_min=HOUR_MS)
+    s.queue("wait", 1, message_ttl=HOUR_MS, dead_letter_exchange="", dead_letter_routing_key="work")
+    s.old.api("queues/%2F/work/delayed", {"messages": [{"payload": "m", "delay_ms": HOUR_MS}]})
+    s.old.api("exchanges/%2F/later", {"type": "x-delayed-message", "arguments": {"x-delayed-type": "fanout"}}, "PUT")
+    publish(s.old, "", "later", headers={"x-delay": HOUR_MS})
+    s.start()
+    s.waits_for("work", "retries fall due", messages=1)
+    s.waits_for("later", "delayed exchange", messages=1)
+    s.old.api("queues/%2F/work/delayed/redeliver", {"all": True})
+    until(lambda: s.length("work") == 1, "the retry arrives")
+    s.waits_for("wait", "wait queue", messages=1)
+    s.old.api("queues/%2F/wait/contents", method="DELETE")
+    s.shows(lambda state: [row["queue"] for row in state["queues"]] == ["later"] and not state["settling"], "later")
+    s.old.api("exchanges/%2F/later", method="DELETE")
+    s.ends()
+
+
+def it_does_not_overflow_a_queue(s: Site) -> None:
+    s.queue("short", 3, max_length=4)
+    s.api("PUT", "queues/%2F/short", {"durable": True, "arguments": {"x-max-length": 4}})
+    for _ in range(2):
+        publish(s.broker, "short")
+    s.start()
+    s.waits_for("short", "length limit", messages=3)
+    s.api("DELETE", "queues/%2F/short/contents")
+    s.ends()
+    check(s.length("short") == 3, "messages are missing")
+
+
+def it_shows_why_a_link_fails(s: Site) -> None:
+    s.queue("work", 1)
+    s.uri = f"amqp://mover:{quote(PASSWORD)}@127.0.0.1:{free_port()}"
+    s.start()
+    s.waits_for("work", "connect", messages=1)
+    s.command.stop()
+    s.uri = f"amqp://mover@127.0.0.1:{s.old.amqp}"
+    s.move(stdin=PASSWORD.encode())
+    check(s.length("work") == 1 and "s3" not in s.command.log(), s.command.log())
+
+
+def one_vhost_moves_with_its_users(s: Site) -> None:
+    s.queue("stays", 1)
+    s.old.api("users/outsider", {"password": "outsider", "tags": ""}, "PUT")
+    s.old.api("vhosts/a%20b", {}, "PUT")
+    s.old.api("permissions/a%20b/mover", ALL, "PUT")
+    s.old.api("queues/a%20b/moves", {"durable": True}, "PUT")
+    s.there.connect("/")
+    s.uri += "/a%20b?heartbeat=20"
+    s.move()
+    check([(one["vhost"], one["name"]) for one in s.api("GET", "queues")] == [("a b", "moves")], "the queues")
+    check([user["name"] for user in s.api("GET", "users")] == ["guest", "mover"], "the users")
+
+
+def v4_its_proposals_work(s: Site) -> None:
+    odd = "it's $(a) [queue]"
+    s.queue(odd)
+    s.queue("odd.wait", message_ttl=30000, dead_letter_exchange="", dead_letter_routing_key=odd)
+    s.queue("ladder", dead_letter_exchange="amq.fanout")
+    s.queue("bystander")
+    for queue in "ladder", "bystander":
+        s.old.api(f"bindings/%2F/e/amq.direct/q/{queue}", {"routing_key": queue})
+    s.queue("ladder.1", message_ttl=90000, dead_letter_exchange="amq.direct", dead_letter_routing_key="ladder")
+    s.queue("ladder.2", dead_letter_exchange="amq.direct")
+    s.old.api("bindings/%2F/e/amq.topic/q/ladder.2", {"routing_key": "ladder"})
+    policy(s.old, "second", "^ladder.2$", 0, {"message-ttl": 2000})
+    out, _ = s.move()
+    check(not any(queue["retry_enabled"] for queue in s.api("GET", "queues")), "the move itself has set retries")
+    shell(s.broker, out.partition("with requeue:\n")[2])
+    schedules = {queue["name"]: s.api("GET", f"queues/%2F/{quote(queue['name'])}/retry")["schedule"][:2]
+                 for queue in s.api("GET", "queues") if queue.get("retry_enabled")}
+    check(schedules == {odd: [30000, 30000], "ladder": [2000, 90000]}, f"{schedules}: {out}")
+    check(s.length(odd + ".dead") == 0, "the dead-letter queue")
+
+
+def mistakes_change_nothing(s: Site) -> None:
+    s.queue("work", 1)
+    before = s.api("GET", "definitions")
+    here, there = f"127.0.0.1:{s.broker.http}", f"127.0.0.1:{s.old.http}"
+    mistakes: list[tuple[list[str], int, str]] = [
+        ([], USAGE, "needs the old broker"), (["http://u:s3@" + there], USAGE, "must have the form"),
+        ([f"amqp://u:{PASSWORD}@127.0.0.1"], USAGE, "percent-encoded"), (["amqp://"], USAGE, "the form"),
+        ([s.uri + "/a", "--vhost", "/"], USAGE, "another vhost"), ([s.uri, "--settle", "5"], USAGE, "expected"),
+        ([s.uri + "/absent"], NOT_FOUND, "no vhost 'absent'"),
+        ([s.uri, "--drain", "wrok"], NOT_FOUND, "no queue 'wrok'"),
+        ([s.uri, "--management", "mover:s3@" + there], FORBIDDEN, "'mover'; check --management"),
+        ([s.uri, "--management", f"127.0.0.1:{free_port()}"], UNREACHABLE, "--management names"),
+        ([s.uri, "--management", "guest:guest@" + here], USAGE, "the same broker")]
+    for words, status, text in mistakes:
+        management = [] if "--management" in words else ["--management", there]
+        out, err = s.run("move_from", *words, *management, status=status)
+        check(text in err and "s3" not in out + err, f"{words}: {err}")
+    check(s.api("GET", "definitions") == before, "the definitions have changed")
+    s.broker.stop()
+    s.broker.flags += ["--link-allowed-hosts", "127.0.0.2"]
+    s.broker.start()
+    contains(s.move(status=REFUSED)[1], "link_allowed_hosts")
+    check(s.api("GET", "policies") == [], "policies were set without an upstream")
+
+
+@cases([
+    v3_it_copies_and_drains_and_leaves_no_trace, each_queue_keeps_its_policy_while_it_is_federated,
+    nothing_is_drained_unasked_while_a_client_is_there, it_waits_for_messages_that_no_length_shows,
+    it_does_not_overflow_a_queue, it_shows_why_a_link_fails, one_vhost_moves_with_its_users, v4_its_proposals_work,
+    mistakes_change_nothing,
+])
+def test(case, broker):
+    with Broker() as old, Site(broker.start(), old) as site:
+        try:
+            case(site)
+        finally:
+            site.command.end()
