@@ -1,0 +1,321 @@
+"""Moves in from a real RabbitMQ: the rehearsal of docs/migration.md, each kind of link, and RabbitMQ's own guide.
+
+Run it with `tools/test conformance/move_in.py`.
+"""
+import collections
+import contextlib
+import os
+import shlex
+import signal
+import sys
+from pathlib import Path
+from typing import Any, Iterator
+
+import pika
+import pytest
+from ctl_rig import contains
+from examples import example, shell
+from harness import CTL, ROOT, Broker, Process, check, until
+from harness.rabbitmq import RabbitMQ
+from sources import npm_packages
+
+pytestmark = [pytest.mark.clients, pytest.mark.together]
+
+WAIT_S = 180
+ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+PROGRAMS = Path(ROOT, "conformance", "moving")
+# The command and the vhost of each flow.
+FLOWS = {"tasks": ([sys.executable, PROGRAMS / "tasks.py"], "%2F"), "mails": (["node", PROGRAMS / "mails.js"], "%2F"),
+         "orders": ([sys.executable, PROGRAMS / "orders.py"], "shop")}
+# A flow has a publisher with one message open, and two consumers and a link with ten each. A killed broker also
+# forgets its latest acknowledgements.
+IN_FLIGHT_MAX = 50
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[RabbitMQ]:
+    """Its statistics follow within two seconds, and it soon repeats a dead letter that a crash has interrupted."""
+    samples = [f"management.sample_retention_policies.{of} = 1\n" for of in ("global.minute", "basic.minute",
+                                                                             "detailed.10")]
+    one = RabbitMQ(settings="collect_statistics_interval = 500\n" + "".join(samples))
+    one.environment["RABBITMQ_SERVER_START_ARGS"] = (
+        "-rabbit quorum_tick_interval 500 -rabbit dead_letter_worker_publisher_confirm_timeout 5000")
+    with one:
+        yield one
+
+
+@pytest.fixture
+def rabbit(server: RabbitMQ) -> RabbitMQ:
+    """The rehearsal leaves it killed."""
+    return server if server.running() else server.start()
+
+
+@contextlib.contextmanager
+def channel_of(url: str) -> Iterator[Any]:
+    with pika.BlockingConnection(pika.URLParameters(url + "?heartbeat=0")) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        yield channel
+
+
+class Rehearsal:
+    def __init__(self, old: RabbitMQ, new: Broker) -> None:
+        self.old, self.new = old, new
+        self.ledger = Path(new.dir, "ledger")
+        self.ledger.touch()
+        self.modules = os.path.join(npm_packages("amqplib"), "node_modules")
+        self.programs: dict[tuple[str, str], Process] = {}
+        self.command = Process(Path(new.dir, "move_from.log"), {"TARRYMQCTL_URI": f"http://127.0.0.1:{new.http}"})
+
+    def end(self) -> None:
+        for process in self.command, *self.programs.values():
+            process.end()
+
+    def step(self, command: str) -> str:
+        """Returns a command of the manual with the addresses of this RabbitMQ."""
+        return (command.replace("old:5672", f"127.0.0.1:{self.old.amqp}")
+                .replace("old:15672", f"127.0.0.1:{self.old.http}"))
+
+    def start_move(self) -> None:
+        runs = self.command.log_count("The links are set up")
+        self.command.spawn([CTL, *shlex.split(self.step(example("move")))[1:], "--settle", "5s"])
+        until(lambda: self.command.log_count("The links are set up") > runs or not self.command.running(), "the links")
+        check(self.command.running(), self.command.log_end())
+
+    def lines(self) -> list[list[str]]:
+        return [line.split() for line in self.ledger.read_text().split("\n")[:-1]]
+
+    def names(self, flow: str, *events: str, start: int = 0) -> set[str]:
+        return {name for event, of, name in self.lines()[start:] if event in events and of == flow}
+
+    def note(self, event: str, flow: str, name: str) -> None:
+        with open(self.ledger, "a") as ledger:
+            ledger.write(f"{event} {flow} {name}\n")
+
+    def run(self, flow: str, role: str, broker: Broker | RabbitMQ) -> None:
+        """Starts a program with this broker's address, and ends its predecessor when the new one has connected."""
+        command, vhost = FLOWS[flow]
+        process = Process(Path(self.new.dir, f"{flow}-{role}.log"), {
+            "AMQP_URL": f"amqp://app:app@127.0.0.1:{broker.amqp}/{vhost}", "LEDGER": str(self.ledger),
+            "NODE_PATH": self.modules, "C_FORCE_ROOT": "1", "PYTHONDONTWRITEBYTECODE": "1"})
+        process.spawn([*command, role])
+        earlier, self.programs[flow, role] = self.programs.get((flow, role)), process
+        if not earlier:
+            return
+        if role == "publish":
+            until(lambda: f"{process.pid}-0" in self.names(flow, "confirmed"), f"{flow} are published here", WAIT_S)
+        else:
+            queue = "celery" if flow == "tasks" else flow
+            until(lambda: broker.api(f"queues/{vhost}/{queue}")["consumers"], f"{flow} are consumed here", WAIT_S)
+        earlier.stop()
+        self.note("cut", flow, role)
+
+    def all_flow(self) -> None:
+        """Waits until each flow has handled twenty messages that were published from now on."""
+        start = len(self.lines())
+        for flow in FLOWS:
+            until(lambda: len(self.names(flow, "sending", start=start) & self.names(flow, "handled")) >= 20,
+                  f"{flow} flow", WAIT_S)
+
+    def kill(self, broker: Broker | RabbitMQ) -> None:
+        check(not (ending := broker.kill()), ending)
+        for flow in FLOWS:
+            self.note("cut", flow, "broker")
+        broker.start()
+        self.all_flow()
+
+    def unfinished(self, flow: str) -> set[str]:
+        return self.names(flow, "confirmed") - self.names(flow, "handled", "parked")
+
+    def audit(self, flow: str) -> int:
+        """Checks that each doubled message was in flight at a cut, and returns their number."""
+        sent: set[str] = set()
+        finished: list[str] = []
+        open_at_cuts = []
+        for event, _, name in (line for line in self.lines() if line[1] == flow):
+            if event == "sending":
+                sent.add(name)
+            elif event in ("handled", "parked"):
+                finished.append(name)
+            elif event == "cut":
+                open_at_cuts.append(sent - set(finished[:-IN_FLIGHT_MAX]))
+        doubled = {name for name, count in collections.Counter(finished).items() if count > 1}
+        check(set(finished) <= sent, f"{flow}: nobody has sent {set(finished) - sent}")
+        unexplained = doubled.difference(*open_at_cuts)
+        check(not unexplained, f"{flow}: {sorted(unexplained)} were doubled without being in flight at a cut")
+        for in_flight in open_at_cuts:
+            check(len(doubled & in_flight) <= IN_FLIGHT_MAX, f"{flow}: a cut doubled {sorted(doubled & in_flight)}")
+        return len(finished) - len(set(finished))
+
+
+@pytest.fixture
+def rehearsal(rabbit: RabbitMQ, broker: Broker) -> Iterator[Rehearsal]:
+    pytest.importorskip("celery")
+    one = Rehearsal(rabbit, broker.start())
+    yield one
+    one.end()
+
+
+@pytest.fixture
+def old(rabbit: RabbitMQ, broker: Broker) -> Iterator[str]:
+    """The URL of a vhost on RabbitMQ that lasts for one case. The broker here is started."""
+    broker.start()
+    rabbit.api("vhosts/case", {}, "PUT")
+    rabbit.api("permissions/case/guest", ALL, "PUT")
+    yield rabbit.url.replace("%2F", "case")
+    broker.end()
+    rabbit.api("vhosts/case", method="DELETE")
+
+
+def fill(url: str, queue: str, kind: str, count: int) -> list[bytes]:
+    bodies = [b"%d" % number for number in range(count)]
+    with channel_of(url) as channel:
+        channel.queue_declare(queue, durable=True, arguments={"x-queue-type": kind})
+        for body in bodies:
+            channel.basic_publish("", queue, body, pika.BasicProperties(
+                delivery_mode=2, message_id=body.decode(), headers={"tenant": {"id": 7}}))
+    return bodies
+
+
+def take(url: str, queue: str, count: int) -> list[bytes]:
+    """Consumes messages that `fill` has published, and checks their properties."""
+    bodies: list[bytes] = []
+    with channel_of(url) as channel:
+        channel.basic_qos(prefetch_count=20)
+        for method, properties, body in channel.consume(queue, inactivity_timeout=WAIT_S):
+            check(method, f"only {len(bodies)} of {count} messages came")
+            seen = (properties.delivery_mode, properties.message_id, properties.headers["tenant"])
+            check(seen == (2, body.decode(), {"id": 7}), properties)
+            channel.basic_ack(method.delivery_tag)
+            bodies.append(body)
+            if len(bodies) == count:
+                break
+    return bodies
+
+
+def becomes_empty(rabbit: RabbitMQ, queue: str) -> None:
+    """The statistics may still be those from before the queue was filled, so its acknowledgements must show too."""
+    def is_empty() -> bool:
+        figures = rabbit.api("queues/case/" + queue)
+        return bool(figures.get("message_stats", {}).get("ack") and figures.get("messages") == 0)
+    until(is_empty, f"{queue} is empty on RabbitMQ")
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_a_shovel_in_each_direction(kind: str, rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    bodies = fill(old, "in", kind, 200)
+    fill(broker.url, "out", kind, 200)
+    broker.api("parameters/shovel/%2F/in", {"value": {
+        "src-uri": old, "src-queue": "in", "src-delete-after": "queue-length", "src-prefetch-count": 30,
+        "dest-uri": "amqp://", "dest-queue": "in"}}, "PUT")
+    broker.api("parameters/shovel/%2F/out", {"value": {
+        "src-uri": "amqp://", "src-queue": "out",
+        "dest-uri": old, "dest-queue": "out", "dest-queue-args": {"x-queue-type": kind}}}, "PUT")
+    until(lambda: [(one["name"], one["forwarded"]) for one in broker.api("shovels")] == [("out", 200)],
+          lambda: f"the shovels are {broker.api('shovels')}")
+    check(take(broker.url, "in", 200) == bodies and take(old, "out", 200) == bodies, "the order has changed")
+    check(rabbit.api("queues/case/out")["type"] == kind, "the shovel has declared another kind of queue")
+    becomes_empty(rabbit, "in")
+    until(lambda: not any(queue["messages"] for queue in broker.api("queues")), "the queues here are empty")
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_v1_the_blue_green_guide(kind: str, rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    """Sends the requests of rabbitmqadmin 2.35, and checks the fields without which it refuses an answer."""
+    def declare(component: str, name: str, value: dict[str, object]) -> None:
+        broker.api(f"parameters/{component}/%2F/{name}",
+                   {"name": name, "vhost": "/", "component": component, "value": value}, "PUT")
+
+    def has_texts(rows: list[dict[str, object]], fields: str) -> bool:
+        return all(isinstance(row.get(field), str) for row in rows for field in fields.split())
+
+    bodies = [fill(old, queue, kind, 100) for queue in ("limited", "other", "backlog")][0]
+    rabbit.api("policies/case/limit", {"pattern": "^limited$", "definition": {"max-length": 1000}}, "PUT")
+    broker.api("definitions/%2F", rabbit.api("definitions/case"))
+    # federation declare_upstream_for_queues
+    declare("federation-upstream", "blue", {
+        "uri": old, "prefetch-count": 1000, "trust-user-id": True, "reconnect-delay": 5, "ack-mode": "on-confirm",
+        "bind-nowait": False, "channel-use-mode": "multiple"})
+    # policies declare_override, and declare_blanket
+    policy = broker.api("policies/%2F/limit")
+    broker.api("policies/%2F/overrides.limit", {
+        **policy, "name": "overrides.limit", "priority": policy["priority"] + 100,
+        "definition": {**policy["definition"], "federation-upstream": "blue"}}, "PUT")
+    broker.api("policies/%2F/blanket", {"vhost": "/", "name": "blanket", "pattern": ".*", "apply-to": "queues",
+                                        "priority": -20, "definition": {"federation-upstream": "blue"}}, "PUT")
+    # federation list_all_links
+    until(lambda: [link["status"] for link in broker.api("federation-links")] == ["running"] * 3, "three links run")
+    links = broker.api("federation-links")
+    check(has_texts(links, "node vhost id uri upstream") and {link["type"] for link in links} == {"queue"}, links)
+    for queue in "limited", "other":
+        check(take(broker.url, queue, 100) == bodies, f"the order of {queue} has changed")
+        becomes_empty(rabbit, queue)
+    check(broker.api("queues/%2F/backlog")["messages"] == 0, "a link has fetched what nobody consumes")
+    # shovels declare_amqp091, and list
+    declare("shovel", "drain", {
+        "src-protocol": "amqp091", "dest-protocol": "amqp091", "src-uri": old, "src-queue": "backlog",
+        "dest-uri": broker.url, "dest-queue": "backlog", "ack-mode": "on-confirm", "reconnect-delay": 5})
+    becomes_empty(rabbit, "backlog")
+    shovels = broker.api("shovels")
+    check(has_texts(shovels, "node name"), shovels)
+    check([(one["type"], one["state"]) for one in shovels] == [("dynamic", "running")], shovels)
+    check(take(broker.url, "backlog", 100) == bodies, "the order of the backlog has changed")
+    for at in ("parameters/shovel/%2F/drain", "policies/%2F/blanket", "policies/%2F/overrides.limit",
+               "parameters/federation-upstream/%2F/blue"):
+        broker.api(at, method="DELETE")
+    until(lambda: not broker.api("federation-links") and not rabbit.api("vhosts/case/connections"), "the links end")
+
+
+def test_v5_the_rehearsal(rehearsal: Rehearsal) -> None:
+    old, new = rehearsal.old, rehearsal.new
+    old.api("vhosts/shop", {}, "PUT")
+    for user, password, tags in ("admin", "secret", "administrator"), ("app", "app", ""):
+        old.api("users/" + user, {"password": password, "tags": tags}, "PUT")
+        for vhost in "%2F", "shop":
+            old.api(f"permissions/{vhost}/{user}", ALL, "PUT")
+    old.api("policies/%2F/limit", {"pattern": "^mails$", "definition": {"max-length": 100000}}, "PUT")
+    for flow in FLOWS:
+        for role in "consume", "publish":
+            rehearsal.run(flow, role, old)
+    rehearsal.all_flow()
+    policies = old.api("policies")
+
+    until(lambda: {"celery", "mails", "orders"} <= {one["queue"]["name"] for one in old.api("consumers")},
+          "RabbitMQ's statistics show the consumers")
+    contains(shell(new, rehearsal.step(example("move-dry-run"))), "celery", "mails", "orders", "client connections")
+    check(new.api("queues") == [], "the dry run has copied queues")
+    rehearsal.start_move()
+    for flow in "tasks", "mails":
+        rehearsal.run(flow, "consume", new)
+    rehearsal.all_flow()
+    rehearsal.kill(old)
+    rehearsal.run("orders", "consume", new)
+    rehearsal.command.signal(signal.SIGINT)
+    rehearsal.command.wait()
+    rehearsal.all_flow()
+    rehearsal.start_move()
+    rehearsal.run("tasks", "publish", new)
+    rehearsal.kill(new)
+    for flow in "mails", "orders":
+        check(rehearsal.command.running(), f"it has ended while publishers were left: {rehearsal.command.log_end()}")
+        rehearsal.run(flow, "publish", new)
+    check(rehearsal.command.wait(WAIT_S) == 0, rehearsal.command.log_end())
+
+    output = rehearsal.command.log()
+    check("secret" not in output and "\ndone\n" in output, output)
+    check(old.api("policies") == policies and new.api("policies") == policies, new.api("policies"))
+    check(new.api("parameters") == [], new.api("parameters"))
+    old.kill()
+    rehearsal.all_flow()
+    for flow in FLOWS:
+        rehearsal.programs[flow, "publish"].stop()
+    for flow in FLOWS:
+        until(lambda: not rehearsal.unfinished(flow), lambda: f"{flow} lost {sorted(rehearsal.unfinished(flow))}")
+        print(f"{flow}: {len(rehearsal.names(flow, 'confirmed'))} confirmed, {rehearsal.audit(flow)} doubled")
+    with channel_of(f"amqp://app:app@127.0.0.1:{new.amqp}/shop") as channel:
+        missing = rehearsal.names("orders", "parked")
+        while body := channel.basic_get("orders.parked", auto_ack=True)[2]:
+            missing.discard(body.decode())
+    check(not missing, f"the parking lot lacks {sorted(missing)}")
+    shell(new, output.partition("with requeue:\n")[2])
+    check(new.api("queues/shop/orders")["retry_enabled"], f"the proposal gave no retries: {output[-300:]}")
