@@ -174,7 +174,8 @@ ByteSpan AmqpClient::output() {
     out_.sent = 0;
     if (large_) {
       const std::string_view part =
-          std::string_view(large_->body).substr(large_sent_, frame_max_ - kFrameOverheadBytes);
+          std::string_view(large_->body)
+              .substr(large_sent_, std::min(frame_max_, kUsualFrameBytes) - kFrameOverheadBytes);
       append_body(out_, 1, as_bytes(part), frame_max_);
       large_sent_ += part.size();
       if (large_sent_ == large_->body.size()) large_.reset();

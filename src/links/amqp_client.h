@@ -71,7 +71,7 @@ class AmqpClient {
 
  private:
   static constexpr size_t kOutputBytes = 128 << 10;
-  static constexpr uint32_t kFrameBytesMax = 128 << 10;
+  static constexpr uint32_t kUsualFrameBytes = 128 << 10, kFrameBytesMax = 1 << 20;
   enum class State : uint8_t { start, tune, opening, open, closing, ended };
   struct Output {
     std::byte* append(size_t size) {
@@ -98,7 +98,7 @@ class AmqpClient {
   Events& events_;
   State state_ = State::start;
   std::string failure_;
-  uint32_t frame_max_ = kFrameBytesMax;
+  uint32_t frame_max_ = kUsualFrameBytes;
   int64_t heartbeat_s_ = 0;
   std::optional<std::string> blocked_;
   std::deque<Call> calls_;

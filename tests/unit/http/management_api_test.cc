@@ -475,9 +475,11 @@ TEST_F(ManagementApi, ImportTellsWhatItLeftOut) {
   EXPECT_EQ(reply.json()["skipped"].size(), 1u);
 }
 
-TEST_F(ManagementApi, ParametersAreNotSupportedYet) {
-  EXPECT_EQ(client->call("PUT", "/api/parameters/shovel/%2F/s", R"({"value":{}})").status, 400);
-  EXPECT_EQ(get("/api/parameters").json(), Json::array());
+TEST_F(ManagementApi, ALinkBelongsToTheUserWhoDeclaresIt) {
+  EXPECT_EQ(client->call("PUT", "/api/parameters/shovel/%2F/s", R"({"value":{}})").status, 201);
+  ASSERT_EQ(broker.parameter_list.size(), 1u);
+  ASSERT_TRUE(broker.parameter_list[0].link);
+  EXPECT_EQ(broker.parameter_list[0].link->owner, get("/api/whoami").json()["name"]);
 }
 
 TEST_F(ManagementApi, HealthChecksFailWith503) {

@@ -145,7 +145,6 @@ TEST_F(ManagementMore, AParameterNeedsAComponentThatTakesIt) {
   EXPECT_EQ(unknown.status, 400);
   EXPECT_EQ(unknown.json()["reason"], "component 'mine' not found");
   EXPECT_EQ(client->call("PUT", "/api/parameters/mine/none/n", R"({"value": 1})").status, 404);
-  EXPECT_EQ(client->call("PUT", "/api/parameters/shovel/%2F/n", R"({"value": {}})").status, 400);
   EXPECT_EQ(client->call("PUT", "/api/parameters/mine/%2F/n", "{}").status, 400);
   EXPECT_TRUE(broker.parameter_list.empty());
   for (const char* other : {"vhost-limits", "policy", "operator_policy"}) {
