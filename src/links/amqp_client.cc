@@ -1,5 +1,7 @@
 #include "links/amqp_client.h"
 
+#include <algorithm>
+
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/runtime/printable.h"
@@ -123,9 +125,11 @@ void AmqpClient::on_channel_method(const Method& method, uint32_t id) {
     send(method::ChannelCloseOk{});
     call(method::ChannelOpen{});
     events_.on_channel_error(closed->reply_code, said(closed->reply_code, closed->reply_text));
-  } else if (!calls_.empty() && calls_.front().reply_id == id) {
-    const Reply reply = std::move(calls_.front().reply);
-    calls_.pop_front();
+  } else if (const auto asked = std::ranges::find(calls_, id, &Call::reply_id);
+             asked != calls_.end()) {
+    // It need not be the oldest call, because RabbitMQ answers a cancel when its queue has.
+    const Reply reply = std::move(asked->reply);
+    calls_.erase(asked);
     ++replies_;
     if (reply) reply(method);
   } else {
