@@ -1,0 +1,62 @@
+"""Cases for shovels and federation links, whose other end is a node that runs alone."""
+from clients import Client, Messages
+from cluster_rig import Cluster
+from harness import check
+from servers import Node
+
+
+def links_to(other: Node) -> dict[str, object]:
+    uri = f"amqp://guest:guest@{other.host}:{other.amqp}"
+    return {
+        "parameters/shovel/%2F/s": {"value": {"src-uri": uri, "src-queue": "backlog", "src-predeclared": True,
+                                              "dest-uri": "amqp://", "dest-queue": "backlog", "reconnect-delay": 1}},
+        "parameters/federation-upstream/%2F/u": {"value": {"uri": uri, "reconnect-delay": 1}},
+        "policies/%2F/p": {"pattern": "^federated$", "apply-to": "queues", "definition": {"federation-upstream": "u"}}}
+
+
+def start_apart(cluster: Cluster) -> Node:
+    other = cluster.add_node()
+    cluster.nodes.remove(other)
+    return other.start(alone=True)
+
+
+def only_the_leader_runs_links_and_they_go_on_after_a_failover(cluster: Cluster) -> None:
+    leader = cluster.form()[0]
+    other = start_apart(cluster)
+    backlog, federated = Messages("backlog").add(other, 0), Messages("federated").add(other, 0).add(leader, 0)
+    for path, body in links_to(other).items():
+        leader.api(path, body, "PUT")
+
+    def links_work() -> None:
+        backlog.add(other, 200)
+        federated.add(other, 1)
+        with Client(leader) as client:
+            client.consume(1, "federated", no_ack=True)
+            while client.next_delivery().body != federated.body(federated.sent - 1):
+                pass
+        cluster.wait_for(lambda: not any(queue["messages"] for queue in other.get("queues")), "all has moved")
+        cluster.wait_for(lambda: [each["peer_host"] for each in other.get("connections")] == [leader.host] * 2,
+                         f"only the links of {leader} are connected")
+
+    links_work()
+    leader.kill()
+    leader = cluster.start()[0]
+    links_work()
+    cluster.hand_over(leader := cluster.others(leader)[0])
+    links_work()
+    backlog.verify(leader)
+
+
+def links_wait_for_the_end_of_an_upgrade(cluster: Cluster) -> None:
+    cluster.form(size=2)
+    cluster.kill_nodes()
+    cluster.etcd.write("state", cluster.etcd.read("state") | {"format": 7})
+    leader = cluster.start()[0]
+    links = links_to(start_apart(cluster))
+    for path, body in links.items():
+        status, answer = leader.try_api("PUT", path, body)
+        check(status == 400 and "finish-upgrade" in answer["reason"], f"{path}: {status} {answer}")
+    cluster.ctl_ok(leader, "cluster", "finish-upgrade")
+    cluster.wait_for_status(lambda status: status["format"] > 7, "the format has risen")
+    for path, body in links.items():
+        leader.api(path, body, "PUT")
