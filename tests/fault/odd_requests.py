@@ -82,6 +82,18 @@ def long_trailer(broker: Broker) -> None:
             check(status in line, line)
 
 
+def last_chunk_in_pieces(broker: Broker) -> None:
+    """Boost 1.81 has an assertion that fails for it."""
+    broker.start()
+    with socket.create_connection(("127.0.0.1", broker.http), DEADLINE_S) as client:
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for piece in b"GET / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n", b"0\r\n", b"\r", b"\n":
+            client.sendall(piece)
+            until(lambda: not broker.unread_bytes(broker.http), "the broker does not read")
+        line = client.makefile("rb").readline()
+        check(b" 200 " in line, line)
+
+
 def park(broker: Broker, count: int, arguments: dict[str, object]) -> None:
     wire = connect(broker.start())
     wire.declare(1, "dead")
@@ -157,6 +169,7 @@ CASES = (
     ("a deeply nested definitions file is refused", deep_definitions_file),
     ("a long chain of auto-delete exchanges is deleted", exchange_chain),
     ("an oversized HTTP trailer is refused", long_trailer),
+    ("the last chunk of a request arrives in pieces", last_chunk_in_pieces),
     ("a message that was parked beyond its TTL is redelivered", never_delivered),
     ("concurrent requests dead-letter each waiting message once", concurrent_acts),
     ("a backup and a login fail while no thread can start", no_threads),

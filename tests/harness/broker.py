@@ -91,11 +91,11 @@ class Broker(Process):
     def api(self, path: str, body: object = None, method: str | None = None) -> Any:
         return Http(self.http, host=self.host).api(path, body, method)
 
-    def unread_bytes(self) -> int:
-        """Returns what clients have sent and the broker has not read from its sockets yet."""
+    def unread_bytes(self, port: int = 0) -> int:
+        """Returns what clients have sent and the broker has not read yet, by default on its AMQP port."""
         rows = [line.split() for line in Path(f"/proc/{self.pid}/net/tcp").read_text().splitlines()[1:]]
         return sum(int(row[4].split(":")[1], 16) for row in rows
-                   if int(row[1].split(":")[1], 16) == self.amqp and row[3] != "0A")   # 0A is the listener.
+                   if int(row[1].split(":")[1], 16) == (port or self.amqp) and row[3] != "0A")   # 0A is the listener.
 
     def files(self) -> int:
         return sum(len(names) for _, _, names in os.walk(self.data))
