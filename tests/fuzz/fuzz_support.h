@@ -1,8 +1,10 @@
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
+#include <string_view>
 
 #include "tarrymq/runtime/bytes.h"
 
@@ -24,5 +26,9 @@ extern "C" __attribute__((used, weak)) const char* __lsan_default_suppressions()
 namespace tarry::fuzz {
 inline ByteSpan input(const uint8_t* data, size_t size) {
   return {reinterpret_cast<const std::byte*>(data), size};
+}
+/// It has no control character of ASCII, so it can go into a log or a header.
+inline bool is_one_line(std::string_view text) {
+  return std::ranges::none_of(text, [](unsigned char c) { return c < ' ' || c == 0x7f; });
 }
 }  // namespace tarry::fuzz
