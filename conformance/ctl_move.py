@@ -82,12 +82,12 @@ def v3_it_copies_and_drains_and_leaves_no_trace(s: Site) -> None:
     s.old.api("bindings/%2F/e/amq.fanout/q/temporary", {})
     s.old.api("parameters/federation-upstream/%2F/own", {"value": {"uri": s.old.url}}, "PUT")
     policy(s.old, "federated", "^q1$", 0, {"federation-upstream-pattern": "^none$"})
-    names = [f"q{number}" for number in range(12)] + ["x" * 255]
+    names = [f"q{number}" for number in range(60)] + ["x" * 255]
     for name in names:
         s.queue(name, 2)
     before, here = s.old.api("definitions"), s.api("GET", "definitions")
     out, err = s.move("--dry-run")
-    contains(out + err, "This would import", "q11", "no consumer", "dry run")
+    contains(out + err, "This would import", "q10", "no consumer", "dry run")
     check(s.api("GET", "definitions") == here, "the dry run has changed something")
 
     out, err = s.move("--user", "mover", "--password", "another")
@@ -175,10 +175,11 @@ def it_does_not_overflow_a_queue(s: Site) -> None:
     check(s.length("short") == 3, "messages are missing")
 
 
-def it_shows_why_a_link_fails(s: Site) -> None:
+def a_wrong_address_shows_and_can_be_corrected(s: Site) -> None:
     s.queue("work", 1)
     s.uri = f"amqp://mover:{quote(PASSWORD)}@127.0.0.1:{free_port()}"
     s.start()
+    until(lambda: s.api("GET", "shovels"), "a shovel tries that address too")
     s.waits_for("work", "connect", messages=1)
     s.command.stop()
     s.uri = f"amqp://mover@127.0.0.1:{s.old.amqp}"
@@ -248,8 +249,8 @@ def mistakes_change_nothing(s: Site) -> None:
 @cases([
     v3_it_copies_and_drains_and_leaves_no_trace, each_queue_keeps_its_policy_while_it_is_federated,
     nothing_is_drained_unasked_while_a_client_is_there, it_waits_for_messages_that_no_length_shows,
-    it_does_not_overflow_a_queue, it_shows_why_a_link_fails, one_vhost_moves_with_its_users, v4_its_proposals_work,
-    mistakes_change_nothing,
+    it_does_not_overflow_a_queue, a_wrong_address_shows_and_can_be_corrected, one_vhost_moves_with_its_users,
+    v4_its_proposals_work, mistakes_change_nothing,
 ])
 def test(case, broker):
     with Broker() as old, Site(broker.start(), old) as site:

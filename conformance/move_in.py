@@ -6,7 +6,6 @@ import collections
 import contextlib
 import os
 import shlex
-import signal
 import sys
 from pathlib import Path
 from typing import Any, Iterator
@@ -219,6 +218,19 @@ def test_a_shovel_in_each_direction(kind: str, rabbit: RabbitMQ, broker: Broker,
     until(lambda: not any(queue["messages"] for queue in broker.api("queues")), "the queues here are empty")
 
 
+def test_short_shovels_move_their_number(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    """RabbitMQ may answer a basic.cancel after the methods that follow it."""
+    names = [f"q{number}" for number in range(30)]
+    for name in names:
+        fill(old, name, "classic", 2)
+    broker.api("definitions", {"parameters": [{"component": "shovel", "vhost": "/", "name": name, "value": {
+        "src-uri": old, "src-queue": name, "src-delete-after": 1, "dest-uri": "amqp://", "dest-queue": "all"}}
+        for name in names]})
+    until(lambda: not broker.api("parameters"), "the shovels end")
+    check(broker.api("queues/%2F/all")["messages"] == len(names), "they have moved another number of messages")
+    check(not broker.log_count("warning links"), "a shovel has failed on the way")
+
+
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
 def test_v1_the_blue_green_guide(kind: str, rabbit: RabbitMQ, broker: Broker, old: str) -> None:
     """Sends the requests of rabbitmqadmin 2.35, and checks the fields without which it refuses an answer."""
@@ -290,8 +302,7 @@ def test_v5_the_rehearsal(rehearsal: Rehearsal) -> None:
     rehearsal.all_flow()
     rehearsal.kill(old)
     rehearsal.run("orders", "consume", new)
-    rehearsal.command.signal(signal.SIGINT)
-    rehearsal.command.wait()
+    rehearsal.command.stop()
     rehearsal.all_flow()
     rehearsal.start_move()
     rehearsal.run("tasks", "publish", new)

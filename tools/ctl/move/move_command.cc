@@ -16,7 +16,7 @@ namespace {
 
 using MoveClock = std::chrono::steady_clock;
 
-constexpr size_t kShovelsMax = 10;  // at a time
+constexpr size_t kShovelsMax = 50;  // at a time
 constexpr size_t kRowsShownMax = 40, kClientsShownMax = 5;
 // RabbitMQ's statistics are up to 5 s old, and it caches them for as long again.
 constexpr int kSettleMs = 30'000;
@@ -34,10 +34,12 @@ struct MoveOptions {
 
 /// Splits the old broker's URI into its address, its vhost and the defaults for its HTTP API.
 OldAddress read_old_uri(const std::string& uri, VhostFilter& vhosts, Target& api) {
-  const Failure bad{kExitUsage,  // It leaves the URI out, because any part could be the password.
-                    "the old broker must have the form amqp://user:password@host:5672, with "
-                    "characters such as / and ? in the password percent-encoded"};
-  if (!uri.starts_with("amqp://") && !uri.starts_with("amqps://")) throw bad;
+  const auto bad = [] {  // It leaves the URI out, because any part could be the password.
+    return Failure{kExitUsage,
+                   "the old broker must have the form amqp://user:password@host:5672, with "
+                   "characters such as / and ? in the password percent-encoded"};
+  };
+  if (!uri.starts_with("amqp://") && !uri.starts_with("amqps://")) throw bad();
   const size_t query = std::min(uri.find('?'), uri.size());
   std::string parts = uri.substr(0, query);
   const size_t host = uri.find("://") + 3, slash = std::min(parts.find('/', host), query);
@@ -45,7 +47,7 @@ OldAddress read_old_uri(const std::string& uri, VhostFilter& vhosts, Target& api
   amqp_connection_info info;
   if (slash == host || uri.find('@', slash) != std::string::npos ||
       amqp_parse_url(parts.data(), &info) != AMQP_STATUS_OK)
-    throw bad;
+    throw bad();
   api.host = info.host;
   api.user = info.user;
   api.password = info.password;
@@ -99,8 +101,12 @@ class Move {
         there_(std::move(api)) {}
 
   void run() {
+    try {
+      survey();  // What cannot be watched should fail before anything is changed.
+    } catch (const Failure& failure) {
+      throw Failure{failure.code, "the old broker: " + failure.line};
+    }
     refuse_this_broker();
-    survey();  // What cannot be watched should fail before anything is changed.
     for (const std::string& name : options_.drain) {
       if (std::ranges::none_of(queues_, [&](const auto& one) { return one.first.second == name; }))
         throw Failure{kExitNotFound, "--drain: the old broker has no queue '" + name + "'"};
@@ -213,7 +219,7 @@ class Move {
       if (!is_of_move(text_at(link, "name"))) continue;
       const QueuePlace place{text_at(link, "vhost"), text_at(link, "src_queue")};
       shovelled_.insert(place);
-      link_errors_[place] = text_at(link, "reason");
+      link_errors_[place] = text_at(link, link.contains("reason") ? "reason" : "last_error");
     }
   }
 
@@ -228,8 +234,8 @@ class Move {
       return "it does not exist here";
     }
     missing_.erase(place);
-    if (!link_errors_[place].empty()) return link_errors_[place];
-    if (shovelled_.contains(place)) return "a shovel drains it";
+    std::string error = link_errors_[place];
+    if (shovelled_.contains(place)) return error.empty() ? "a shovel drains it" : error;
     if (!queue.contains("messages")) return "the old broker has no figures for it";
     if (!asked && wait_queues_.contains(place)) return "wait queue: its messages fall due there";
     // While a client is left there, it may want these messages, or be about to reconnect.
@@ -237,9 +243,16 @@ class Move {
     if (messages > 0 && (asked || is_deserted)) {
       if (!asked && would_overflow(queue, here))
         return "its messages exceed the length limit here; --drain moves them all the same";
-      if (shovelled_.size() + to_shovel_.size() < kShovelsMax) to_shovel_.push_back(place);
+      // The figures may still show the messages that the last shovel has moved.
+      const auto last = shovelled_at_.find(place);
+      if (shovelled_.size() + to_shovel_.size() < kShovelsMax &&
+          (last == shovelled_at_.end() || MoveClock::now() - last->second > settle_ / 2)) {
+        to_shovel_.push_back(place);
+        shovelled_at_[place] = MoveClock::now();
+      }
       return "a shovel drains it";
     }
+    if (!error.empty()) return error;
     if (consumers_.contains(place)) return "move its consumers";
     if (messages == 0 && number_at(queue, "messages_delayed") > 0)
       return "its retries fall due there";
@@ -360,6 +373,7 @@ class Move {
   std::set<QueuePlace> work_queues_;  // They have had a consumer, so they are no wait queues.
   std::set<QueuePlace> wait_queues_, shovelled_, missing_;
   std::vector<QueuePlace> to_shovel_;
+  std::map<QueuePlace, MoveClock::time_point> shovelled_at_;
   std::map<QueuePlace, std::string> link_errors_;
   bool is_copy_due_ = false;
   Json shown_;

@@ -82,6 +82,13 @@ Json::array_t federating_policies(const std::string& vhost, Json::array_t own) {
   return own;
 }
 
+void remove_parameter(Client& here, const Json& link) {
+  const std::string at =
+      path("parameters", text_at(link, "component"), text_at(link, "vhost"), text_at(link, "name"));
+  const Answer answer = here.try_call("DELETE", at);  // A shovel may just have ended.
+  if (answer.status != 204 && answer.status != 404) here.fail("DELETE", at, answer);
+}
+
 Json link_parameter(const char* component, const std::string& vhost, const std::string& name,
                     const Json& value) {
   return {{"component", component}, {"vhost", vhost}, {"name", name}, {"value", value}};
@@ -150,9 +157,13 @@ void set_up_links(Client& here, const OldAddress& old, const std::set<std::strin
     else
       own[vhost].push_back(policy);
   }
-  for (const Json& upstream : here.get(path("parameters", kUpstreamKey))) {
-    if (upstream.at("name") == kMoveName && vhosts.contains(text_at(upstream, "vhost")))
-      present[identity_of(upstream)] = upstream;
+  for (const Json& link : here.get(path("parameters"))) {
+    const auto [vhost, name] = place_of(link);
+    if (!is_of_move(name) || !vhosts.contains(vhost)) continue;
+    if (link.at("component") == kUpstreamKey && name == kMoveName)
+      present[identity_of(link)] = link;
+    else if (at_path(link, "value.src-uri") != old.uri(vhost))
+      remove_parameter(here, link);  // An earlier run had another address.
   }
   const auto add_if_new = [&present](Json& list, const Json& wanted) {
     const auto found = present.extract(identity_of(wanted));
@@ -205,11 +216,7 @@ void remove_links(Client& here, const VhostFilter& vhosts) {
   }
   remove_policies(here, policies);
   for (const Json& link : vhosts.select(here.get(path("parameters")))) {
-    const auto [vhost, name] = place_of(link);
-    if (!is_of_move(name)) continue;
-    const std::string at = path("parameters", text_at(link, "component"), vhost, name);
-    const Answer answer = here.try_call("DELETE", at);  // A shovel may just have ended.
-    if (answer.status != 204 && answer.status != 404) here.fail("DELETE", at, answer);
+    if (is_of_move(text_at(link, "name"))) remove_parameter(here, link);
   }
 }
 
