@@ -145,6 +145,7 @@ def test_F7_federation_links_are_listed_and_restarted(site: Site) -> None:
     one = site.listed("federation-links/%2F", status="running", type="queue", queue="q", upstream_queue="q",
                       upstream="old", consumer_tag="federation-link-old", waiting_for="consumers")
     assert re.fullmatch("[0-9a-f]{8}", one["id"]) and "error" not in one
+    site.listed("connections", user_provided_name=one["local_connection"])
     for path in "federation-links/state/down", "federation-links/%2F/state/down":
         until(lambda: {link["queue"] for link in site.api("GET", path) if link["error"]} == {"lost1", "lost2", "lost3"},
               "only the failed links are down")

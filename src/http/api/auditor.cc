@@ -6,6 +6,7 @@
 #include "http/api/proven_answer.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/links/definition.h"
 
 namespace tarry::http {
 namespace {
@@ -78,7 +79,7 @@ constexpr AuditRow kAuditRows[] = {
     {"vhosts/*/deletion/protection", "vhost", "the protection from deletion", "change", "vhosts/*",
      "/protected_from_deletion"},
     {"vhost-limits/*/*", "vhost", "the limits", "change", "vhost-limits/*", "/0/value"},
-    {"parameters/*/*/*", "link", "the ", nullptr, "parameters/*/*/*", "/value"},
+    {"parameters/*/*/*", "parameter", "the ", nullptr, "parameters/*/*/*", "/value"},
     {"shovels/vhost/*/*", "link", "the shovel", nullptr, "shovels/vhost/*/*", "/value"},
     {"shovels/vhost/*/*/restart", "link", "restarted the shovel", "restart"},
     {"shovels/*/*/pause", "link", "paused the shovel", "pause"},
@@ -312,7 +313,10 @@ void Auditor::Change::describe_parameter(AuditEvent& event) const {
   // A shovel that ends by itself may be gone already.
   if (request_->method == Method::put) event.new_value = given;
   event.name = request_->capture(2);
-  event.text += component == "federation-upstream" ? "upstream" : component;
+  if (defines_link(component)) event.kind = "link";
+  event.text += component == kShovel                 ? "shovel"
+                : component == "federation-upstream" ? "upstream"
+                                                     : "parameter";
 }
 
 /// A request about several queues or users has an entry in the history of each.

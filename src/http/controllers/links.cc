@@ -80,7 +80,8 @@ Json federation_link_json(const LinkStatus& link, const std::string& node, const
   out.put("queue", queue_of(link));
   out.put("upstream_queue", link.source.place.queue.value_or(""));
   out.put("consumer_tag", link.consumer_tag);
-  out.put("local_connection", "federation link " + link.id);
+  out.put("local_connection", "federation of queue '" + queue_of(link) + "' from '" + link.name +
+                                  "' in vhost '" + link.vhost + "'");
   out.put("status", kStates.at(static_cast<size_t>(link.state)));
   if (link.state == LinkStatus::State::terminated) out.put("error", link.reason);
   return out.take();

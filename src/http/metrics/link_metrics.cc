@@ -20,9 +20,9 @@ struct LinkSample {
 constexpr MetricGroups kEachLink = metric_group::kLinks | metric_group::kPerObject;
 
 constexpr auto kLinkMetrics = std::to_array<ObjectMetric<LinkSample>>({
-    {kEachLink, "link_running", "1 if the link is connected", MetricType::Gauge,
+    {kEachLink, "link_running", "1 if the link is running", MetricType::Gauge,
      [](const LinkSample& s) -> uint64_t { return s.link.state == LinkStatus::State::running; }},
-    {kEachLink, "link_down", "1 if the link is neither connected nor paused", MetricType::Gauge,
+    {kEachLink, "link_down", "1 if the link is neither running nor paused", MetricType::Gauge,
      [](const LinkSample& s) -> uint64_t { return is_down(s.link); }},
     {kEachLink, "link_paused", "1 if the link is paused", MetricType::Gauge,
      [](const LinkSample& s) -> uint64_t { return s.link.paused; }},

@@ -21,7 +21,8 @@ const HERE = { placeholder: 'amqp://', hint: 'empty for this vhost, or amqp://us
 const FORMS = {
   shovel: { title: 'Add a shovel', component: 'shovel', tab: '', defaults: { 'src-uri': 'amqp://', 'dest-uri': 'amqp://' },
     fields: [[['src-uri', 'Source broker', HERE], ['src-queue', 'Source queue']], [['dest-uri', 'Target broker', HERE], ['dest-queue', 'Target queue']],
-      [ACK_MODE, ['src-delete-after', 'End', { options: [['', 'never'], ['queue-length', 'after the messages that are there now']] }]]],
+      [ACK_MODE, ['src-delete-after', 'End', { options: [['', 'never'], ['queue-length', 'after the present messages']],
+        hint: 'Such a move within one vhost may run as a redrive, under Failures.' }]]],
     known: { 'src-exchange': 'exchange to read, instead of a queue', 'src-exchange-key': 'its binding key', 'dest-exchange': 'exchange to publish to, instead of a queue',
       'dest-exchange-key': 'routing key, instead of each message\'s own', 'src-prefetch-count': 'messages in flight', ...RECONNECT } },
   webhook: { title: 'Add a webhook', component: 'shovel', tab: '', defaults: { 'src-uri': 'amqp://' },
