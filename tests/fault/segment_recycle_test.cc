@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <boost/system/errc.hpp>
 
-#include "fault/storage_world.h"
+#include "fault/journal_world.h"
 #include "storage/offline/inspect.h"
 
 namespace tarry {
@@ -254,6 +254,35 @@ TEST_F(Recycled, AQueueAtRestKeepsNoMoreThanItHolds) {
   ASSERT_TRUE(w_.start());
   EXPECT_EQ(w_.log().damaged_count(), 0u);
   w_.check();
+}
+
+// The journal holds an early part of the segment, and the file a later one. A stop cuts files too.
+TEST(SegmentRecycle, AWriteBackAfterATrimDoesNotShortenTheFile) {
+  for (const int trims : {0, 2}) {
+    FaultyFileSystem fs;
+    StorageWorld w(fs);
+    w.segment_bytes = kSmallSegment;
+    w.body_bytes = 900;
+    w.journal = {.write_bytes = 2000};
+    ASSERT_TRUE(w.start());
+    uint32_t next = 1;
+    ASSERT_TRUE(fill(w, next, 16, 0) && drain(w, 0, 0));
+    SegmentPool& pool = *w.store().impl().pool;
+    const uint64_t taken = pool.taken();
+    ASSERT_TRUE(fill(w, next, 1, 0) && fill(w, next, 4, 0));
+    ASSERT_EQ(pool.taken(), taken + 1);
+    pool.trim_idle();
+    pool.trim_idle();
+    const std::vector<SegmentKey> journaled = journal_of(w).segments();
+    ASSERT_EQ(journaled.size(), 1u);
+    w.store().impl().barrier->request_write_back(journaled[0]);
+    for (int i = 0; i < 2; ++i) w.round();
+    ASSERT_TRUE(journal_of(w).segments().empty());
+    for (int i = 0; i < trims; ++i) pool.trim_idle();
+    w.stop();
+    ASSERT_TRUE(w.start());
+    w.check();
+  }
 }
 
 TEST_F(Recycled, DamageBeforeTheEndIsFoundAndNothingOfTheFormerLifeIsServed) {

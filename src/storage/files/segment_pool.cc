@@ -1,5 +1,6 @@
 #include "storage/files/segment_pool.h"
 
+#include <algorithm>
 #include <array>
 #include <utility>
 
@@ -131,7 +132,9 @@ bool SegmentPool::take(const std::string& path) {
 
 void SegmentPool::note_end(const std::string& path, uint64_t end) {
   std::lock_guard lock(mutex_);
-  ends_[path] = {end, false};
+  // Without an entry, trim_idle() has cut the file, and it may well go on behind `end`.
+  if (const auto known = ends_.find(path); known != ends_.end())
+    known->second = {std::max(known->second.bytes, end), false};
 }
 
 void SegmentPool::forget_end(const std::string& path) {

@@ -45,7 +45,8 @@ class SegmentPool {
   void prepare(const std::string& name);
   /// Gives a file the name `path`; false: there is none.
   bool take(const std::string& path);
-  /// How far a file that take() gave was written by now; behind that is what it held before.
+  /// Says that a file which take() gave was written up to `end` or further. Behind the furthest
+  /// end is what it held before, until the file is cut there.
   void note_end(const std::string& path, uint64_t end);
   /// It ends where it was written to, or is no more.
   void forget_end(const std::string& path);

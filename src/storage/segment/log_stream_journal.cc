@@ -143,7 +143,7 @@ FileError LogStream::write_back_part(size_t index, const JournalSlice& slice,
     if (FileError error = file->truncate(written_end)) return error;
     if (std::exchange(written_over_, false)) disk().pool->forget_end(path);
   } else if (written_over_) {
-    disk().pool->note_end(path, std::max(written_end, disk().pool->end_of(path).value_or(0)));
+    disk().pool->note_end(path, written_end);
   }
   return {};
 }
