@@ -57,6 +57,53 @@ TEST(JournalCrash, WhileAnIdleQueueIsCopiedForward) {
                     .journals = {{.write_bytes = 1000, .file_bytes = 500, .kept_bytes = 1500}}});
 }
 
+/// Empties a segment that has a file. The clock gives the same number afterwards, as it can for a
+/// busy log whose numbers are ahead of it.
+void use_up_a_segment(StorageWorld& world) {
+  for (uint32_t id = 1; id <= 10; ++id) world.append(id);
+  if (!world.commit()) return;
+  while (world.log().fresh_count() > 0 && !world.crashed()) world.settle(world.deliver());
+  if (!world.commit()) return;
+  for (int i = 0; i < 6; ++i) world.pass_time(250);
+  world.clock().step_system_ms(-6 * 250);
+}
+
+/// A start closes a log that is empty, and its queue opens it again for the next message.
+void expect_that_the_next_message_survives(StorageWorld& world, FaultyFileSystem& fs) {
+  ASSERT_TRUE(world.log().segment_count() > 0 || world.open_log(0));
+  ASSERT_TRUE(world.append(100) && world.commit());
+  const auto disk = fs.clone();
+  disk->reboot(FaultyFileSystem::Survives::old_names, 0);
+  Reopened after(*disk, world);
+  ASSERT_TRUE(after.start());
+  EXPECT_EQ(std::ranges::count(after.look().fresh, 100u), 1);
+}
+
+/// The unlink of a mark is not synced, and a segment that stays in the journal syncs no directory.
+TEST(JournalCrash, AMarkThatComesBackRemovesNoLaterSegment) {
+  (void)set_log_level("off");
+  for (uint64_t call = 1;; ++call) {
+    SCOPED_TRACE("killed at call " + std::to_string(call));
+    FaultyFileSystem fs;
+    ASSERT_FALSE(fs.make_directory("/d") || fs.sync_directory("/"));
+    StorageWorld world(fs);
+    world.journal = kTinyJournal;
+    ASSERT_TRUE(world.start());
+    fs.crash_at(call);
+    use_up_a_segment(world);
+    if (!fs.crashed()) {
+      fs.crash_at(0);
+      return expect_that_the_next_message_survives(world, fs);
+    }
+    world.stop();
+    fs.reboot(FaultyFileSystem::Survives::everything, 0);
+    Reopened next(fs, world);
+    ASSERT_TRUE(next.start());
+    for (int i = 0; i < 2; ++i) next.round();
+    expect_that_the_next_message_survives(next, fs);
+  }
+}
+
 /// What a crash has left is a promise for the next run, even if no client was told about it.
 std::map<uint32_t, Promise> promises_of_what_is_on(FaultyFileSystem& disk,
                                                    const StorageWorld& before) {

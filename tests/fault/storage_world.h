@@ -66,20 +66,26 @@ class StorageWorld {
     store_shard_ = std::make_unique<StoreShard>(*store_, *shard_);
     for (size_t i = 0; i < kLogs; ++i) {
       if (deleted.contains(i)) continue;  // its tombstone says so
-      MessageLog::Options o;
-      o.directory = store_->queue_directory(QueueId{i + 1}) + "/0";
-      o.queue_id = i + 1;
-      o.label = [] { return "test"; };
-      o.in_batch = [this, i](const RecoveredPark&) { ++in_batches_[i]; };
-      in_batches_[i] = 0;
-      o.see_dying = [this, i](const RecoveredDying& dying) { dying_[i].push_back(dying); };
-      dying_[i].clear();
-      auto log = MessageLog::open(*store_shard_, o);
-      if (!log) return false;
-      logs_[i] = std::move(*log);
+      if (!open_log(i)) return false;
     }
     if (!store_->begin_writing().empty()) return false;
     store_->remove_unused_bodies(false);
+    return true;
+  }
+  /// Closes the log first if it is open.
+  bool open_log(size_t i) {
+    logs_[i].reset();
+    MessageLog::Options o;
+    o.directory = store_->queue_directory(QueueId{i + 1}) + "/0";
+    o.queue_id = i + 1;
+    o.label = [] { return "test"; };
+    o.in_batch = [this, i](const RecoveredPark&) { ++in_batches_[i]; };
+    in_batches_[i] = 0;
+    o.see_dying = [this, i](const RecoveredDying& dying) { dying_[i].push_back(dying); };
+    dying_[i].clear();
+    auto log = MessageLog::open(*store_shard_, o);
+    if (!log) return false;
+    logs_[i] = std::move(*log);
     return true;
   }
   void stop() {
@@ -91,6 +97,7 @@ class StorageWorld {
   }
   bool crashed() const { return fs_.crashed(); }
   MessageLog& log(size_t i = 0) { return *logs_[i]; }
+  ManualClock& clock() { return clock_; }
   Store& store() { return *store_; }
   StoreShard& shard_store() { return *store_shard_; }
 

@@ -46,6 +46,15 @@ bool chunk_dead(const Segment& segment, const Chunk& chunk) {
 
 }  // namespace
 
+/// The log may be opened again, and would not find the numbers of its removed segments. A power cut
+/// can still bring their marks back, which would remove new segments with the same numbers.
+LogWriter::~LogWriter() {
+  release_all_chunks();
+  // A log that has used up its numbers must leave some to the next one.
+  raise_floor(log_.store().segment_floor,
+              static_cast<uint32_t>(std::min<uint64_t>(next_number_, UINT32_MAX / 2)));
+}
+
 /// Segments stay small while consumers keep up, because a segment that is emptied soon leaves the
 /// journal without ever getting a file. They grow with a backlog, and with the rate, which keeps
 /// their numbers from running out.
@@ -370,9 +379,6 @@ void LogWriter::destroy() {
   log_.dirty_segments.clear();
   log_.segments.clear();
   unhanded_bytes_ = 0;
-  // A log that has used up its numbers must leave some to the next one.
-  raise_floor(log_.store().segment_floor,
-              static_cast<uint32_t>(std::min<uint64_t>(next_number_, UINT32_MAX / 2)));
 }
 
 }  // namespace tarry

@@ -13,7 +13,7 @@ class LogWriter {
         reader_(reader),
         compactor_(compactor),
         segment_bytes_(log.store().options.segment_bytes_min) {}
-  ~LogWriter() { release_all_chunks(); }
+  ~LogWriter();
 
   /// Recovery gives these the least number of the next segment, and the least time of its records.
   void number_from(uint64_t number) { next_number_ = std::max(next_number_, number); }

@@ -48,7 +48,7 @@ struct StoreContext {
   std::atomic<uint64_t> unsynced_bytes{0};
   /// The shards that have more logs to spill than they may hand over.
   std::atomic<uint32_t> shards_behind_with_spills{0};
-  /// Above every segment number of a log that was destroyed: its names may still be on the way out.
+  /// Above every segment number of a log that was closed: its names may still be on the way out.
   std::atomic<uint32_t> segment_floor{0};
   /// Above every segment number that an open move named at the start. Its source may be gone.
   std::atomic<uint32_t> origin_floor{0};
