@@ -309,8 +309,8 @@ void SimClient::on_link_end() {
   read();
   over_ = true;
   if (committing_) {
-    for (const CopyKey& copy : committing_->settled)
-      model_.settlement_unknown(copy, now_rounded_up_ms());
+    for (const auto& [copy, event] : committing_->settled)
+      model_.settlement_unknown(copy, event, now_rounded_up_ms());
   }
   taken_callbacks_.clear();
   for (const CopyKey& copy : taken_together_) model_.maybe_not_taken(copy);

@@ -172,7 +172,7 @@ class SimClient {
   std::vector<std::pair<uint64_t, Settlement>> transaction_settles_;
   struct Commit {
     std::vector<Model::Publish> publishes;
-    std::vector<CopyKey> settled;
+    std::vector<std::pair<CopyKey, uint64_t>> settled;  // with the number of the event
   };
   std::optional<Commit> committing_;
   std::optional<size_t> purging_;

@@ -244,7 +244,7 @@ void SimClient::on_method(uint32_t id, ByteSpan payload) {
       waiting_ = false;
       if (!committing_) return model_.fault(who() + " got a commit-ok without a commit");
       for (const Model::Publish& publish : committing_->publishes) model_.confirmed(publish);
-      for (const CopyKey& copy : committing_->settled) model_.settlement_durable(copy);
+      for (const auto& [copy, event] : committing_->settled) model_.settlement_durable(copy, event);
       committing_.reset();
       return;
     case method_id::queue_purge_ok:

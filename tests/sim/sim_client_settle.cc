@@ -148,8 +148,8 @@ void SimClient::commit() {
     trace(" in its transaction " + std::to_string(static_cast<int>(settlement.verdict)) + " " +
           model_.queues()[it->second.copy.queue].name + "/" +
           std::to_string(it->second.copy.number));
-    model_.settled(it->second.copy, settlement, now_rounded_up_ms(), true);
-    committing_->settled.push_back(it->second.copy);
+    const uint64_t event = model_.settled(it->second.copy, settlement, now_rounded_up_ms(), true);
+    committing_->settled.emplace_back(it->second.copy, event);
     held_.erase(it);
   }
   transaction_settles_.clear();

@@ -268,7 +268,7 @@ void Model::delivered(const CopyKey& key, const Seen& seen, uint64_t holder) {
   copy.unseen_base = unseen_[key.queue];
   copy.holder = holder;
   copy.held_counter = counter;
-  copy.touched = ++events_;
+  copy.touched = copy.delivery = ++events_;
   if (!seen.no_ack) return;
   copy.holder = 0;
   go(key, copy, {Place::Kind::gone});
@@ -341,12 +341,11 @@ void Model::word_confirmed(const CopyKey& key, uint64_t touched) {
     it->second.places = {it->second.places.back()};
 }
 
-void Model::settlement_durable(const CopyKey& key) {
+void Model::settlement_durable(const CopyKey& key, uint64_t event) {
   auto it = copies_.find(key);
-  if (it == copies_.end()) return;
+  if (it == copies_.end() || it->second.delivery > event) return;
   Copy& copy = it->second;
-  // Dead: the source stays until its targets have it, which nobody has said. Otherwise: it was
-  // delivered again since.
+  // The source stays until its targets have it, which nobody has said.
   if (copy.places.back().kind == Place::Kind::dead && !copy.places.back().final) {
     copy.uncertain = copy.crashed_since;
     return;
@@ -356,11 +355,11 @@ void Model::settlement_durable(const CopyKey& key) {
   copy.places = {copy.places.back()};
 }
 
-void Model::settlement_unknown(const CopyKey& key, uint64_t now_ms) {
+void Model::settlement_unknown(const CopyKey& key, uint64_t event, uint64_t now_ms) {
   auto it = copies_.find(key);
-  if (it == copies_.end()) return;
+  // A later delivery has shown what became of it, even if that one is settled by now.
+  if (it == copies_.end() || it->second.delivery > event) return;
   Copy& copy = it->second;
-  if (copy.holder != 0) return;  // delivered again meanwhile
   Place place = after_return(key, copy, {Verdict::requeue, Return::closed}, now_ms);
   // As it was before the commit.
   if (copy.places.size() > 1) place.error = copy.places[copy.places.size() - 2].error;

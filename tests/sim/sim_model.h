@@ -104,10 +104,10 @@ class Model {
   uint64_t settled(const CopyKey& copy, const Settlement& settlement, uint64_t now_ms, bool open);
   /// The publish to amq.retry that was event `touched` is confirmed: it is durable.
   void word_confirmed(const CopyKey& copy, uint64_t touched);
-  /// The transaction is through: what it settled is durable.
-  void settlement_durable(const CopyKey& copy);
+  /// The transaction is through: what it settled in `event` is durable.
+  void settlement_durable(const CopyKey& copy, uint64_t event);
   /// The transaction may have had effect or not.
-  void settlement_unknown(const CopyKey& copy, uint64_t now_ms);
+  void settlement_unknown(const CopyKey& copy, uint64_t event, uint64_t now_ms);
   /// Sent to a consumer without acknowledgement whose connection ended before its socket took all
   /// that was sent with it.
   void maybe_not_taken(const CopyKey& copy);
@@ -223,6 +223,7 @@ class Model {
     uint64_t unseen_base = 0;
     bool met_departure = false;  // its queue may have given it to a consumer that had left
     uint64_t touched = 0;  // number of the last event
+    uint64_t delivery = 0;  // number of the last event that was a delivery
     uint64_t boot = 0;     // the run of the broker in which it was last delivered
     bool durably_gone() const { return places.size() == 1 && places[0].kind == Place::Kind::gone; }
   };

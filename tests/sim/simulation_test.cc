@@ -65,6 +65,29 @@ TEST(SimulationItself, TheSameSeedDoesTheSameAgain) {
   }
 }
 
+TEST(SimulationItself, AnUnansweredCommitDoesNotUndoWhatHappenedAfterIt) {
+  const CopyKey copy{0, 1};
+  for (const bool delivered_again : {false, true}) {
+    Model model({QueueSpec{}});
+    const Model::Publish publish{{copy}, true, {}, false};
+    model.published(publish, 0, false);
+    model.confirmed(publish);
+    Seen seen;
+    model.delivered(copy, seen, 1);
+    const uint64_t commit = model.settled(copy, {Verdict::requeue}, 0, true);
+    uint64_t word = 0;
+    if (delivered_again) {
+      seen.redelivered = true;
+      model.delivered(copy, seen, 2);
+      word = model.settled(copy, {Verdict::reject, Return::word, true}, 0, false);
+    }
+    model.settlement_unknown(copy, commit, 0);
+    model.word_confirmed(copy, word);
+    model.check_end(0, true);
+    EXPECT_EQ(model.faults().size(), delivered_again ? 0u : 1u);  // or else it is really lost
+  }
+}
+
 int run_many(uint64_t from, uint64_t count) {
   (void)set_log_level("off");
   uint64_t deliveries = 0, retries = 0, deaths = 0, crashes = 0, recycled = 0;
