@@ -361,6 +361,23 @@ TEST(StorageFault, AnErrorTextThatIsNotInMemoryKeepsNobodyWaitingForTheDisk) {
   w.stop();
 }
 
+TEST(StorageFault, ARecordInWhichTheCursorsWindowEndsIsReadWithAColdCache) {
+  FaultyFileSystem fs;
+  StorageWorld w(fs);
+  w.body_bytes = 100'000;  // A window takes two records and a half.
+  w.segment_bytes = 1 << 20;
+  ASSERT_TRUE(w.start() && w.append(1) && w.append(2) && w.append(3) && w.commit());
+  Position third;
+  for (int i = 0; i < 3; ++i) third = w.deliver().position;
+  w.stop();
+  ASSERT_TRUE(w.start());
+  fs.set_cold(true);
+  Fetched fetched;
+  ASSERT_EQ(w.peek(fetched), Fetch::ok);
+  ASSERT_EQ(w.read(third, fetched), Fetch::ok);
+  EXPECT_EQ(w.id_of(fetched), 3u);
+}
+
 TEST(StorageFault, AFileOfAnotherFormatVersionIsRefused) {
   (void)set_log_level("off");
   FaultyFileSystem fs;

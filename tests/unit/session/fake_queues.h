@@ -12,7 +12,6 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/queue/connection_home.h"
 #include "tarrymq/queue/queue_handle.h"
-#include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
@@ -87,6 +86,7 @@ class FakeHome final : public ConnectionHome {
   const std::vector<std::shared_ptr<FakeQueue>>& queues() const { return queues_; }
   /// Takes away the room for publishes, or gives it back and tells the connections that wait.
   void hold_publishes_up(bool held_up);
+  bool move_begun() const { return move_begun_; }
 
   bool publishes_held_up() const override { return held_up_; }
   bool publisher_must_wait(PublishShare&, uint64_t) override { return held_up_; }
@@ -95,14 +95,14 @@ class FakeHome final : public ConnectionHome {
     if (to.home == this) return visit(find_sink(to.connection));
     to.home->shard().post([to, visit] { to.home->reach(to, visit); });
   }
-  // Fake queues cannot follow a connection to another shard.
-  void hold_answers(ConnectionId, Task) override { TARRY_INVARIANT(false); }
+  // Fake queues cannot follow a connection to another shard, so a move only begins.
+  void hold_answers(ConnectionId, Task) override { move_begun_ = true; }
   void follow_commands(ConnectionHome&, Task) override {}
   void claim_answers(ConnectionId) override {}
   void forget(ConnectionId) override {}
 
  private:
-  bool held_up_ = false;
+  bool held_up_ = false, move_begun_ = false;
   std::vector<ConnectionId> waiting_;
   std::vector<std::shared_ptr<FakeQueue>> queues_;
 };
