@@ -29,7 +29,10 @@ size_t AmqpClient::feed(ByteSpan bytes) {
       fail(state_ == State::start
                ? "the server does not speak AMQP 0-9-1; check the scheme and the port"
                : "the server sent a malformed frame");
-    } else if (frame.type == FrameType::method) {
+    } else if (frame.type != FrameType::method) {
+      if (frame.type != FrameType::heartbeat && state_ != State::closing)
+        frame.type == FrameType::header ? on_header(frame.payload) : on_body(frame.payload);
+    } else if (!begin_delivery(frame.payload)) {
       const auto parsed = parse_method(frame.payload);
       if (!parsed)
         fail("the server sent a bad method: " + printable(parsed.error().text));
@@ -37,13 +40,31 @@ size_t AmqpClient::feed(ByteSpan bytes) {
         on_connection_method(*parsed, peek_method_id(frame.payload));
       else if (state_ != State::closing)
         on_channel_method(*parsed, peek_method_id(frame.payload));
-    } else if (frame.type != FrameType::heartbeat && state_ != State::closing) {
-      frame.type == FrameType::header ? on_header(frame.payload) : on_body(frame.payload);
     }
     if (stalled_) break;
     used += frame.total_bytes;
   }
   return ended() ? bytes.size() : used;
+}
+
+/// Returns false for any other method, and if something is wrong. parse_method() is too slow for
+/// every message.
+bool AmqpClient::begin_delivery(ByteSpan payload) {
+  constexpr size_t kConsumerAt = 4, kTagAndFlagBytes = 9;
+  if (!open() || arriving_ || payload.size() <= kConsumerAt ||
+      peek_method_id(payload) != method_id::basic_deliver)
+    return false;
+  const size_t tag_at = kConsumerAt + 1 + std::to_integer<size_t>(payload[kConsumerAt]);
+  const ByteSpan route = payload.subspan(std::min(tag_at + kTagAndFlagBytes, payload.size()));
+  const RouteParts names = split_route(route);
+  if (route.size() != 2 + names.exchange.size() + names.routing_key.size()) return false;
+  arriving_ = std::make_shared<Message>();
+  arriving_->tag = load_be<uint64_t>(payload.data() + tag_at);
+  arriving_->redelivered = (payload[tag_at + 8] & std::byte{1}) != std::byte{0};
+  arriving_->exchange = names.exchange;
+  arriving_->key = names.routing_key;
+  is_return_ = false;
+  return true;
 }
 
 void AmqpClient::log_in(const method::ConnectionStart& start) {
@@ -98,14 +119,7 @@ void AmqpClient::on_connection_method(const Method& method, uint32_t id) {
 void AmqpClient::on_channel_method(const Method& method, uint32_t id) {
   if (!open() || (arriving_ && id != method_id::channel_close))
     return fail("the server sent an unexpected " + method_name(id));
-  if (const auto* deliver = std::get_if<method::BasicDeliver>(&method)) {
-    arriving_ = std::make_shared<Message>();
-    arriving_->tag = deliver->delivery_tag;
-    arriving_->redelivered = deliver->redelivered;
-    arriving_->exchange = deliver->exchange;
-    arriving_->key = deliver->routing_key;
-    is_return_ = false;
-  } else if (const auto* ack = std::get_if<method::BasicAck>(&method)) {
+  if (const auto* ack = std::get_if<method::BasicAck>(&method)) {
     events_.on_confirm(ack->delivery_tag, ack->multiple, true);
   } else if (const auto* nack = std::get_if<method::BasicNack>(&method)) {
     events_.on_confirm(nack->delivery_tag, nack->multiple, false);

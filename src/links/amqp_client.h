@@ -86,6 +86,7 @@ class AmqpClient {
     Reply reply;
   };
 
+  bool begin_delivery(ByteSpan payload);
   void on_connection_method(const Method& method, uint32_t id);
   void on_channel_method(const Method& method, uint32_t id);
   void on_header(ByteSpan payload);

@@ -70,8 +70,7 @@ void BrokerTarget::on_publish_error(uint16_t code, const std::string& text) {
   const bool for_all = !by_content && (place.queue || (place.exchange && place.key));
   const std::string why = "the target refused it: " + text;
   std::map<uint64_t, MessagePtr> again;
-  for (auto& entry : in_flight_) {
-    MessagePtr& message = entry.second;
+  for (MessagePtr& message : in_flight_) {
     message->suspect = !for_all;
     if (for_all || (in_flight_.size() == 1 && !by_content))
       hold(std::move(message), for_all, "the target refuses publishes: " + text);
@@ -107,17 +106,18 @@ void BrokerTarget::take(MessagePtr message) {
 
 void BrokerTarget::before_write() {
   if (!confirms_ && !client().has_output()) {
-    for (const auto& entry : std::exchange(in_flight_, {})) succeed(*entry.second);
+    for (; !in_flight_.empty(); in_flight_.pop_front()) succeed(*in_flight_.front());
     if (run_.finishing) run_.wake();
   }
   client().output();  // It makes room if all has been sent.
   if (stopped_ || client().blocked() || (run_.finishing && confirms_)) return;
   while (!unsent_.empty() && client().has_room() && in_flight_.size() < in_flight_max_) {
     MessagePtr& next = unsent_.front();
-    if (!in_flight_.empty() && (next->suspect || in_flight_.begin()->second->suspect)) return;
+    if (!in_flight_.empty() && (next->suspect || in_flight_.front()->suspect)) return;
     next->returned = false;
     client().publish(next, true);
-    in_flight_.emplace_hint(in_flight_.end(), ++published_, std::move(next));
+    next->number = ++published_;
+    in_flight_.push_back(std::move(next));
     unsent_.pop_front();
   }
 }
@@ -132,8 +132,8 @@ void BrokerTarget::on_return(const Message& returned) {
     return run_.note("an unroutable message is lost, because ack-mode is not on-confirm");
   }
   std::vector<Message*> alike;
-  for (const auto& entry : in_flight_) {
-    Message& sent = *entry.second;
+  for (const MessagePtr& one : in_flight_) {
+    Message& sent = *one;
     if (sent.key != returned.key || sent.exchange != returned.exchange ||
         sent.body_bytes != returned.body_bytes || !sent.body.starts_with(returned.body))
       continue;
@@ -151,9 +151,11 @@ void BrokerTarget::on_return(const Message& returned) {
 
 void BrokerTarget::on_confirm(uint64_t number, bool multiple, bool accepted) {
   if (!confirms_ || lost_track_) return;
-  auto it = multiple ? in_flight_.begin() : in_flight_.lower_bound(number);
-  for (; it != in_flight_.end() && it->first <= number; it = in_flight_.erase(it)) {
-    MessagePtr& message = it->second;
+  const auto first =
+      std::ranges::lower_bound(in_flight_, multiple ? 0 : number, {}, &Message::number);
+  auto it = first;
+  for (; it != in_flight_.end() && (*it)->number <= number; ++it) {
+    MessagePtr& message = *it;
     if (!accepted) {
       hold(std::move(message), true, "the target rejects messages, perhaps because it is full");
     } else if (!message->returned) {
@@ -167,6 +169,7 @@ void BrokerTarget::on_confirm(uint64_t number, bool multiple, bool accepted) {
       hold(std::move(message), run_.status.target.place.queue.has_value(), why);
     }
   }
+  in_flight_.erase(first, it);
   if (run_.finishing && in_flight_.empty()) run_.wake();
 }
 
@@ -223,7 +226,7 @@ void BrokerTarget::tick(int64_t now_ms) {
 MessagePtr BrokerTarget::stuck_message() const {
   if (!stuck_ || !confirms_) return nullptr;
   if (!held_.empty()) return held_.begin()->second;
-  return in_flight_.empty() ? run_.probe : in_flight_.begin()->second;
+  return in_flight_.empty() ? run_.probe : in_flight_.front();
 }
 
 bool BrokerTarget::busy() const {

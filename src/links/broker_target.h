@@ -42,8 +42,7 @@ class BrokerTarget final : public Target, private Peer {
   const bool confirms_;
   bool probing_ = true, ready_ = false;
 
-  std::deque<MessagePtr> unsent_;
-  std::map<uint64_t, MessagePtr> in_flight_;  // by the number of the publish
+  std::deque<MessagePtr> unsent_, in_flight_;
   std::map<uint64_t, MessagePtr> held_;       // for the next attempt, by delivery tag
   uint64_t published_ = 0;
   size_t in_flight_max_ = SIZE_MAX;

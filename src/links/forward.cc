@@ -127,23 +127,22 @@ void Forwarder::add_federation_headers(FieldTable& headers, const Message& messa
   headers.set("x-original-routing-key", FieldValue::text(message.key));
 }
 
-Forwarder::Outcome Forwarder::prepare(Message& message) const {
-  const auto view = PropertiesView::parse(as_bytes(message.header));
-  if (!view) return Outcome::malformed;
-  const bool drops_user =
-      view->user_id && !definition.keeps_user_id && *view->user_id != target_user;
-  if (drops_user || view->has_cc || view->has_bcc || view->has_delivery_count ||
+Forwarder::Outcome Forwarder::prepare(Message& message) {
+  std::string fault;
+  if (!PropertiesView::parse_into(as_bytes(message.header), view, fault)) return Outcome::malformed;
+  const bool drops_user = view.user_id && !definition.keeps_user_id && *view.user_id != target_user;
+  if (drops_user || view.has_cc || view.has_bcc || view.has_delivery_count ||
       definition.is_federation() || definition.forward_headers || definition.timestamp_header ||
-      !definition.properties.empty() || find_field(view->headers, kShovelled)) {
-    PropertiesBuilder properties = copy_of(*view);
-    auto headers = view->headers.empty() ? FieldTable() : FieldTable::decode(view->headers);
+      !definition.properties.empty() || find_field(view.headers, kShovelled)) {
+    PropertiesBuilder properties = copy_of(view);
+    auto headers = view.headers.empty() ? FieldTable() : FieldTable::decode(view.headers);
     if (!headers) return Outcome::malformed;
     if (!definition.is_federation() && was_here(*headers)) return Outcome::loop;
     if (const FieldValue* copies = headers->find("CC")) headers->set("x-original-cc", *copies);
     for (const char* name : {"CC", "BCC", "x-delivery-count"}) headers->erase(name);
     definition.is_federation() ? add_federation_headers(*headers, message)
                                : add_shovel_headers(*headers);
-    if (!view->headers.empty() || !headers->empty()) properties.headers = std::move(*headers);
+    if (!view.headers.empty() || !headers->empty()) properties.headers = std::move(*headers);
     if (drops_user) properties.user_id.reset();
     for (const auto& [name, value] : definition.properties.entries)
       set_property(properties, name, value);

@@ -19,8 +19,9 @@ struct Forwarder {
   const LinkStatus& status;  // It has the names and the URIs that the headers show.
   const std::string &broker, &link_id;
   std::string target_user;
+  PropertiesView view{};  // It is kept because a new one costs as much as parsing does.
 
-  Outcome prepare(Message& message) const;
+  Outcome prepare(Message& message);
 
  private:
   bool was_here(const FieldTable& headers) const;

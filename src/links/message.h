@@ -16,6 +16,7 @@ struct Message {
   uint64_t body_bytes = 0;
 
   // The target keeps these.
+  uint64_t number = 0;    // of its latest publish
   bool returned = false;  // Its latest publish was unroutable.
   bool was_held = false;  // An earlier publish has failed.
   bool suspect = false;   // It may have closed the channel or connection.

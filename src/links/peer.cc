@@ -63,8 +63,8 @@ void Peer::fail(const std::string& why) {
 }
 
 void Peer::read() {
-  // All peers share it, so that an idle one holds nothing.
-  static thread_local std::vector<std::byte> room(128 << 10);
+  // All peers share it. It is small, so the target can begin while the rest of a batch is read.
+  static thread_local std::vector<std::byte> room(32 << 10);
   reading_ = false;
   const Transfer got = stream_.read(room);
   if (got.end) {

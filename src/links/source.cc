@@ -80,7 +80,7 @@ void Source::on_declared(const Method& reply) {
     remaining = std::get<method::QueueDeclareOk>(reply).message_count;
   if (!remaining) remaining = definition_.ends_after_count;
   to_take_ = remaining;
-  arrived_ms_ = monotonic_ms();
+  arrived_ms_ = now_ms_ = monotonic_ms();
   if (definition_.is_federation()) {
     started_ = true;
     ask_for_room();
@@ -136,6 +136,7 @@ std::optional<uint64_t> Source::admit(uint64_t message_bytes) {
   const uint64_t share = std::min(kShareMax, shared.shares.size() / shared.runs);
   skipping_ = run_.finishing || to_take_ == 0U;
   too_large_ = bytes > shared.large.size();
+  arriving_.bytes = 0;
   if (skipping_ || too_large_) return 0;
   const bool large = bytes > share;
   const bool fits = large
@@ -150,13 +151,13 @@ std::optional<uint64_t> Source::admit(uint64_t message_bytes) {
 
 void Source::on_delivery(MessagePtr message) {
   if (skipping_) return;
-  if (window_ == 0 || held_.contains(message->tag))
+  if (window_ == 0 || message->tag <= std::exchange(arriving_.tag, message->tag))
     return fail("the server sent an unexpected delivery");
-  arrived_ms_ = monotonic_ms();
+  arrived_ms_ = now_ms_;
   if (to_take_ && --*to_take_ == 0) cancel();
   arriving_.since_ms = arrived_ms_;
   held_bytes_ += arriving_.bytes;
-  held_.emplace_hint(held_.end(), message->tag, std::exchange(arriving_, Held(run_.shared)));
+  held_.push_back(std::move(arriving_));  // Its tag stays for the check above.
   if (too_large_) {
     const std::string why = "its " + std::to_string(message->body_bytes) +
                             " bytes are more than a link may hold, which is an eighth of "
@@ -168,7 +169,11 @@ void Source::on_delivery(MessagePtr message) {
 }
 
 void Source::release(const Message& message) {
-  held_bytes_ -= held_.extract(message.tag).mapped().bytes;
+  const auto held = held_.front().tag == message.tag
+                        ? held_.begin()
+                        : std::ranges::lower_bound(held_, message.tag, {}, &Held::tag);
+  held_bytes_ -= held->bytes;
+  held_.erase(held);
   may_ask_ = true;
   flush();
   resume();
@@ -238,7 +243,7 @@ void Source::before_write() {
   may_ack_ = false;
   if (withheld && !run_.finishing) return;
   const bool holds = !held_.empty() && !acks_at_once_;
-  const uint64_t first_open = std::min(first_left_tag_, holds ? held_.begin()->first : UINT64_MAX);
+  const uint64_t first_open = std::min(first_left_tag_, holds ? held_.front().tag : UINT64_MAX);
   uint64_t last_before = 0;
   for (const uint64_t tag : acks_) {
     if (tag < first_open)
@@ -311,11 +316,11 @@ void Source::on_room(uint32_t room) {
 
 void Source::tick(int64_t now_ms) {
   constexpr int64_t kHoldMaxMs = 20 * 60'000, kNoRoomMs = 250;
-  keep_alive(now_ms);
+  keep_alive(now_ms_ = now_ms);
   resume();
   if (!is_open() || !started_ || run_.finishing) return;
   const int64_t oldest_ms = std::min(left_ > 0 ? first_left_ms_ : now_ms,
-                                     held_.empty() ? now_ms : held_.begin()->second.since_ms);
+                                     held_.empty() ? now_ms : held_.front().since_ms);
   // RabbitMQ closes a channel that has held a delivery for 30 minutes.
   if (now_ms > oldest_ms + kHoldMaxMs && !definition_.calls_url())
     return fail("the link gives back the messages that it has held for 20 minutes");

@@ -1,6 +1,6 @@
 #pragma once
 
-#include <map>
+#include <deque>
 #include <optional>
 #include <string>
 #include <vector>
@@ -34,6 +34,7 @@ class Source final : public Peer {
  private:
   struct Held {
     explicit Held(Shared& shared) : large(shared.large) {}
+    uint64_t tag = 0;
     uint64_t bytes = 0;  // of the link's share
     MemoryClaim large;
     int64_t since_ms = 0;
@@ -69,12 +70,12 @@ class Source final : public Peer {
   size_t consumers_made_ = 0;
   bool cancelling_ = false;
 
-  std::map<uint64_t, Held> held_;  // by delivery tag
+  std::deque<Held> held_;  // in the order of their tags
   Held arriving_;
   uint64_t held_bytes_ = 0;
   MemoryClaim claim_;
   bool skipping_ = false, too_large_ = false;  // The message that is arriving stays in the source.
-  int64_t arrived_ms_ = 0;
+  int64_t now_ms_ = 0, arrived_ms_ = 0;        // as exact as the ticks
   std::vector<uint64_t> acks_;  // that have not been sent
 
   // What is left unacknowledged for good:
