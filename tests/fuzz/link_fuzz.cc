@@ -76,7 +76,7 @@ void check_forwarding(links::Message message, const LinkDefinition& definition) 
   status.source = {definition.source.uris[0].shown, "amqp091", {.queue = "q"}};
   status.target = {definition.target.uris[0].shown, "amqp091", definition.target.place};
   const std::string broker = "broker", id = "id";
-  const links::Forwarder forwarder{definition, status, broker, id, "guest"};
+  links::Forwarder forwarder{definition, status, broker, id, "guest"};
   const Outcome outcome = forwarder.prepare(message);
   FUZZ_CHECK((outcome == Outcome::malformed) == !before);
   if (outcome != Outcome::ready) return;
