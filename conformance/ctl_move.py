@@ -187,6 +187,13 @@ def a_wrong_address_shows_and_can_be_corrected(s: Site) -> None:
     check(s.length("work") == 1 and "s3" not in s.command.log(), s.command.log())
 
 
+def a_wrong_address_shows_although_no_queue_has_messages(s: Site) -> None:
+    s.queue("idle")
+    s.uri = f"amqp://mover:{quote(PASSWORD)}@127.0.0.1:{free_port()}"
+    s.command.spawn([CTL, "move_from", s.uri, *s.options[:2], "--settle", "30s"])
+    until(lambda: "a link cannot run" in s.command.log(), s.command.log)
+
+
 def one_vhost_moves_with_its_users(s: Site) -> None:
     s.queue("stays", 1)
     s.old.api("users/outsider", {"password": "outsider", "tags": ""}, "PUT")
@@ -212,7 +219,9 @@ def v4_its_proposals_work(s: Site) -> None:
     s.queue("ladder.2", dead_letter_exchange="amq.direct")
     s.old.api("bindings/%2F/e/amq.topic/q/ladder.2", {"routing_key": "ladder"})
     policy(s.old, "second", "^ladder.2$", 0, {"message-ttl": 2000})
+    s.old.api("bindings/%2F/e/amq.fanout/q/ladder.1", {})
     out, _ = s.move()
+    check("# ladder dead-letters into ladder.1." in out, out)
     check(not any(queue["retry_enabled"] for queue in s.api("GET", "queues")), "the move itself has set retries")
     shell(s.broker, out.partition("with requeue:\n")[2])
     schedules = {queue["name"]: s.api("GET", f"queues/%2F/{quote(queue['name'])}/retry")["schedule"][:2]
@@ -231,7 +240,7 @@ def mistakes_change_nothing(s: Site) -> None:
         ([s.uri + "/a", "--vhost", "/"], USAGE, "another vhost"), ([s.uri, "--settle", "5"], USAGE, "expected"),
         ([s.uri + "/absent"], NOT_FOUND, "no vhost 'absent'"),
         ([s.uri, "--drain", "wrok"], NOT_FOUND, "no queue 'wrok'"),
-        ([s.uri, "--management", "mover:s3@" + there], FORBIDDEN, "'mover'; check --management"),
+        ([s.uri, "--management", "mover:s3@" + there], FORBIDDEN, "'mover'; check its password"),
         ([s.uri, "--management", f"127.0.0.1:{free_port()}"], UNREACHABLE, "--management names"),
         ([s.uri, "--management", "guest:guest@" + here], USAGE, "the same broker")]
     for words, status, text in mistakes:
@@ -250,7 +259,7 @@ def mistakes_change_nothing(s: Site) -> None:
     v3_it_copies_and_drains_and_leaves_no_trace, each_queue_keeps_its_policy_while_it_is_federated,
     nothing_is_drained_unasked_while_a_client_is_there, it_waits_for_messages_that_no_length_shows,
     it_does_not_overflow_a_queue, a_wrong_address_shows_and_can_be_corrected, one_vhost_moves_with_its_users,
-    v4_its_proposals_work, mistakes_change_nothing,
+    a_wrong_address_shows_although_no_queue_has_messages, v4_its_proposals_work, mistakes_change_nothing,
 ])
 def test(case, broker):
     with Broker() as old, Site(broker.start(), old) as site:

@@ -95,6 +95,18 @@ def test_S3_an_unroutable_event_of_an_exchange_is_dropped_and_counted(here, ther
     here.holds(*here.queues(), 0)
 
 
+def test_S3_a_missing_exchange_holds_its_messages_and_doubles_no_others(here, there):
+    here.declare("q")
+    here.put("exchanges/{}/only-here", {"type": "fanout"})
+    here.bind("q", "only-here", "")
+    there.declare("q")
+    here.fill("q", numbered(100))
+    here.publish("k", b"held", "only-here")
+    here.shovel(dest_uri=there.uri())
+    here.status(state="running", forwarded=100, pending=1, last_error=says("only-here"))
+    there.holds("q", 100)
+
+
 def test_S4_a_return_is_matched_by_key_properties_and_body(here, peer):
     here.declare("q")
     for exchange in "amq.topic", "amq.fanout":
@@ -182,6 +194,16 @@ def test_S6_a_message_that_the_target_refuses_becomes_a_dead_letter_here(here, o
     here.holds("q", 0)
     here.status(state="running", refused=1, forwarded=40)
     assert set(there.bodies("out", there.get("queues/{}/out")["messages"])) == set(numbered(40))
+
+
+def test_S6_a_refusal_for_size_doubles_nothing_and_drops_nothing(here, own):
+    there = own("--max-message-bytes", "10000")
+    here.declare("q")
+    here.fill("q", [*numbered(200), b"x" * 20000, *numbered(20, 200)])
+    here.shovel(dest_uri=there.uri(), dest_queue="out")
+    here.status(state="running", refused=1, forwarded=220, last_error=says("stays in the source"))
+    here.holds("q", 0, 1)
+    there.holds("out", 220)
 
 
 def test_S6_a_refused_message_of_another_broker_stays_there_and_the_rest_goes_on(here, there):

@@ -26,9 +26,9 @@ size_t AmqpClient::feed(ByteSpan bytes) {
     const DecodedFrame frame = decode_frame(bytes.subspan(used), kFrameBytesMax);
     if (frame.status == FrameStatus::need_more) break;
     if (frame.status != FrameStatus::frame) {
-      fail(state_ == State::start
-               ? "the server does not speak AMQP 0-9-1; check the scheme and the port"
-               : "the server sent a malformed frame");
+      fail(state_ == State::start ? "the server does not speak AMQP 0-9-1; check the port, and "
+                                    "write amqps:// if it has TLS"
+                                  : "the server sent a malformed frame");
     } else if (frame.type != FrameType::method) {
       if (frame.type != FrameType::heartbeat && state_ != State::closing)
         frame.type == FrameType::header ? on_header(frame.payload) : on_body(frame.payload);

@@ -6,6 +6,7 @@ namespace tarry::links {
 namespace {
 
 constexpr uint64_t kComparedBytes = 64 << 10;
+constexpr size_t kExchangesMax = 100;
 
 }  // namespace
 
@@ -104,6 +105,16 @@ void BrokerTarget::take(MessagePtr message) {
   flush();
 }
 
+/// A refusal closes the channel, and all that is in flight then arrives twice. The usual causes are
+/// the size and a missing exchange, so a message that is new in either way goes alone.
+bool BrokerTarget::is_untried(const Message& message) const {
+  if (!confirms_) return false;
+  if (message.body.size() > largest_accepted_) return true;
+  const std::string& exchange = message.exchange;
+  return !run_.status.target.place.exchange && !exchange.empty() && !exchange.starts_with("amq.") &&
+         accepted_exchanges_.size() < kExchangesMax && !accepted_exchanges_.contains(exchange);
+}
+
 void BrokerTarget::before_write() {
   if (!confirms_ && !client().has_output()) {
     for (; !in_flight_.empty(); in_flight_.pop_front()) succeed(*in_flight_.front());
@@ -113,6 +124,7 @@ void BrokerTarget::before_write() {
   if (stopped_ || client().blocked() || (run_.finishing && confirms_)) return;
   while (!unsent_.empty() && client().has_room() && in_flight_.size() < in_flight_max_) {
     MessagePtr& next = unsent_.front();
+    next->suspect = next->suspect || is_untried(*next);
     if (!in_flight_.empty() && (next->suspect || in_flight_.front()->suspect)) return;
     next->returned = false;
     client().publish(next, true);
@@ -156,6 +168,10 @@ void BrokerTarget::on_confirm(uint64_t number, bool multiple, bool accepted) {
   auto it = first;
   for (; it != in_flight_.end() && (*it)->number <= number; ++it) {
     MessagePtr& message = *it;
+    if (message->suspect) {
+      largest_accepted_ = std::max(largest_accepted_, message->body.size());
+      if (accepted_exchanges_.size() < kExchangesMax) accepted_exchanges_.insert(message->exchange);
+    }
     if (!accepted) {
       hold(std::move(message), true, "the target rejects messages, perhaps because it is full");
     } else if (!message->returned) {

@@ -2,6 +2,7 @@
 
 #include <deque>
 #include <map>
+#include <set>
 
 #include "links/forward.h"
 #include "links/source.h"
@@ -29,6 +30,7 @@ class BrokerTarget final : public Target, private Peer {
   void before_write() override;
 
   void prepare_channel();
+  bool is_untried(const Message& message) const;
   void on_publish_error(uint16_t code, const std::string& text);
   /// Returns true if `message` was the probe, which is none of the source's.
   bool end_probe(const Message& message);
@@ -45,6 +47,8 @@ class BrokerTarget final : public Target, private Peer {
   std::deque<MessagePtr> unsent_, in_flight_;
   std::map<uint64_t, MessagePtr> held_;       // for the next attempt, by delivery tag
   uint64_t published_ = 0;
+  size_t largest_accepted_ = 4096;  // Hardly any broker has a lower limit.
+  std::set<std::string> accepted_exchanges_;
   size_t in_flight_max_ = SIZE_MAX;
   bool stopped_ = false, stuck_ = true;
   bool lost_track_ = false;  // No confirm can be trusted any more.

@@ -191,7 +191,10 @@ void Source::refuse(const Message& message, const std::string& why) {
     run_.note("a message is lost, because ack-mode is no-ack: " + why);
     return accept(message);
   }
-  if (uri().scheme != LinkUri::Scheme::local) return leave(message, why);
+  // A webhook is the queue's consumer, and its refusal ends a message as any consumer's does.
+  if (uri().scheme != LinkUri::Scheme::local ||
+      (!definition_.calls_url() && !run_.shared.host.keeps_dead_letters(*uri().vhost, queue_)))
+    return leave(message, why);
   ++run_.status.refused;
   run_.note(why);
   settle_by_word(message, {{{"x-retry-error", FieldValue::text(why)},

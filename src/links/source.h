@@ -26,7 +26,7 @@ class Source final : public Peer {
 
   /// Acknowledges a message.
   void accept(const Message& message);
-  /// Dead-letters a message of a queue here, and leaves any other one unacknowledged.
+  /// Dead-letters a message if its queue is here and can, and otherwise leaves it unacknowledged.
   void refuse(const Message& message, const std::string& why);
   /// Lets a queue here deliver the message again.
   void retry(const Message& message, const std::string& why, std::optional<int64_t> delay_ms);

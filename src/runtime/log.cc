@@ -186,8 +186,8 @@ Logs& logs() {
 
 /// Those that log, as the table of settings has them for people.
 constexpr std::string_view kCategories[] = {"audit",     "broker",  "cluster", "http",
-                                            "invariant", "main",    "net",     "queue",
-                                            "session",   "storage", "tls"};
+                                            "invariant", "links",   "main",    "net",
+                                            "queue",     "session", "storage", "tls"};
 
 /// "" or what to write instead.
 std::string unknown_category(std::string_view name) {

@@ -167,8 +167,7 @@ const SettingRow kRows[] = {
      .unit = "",
      .text = "Log levels that override log_level for single categories, for example "
              "net=debug,http=warning. The categories are audit, broker, cluster, http, invariant, "
-             "main, net, "
-             "queue, session, storage and tls.",
+             "links, main, net, queue, session, storage and tls.",
      .field = &S::log_levels,
      .default_text = "",
      .needs_restart = false,

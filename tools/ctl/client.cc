@@ -241,7 +241,8 @@ void Client::fail(const std::string& method, const std::string& path, const Answ
                   "cluster_secret_file"};
   }
   if (answer.status == 401) {
-    const char* others = target_.option == "--uri" ? "--user, --password and " : "";
+    const char* others =
+        target_.option == "--uri" ? "--user, --password and " : "its password, its tags and ";
     throw Failure{kExitForbidden,
                   "login failed for user '" + target_.user + "'; check " + others + target_.option};
   }

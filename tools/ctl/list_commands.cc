@@ -129,8 +129,8 @@ const List kLists[] = {
      "shovels",
      ListScope::all_vhosts,
      {"vhost", "name", "state", "src_queue", "dest_uri", "forwarded", "pending", "waiting_for",
-      "reason"},
-     "dest_exchange dest_exchange_key dest_queue last_error paused rate refused remaining returned "
+      "last_error", "reason"},
+     "dest_exchange dest_exchange_key dest_queue paused rate refused remaining returned "
      "src_exchange src_exchange_key src_uri warning",
      "vhost",
      "shovel_status"},

@@ -35,6 +35,7 @@ class LinkHost {
   virtual void save_shovel(const WantedLink& shovel) = 0;
   virtual void remove_shovel(const WantedLink& shovel) = 0;
   virtual bool is_administrator(const std::string& user) = 0;
+  virtual bool keeps_dead_letters(const std::string& vhost, const std::string& queue) = 0;
   virtual std::shared_ptr<QueueHandle> find_queue(const std::string& vhost,
                                                   const std::string& name) = 0;
 };

@@ -78,9 +78,11 @@ void LinkManager::set_paused(std::string vhost, std::string shovel, bool paused,
   ParameterInfo* parameter = shovel_parameter(vhost, shovel);
   const std::string label = named("shovel", shovel, vhost);
   if (!parameter) return change.refuse(PeerError::not_found("no " + label));
-  if (!parameter->link || parameter->link->paused == paused)
+  if (!parameter->link)
+    return change.refuse(PeerError::soft(409, label + " must be declared again"));
+  if (parameter->link->paused == paused)
     return change.refuse(
-        PeerError::soft(409, label + (paused ? " is not active" : " is not paused")));
+        PeerError::soft(409, label + (paused ? " is already paused" : " is not paused")));
   parameter->link->paused = paused;
   ++link_change_count;
   wake();
@@ -139,6 +141,13 @@ bool LinkManager::is_administrator(const std::string& user) {
   const std::shared_lock lock(core_.registry.mutex);
   const UserInfo* found = find_in(core_.registry.users, user);
   return found && found->has_tag("administrator");
+}
+
+bool LinkManager::keeps_dead_letters(const std::string& vhost, const std::string& queue) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto found = core_.registry.find_vhost(vhost);
+  const auto entry = found ? found->find_queue(queue) : nullptr;
+  return entry && core_.registry.effective(entry->identity(), *entry).dead_letter_exchange;
 }
 
 std::shared_ptr<QueueHandle> LinkManager::find_queue(const std::string& vhost,

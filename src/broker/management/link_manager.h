@@ -34,6 +34,7 @@ class LinkManager final : public LinkOperations, private LinkHost {
   void save_shovel(const WantedLink& shovel) override;
   void remove_shovel(const WantedLink& shovel) override;
   bool is_administrator(const std::string& user) override;
+  bool keeps_dead_letters(const std::string& vhost, const std::string& queue) override;
   std::shared_ptr<QueueHandle> find_queue(const std::string& vhost,
                                           const std::string& name) override;
 

@@ -2,6 +2,8 @@
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/broker/management/policies.h"
+#include "tarrymq/links/definition.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
@@ -31,6 +33,7 @@ class PolicyManager final : public PolicyOperations {
   void put(PolicyInfo info, bool operator_policy, Answer<bool> answer) override {
     const auto policy = prepare_policy(core_, std::move(info), operator_policy);
     if (!policy) return answer(policy.error());
+    warn_of_missing_upstream((*policy)->info);
     NewRules rules;
     (operator_policy ? rules.operator_policies : rules.policies).push_back(*policy);
     put_rules(core_, (*policy)->info.vhost, rules, std::move(answer));
@@ -42,6 +45,18 @@ class PolicyManager final : public PolicyOperations {
   }
 
  private:
+  /// It may come later, so the policy is accepted.
+  void warn_of_missing_upstream(const PolicyInfo& policy) {
+    const std::shared_lock lock(core_.registry.mutex);
+    for (const auto& [key, value] : policy.definition.entries) {
+      if (!defines_link(key) || (key == kUpstreamSet && *value.text() == "all") ||
+          core_.registry.parameters.contains({key, policy.vhost, *value.text()}))
+        continue;
+      log_for("links")->warn("{} federates nothing until there is a {} '{}'",
+                             named("policy", policy.name, policy.vhost), key, *value.text());
+    }
+  }
+
   Core& core_;
 };
 

@@ -118,8 +118,8 @@ class Move {
     }
     set_up_links(here_, old_, moving_vhosts_);
     session_.say(
-        "The links are set up. Move the consumers to this broker, and then the "
-        "publishers. You can interrupt this command and run it again.");
+        "The links are set up. Unless one is reported below, move the consumers to this broker, "
+        "and then the publishers. You can interrupt this command and run it again.");
     for (std::string last_trouble;;) {
       const MoveClock::time_point start = MoveClock::now();
       bool done = false;
@@ -212,8 +212,11 @@ class Move {
     shovelled_.clear();
     link_errors_.clear();
     for (const Json& link : here_.get(path("federation-links"))) {
-      if (link.at("upstream") == kMoveName && link.at("status") != "running")
-        link_errors_[{text_at(link, "vhost"), text_at(link, "queue")}] = text_at(link, "error");
+      if (link.at("upstream") != kMoveName || link.at("status") == "running") continue;
+      const QueuePlace place{text_at(link, "vhost"), text_at(link, "queue")};
+      const std::string& error = link_errors_[place] = text_at(link, "error");
+      // An idle queue has no row in which a wrong address would show.
+      if (!error.empty() && queues_.contains(place)) remark("a link cannot run: " + error);
     }
     for (const Json& link : here_.get(path("shovels"))) {
       if (!is_of_move(text_at(link, "name"))) continue;

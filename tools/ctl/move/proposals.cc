@@ -32,7 +32,7 @@ class Routes {
     }
   }
 
-  /// Returns the queues that get a wait queue's messages, as far as equal keys tell.
+  /// Returns the queues that get a queue's dead letters, as far as equal keys tell.
   std::set<std::string> targets(const Json& wait_queue, const Queues& queues) {
     const QueuePlace place = place_of(wait_queue);
     const QueuePlace exchange{place.first, setting_of(wait_queue, "dead-letter-exchange")};
@@ -89,8 +89,15 @@ std::vector<std::string> retry_proposals(const Json& definitions, const Queues& 
     std::string command = "tarrymqctl retry_rule_set " + shell_word("retry." + name) + " " +
                           shell_word("^" + literal_pattern(name) + "$");
     command += steps_ms.size() > 1 ? " --delays " + steps : " --min " + steps + " --multiplier 1";
-    if (setting_of(queues.at(place), "dead-letter-exchange").is_null())
+    if (!setting_of(queues.at(place), "dead-letter-exchange").is_string()) {
       command += " " + shell_word("--dead-letter-queue=" + name + ".dead");
+    } else {
+      for (const std::string& next : routes.targets(queues.at(place), queues)) {
+        if (!wait_queues.contains({vhost, next})) continue;
+        commands.push_back("# " + shell_word(name) + " dead-letters into " + shell_word(next) +
+                           ". Remove the TTL there, or a message at its limit starts again.");
+      }
+    }
     if (vhost != "/") command += " " + shell_word("--vhost=" + vhost);
     commands.push_back(command);
   }
