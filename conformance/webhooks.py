@@ -30,7 +30,7 @@ def hook(here, uri, bodies=(), arguments=None, **keys):
 
 
 def held_until(gate):
-    return lambda _: gate.wait(120) and reply()
+    return lambda _: reply() if gate.wait(120) else b""
 
 
 @pytest.mark.core

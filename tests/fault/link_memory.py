@@ -37,7 +37,7 @@ def others_work(here, there):
 @pytest.mark.parametrize("target", ["does not read", "does not confirm", "does not answer"])
 def test_S10_stuck_targets_hold_a_bounded_number_of_bytes(small, there, peer, web, target):
     links, each, gate = 12, 10, threading.Event()
-    web.answer = lambda _: gate.wait(300) and reply()
+    web.answer = lambda _: reply() if gate.wait(300) else b""
     for link in range(links):
         small.declare(f"q{link}", RETRIES)
         small.shovel(f"s{link}", src_queue=f"q{link}", **(

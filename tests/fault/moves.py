@@ -95,7 +95,7 @@ class Scene:
             "redrive": ("POST", "queues/%2F/source/redrive", redrive),
             "shovel": ("PUT", "parameters/shovel/%2F/s", {"value": {
                 "src-uri": "amqp://", "dest-uri": "amqp://", "src-queue": "source", "dest-queue": "target",
-                "src-delete-after": "queue-length"}}),
+                "src-delete-after": "queue-length", "dest-predeclared": True}}),
             "import": ("POST", "queues/%2F/target/delayed", {"messages": [{**MESSAGE, "delay_ms": 1}]}),
         }[self.move]
         waits = {"timeout": 0.5} if self.answer == "disk" and self.move != "import" and not repaired else {}

@@ -112,7 +112,7 @@ const TABS = {
     empty: 'There are no shovels. A shovel moves the messages of a queue to another broker, and a webhook delivers them to a URL.' },
   federation: { label: 'Federation links', what: 'federated queues', base: 'federation-links', sort: 'queue', subject: (l) => `link of ${l.queue} to ${l.upstream}`,
     columns: [{ key: 'queue', label: 'Queue', sort: 'queue', cell: (l) => html`<${QueueLink} vhost=${l.vhost} name=${l.queue} />${in_vhost(l)}
-        <${End} word="from" vhost=${l.vhost} uri=${l.uri} queue=${l.upstream_queue} />` },
+        <${End} word=${'from'} vhost=${l.vhost} uri=${l.uri} queue=${l.upstream_queue} />` },
       { key: 'upstream', label: 'Upstream', sort: 'upstream', cell: (l) => html`<${Name}>${l.upstream}<//>` }, ...figures('status')],
     actions: (l) => [['Restart', () => del(path`federation-links/vhost/${l.vhost}/${l.id}/${l.node}/restart`), 'restarted']],
     empty: 'No queue is federated. With an upstream, and a policy that names it in the key federation-upstream, a queue fetches from another broker what its consumers have room for.' },
