@@ -495,6 +495,18 @@ def test_S19_an_exchange_is_read_through_a_queue_that_outlives_the_line(here, th
     until(lambda: not there.queues(), "the shovel's queue stays")
 
 
+def test_S19_a_queue_that_is_already_gone_is_not_declared_again(here, peer):
+    here.shovel(src_uri=peer.uri(), src_queue=None, src_exchange="events", dest_queue="out")
+    here.status(state="running")
+    usual = peer.answer
+    peer.answer = lambda method, channel: (
+        peer.send(spec.Channel.Close(404, "NOT_FOUND", 50, 40), channel=channel)
+        if isinstance(method, spec.Queue.Delete) else usual(method, channel))
+    here.delete("parameters/shovel/{}/s")
+    until(lambda: len(peer.got(spec.Connection.Close)) == 2, "the link and its cleanup have closed")
+    assert peer.got(spec.Channel.CloseOk) and [method.passive for method in peer.got(spec.Queue.Declare)] == [True]
+
+
 def test_S20_a_stop_waits_for_confirms_but_not_for_ever(own, peer):
     here = own()
     to_peer(here, peer, numbered(10))

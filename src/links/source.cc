@@ -35,6 +35,7 @@ void Source::start(Target& target) {
 
 void Source::clean_up(bool deletes) {
   cleanup_deletes_ = deletes;
+  probing_ = false;  // A queue that is missing is not to be declared.
   connect();
 }
 
