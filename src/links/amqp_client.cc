@@ -187,9 +187,9 @@ void AmqpClient::publish(MessagePtr message, bool mandatory) {
 }
 
 ByteSpan AmqpClient::output() {
-  if (out_.sent == out_.bytes.size()) {
+  if (sent_ == out_.bytes.size()) {
     out_.bytes.clear();
-    out_.sent = 0;
+    sent_ = 0;
     if (large_) {
       const std::string_view part =
           std::string_view(large_->body)
@@ -201,7 +201,7 @@ ByteSpan AmqpClient::output() {
   }
   // A server that provokes answers and does not read them must not fill the memory.
   if (out_.bytes.size() > 32 * kOutputBytes) fail("the server does not read what is sent to it");
-  return as_bytes(out_.bytes).subspan(out_.sent);
+  return as_bytes(out_.bytes).subspan(sent_);
 }
 
 void AmqpClient::close() {

@@ -38,7 +38,7 @@ class AmqpClient {
   size_t feed(ByteSpan bytes);
   /// Returns the next bytes to send, which stay the same until sent() has taken them.
   ByteSpan output();
-  void sent(size_t bytes) { out_.sent += bytes; }
+  void sent(size_t bytes) { sent_ += bytes; }
 
   /// These three use the channel. They require has_room() if anything has been published.
   void send(const auto& method) { append_method(out_, 1, method); }
@@ -61,7 +61,7 @@ class AmqpClient {
   /// Says why it has ended, or is "" if close() was the cause.
   const std::string& failure() const { return failure_; }
   bool has_room() const { return !large_ && out_.bytes.size() < kOutputBytes; }
-  bool has_output() const { return large_ || out_.sent < out_.bytes.size(); }
+  bool has_output() const { return large_ || sent_ < out_.bytes.size(); }
   bool awaits_reply() const { return !calls_.empty(); }
   bool stalled() const { return stalled_; }  // by admit()
   uint64_t replies() const { return replies_; }
@@ -73,14 +73,6 @@ class AmqpClient {
   static constexpr size_t kOutputBytes = 128 << 10;
   static constexpr uint32_t kUsualFrameBytes = 128 << 10, kFrameBytesMax = 1 << 20;
   enum class State : uint8_t { start, tune, opening, open, closing, ended };
-  struct Output {
-    std::byte* append(size_t size) {
-      bytes.resize(bytes.size() + size);
-      return reinterpret_cast<std::byte*>(bytes.data() + bytes.size() - size);
-    }
-    std::string bytes;
-    size_t sent = 0;
-  };
   struct Call {
     uint32_t reply_id;
     Reply reply;
@@ -105,7 +97,8 @@ class AmqpClient {
   std::deque<Call> calls_;
   uint64_t replies_ = 0;
 
-  Output out_;
+  FrameString out_;
+  size_t sent_ = 0;   // of out_
   MessagePtr large_;  // Its body goes out a frame at a time.
   size_t large_sent_ = 0;
 

@@ -30,10 +30,9 @@ class OwedReplies {
   void add_silent(uint64_t change) { replies_.push_back({change, 0}); }
   template <class M>
   void add(uint64_t change, uint16_t channel, const M& m) {
-    Bytes bytes{bytes_};
-    const size_t before = bytes_.size();
-    append_method(bytes, channel, m);
-    replies_.push_back({change, bytes_.size() - before});
+    const size_t before = frames_.bytes.size();
+    append_method(frames_, channel, m);
+    replies_.push_back({change, frames_.bytes.size() - before});
   }
 
   bool empty() const { return replies_.empty(); }
@@ -45,19 +44,19 @@ class OwedReplies {
     size_t due = 0, size = 0;
     for (; due < replies_.size() && replies_[due].change <= stored; ++due)
       size += replies_[due].size_bytes;
-    out.append(as_bytes(std::string_view(bytes_).substr(0, size)));
+    out.append(as_bytes(std::string_view(frames_.bytes).substr(0, size)));
     if (due == replies_.size()) {
       drop();
     } else {
       replies_.erase(replies_.begin(), replies_.begin() + static_cast<ptrdiff_t>(due));
-      bytes_.erase(0, size);
+      frames_.bytes.erase(0, size);
     }
     return due;
   }
   /// With its memory: most channels owe nothing.
   void drop() {
     replies_ = {};
-    bytes_ = {};
+    frames_ = {};
   }
 
  private:
@@ -65,16 +64,8 @@ class OwedReplies {
     uint64_t change;
     size_t size_bytes;
   };
-  struct Bytes {  // for append_method
-    std::string& text;
-    std::byte* append(size_t size) {
-      const size_t at = text.size();
-      text.resize(at + size);
-      return reinterpret_cast<std::byte*>(text.data()) + at;
-    }
-  };
   std::vector<Reply> replies_;
-  std::string bytes_;
+  FrameString frames_;
 };
 
 /// Changes of one connection whose replies are owed. Above it nothing more is taken from it.

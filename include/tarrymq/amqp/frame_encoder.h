@@ -4,6 +4,7 @@
 #include <array>
 #include <concepts>
 #include <cstdint>
+#include <string>
 #include <string_view>
 
 #include "tarrymq/amqp/method_writer.h"
@@ -18,6 +19,15 @@ namespace tarry {
 template <class S>
 concept FrameSink = requires(S& s, size_t size) {
   { s.append(size) } -> std::same_as<std::byte*>;
+};
+
+/// A sink that collects the frames in a string.
+struct FrameString {
+  std::byte* append(size_t size) {
+    bytes.resize(bytes.size() + size);
+    return reinterpret_cast<std::byte*>(bytes.data() + bytes.size() - size);
+  }
+  std::string bytes;
 };
 
 namespace detail {

@@ -38,14 +38,6 @@ class DemoClient {
   const std::string& failure() const { return failure_; }
 
  private:
-  struct Output {
-    std::byte* append(size_t size) {
-      bytes.resize(bytes.size() + size);
-      return reinterpret_cast<std::byte*>(bytes.data() + bytes.size() - size);
-    }
-    std::string bytes;
-  };
-
   void exchange_bytes();
   /// The payload is valid until the next call. It is empty after a failure.
   ByteSpan next_frame();
@@ -54,7 +46,7 @@ class DemoClient {
   std::optional<M> await();
 
   Descriptor socket_;
-  Output out_;
+  FrameString out_;
   std::string in_, failure_;
   size_t taken_bytes_ = 0;  // of in_
 };
