@@ -12,7 +12,7 @@ from typing import Any, Callable, NamedTuple
 import pika
 
 from examples import redirected
-from harness import ROOT, Broker, Process, check, until
+from harness import ROOT, Broker, Fail, Process, until
 
 WORKERS = Path(ROOT, "conformance", "workers")
 
@@ -50,16 +50,22 @@ class Rig:
         self.worker.spawn(command, cwd=self.folder, start_new_session=True)
 
     def kill_worker(self) -> None:
-        """Kills the worker together with its child processes."""
+        """Kills the worker together with its child processes, and waits until the broker has noticed.
+
+        A child can hold the worker's socket a little longer. A message sent meanwhile would lose an attempt to it.
+        """
         if self.worker and self.worker.process:
             self.worker.end_group()
+            until(lambda: len(self.broker.api("connections")) <= 1 and not self.broker.api("consumers"),
+                  "the killed worker is disconnected")
         self.worker = None
 
-    def until(self, holds: Callable[[], Any], what: str) -> Any:
+    def until(self, holds: Callable[[], Any], what: str | Callable[[], str]) -> Any:
         """Fails at once if the worker ends."""
         def holds_or_works() -> Any:
             value = holds()
-            check(value or not self.worker or self.worker.running(), f"{what}: the worker has ended")
+            if not value and self.worker and not self.worker.running():
+                raise Fail(f"{what() if callable(what) else what}: the worker has ended")
             return value
         return until(holds_or_works, what)
 
@@ -68,7 +74,7 @@ class Rig:
         def read() -> list[Call]:
             rows = [line.split() for line in self.ledger.read_text().split("\n")[:-1]]
             return [Call(int(attempt), float(seconds)) for noted, attempt, seconds in rows if noted == name]
-        self.until(lambda: len(read()) >= at_least, f"call {at_least} for {name}")
+        self.until(lambda: len(read()) >= at_least, lambda: f"call {at_least} for {name}, after {read()}")
         return read()
 
     def queues(self) -> dict[str, Any]:
