@@ -144,7 +144,8 @@ std::shared_ptr<QueueHandle> QueueShard::create(QueueId id, QueueIdentity identi
 
 std::shared_ptr<QueueHandle> QueueShard::recover(QueueId id, QueueIdentity identity,
                                                  QueueSettings settings,
-                                                 std::vector<std::pair<Origin, QueueId>>& origins) {
+                                                 std::vector<std::pair<Origin, QueueId>>& origins,
+                                                 std::vector<StreamPlace>) {
   const bool expires = settings.expires_ms.has_value();
   auto handle = make_actor_queue(*this, id, std::move(identity), std::move(settings));
   handle->actor()->awake().recover(origins);

@@ -293,7 +293,7 @@ class Channel {
   /// The figures of the exchange that gave asked_targets_, if its message may be unroutable.
   std::shared_ptr<ExchangeFigures> asked_exchange_;
   struct {
-    bool held = false, nowhere = false, deduplicates = false, held_for_quorum = false;
+    bool held = false, nowhere = false, deduplicates = false, held_to_be_stored = false;
     bool suppressed = false;
   } routed_;                      // of the last route (Routed), none of it for one from the cache
   std::string rewritten_header_;  // scratch

@@ -35,6 +35,7 @@ struct Management {
   std::shared_ptr<class AuditOperations> audit;
   std::shared_ptr<class FailureOperations> failures;
   std::shared_ptr<class LinkOperations> links;
+  std::shared_ptr<class StreamOperations> streams;
 };
 
 }  // namespace tarry

@@ -118,6 +118,8 @@ struct RedriveRequest {
   bool reset_budget = true;
   bool dry_run = false;
   bool discard = false;  // drop the matches; the answer comes at the end, as for a dry run
+  std::optional<ReplayRange>
+      replay{};  // Only a stream takes it, and replays everything without it.
 };
 struct RedriveStarted {
   uint64_t id = 0;  // 0: a dry run

@@ -64,6 +64,12 @@ class DeadLetterSink {
   /// its messages would be lost with it. `then` runs on this shard, perhaps at once, when all
   /// definitions that have been given to the store by now are durable.
   virtual void when_definitions_stored(Task then) { then(); }
+  /// Puts and erases places of a stream in one batch. `then` may be empty. It runs on this shard
+  /// once the batch and all earlier definitions are durable.
+  virtual void store_places(QueueId /*stream*/, std::vector<StreamPlace> /*changed*/,
+                            std::vector<StreamPlace> /*erased*/, Task then) {
+    if (then) then();
+  }
 };
 
 }  // namespace tarry

@@ -68,6 +68,13 @@ enum class Figure : uint8_t {
   unsorted,
   suspects,
   free_returns,
+  stream_messages,
+  stream_bytes,
+  first_offset,
+  next_offset,
+  first_stored_ms,
+  reader_lag,
+  overtaken,
 };
 
 /// How a figure changes, and so how the figures of several queues are combined.
@@ -481,6 +488,23 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .help = "Returns that did not count against the delivery limit",
      .metric = "free_returns_total",
      .needs_flow = true},
+
+    // -- Streams. A stream also shows the first two as its ready messages and their bytes.
+    {.figure = Figure::stream_messages, .help = "Messages that streams keep"},
+    {.figure = Figure::stream_bytes,
+     .unit = FigureUnit::bytes,
+     .help = "Bytes that count against the size limits of streams"},
+    {.figure = Figure::first_offset, .help = "The offset of the oldest message of a stream"},
+    {.figure = Figure::next_offset, .help = "The offset that a stream gives to its next message"},
+    {.figure = Figure::first_stored_ms,
+     .kind = FigureKind::earliest,
+     .unit = FigureUnit::time_ms,
+     .help = "When the oldest message of a stream was stored"},
+    {.figure = Figure::reader_lag,
+     .help = "Messages by which the slowest consumer, named reader or fed queue is behind"},
+    {.figure = Figure::overtaken,
+     .kind = FigureKind::counter,
+     .help = "Messages that retention dropped before a reader had them, once for each reader"},
 });
 
 constexpr const FigureRow& row_of(Figure figure) {

@@ -26,6 +26,8 @@ struct RedriveOrder;
 struct RedriveProgress;
 struct SearchQuery;
 struct SearchResult;
+struct StreamPage;
+struct StreamQuery;
 struct WaitingOrder;
 struct WaitingOutcome;
 struct WaitingPage;
@@ -44,7 +46,8 @@ struct QueueProfile {
 /// A queue lives on one shard. A command from that shard runs at once, and commands from another
 /// shard arrive in the order in which it gave them. The answer to a command with a token goes to
 /// the requester's DeliverySink. A queue that is gone still answers: it refuses publishes and
-/// replies to the other commands with 404.
+/// replies to the other commands with 404. The commands that are not pure are those which only some
+/// types have. The others find nothing or refuse them at once, on the caller's thread.
 class QueueHandle {
  public:
   virtual ~QueueHandle() = default;
@@ -101,31 +104,40 @@ class QueueHandle {
   virtual void look(std::function<void(QueueLook)> done) = 0;
   /// Waits until the queue is empty and its consumers have room, and tells `done` for how many
   /// messages. It tells 0 if there is no consumer. Those with a negative priority have no room.
-  virtual void await_room(std::weak_ptr<const std::function<void(uint32_t)>> done) = 0;
+  virtual void await_room(std::weak_ptr<const std::function<void(uint32_t)>> /*done*/) {}
+  /// Waits until a fed queue wants more, or has ended. It replaces an earlier `done`.
+  virtual void await_need(std::function<void(QueueNeed)> /*done*/) {}
 
   // waiting.h describes the arguments of these three.
-  virtual void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) = 0;
-  virtual void act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done) = 0;
+  virtual void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done);
+  virtual void act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done);
   /// Answers when the messages are durable. If the outcome has an error, none of them was stored.
   virtual void park_given(std::vector<GivenMessage> messages,
-                          std::function<void(WaitingOutcome)> done) = 0;
+                          std::function<void(WaitingOutcome)> done);
 
   // failures.h describes the arguments of these two. They change nothing.
-  virtual void count_causes(std::function<void(CauseCensus)> done) = 0;
-  virtual void search(SearchQuery query, std::function<void(SearchResult)> done) = 0;
+  virtual void count_causes(std::function<void(CauseCensus)> done);
+  virtual void search(SearchQuery query, std::function<void(SearchResult)> done);
 
   // flow.h describes the arguments of these three.
-  virtual void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) = 0;
+  virtual void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);
   /// Removes the ready and waiting messages of a group, and answers when that is durable.
-  virtual void purge_group(std::string key, std::function<void(GroupAnswer)> done) = 0;
+  virtual void purge_group(std::string key, std::function<void(GroupAnswer)> done);
   /// Closes the breakers of the queue and of all its groups.
-  virtual void close_breakers() = 0;
+  virtual void close_breakers() {}
 
   // redrive.h describes the steps of a redrive.
   virtual void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                        RedriveEvents events) = 0;
   virtual void go_redrive(uint64_t redrive) = 0;
   virtual void cancel_redrive(uint64_t redrive) = 0;
+
+  // stream.h and stream_page.h describe the arguments of these three.
+  virtual void read_stream(StreamQuery query, std::function<void(StreamPage)> done);
+  virtual void change_stream(StreamChange change, std::function<void(StreamOutcome)> done);
+  /// Answers when the queue's place is durable, or with 406 if the stream has too many places. The
+  /// feed ends by itself with the queue. A second order for one queue changes nothing.
+  virtual void feed(FeedOrder order, std::function<void(StreamOutcome)> done);
 
   // -- Calls that must be made on the queue's own shard.
   /// Answers a DeadLetterSink::route of this queue.

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "tarrymq/queue/flow.h"
+#include "tarrymq/queue/stream.h"
 #include "tarrymq/runtime/ids.h"
 
 namespace tarry {
@@ -20,6 +21,8 @@ struct ConsumerInfo {
   int32_t priority = 0;
   uint32_t prefetch = 0;
   std::string arguments{};
+  /// On a stream: the offset of its next message, and how many are stored from there on.
+  std::optional<uint64_t> offset{}, lag{};
 };
 
 /// Details that a queue does not publish as figures, so that a reader has to ask for them.
@@ -30,6 +33,7 @@ struct QueueLook {
   /// read from the disk. In the last case the next look has it.
   std::optional<uint64_t> head_timestamp_s{};
   FlowLook flow{};
+  std::vector<StreamReaderInfo> readers{};  // of a stream
 };
 
 }  // namespace tarry

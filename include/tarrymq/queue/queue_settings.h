@@ -47,6 +47,7 @@ struct QueueSettings {
       false;  // what no target takes is held, not dropped (retry-spec 41)
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   std::optional<uint64_t> consumer_timeout_ms;
+  std::optional<uint64_t> max_age_ms, segment_bytes;  // of a stream
   RetrySettings retry;  // only meaningful when retry_enabled
   std::shared_ptr<const FlowSettings> flow;  // null unless a flow setting or a pause is in effect
 

@@ -53,9 +53,11 @@ class QueueShard final : public ConnectionHome {
   std::shared_ptr<QueueHandle> create(QueueId id, QueueIdentity identity, QueueSettings settings);
   /// Brings back a stored queue, and returns when its logs are open and its waiting retries are
   /// indexed. Call it before the shard runs, or on it. For each unfinished move into the queue it
-  /// adds the origin and this queue's id to `origins`.
+  /// adds the origin and this queue's id to `origins`. A stream gets its stored `places`, except
+  /// for those of queues that are gone and of replays that have ended.
   std::shared_ptr<QueueHandle> recover(QueueId id, QueueIdentity identity, QueueSettings settings,
-                                       std::vector<std::pair<Origin, QueueId>>& origins);
+                                       std::vector<std::pair<Origin, QueueId>>& origins,
+                                       std::vector<StreamPlace> places = {});
 
   /// Closes all queues of this shard without changing a file. After a refused start, it keeps the
   /// queues that did come back from expiring or moving anything.

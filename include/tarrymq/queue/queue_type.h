@@ -16,13 +16,22 @@ enum class QueueType : uint8_t {
   /// Keeps the messages of a delayed exchange until their x-delay is over, and then routes them
   /// through that exchange. The broker creates it, and nobody can consume from it.
   holding,
+  /// Keeps its messages until its retention drops them, and lets each consumer read all of them.
+  stream,
 };
+
+/// Returns true if the queue stores a message whatever its delivery mode.
+constexpr bool stores_every_message(QueueType type) {
+  return type == QueueType::quorum || type == QueueType::stream;
+}
 
 /// Returns the name that x-queue-type and the HTTP API use. Clients know no holding type.
 constexpr std::string_view queue_type_name(QueueType type) {
   switch (type) {
     case QueueType::quorum:
       return "quorum";
+    case QueueType::stream:
+      return "stream";
     case QueueType::classic:
     case QueueType::holding:
       break;

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "tarrymq/queue/message_filter.h"
+#include "tarrymq/queue/stream.h"
 #include "tarrymq/storage/record.h"
 
 namespace tarry {
@@ -44,6 +45,7 @@ struct RedriveOrder {
   bool dry_run = false;               // find, and move nothing
   std::optional<RedrivePlan> plan{};  // found before a restart: go on
   bool discard = false;               // drop the matches instead of moving them
+  ReplayRange replay{};               // of a stream, which refuses to discard
 };
 
 /// Written by the queue's shard, read anywhere.

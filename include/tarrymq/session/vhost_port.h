@@ -76,13 +76,14 @@ struct Routed {
   bool nowhere =
       false;  // held, but when the delay is over it would go nowhere: unroutable if that matters
   bool deduplicates = false;  // the exchange does: ask seen_before when it is published for good
-  bool held_for_quorum = false;  // held, and a quorum queue would get it when the delay is over
+  bool held_to_be_stored =
+      false;  // held, and a quorum queue or a stream would get it when the delay is over
 };
 
 /// Reports whether one of these queues stores a message whatever its delivery mode.
-inline bool has_quorum_queue(const std::vector<std::shared_ptr<QueueHandle>>& queues) {
+inline bool any_stores_every_message(const std::vector<std::shared_ptr<QueueHandle>>& queues) {
   return std::ranges::any_of(
-      queues, [](const auto& queue) { return queue->identity.type == QueueType::quorum; });
+      queues, [](const auto& queue) { return stores_every_message(queue->identity.type); });
 }
 
 template <class T>

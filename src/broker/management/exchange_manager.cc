@@ -320,7 +320,7 @@ class ExchangeManager final : public ExchangeOperations {
       request.route = as_bytes(route);
       request.header = as_bytes(checked->visible_header);
       request.body = as_bytes(sent->body);
-      request.persistent = view->delivery_mode == 2 || routed->held_for_quorum;
+      request.persistent = view->delivery_mode == 2 || routed->held_to_be_stored;
       request.priority = view->priority;
       request.has_delivery_count = view->has_delivery_count;
       publish_to(*core_.desks[0], request, as_bytes(sent->header), std::move(targets),

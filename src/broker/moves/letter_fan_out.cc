@@ -15,7 +15,7 @@ constexpr uint64_t kFanOutSliceBytes = uint64_t{2} << 20;
 
 bool needs_persistent_file(const PublishRequest& request,
                            const std::vector<std::shared_ptr<QueueHandle>>& targets) {
-  return request.body.in_transient_file() && has_quorum_queue(targets);
+  return request.body.in_transient_file() && any_stores_every_message(targets);
 }
 
 }  // namespace

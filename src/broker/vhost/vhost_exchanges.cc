@@ -402,9 +402,9 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
     query.ignore_delay = true;
     walk_route(lookup, query, walked);
     routed.nowhere = walked.queues.empty();
-    routed.held_for_quorum = std::ranges::any_of(walked.queues, [this](QueueId id) {
+    routed.held_to_be_stored = std::ranges::any_of(walked.queues, [this](QueueId id) {
       const auto it = vhost_->by_id.find(id);
-      return it != vhost_->by_id.end() && it->second->identity.type == QueueType::quorum;
+      return it != vhost_->by_id.end() && stores_every_message(it->second->identity.type);
     });
   }
   return routed;

@@ -47,7 +47,7 @@ bool Channel::is_bound_for_quorum(const PropertiesView& view) {
   RouteTargets targets;
   const auto routed = connection_.vhost().route(connection_.login(), names.exchange,
                                                 names.routing_key, &view, targets);
-  return routed && (routed->held_for_quorum || has_quorum_queue(targets));
+  return routed && (routed->held_to_be_stored || any_stores_every_message(targets));
 }
 
 void Channel::on_body(ByteSpan payload) {

@@ -165,7 +165,7 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
   if (counts && !asked_targets_.empty() &&
       connection_.spread().first_reaches(asked_targets_.front()->id))
     connection_.note_copies(kOtherQueueBytes);
-  routed_ = {routed->held, routed->nowhere, routed->deduplicates, routed->held_for_quorum};
+  routed_ = {routed->held, routed->nowhere, routed->deduplicates, routed->held_to_be_stored};
   if (routed->cacheable && !extra_keys) {
     const auto* kept = routes_.put(route, version, asked_targets_, std::move(routed->figures));
     asked_targets_.clear();
@@ -217,8 +217,8 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     publish_reply(route, mandatory, request.header, request.body);
     return nullptr;
   }
-  request.persistent = view.delivery_mode == 2 || routed_.held_for_quorum;
-  const auto is_stored = [&] { return request.persistent || has_quorum_queue(*targets); };
+  request.persistent = view.delivery_mode == 2 || routed_.held_to_be_stored;
+  const auto is_stored = [&] { return request.persistent || any_stores_every_message(*targets); };
   if (too_large_to_copy(request.body.bytes().size(), targets->size()) ||
       (request.body.in_transient_file() && is_stored())) [[unlikely]] {
     if (targets != &asked_targets_) asked_exchange_ = routes_.last_figures();
