@@ -121,6 +121,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_message_routes(router_, context_);
   add_delayed_routes(router_, context_);
   add_redrive_routes(router_, context_);
+  add_stream_routes(router_, context_);
   add_failure_routes(router_, context_);
   add_search_routes(router_, context_);
   add_retry_routes(router_, context_);

@@ -22,12 +22,17 @@ constexpr auto kKindOfCell = [] {
   return kinds;
 }();
 
+constexpr std::array kFiguresOfBacklog{Figure::ready, Figure::ready_bytes, Figure::persistent};
+
 uint64_t combine_figures(FigureKind kind, uint64_t a, uint64_t b) {
   switch (kind) {
     case FigureKind::earliest:
       return a == 0 || b == 0 ? std::max(a, b) : std::min(a, b);
     case FigureKind::latest:
+    case FigureKind::largest:
       return std::max(a, b);
+    case FigureKind::place:
+      return 0;
     case FigureKind::gauge:
     case FigureKind::counter:
       break;
@@ -85,11 +90,18 @@ std::span<const uint64_t> QueueNumbers::cells(Figure figure) const {
   return {cells_.data() + figure_cells::first(figure), figure_cells::width(row_of(figure).shape)};
 }
 
+void QueueNumbers::count_stream_apart() {
+  for (const Figure figure : kFiguresOfBacklog) set(figure, 0);
+}
+
 void QueueNumbers::add(const QueueNumbers& more) {
   // Totals run this for every queue. Unrolled, it has no branch on the kind.
 #pragma GCC unroll 128
   for (size_t i = 0; i < kKindOfCell.size(); ++i)
     cells_[i] = combine_figures(kKindOfCell[i], cells_[i], more.cells_[i]);
+  if (more.cells_[figure_cells::first(Figure::next_offset)] == 0) return;  // It is no stream.
+  for (const Figure figure : kFiguresOfBacklog)
+    cells_[figure_cells::first(figure)] -= more.cells_[figure_cells::first(figure)];
 }
 
 void QueueNumbers::add_counters(const QueueNumbers& more) {

@@ -70,11 +70,13 @@ enum class Figure : uint8_t {
   free_returns,
   stream_messages,
   stream_bytes,
+  stream_segments,
   first_offset,
   next_offset,
   first_stored_ms,
   reader_lag,
   overtaken,
+  overtaken_ms,
 };
 
 /// How a figure changes, and so how the figures of several queues are combined.
@@ -83,6 +85,8 @@ enum class FigureKind : uint8_t {
   counter,   // Only grows. Totals include deleted queues.
   earliest,  // A time, or 0 for none. Totals take the earliest.
   latest,    // A time, or 0 for none. Totals take the latest.
+  largest,   // A present amount. Totals take the largest.
+  place,     // An offset in a stream. Totals have 0.
 };
 
 enum class FigureUnit : uint8_t {
@@ -118,6 +122,9 @@ struct FigureRow {
   FigureShape shape = FigureShape::single;
   const char* help = "";
   uint64_t (*formula)(const FigureReader&) = nullptr;
+  /// Only streams show the figure, and its metrics have `stream_` in place of `queue_`. If it is in
+  /// the overview, it is also in a vhost's object.
+  bool needs_stream = false;
 
   // -- The HTTP API
   /// The name in a queue's object, which is also the column of `tarrymqctl list_queues`.
@@ -490,21 +497,59 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .needs_flow = true},
 
     // -- Streams. A stream also shows the first two as its ready messages and their bytes.
-    {.figure = Figure::stream_messages, .help = "Messages that streams keep"},
+    {.figure = Figure::stream_messages,
+     .help = "Messages that streams keep",
+     .needs_stream = true,
+     .field = "stream_messages",
+     .in_overview = true,
+     .metric = "messages"},
     {.figure = Figure::stream_bytes,
      .unit = FigureUnit::bytes,
-     .help = "Bytes that count against the size limits of streams"},
-    {.figure = Figure::first_offset, .help = "The offset of the oldest message of a stream"},
-    {.figure = Figure::next_offset, .help = "The offset that a stream gives to its next message"},
+     .help = "Bytes that count against the size limits of streams",
+     .needs_stream = true,
+     .field = "stream_bytes",
+     .in_overview = true,
+     .metric = "bytes"},
+    {.figure = Figure::stream_segments,
+     .help = "Segments of streams",
+     .needs_stream = true,
+     .rabbitmq_metric = "segments"},
+    {.figure = Figure::first_offset,
+     .kind = FigureKind::place,
+     .help = "The offset of the oldest message of a stream",
+     .needs_stream = true,
+     .field = "first_offset",
+     .metric = "first_offset"},
+    {.figure = Figure::next_offset,
+     .kind = FigureKind::place,
+     .help = "The offset that a stream gives to its next message",
+     .needs_stream = true,
+     .field = "next_offset",
+     .metric = "next_offset"},
     {.figure = Figure::first_stored_ms,
      .kind = FigureKind::earliest,
      .unit = FigureUnit::time_ms,
-     .help = "When the oldest message of a stream was stored"},
+     .help = "When the oldest message of a stream was stored",
+     .needs_stream = true,
+     .field = "first_timestamp"},
     {.figure = Figure::reader_lag,
-     .help = "Messages by which the slowest consumer, named reader or fed queue is behind"},
+     .kind = FigureKind::largest,
+     .help = "Messages by which the slowest consumer, named reader or fed queue is behind",
+     .needs_stream = true,
+     .field = "reader_lag",
+     .metric = "lag"},
     {.figure = Figure::overtaken,
      .kind = FigureKind::counter,
-     .help = "Messages that retention dropped before a reader had them, once for each reader"},
+     .help = "Messages that retention dropped before a reader had them, once for each reader",
+     .needs_stream = true,
+     .field = "messages_overtaken",
+     .metric = "overtaken_total"},
+    {.figure = Figure::overtaken_ms,
+     .kind = FigureKind::latest,
+     .unit = FigureUnit::time_ms,
+     .help = "When retention last overtook a reader",
+     .needs_stream = true,
+     .field = "overtaken_at"},
 });
 
 constexpr const FigureRow& row_of(Figure figure) {

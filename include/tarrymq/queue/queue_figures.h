@@ -145,7 +145,9 @@ class QueueNumbers {
   std::span<uint64_t> cells(Figure figure);
   std::span<const uint64_t> cells(Figure figure) const;
 
-  /// Adds the figures of another queue, as FigureKind describes.
+  /// A stream's messages are no backlog, so totals and metrics do not count them as ready.
+  void count_stream_apart();
+  /// Adds the figures of another queue, as FigureKind and count_stream_apart() describe.
   void add(const QueueNumbers& more);
   /// Adds only the counters, which is what remains of a deleted queue.
   void add_counters(const QueueNumbers& more);

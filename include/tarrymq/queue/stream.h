@@ -103,6 +103,7 @@ struct StreamReaderInfo {
   bool connected = false;
   uint64_t offset = 0;  // of the first message that it has not acknowledged, or has not been fed
   uint64_t lag = 0;     // how many stored messages lie at and behind that offset
+  uint64_t overtaken = 0;  // how many it has lost to retention since the broker started
 };
 
 /// An operator's change of a stream.

@@ -83,6 +83,7 @@ void add_queue_routes(Router& router, Context& context);
 void add_message_routes(Router& router, Context& context);
 void add_delayed_routes(Router& router, Context& context);
 void add_redrive_routes(Router& router, Context& context);
+void add_stream_routes(Router& router, Context& context);
 void add_failure_routes(Router& router, Context& context);
 void add_search_routes(Router& router, Context& context);
 void add_retry_routes(Router& router, Context& context);

@@ -36,6 +36,7 @@ constexpr AuditRow kAuditRows[] = {
     {"queues/*/*", nullptr},
     {"queues/*/*/contents", nullptr},
     {"queues/*/*/get", nullptr},
+    {"queues/*/*/stream", nullptr},
     {"queues/*/*/actions", nullptr},
     {"exchanges/*/*", nullptr},
     {"exchanges/*/*/publish", nullptr},
@@ -59,6 +60,10 @@ constexpr AuditRow kAuditRows[] = {
     {"queues/*/*/delayed/*", "queue"},
     {"messages/*/*", "queue"},
     {"queues/*/*/redrive", "queue", "started a redrive of #", "redrive"},
+    {"queues/*/*/replay", "queue", "started a replay of #", "replay"},
+    {"queues/*/*/readers/*", "queue", "the place", "change"},
+    {"queues/*/*/feeds/*", "queue", "the place", "change"},
+    {"queues/*/*/trim", "queue", "trimmed #", "trim"},
     {"redrives/*", "queue", "cancelled a redrive", "cancel_redrive", "redrives/*", "",
      "id vhost queue target state matched moved"},
     {"policies/*/*", "policy", "the policy", nullptr, "policies/*/*", "", "- vhost name"},
@@ -198,10 +203,12 @@ class Auditor::Change final : public Responder::Sink, public std::enable_shared_
  private:
   /// Only the routes that have a dry run may be believed, because others ignore the field.
   bool is_dry_run(const Response& response) const {
-    if (row_.path == "retry-rules/*/*" || row_.path == "queues/*/*/redrive")
-      return response.status == 200;
+    if (row_.path == "retry-rules/*/*" || starts_redrive()) return response.status == 200;
     return (row_.path.empty() || row_.path == "messages/*/*") &&
            flag_from_json(audit_field(body_, "dry_run")).value_or(false);
+  }
+  bool starts_redrive() const {
+    return row_.path == "queues/*/*/redrive" || row_.path == "queues/*/*/replay";
   }
   void read(std::function<void(std::optional<Json>)> then);
   AuditEvent describe(const std::optional<Json>& now, const Json& answer) const;
@@ -273,7 +280,10 @@ AuditEvent Auditor::Change::describe(const std::optional<Json>& now, const Json&
   };
   if (row_.path.starts_with("queues/*/*/groups/")) {
     event.text += " of the group '" + request.capture(2) + "'";
-  } else if (row_.path == "queues/*/*/redrive") {
+  } else if (row_.text == "the place") {
+    event.text += (row_.path.ends_with("feeds/*") ? " of the fed queue '" : " of the reader '") +
+                  request.capture(2) + "'";
+  } else if (starts_redrive()) {
     const auto id = static_cast<uint64_t>(integer_from_json(audit_field(answer, "id")).value_or(0));
     const auto redrive = auditor_.context_.broker.retries->redrive(id);
     event.count =

@@ -73,6 +73,8 @@ Json consumer_json(Context& context, const ConsumerView& view, Timeouts& timeout
   out.put("ack_required", !consumer.no_ack);
   out.put("prefetch_count", consumer.prefetch);
   out.put("priority", consumer.priority);
+  if (consumer.offset) out.put("offset", *consumer.offset);
+  if (consumer.lag) out.put("lag", *consumer.lag);
   out.put("active", consumer.active);
   const char* running = consumer.active ? "up" : "waiting";
   out.put("activity_status", consumer.single_active ? "single_active" : running);

@@ -1,8 +1,12 @@
-// Publishing and getting over HTTP.
+// Publishing, getting and looking into streams over HTTP.
 #include "http/api/common.h"
+#include "http/json/filter_json.h"
 #include "http/json/message_json.h"
+#include "http/json/stream_json.h"
 #include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/streams.h"
 #include "tarrymq/runtime/base64.h"
 
 namespace tarry::http {
@@ -70,6 +74,45 @@ void get_messages(Context& context, std::shared_ptr<Request> request, Responder 
       });
 }
 
+/// The body is LavinMQ's array of messages, so two headers say where the next page begins.
+void send_stream_page(const Responder& responder, StreamPage page, const GetOptions& options,
+                      uint64_t stored, TimeOfDay day) {
+  Response start;
+  start.body = "[";
+  start.headers = {{"Tarry-Next-Offset", std::to_string(page.next_offset)},
+                   {"Tarry-At-End", page.at_end ? "true" : "false"}};
+  const size_t count = page.messages.size();
+  auto show = [=, messages = std::move(page.messages)](size_t i) mutable {
+    StreamMessage& message = messages[i];
+    ShownMessage shown = shown_stored(message, options.base64);
+    shown.fields.update({{"redelivered", false},
+                         {"message_count", stored},
+                         {"offset", message.offset},
+                         {"stored_at", day.from_broker_ms(message.stored_ms)}});
+    return shown;
+  };
+  send_in_pieces(responder, std::move(start), messages_writer(count, std::move(show), "]"));
+}
+
+void read_stream(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  BodyReader reader(*request);
+  const GetOptions options = get_options(reader);
+  StreamQuery query{read_point(reader, "offset", StreamPoint::Kind::first),
+                    filter_of_terms(context, filter_terms(reader, true), reader), options.count,
+                    options.truncate.value_or(UINT64_MAX)};
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  const auto stream = context.broker.queues->find(request->capture(0), request->capture(1));
+  context.broker.streams->read(
+      login_of(*request), request->capture(0), request->capture(1), std::move(query),
+      [responder, options, stored = stream ? stream->numbers[Figure::ready] : 0,
+       day = context.broker.node->time_of_day()](Result<StreamPage, PeerError> result) {
+        if (!result) return responder.send(error_response(result.error()));
+        responder.go_on_later([=, page = std::move(*result)]() mutable {
+          send_stream_page(responder, std::move(page), options, stored, day);
+        });
+      });
+}
+
 void publish(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
   PublishMessage message;
@@ -106,6 +149,8 @@ bool get_only_looks(const Request& request) {
 void add_message_routes(Router& router, Context& context) {
   router.add(Method::post, "/api/queues/{vhost}/{name}/get", Access::management, Work::taking,
              bound(context, get_messages));
+  router.add(Method::post, "/api/queues/{vhost}/{name}/stream", Access::management, Work::listing,
+             bound(context, read_stream));
   router.add(Method::post, "/api/exchanges/{vhost}/{name}/publish", Access::management,
              bound(context, publish), Body::large);
 }

@@ -28,8 +28,11 @@ SortKey key_of_value(Context& context, const FigureRow& row, bool of_internal) {
       return queue.numbers.consumer_capacity(now_ns);
     }};
   }
-  return {[figure = row.figure, of_internal](const QueueSummary& queue) {
-    return queue.internal && !of_internal ? kAbsent : static_cast<double>(queue.numbers[figure]);
+  return {[&row, of_internal](const QueueSummary& queue) {
+    if (row.needs_stream && queue.type != QueueType::stream) return kAbsent;
+    if (row.unit == FigureUnit::time_ms && queue.numbers[row.figure] == 0) return kAbsent;
+    return queue.internal && !of_internal ? kAbsent
+                                          : static_cast<double>(queue.numbers[row.figure]);
   }};
 }
 

@@ -1,10 +1,11 @@
 // Queues and their companions: list, look at, declare, delete, purge.
+#include "tarrymq/broker/management/queues.h"
 #include "http/api/common.h"
 #include "http/controllers/queue_selection.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"
+#include "http/json/stream_json.h"
 #include "tarrymq/broker/management/connections.h"
-#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 namespace {
@@ -84,6 +85,10 @@ Json looked_at_json(Context& context, const QueueInfo& info, const QueueLook& lo
   put_chosen_consumer(object, info, views, fields);
   views.resize(std::min(views.size(), consumers_max));
   if (fields.wants("consumer_details")) object["consumer_details"] = consumers_json(context, views);
+  if (info.type == QueueType::stream && fields.wants("reader_details")) {
+    object["reader_details"] =
+        readers_json(std::span(look.readers).first(std::min(look.readers.size(), consumers_max)));
+  }
   return object;
 }
 
@@ -93,7 +98,8 @@ bool needs_a_look(const Request& request) {
   if (!query) return false;
   const Fields fields(query->columns);
   return fields.wants("consumer_details") || fields.wants("head_message_timestamp") ||
-         fields.wants("exclusive_consumer_tag") || fields.wants("single_active_consumer_tag");
+         fields.wants("exclusive_consumer_tag") || fields.wants("single_active_consumer_tag") ||
+         fields.wants("reader_details");
 }
 
 /// Returns how many consumers `consumer_details` may have. The error is the reason for a 400.

@@ -1,7 +1,9 @@
-// Redrives: dead letters back to where they died, or elsewhere (retry-spec 38).
+// Redrives: dead letters back to where they died, or elsewhere (retry-spec 38). A replay is a
+// redrive that copies a stretch of a stream.
 #include "http/api/common.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
+#include "http/json/stream_json.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/retries.h"
 
@@ -9,12 +11,34 @@ namespace tarry::http {
 
 namespace {
 
-RedriveRequest read_redrive(Context& context, BodyReader& reader) {
-  const Json& body = reader.body();
+ReplayRange read_replay(BodyReader& reader) {
+  using Kind = StreamPoint::Kind;
+  only_known(reader.body(),
+             {"from", "to", "target", "exchange", "routing_key", "limit", "rate", "filter",
+              "reset_budget", "dry_run"},
+             "the body", reader);
+  ReplayRange range{read_point(reader, "from", Kind::first), read_point(reader, "to", Kind::next),
+                    reader.optional_text("exchange"), reader.optional_text("routing_key")};
+  const bool counts_back = range.to.kind == Kind::age || range.to.kind == Kind::back;
+  if (range.from.kind == range.to.kind &&
+      (counts_back ? range.from.value < range.to.value : range.from.value > range.to.value))
+    reader.fail("'from' must not be later than 'to'");
+  if (range.exchange && reader.has("target")) reader.fail("give 'target' or 'exchange', not both");
+  if (range.routing_key && !range.exchange) reader.fail("'routing_key' needs an 'exchange'");
+  if (range.exchange.value_or("").size() > 255 || range.routing_key.value_or("").size() > 255)
+    reader.fail("'exchange' and 'routing_key' must have at most 255 bytes");
+  if (range.exchange) range.exchange = exchange_of_path(*range.exchange);
+  return range;
+}
+
+RedriveRequest read_redrive(Context& context, BodyReader& reader, bool is_replay) {
   RedriveRequest request;
-  if (!only_known(body, {"target", "limit", "rate", "filter", "reset_budget", "dry_run"},
-                  "the body", reader))
-    return request;
+  if (is_replay) {
+    request.replay = read_replay(reader);
+  } else {
+    only_known(reader.body(), {"target", "limit", "rate", "filter", "reset_budget", "dry_run"},
+               "the body", reader);
+  }
   request.target = reader.text("target", "origin");
   if (request.target.empty()) reader.fail("'target' must be \"origin\" or the name of a queue");
   if (request.target == "origin") request.target.clear();
@@ -39,9 +63,10 @@ Response counted_response(const RedriveStarted& counted) {
   return Response::json(out);
 }
 
-void start_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
+void start_redrive(Context& context, std::shared_ptr<Request> request, Responder responder,
+                   bool is_replay) {
   BodyReader reader(*request);
-  RedriveRequest redrive = read_redrive(context, reader);
+  RedriveRequest redrive = read_redrive(context, reader, is_replay);
   redrive.dry_run = read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   const bool dry_run = redrive.dry_run;
@@ -56,22 +81,30 @@ void start_redrive(Context& context, std::shared_ptr<Request> request, Responder
 Json redrive_json(Context& context, const RedriveInfo& info) {
   const RedriveRequest& request = info.request;
   const auto instant = [](uint64_t ms) { return ms == 0 ? Json() : Json(ms); };
-  return Json{{"id", info.id},
-              {"vhost", info.vhost},
-              {"queue", info.queue},
-              {"target", request.target.empty() ? "origin" : request.target},
-              {"limit", request.limit ? Json(*request.limit) : Json()},
-              {"rate", request.rate ? Json(*request.rate) : Json()},
-              {"filter", filter_json(request.filter, context.broker.node->time_of_day())},
-              {"reset_budget", request.reset_budget},
-              {"state", info.state},
-              {"matched", info.matched},
-              {"moved", info.moved},
-              {"skipped", info.skipped},
-              {"failed", info.failed},
-              {"started_at", instant(info.started_ms)},
-              {"finished_at", instant(info.finished_ms)},
-              {"reason", info.reason}};
+  Json out{{"id", info.id},
+           {"vhost", info.vhost},
+           {"queue", info.queue},
+           {"target", request.target.empty() ? "origin" : request.target},
+           {"limit", request.limit ? Json(*request.limit) : Json()},
+           {"rate", request.rate ? Json(*request.rate) : Json()},
+           {"filter", filter_json(request.filter, context.broker.node->time_of_day())},
+           {"reset_budget", request.reset_budget},
+           {"state", info.state},
+           {"matched", info.matched},
+           {"moved", info.moved},
+           {"skipped", info.skipped},
+           {"failed", info.failed},
+           {"started_at", instant(info.started_ms)},
+           {"finished_at", instant(info.finished_ms)},
+           {"reason", info.reason}};
+  if (!request.replay) return out;
+  const ReplayRange& range = *request.replay;
+  out["from"] = point_json(range.from);
+  out["to"] = point_json(range.to);
+  out["exchange"] = range.exchange ? Json(*range.exchange) : Json();
+  out["routing_key"] = range.routing_key ? Json(*range.routing_key) : Json();
+  if (range.exchange) out["target"] = nullptr;
+  return out;
 }
 
 void list_redrives(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -112,7 +145,9 @@ void cancel_redrive(Context& context, std::shared_ptr<Request> request, Responde
 
 void add_redrive_routes(Router& router, Context& context) {
   router.add(Method::post, "/api/queues/{vhost}/{name}/redrive", Access::management,
-             bound(context, start_redrive));
+             bound(context, start_redrive, false));
+  router.add(Method::post, "/api/queues/{vhost}/{name}/replay", Access::management,
+             bound(context, start_redrive, true));
   router.add(Method::get, "/api/redrives", Access::management, Work::listing,
              bound(context, list_redrives));
   router.add(Method::get, "/api/redrives/{id}", Access::management, bound(context, get_redrive));

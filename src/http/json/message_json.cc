@@ -105,18 +105,25 @@ ShownMessage shown_message(GotMessage message, bool base64, std::optional<uint64
           std::move(message.body), as_text};
 }
 
-ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
-  if (message.body.size() < message.body_bytes) drop_cut_character(message.body);
+ShownMessage shown_stored(WaitingMessage& message, bool base64) {
+  if (!base64 && message.body.size() < message.body_bytes) drop_cut_character(message.body);
   GotMessage got;
   got.exchange = message.exchange;
   got.routing_key = message.routing_key;
   got.header = std::move(message.header);
   got.body = std::move(message.body);
-  ShownMessage shown = shown_message(std::move(got), false, std::nullopt);
+  ShownMessage shown = shown_message(std::move(got), base64, std::nullopt);
   Json& out = shown.fields;
   out.erase("redelivered");
   out.erase("message_count");
   out["payload_bytes"] = message.body_bytes;
+  out["last_error"] = message.last_error.empty() ? Json() : Json(message.last_error);
+  return shown;
+}
+
+ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
+  ShownMessage shown = shown_stored(message, false);
+  Json& out = shown.fields;
   out["id"] = message.id;
   out["due_at"] = message.halted ? Json() : Json(day.from_broker_ms(message.due_ms));
   out["halted"] = message.halted;
@@ -124,7 +131,6 @@ ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
   out["rejected_at"] = day.from_broker_ms(message.rejected_ms);
   out["attempt"] = message.delivery_count;  // the how many-th retry it waits for
   out["delivery_count"] = message.delivery_count;
-  out["last_error"] = message.last_error.empty() ? Json() : Json(message.last_error);
   return shown;
 }
 

@@ -29,7 +29,8 @@ struct ShownMessage {
 /// A message as POST .../get shows it. `base64`: always, else only what is no UTF-8. `truncate`:
 /// bytes of payload shown.
 ShownMessage shown_message(GotMessage message, bool base64, std::optional<uint64_t> truncate);
-/// Takes the header and the body out of `message`.
+/// These two take the header and the body out of `message`. The second adds the fields of a retry.
+ShownMessage shown_stored(WaitingMessage& message, bool base64);
 ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day);
 /// Writes `count` messages with a separator between them, and then `end`. It asks for each one
 /// once.

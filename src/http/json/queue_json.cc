@@ -63,8 +63,10 @@ Json retry_stats_json(Management& broker, const QueueNumbers& numbers) {
   return out;
 }
 
-void put_figures(ObjectWriter& out, Management& broker, const QueueNumbers& numbers) {
+void put_figures(ObjectWriter& out, Management& broker, const QueueInfo& queue) {
+  const QueueNumbers& numbers = queue.numbers;
   for (const FigureRow& row : kFigureTable) {
+    if (row.needs_stream && queue.type != QueueType::stream) continue;
     if (!row.field.empty()) out.lazy(row.field, [&] { return figure_json(broker, numbers, row); });
   }
   out.lazy("retry_stats", [&] { return retry_stats_json(broker, numbers); });
@@ -105,12 +107,12 @@ void put_rates(Context& context, ObjectWriter& out, const QueueInfo& queue, cons
   }
 }
 
-/// Returns the totals of the figures whose row has `shown` set.
+/// Returns the totals of the figures whose row has `shown` set, and those of the streams.
 Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const HistoryBook::View& view,
                  HistoryRange range) {
   Json out = Json::object();
   for (const FigureRow& row : kFigureTable) {
-    if (!(row.*shown)) continue;
+    if (!(row.*shown) && !(row.needs_stream && row.in_overview)) continue;
     out[std::string(row.field)] = totals[row.figure];
     if (row.details) out[details_name(row.field)] = details_json(view, row.figure, range);
   }
@@ -152,7 +154,9 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.lazy("arguments", [&] { return to_json(queue.arguments); });
   out.put("state", queue.numbers[Figure::paused] != 0 ? "paused" : "running");
   out.put("node", context.node);
-  if (queue.type == QueueType::quorum) {
+  if (queue.type == QueueType::stream)
+    out.lazy("readers", [&] { return Json{{context.node, queue.numbers[Figure::consumers]}}; });
+  if (queue.type == QueueType::quorum || queue.type == QueueType::stream) {
     out.put("leader", context.node);
     const auto members = [&context](bool only_running) {
       return context.cluster == nullptr
@@ -175,7 +179,7 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("retry_enabled", queue.retry_enabled);
   out.put_name_or_null("retry_rule", queue.retry_rule);
   put_idle_since(out, context, static_cast<int64_t>(queue.numbers[Figure::active_at_ns]));
-  put_figures(out, context.broker, queue.numbers);
+  put_figures(out, context.broker, queue);
   if (wants_rates(fields)) put_rates(context, out, queue, fields, range);
   return out.take();
 }

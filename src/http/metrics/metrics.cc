@@ -31,12 +31,17 @@ void send_selected_metrics(Context& context, const OverviewInfo& info,
   MetricsText head;
   put_broker_metrics(head, context, info, selection);
   std::vector<MetricSeries> series;
-  add_queue_series(context.broker, selection, series);
+  std::vector<StreamReaders> streams = add_queue_series(context.broker, selection, series);
   add_topology_series(context.broker, selection, series);
   add_link_series(context.broker, selection, series);
   add_client_series(context.broker, selection, series);
   add_login_source_series(context.broker, selection, series);
-  send_metrics(std::move(responder), head.text(), std::move(series));
+  look_at_readers(context.broker, responder, std::move(streams),
+                  [responder, selection, text = head.text(),
+                   series = std::move(series)](const std::vector<StreamReaders>& found) mutable {
+                    add_reader_series(found, selection, series);
+                    send_metrics(responder, std::move(text), std::move(series));
+                  });
 }
 
 void per_object_metrics(Context& context, std::shared_ptr<Request>, Responder responder) {

@@ -3,6 +3,8 @@
 #include <deque>
 #include <memory>
 
+#include "http/json/stream_json.h"
+#include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/queue/figure_table.h"
@@ -17,9 +19,10 @@ std::vector<std::string> metric_names(const FigureRow& row, const MetricSelectio
     if (!name.empty() && selection.wants(metric_group::kWholeBroker | groups))
       names.push_back(prefix + std::string(name));
   };
-  const std::string rabbitmq = selection.rabbitmq_prefix() + "queue_";
+  const char* subject = row.needs_stream ? "stream_" : "queue_";
+  const std::string rabbitmq = selection.rabbitmq_prefix() + subject;
   const bool is_published = row.figure == Figure::published;
-  add(metric_group::kQueueState, selection.own_prefix() + "queue_", row.metric);
+  add(metric_group::kQueueState, selection.own_prefix() + subject, row.metric);
   add(metric_group::kQueueState | (is_published ? metric_group::kChannelQueueExchange : 0),
       rabbitmq, row.rabbitmq_metric);
   add(metric_group::kQueueState, "", row.retry_metric);
@@ -123,14 +126,23 @@ struct QueueSnapshot {
       if (with_state && has_retry_metrics(queue)) retrying.push_back({own, queue.numbers});
       if (queue.internal) return;  // Of a delayed exchange, only the drops are shown.
       if (queue.has_flow) flow_labels.push_back(own);
+      std::optional<QueueNumbers> of_stream;
+      if (queue.type == QueueType::stream) {
+        stream_labels.push_back(own);
+        if (with_state)
+          streams.push_back(
+              {queue.vhost, std::string(queue.name), queue.numbers[Figure::reader_lag]});
+        of_stream.emplace(queue.numbers).count_stream_apart();
+      }
+      const QueueNumbers& numbers = of_stream ? *of_stream : queue.numbers;
       labels.push_back(own);
       types.push_back(queue.type);
       for (Column& column : columns) {
         const FigureRow& row = *column.row;
-        if (row.needs_flow && !queue.has_flow) continue;
+        if ((row.needs_flow && !queue.has_flow) || (row.needs_stream && !of_stream)) continue;
         const double value = row.shape == FigureShape::consumer_use
-                                 ? queue.numbers.consumer_capacity(now_ns)
-                                 : metric_value(row, queue.numbers[row.figure]);
+                                 ? numbers.consumer_capacity(now_ns)
+                                 : metric_value(row, numbers[row.figure]);
         if (value == 0) continue;  // Many figures are 0 for all queues, and then take no memory.
         column.values.reserve(labels_of(row).capacity());
         column.values.resize(labels_of(row).size());
@@ -140,16 +152,23 @@ struct QueueSnapshot {
   }
 
   const LabelList& labels_of(const FigureRow& row) const {
-    return row.needs_flow ? flow_labels : labels;
+    return row.needs_flow ? flow_labels : row.needs_stream ? stream_labels : labels;
   }
 
   bool with_state;  // The scrape selects more than the counters of deliveries and publishes.
   int64_t now_ns;
-  LabelList labels, flow_labels;
+  LabelList labels, flow_labels, stream_labels;
   std::vector<QueueType> types;
   std::vector<Column> columns;
   std::deque<Retrying> retrying;
+  std::vector<StreamReaders> streams;
 };
+
+constexpr auto kReaderMetrics = std::to_array<ObjectMetric<StreamReaderInfo>>({
+    {metric_group::kPerObject | metric_group::kQueueState, "stream_reader_lag",
+     "Messages by which a named reader or a fed queue is behind", prometheus::MetricType::Gauge,
+     [](const StreamReaderInfo& reader) { return reader.lag; }},
+});
 
 void write_retry_samples(const FigureRow& row, const std::string& labels,
                          const QueueNumbers& numbers, SampleWriter& out) {
@@ -191,10 +210,11 @@ MetricSeries queue_info_series(const std::shared_ptr<const QueueSnapshot>& queue
   return {selection.rabbitmq_prefix() + "queue_info", "The type of the queue, as a label",
           prometheus::MetricType::Gauge, queues->labels.size(),
           [queues](size_t i, SampleWriter& out) {
-            const char* type = queues->types[i] == QueueType::quorum
-                                   ? R"(,queue_type="rabbit_quorum_queue",membership="leader")"
-                                   : R"(,queue_type="rabbit_classic_queue",membership="leader")";
-            out.sample(std::string(queues->labels[i]) + type, 1);
+            out.sample(std::string(queues->labels[i])
+                           .append(",queue_type=\"rabbit_")
+                           .append(queue_type_name(queues->types[i]))
+                           .append(R"(_queue",membership="leader")"),
+                       1);
           }};
 }
 
@@ -220,7 +240,8 @@ void put_queue_sum(MetricsText& out, const std::string& name, const FigureRow& r
 void put_queue_sums(MetricsText& out, const QueueNumbers& sums) {
   const MetricSelection selection{metric_group::kAggregated};
   for (const FigureRow& row : kFigureTable) {
-    if (row.shape == FigureShape::consumer_use) continue;  // A sum of shares has no meaning.
+    // A sum of shares or offsets has no meaning.
+    if (row.shape == FigureShape::consumer_use || row.kind == FigureKind::place) continue;
     for (const std::string& name : metric_names(row, selection))
       put_queue_sum(out, name, row, sums);
     if (!row.delivery_metric.empty())
@@ -250,18 +271,34 @@ void put_global_queue_counters(MetricsText& out, const QueueNumbers& sums) {
   }
 }
 
-void add_queue_series(Management& broker, const MetricSelection& selection,
-                      std::vector<MetricSeries>& out) {
+std::vector<StreamReaders> add_queue_series(Management& broker, const MetricSelection& selection,
+                                            std::vector<MetricSeries>& out) {
   if (!selection.wants(metric_group::kPerObject | metric_group::kQueueState |
                        metric_group::kQueueDeliveries | metric_group::kQueueExchange |
                        metric_group::kChannelQueueExchange))
-    return;
-  const auto queues = std::make_shared<const QueueSnapshot>(broker, selection);
+    return {};
+  const auto queues = std::make_shared<QueueSnapshot>(broker, selection);
   for (const FigureRow& row : kFigureTable) {
     for (const std::string& name : metric_names(row, selection))
       out.push_back(series_of(queues, row, name));
   }
   if (queues->with_state) out.push_back(queue_info_series(queues, selection));
+  return std::move(queues->streams);
+}
+
+void add_reader_series(const std::vector<StreamReaders>& streams, const MetricSelection& selection,
+                       std::vector<MetricSeries>& out) {
+  ObjectSnapshot<StreamReaderInfo> readers(kReaderMetrics, selection);
+  for (const StreamReaders& one : streams) {
+    for (const StreamReaderInfo& reader : one.readers) {
+      readers.add(metric_labels({{"vhost", one.vhost},
+                                 {"queue", one.stream},
+                                 {"kind", reader_kind(reader)},
+                                 {"reader", reader.name}}),
+                  reader);
+    }
+  }
+  readers.append_series(selection.own_prefix(), out);
 }
 
 }  // namespace tarry::http

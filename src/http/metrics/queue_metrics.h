@@ -2,6 +2,7 @@
 
 #include <vector>
 
+#include "http/api/stream_looks.h"
 #include "http/metrics/metric_selection.h"
 #include "http/metrics/metrics_series.h"
 #include "http/metrics/metrics_text.h"
@@ -16,8 +17,11 @@ void put_queue_sums(MetricsText& out, const QueueNumbers& sums);
 /// Writes those of RabbitMQ's rabbitmq_global_messages_* counters that are totals of all queues.
 void put_global_queue_counters(MetricsText& out, const QueueNumbers& sums);
 
-/// Appends the selected metrics with a sample for each queue.
-void add_queue_series(Management& broker, const MetricSelection& selection,
-                      std::vector<MetricSeries>& out);
+/// Appends the selected metrics with a sample for each queue. It returns the streams whose
+/// readers have samples too.
+std::vector<StreamReaders> add_queue_series(Management& broker, const MetricSelection& selection,
+                                            std::vector<MetricSeries>& out);
+void add_reader_series(const std::vector<StreamReaders>& streams, const MetricSelection& selection,
+                       std::vector<MetricSeries>& out);
 
 }  // namespace tarry::http

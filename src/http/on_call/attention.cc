@@ -3,6 +3,7 @@
 #include <map>
 
 #include "http/api/common.h"
+#include "http/api/stream_looks.h"
 #include "http/json/cluster_view.h"
 #include "http/json/filter_json.h"
 #include "http/json/link_view.h"
@@ -31,13 +32,16 @@ enum class ConcernKind : uint8_t {
   link,
   breaker,
   halted,
+  overtaken,
+  no_stream,
   paused,
   dead_letters,
   no_consumer,
   failing
 };
-constexpr std::array kConcernNames{"alarm",  "cluster",      "link",        "breaker", "halted",
-                                   "paused", "dead_letters", "no_consumer", "failing"};
+constexpr std::array kConcernNames{"alarm",        "cluster",     "link",      "breaker",
+                                   "halted",       "overtaken",   "no_stream", "paused",
+                                   "dead_letters", "no_consumer", "failing"};
 
 struct Concern {
   ConcernKind kind = ConcernKind::alarm;
@@ -103,8 +107,9 @@ class Attention {
         login_(login_of(request)),
         now_ms_(context.broker.node->now().floor_ms()) {}
 
-  /// `causes` must outlive this object.
-  Json survey(const std::string& vhost, const CauseList& causes) {
+  /// Returns the streams whose readers answer() needs.
+  std::vector<StreamReaders> survey(const std::string& vhost, CauseList found) {
+    const CauseList& causes = causes_ = std::move(found);
     add_alarms(context_.broker.node->status());
     if (context_.cluster != nullptr) add_cluster(context_.cluster->status());
     if (caller_.monitoring() || caller_.policymaker()) add_links(vhost);
@@ -116,6 +121,11 @@ class Attention {
     });
     // Dead letters outlive the queue in which they failed, so each() does not lead to all of them.
     for (const auto& [name, failures] : failures_) add_dead_letters(name, failures);
+    return std::move(overtaking_);
+  }
+
+  Json answer(const std::vector<StreamReaders>& streams) {
+    for (const StreamReaders& stream : streams) add_overtaken(stream);
     std::sort_heap(kept_.begin(), kept_.end());
     Json items = Json::array();
     for (const Concern& concern : kept_) items.push_back(json_of(concern));
@@ -243,6 +253,14 @@ class Attention {
 
   void add_queue(const QueueSummary& queue) {
     const QueueNumbers& numbers = queue.numbers;
+    if (queue.type == QueueType::stream) {  // Its messages are meant to stay.
+      if (numbers[Figure::overtaken] > 0 &&
+          context_.broker.permissions->may_read(login_, queue.vhost, queue.name))
+        overtaking_.push_back(
+            {queue.vhost, std::string(queue.name), numbers[Figure::overtaken_ms]});
+      return;
+    }
+    if (!queue.stream_source.empty()) add_source(queue);
     QueueFailures none;
     const auto found = failures_.find({queue.vhost, queue.name});
     QueueFailures& failures = found == failures_.end() ? none : found->second;
@@ -261,6 +279,33 @@ class Attention {
     add_if_readable(queue,
                     {ConcernKind::no_consumer, left_ms != 0,
                      counted(ready, "message is", "messages are") + rest, ready, nullptr, left_ms});
+  }
+
+  /// The weight of the stream is the time at which it last overtook a reader.
+  void add_overtaken(const StreamReaders& stream) {
+    const bool recent = stream.weight + kRecentFailureMs > now_ms_;
+    const auto overtaken = [&](const std::string& what, uint64_t count) {
+      add({stream.vhost, stream.stream},
+          {ConcernKind::overtaken, recent, "Retention has dropped " + what + " had read them.",
+           count});
+    };
+    bool has_name = false;
+    for (const StreamReaderInfo& reader : stream.readers) {
+      if (reader.overtaken == 0) continue;
+      has_name = true;
+      overtaken(counted(reader.overtaken, "message", "messages") + " before the " +
+                    (reader.is_queue ? "fed queue '" : "reader '") + reader.name + "'",
+                reader.overtaken);
+    }
+    if (recent && !has_name) overtaken("messages before a consumer", 0);
+  }
+
+  void add_source(const QueueSummary& queue) {
+    const auto source = context_.broker.queues->find(queue.vhost, queue.stream_source);
+    if (source && source->type == QueueType::stream) return;
+    add_if_readable(queue, {ConcernKind::no_stream, true,
+                            "Nothing feeds the queue, because there is no stream '" +
+                                std::string(queue.stream_source) + "'."});
   }
 
   void add_holds(const QueueSummary& queue, const CauseRow* cause) {
@@ -338,7 +383,9 @@ class Attention {
   const Caller& caller_;
   const Login login_;
   const uint64_t now_ms_;
+  CauseList causes_;  // The next member and the concerns refer to it.
   std::map<Name, QueueFailures> failures_;
+  std::vector<StreamReaders> overtaking_;
   std::vector<Concern> kept_;  // a heap with the least urgent one on top
   size_t total_ = 0;
 };
@@ -349,8 +396,12 @@ void get_attention(Context& context, std::shared_ptr<Request> request, Responder
   const auto answer = [&context, request, responder,
                        vhost = *vhost](Result<CauseList, PeerError> result) {
     if (!result) return responder.send(error_response(result.error()));
-    responder.send_later([&context, request, vhost, causes = std::move(*result)] {
-      return Response::json(Attention(context, *request).survey(vhost, causes));
+    responder.go_on_later([=, &context, causes = std::move(*result)]() mutable {
+      const auto attention = std::make_shared<Attention>(context, *request);
+      look_at_readers(context.broker, responder, attention->survey(vhost, std::move(causes)),
+                      [request, responder, attention](const std::vector<StreamReaders>& streams) {
+                        responder.send(Response::json(attention->answer(streams)));
+                      });
     });
   };
   context.broker.failures->causes(login_of(*request), *vhost, "", answer);

@@ -25,7 +25,9 @@ class FigureTable : public ManagementWorld {
     numbers.consumer_use = {true, broker.now().ns, 0.25};
     QueueInfo queue = make_queue("/", "q");
     queue.numbers = numbers;
-    broker.queue_list = {queue};
+    broker.queue_list = {queue, queue};
+    broker.queue_list[1].name = "s";
+    broker.queue_list[1].type = QueueType::stream;
     broker.vhost_list[0].totals = numbers;
     broker.overview_info.totals = numbers;
   }
@@ -94,7 +96,7 @@ TEST_F(FigureTable, RowsAreConsistent) {
     EXPECT_EQ(row.shape == FigureShape::computed, row.formula != nullptr);
     EXPECT_FALSE((row.details || row.in_overview || row.default_column) && row.field.empty());
     EXPECT_FALSE(!row.global_metric.empty() && row.kind != FigureKind::counter);
-    int place = 0;
+    int place = row.needs_stream ? 100 : 0;  // Their metrics have another prefix.
     for (const std::string_view name :
          {row.field, row.message_stat, row.retry_stat, row.metric, row.rabbitmq_metric,
           row.delivery_metric, row.retry_metric, row.global_metric}) {
@@ -105,15 +107,18 @@ TEST_F(FigureTable, RowsAreConsistent) {
 }
 
 TEST_F(FigureTable, EveryFigureShowsInTheApi) {
-  const auto queue = with_history("/api/queues/%2F/q"), vhost = with_history("/api/vhosts/%2F"),
-             overview = with_history("/api/overview");
+  const auto plain = with_history("/api/queues/%2F/q"), stream = with_history("/api/queues/%2F/s"),
+             vhost = with_history("/api/vhosts/%2F"), overview = with_history("/api/overview");
   for (const FigureRow& row : kFigureTable) {
     SCOPED_TRACE(row.help);
     const std::string field(row.field);
+    const auto& queue = row.needs_stream ? stream : plain;
+    EXPECT_EQ(plain.contains(field), !field.empty() && !row.needs_stream);
+    if (row.needs_stream && row.in_overview) expect_value(vhost.at(field), row);
     if (!field.empty()) {
       expect_value(queue.at(field), row);
       // This is the request that tarrymqctl list_queues makes.
-      expect_value(get("/api/queues/%2F?columns=name," + field).json().at(0).at(field), row);
+      expect_value(get("/api/queues/%2F?columns=name," + field).json().at(1).at(field), row);
     }
     EXPECT_EQ(queue.contains(field + "_details"), row.details);
     if (row.details) {
@@ -136,19 +141,21 @@ TEST_F(FigureTable, EveryFigureShowsInTheMetrics) {
                     detailed =
                         get("/metrics/detailed?family=queue_metrics&family=queue_delivery_metrics")
                             .body;
-  const std::string labels = R"(vhost="/",queue="q")";
   for (const FigureRow& row : kFigureTable) {
     SCOPED_TRACE(row.help);
+    const std::string labels =
+        row.needs_stream ? R"(vhost="/",queue="s")" : R"(vhost="/",queue="q")";
+    const std::string subject = row.needs_stream ? "stream_" : "queue_";
     const auto expect_everywhere = [&](const std::string& prefix,
                                        const std::string& detailed_prefix, std::string_view name) {
       if (name.empty()) return;
-      if (row.shape != FigureShape::consumer_use)
+      if (row.shape != FigureShape::consumer_use && row.kind != FigureKind::place)
         expect_metric(totals, prefix + std::string(name), "", row);
       expect_metric(each, prefix + std::string(name), labels, row);
       expect_metric(detailed, detailed_prefix + std::string(name), labels, row);
     };
-    expect_everywhere("tarrymq_queue_", "tarrymq_detailed_queue_", row.metric);
-    expect_everywhere("rabbitmq_queue_", "rabbitmq_detailed_queue_", row.rabbitmq_metric);
+    expect_everywhere("tarrymq_" + subject, "tarrymq_detailed_" + subject, row.metric);
+    expect_everywhere("rabbitmq_" + subject, "rabbitmq_detailed_" + subject, row.rabbitmq_metric);
     expect_everywhere("rabbitmq_queue_", "rabbitmq_detailed_queue_", row.delivery_metric);
     if (!row.delivery_metric.empty())
       expect_metric(totals, "rabbitmq_channel_" + std::string(row.delivery_metric), "", row);
@@ -173,16 +180,32 @@ TEST_F(FigureTable, F44_OnlyAQueueWithFlowSettingsHasSamplesOfThem) {
   expect_metric(each, "tarrymq_queue_paused", R"(vhost="/",queue="q")", row_of(Figure::paused));
 }
 
+TEST_F(FigureTable, ST71_TheMessagesOfStreamsAreCountedApart) {
+  const std::string each = get("/metrics/per-object").body;
+  EXPECT_EQ(sample_value(each, R"(rabbitmq_queue_messages_ready{vhost="/",queue="s"})"), 0);
+  EXPECT_EQ(sample_value(each, R"(tarrymq_stream_messages{vhost="/",queue="q"})"), -1);
+  QueueNumbers queue, total, all;
+  queue.set(Figure::ready, 5);
+  total.add(queue);
+  total.add(numbers);
+  all.add(total);
+  EXPECT_EQ(all[Figure::ready], 5U);
+  EXPECT_EQ(all[Figure::ready_bytes] + all[Figure::persistent] + all[Figure::next_offset], 0U);
+  EXPECT_EQ(all[Figure::stream_messages], numbers[Figure::stream_messages]);
+}
+
 TEST_F(FigureTable, TotalsCombineEachFigureByItsKind) {
+  numbers.set(Figure::next_offset, 0);  // It would be taken for a stream.
   QueueNumbers total, deleted;
   for (const QueueNumbers& queue : {numbers, QueueNumbers{}, numbers}) total.add(queue);
   deleted.add_counters(numbers);
   for (const FigureRow& row : kFigureTable) {
     SCOPED_TRACE(row.help);
-    const bool is_time = row.kind == FigureKind::earliest || row.kind == FigureKind::latest;
+    const bool adds_up = row.kind == FigureKind::gauge || row.kind == FigureKind::counter;
+    const uint64_t factor = adds_up ? 2 : row.kind == FigureKind::place ? 0 : 1;
     const auto cells = numbers.cells(row.figure);
     for (size_t i = 0; i < cells.size(); ++i) {
-      EXPECT_EQ(total.cells(row.figure)[i], is_time ? cells[i] : 2 * cells[i]);
+      EXPECT_EQ(total.cells(row.figure)[i], factor * cells[i]);
       EXPECT_EQ(deleted.cells(row.figure)[i], row.kind == FigureKind::counter ? cells[i] : 0);
     }
   }

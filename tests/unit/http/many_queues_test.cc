@@ -25,7 +25,8 @@ class ManyQueues : public ManagementWorld {
     for (uint64_t i = 0; i < count; ++i) {
       QueueInfo queue = make_queue(i % 2 ? "/" : "tenant", "q" + std::to_string(i / 2));
       queue.id = i + 1;
-      queue.type = random() % 2 ? QueueType::classic : QueueType::quorum;
+      queue.type =
+          std::array{QueueType::classic, QueueType::quorum, QueueType::stream}.at(random() % 3);
       queue.durable = random() % 2;
       queue.exclusive = random() % 2;
       queue.auto_delete = random() % 2;
