@@ -201,7 +201,7 @@ def definitions(world):
     world.run("import_definitions", os.path.join(world.folder, "none.json"), status=USAGE)
     _, err = world.run("import_definitions", "-", stdin='{"users": [\n{"password": "secret\n', status=USAGE)
     check("line 2, column 21" in err and "secret" not in err, err)
-    dump = {"queues": [{"name": "s", "vhost": "/", "durable": True, "arguments": {"x-queue-type": "stream"}}]}
+    dump = {"queues": [{"name": "s", "vhost": "/", "durable": True, "arguments": {"x-queue-type": "jelly"}}]}
     out, _ = world.run("import_definitions", "-", stdin=json.dumps(dump))
     check("skipped or changed: queue 's'" in out, out)
     check(world.run("import_definitions", "--strict", "-", stdin=json.dumps(dump), status=REFUSED)[0] == out, "--strict")

@@ -46,6 +46,7 @@ class BrokerImpl final : public Broker {
     management_.queues = make_queue_manager(core_, *management_.retries);
     management_.retry_rules = make_retry_rule_manager(core_);
     management_.flows = make_flow_manager(core_);
+    management_.streams = make_stream_manager(core_);
     management_.failures = make_failure_manager(core_, *management_.retries);
     management_.policies = make_policy_manager(core_);
     management_.parameters = make_parameter_manager(core_, *links_);

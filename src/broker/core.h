@@ -101,6 +101,8 @@ struct Core {
   /// there is none) once it and all that was handed over before is durable. With an empty batch and
   /// nothing under way `then` runs at once.
   void commit(std::unique_lock<std::shared_mutex>& lock, DefinitionBatch batch, Task then);
+  /// Does the same for definitions that are not in the registry, and so need no lock.
+  void write(DefinitionBatch batch, Task then);
   /// `then` as above, once all that was handed over before is durable.
   void when_durable(Task then);
 
@@ -135,7 +137,6 @@ struct Core {
     std::mutex mutex;
     Core* core;  // null: ended
   };
-  void write(DefinitionBatch batch, Task then);
   Task back_here(Task then, std::vector<size_t> changed = {});
   UnstoredKeys unstored_;
   std::atomic<uint64_t> next_unreserved_id_;

@@ -43,6 +43,11 @@ PeerError internal_queue(std::string_view name, std::string_view vhost) {
   return PeerError::access_refused(std::move(text));
 }
 
+PeerError not_on_streams(std::string_view name, std::string_view vhost, std::string_view what) {
+  return bad_request(queue_named(name, vhost) + " is a stream, which has no " + std::string(what) +
+                     "; a queue with x-stream-source can have them");
+}
+
 PeerError default_exchange_refused() {
   return PeerError::access_refused("operation not permitted on the default exchange");
 }

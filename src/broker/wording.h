@@ -44,6 +44,8 @@ PeerError no_exchange(std::string_view name, std::string_view vhost);
 PeerError locked_queue(std::string_view name, std::string_view vhost);
 /// 403 for everything that names amq.retry-... (retry-spec 20).
 PeerError internal_queue(std::string_view name, std::string_view vhost);
+/// 400 for a request about `what`, which is a plural such as "retry settings".
+PeerError not_on_streams(std::string_view name, std::string_view vhost, std::string_view what);
 PeerError default_exchange_refused();
 
 /// `inequivalent arg 'durable' for queue 'q' in vhost '/': received 'true' but current is 'false'`.

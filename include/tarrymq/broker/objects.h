@@ -50,8 +50,7 @@ struct LoginAttempts {
 struct VhostInfo {
   std::string name, description{};
   std::vector<std::string> tags{};  // free words
-  std::string
-      default_queue_type{};  // classic or quorum: of declarations that name none; "" is classic
+  std::string default_queue_type{};  // of declarations that name none; "" is classic
   bool protected_from_deletion = false;
   bool tracing = false;                     // It is only listed, and has no effect.
   std::map<std::string, int64_t> limits{};  // max-connections, max-queues; below 0: none

@@ -41,7 +41,7 @@ constexpr std::string_view queue_type_name(QueueType type) {
 
 /// Returns the type with this name, if clients may declare it.
 constexpr std::optional<QueueType> declarable_queue_type(std::string_view name) {
-  for (const QueueType type : {QueueType::classic, QueueType::quorum}) {
+  for (const QueueType type : {QueueType::classic, QueueType::quorum, QueueType::stream}) {
     if (name == queue_type_name(type)) return type;
   }
   return std::nullopt;

@@ -6,8 +6,10 @@
 #include <tuple>
 
 #include "broker/definitions/definitions.h"
+#include "broker/policy/queue_arguments.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/flow_format.h"
+#include "broker/vhost/declare.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/parameters.h"
@@ -61,8 +63,13 @@ struct ExportedQueue {
 /// import would otherwise give it the default.
 json queue_arguments_json(const VhostInfo& vhost, const ExportedQueue& queue) {
   json arguments = to_json(queue.arguments);
-  if (declarable_queue_type(vhost.default_queue_type) == QueueType::quorum)
+  if (declarable_queue_type(vhost.default_queue_type).value_or(QueueType::classic) !=
+      QueueType::classic)
     arguments.emplace("x-queue-type", "classic");
+  // As a number, a timestamp would come back as an offset.
+  const FieldValue* start = queue.arguments.find("x-stream-offset");
+  if (start && start->type == 'T' && queue.arguments.find(kStreamSource))
+    arguments["x-stream-offset"] = feed_options_of(queue.arguments)->from.text();
   return arguments;
 }
 

@@ -41,6 +41,14 @@ VhostInfo with_definition(VhostInfo info, const VhostDefinition& about) {
   return info;
 }
 
+/// JSON has no timestamps, so an export has the text of a StreamPoint in their place.
+void read_start_time(FieldTable& arguments) {
+  const FieldValue* start = arguments.find("x-stream-offset");
+  const auto point = start && start->text() ? StreamPoint::parse(*start->text()) : std::nullopt;
+  if (point && point->kind == StreamPoint::Kind::time)
+    arguments.set("x-stream-offset", {'T', static_cast<int64_t>(point->value / 1000)});
+}
+
 /// An import pauses while this many of its steps wait for the disk, so that their answers do not
 /// all arrive in one turn.
 constexpr size_t kOpenStepsMax = 256;
@@ -181,7 +189,14 @@ class Import : public std::enable_shared_from_this<Import> {
 
   void plan_topology() {
     add_stage(all_->exchanges, Slice::kStepsOfQueue / 2, [this](auto& entry) { exchange(entry); });
-    add_stage(all_->queues, Slice::kStepsOfQueue, [this](auto& entry) { queue(entry); });
+    // A queue that is older than its stream would be fed from the first message.
+    add_stage(all_->queues, Slice::kStepsOfQueue, [this](auto& entry) {
+      if (!entry.value.declare.arguments.find(kStreamSource)) return queue(entry);
+      read_start_time(entry.value.declare.arguments);
+      fed_queues_.push_back(std::move(entry));
+    });
+    add_wait();
+    add_stage(fed_queues_, Slice::kStepsOfQueue, [this](auto& entry) { queue(entry); });
     add_wait();
     add_stage(all_->bindings, 4, [this](auto& entry) { binding(entry); });
     // A new limit can dead-letter messages at once, so the existing queues get it only when the
@@ -316,7 +331,6 @@ class Import : public std::enable_shared_from_this<Import> {
   /// An invalid argument that would have no effect is no reason to lose the queue. LavinMQ and
   /// older versions of RabbitMQ store any argument.
   void leave_out_refused(FieldTable& arguments, const std::string& label) {
-    if (asks_for_stream(arguments)) return;  // The whole queue is refused.
     const QueueType type = queue_type_of(arguments);
     std::erase_if(arguments.entries, [&](const auto& entry) {
       auto complaint = foreign_complaint(entry.first, entry.second, type);
@@ -408,6 +422,7 @@ class Import : public std::enable_shared_from_this<Import> {
   PreparedRules<RetryRule> retry_rules_;
   std::map<std::string, NewRules> rules_;  // by vhost
   std::vector<ChangedRules> changed_rules_;
+  std::vector<Defined<QueueDefinition>> fed_queues_;
   std::vector<Stage> stages_;
   size_t stage_ = 0, open_steps_ = 0;
   bool paused_ = false;

@@ -219,7 +219,8 @@ class DefinitionsParser {
     merge("protected_from_deletion", about.protected_from_deletion, outer.protected_from_deletion);
     const std::string type = about.default_queue_type.value_or("");
     if (!type.empty() && !declarable_queue_type(type)) {
-      note("default queue type " + type + " left out: this broker supports classic and quorum");
+      note("default queue type " + type +
+           " left out: this broker supports classic, quorum and stream");
       about.default_queue_type.reset();
     }
     if (about.tracing == true) note("tracing has no effect: this broker does not trace messages");

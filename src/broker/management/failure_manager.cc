@@ -51,6 +51,7 @@ class QueueRound : public std::enable_shared_from_this<QueueRound<Part>> {
 /// Decides by a queue's figures, so that a broker with many idle queues asks few of them.
 bool may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) {
   const QueueFigures& figures = *queue.figures;
+  if (queue.identity->type == QueueType::stream) return false;
   if (!filter.ids.empty() && std::ranges::count(filter.ids, queue.id.value, &MessageId::queue) == 0)
     return false;
   // A message that waits for its x-delay has not failed, so only a search for anything finds it.

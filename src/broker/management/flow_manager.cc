@@ -25,6 +25,8 @@ Result<void, PeerError> check_group_key(const std::string& key) {
 
 Result<void, PeerError> check_has_groups(const QueueEntry& entry) {
   if (merge_flow(entry.identity(), entry).values.find("group_by")) return {};
+  if (entry.identity().type == QueueType::stream)
+    return not_on_streams(entry.identity().name, entry.identity().vhost, "groups");
   return bad_request(queue_of(entry) + " has no groups: set group_by first");
 }
 

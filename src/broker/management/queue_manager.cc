@@ -274,6 +274,11 @@ class QueueManager final : public QueueOperations {
     name = meant_queue(core_.registry, vhost, name);
     if (is_internal_queue_name(name))
       return drop_companion(login, vhost, name, false, std::move(answer));
+    if (const auto info = find(vhost, name); info && info->type == QueueType::stream) {
+      return answer(bad_request(queue_named(name, vhost) +
+                                " is a stream, which cannot be purged; to drop its old messages, "
+                                "POST to /api/queues/{vhost}/{stream}/trim"));
+    }
     in_vhost(core_, login, vhost, std::move(answer), &VhostFace::purge_queue, name);
   }
 
@@ -287,6 +292,11 @@ class QueueManager final : public QueueOperations {
         [this, queue_name, order](VhostFace& face, const Actor& actor, Answer<Messages> done) {
           auto handle = face.open_queue(actor, queue_name);
           if (!handle) return done(handle.error());
+          if ((*handle)->identity.type == QueueType::stream) {
+            return done(bad_request(queue_named(queue_name, face.name()) +
+                                    " is a stream; to read its messages, POST to "
+                                    "/api/queues/{vhost}/{stream}/stream"));
+          }
           const bool looks = order.mode == GetMode::ack_requeue_true;
           auto settled = [this, source = *handle, by = *actor.login, looks,
                           done](Result<Messages, PeerError> got) {

@@ -76,6 +76,56 @@ Result<void, PeerError> check_given(Core& core, const Login& login, const std::s
   return {};
 }
 
+/// A replay to an exchange is a publish by the user. The caller holds the registry's lock.
+Result<void, PeerError> check_replay_exchange(const Vhost& vhost, const Login& login,
+                                              const ReplayRange& replay) {
+  const std::string& name = *replay.exchange;
+  const Exchange* exchange = vhost.find_exchange(name);
+  if (!exchange) return name.empty() ? Result<void, PeerError>() : no_exchange(name, vhost.name);
+  if (exchange->spec().internal || exchange->delays() || exchange->type() == ExchangeType::retry) {
+    return bad_request(
+        "'exchange': " + exchange_named(name, vhost.name) +
+        (exchange->spec().internal ? " is internal" : " delays or retries messages") +
+        "; name another exchange or a target queue");
+  }
+  const auto topics = vhost.topic_rights.find(login.user);
+  if (replay.routing_key || exchange->type() != ExchangeType::topic ||
+      topics == vhost.topic_rights.end() || !topics->second.contains(name))
+    return {};
+  return PeerError::access_refused("user '" + login.user + "' has topic permissions for " +
+                                   exchange_named(name, vhost.name) +
+                                   ", so the replay needs a routing_key");
+}
+
+/// Checks what differs between a redrive and a replay, and gives a stream's request its range.
+Result<void, PeerError> check_replay(Core& core, const Login& login, const QueueIdentity& source,
+                                     RedriveRequest& request) {
+  const std::string queue = queue_named(source.name, source.vhost);
+  if (source.type != QueueType::stream) {
+    if (!request.replay) return {};
+    return bad_request(queue + " is not a stream; use a redrive to move its dead letters");
+  }
+  if (request.discard)
+    return bad_request(queue +
+                       " is a stream, so its messages cannot be discarded; trim it instead");
+  const ReplayRange& replay = request.replay ? *request.replay : request.replay.emplace();
+  if (!replay.exchange)
+    return replay.routing_key ? bad_request("'routing_key' needs 'exchange'")
+                              : Result<void, PeerError>();
+  if (!request.target.empty()) return bad_request("give either 'target' or 'exchange', not both");
+  const std::string key = replay.routing_key.value_or("");
+  if (key.size() > kNameBytesMax) return bad_request(name_too_long("routing key", key).text);
+  std::shared_lock lock(core.registry.mutex);
+  const auto vhost = core.registry.find_vhost(source.vhost);
+  if (!vhost) return no_vhost(source.vhost);
+  if (auto right = check_right(*vhost, &login, Right::write, "exchange", *replay.exchange); !right)
+    return right;
+  if (auto usable = check_replay_exchange(*vhost, login, replay); !usable || !replay.routing_key)
+    return usable;
+  lock.unlock();
+  return VhostFace(core, vhost).may_publish(login, *replay.exchange, key);
+}
+
 class RetryManager final : public RetryOperations {
  public:
   explicit RetryManager(Core& core) : core_(core) {}
@@ -171,9 +221,11 @@ class RetryManager final : public RetryOperations {
                                 "' is the source queue; name another queue or \"origin\""));
     }
     with_queue(login, std::move(vhost), std::move(queue), true,
-               [this, request = std::move(request),
-                answer = once_in_force(core_, std::move(answer))](auto found) {
+               [this, login, request = std::move(request),
+                answer = once_in_force(core_, std::move(answer))](auto found) mutable {
                  if (!found) return answer(found.error());
+                 if (auto valid = check_replay(core_, login, (*found)->identity, request); !valid)
+                   return answer(valid.error());
                  core_.redrives->start(*found, request, answer);
                });
   }
@@ -243,6 +295,8 @@ Result<std::shared_ptr<QueueEntry>, PeerError> managed_queue(const Core& core, c
   if (is_holding_name(queue)) return bad_request(internal_queue(queue, vhost_name).text);
   if (auto allowed = check_right(*vhost, login, right, "queue", queue); !allowed)
     return allowed.error();
+  if (right == Right::configure && entry->identity().type == QueueType::stream)
+    return not_on_streams(entry->identity().name, vhost_name, settings);
   return entry;
 }
 

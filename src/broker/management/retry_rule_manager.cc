@@ -201,7 +201,8 @@ class RetryRuleManager final : public RetryRuleOperations {
       if (!has_vhost) return;
       for (const std::string& prefix : affected_prefixes(*vhost, rule)) {
         reader.each_queue_by_name(*vhost, prefix, [&](const QueueEntry& entry) {
-          if (entry.identity().type != QueueType::holding)
+          const QueueType type = entry.identity().type;
+          if (type != QueueType::holding && type != QueueType::stream)
             found.push_back(candidate_of(*vhost, entry, rule));
         });
       }

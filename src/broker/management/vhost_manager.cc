@@ -9,6 +9,7 @@
 #include "broker/registry/registry_reader.h"
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/vhosts.h"
@@ -163,8 +164,11 @@ class VhostManager final : public VhostOperations {
     if (name.empty() || name.size() > 255)
       return answer(bad_request("a vhost name must be 1 to 255 bytes long"));
     if (!info.default_queue_type.empty() && !declarable_queue_type(info.default_queue_type)) {
-      return answer(bad_request("default_queue_type: expected classic or quorum, got '" +
+      return answer(bad_request("default_queue_type: expected classic, quorum or stream, got '" +
                                 info.default_queue_type + "'"));
+    }
+    if (declarable_queue_type(info.default_queue_type) == QueueType::stream) {
+      if (auto allowed = check_stream_format(core_); !allowed) return answer(allowed.error());
     }
     RegistryChange change(core_, answer);
     if (core_.registry.reserved_vhost_names.contains(name)) {

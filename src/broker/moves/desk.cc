@@ -5,6 +5,7 @@
 #include <set>
 
 #include "broker/core.h"
+#include "broker/stored/definition_codec.h"
 #include "broker/vhost/walk.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/runtime/invariant.h"
@@ -242,5 +243,15 @@ void ShardDesk::source_dropped(QueueHandle& source, uint64_t token) {
 void ShardDesk::queue_removed(QueueHandle& queue) { core_.queue_ended(queue); }
 
 void ShardDesk::when_definitions_stored(Task then) { core_.when_durable(std::move(then)); }
+
+void ShardDesk::store_places(QueueId stream, std::vector<StreamPlace> changed,
+                             std::vector<StreamPlace> erased, Task then) {
+  DefinitionBatch batch;
+  for (const StreamPlace& place : changed)
+    batch.puts.emplace_back(definition::place_key(stream, place), definition::place_value(place));
+  for (const StreamPlace& place : erased)
+    batch.erases.push_back(definition::place_key(stream, place));
+  core_.write(std::move(batch), std::move(then));
+}
 
 }  // namespace tarry

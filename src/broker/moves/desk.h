@@ -52,6 +52,8 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   void source_dropped(QueueHandle& source, uint64_t token) override;
   void queue_removed(QueueHandle& queue) override;
   void when_definitions_stored(Task then) override;
+  void store_places(QueueId stream, std::vector<StreamPlace> changed,
+                    std::vector<StreamPlace> erased, Task then) override;
 
  private:
   /// A publish whose confirms are counted down.

@@ -62,6 +62,24 @@ Result<MessageFilter, std::string> stored_filter(const FieldTable& table) {
   return filter;
 }
 
+FieldValue replay_value(const ReplayRange& replay) {
+  FieldTable t;
+  t.set("from", FieldValue::text(replay.from.text()));
+  t.set("to", FieldValue::text(replay.to.text()));
+  if (replay.exchange) t.set("exchange", FieldValue::text(*replay.exchange));
+  if (replay.routing_key) t.set("routing_key", FieldValue::text(*replay.routing_key));
+  return FieldValue::table(std::move(t));
+}
+
+ReplayRange stored_replay(const FieldTable& table) {
+  ReplayRange replay;
+  replay.from = StreamPoint::parse(stored_text(table, "from")).value_or(replay.from);
+  replay.to = StreamPoint::parse(stored_text(table, "to")).value_or(replay.to);
+  if (table.find("exchange")) replay.exchange = stored_text(table, "exchange");
+  if (table.find("routing_key")) replay.routing_key = stored_text(table, "routing_key");
+  return replay;
+}
+
 FieldTable to_table(const RedriveInfo& info, QueueId queue,
                     const std::optional<RedrivePlan>& plan) {
   FieldTable t;
@@ -90,8 +108,16 @@ FieldTable to_table(const RedriveInfo& info, QueueId queue,
     // An older release would refuse to start for as long as the redrive is listed.
     reason += "; the filter had more conditions, which are in the audit record";
   }
+  const bool is_ended_replay = request.replay && info.state != kRunning;
+  if (is_ended_replay) {
+    const auto& exchange = request.replay->exchange;
+    reason += "; it was a replay" + (exchange ? " to exchange '" + *exchange + "'" : "") +
+              ", whose range is in the audit record";
+  } else if (request.replay) {
+    t.set("replay", replay_value(*request.replay));
+  }
   t.set("reset_budget", FieldValue::boolean(request.reset_budget));
-  if (plan) t.set("plan", FieldValue::text(plan->text()));
+  if (plan && !is_ended_replay) t.set("plan", FieldValue::text(plan->text()));
   t.set("state", FieldValue::text(info.state));
   t.set("reason", FieldValue::text(std::move(reason)));
   number("started_ms", info.started_ms);
@@ -113,6 +139,7 @@ RedriveOrder order_of(uint64_t id, const RedriveRequest& request) {
   order.reset_budget = request.reset_budget;
   order.dry_run = request.dry_run;
   order.discard = request.discard;
+  order.replay = request.replay.value_or(ReplayRange());
   return order;
 }
 
@@ -162,6 +189,8 @@ Result<void, std::string> Redrives::restore(const std::string& id_text, const Fi
   info.request.filter = std::move(*filter);
   if (const FieldValue* reset = table.find("reset_budget"))
     info.request.reset_budget = reset->boolean().value_or(true);
+  if (const FieldValue* replay = table.find("replay"))
+    info.request.replay = stored_replay(*replay->table());
   if (table.find("plan")) {
     entry.plan = RedrivePlan::parse(stored_text(table, "plan"));
     if (!entry.plan) return "the redrive " + id_text + " has a plan that cannot be read";
@@ -213,6 +242,13 @@ void Redrives::resume() {
 
 void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
                      Answer<RedriveStarted> answer) {
+  if (request.replay) {
+    const uint64_t now_ms = core_.clock.system_now().floor_ms();
+    for (StreamPoint* point : {&request.replay->from, &request.replay->to}) {
+      if (point->kind == StreamPoint::Kind::age)
+        *point = {StreamPoint::Kind::time, now_ms - std::min(point->value, now_ms)};
+    }
+  }
   if (request.dry_run || request.discard)
     return count(std::move(queue), std::move(request), std::move(answer));
   const auto is_first = [](const auto& term) { return has_own_field(term.first); };

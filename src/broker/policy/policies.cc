@@ -9,6 +9,7 @@
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/retry/policy.h"
 #include "tarrymq/runtime/edit_distance.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
@@ -69,7 +70,17 @@ std::optional<std::string> complaint_about_federation(const PolicyInfo& info) {
   return std::nullopt;
 }
 
-bool applies(std::string_view to, PolicyTarget target) {
+bool suits_streams(const FieldTable& definition) {
+  return std::ranges::all_of(definition.entries, [](const auto& entry) {
+    const QueueArgument* row = find_policy_key(entry.first, false);
+    return row && row->has(QueueArgument::kStreamPolicy);
+  });
+}
+
+bool applies(const PolicyInfo& policy, PolicyTarget target) {
+  const std::string_view to = policy.apply_to;
+  if (target == PolicyTarget::stream)
+    return (to == "all" || to == "queues" || to == "streams") && suits_streams(policy.definition);
   if (to == "all") return true;
   if (target == PolicyTarget::exchange) return to == "exchanges";
   if (to == "queues") return true;
@@ -78,7 +89,8 @@ bool applies(std::string_view to, PolicyTarget target) {
 
 }  // namespace
 
-Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy) {
+Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy,
+                                             bool was_stored) {
   auto pattern = Pattern::compile(info.pattern);
   if (!pattern) return bad_request("pattern: " + pattern.error());
   bool known = false;
@@ -95,8 +107,12 @@ Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_poli
   if (info.definition.empty())
     return bad_request("definition: expected at least one setting, got none");
   for (const auto& [key, value] : info.definition.entries) {
-    if (auto complaint = complaint_about(key, value, operator_policy))
-      return bad_request(*complaint);
+    const auto complaint = complaint_about(key, value, operator_policy);
+    if (!complaint) continue;
+    const QueueArgument* row = find_policy_key(key, operator_policy);
+    if (!was_stored || !row || !row->is_only_for_streams()) return bad_request(*complaint);
+    log_for("broker")->warn("a key of {} has no effect: {}", named("policy", info.name, info.vhost),
+                            *complaint);
   }
   if (auto complaint = complaint_about_federation(info)) return bad_request(*complaint);
   return std::make_shared<const Policy>(Policy{std::move(info), *pattern, pattern->clues()});
@@ -109,9 +125,9 @@ std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_poli
       removed.push_back({key, kNoExchangeFederation});
       continue;
     }
-    // A bad value of a key without effect is no reason to lose the rest of the policy.
+    // A bad value of such a key is no reason to lose the rest of the policy.
     const QueueArgument* row = find_policy_key(key, operator_policy);
-    if (row && !row->has(QueueArgument::kNoEffect)) continue;
+    if (row && !row->has(QueueArgument::kNoEffect) && !row->is_only_for_streams()) continue;
     if (auto complaint = complaint_about(key, value, operator_policy))
       removed.push_back({key, std::move(*complaint)});
   }
@@ -129,9 +145,7 @@ std::vector<std::string> policy_keys_without_effect(const FieldTable& definition
 }
 
 const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target) {
-  const auto fits = [target](const Policy& policy) {
-    return applies(policy.info.apply_to, target);
-  };
+  const auto fits = [target](const Policy& policy) { return applies(policy.info, target); };
   return policies.winner(name, fits).get();
 }
 
@@ -162,6 +176,15 @@ QueueSettings effective_settings(QueueSettings declared, const FieldTable& argum
     out.dead_letter_exchange = without_line_ends(*out.dead_letter_exchange);
   if (!out.delivery_limit && out.retry_enabled) out.delivery_limit = out.retry.default_limit();
   return std::move(out);
+}
+
+QueueSettings stream_settings(QueueSettings declared, const FieldTable& definition) {
+  const QueueSettings ruling = effective_settings({}, {}, definition);
+  for (const auto setting : {&QueueSettings::max_length_bytes, &QueueSettings::max_age_ms,
+                             &QueueSettings::segment_bytes, &QueueSettings::consumer_timeout_ms}) {
+    if (ruling.*setting) declared.*setting = ruling.*setting;
+  }
+  return declared;
 }
 
 }  // namespace tarry

@@ -23,16 +23,19 @@ using SharedPolicy = std::shared_ptr<const Policy>;
 using PolicySet = RuleSet<Policy>;
 
 /// Checks pattern, apply-to and every key (retry-spec 7). Errors: 400 with the reason to show.
-Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy);
+/// Releases without streams took more values for their keys. A policy that `was_stored` keeps such
+/// a value, without effect.
+Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy,
+                                             bool was_stored = false);
 
 struct RemovedKey {
   std::string key, reason;
 };
-/// Removes the keys that an imported policy can do without: unknown ones, and those without effect
-/// that have a bad value.
+/// Removes the keys that an imported policy can do without: unknown ones, and those that have a
+/// bad value and are without effect or only for streams.
 std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy);
 
-enum class PolicyTarget : uint8_t { exchange, classic_queue, quorum_queue };
+enum class PolicyTarget : uint8_t { exchange, classic_queue, quorum_queue, stream };
 /// The policy that rules an object: the highest priority that matches, then the first by name. Null
 /// if none does.
 const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target);
@@ -44,5 +47,7 @@ FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy
 /// default one (retry-spec 7).
 QueueSettings effective_settings(QueueSettings declared, const FieldTable& arguments,
                                  const FieldTable& definition);
+/// Does the same for a stream, where the definition rules over the arguments.
+QueueSettings stream_settings(QueueSettings declared, const FieldTable& definition);
 
 }  // namespace tarry

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <vector>
 
+#include "tarrymq/queue/stream.h"
+
 namespace tarry {
 namespace argument_table {
 
@@ -15,11 +17,12 @@ constexpr ArgumentValues integer(int64_t min = 0, int64_t max = INT64_MAX) {
 constexpr ArgumentValues one_of(std::span<const std::string_view> words) {
   return {Type::word, 0, 0, words};
 }
-constexpr ArgumentValues kBoolean{Type::boolean}, kName{Type::name}, kText{Type::text};
+constexpr ArgumentValues kBoolean{Type::boolean}, kName{Type::name}, kText{Type::text},
+    kAny{Type::any};
 
 constexpr std::string_view kOverflows[] = {"drop-head", "reject-publish", "reject-publish-dlx"};
 constexpr std::string_view kStrategies[] = {"at-most-once", "at-least-once"};
-constexpr std::string_view kTypes[] = {"classic", "quorum"};
+constexpr std::string_view kTypes[] = {"classic", "quorum", "stream"};
 constexpr std::string_view kModes[] = {"default", "lazy"};
 constexpr std::string_view kLocators[] = {"client-local", "balanced", "random", "least-leaders"};
 
@@ -41,6 +44,9 @@ void set_overflow(const FieldValue& value, CheckedQueue& queue) {
 void set_strategy(const FieldValue& value, CheckedQueue& queue) {
   queue.settings.dead_letter_at_least_once = *value.text() == "at-least-once";
 }
+void set_max_age(const FieldValue& value, CheckedQueue& queue) {
+  queue.settings.max_age_ms = parse_stream_age(*value.text());
+}
 void set_max_priority(const FieldValue& value, CheckedQueue& queue) {
   queue.identity.max_priority = static_cast<uint16_t>(*value.integer());
 }
@@ -52,9 +58,10 @@ void set_single_active(const FieldValue& value, CheckedQueue& queue) {
 constexpr QueueArgument kRows[] = {
     {"x-message-ttl", integer(), kQueues | kPolicies, lower<&QueueSettings::message_ttl_ms>},
     {"x-expires", integer(1), kQueues | kPolicies, lower<&QueueSettings::expires_ms>},
-    {"x-max-length", integer(), kQueues | kPolicies, lower<&QueueSettings::max_length>},
-    {"x-max-length-bytes", integer(), kQueues | kPolicies, lower<&QueueSettings::max_length_bytes>},
-    {"x-consumer-timeout", integer(), kQueues | kPolicy,
+    {"x-max-length", integer(), kAllTypes | kPolicies, lower<&QueueSettings::max_length>},
+    {"x-max-length-bytes", integer(), kAllTypes | kPolicies | kStreamPolicy,
+     lower<&QueueSettings::max_length_bytes>},
+    {"x-consumer-timeout", integer(), kAllTypes | kStreamPolicy,
      lower<&QueueSettings::consumer_timeout_ms>},
     {"x-overflow", one_of(kOverflows), kQueues | kPolicies, set_overflow},
     {"x-dead-letter-exchange", kName, kQueues | kPolicy,
@@ -65,7 +72,15 @@ constexpr QueueArgument kRows[] = {
     {"x-max-priority", integer(0, 255), kQueues, set_max_priority},
     {"x-single-active-consumer", kBoolean, kQueues, set_single_active},
     {"x-message-deduplication", kBoolean, kQueues},
-    {"x-queue-type", one_of(kTypes), kQueues},
+    {"x-queue-type", one_of(kTypes), kAllTypes},
+    {"x-max-age", {Type::age}, kStream | kStreamPolicy, set_max_age},
+    {"x-stream-max-segment-size-bytes", integer(0, 3'000'000'000), kStream | kStreamPolicy,
+     lower<&QueueSettings::segment_bytes>},
+    {kStreamSource, kName, kQueues},
+    {"x-stream-offset", kAny, kAllTypes | kFeed},
+    {"x-stream-filter", kAny, kAllTypes | kFeed},
+    {"x-stream-match-unfiltered", kAny, kAllTypes | kFeed},
+    {"x-filter-match-type", kAny, kAllTypes | kFeed},
     // The retry arguments have the ranges of kRetryKeys, as overrides and retry rules do.
     {"x-delivery-limit", integer(-1), kQueues | kPolicies | kRetry,
      lower<&QueueSettings::delivery_limit>},
@@ -81,7 +96,7 @@ constexpr QueueArgument kRows[] = {
     {"x-cache-ttl", integer(), 0},
     {"x-deduplication-header", kName, 0},
     {"x-delayed-exchange", kBoolean, 0},
-    {"x-alternate-exchange", kName, kPolicy},
+    {"x-alternate-exchange", kName, kStreamPolicy},
     // Only policies have these, and the links read them.
     {"x-federation-upstream", kName, kPolicy},
     {"x-federation-upstream-set", kName, kPolicy},
@@ -92,18 +107,16 @@ constexpr QueueArgument kRows[] = {
     {"x-queue-version", integer(1, 2), kQueues | kPolicies | kNoEffect},
     {"x-max-in-memory-length", integer(), kQuorum | kPolicies | kNoEffect},
     {"x-max-in-memory-bytes", integer(), kQuorum | kPolicies | kNoEffect},
-    {"x-queue-leader-locator", one_of(kLocators), kQueues | kNoEffect},
-    {"x-queue-leader-locator", kText, kPolicy | kNoEffect},
-    {"x-queue-master-locator", {Type::any}, kQueues | kNoEffect},
+    {"x-queue-leader-locator", one_of(kLocators), kAllTypes | kNoEffect},
+    {"x-queue-leader-locator", kText, kStreamPolicy | kNoEffect},
+    {"x-queue-master-locator", kAny, kAllTypes | kNoEffect},
     {"x-queue-master-locator", kText, kPolicies | kNoEffect},
-    {"x-consumer-disconnected-timeout", integer(), kQueues | kNoEffect},
+    {"x-consumer-disconnected-timeout", integer(), kAllTypes | kNoEffect},
     {"x-quorum-initial-group-size", integer(1), kQuorum | kNoEffect},
     {"x-quorum-target-group-size", integer(1), kQuorum | kNoEffect},
     {"x-target-group-size", integer(1), kPolicies | kNoEffect},
-    {"x-initial-cluster-size", integer(), kStream | kPolicy | kNoEffect},
-    {"x-max-age", kText, kStream | kPolicy | kNoEffect},
-    {"x-stream-max-segment-size-bytes", integer(), kStream | kPolicy | kNoEffect},
-    {"x-stream-filter-size-bytes", integer(16, 255), kStream | kPolicy | kNoEffect},
+    {"x-initial-cluster-size", integer(1), kStream | kStreamPolicy | kNoEffect},
+    {"x-stream-filter-size-bytes", integer(16, 255), kStream | kStreamPolicy | kNoEffect},
 };
 
 std::vector<QueueArgument> all_rows() {
@@ -123,6 +136,7 @@ bool ArgumentValues::include(const FieldValue& value) const {
   if (type == Type::integer) return value.integer() >= min && value.integer() <= max;
   if (type == Type::boolean) return value.boolean().has_value();
   if (type == Type::word) return value.text() && std::ranges::count(words, *value.text()) > 0;
+  if (type == Type::age) return value.text() && parse_stream_age(*value.text());
   return type == Type::any || value.text();
 }
 
@@ -131,6 +145,7 @@ std::string ArgumentValues::expected() const {
     return "expected an integer of at least " + std::to_string(min) +
            (max == INT64_MAX ? "" : " and at most " + std::to_string(max));
   }
+  if (type == Type::age) return "expected " + std::string(kStreamAgeForm);
   if (type != Type::word) return type == Type::boolean ? "expected a boolean" : "expected a string";
   std::string text = "expected " + std::string(words[0]);
   for (size_t i = 1; i < words.size(); ++i)

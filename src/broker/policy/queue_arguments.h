@@ -19,10 +19,12 @@ struct CheckedQueue {
   FlowValues flow{};
 };
 
+inline constexpr std::string_view kStreamSource = "x-stream-source";
+
 /// The values that an argument may have.
 struct ArgumentValues {
   /// A name is a string that a definitions file may also give as a number.
-  enum class Type : uint8_t { integer, boolean, word, name, text, any } type;
+  enum class Type : uint8_t { integer, boolean, word, name, text, age, any } type;
   int64_t min = 0, max = INT64_MAX;
   std::span<const std::string_view> words = {};
 
@@ -38,12 +40,15 @@ struct QueueArgument {
     kClassic = 1,
     kQuorum = 2,
     kStream = 4,
-    kQueues = kClassic | kQuorum | kStream,
+    kQueues = kClassic | kQuorum,
+    kAllTypes = kQueues | kStream,
     kPolicy = 8,
     kPolicies = kPolicy | 16,  // Operator policies may have it too.
     kRetry = 32,               // check_retry_arguments() checks the argument.
     kNoEffect = 64,            // It is accepted only because RabbitMQ accepts it.
     kFlow = 128,               // The row is made from a FlowKey, which checks the argument.
+    kFeed = 256,               // It counts only beside x-stream-source. ReaderOptions checks it.
+    kStreamPolicy = kPolicy | 512,  // A policy with any other key does not apply to streams.
   };
 
   std::string_view name;
@@ -55,7 +60,13 @@ struct QueueArgument {
   /// The policy's key is the name without "x-".
   std::string_view key() const { return name.substr(2); }
   bool has(unsigned use) const { return (uses & use) == use; }
-  bool is_argument() const { return (uses & kQueues) != 0; }
+  bool is_argument() const { return (uses & kAllTypes) != 0; }
+  bool is_only_for_streams() const { return (uses & kAllTypes) == kStream; }
+  bool is_argument_of(QueueType type) const {
+    return has(type == QueueType::stream   ? kStream
+               : type == QueueType::quorum ? kQuorum
+                                           : kClassic);
+  }
   bool is_policy_key(bool of_operator) const { return has(of_operator ? kPolicies : kPolicy); }
 };
 

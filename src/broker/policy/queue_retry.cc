@@ -45,6 +45,8 @@ const std::string* dead_letter_key_of(const QueueEntry& entry) {
 std::string_view retry_obstacle(const QueueIdentity& identity) {
   static_assert(kRetryQueueNameBytesMax == 245);
   if (identity.type == QueueType::holding) return "it is internal";
+  if (identity.type == QueueType::stream)
+    return "it is a stream; a queue with x-stream-source can retry its messages";
   if (identity.deduplication) return "it uses message deduplication (x-message-deduplication)";
   if (identity.name.size() > kRetryQueueNameBytesMax)
     return "its name is longer than 245 bytes, so the name amq.retry-<queue> would be too long";

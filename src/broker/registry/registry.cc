@@ -2,6 +2,7 @@
 
 #include <array>
 
+#include "broker/policy/queue_arguments.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/link_changes.h"
@@ -50,6 +51,11 @@ void QueueFlow::set_exceptions(GroupExceptions all) {
   exceptions = all.empty() ? nullptr : std::make_shared<const GroupExceptions>(std::move(all));
 }
 
+const std::string* QueueEntry::stream_source() const {
+  const FieldValue* source = ignores_stream_source ? nullptr : arguments.find(kStreamSource);
+  return source ? source->text() : nullptr;
+}
+
 const QueueFlow& QueueEntry::flow() const {
   static const QueueFlow none;
   return own_flow ? *own_flow : none;
@@ -71,6 +77,11 @@ std::shared_ptr<QueueEntry> Vhost::find_queue(std::string_view name_) const {
   return it == queues.end() || deleted || is_abandoned(*it->second) ? nullptr : it->second;
 }
 
+std::shared_ptr<QueueHandle> Vhost::find_stream(std::string_view name_) const {
+  const auto entry = find_queue(name_);
+  return entry && entry->identity().type == QueueType::stream ? entry->handle : nullptr;
+}
+
 bool Vhost::is_abandoned(const QueueEntry& entry) const {
   return abandoned_queues > 0 && entry.exclusive_owner != ConnectionId{} &&
          exclusive.at(entry.exclusive_owner).abandoned;
@@ -86,6 +97,7 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
     if (owned.abandoned) ++abandoned_queues;
   }
   if (entry->identity().type == QueueType::holding) ++holding_queues;
+  if (const std::string* stream = entry->stream_source()) fed_queues[*stream].insert(entry.get());
   note_if_federated(entry->identity(), entry->definition);
   entry->position = queue_index.add(*entry, *entry->handle);
   const std::string& queue = entry->identity().name;
@@ -96,6 +108,7 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
 
 void Vhost::drop_queue(const QueueEntry& entry) {
   // A walk must not get later figures than `past`, or the next totals could be lower than its own.
+  QueueEntry* const dropped = queue_index.at(entry.position).entry;
   queue_index.remove(entry.position).position = entry.position;
   past.add_counters(entry.handle->figures().read());
   by_id.erase(entry.handle->id);
@@ -108,6 +121,11 @@ void Vhost::drop_queue(const QueueEntry& entry) {
     if (of_owner.empty()) exclusive.erase(owned);
   }
   if (entry.identity().type == QueueType::holding) --holding_queues;
+  if (const std::string* stream = entry.stream_source()) {
+    const auto fed = fed_queues.find(*stream);
+    fed->second.erase(dropped);
+    if (fed->second.empty()) fed_queues.erase(fed);
+  }
   note_if_federated(entry.identity(), entry.definition);
   queues_by_name.erase(entry.identity().name);
   queues.erase(queues.find(entry.identity().name));
@@ -255,11 +273,19 @@ bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
   if (identity.type == QueueType::holding) return false;
   PolicyTarget target =
       identity.type == QueueType::quorum ? PolicyTarget::quorum_queue : PolicyTarget::classic_queue;
+  if (identity.type == QueueType::stream) target = PolicyTarget::stream;
   const Policy* policy = ruling_policy(vhost.policies, identity.name, target);
   const Policy* operator_policy = ruling_policy(vhost.operator_policies, identity.name, target);
   entry.policy = SharedValue(policy ? policy->info.name : std::string());
   entry.operator_policy = SharedValue(operator_policy ? operator_policy->info.name : std::string());
   FieldTable merged = merge_definitions(policy, operator_policy);
+  // The definition rules over a stream's argument, but an operator's limit may only lower that.
+  constexpr std::string_view kSize = "max-length-bytes";
+  if (const FieldValue* cap = merged.find(kSize);
+      cap && target == PolicyTarget::stream && !(policy && policy->info.definition.find(kSize)) &&
+      entry.declared->max_length_bytes.value_or(UINT64_MAX) <
+          static_cast<uint64_t>(*cap->integer()))
+    merged.erase(kSize);
   if (merged == entry.definition) return false;
   note_if_federated(identity, entry.definition);
   note_if_federated(identity, merged);
@@ -270,7 +296,7 @@ bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
 
 bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
                                   QueueEntry& entry) {
-  if (identity.type == QueueType::holding) return false;
+  if (identity.type == QueueType::holding || identity.type == QueueType::stream) return false;
   SharedRetryRule for_flow = vhost.retry_rules.winner(identity.name, gives_flow);
   const bool has_new_flow = for_flow != entry.flow().rule;
   if (has_new_flow) entry.changed_flow().rule = std::move(for_flow);
@@ -292,6 +318,7 @@ void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {
 QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntry& entry) const {
   QueueSettings own = *entry.declared;
   own.revision = entry.revision;
+  if (identity.type == QueueType::stream) return stream_settings(std::move(own), entry.definition);
   merge_retry_settings(identity, entry, own);
   own.flow = effective_flow(identity, entry);
   return effective_settings(std::move(own), entry.arguments, entry.definition);

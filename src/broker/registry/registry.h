@@ -63,6 +63,8 @@ struct QueueEntry {
   std::shared_ptr<QueueHandle> handle;
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
   bool ignores_flow_arguments = false;  // An older release stored them (stored/flow_format.h).
+  bool ignores_stream_source = false;   // The same is true of x-stream-source.
+  bool is_older_than_stream = false;    // So that stream feeds it from its first message.
   uint32_t position = 0;         // in Vhost::queue_index
   uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
   FieldTable arguments;          // as declared
@@ -81,6 +83,8 @@ struct QueueEntry {
   MemoryClaim claim{process_memory.definitions, kQueueClaimBytes};
 
   const QueueIdentity& identity() const { return handle->identity; }
+  /// Returns the name of the stream that feeds the queue, or null.
+  const std::string* stream_source() const;
   const QueueFlow& flow() const;
   QueueFlow& changed_flow();
   bool stored() const { return handle->identity.durable; }  // it has a definition on disk
@@ -119,6 +123,7 @@ struct Vhost {
   FlatByName<std::shared_ptr<QueueEntry>, std::string_view> queues;  // Each entry owns its name.
   std::map<std::string_view, QueueEntry*> queues_by_name;
   QueueIndex queue_index;
+  ByName<std::set<QueueEntry*>> fed_queues;  // by the name of their stream, which may be missing
   boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;
   std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
   /// The open connections whose declaration of an exclusive queue waits for a reserved name.
@@ -135,6 +140,8 @@ struct Vhost {
   Exchange* find_exchange(std::string_view name_) const;
   /// Does not find abandoned queues.
   std::shared_ptr<QueueEntry> find_queue(std::string_view name_) const;
+  /// Returns null if the name is missing or is not a stream's.
+  std::shared_ptr<QueueHandle> find_stream(std::string_view name_) const;
   /// Returns true for an exclusive queue whose connection has ended.
   bool is_abandoned(const QueueEntry& entry) const;
   size_t listed_queue_count() const { return queues.size() - abandoned_queues; }

@@ -9,11 +9,23 @@
 namespace tarry::definition {
 namespace {
 
-constexpr std::array<std::string_view, 14> kKindNames = {
-    "vhost",      "user",           "permission",       "exchange",
-    "queue",      "binding",        "policy",           "operator_policy",
-    "parameter",  "tombstone",      "topic_permission", "redrive",
-    "retry_rule", "group_exception"};
+constexpr std::array<std::string_view, 15> kKindNames = {"vhost",
+                                                         "user",
+                                                         "permission",
+                                                         "exchange",
+                                                         "queue",
+                                                         "binding",
+                                                         "policy",
+                                                         "operator_policy",
+                                                         "parameter",
+                                                         "tombstone",
+                                                         "topic_permission",
+                                                         "redrive",
+                                                         "retry_rule",
+                                                         "group_exception",
+                                                         "stream_place"};
+// in the order of StreamPlace::Kind
+constexpr std::array<std::string_view, 4> kPlaceKindNames = {"end", "reader", "feed", "replay"};
 
 std::string make_key(Kind kind, std::initializer_list<std::string_view> parts) {
   std::string key(kKindNames[static_cast<size_t>(kind)]);
@@ -148,6 +160,11 @@ std::string parameter_key(std::string_view component, std::string_view vhost,
 std::string tombstone_key(QueueId id) {
   return make_key(Kind::tombstone, {std::to_string(id.value)});
 }
+std::string place_key(QueueId stream, const StreamPlace& place) {
+  return make_key(Kind::stream_place,
+                  {std::to_string(stream.value),
+                   kPlaceKindNames.at(static_cast<size_t>(place.kind)), place.name});
+}
 
 std::optional<Parsed> parse_key(std::string_view key) {
   size_t zero = key.find('\0');
@@ -165,7 +182,7 @@ std::optional<Parsed> parse_key(std::string_view key) {
     parsed.parts.emplace_back(rest.substr(4, size));
     rest.remove_prefix(4 + size);
   }
-  static constexpr std::array<size_t, 14> kParts = {1, 1, 2, 2, 2, 6, 2, 2, 3, 1, 3, 1, 2, 3};
+  static constexpr std::array<size_t, 15> kParts = {1, 1, 2, 2, 2, 6, 2, 2, 3, 1, 3, 1, 2, 3, 3};
   if (parsed.parts.size() != kParts[kind]) return std::nullopt;
   return parsed;
 }
@@ -225,9 +242,10 @@ std::string queue_value(const QueueEntry& entry) {
   // without retries. It refuses a field that it does not know instead.
   const char* field = entry.declared->retry_enabled ? "retry_override" : "added_retries";
   if (!entry.retry_override->empty()) t.set(field, retry_settings_value(*entry.retry_override));
-  // This field only makes an older release refuse the queue, whose arguments it would ignore.
+  // These two fields make an older release refuse the queue, whose arguments it would ignore.
   if (!entry.ignores_flow_arguments && needs_flow_format(entry.arguments))
     t.set("flow_arguments", FieldValue::boolean(true));
+  if (entry.stream_source()) t.set("stream_source", FieldValue::boolean(true));
   const QueueFlow& flow = entry.flow();
   if (!flow.changes.empty()) t.set("flow_override", FieldValue::table(flow.changes));
   if (const auto& pause = flow.pause) {
@@ -299,6 +317,13 @@ std::string parameter_value(const ParameterInfo& parameter) {
 
 std::string tombstone_value() { return make_value({}); }
 
+std::string place_value(const StreamPlace& place) {
+  FieldTable t;
+  t.set("offset", FieldValue::int64(static_cast<int64_t>(place.offset)));
+  t.set("count", FieldValue::int64(static_cast<int64_t>(place.count)));
+  return make_value(t);
+}
+
 std::string redrive_key(uint64_t id) { return make_key(Kind::redrive, {std::to_string(id)}); }
 std::string redrive_value(const FieldTable& table) { return make_value(table); }
 
@@ -362,6 +387,7 @@ StoredQueue queue_from(const std::string& name, const FieldTable& table) {
   stored.retry_override =
       retry_settings_of(table, table.find("added_retries") ? "added_retries" : "retry_override");
   stored.heeds_flow_arguments = flag_of(table, "flow_arguments");
+  stored.heeds_stream_source = flag_of(table, "stream_source");
   stored.flow_override = table_of(table, "flow_override");
   if (const auto since_ms = amount_of(table, "paused_since_ms"))
     stored.pause = {text_of(table, "pause_note"), *since_ms, amount_of(table, "paused_until_ms")};
@@ -370,6 +396,14 @@ StoredQueue queue_from(const std::string& name, const FieldTable& table) {
 
 GroupException exception_from(const FieldTable& table) {
   return {amount_of(table, "limit"), parse_rate(text_of(table, "rate")), flag_of(table, "paused")};
+}
+
+std::optional<StreamPlace> place_from(const std::vector<std::string>& parts,
+                                      const FieldTable& table) {
+  const auto* kind = std::ranges::find(kPlaceKindNames, parts[1]);
+  if (kind == kPlaceKindNames.end()) return std::nullopt;
+  return StreamPlace{static_cast<StreamPlace::Kind>(kind - kPlaceKindNames.begin()), parts[2],
+                     amount_of(table, "offset").value_or(0), amount_of(table, "count").value_or(0)};
 }
 
 BindingSpec binding_from(const FieldTable& table) {

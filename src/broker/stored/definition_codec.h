@@ -33,7 +33,8 @@ enum class Kind : uint8_t {
   topic_permission,
   redrive,
   retry_rule,
-  group_exception
+  group_exception,
+  stream_place
 };
 
 std::string vhost_key(std::string_view vhost);
@@ -52,6 +53,7 @@ std::string parameter_key(std::string_view component, std::string_view vhost,
                           std::string_view name);
 /// The queue with this id was deleted; its directory may still be there.
 std::string tombstone_key(QueueId id);
+std::string place_key(QueueId stream, const StreamPlace& place);
 
 struct Parsed {
   Kind kind;
@@ -74,6 +76,7 @@ std::string policy_value(const PolicyInfo& policy);
 std::string retry_rule_value(const RetryRuleInfo& rule);
 std::string parameter_value(const ParameterInfo& parameter);
 std::string tombstone_value();
+std::string place_value(const StreamPlace& place);
 /// What is in it is redrives.cc's.
 std::string redrive_key(uint64_t id);
 std::string redrive_value(const FieldTable& table);
@@ -82,7 +85,7 @@ struct StoredQueue {
   QueueId id;
   QueueDeclare declare;
   RetryOverride retry_override;
-  bool heeds_flow_arguments = false;
+  bool heeds_flow_arguments = false, heeds_stream_source = false;
   FlowValues flow_override;
   std::optional<Pause> pause;
 };
@@ -97,6 +100,9 @@ PermissionInfo permission_from(const std::string& vhost, const std::string& user
 ExchangeDeclare exchange_from(const std::string& name, const FieldTable& table);
 StoredQueue queue_from(const std::string& name, const FieldTable& table);
 GroupException exception_from(const FieldTable& table);
+/// Returns nothing for an unknown kind of place.
+std::optional<StreamPlace> place_from(const std::vector<std::string>& parts,
+                                      const FieldTable& table);
 BindingSpec binding_from(const FieldTable& table);
 PolicyInfo policy_from(const std::string& vhost, const std::string& name, const FieldTable& table);
 RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,

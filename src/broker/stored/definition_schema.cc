@@ -21,6 +21,10 @@ struct KnownField {
 
 bool is_stored_rate(const FieldValue& value) { return parse_rate(*value.text()).has_value(); }
 
+bool is_stored_point(const FieldValue& value) {
+  return StreamPoint::parse(*value.text()).has_value();
+}
+
 bool are_flow_values(const FieldValue& value) {
   FlowValues checked;
   for (const auto& [name, setting] : value.table()->entries) {
@@ -54,6 +58,7 @@ constexpr KnownField kQueueFields[] = {{"id", 'l'},
                                        {"retry_override", 'F', kRetryOverrideFields},
                                        {"added_retries", 'F', kRetryOverrideFields},
                                        {"flow_arguments", 't'},
+                                       {"stream_source", 't'},
                                        {"flow_override", 'F', {}, {}, are_flow_values},
                                        {"pause_note", 'S'},
                                        {"paused_since_ms", 'l'},
@@ -74,6 +79,11 @@ constexpr KnownField kPolicyFields[] = {
 constexpr KnownField kLinkFields[] = {
     {"owner", 'S'}, {"id", 'S'}, {"paused", 't'}, {"started_ms", 'l'}, {"remaining", 'l'}};
 constexpr KnownField kParameterFields[] = {{"value", 'S'}, {"link", 'F', kLinkFields}};
+constexpr KnownField kPlaceFields[] = {{"offset", 'l'}, {"count", 'l'}};
+constexpr KnownField kReplayFields[] = {{"from", 'S', {}, {}, is_stored_point},
+                                        {"to", 'S', {}, {}, is_stored_point},
+                                        {"exchange", 'S'},
+                                        {"routing_key", 'S'}};
 constexpr std::string_view kRedriveStates[] = {"running", "completed", "stopped", "cancelled"};
 constexpr KnownField kRedriveFields[] = {{"vhost", 'S'},         {"queue", 'S'},
                                          {"queue_id", 'l'},      {"target", 'S'},
@@ -85,7 +95,7 @@ constexpr KnownField kRedriveFields[] = {{"vhost", 'S'},         {"queue", 'S'},
                                          {"reason", 'S'},        {"started_ms", 'l'},
                                          {"finished_ms", 'l'},   {"matched", 'l'},
                                          {"moved", 'l'},         {"skipped", 'l'},
-                                         {"failed", 'l'}};
+                                         {"failed", 'l'},        {"replay", 'F', kReplayFields}};
 
 std::span<const KnownField> known_fields(Kind kind) {
   switch (kind) {
@@ -114,6 +124,8 @@ std::span<const KnownField> known_fields(Kind kind) {
       return kRetryRuleFields;
     case Kind::group_exception:
       return kExceptionFields;
+    case Kind::stream_place:
+      return kPlaceFields;
     case Kind::tombstone:
       break;
   }
@@ -185,8 +197,10 @@ Result<Decoded, std::string> decode(std::string_view key, std::string_view value
            std::to_string(kVersion);
   };
   if (!parsed) return refusal("an unknown kind or an unknown form of key");
-  if (parsed->kind == Kind::tombstone && !is_stored_id(parsed->parts[0]))
+  const bool is_place = parsed->kind == Kind::stream_place;
+  if ((parsed->kind == Kind::tombstone || is_place) && !is_stored_id(parsed->parts[0]))
     return refusal("a key that is not a queue id");
+  if (is_place && !place_from(parsed->parts, {})) return refusal("an unknown kind of place");
   if (!value.empty() && value[0] != kVersion)
     return refusal("format version " + std::to_string(static_cast<unsigned char>(value[0])));
   auto table = open_value(value);

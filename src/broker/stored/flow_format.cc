@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "broker/policy/queue_arguments.h"
 #include "broker/stored/formats.h"
 
 namespace tarry {
@@ -20,14 +21,13 @@ bool needs_flow_format(const FieldTable& arguments) {
                              [](const auto& entry) { return needs_flow_format(entry.first); });
 }
 
-FieldTable without_flow_arguments(FieldTable arguments) {
-  std::erase_if(arguments.entries,
-                [](const auto& entry) { return needs_flow_format(entry.first); });
-  return arguments;
-}
-
 FieldTable heeded_arguments(const QueueEntry& entry) {
-  return entry.ignores_flow_arguments ? without_flow_arguments(entry.arguments) : entry.arguments;
+  FieldTable heeded = entry.arguments;
+  std::erase_if(heeded.entries, [&entry](const auto& given) {
+    return (entry.ignores_flow_arguments && needs_flow_format(given.first)) ||
+           (entry.ignores_stream_source && given.first == kStreamSource);
+  });
+  return heeded;
 }
 
 }  // namespace tarry

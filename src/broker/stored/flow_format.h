@@ -16,8 +16,7 @@ Result<void, PeerError> check_flow_format(const Core& core);
 /// Returns true for the queue arguments that came with this format.
 bool needs_flow_format(std::string_view argument);
 bool needs_flow_format(const FieldTable& arguments);
-FieldTable without_flow_arguments(FieldTable arguments);
-/// Returns the queue's arguments without those that it ignores.
+/// Returns the queue's arguments without those that it ignores, which may include x-stream-source.
 FieldTable heeded_arguments(const QueueEntry& entry);
 
 }  // namespace tarry

@@ -12,9 +12,13 @@ namespace tarry {
 inline constexpr uint32_t kFlowFormat = 6;
 inline constexpr uint32_t kRedriveFilterFormat = 7;
 inline constexpr uint32_t kLinkFormat = 8;
+inline constexpr uint32_t kStreamFormat = 9;
 
 /// Returns 406 in a cluster that may still have a node that does not know `format`. `what` is a
 /// plural, such as "lists of delays".
 Result<void, PeerError> check_format(const Core& core, uint32_t format, std::string_view what);
+inline Result<void, PeerError> check_stream_format(const Core& core) {
+  return check_format(core, kStreamFormat, "streams and the queues that they feed");
+}
 
 }  // namespace tarry

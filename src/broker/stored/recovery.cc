@@ -15,10 +15,11 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/definition_schema.h"
 #include "broker/stored/flow_format.h"
+#include "broker/stored/stored_arguments.h"
+#include "broker/stored/stream_places.h"
 #include "broker/stored/thread_heap.h"
-#include "broker/vhost/declare.h"
+#include "broker/vhost/feeds.h"
 #include "broker/vhost/holding.h"
-#include "broker/vhost/misspelt_arguments.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
@@ -50,18 +51,6 @@ struct Returning {
   std::shared_ptr<QueueEntry> entry;  // The vhost takes it.
   bool has_changed = false;           // Its definition has to be written again.
 };
-
-/// An older release stored flow arguments without checking or heeding them. They take effect now if
-/// they are valid and the format allows it, and otherwise the queue opens without them.
-bool must_ignore_flow_arguments(const Core& core, const std::string& vhost, QueueDeclare declare) {
-  saturate_amounts(declare.arguments);
-  const auto checked = check_queue(vhost, declare);
-  const auto usable = checked ? check_flow_format(core) : checked.error();
-  log_for("broker")->warn("the flow arguments that an older release stored for {} {}",
-                          queue_named(declare.name, vhost),
-                          usable ? "now take effect" : "have no effect: " + usable.error().text);
-  return !usable;
-}
 
 /// A newer library may refuse an expression that was stored. That must not stop the start, because
 /// only a running broker can replace it. `what` names its definition.
@@ -116,10 +105,13 @@ class Recovery {
     queues = decltype(queues)();  // The queues need the memory of their raw definitions.
     everything = decltype(everything)();
     find_rest_of_deleted_vhosts();
+    for (const Returning& r : returning_) places_.note_queue(r.id, *r.identity, *r.entry);
+    places_.erase_unused(*core_.redrives, cleanup_);
     bring_queues_back();
     if (!refusal_.empty()) return refusal_;
     clear_directories(directories);
     remove_unused_exchanges();
+    feed_queues();
     return {};
   }
 
@@ -145,6 +137,7 @@ class Recovery {
   void add_queues();
   void make_bindings();
   void remove_unused_exchanges();
+  void feed_queues();
   /// On that shard.
   void finish_moves_from(size_t shard) const;
   void clear_directories(const std::vector<QueueId>& directories);
@@ -155,6 +148,7 @@ class Recovery {
   std::vector<Returning> returning_;
   std::map<std::pair<std::string, std::string>, GroupExceptions> exceptions_;  // by vhost and queue
   std::set<uint64_t> tombstones_;
+  StoredPlaces places_;
   /// The vhosts and names of the exchanges that had bindings to deleted destinations.
   std::set<std::pair<std::string, std::string>> unbound_;
   DefinitionBatch cleanup_;  // It finishes the deletions that a crash or stop has interrupted.
@@ -207,6 +201,11 @@ Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
   auto& [parsed, table] = *decoded;
   if (parsed.kind == Kind::tombstone) {
     tombstones_.insert(std::stoull(parsed.parts[0]));
+    return {};
+  }
+  if (parsed.kind == Kind::stream_place) {
+    places_.add(QueueId{std::stoull(parsed.parts[0])},
+                *definition::place_from(parsed.parts, table));
     return {};
   }
   if (parsed.kind == Kind::parameter && parsed.parts[0] == AuditPort::kComponent) {
@@ -262,7 +261,7 @@ Result<void, std::string> Recovery::make_names() {
       auto vhost = registry.find_vhost(s.parts[0]);
       if (!vhost) continue;
       const PolicyInfo info = definition::policy_from(s.parts[0], s.parts[1], s.table);
-      auto policy = check_policy(info, operators);
+      auto policy = check_policy(info, operators, true);
       keep_if_invalid_pattern(policy, info, operators ? "operator policy" : "policy");
       if (!policy)
         return "policy '" + s.parts[1] + "' in vhost '" + s.parts[0] + "': " + policy.error().text;
@@ -340,37 +339,24 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   if (vhost == nullptr) return {};
   const std::string& name = decoded->key.parts[1];
   definition::StoredQueue stored = definition::queue_from(name, decoded->table);
-  const bool is_older = !stored.heeds_flow_arguments && needs_flow_format(stored.declare.arguments);
-  const bool ignores = is_older && must_ignore_flow_arguments(core_, vhost->name, stored.declare);
-  const auto check = [&] {
-    if (!ignores) return check_queue(vhost->name, stored.declare);
-    QueueDeclare heeded = stored.declare;
-    heeded.arguments = without_flow_arguments(std::move(heeded.arguments));
-    return check_queue(vhost->name, heeded);
-  };
-  auto checked = check();
-  if (!checked) {
-    saturate_amounts(stored.declare.arguments);
-    checked = check();
-  }
+  auto entry = std::make_shared<QueueEntry>();
+  auto checked = check_stored_queue(core_, vhost->name, stored, *entry);
   if (!checked)
     return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
-  if (auto spelt = check_spelling(vhost->name, stored.declare, {}); !spelt)
-    log_for("broker")->warn("a stored argument has no effect: {}", spelt.error().text);
   r = {vhost, stored.id, std::make_unique<QueueIdentity>(std::move(checked->identity)),
-       std::make_shared<QueueEntry>()};
+       std::move(entry)};
   r.entry->durable = true;
-  r.entry->arguments = std::move(stored.declare.arguments);
   r.entry->declared = SharedValue(std::move(checked->settings));
   if (!checked->flow.empty()) r.entry->changed_flow().declared = std::move(checked->flow);
   r.entry->retry_override = SharedValue(stored.retry_override);
-  r.entry->ignores_flow_arguments = ignores;
   if (!stored.flow_override.empty()) r.entry->changed_flow().changes = stored.flow_override;
   const bool pause_has_ended = stored.pause && stored.pause->until_ms.value_or(UINT64_MAX) <=
                                                    core_.clock.system_now().floor_ms();
   if (stored.pause && !pause_has_ended)
     r.entry->changed_flow().set_pause(stored.pause, core_.clock);
-  r.has_changed = pause_has_ended || (is_older && !ignores);
+  r.has_changed =
+      pause_has_ended || (!stored.heeds_flow_arguments && !r.entry->ignores_flow_arguments &&
+                          needs_flow_format(r.entry->arguments));
   const auto own = exceptions_.empty() ? exceptions_.end() : exceptions_.find({vhost->name, name});
   if (own != exceptions_.end()) r.entry->changed_flow().set_exceptions(own->second);
   Registry::refresh_policy(*vhost, *r.identity, *r.entry);
@@ -455,8 +441,8 @@ void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueI
     }
     Returning& r = *by_id[i].second;
     QueueSettings settings = core_.registry.effective(*r.identity, *r.entry);
-    r.entry->handle = core_.queue_shards[shard]->recover(r.id, std::move(*r.identity),
-                                                         std::move(settings), origins);
+    r.entry->handle = core_.queue_shards[shard]->recover(
+        r.id, std::move(*r.identity), std::move(settings), origins, places_.take(r.id));
     r.identity.reset();
   }
 }
@@ -536,6 +522,19 @@ void Recovery::remove_unused_exchanges() {
     removal.proceed(whole);
     removal.commit(lock);
   }
+}
+
+void Recovery::feed_queues() {
+  std::vector<Feed> feeds;
+  std::unique_lock lock(core_.registry.mutex);
+  for (const auto& [name, vhost] : core_.registry.vhosts) {
+    for (const auto& named : vhost->fed_queues) {
+      if (const auto stream = vhost->find_stream(named.first))
+        std::ranges::move(feeds_of(*vhost, *stream, false), std::back_inserter(feeds));
+    }
+  }
+  lock.unlock();
+  start_feeds(std::move(feeds));
 }
 
 void Recovery::finish_moves_from(size_t shard) const {

@@ -5,19 +5,58 @@
 #include "broker/vhost/holding.h"
 #include "broker/vhost/retry_arguments.h"
 #include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
 
 namespace tarry {
 namespace {
 
+bool has_effect_on_queue(const QueueArgument& row, QueueType type) {
+  return row.is_argument_of(type) && !row.has(QueueArgument::kNoEffect);
+}
+
 /// These arguments count when a queue is declared again. Any other one is only stored.
-bool has_effect_on_queue(const QueueArgument& row) {
-  return row.is_argument() && !row.has(QueueArgument::kNoEffect);
+bool is_compared(const QueueArgument& row, QueueType type, bool is_fed) {
+  if (row.has(QueueArgument::kFeed)) return is_fed;
+  const bool as_in_rabbitmq = type == QueueType::stream && row.is_argument_of(type) &&
+                              (row.is_only_for_streams() || row.name == "x-queue-leader-locator");
+  return as_in_rabbitmq || has_effect_on_queue(row, type);
+}
+
+/// Says what to use instead of an argument that streams do not have, or returns "".
+std::string instead_on_stream(const QueueArgument& row) {
+  if (row.name == "x-message-ttl") return ": use x-max-age to limit how long it keeps messages";
+  if (row.name == kStreamSource) return ": set x-queue-type to classic or quorum";
+  if (row.has(QueueArgument::kNoEffect) || row.name == "x-expires") return {};
+  return ": x-queue-type stream keeps every message; put it on a queue with x-stream-source";
+}
+
+Result<void, PeerError> check_stream(const std::string& vhost, const QueueDeclare& declare) {
+  const char* property = declare.exclusive     ? "exclusive-owner"
+                         : declare.auto_delete ? "auto-delete"
+                         : !declare.durable    ? "non-durable"
+                                               : nullptr;
+  if (!property) return check_foreign_arguments(vhost, declare);
+  return PeerError::precondition_failed(
+      "invalid property '" + std::string(property) + "' for " + queue_named(declare.name, vhost) +
+      ": x-queue-type stream must be durable, not exclusive and not auto-delete");
+}
+
+std::optional<ArgumentComplaint> check_feed_arguments(const QueueDeclare& declare) {
+  const FieldValue* source = declare.arguments.find(kStreamSource);
+  if (!source) return std::nullopt;
+  const std::string& name = *source->text();
+  if (name.empty() || name.size() > kNameBytesMax || has_line_end(name) || name == declare.name) {
+    return {{std::string(kStreamSource),
+             "expected the name of a stream: 1 to 255 bytes without line ends, and not the "
+             "queue's own"}};
+  }
+  const auto options = feed_options_of(declare.arguments);
+  return options ? std::nullopt : std::optional(options.error());
 }
 
 std::optional<std::string> argument_complaint(const QueueArgument& row, const FieldValue& value,
                                               const QueueDeclare& declare) {
   const bool is_type = row.name == "x-queue-type";
-  if (is_type && asks_for_stream(declare.arguments)) return std::nullopt;  // That gets 540.
   if (!row.values.include(value)) {
     const bool no_integer = row.values.type == ArgumentValues::Type::integer && !value.is_integer();
     return (no_integer ? "expected an integer" : row.values.expected()) + ", got " +
@@ -63,9 +102,8 @@ QueueType queue_type_of(const FieldTable& arguments) {
   return declarable_queue_type(*name->text()).value_or(QueueType::classic);
 }
 
-bool asks_for_stream(const FieldTable& arguments) {
-  const FieldValue* name = arguments.find("x-queue-type");
-  return name && name->text() && *name->text() == "stream";
+Result<ReaderOptions, ArgumentComplaint> feed_options_of(const FieldTable& arguments) {
+  return ReaderOptions::parse(as_bytes(arguments.encode()));
 }
 
 Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare) {
@@ -81,8 +119,11 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
   const auto refuse = [&](const ArgumentComplaint& complaint) {
     return invalid_argument(complaint.argument, queue_named(declare.name, vhost), complaint.text);
   };
+  if (out.identity.type == QueueType::stream) {
+    if (auto suits = check_stream(vhost, declare); !suits) return suits.error();
+  }
   for (const QueueArgument& row : queue_arguments()) {
-    if (!has_effect_on_queue(row) || row.has(QueueArgument::kRetry) ||
+    if (!has_effect_on_queue(row, out.identity.type) || row.has(QueueArgument::kRetry) ||
         row.has(QueueArgument::kFlow))
       continue;
     const FieldValue* value = declare.arguments.find(row.name);
@@ -93,15 +134,11 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
   }
   if (auto complaint = check_retry_arguments(declare, out.settings)) return refuse(*complaint);
   if (auto complaint = check_flow_arguments(declare.arguments, out)) return refuse(*complaint);
+  if (auto complaint = check_feed_arguments(declare)) return refuse(*complaint);
   auto deduplication = deduplication_of(declare.arguments);
   if (!deduplication) return refuse(deduplication.error());
   if (*deduplication)
     out.identity.deduplication = std::make_shared<Deduplication>(std::move(**deduplication));
-  if (asks_for_stream(declare.arguments)) {
-    return PeerError::connection(540, "x-queue-type 'stream' is not implemented for " +
-                                          queue_named(declare.name, vhost) +
-                                          ": expected classic or quorum");
-  }
   if (is_holding_name(declare.name)) {
     out.identity.type = QueueType::holding;
     out.identity.holds_for = declare.name.substr(kHoldingPrefix.size());
@@ -113,11 +150,12 @@ std::optional<std::string> foreign_complaint(std::string_view argument, const Fi
                                              QueueType type) {
   const QueueArgument* row = find_queue_argument(argument);
   if (!row) return std::nullopt;
-  const bool quorum = type == QueueType::quorum;
-  if (!row->has(quorum ? QueueArgument::kQuorum : QueueArgument::kClassic))
-    return quorum ? " of queue type rabbit_quorum_queue" : " of queue type rabbit_classic_queue";
+  if (!row->is_argument_of(type)) {
+    return " of queue type rabbit_" + std::string(queue_type_name(type)) + "_queue" +
+           (type == QueueType::stream ? instead_on_stream(*row) : "");
+  }
   const ArgumentValues& values = row->values;
-  if (has_effect_on_queue(*row) || values.include(value)) return std::nullopt;
+  if (has_effect_on_queue(*row, type) || values.include(value)) return std::nullopt;
   const bool two_numbers = values.max - 1 == values.min;
   return ": " +
          (two_numbers
@@ -147,8 +185,10 @@ Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
     return inequivalent_flag("durable", whose, declare.durable);
   if (declare.auto_delete != existing.auto_delete)
     return inequivalent_flag("auto_delete", whose, declare.auto_delete);
+  const QueueType type = queue_type_of(existing.arguments);
+  const bool is_fed = existing.arguments.find(kStreamSource) != nullptr;
   for (const QueueArgument& row : queue_arguments()) {
-    if (!has_effect_on_queue(row)) continue;
+    if (!is_compared(row, type, is_fed)) continue;
     const FieldValue* received = declare.arguments.find(row.name);
     const FieldValue* current = existing.arguments.find(row.name);
     if (!received && !current) continue;

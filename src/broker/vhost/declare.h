@@ -7,6 +7,7 @@
 #include "broker/policy/queue_arguments.h"
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/queue/stream.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -14,11 +15,11 @@ namespace tarry {
 
 /// Returns the type that x-queue-type names, or classic if it is missing or invalid.
 QueueType queue_type_of(const FieldTable& arguments);
-/// Streams are not implemented, so they have no QueueType.
-bool asks_for_stream(const FieldTable& arguments);
+/// Returns what the arguments of a queue with x-stream-source say about its start and its filter.
+Result<ReaderOptions, ArgumentComplaint> feed_options_of(const FieldTable& arguments);
 
 /// Checks every argument of a declaration before anything is created. Errors: 406 that names the
-/// argument, what it was and what is allowed; 540 for streams.
+/// argument, what it was and what is allowed.
 Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare);
 
 /// Checks an argument that has no effect here as RabbitMQ would. Returns the text that follows

@@ -79,11 +79,25 @@ std::optional<std::string> flow_hint(std::string_view argument, std::string_view
   return "unknown flow argument; did you mean " + std::string(nearest.argument) + "?";
 }
 
+std::optional<std::string> feed_hint(std::string_view argument, std::string_view name) {
+  if (!argument.starts_with('x') && !argument.starts_with('X')) return std::nullopt;
+  constexpr size_t kMistakesMax = 2;
+  for (const QueueArgument& row : queue_arguments()) {
+    if ((row.has(QueueArgument::kFeed) || row.name == kStreamSource) &&
+        name.size() <= row.name.size() + kMistakesMax &&
+        name.size() + kMistakesMax >= row.name.size() &&
+        edit_distance(name, row.name) <= kMistakesMax)
+      return "unknown stream argument; did you mean " + std::string(row.name) + "?";
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 std::optional<std::string> spelling_hint(std::string_view argument) {
   if (find_queue_argument(argument)) return std::nullopt;
   const std::string name = in_usual_spelling(argument);
+  if (auto hint = feed_hint(argument, name)) return hint;
   if (!looks_like_retry_argument(name)) return flow_hint(argument, name);
   std::string hint = "unknown retry argument; did you mean ";
   hint.append(nearest_retry_argument(name)).append("?");

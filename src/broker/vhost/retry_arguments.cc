@@ -2,7 +2,7 @@
 
 #include <string>
 
-#include "broker/vhost/declare.h"
+#include "broker/wording.h"
 #include "tarrymq/retry/retry_override.h"
 #include "tarrymq/runtime/retry_names.h"
 
@@ -33,10 +33,6 @@ std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& decla
       on && on->boolean() == true) {
     return {{"x-message-deduplication",
              "a queue with " + enabler + " does not support message deduplication"}};
-  }
-  if (asks_for_stream(declare.arguments)) {
-    return {{"x-queue-type", "got " + value_in_words(declare.arguments.find("x-queue-type")) +
-                                 ", expected classic or quorum on a queue with " + enabler}};
   }
   if (declare.name.size() <= kRetryQueueNameBytesMax) return std::nullopt;
   return {{enabler, "the queue name has " + std::to_string(declare.name.size()) +

@@ -103,6 +103,9 @@ class VhostFace final : public VhostPort {
   static bool is_bound(const Vhost& vhost, const BindingSpec& spec);
   Result<void, PeerError> check_dead_letter_rights(const Actor& actor,
                                                    const QueueDeclare& declare) const;
+  /// Checks what x-stream-source names. An import may name a missing stream. Under the lock.
+  Result<void, PeerError> check_stream_source(const Actor& actor,
+                                              const QueueDeclare& declare) const;
   void give_default_type(QueueDeclare& declare,
                          const QueueEntry* existing) const;  // under the lock
   void declare_passive(const Actor& actor, const std::string& queue,
@@ -110,6 +113,11 @@ class VhostFace final : public VhostPort {
   void redeclare_queue(const Actor& actor, QueueDeclare declare, std::shared_ptr<QueueEntry> entry,
                        VhostAnswer<QueueDeclared> answer);
   void create_queue(const Actor& actor, QueueDeclare declare, VhostAnswer<QueueDeclared> answer);
+  /// Starts the feeds of a new queue or stream, and answers. It unlocks `lock`.
+  void finish_creation(Lock& lock, const Actor& actor, const std::shared_ptr<QueueEntry>& entry,
+                       const VhostAnswer<QueueDeclared>& answer);
+  void answer_created(const Login* login, const QueueEntry& entry,
+                      const VhostAnswer<QueueDeclared>& answer);
   void answer_deleted(const std::string& queue, uint64_t messages,
                       const std::optional<std::vector<std::string>>& keys, Stored entry,
                       const VhostAnswer<uint64_t>& answer);

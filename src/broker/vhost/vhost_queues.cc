@@ -6,15 +6,18 @@
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/flow_format.h"
+#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/exclusive_queues.h"
+#include "broker/vhost/feeds.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/kept_actor.h"
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
@@ -83,6 +86,10 @@ void VhostFace::declare_queue(const Actor& actor, QueueDeclare declare,
     return;
   }
   if (declare.name.empty()) {
+    if (queue_type_of(declare.arguments) == QueueType::stream) {
+      return answer(invalid_argument("x-queue-type", queue_named("", name()),
+                                     "a stream needs a name, and cannot be server-named"));
+    }
     auto prefix = name_prefix(name(), declare.arguments);
     if (!prefix) return answer(prefix.error());
     declare.name = *prefix + random_name(kGeneratedNameChars);
@@ -118,9 +125,12 @@ void VhostFace::give_default_type(QueueDeclare& declare, const QueueEntry* exist
   if (existing) {
     if (const FieldValue* type = existing->arguments.find("x-queue-type"))
       declare.arguments.set("x-queue-type", *type);
-  } else if (declarable_queue_type(vhost_->about.default_queue_type) != QueueType::classic) {
-    declare.arguments.set("x-queue-type", FieldValue::text(vhost_->about.default_queue_type));
+    return;
   }
+  const auto type = declarable_queue_type(vhost_->about.default_queue_type);
+  const bool is_no_stream = is_reserved_name(declare.name) || declare.arguments.find(kStreamSource);
+  if (type == QueueType::classic || (type == QueueType::stream && is_no_stream)) return;
+  declare.arguments.set("x-queue-type", FieldValue::text(vhost_->about.default_queue_type));
 }
 
 void VhostFace::declare_passive(const Actor& actor, const std::string& queue,
@@ -155,15 +165,16 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
   saturate_amounts(declare.arguments, &entry->arguments);
   // The arguments that the queue ignores may be repeated or left out, as misspelt ones may.
   FieldTable heeded;
-  if (entry->ignores_flow_arguments) {
+  const bool ignores_some = entry->ignores_flow_arguments || entry->ignores_stream_source;
+  if (ignores_some) {
     heeded = heeded_arguments(*entry);
     std::erase_if(declare.arguments.entries, [&](const auto& given) {
       const FieldValue* kept = entry->arguments.find(given.first);
-      return needs_flow_format(given.first) && kept && kept->equivalent(given.second);
+      return !heeded.find(given.first) && kept && kept->equivalent(given.second);
     });
   }
   ExistingQueue existing{entry->durable, entry->identity().auto_delete,
-                         entry->ignores_flow_arguments ? heeded : entry->arguments};
+                         ignores_some ? heeded : entry->arguments};
   if (auto same = check_queue_equivalent(name(), declare, existing); !same) {
     answer(same.error());
     return;
@@ -189,7 +200,16 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
     if (good) self->core_.queues_redeclared.fetch_add(1, std::memory_order_relaxed);
     self->tell(answer, std::move(result), good ? stored : Stored::yes);
   };
-  answer_counts(entry->handle, true, std::move(counted), std::move(again));
+  if (!entry->stream_source())
+    return answer_counts(entry->handle, true, std::move(counted), std::move(again));
+  // The first declaration may still be waiting for the stream to store the queue's place.
+  std::shared_lock lock(core_.registry.mutex);
+  const Feed feed(*vhost_, *entry);
+  lock.unlock();
+  feed.start([self, entry, counted, again](const Result<void, PeerError>& fed) {
+    if (!fed && fed.error().code != 404) return counted(fed.error());
+    self->answer_counts(entry->handle, true, counted, again);
+  });
 }
 
 void VhostFace::answer_counts(std::shared_ptr<QueueHandle> handle, bool is_use,
@@ -220,6 +240,21 @@ Result<void, PeerError> VhostFace::check_dead_letter_rights(const Actor& actor,
   return check(actor, Right::write, "exchange", without_line_ends(*dlx->text()));
 }
 
+Result<void, PeerError> VhostFace::check_stream_source(const Actor& actor,
+                                                       const QueueDeclare& declare) const {
+  const FieldValue* source = declare.arguments.find(kStreamSource);
+  if (!source || !actor.login) return {};
+  const std::string& stream = *source->text();
+  if (auto right = check(actor, Right::read, "queue", stream); !right) return right;
+  if (vhost_->find_stream(stream)) return {};
+  if (!vhost_->find_queue(stream)) {
+    return PeerError::not_found("no " + named("stream", stream, name()) +
+                                ", which x-stream-source names");
+  }
+  return invalid_argument(kStreamSource, queue_named(declare.name, name()),
+                          "queue '" + stream + "' is not a stream");
+}
+
 void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
                              VhostAnswer<QueueDeclared> answer) {
   if (auto spelt = check_spelling(name(), declare, {}); !spelt) return answer(spelt.error());
@@ -232,6 +267,9 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
     return answer(foreign.error());
   if (needs_flow_format(declare.arguments)) {
     if (auto allowed = check_flow_format(core_); !allowed) return answer(allowed.error());
+  }
+  if (checked->identity.type == QueueType::stream || declare.arguments.find(kStreamSource)) {
+    if (auto allowed = check_stream_format(core_); !allowed) return answer(allowed.error());
   }
   const auto again = [&]() -> Task {
     return [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
@@ -255,6 +293,10 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
     lock.unlock();
     redeclare_queue(actor, std::move(declare), std::move(other), std::move(answer));
     return;
+  }
+  if (auto source = check_stream_source(actor, declare); !source) {
+    lock.unlock();
+    return answer(source.error());
   }
   if (const auto abandoned = vhost_->queues.find(declare.name); abandoned != vhost_->queues.end()) {
     remove_abandoned_queue(core_, vhost_, *abandoned->second, lock);
@@ -297,20 +339,49 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   vhost_->add_queue(entry);
   log_if_rule_skips(*entry);
   core_.queues_created.fetch_add(1, std::memory_order_relaxed);
+  finish_creation(lock, actor, entry, answer);
+}
+
+void VhostFace::finish_creation(Lock& lock, const Actor& actor,
+                                const std::shared_ptr<QueueEntry>& entry,
+                                const VhostAnswer<QueueDeclared>& answer) {
+  const bool is_stream = entry->identity().type == QueueType::stream;
+  auto feeds = is_stream ? feeds_of(*vhost_, *entry->handle, true) : std::vector<Feed>();
+  const Feed own(*vhost_, *entry);
   DefinitionBatch batch;
-  if (entry->stored()) definition::put_queue(*entry, batch);
+  definition::put_queue(*entry, batch);
   core_.commit(lock, std::move(batch));
-  if (audits_declarations(actor.login)) {
-    core_.audit->note(actor.login, {ObjectChange::Action::create,
-                                    "queue",
-                                    name(),
-                                    declare.name,
-                                    lifetime_of(*entry),
-                                    {},
-                                    audit_details(*entry)});
+  start_feeds(std::move(feeds));
+  if (is_stream && entry->arguments.find("x-stream-offset")) {
+    log_for("broker")->warn(
+        "x-stream-offset has no effect in the declaration of {}; give it to basic.consume",
+        named("stream", entry->identity().name, name()));
   }
-  tell(answer, QueueDeclared{std::move(declare.name), 0, 0},
-       entry->stored() ? Stored::not_yet : Stored::yes);
+  if (!own.stream) return answer_created(actor.login, *entry, answer);
+  own.start([self = core_.face(vhost_), kept = KeptActor(actor), entry,
+             answer](const Result<void, PeerError>& fed) {
+    if (fed) return self->answer_created(kept.actor().login, *entry, answer);
+    ShardDesk& desk = *self->core_.desk();
+    entry->handle->remove(false, false, desk.me(), desk.expect([=](const QueueReply&) {
+      self->core_.forget_queue(*entry->handle);
+      answer(fed.error());
+    }));
+  });
+}
+
+void VhostFace::answer_created(const Login* login, const QueueEntry& entry,
+                               const VhostAnswer<QueueDeclared>& answer) {
+  const std::string& queue = entry.identity().name;
+  if (audits_declarations(login)) {
+    core_.audit->note(login, {ObjectChange::Action::create,
+                              "queue",
+                              name(),
+                              queue,
+                              lifetime_of(entry),
+                              {},
+                              audit_details(entry)});
+  }
+  tell(answer, QueueDeclared{queue, 0, 0}, entry.stored() ? Stored::not_yet : Stored::yes);
 }
 
 // -- Deleting and emptying

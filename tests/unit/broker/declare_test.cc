@@ -65,7 +65,7 @@ TEST(Declare, DeadLetterKeyNeedsAnExchange) {
 TEST(Declare, QueueTypes) {
   EXPECT_EQ(refusal({{"x-queue-type", FieldValue::text("classic")}}), "accepted");
   EXPECT_TRUE(refusal({{"x-queue-type", FieldValue::text("jelly")}}).starts_with("406 "));
-  EXPECT_TRUE(refusal({{"x-queue-type", FieldValue::text("stream")}}).starts_with("540 "));
+  EXPECT_EQ(refusal({{"x-queue-type", FieldValue::text("stream")}}), "accepted");
   EXPECT_TRUE(refusal({{"x-queue-type", FieldValue::text("stream")},
                        {"x-delayed-retry-min", FieldValue::int32(5)}})
                   .starts_with("406 "));

@@ -162,7 +162,7 @@ TEST_F(Limits, AVhostsDefaultQueueTypeGoesToQueuesThatNameNone) {
   info.default_queue_type = "classic";
   ASSERT_TRUE(put_vhost(info));
   EXPECT_TRUE(declare(queue("q")));  // one that is there keeps its type
-  info.default_queue_type = "stream";
+  info.default_queue_type = "jelly";
   EXPECT_EQ(put_vhost(info).error().code, 400);
 }
 

@@ -1,0 +1,62 @@
+#include "broker/stored/stored_arguments.h"
+
+#include "broker/stored/flow_format.h"
+#include "broker/vhost/declare.h"
+#include "broker/vhost/misspelt_arguments.h"
+#include "broker/wording.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+namespace {
+
+/// An older release stored flow arguments without checking or heeding them. They take effect now if
+/// they are valid and the format allows it, and otherwise the queue opens without them.
+bool must_ignore_flow_arguments(const Core& core, const std::string& vhost, QueueDeclare declare) {
+  saturate_amounts(declare.arguments);
+  std::erase_if(declare.arguments.entries,
+                [](const auto& given) { return given.first == kStreamSource; });
+  const auto checked = check_queue(vhost, declare);
+  const auto usable = checked ? check_flow_format(core) : checked.error();
+  log_for("broker")->warn("the flow arguments that an older release stored for {} {}",
+                          queue_named(declare.name, vhost),
+                          usable ? "now take effect" : "have no effect: " + usable.error().text);
+  return !usable;
+}
+
+}  // namespace
+
+Result<CheckedQueue, PeerError> check_stored_queue(const Core& core, const std::string& vhost,
+                                                   definition::StoredQueue& stored,
+                                                   QueueEntry& entry) {
+  QueueDeclare& declare = stored.declare;
+  entry.ignores_flow_arguments = !stored.heeds_flow_arguments &&
+                                 needs_flow_format(declare.arguments) &&
+                                 must_ignore_flow_arguments(core, vhost, declare);
+  entry.ignores_stream_source =
+      !stored.heeds_stream_source && declare.arguments.find(kStreamSource);
+  if (entry.ignores_stream_source) {
+    log_for("broker")->warn(
+        "the x-stream-source that an older release stored for {} has no effect; delete the queue "
+        "and declare it again to have it fed",
+        queue_named(declare.name, vhost));
+  }
+  const auto check = [&] {
+    if (!entry.ignores_flow_arguments && !entry.ignores_stream_source)
+      return check_queue(vhost, declare);
+    entry.arguments = declare.arguments;
+    QueueDeclare heeded = declare;
+    heeded.arguments = heeded_arguments(entry);
+    return check_queue(vhost, heeded);
+  };
+  auto checked = check();
+  if (!checked) {
+    saturate_amounts(declare.arguments);
+    checked = check();
+  }
+  if (auto spelt = check_spelling(vhost, declare, {}); !spelt)
+    log_for("broker")->warn("a stored argument has no effect: {}", spelt.error().text);
+  entry.arguments = std::move(declare.arguments);
+  return checked;
+}
+
+}  // namespace tarry
