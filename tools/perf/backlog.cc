@@ -68,7 +68,9 @@ int run_backlog(const Options& options) {
   if (!options.drain_only) {
     Load fill(options, options.publishers, 0);
     fill.run();
-    well = fill.well() && wait_until_filled(options);
+    // RabbitMQ updates the count of a stream only every few seconds, so confirms are enough there.
+    well = fill.well() &&
+           ((options.stream && options.confirm_window > 0) || wait_until_filled(options));
     fill.after = process_stats(options.broker_pid);
     double seconds = static_cast<double>(now_ns() - fill.began) * 1e-9;
     report.number("confirmed", fill.counters.confirmed)
@@ -93,8 +95,8 @@ int run_backlog(const Options& options) {
         .number("doubled", drain.findings.doubled)
         .number("out_of_order", drain.findings.out_of_order)
         .rate("drain_per_s", drain.counters.received, drain.receive_seconds())
-        .real("drain_cpu_ns_per_message", per_message_ns(drain.before, drain.after, options.count),
-              0)
+        .real("drain_cpu_ns_per_message",
+              per_message_ns(drain.before, drain.after, drain.expected()), 0)
         .number("heap_growth_drained_bytes", grown(first.heap_bytes, drain.after.heap_bytes));
     well = well && drain.well();
   }

@@ -15,9 +15,10 @@ Consumer::Consumer(const Options& options, uint32_t index, uint32_t publishers, 
     : link_(options),
       counters_(counters),
       findings_(findings),
-      ledger_(findings.ledgers[index % options.queues % findings.ledgers.size()]),
+      ledger_(findings.ledgers[index % findings.ledgers.size()]),
       size_bytes_(options.size_bytes),
-      keys_(std::max(options.keys, 1u)),
+      stored_(options.reads_stream() && options.scenario == "backlog" ? options.count : 0),
+      keys_(options.reads_stream() ? 1 : std::max(options.keys, 1u)),
       keys_in_turn_(options.keys_in_turn),
       last_(size_t{publishers} * keys_, -1) {
   // A batch that the prefetch does not allow to fill would wait for ever.
@@ -51,6 +52,7 @@ void Consumer::finish_batch() {
 }
 
 void Consumer::on_frame(uint8_t type, std::string_view payload) {
+  if (stored_ > 0 && received_ == stored_) return;
   if (type == kMethodFrame) {
     uint32_t key = load32(payload.data());
     if (key != kBasicDeliver) return Link::check_close(key, payload.substr(4));
@@ -81,6 +83,8 @@ void Consumer::note(uint64_t number) {
   if (keys_ > 1) stream += MessageNumber::key(number, keys_, keys_in_turn_);
   if (stream >= last_.size()) return;  // counted by the ledger
   if (sequence <= last_[stream]) ++findings_.out_of_order;
+  if (stored_ > 0 && last_[stream] >= 0 && sequence > last_[stream])
+    findings_.skipped += static_cast<uint64_t>(sequence - last_[stream] - 1);
   last_[stream] = sequence;
 }
 

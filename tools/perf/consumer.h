@@ -12,11 +12,12 @@ namespace tarry::perf {
 
 /// What the consumers found, all on their one thread.
 struct Findings {
-  /// A ledger for each queue if each gets a copy of every message, else one for all.
+  /// A ledger for each reader of a stream, or for each queue of a fan-out, else one for all.
   Findings(uint32_t ledger_count, uint32_t publishers)
       : ledgers(ledger_count, Ledger(publishers)) {}
   std::vector<Ledger> ledgers;
   uint64_t doubled = 0, out_of_order = 0, redelivered = 0;
+  uint64_t skipped = 0;  // by readers of stored messages, which may stop before the end
   int64_t first_ns = 0, last_ns = 0;
 };
 
@@ -46,6 +47,7 @@ class Consumer {
   Findings& findings_;
   Ledger& ledger_;
   const uint64_t size_bytes_;
+  const uint64_t stored_;  // how many messages to read of a stream without publishers, or 0
   uint32_t ack_batch_ = 0, unacked_ = 0;
   uint64_t delivery_tag_ = 0, whole_tag_ = 0;  // of the last delivery that began, that came whole
   uint64_t body_bytes_ = 0, body_left_ = 0, received_ = 0;

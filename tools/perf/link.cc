@@ -46,6 +46,10 @@ int connect_to(const std::string& host, uint16_t port) {
   return fd;
 }
 
+std::string fed_name(const Options& options, uint32_t index) {
+  return queue_name(options, index) + ".fed";
+}
+
 }  // namespace
 
 void die(const std::string& line) {
@@ -272,6 +276,9 @@ void declare_queues(const Options& options, const Arguments& extra) {
   }
   for (uint32_t i = 0; i < options.queues; ++i) {
     declare_queue(link, queue_name(options, i), options.durable, arguments);
+    if (options.fed)
+      declare_queue(link, fed_name(options, i), true,
+                    {{"x-stream-source", queue_name(options, i)}});
     if (options.exchange_type == "fanout") bind(i, "");
     if (options.exchange_type == "topic") {
       // One binding that matches, by `#`, and others that a matcher has to turn down.
@@ -286,7 +293,10 @@ void declare_queues(const Options& options, const Arguments& extra) {
 
 void delete_queues(const Options& options) {
   Link link(options);
-  for (uint32_t i = 0; i < options.queues; ++i) delete_queue(link, queue_name(options, i));
+  for (uint32_t i = 0; i < options.queues; ++i) {
+    if (options.fed) delete_queue(link, fed_name(options, i));
+    delete_queue(link, queue_name(options, i));
+  }
   if (!options.exchange_type.empty()) {
     link.call(40, 20, Encoder().u16(0).short_string(exchange_name(options)).u8(0).bytes, 21);
   }
@@ -294,17 +304,21 @@ void delete_queues(const Options& options) {
 
 void start_consuming(Link& link, const Options& options, uint32_t queue, bool no_ack) {
   link.call(60, 10, Encoder().u32(0).u16(static_cast<uint16_t>(options.prefetch)).u8(0).bytes, 11);
-  consume(link, queue_name(options, queue), no_ack);
+  if (!options.reads_stream())
+    return consume(link, options.fed ? fed_name(options, queue) : queue_name(options, queue),
+                   no_ack);
+  consume(link, queue_name(options, queue), no_ack, {{"x-stream-offset", options.offset}});
+  link.await(60, 21);  // A reader at `next` would miss what is published before this answer.
 }
 
-void consume(Link& link, const std::string& queue, bool no_ack) {
+void consume(Link& link, const std::string& queue, bool no_ack, const Arguments& arguments) {
   constexpr uint8_t kNoAck = 2;
   Encoder consume;
   consume.u16(0)
       .short_string(queue)
       .short_string("c")
       .u8(no_ack ? kNoAck : 0)
-      .raw(encode_table({}));
+      .raw(encode_table(arguments));
   // The answer stays unread: deliveries may stand right behind it, and the asynchronous side skips
   // it.
   link.tell(method_frame(1, 60, 20, consume.bytes));

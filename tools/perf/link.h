@@ -123,6 +123,6 @@ void delete_queues(const Options& options);
 /// basic.qos and basic.consume of a queue on a link.
 void start_consuming(Link& link, const Options& options, uint32_t queue, bool no_ack);
 /// basic.consume alone, of any queue, as consumer `c`.
-void consume(Link& link, const std::string& queue, bool no_ack);
+void consume(Link& link, const std::string& queue, bool no_ack, const Arguments& arguments = {});
 
 }  // namespace tarry::perf

@@ -63,11 +63,13 @@ void publish_all(Load& load, std::vector<std::unique_ptr<Publisher>>& publishers
     int64_t now = now_ns();
     bool in_time = now < end, moved = false, sending = false, waiting = false;
     bool may_send_more = false;
+    const uint64_t allowed = load.options.max_behind * load.copies();
+    const bool paused = allowed > 0 && load.behind() > allowed;
     for (size_t i = 0; i < publishers.size(); ++i) {
       Publisher* publisher = publishers[i].get();
       if (watch.ready(i)) moved = publisher->read_confirms() || moved;
       watch.note_drained(i);
-      if (publisher->send(now, in_time)) {
+      if (publisher->send(now, in_time && !paused)) {
         moved = true;
         may_send_more = may_send_more || !publisher->window_full();
       }
@@ -81,10 +83,11 @@ void publish_all(Load& load, std::vector<std::unique_ptr<Publisher>>& publishers
       load.confirms_missing = true;
       break;
     }
-    const int idle_ms = load.options.rate > 0 ? 1 : kIdleWaitMs;
+    const int idle_ms = load.options.rate > 0 || paused ? 1 : kIdleWaitMs;
     watch.wait(may_send_more ? 0 : idle_ms);
   }
-  if (load.publishing_ended == 0) load.publishing_ended = now_ns();
+  load.confirms_ended = now_ns();
+  if (load.publishing_ended == 0) load.publishing_ended = load.confirms_ended;
   load.counters.publishing_done = true;
 }
 
@@ -103,8 +106,7 @@ void consume_all(Load& load, std::vector<std::unique_ptr<Consumer>>& consumers) 
       unread = unread || watch.ready(i);
       batch_begun = batch_begun || consumer.batch_begun();
     }
-    uint64_t expected = load.already + (counters.sent - counters.refused) * load.copies();
-    if (counters.publishing_done && counters.received >= expected) break;
+    if (counters.publishing_done && load.behind() == 0) break;
     if (moved) last_move = now_ns();
     // An incomplete batch is acknowledged only when no more deliveries are there.
     if ((unread || batch_begun) && (watch.wait(0) || unread)) continue;
@@ -121,10 +123,9 @@ void print_seconds(Load& load, std::atomic<bool>& stop) {
     int64_t due = load.began + second * 1'000'000'000ll;
     while (!stop && now_ns() < due) ::usleep(10'000);
     if (stop || load.options.json_only) continue;
-    uint64_t s = load.counters.sent, r = load.counters.received,
-             all = load.already + s * load.copies();
+    uint64_t s = load.counters.sent, r = load.counters.received;
     std::printf("%4d s  sent %9lu/s  received %9lu/s  behind %lu\n", second, s - sent, r - received,
-                all - std::min(all, r));
+                load.behind());
     std::fflush(stdout);
     sent = s;
     received = r;
@@ -137,12 +138,13 @@ Load::Load(const Options& the_options, uint32_t the_publishers, uint32_t the_con
     : options(the_options),
       publishers(the_publishers),
       consumers(the_consumers),
-      findings(static_cast<uint32_t>(copies()), the_options.publishers) {}
+      findings(options.reads_stream() ? consumers : static_cast<uint32_t>(copies()),
+               options.publishers) {}
 
 uint64_t Load::lost() const {
   if (consumers == 0) return 0;
-  uint64_t expected = already + (counters.sent - counters.refused) * copies();
-  return expected - std::min<uint64_t>(expected, counters.received - findings.doubled);
+  const uint64_t missing = expected() - std::min(expected(), counters.received - findings.doubled);
+  return std::max(missing, findings.skipped);
 }
 
 bool Load::well() const {

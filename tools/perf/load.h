@@ -1,5 +1,7 @@
 #pragma once
 
+#include <algorithm>
+
 #include "perf/consumer.h"
 #include "perf/options.h"
 #include "perf/process_stats.h"
@@ -16,9 +18,19 @@ struct Load {
   void run(uint64_t already = 0);
 
   /// Copies that consumers should get of each message.
-  uint64_t copies() const { return options.exchange_type == "fanout" ? options.queues : 1; }
+  uint64_t copies() const {
+    if (options.reads_stream()) return consumers / options.queues;
+    return options.exchange_type == "fanout" ? options.queues : 1;
+  }
+  /// Deliveries that are due for what has been sent so far, and how many of them have not come.
+  uint64_t expected() const { return (already + counters.sent - counters.refused) * copies(); }
+  uint64_t behind() const {
+    const uint64_t received = counters.received;
+    return std::max(expected(), received) - received;
+  }
   uint64_t lost() const;
   double publish_seconds() const { return static_cast<double>(publishing_ended - began) * 1e-9; }
+  double confirm_seconds() const { return static_cast<double>(confirms_ended - began) * 1e-9; }
   double receive_seconds() const {
     return findings.last_ns == 0 ? 0 : static_cast<double>(findings.last_ns - began) * 1e-9;
   }
@@ -30,7 +42,7 @@ struct Load {
   Counters counters;
   Findings findings;
   ProcessStats before, after;
-  int64_t began = 0, publishing_ended = 0;
+  int64_t began = 0, publishing_ended = 0, confirms_ended = 0;
   uint64_t already = 0;
   bool confirms_missing = false;
 };

@@ -92,6 +92,9 @@ void add_scenarios(CLI::App& app, Options& options) {
       app.add_subcommand("backlog", "Fills the queues with --count messages, then drains them");
   backlog->add_flag("--purge", options.purge, "Purge the queues instead of draining them");
   add_rest(backlog, options);
+  backlog->add_option("--offset", options.offset,
+                      "With --stream and --drain-only, read --count messages from this "
+                      "x-stream-offset, such as 5000 or 2h (default first)");
   auto* retry =
       app.add_subcommand("retry", "Rejects each message --rejects times, then acknowledges it");
   auto* dead = app.add_subcommand("dead-letter", "Rejects each message until it is dead-lettered");
@@ -120,9 +123,28 @@ void need(bool holds, const std::string& what) {
   if (!holds) tarry::perf::die(what);
 }
 
+void prepare_streams(Options& options) {
+  const bool stored = options.scenario == "backlog";
+  need(stored || options.scenario == "throughput" || options.scenario == "confirm-latency",
+       "--stream works with throughput, backlog and confirm-latency");
+  need(options.fed || options.consumers % options.queues == 0,
+       "--stream needs the same number of consumers for each stream");
+  options.durable = true;
+  options.queue_arguments.emplace_back("x-queue-type", "stream");
+  if (options.offset.empty()) options.offset = stored ? "first" : "next";
+  // A stream refuses a reader that has no prefetch count or does not acknowledge.
+  if (options.prefetch == 0) options.prefetch = 1000;
+  if (options.ack_batch == 0) options.ack_batch = 100;
+}
+
 int run(const std::string& scenario, Options& options) {
   using namespace tarry::perf;
   options.scenario = scenario;
+  need(options.offset.empty() || (options.reads_stream() && options.drain_only),
+       "--offset needs --stream and --drain-only, and does not work with --fed");
+  need(options.max_behind == 0 || (scenario == "throughput" && options.consumers > 0),
+       "--max-behind needs the scenario throughput and a consumer");
+  if (options.stream) prepare_streams(options);
   bool timed = options.seconds > 0, counted = options.count > 0;
   if (scenario == "fanout" || scenario == "topic") options.exchange_type = scenario;
   if (scenario == "retry" || scenario == "dead-letter" || scenario == "park" ||
@@ -182,6 +204,11 @@ int main(int argc, char** argv) {
   app.add_flag("--bare", options.bare,
                "Omit the message_id, timestamp, content type and three headers of each message");
   app.add_flag("--durable", options.durable, "Declare durable queues");
+  auto* stream = app.add_flag("--stream", options.stream,
+                              "Declare streams, whose consumers each get every message; the "
+                              "defaults are then --prefetch 1000 and --ack-batch 100");
+  app.add_flag("--fed", options.fed, "Let the consumers share a queue that the stream feeds")
+      ->needs(stream);
   app.add_option("--confirm-window", options.confirm_window,
                  "Maximum number of unconfirmed messages per publisher; 0 turns confirms off");
   app.add_option("--ack-batch", options.ack_batch,
@@ -191,6 +218,9 @@ int main(int argc, char** argv) {
       ->check(CLI::Range(0, 65535));
   app.add_option("--rate", options.rate,
                  "Messages per second for each publisher; 0 means as fast as possible");
+  app.add_option("--max-behind", options.max_behind,
+                 "Pause publishing while the consumers are more than this many messages behind, "
+                 "on average; 0 never pauses");
   app.add_option("--keys", options.keys,
                  "Give each message a header named key, with one of this many values at random; "
                  "order is then checked for each key");

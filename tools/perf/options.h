@@ -19,7 +19,7 @@ struct Options {
   uint64_t count = 0;
   bool persistent = false, durable = false, bare = false;
   uint32_t confirm_window = 0, ack_batch = 0, prefetch = 0;
-  uint64_t rate = 0;
+  uint64_t rate = 0, max_behind = 0;
   uint32_t keys = 0;
   bool keys_in_turn = false;
   std::vector<std::pair<std::string, std::string>> queue_arguments;
@@ -29,6 +29,10 @@ struct Options {
   bool json_only = false, keep_queues = false;
   std::string exchange_type;  // empty: the default exchange, by the queues' names
   bool stamped = false;       // the second 8 bytes of a body are the time it was sent
+  // Streams.
+  bool stream = false, fed = false;
+  std::string offset;
+  bool reads_stream() const { return stream && !fed; }
   // Scenario `retry`, and of `park` and `dead-letter` the delay.
   uint32_t rejects = 1;
   uint64_t retry_min_ms = 100, retry_multiplier = 0, retry_max_ms = 0;

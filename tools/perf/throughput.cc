@@ -26,7 +26,10 @@ int run_throughput(const Options& options) {
       .rate("sent_per_s", sent, load.publish_seconds())
       .rate("received_per_s", received, load.receive_seconds())
       .real("seconds", std::max(load.publish_seconds(), load.receive_seconds()), 3);
-  if (options.confirm_window > 0) report.quantiles("confirm_", load.counters.confirm_times);
+  if (options.confirm_window > 0) {
+    report.rate("confirmed_per_s", load.counters.confirmed, load.confirm_seconds())
+        .quantiles("confirm_", load.counters.confirm_times);
+  }
   report.costs(load.before, load.after, std::max(sent, received)).print();
   if (!options.keep_queues) delete_queues(options);
   return load.well() ? 0 : 1;
