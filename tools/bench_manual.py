@@ -132,6 +132,7 @@ class Manual:
     def print_sections(self, names: list[str]) -> int:
         sections = {"machine": ("Machine and method", self.machine),
                     "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
+                    "streams": ("Streams", self.streams),
                     "retries": ("Retries and backlogs", self.retries), "groups": ("Groups", self.groups),
                     "failures": ("Causes and searches", self.failures),
                     "queues": ("Very many queues", self.queues),
@@ -198,6 +199,19 @@ class Manual:
                                 ("99th percentile of a retry's lateness", LATENESS))
         yield from self.compare("R5", ("The same messages with a prefetch count of 10", cell("completed_per_s")))
         yield from self.compare("R4", ("A burst that fails four times: 99th percentile of the lateness", LATENESS))
+
+    def streams(self) -> Lines:
+        yield head("Workload", "TarryMQ", "RabbitMQ", "Ratio")
+        for name, title in (("E1", "Confirmed publishes of 1 KiB"),
+                            ("E2", "Ten readers at the end, 16 bytes: deliveries"), ("E3", "The same with 1 KiB"),
+                            ("E4", "One reader through stored messages of 16 bytes"), ("E5", "The same with 1 KiB"),
+                            ("E6", "Through a stream and a fed queue, 16 bytes"), ("E7", "The same with 1 KiB")):
+            scenario = self.scenarios[name]
+            brokers = [broker for broker in scenario.brokers if broker in self.brokers]
+            found = attempt(self.run, name, brokers, self.options.rounds) or {}
+            rates = (rate(found[broker][scenario.figures[0][1]]) if broker in found else FAILED * (broker in brokers)
+                     for broker in ("tarrymq", "rabbitmq"))
+            yield row(title, *rates, str(found["rabbitmq"]["ratio"]) if "rabbitmq" in found else "")
 
     def retries(self) -> Lines:
         restart = "Start after `kill -9` with them", cell("restart_ms", duration, 1e-3)
