@@ -105,6 +105,19 @@ void append_with_delivery_count(std::string& out, ByteSpan header_payload,
   append(out, back_of(header_payload, view));
 }
 
+void append_with_number(std::string& out, ByteSpan header_payload, const PropertiesView& view,
+                        std::string_view name, uint64_t number) {
+  append_front(out, header_payload, view, view.flags | property_flag::headers);
+  const size_t table_at = out.size();
+  append_be(out, uint32_t{0});
+  if (!view.headers.empty()) append_entries_without(out, view.headers, name);
+  out.append(1, static_cast<char>(name.size())).append(name).push_back('l');
+  append_be(out, number);
+  store_be(reinterpret_cast<std::byte*>(out.data()) + table_at,
+           static_cast<uint32_t>(out.size() - table_at - 4));
+  append(out, back_of(header_payload, view));
+}
+
 void append_with_last_error(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                             int64_t count, std::string_view last_error) {
   append_front(out, header_payload, view, view.flags | property_flag::headers);

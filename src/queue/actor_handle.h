@@ -4,38 +4,15 @@
 #include <utility>
 
 #include "queue/queue_actor.h"
-#include "queue/shard/queue_shard_impl.h"
-#include "tarrymq/queue/queue_handle.h"
+#include "queue/shard/routed_handle.h"
 
 namespace tarry {
 
-/// The QueueHandle of classic, quorum and holding queues. It passes each command to a QueueActor:
-/// by a plain call on the actor's own shard, and in a RemoteBatch from anywhere else.
-class ActorHandle final : public QueueHandle {
+/// The QueueHandle of classic, quorum and holding queues.
+class ActorHandle final : public RoutedHandle<QueueActor> {
  public:
-  /// `actor` lives on `home` and writes the figures in `profile`.
-  ActorHandle(QueueId queue_id, QueueShard& home, std::shared_ptr<const QueueProfile> profile,
-              std::shared_ptr<QueueActor> actor)
-      : QueueHandle(queue_id, home.shard(), std::move(profile)),
-        home_(home),
-        actor_(std::move(actor)) {}
+  using RoutedHandle::RoutedHandle;
 
-  /// Only the queue's own shard may use the actor, once it has started.
-  const std::shared_ptr<QueueActor>& actor() const { return actor_; }
-
-  void publish(const PublishRequest& request) override {
-    if (Shard::current() == &shard()) [[likely]]
-      return actor_->publish(request);
-    QueueShard* here = QueueShard::current();
-    if (here) return here->impl().batches.publish(home_, actor_, request);
-    send(here, [&](RemoteBatch& batch) { batch.publish(actor_, request); });
-  }
-  void settle(Outcome outcome, std::span<const SettleRun> runs) override {
-    QueueShard* here = QueueShard::current();
-    if (here == &home_) [[likely]]
-      return actor_->settle(outcome, runs);
-    send(here, [&](RemoteBatch& batch) { batch.settle(actor_, outcome, runs); });
-  }
   void settle_by_word(OwnWord word) override { tell<&AwakeQueue::settle_by_word>(std::move(word)); }
   void consume(ConsumeRequest request, uint64_t token) override {
     tell<&AwakeQueue::consume>(std::move(request), token);
@@ -77,6 +54,9 @@ class ActorHandle final : public QueueHandle {
   void await_room(Consumers::RoomWaiter done) override {
     tell<&AwakeQueue::await_room>(std::move(done));
   }
+  void await_need(uint64_t bytes, std::function<void(QueueNeed)> done) override {
+    tell<&AwakeQueue::await_need>(NeedWaiter{bytes, std::move(done)});
+  }
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) override {
     tell<&AwakeQueue::list_waiting>(query, std::move(done));
   }
@@ -107,39 +87,11 @@ class ActorHandle final : public QueueHandle {
   void go_redrive(uint64_t redrive) override { tell<&AwakeQueue::go_redrive>(redrive); }
   void cancel_redrive(uint64_t redrive) override { tell<&AwakeQueue::cancel_redrive>(redrive); }
   void dead_letter_done(uint64_t token, DeadLetterResult result) override {
-    actor_->awake().dead_letter_done(token, result);
+    actor().awake().dead_letter_done(token, result);
   }
   bool finish_move(const Origin& origin, std::vector<QueueId> holders) override {
-    return actor_->awake().finish_move(origin, std::move(holders));
+    return actor().awake().finish_move(origin, std::move(holders));
   }
-
- private:
-  /// Another shard adds to this turn's batch, and a thread without a shard sends one of its own.
-  template <class Add>
-  void send(QueueShard* here, Add add) {
-    if (here) return add(here->impl().batches.to(home_));
-    auto batch = std::make_unique<RemoteBatch>(home_, nullptr);
-    add(*batch);
-    send_batch(std::move(batch));
-  }
-  template <class Command>
-  void run(Command command) {
-    QueueShard* here = QueueShard::current();
-    if (here == &home_) return command(actor_->awake());
-    send(here, [&](RemoteBatch& batch) {
-      batch.call(actor_,
-                 [to = actor_.get(), owned = std::move(command)]() mutable { owned(to->awake()); });
-    });
-  }
-  template <auto Function, class... Arguments>
-  void tell(Arguments... arguments) {
-    run([... owned = std::move(arguments)](AwakeQueue& queue) mutable {
-      (queue.*Function)(std::move(owned)...);
-    });
-  }
-
-  QueueShard& home_;
-  const std::shared_ptr<QueueActor> actor_;
 };
 
 }  // namespace tarry

@@ -65,7 +65,7 @@ bool AwakeQueue::other_parts_idle() const {
   return answers_.idle() && queue_.idle() && lanes_.idle() && work_.idle() && !flow_ &&
          dead_letters_.idle() && expiry_.idle() && jobs_.idle() && waiting_.idle() &&
          retries_.idle() && settlement_.idle() && auto_deletion_.idle() && gets_.empty() &&
-         intake_.idle() && late_commands_.empty();
+         intake_.idle() && late_commands_.empty() && !need_waiter_;
 }
 
 SleepingQueue AwakeQueue::fall_asleep(std::function<void()> ask_for_turn) {
@@ -202,6 +202,11 @@ QueueLook AwakeQueue::look() {
   if (const auto view = PropertiesView::parse(head.fetched.record.header))
     look.head_timestamp_s = view->timestamp;
   return look;
+}
+
+void AwakeQueue::await_need(NeedWaiter waiter) {
+  need_waiter_ = std::make_unique<NeedWaiter>(std::move(waiter));
+  queue_.schedule();
 }
 
 void AwakeQueue::list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) {

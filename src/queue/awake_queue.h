@@ -11,6 +11,7 @@
 #include "queue/figure_publisher.h"
 #include "queue/intake.h"
 #include "queue/queue_parts.h"
+#include "queue/stream/queue_need.h"
 #include "tarrymq/queue/failures.h"
 #include "tarrymq/runtime/shared_value.h"
 
@@ -40,7 +41,7 @@ class AwakeQueue {
   // -- For QueueActor and QueueShard
 
   void attach(const std::shared_ptr<QueueHandle>& handle, std::weak_ptr<TurnHook> owner,
-              std::weak_ptr<QueueActor> actor) {
+              std::weak_ptr<ShardActor> actor) {
     queue_.attach(handle, std::move(owner), std::move(actor));
   }
   /// The queue is new, so its definition is not stored yet.
@@ -92,6 +93,7 @@ class AwakeQueue {
     consumers_.await_room(std::move(done));
     queue_.schedule();
   }
+  void await_need(NeedWaiter waiter);
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done);
   void act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done);
   void park_given(std::span<const GivenMessage> messages, std::function<void(WaitingOutcome)> done);
@@ -129,6 +131,7 @@ class AwakeQueue {
 
   // The turn (queue_turn.cc)
   void deliver_and_trim();
+  void report_need();
   void run_late_commands();
   void run_remove(const LateCommand& command);
   // The end of the queue (queue_turn.cc)
@@ -164,6 +167,7 @@ class AwakeQueue {
 
   Fifo<LateCommand> late_commands_;
   LazyTimer turn_timer_;
+  std::unique_ptr<NeedWaiter> need_waiter_;
 };
 
 }  // namespace tarry

@@ -13,13 +13,10 @@ constexpr uint8_t kSleepsPerSecondMax = 8;
 }  // namespace
 
 QueueActor::QueueActor(QueueShard& home, QueueId id, std::shared_ptr<QueueProfile> profile)
-    : home_(home), id_(id), profile_(std::move(profile)), home_open_(home.impl().open) {}
+    : ShardActor(home), id_(id), profile_(std::move(profile)) {}
 
 QueueActor::~QueueActor() {
-  if (!home_open_->load(std::memory_order_acquire)) return;
-  if (awake_) awake_->let_go();
-  std::lock_guard lock(home_.impl().actors_mutex);
-  home_.impl().actors.erase(this);
+  if (awake_ && home_is_open()) awake_->let_go();
 }
 
 void QueueActor::attach(const std::shared_ptr<QueueHandle>& handle, QueueSettings settings) {
@@ -27,12 +24,11 @@ void QueueActor::attach(const std::shared_ptr<QueueHandle>& handle, QueueSetting
   sleeping_.revision = std::exchange(settings.revision, 0);
   sleeping_.settings = SharedValue(std::move(settings));
   wake();
-  std::lock_guard lock(home_.impl().actors_mutex);
-  home_.impl().actors.insert(this);
+  join_shard();
 }
 
 void QueueActor::wake() {
-  awake_ = std::make_unique<AwakeQueue>(home_, *this, id_, profile_, std::exchange(sleeping_, {}));
+  awake_ = std::make_unique<AwakeQueue>(home(), *this, id_, profile_, std::exchange(sleeping_, {}));
   awake_->attach(handle_.lock(), weak_from_this(), weak_from_this());
   if (closed_) awake_->close();
 }
@@ -45,11 +41,11 @@ void QueueActor::wake_for_command() {
 
 void QueueActor::sleep_if_idle() {
   if (!awake_->idle()) return;
-  const auto second = static_cast<uint32_t>(home_.shard().steady_now().ns / 1'000'000'000);
+  const auto second = static_cast<uint32_t>(home().shard().steady_now().ns / 1'000'000'000);
   if (std::exchange(counted_second_, second) != second) sleeps_ = 0;
   if (sleeps_ == kSleepsPerSecondMax) return awake_->schedule_in(1000);
   ++sleeps_;
-  sleeping_ = awake_->fall_asleep([this] { home_.shard().at_turn_end(TurnStage::queues, *this); });
+  sleeping_ = awake_->fall_asleep([this] { home().shard().at_turn_end(TurnStage::queues, *this); });
   awake_.reset();
 }
 

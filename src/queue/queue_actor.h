@@ -1,10 +1,10 @@
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <memory>
 
 #include "queue/awake_queue.h"
+#include "queue/shard/shard_actor.h"
 
 namespace tarry {
 
@@ -13,14 +13,13 @@ namespace tarry {
 /// wakes it, and it falls asleep only at the end of a turn.
 ///
 /// Only the queue's shard may use it, except for the constructor and attach().
-class QueueActor final : public TurnHook, public std::enable_shared_from_this<QueueActor> {
+class QueueActor final : public ShardActor {
  public:
   QueueActor(QueueShard& home, QueueId id, std::shared_ptr<QueueProfile> profile);
   ~QueueActor() override;
 
   /// Makes the parts for the first time, without asking for a turn.
   void attach(const std::shared_ptr<QueueHandle>& handle, QueueSettings settings);
-  QueueShard& home() { return home_; }
 
   /// Returns the queue that takes commands. Do not keep the result beyond the turn.
   AwakeQueue& awake() {
@@ -28,18 +27,19 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
       wake_for_command();
     return *awake_;
   }
-  void publish(const PublishRequest& request) { awake().publish(request); }
-  void settle(Outcome outcome, std::span<const SettleRun> runs) { awake().settle(outcome, runs); }
+  void publish(const PublishRequest& request) override { awake().publish(request); }
+  void settle(Outcome outcome, std::span<const SettleRun> runs) override {
+    awake().settle(outcome, runs);
+  }
 
-  // AwakeQueue documents the next four.
-  void arrived(ConsumerId id, uint64_t bytes) {
+  void arrived(ConsumerId id, uint64_t bytes) override {
     if (awake_) awake_->arrived(id, bytes);
   }
   void start() {
     if (!closed_) awake().start();
   }
-  bool hand_over_all();
-  void close();
+  bool hand_over_all() override;
+  void close() override;
 
   bool asleep() const { return !awake_; }
   /// A turn that the queue has asked for still comes, and wakes it.
@@ -50,10 +50,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void wake();
   void wake_for_command();
 
-  QueueShard& home_;
   const QueueId id_;
   const std::shared_ptr<QueueProfile> profile_;
-  const std::shared_ptr<std::atomic<bool>> home_open_;
   std::weak_ptr<QueueHandle> handle_;
   SleepingQueue sleeping_;
   std::unique_ptr<AwakeQueue> awake_;  // null while the queue sleeps

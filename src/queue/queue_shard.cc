@@ -7,6 +7,7 @@
 #include "queue/actor_handle.h"
 #include "queue/queue_actor.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "queue/stream/stream_handle.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -29,25 +30,24 @@ Registry& registry() {
 struct EndActor {
   std::shared_ptr<std::atomic<bool>> open;
   Shard* shard;
-  void operator()(QueueActor* actor) const {
+  void operator()(ShardActor* actor) const {
     if (!open->load(std::memory_order_acquire)) {
       delete actor;
       return;
     }
-    shard->post([owned = std::unique_ptr<QueueActor>(actor)] {});
+    shard->post([owned = std::unique_ptr<ShardActor>(actor)] {});
   }
 };
 
-/// A QueueActor serves every QueueType so far. A type with another implementation of QueueHandle
-/// needs a function like this one, which create() and recover() choose by `identity.type`.
-std::shared_ptr<ActorHandle> make_actor_queue(QueueShard& home, QueueId id, QueueIdentity identity,
-                                              QueueSettings settings) {
+template <class Handle, class ActorType>
+std::shared_ptr<Handle> make_queue(QueueShard& home, QueueId id, QueueIdentity identity,
+                                   QueueSettings settings) {
   auto profile = std::make_shared<QueueProfile>();
   profile->identity = std::move(identity);
-  std::shared_ptr<QueueActor> actor(new QueueActor(home, id, profile),
-                                    EndActor{home.impl().open, &home.shard()});
-  auto handle = std::make_shared<ActorHandle>(id, home, std::move(profile), std::move(actor));
-  handle->actor()->attach(handle, std::move(settings));
+  std::shared_ptr<ActorType> actor(new ActorType(home, id, profile),
+                                   EndActor{home.impl().open, &home.shard()});
+  auto handle = std::make_shared<Handle>(id, home, std::move(profile), std::move(actor));
+  handle->actor().attach(handle, std::move(settings));
   return handle;
 }
 
@@ -74,7 +74,7 @@ QueueShard::~QueueShard() {
 
 void QueueShard::close_queues() {
   std::lock_guard lock(impl_->actors_mutex);
-  for (QueueActor* actor : impl_->actors) actor->close();
+  for (ShardActor* actor : impl_->actors) actor->close();
   impl_->actors.clear();
 }
 
@@ -130,13 +130,20 @@ void QueueShard::set_dead_letter_sink(DeadLetterSink& sink) { impl_->dead_letter
 
 std::shared_ptr<QueueHandle> QueueShard::create(QueueId id, QueueIdentity identity,
                                                 QueueSettings settings) {
-  auto handle = make_actor_queue(*this, id, std::move(identity), std::move(settings));
-  handle->actor()->awake().owe_definition();
+  if (identity.type == QueueType::stream) {
+    auto stream =
+        make_queue<StreamHandle, StreamActor>(*this, id, std::move(identity), std::move(settings));
+    stream->actor().owe_definition();
+    return stream;
+  }
+  auto handle =
+      make_queue<ActorHandle, QueueActor>(*this, id, std::move(identity), std::move(settings));
+  handle->actor().awake().owe_definition();
   if (Shard::current() == &impl_->shard) {
-    handle->actor()->start();
+    handle->actor().start();
   } else {
-    impl_->shard.post([weak = std::weak_ptr(handle->actor())] {
-      if (auto actor = weak.lock()) actor->start();
+    impl_->shard.post([weak = handle->actor().weak_from_this()] {
+      if (auto actor = weak.lock()) static_cast<QueueActor&>(*actor).start();
     });
   }
   return handle;
@@ -145,17 +152,24 @@ std::shared_ptr<QueueHandle> QueueShard::create(QueueId id, QueueIdentity identi
 std::shared_ptr<QueueHandle> QueueShard::recover(QueueId id, QueueIdentity identity,
                                                  QueueSettings settings,
                                                  std::vector<std::pair<Origin, QueueId>>& origins,
-                                                 std::vector<StreamPlace>) {
+                                                 std::vector<StreamPlace> places) {
+  if (identity.type == QueueType::stream) {
+    auto stream =
+        make_queue<StreamHandle, StreamActor>(*this, id, std::move(identity), std::move(settings));
+    stream->actor().recover(origins, std::move(places));
+    return stream;
+  }
   const bool expires = settings.expires_ms.has_value();
-  auto handle = make_actor_queue(*this, id, std::move(identity), std::move(settings));
-  handle->actor()->awake().recover(origins);
-  handle->actor()->start();
-  handle->actor()->sleep_if_idle();  // No turn comes until all queues are recovered.
+  auto handle =
+      make_queue<ActorHandle, QueueActor>(*this, id, std::move(identity), std::move(settings));
+  handle->actor().awake().recover(origins);
+  handle->actor().start();
+  handle->actor().sleep_if_idle();  // No turn comes until all queues are recovered.
   // Nobody can use the queue until all queues are recovered, so x-expires starts again then.
   if (expires) {
-    impl_->shard.post([shard = &impl_->shard, weak = std::weak_ptr(handle->actor())] {
+    impl_->shard.post([shard = &impl_->shard, weak = handle->actor().weak_from_this()] {
       shard->refresh_now();
-      if (auto actor = weak.lock()) actor->start();
+      if (auto actor = weak.lock()) static_cast<QueueActor&>(*actor).start();
     });
   }
   return handle;
@@ -166,9 +180,9 @@ void QueueShard::flush(std::function<void()> done) {
   {
     std::lock_guard lock(impl_->actors_mutex);
     // In the order of their addresses, idle queues cost a fraction of the cache misses.
-    std::vector<QueueActor*> actors(impl_->actors.begin(), impl_->actors.end());
+    std::vector<ShardActor*> actors(impl_->actors.begin(), impl_->actors.end());
     std::ranges::sort(actors);
-    for (QueueActor* actor : actors) complete = actor->hand_over_all() && complete;
+    for (ShardActor* actor : actors) complete = actor->hand_over_all() && complete;
   }
   if (!complete) {
     impl_->paused_stop = [this, done] { flush(done); };

@@ -51,6 +51,8 @@ void AwakeQueue::run_turn() {
     flow_->end_turn(message_count() + settlement_.unacked());
   if (consumers_.room_awaited()) [[unlikely]]
     consumers_.report_room(lanes_.ready() == 0);
+  if (need_waiter_) [[unlikely]]
+    report_need();
   expiry_.set_timer();
   if (message_count() + settlement_.unacked() + dead_letters_.count() + jobs_.move_count() == 0) {
     lanes_.note_empty();
@@ -68,6 +70,11 @@ void AwakeQueue::deliver_and_trim() {
   if (expiry_.take_postponed_expiry()) retime_waiting(parts());
   if (!consumer_can_take && !refuses_when_full(queue_.settings()))
     drop_overflow(queue_, lanes_, work_, dead_letters_);
+}
+
+void AwakeQueue::report_need() {
+  const auto need = queue_.gone() ? QueueNeed{} : need_of(parts(), need_waiter_->bytes);
+  if (need) std::exchange(need_waiter_, nullptr)->done(*need);
 }
 
 void AwakeQueue::run_late_commands() {
@@ -199,6 +206,7 @@ void AwakeQueue::refuse_commands() {
   const QueueReply gone{.error = queue_.gone_error()};
   answers_.send_replies();
   gets_.refuse_all(gone);
+  if (need_waiter_) report_need();
   while (!late_commands_.empty()) {
     const LateCommand command = late_commands_.front();
     late_commands_.pop_front();

@@ -134,6 +134,7 @@ Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSyste
   }
   for (const std::string& finding : loaded->damage) log_for("storage")->error("{}", finding);
   impl.journal_damage = loaded->damage.size();
+  impl.has_lost_unknown_records = impl.journal_damage > 0;
   if (impl.journal_damage > 0) impl.bodies->doubt_references();
   if (impl.options.defer_writing) return store;
   std::string failure = store->begin_writing();
@@ -194,8 +195,8 @@ ChangeSource& replicate(Store& store, const ChangeSourceOptions& options) {
       ChangeLog::Parts{impl.files, impl.options.data_dir, *impl.barrier, impl.read_alarm,
                        impl.databases.snapshot, impl.manual},
       options);
-  if (impl.journal_damage > 0 || has_loss_mark(impl.files, impl.options.data_dir))
-    impl.changes->found_damage_anywhere();
+  impl.has_lost_unknown_records |= has_loss_mark(impl.files, impl.options.data_dir);
+  if (impl.has_lost_unknown_records) impl.changes->found_damage_anywhere();
   impl.replicator = impl.bodies->replicator = impl.changes.get();
   impl.barrier->replicate(impl.replicator);
   // A node that an operator has made the leader may have a queue's files without the reservation of

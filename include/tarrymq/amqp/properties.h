@@ -56,8 +56,11 @@ std::string with_headers(ByteSpan header_payload, const FieldTable& headers);
 /// that is there). Appends to `out`; does not decode the table. Hot path of redeliveries.
 void append_with_delivery_count(std::string& out, ByteSpan header_payload,
                                 const PropertiesView& view, int64_t count);
-/// The same with `x-last-error` too, as a long string (retry-spec 35), replacing one that is
-/// there. `count` 0: without a new x-delivery-count.
+/// The same with any header whose value is a signed 64-bit integer. It is a little slower.
+void append_with_number(std::string& out, ByteSpan header_payload, const PropertiesView& view,
+                        std::string_view name, uint64_t number);
+/// The same with `x-delivery-count` and `x-last-error`, as a long string (retry-spec 35), replacing
+/// one that is there. `count` 0: without a new x-delivery-count.
 void append_with_last_error(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                             int64_t count, std::string_view last_error);
 /// The header payload without the entries of that name at the top level of its header table; all

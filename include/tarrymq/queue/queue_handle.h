@@ -105,8 +105,9 @@ class QueueHandle {
   /// Waits until the queue is empty and its consumers have room, and tells `done` for how many
   /// messages. It tells 0 if there is no consumer. Those with a negative priority have no room.
   virtual void await_room(std::weak_ptr<const std::function<void(uint32_t)>> /*done*/) {}
-  /// Waits until a fed queue wants more, or has ended. It replaces an earlier `done`.
-  virtual void await_need(std::function<void(QueueNeed)> /*done*/) {}
+  /// Waits until a fed queue wants at least `bytes` more, is empty or has ended. It replaces an
+  /// earlier `done`.
+  virtual void await_need(uint64_t /*bytes*/, std::function<void(QueueNeed)> /*done*/) {}
 
   // waiting.h describes the arguments of these three.
   virtual void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done);

@@ -39,6 +39,9 @@ struct PublishRequest {
   Requester from;
 };
 
+/// Listings leave out longer arguments of a consumer, and only a stream is given them.
+inline constexpr size_t kShownArgumentBytesMax = 4096;
+
 struct ConsumeRequest {
   ConsumerId consumer;
   std::string tag;
@@ -50,7 +53,7 @@ struct ConsumeRequest {
   uint32_t prefetch = 0;         // The consumer's own limit; 0 means none.
   bool channel_limited = false;  // Each delivery needs a credit from QueueHandle::grant.
   std::string description;       // Names the connection and the channel in listings.
-  std::string arguments{};       // The encoded field table, for listings. It may be empty.
+  std::string arguments{};       // The encoded field table. It may be empty.
   std::string name{};            // Names the consumer in the history of a failed message.
 };
 

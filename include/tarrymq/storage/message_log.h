@@ -124,6 +124,16 @@ struct RecoveredOrigin {
   Position position;
 };
 
+/// A segment with records that are not gone, as a log finds it when it is opened.
+struct FoundSegment {
+  uint32_t number = 0, count = 0;
+  uint64_t bytes = 0, body_bytes = 0, last_ms = 0;
+  // These describe its first whole record. The header is empty if there is none.
+  uint32_t first_ordinal = 0;
+  uint64_t first_ms = 0;
+  ByteSpan first_header{};
+};
+
 /// The progress of a search for recovered records that have their own time to live.
 struct TtlSearch {
   Position from;
@@ -163,6 +173,8 @@ class MessageLog {
     std::function<void(const RecoveredPark&)> in_batch;
     /// Sees each dying record, in the order of the log, while the log is opened.
     std::function<void(const RecoveredDying&)> see_dying;
+    /// Sees each segment in the same way.
+    std::function<void(const FoundSegment&)> see_segment;
   };
 
   /// Opens what is there (nothing: an empty log). Cost: segments and their ack logs, not messages,
@@ -333,6 +345,7 @@ class MessageLog {
 
  private:
   friend class FailureLog;
+  friend class StreamLog;
   MessageLog();
   std::unique_ptr<LogState> state_;
   uint64_t fresh_count_ = 0;

@@ -16,6 +16,13 @@ uint32_t Consumer::capacity() const {
   return request.channel_limited ? std::min(most, credit) : most;
 }
 
+ConsumerInfo Consumer::info() const {
+  return {request.consumer,        request.tag,      request.description,
+          request.from.connection, request.channel,  request.no_ack,
+          request.exclusive,       active,           false,
+          request.priority,        request.prefetch, request.arguments};
+}
+
 bool Consumer::would_take() const {
   return !paused && active && (!prefetch_counts() || request.prefetch > outstanding);
 }
@@ -172,12 +179,9 @@ std::vector<ConsumerInfo> Consumers::infos() const {
   std::vector<ConsumerInfo> infos;
   infos.reserve(all_.size());
   for (const Consumer& consumer : all_) {
-    const ConsumeRequest& request = consumer.request;
-    const bool single_active = single_active_ && consumer.id() == chosen_;
-    infos.push_back({request.consumer, request.tag, request.description, request.from.connection,
-                     request.channel, request.no_ack, request.exclusive,
-                     consumer.active || single_active, single_active, request.priority,
-                     request.prefetch, request.arguments});
+    ConsumerInfo& info = infos.emplace_back(consumer.info());
+    info.single_active = single_active_ && consumer.id() == chosen_;
+    info.active |= info.single_active;
   }
   return infos;
 }

@@ -41,6 +41,7 @@ struct Consumer {
   }
 
   ConsumerId id() const { return request.consumer; }
+  ConsumerInfo info() const;
   static constexpr uint64_t kTravellingBytesMax = 1 << 20;
   bool prefetch_counts() const { return request.prefetch != 0 && !request.no_ack; }
   /// Returns how many more messages it may get, whatever their size.

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/consumers/passes.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/slices.h"
@@ -10,38 +11,13 @@
 namespace tarry {
 namespace {
 
-// A consumer gets this much in one pass before the connections send, and at least one message.
-constexpr uint64_t kPassBytes = uint64_t{256} << 10, kTightPassBytes = uint64_t{4} << 10;
-// Other shards see the same free memory, and buffers take more than their contents.
-constexpr uint64_t kShareOfFreeMemory = 16;
-constexpr int64_t kMemoryRetryMs = 5;
-constexpr uint64_t kDeliveryOverheadBytes = 64;
 // Consumers of one priority get one message each while few are ready. With a large backlog they get
 // bursts, because neighbouring messages can be settled as one run.
 constexpr uint64_t kLargeBacklog = 1000;
 constexpr uint32_t kBurst = 16;
 constexpr uint64_t kGatedWhenShort = 1024;
-// Each consumer may have a connection of its own, which then has to send.
-constexpr size_t kConsumersPerPass = 512;
-constexpr int64_t kCancelNoteSteps = 8;
 // One message must not make thousands of channels grant credit and take it back.
 constexpr uint64_t kCreditNotesMin = 32, kCreditNotesMax = 256;
-
-uint64_t cost_of(const RecordView& record) {
-  // A body in a file takes little memory. It only has to end the consumer's pass.
-  const uint64_t body = std::max<uint64_t>(record.body.bytes().size(),
-                                           std::min<uint64_t>(record.body.size(), kPassBytes));
-  return kDeliveryOverheadBytes + record.route.size() + record.header.size() + body;
-}
-
-/// Counts a batch that leaves for another shard, and returns the bytes whose arrival that shard has
-/// to report. A report costs this shard a wake-up, so several small batches share one.
-uint64_t count_travelling(Consumer& consumer, uint64_t bytes) {
-  consumer.uncounted_bytes += bytes;
-  if (consumer.uncounted_bytes < kTightPassBytes && connection_memory.output.ample()) return 0;
-  consumer.travelling_bytes += consumer.uncounted_bytes;
-  return std::exchange(consumer.uncounted_bytes, 0);
-}
 
 }  // namespace
 
@@ -103,15 +79,7 @@ void Deliveries::note_arrived(ConsumerId id, uint64_t bytes) {
 
 void Deliveries::end() {
   served_.clear();
-  repeat_in_slices(queue_.shard, kCancelNoteSteps,
-                   [&home = queue_.home, open = queue_.home.impl().open,
-                    left = consumers_.take_all()]() mutable {
-                     if (left.empty() || !open->load(std::memory_order_acquire)) return false;
-                     send_note(home, left.front().request.from, RemoteBatch::Note::cancelled,
-                               left.front().id());
-                     left.pop_front();
-                     return true;
-                   });
+  cancel_in_slices(queue_.home, consumers_.take_all());
 }
 
 // -- A pass

@@ -21,7 +21,7 @@ QueueContext::QueueContext(QueueShard& queue_home, TurnHook& turn, QueueId queue
 }
 
 void QueueContext::attach(const std::shared_ptr<QueueHandle>& handle, std::weak_ptr<TurnHook> owner,
-                          std::weak_ptr<QueueActor> actor) {
+                          std::weak_ptr<ShardActor> actor) {
   handle_ = handle.get();
   weak_handle_ = handle;
   owner_ = std::move(owner);
@@ -71,6 +71,19 @@ void QueueContext::schedule_after_barrier() {
     waits_for_barrier_ = false;
     schedule();
   }));
+}
+
+MessageLog::Options QueueContext::log_options(uint8_t lane) const {
+  const Store& files = store.store();
+  MessageLog::Options options;
+  options.directory =
+      (identity.durable ? files.queue_directory(id) : files.transient_directory(id)) + "/" +
+      std::to_string(lane);
+  options.durable = identity.durable;
+  options.queue_id = id.value;
+  options.lane = lane;
+  options.label = [&names = identity] { return queue_label(names); };
+  return options;
 }
 
 bool QueueContext::disk_refuses() const {

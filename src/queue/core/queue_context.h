@@ -11,12 +11,12 @@
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/shard.h"
-#include "tarrymq/storage/store_shard.h"
+#include "tarrymq/storage/message_log.h"
 
 namespace tarry {
 
 class Flow;
-class QueueActor;
+class ShardActor;
 
 /// A queue that waits for the disk looks at it this often.
 inline constexpr int64_t kDiskCheckMs = 1000;
@@ -37,7 +37,7 @@ class QueueContext {
                QueueSettings settings);
   /// `owner` owns the turn hook. `actor` is needed only to reach connections on other shards.
   void attach(const std::shared_ptr<QueueHandle>& handle, std::weak_ptr<TurnHook> owner,
-              std::weak_ptr<QueueActor> actor);
+              std::weak_ptr<ShardActor> actor);
 
   QueueShard& home;
   Shard& shard;
@@ -55,7 +55,7 @@ class QueueContext {
   QueueHandle& handle() const { return *handle_; }
   /// Returns null if nobody holds the handle any more.
   std::shared_ptr<QueueHandle> shared_handle() const { return weak_handle_.lock(); }
-  std::shared_ptr<QueueActor> shared_actor() const { return actor_.lock(); }
+  std::shared_ptr<ShardActor> shared_actor() const { return actor_.lock(); }
   const std::weak_ptr<TurnHook>& owner() const { return owner_; }
   DeadLetterSink* letter_sink() const;
 
@@ -118,6 +118,7 @@ class QueueContext {
 
   // -- The disk
 
+  MessageLog::Options log_options(uint8_t lane) const;
   /// Returns true if the queue is durable and the store accepts no writes at present.
   bool disk_refuses() const;
   /// Makes sure that a turn with a disk check follows within kDiskCheckMs.
@@ -142,7 +143,7 @@ class QueueContext {
   const std::shared_ptr<QueueProfile> profile_;
   TurnHook& turn_;
   std::weak_ptr<TurnHook> owner_;
-  std::weak_ptr<QueueActor> actor_;
+  std::weak_ptr<ShardActor> actor_;
   QueueHandle* handle_ = nullptr;
   std::weak_ptr<QueueHandle> weak_handle_;
 

@@ -27,6 +27,11 @@ class MessageFacts {
              bool alone = false);
   /// Does the same for a ready message that the caller has read.
   void describe_ready(Lane& lane, const Fetched& read);
+  /// Does the same for a message of a stream.
+  void describe_stored(const Fetched& read) {
+    fetched = read;
+    describe(Standing::ready);
+  }
 
   /// Returns "" for a message that is not known to have failed.
   const std::string& cause() { return name_cause().cause; }

@@ -47,6 +47,10 @@ class Flow {
   void prepare();
   /// Returns true if some connection could get a message now.
   bool may_deliver() const;
+  /// Returns true if each ready message waits for its own group, so that others could go.
+  bool waits_only_for_groups() const {
+    return groups_ && groups_->all_sorted() && !groups_->may_deliver() && held_until_ms() == 0;
+  }
   /// Finds the message that this connection may get. After Fetch::pending, a turn follows.
   Fetch next(ConnectionId connection, Pick& pick);
   /// A get has the consumer 0.

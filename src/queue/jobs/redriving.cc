@@ -1,7 +1,6 @@
 #include "queue/jobs/redriving.h"
 
 #include <algorithm>
-#include <cmath>
 
 #include "queue/jobs/message_match.h"
 #include "tarrymq/amqp/properties.h"
@@ -26,9 +25,7 @@ Redriving::Redriving(const QueueParts& parts, RedriveOrder order,
       order_(std::move(order)),
       progress_(std::move(progress)),
       events_(std::move(events)),
-      resumed_(order_.plan.has_value()),
-      rate_from_(queue_.shard.steady_now()),
-      rate_timer_([this] { again(); }) {
+      resumed_(order_.plan.has_value()) {
   if (resumed_) plan_ = *order_.plan;
   for (const Lane* lane : lanes_.all()) {
     lane_ends_.resize(lane->number);
@@ -48,7 +45,7 @@ bool Redriving::step() {
       case State::first_barrier:
         if (!durable_ || !arrivals_closed()) return false;
         state_ = State::move;
-        rate_from_ = queue_.shard.steady_now();
+        pace_.start();
         begin_walk();
         break;
       case State::move:
@@ -236,7 +233,7 @@ bool Redriving::find_some() {
       continue;
     }
     if (resumed_) {
-      ++launched_;  // During this scan, it counts the messages that are left.
+      ++left_;
       continue;
     }
     if (order_.discard) {
@@ -249,8 +246,7 @@ bool Redriving::find_some() {
   progress_->matched.store(plan_.matched, std::memory_order_relaxed);
   if (resumed_) {
     // Nothing says how the missing ones have left, so they count as moved before the restart.
-    moved_ = plan_.matched - std::min(plan_.matched, launched_);
-    launched_ = 0;
+    moved_ = plan_.matched - std::min(plan_.matched, left_);
     progress_->moved.store(moved_, std::memory_order_relaxed);
     state_ = State::planned;
     if (cancel_waits_) {
@@ -295,23 +291,12 @@ void Redriving::count_target(const std::string& queue) {
 
 // -- Moving
 
-bool Redriving::rate_allows() {
-  if (!order_.rate) return true;
-  // The nth message may go n / rate seconds after the first. The timer waits an hour at most.
-  const double due_ns = std::min(static_cast<double>(launched_) * 1e9 / *order_.rate, 9e18);
-  const int64_t wait_ns = std::llround(due_ns) - (queue_.shard.steady_now().ns - rate_from_.ns);
-  if (wait_ns <= 0) return true;
-  const int64_t wait_ms = std::min<int64_t>((wait_ns - 1) / 1'000'000 + 1, 3'600'000);
-  queue_.shard.timers().schedule(rate_timer_, queue_.shard.steady_now().plus_ms(wait_ms));
-  return false;
-}
-
 bool Redriving::move_some() {
   while (state_ == State::move) {
     if (flights_.size() >= kFlightsMax || flying_bytes_ >= kFlyingBytesMax)
       return false;  // move_done() asks for the next step.
     if (moved_ + flights_.size() >= plan_.matched) break;
-    if (!rate_allows() || !parts_.work.may_send()) return false;
+    if (!pace_.allows() || !parts_.work.may_send()) return false;
     Candidate candidate;
     const Fetch fetch = next(candidate);
     if (fetch == Fetch::pending) return false;
@@ -320,7 +305,7 @@ bool Redriving::move_some() {
     if (!is_planned(candidate)) continue;
     Flight flight;
     if (!match(candidate) || !take_out(candidate, flight)) continue;
-    ++launched_;
+    pace_.count();
     send(candidate, std::move(flight));
   }
   std::string reason = moved_ + flights_.size() >= plan_.matched

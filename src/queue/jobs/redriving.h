@@ -5,10 +5,10 @@
 #include <vector>
 
 #include "queue/failures/message_facts.h"
+#include "queue/jobs/pace.h"
 #include "queue/jobs/queue_job.h"
 #include "queue/jobs/redrive_planner.h"
 #include "queue/queue_parts.h"
-#include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
 
@@ -75,7 +75,6 @@ class Redriving final : public QueueJob {
   void count_target(const std::string& queue);
   std::string why_nothing() const;
   bool move_some();
-  bool rate_allows();
   bool take_out(Candidate& candidate, Flight& flight);
   void send(const Candidate& candidate, Flight flight);
   void put_back(const Flight& flight);
@@ -104,9 +103,9 @@ class Redriving final : public QueueJob {
   uint32_t early_nth_ = 0;
   Position fresh_from_;
 
-  uint64_t moved_ = 0, launched_ = 0;  // launched_ counts only since the broker started
-  SteadyTime rate_from_;
-  Timer rate_timer_;
+  uint64_t moved_ = 0;
+  uint64_t left_ = 0;  // The scan after a restart counts the messages that are still here.
+  Pace pace_{queue_, order_.rate};
   std::map<uint64_t, Flight> flights_;
   uint64_t flying_bytes_ = 0;
 };

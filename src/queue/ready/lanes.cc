@@ -27,23 +27,9 @@ struct LogSizes {
 
 }  // namespace
 
-MessageLog::Options Lanes::log_options(uint8_t number) const {
-  const Store& store = queue_.store.store();
-  const bool durable = queue_.identity.durable;
-  MessageLog::Options options;
-  options.directory =
-      (durable ? store.queue_directory(queue_.id) : store.transient_directory(queue_.id)) + "/" +
-      std::to_string(number);
-  options.durable = durable;
-  options.queue_id = queue_.id.value;
-  options.lane = number;
-  options.label = [&identity = queue_.identity] { return queue_label(identity); };
-  return options;
-}
-
 Lane* Lanes::create(uint8_t number) {
   constexpr uint64_t kOpenErrorLogMs = 1000;
-  auto log = MessageLog::open(queue_.store, log_options(number));
+  auto log = MessageLog::open(queue_.store, queue_.log_options(number));
   if (log) return &adopt(number, std::move(*log));
   if (queue_.now_ms() < last_open_error_ms_ + kOpenErrorLogMs) return nullptr;
   last_open_error_ms_ = queue_.now_ms();
@@ -73,7 +59,7 @@ Lane& Lanes::adopt(uint8_t number, std::unique_ptr<MessageLog> log) {
 
 Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked in_batch,
                                                        SeeDying see_dying) {
-  MessageLog::Options options = log_options(number);
+  MessageLog::Options options = queue_.log_options(number);
   options.queue_ttl_ms = queue_.ttl_ms();
   options.in_batch = std::move(in_batch);
   options.see_dying = std::move(see_dying);

@@ -158,7 +158,6 @@ class Lanes {
     for (const Lane* lane : existing_) total += (lane->*kSize)();
     return total;
   }
-  MessageLog::Options log_options(uint8_t number) const;
   Lane* create(uint8_t number);
   Lane& adopt(uint8_t number, std::unique_ptr<MessageLog> log);
   void note_high_priority(Lane& lane) const;

@@ -53,7 +53,7 @@ struct QueueShard::Impl {
   // Every actor that lives here, so that they can be closed before the store is. create() may run
   // on any thread.
   std::mutex actors_mutex;
-  boost::unordered_flat_set<QueueActor*> actors;  // guarded by actors_mutex
+  boost::unordered_flat_set<ShardActor*> actors;  // guarded by actors_mutex
   // False once this shard's queue module is closed: actors end where they are.
   const std::shared_ptr<std::atomic<bool>> open = std::make_shared<std::atomic<bool>>(true);
 };

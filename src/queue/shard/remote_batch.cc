@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "queue/queue_actor.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "queue/shard/shard_actor.h"
 
 namespace tarry {
 namespace {
@@ -90,7 +90,7 @@ std::span<const Delivery> Arena::copy_deep(std::span<const Delivery> batch) {
   return copied;
 }
 
-QueueActor* RemoteBatch::keep(const std::shared_ptr<QueueActor>& actor) {
+ShardActor* RemoteBatch::keep(const std::shared_ptr<ShardActor>& actor) {
   const uint64_t hash = reinterpret_cast<uintptr_t>(actor.get()) * kGoldenRatio;
   uint32_t& hint = kept_hints_[hash >> (64 - kKeptHintBits)];
   if (hint >= kept_.size() || kept_[hint] != actor) {
@@ -100,7 +100,7 @@ QueueActor* RemoteBatch::keep(const std::shared_ptr<QueueActor>& actor) {
   return actor.get();
 }
 
-uint64_t RemoteBatch::publish(const std::shared_ptr<QueueActor>& actor,
+uint64_t RemoteBatch::publish(const std::shared_ptr<ShardActor>& actor,
                               const PublishRequest& request) {
   const PublishFields fields{.publish_number = request.publish_number,
                              .header_bytes = static_cast<uint32_t>(request.header.size()),
@@ -114,7 +114,7 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<QueueActor>& actor,
                              .persistent = request.persistent,
                              .has_delivery_count = request.has_delivery_count};
   const size_t actors_before = kept_.size();
-  QueueActor* const kept = keep(actor);
+  ShardActor* const kept = keep(actor);
   const bool shared =
       request.header.data() == last_header_ && share_last_publish(kept, fields, request);
   if (!shared) pack_publish(kept, fields, request);
@@ -136,7 +136,7 @@ RemoteBatch::Publishes* RemoteBatch::open_publishes(const Requester& from) {
 
 /// Adds the actor to the last publish if that is the same message. The bytes are compared, because
 /// a sender may use one buffer for different messages.
-bool RemoteBatch::share_last_publish(QueueActor* actor, const PublishFields& fields,
+bool RemoteBatch::share_last_publish(ShardActor* actor, const PublishFields& fields,
                                      const PublishRequest& request) {
   Publishes* open = open_publishes(request.from);
   if (open == nullptr || request.origin != nullptr || request.body.in_file()) return false;
@@ -151,13 +151,13 @@ bool RemoteBatch::share_last_publish(QueueActor* actor, const PublishFields& fie
   }
   std::byte* at = arena_.allocate(kActorBytes, kActorBytes);
   if (at != open->end) return false;
-  new (at) QueueActor*(actor);
+  new (at) ShardActor*(actor);
   open->end += kActorBytes;
   ++last.actors;
   return true;
 }
 
-void RemoteBatch::pack_publish(QueueActor* actor, const PublishFields& fields,
+void RemoteBatch::pack_publish(ShardActor* actor, const PublishFields& fields,
                                const PublishRequest& request) {
   static_assert(alignof(Packed) == kActorBytes && alignof(Origin) <= kActorBytes &&
                 sizeof(Origin) % kActorBytes == 0);
@@ -182,7 +182,7 @@ void RemoteBatch::pack_publish(QueueActor* actor, const PublishFields& fields,
     std::memcpy(to, part.data(), part.size());
     to += part.size();
   }
-  new (at + actor_at) QueueActor*(actor);
+  new (at + actor_at) ShardActor*(actor);
   const std::byte* end = at + actor_at + kActorBytes;
   if (Publishes* open = open_publishes(request.from); open != nullptr && open->end == at) {
     open->end = end;
@@ -191,17 +191,17 @@ void RemoteBatch::pack_publish(QueueActor* actor, const PublishFields& fields,
   }
 }
 
-void RemoteBatch::settle(const std::shared_ptr<QueueActor>& actor, Outcome outcome,
+void RemoteBatch::settle(const std::shared_ptr<ShardActor>& actor, Outcome outcome,
                          std::span<const SettleRun> runs) {
   entries_.emplace_back(Settle{keep(actor), outcome, arena_.copy(runs)});
 }
 
-void RemoteBatch::call(const std::shared_ptr<QueueActor>& actor, Task task) {
+void RemoteBatch::call(const std::shared_ptr<ShardActor>& actor, Task task) {
   keep(actor);
   call(std::move(task));
 }
 
-void RemoteBatch::deliver(const std::shared_ptr<QueueActor>& from, ConnectionId to,
+void RemoteBatch::deliver(const std::shared_ptr<ShardActor>& from, ConnectionId to,
                           ConsumerId consumer, std::span<const Delivery> batch, uint64_t bytes) {
   entries_.emplace_back(Deliver{keep(from), to, consumer, arena_.copy_deep(batch), bytes});
 }
@@ -210,7 +210,7 @@ void RemoteBatch::confirm(ConnectionId to, std::span<const ConfirmRange> ranges)
   entries_.emplace_back(Confirm{to, arena_.copy(ranges)});
 }
 
-void RemoteBatch::reply(const std::shared_ptr<QueueActor>& from, ConnectionId to, uint64_t token,
+void RemoteBatch::reply(const std::shared_ptr<ShardActor>& from, ConnectionId to, uint64_t token,
                         const QueueReply& reply) {
   auto copied = std::make_unique<QueueReply>(reply);
   if (reply.got) copied->got = arena_.copy_deep(std::span(reply.got, 1)).data();
@@ -254,7 +254,7 @@ void RemoteBatch::run(Publishes& entry) {
     request.channel = fields.channel;
     request.channel_serial = fields.channel_serial;
     at = part + padded(payload_bytes(request));
-    for (QueueActor* actor : std::span(reinterpret_cast<QueueActor* const*>(at), packed.actors))
+    for (ShardActor* actor : std::span(reinterpret_cast<ShardActor* const*>(at), packed.actors))
       actor->publish(request);
     at += packed.actors * kActorBytes;
   }
@@ -353,7 +353,7 @@ void RemoteBatches::on_turn_end() {
   open_.clear();
 }
 
-void RemoteBatches::publish(QueueShard& target, const std::shared_ptr<QueueActor>& actor,
+void RemoteBatches::publish(QueueShard& target, const std::shared_ptr<ShardActor>& actor,
                             const PublishRequest& request) {
   home_.impl().gate.sent(to(target).publish(actor, request));
 }

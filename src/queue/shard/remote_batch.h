@@ -18,7 +18,7 @@
 
 namespace tarry {
 
-class QueueActor;
+class ShardActor;
 
 /// Bytes that stay where they are until the whole is destroyed or reset.
 class Arena {
@@ -82,18 +82,18 @@ class RemoteBatch {
 
   // To actors that live on the target.
   /// Returns the bytes that count against the publishers of the sending shard.
-  uint64_t publish(const std::shared_ptr<QueueActor>& actor, const PublishRequest& request);
-  void settle(const std::shared_ptr<QueueActor>& actor, Outcome outcome,
+  uint64_t publish(const std::shared_ptr<ShardActor>& actor, const PublishRequest& request);
+  void settle(const std::shared_ptr<ShardActor>& actor, Outcome outcome,
               std::span<const SettleRun> runs);
-  void call(const std::shared_ptr<QueueActor>& actor, Task task);
+  void call(const std::shared_ptr<ShardActor>& actor, Task task);
   void call(Task task) { entries_.emplace_back(std::move(task)); }
 
   // To sinks that are registered at the target.
-  /// The actor hears QueueActor::arrived(consumer, bytes) when the sink has it, unless they are 0.
-  void deliver(const std::shared_ptr<QueueActor>& from, ConnectionId to, ConsumerId consumer,
+  /// The actor hears ShardActor::arrived(consumer, bytes) when the sink has it, unless they are 0.
+  void deliver(const std::shared_ptr<ShardActor>& from, ConnectionId to, ConsumerId consumer,
                std::span<const Delivery> batch, uint64_t bytes);
   void confirm(ConnectionId to, std::span<const ConfirmRange> ranges);
-  void reply(const std::shared_ptr<QueueActor>& from, ConnectionId to, uint64_t token,
+  void reply(const std::shared_ptr<ShardActor>& from, ConnectionId to, uint64_t token,
              const QueueReply& reply);
   enum class Note : uint8_t { cancelled, credit_wanted, credit_returned };
   void note(ConnectionId to, Note what, ConsumerId consumer, uint32_t count);
@@ -131,12 +131,12 @@ class RemoteBatch {
     const std::byte* end;
   };
   struct Settle {
-    QueueActor* actor;
+    ShardActor* actor;
     Outcome outcome;
     std::span<const SettleRun> runs;
   };
   struct Deliver {
-    QueueActor* actor;
+    ShardActor* actor;
     ConnectionId to;
     ConsumerId consumer;
     std::span<const Delivery> batch;
@@ -147,7 +147,7 @@ class RemoteBatch {
     std::span<const ConfirmRange> ranges;
   };
   struct Reply {
-    QueueActor* actor;
+    ShardActor* actor;
     ConnectionId to;
     uint64_t token;
     std::unique_ptr<QueueReply> reply;
@@ -161,9 +161,9 @@ class RemoteBatch {
   struct Taken {
     uint64_t bytes;
   };
-  bool share_last_publish(QueueActor* actor, const PublishFields& fields,
+  bool share_last_publish(ShardActor* actor, const PublishFields& fields,
                           const PublishRequest& request);
-  void pack_publish(QueueActor* actor, const PublishFields& fields, const PublishRequest& request);
+  void pack_publish(ShardActor* actor, const PublishFields& fields, const PublishRequest& request);
   Publishes* open_publishes(const Requester& from);
   void run(Publishes& entry);
   void run(Settle& entry);
@@ -173,7 +173,7 @@ class RemoteBatch {
   void run(Told& entry);
   void run(Taken& entry);
   void run(Task& entry) { entry(); }
-  QueueActor* keep(const std::shared_ptr<QueueActor>& actor);
+  ShardActor* keep(const std::shared_ptr<ShardActor>& actor);
 
   QueueShard* target_;
   QueueShard* from_;
@@ -182,7 +182,7 @@ class RemoteBatch {
   std::vector<std::variant<Publishes, Settle, Deliver, Confirm, Reply, Told, Taken, Task>> entries_;
   Packed* last_publish_ = nullptr;
   const std::byte* last_header_ = nullptr;  // where that publish was copied from
-  std::vector<std::shared_ptr<QueueActor>> kept_;
+  std::vector<std::shared_ptr<ShardActor>> kept_;
   /// Guesses an actor's index in `kept_` from its address. Each further reference would write to
   /// memory that the actor's own shard is using.
   static constexpr int kKeptHintBits = 8;
@@ -196,7 +196,7 @@ class RemoteBatches final : public TurnHook {
   RemoteBatch& to(QueueShard& target);
   /// Takes the home of a Requester. Where real queues run, every home is a QueueShard.
   RemoteBatch& to(ConnectionHome& home) { return to(static_cast<QueueShard&>(home)); }
-  void publish(QueueShard& target, const std::shared_ptr<QueueActor>& actor,
+  void publish(QueueShard& target, const std::shared_ptr<ShardActor>& actor,
                const PublishRequest& request);
   /// One that ran here, to be used again.
   void give_back(std::unique_ptr<RemoteBatch> batch);

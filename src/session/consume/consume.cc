@@ -66,6 +66,7 @@ void Channel::on(const method::BasicConsume& m) {
   consumer.timeout_ms = timeout_ms;
   consumer_timeouts_ = consumer_timeouts_ || timeout_ms;
   consumer.limited = global_limit_ != 0;
+  const bool is_stream = (*queue)->identity.type == QueueType::stream;  // It checks the rest.
   ConsumeRequest request;
   request.consumer = consumer.id;
   request.tag = tag;
@@ -74,10 +75,15 @@ void Channel::on(const method::BasicConsume& m) {
   request.no_ack = m.no_ack;
   request.exclusive = m.exclusive;
   request.priority = priority;
-  request.prefetch = m.no_ack ? 0 : prefetch_;
+  request.prefetch = m.no_ack && !is_stream ? 0 : prefetch_;
+  if (is_stream && connection_.qos_is_of_the_channel()) {
+    request.prefetch = global_limit_;  // This client cannot ask for a prefetch of its own.
+    consumer.limited = false;
+  }
   request.channel_limited = consumer.limited;
-  constexpr size_t kEmptyTable = 4, kShownBytes = 4096;
-  if (m.arguments.size() > kEmptyTable && m.arguments.size() <= kShownBytes)
+  constexpr size_t kEmptyTable = 4;
+  if (m.arguments.size() > kEmptyTable &&
+      (m.arguments.size() <= kShownArgumentBytesMax || is_stream))
     request.arguments = as_text(m.arguments);
   request.description = connection_.name() + " (" + std::to_string(number) + ")";
   request.name = consumer_name(connection_, tag);

@@ -71,6 +71,8 @@ class LogContext {
   bool urgent = false;  // what is unhanded goes at this turn's end
   bool active = false;  // a record was taken or settled since the last tick
   bool waits_for_long_read = false;
+  /// Only a StreamLog sets it, to the size that it expects of its next segment.
+  uint32_t stream_segment_bytes = 0;
   uint64_t damaged = 0;
   std::function<void()> waker;
 };

@@ -177,6 +177,16 @@ void LogReader::tick(bool idle) {
 
 // -- Damage
 
+/// Nothing on the disk is whole from this ordinal on. What follows may still be in memory, perhaps
+/// in a chunk the beginning of which is written.
+LookUps::Place LogReader::first_in_memory(const Segment& segment, uint32_t ordinal) {
+  for (const Chunk* chunk : segment.chunks) {
+    if (segment.published_offset < segment.end && chunk->first_ordinal >= ordinal && chunk->data)
+      return {chunk->first_ordinal, chunk->start};
+  }
+  return {segment.count, segment.end};
+}
+
 /// Looks for the next whole record behind damage.
 class LogReader::Search final : public LogReading {
  public:
@@ -207,7 +217,10 @@ class LogReader::Search final : public LogReading {
 
  private:
   void apply(Segment& in) {
-    const LookUps::Place next = found_.value_or(LookUps::Place{in.count, in.end});
+    // What was written meanwhile has not been looked at, so the reader has to ask again.
+    if (!found_ && in.published_offset > start + bytes) return;
+    const LookUps::Place next =
+        found_.value_or(first_in_memory(in, ordinal_ + (kind == Kind::gap ? 1 : 0)));
     if (kind == Kind::gap) {
       if (in.gaps) (*in.gaps)[static_cast<uint32_t>(start)] = next;
       return;
@@ -216,9 +229,7 @@ class LogReader::Search final : public LogReading {
     const LogCursor& cursor = reader_.cursor_;
     const bool there =
         cursor.segment == &in && cursor.ordinal == ordinal_ && cursor.offset == start;
-    // What was written meanwhile has not been looked at: the next peek asks again.
-    const bool grown = !found_ && in.published_offset > start + bytes;
-    if (there && !grown) reader_.pass_over_damage(in, next.ordinal, next.offset);
+    if (there) reader_.pass_over_damage(in, next.ordinal, next.offset);
   }
 
   LogReader& reader_;
@@ -255,7 +266,8 @@ class LogReader::Repair final : public LogReading {
 Fetch LogReader::skip_damage() {
   Segment& segment = *cursor_.segment;
   if (cursor_.offset >= segment.published_offset) {
-    pass_over_damage(segment, segment.count, segment.end);
+    const LookUps::Place next = first_in_memory(segment, cursor_.ordinal);
+    pass_over_damage(segment, next.ordinal, next.offset);
     return Fetch::ok;
   }
   look_behind_damage(LogReading::Kind::cursor_damage, segment, cursor_.ordinal, cursor_.offset);
@@ -270,15 +282,6 @@ void LogReader::look_behind_damage(LogReading::Kind kind, Segment& segment, uint
 
 void LogReader::pass_over_damage(Segment& segment, uint32_t next, uint32_t next_offset) {
   const uint32_t from = cursor_.ordinal, start = cursor_.offset;
-  if (next == segment.count && segment.published_offset < segment.end) {
-    // What follows is still in memory, perhaps in a chunk the beginning of which is written.
-    for (const Chunk* chunk : segment.chunks) {
-      if (chunk->first_ordinal < from || !chunk->data) continue;
-      next = chunk->first_ordinal;
-      next_offset = chunk->start;
-      break;
-    }
-  }
   if (const uint32_t lost = lose_fresh(segment, from, next); lost > 0)
     log_.report_damage(segment, start, lost);  // or else what is damaged had been settled
   cursor_.ordinal = next;

@@ -8,6 +8,8 @@
 
 namespace tarry {
 
+struct StreamCursor;
+
 /// Hands out a log's records: the fresh ones in order at its cursor, and any other by its position.
 /// It passes over damage, unless a follower can repair it. The functions that MessageLog has too
 /// are described there.
@@ -53,6 +55,12 @@ class LogReader {
   }
   void advance_cursor();
 
+  // -- For streams (storage/stream/stream_log.cc)
+
+  /// Finds the first record from the cursor's place on that has at least this ordinal and the
+  /// cursor's time, and moves the place behind it.
+  Fetch read_on(Segment& segment, StreamCursor& cursor, uint32_t ordinal, Fetched& out);
+
   // -- For looking (storage/failure_log.cc)
 
   /// Reads a record without its error text, and passes over damage without giving anything up.
@@ -82,6 +90,7 @@ class LogReader {
             Fetched& out);
   uint32_t lose_fresh(Segment& segment, uint32_t first, uint32_t end);
   Fetch lost_count();
+  static LookUps::Place first_in_memory(const Segment& segment, uint32_t ordinal);
   Fetch skip_damage();
   void pass_over_damage(Segment& segment, uint32_t next, uint32_t next_offset);
   void look_behind_damage(LogReading::Kind kind, Segment& segment, uint32_t ordinal,

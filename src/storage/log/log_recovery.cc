@@ -114,7 +114,35 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
   segment.may_hold_letters = opening.summary.origins > 0 || opening.summary.refused_letters;
   if (segment.failures && segment.failures->attempts_claim.excessive()) segment.forget_attempts();
   log_.writer.publish_from(opening.summary.last_published_ms);
+  if (options_.see_segment && !segment.all_gone()) {
+    if (FileError error = show_segment(opening)) return error;
+  }
   return shard_.context().replicator && segment.count > 0 ? tell_followers(opening) : FileError{};
+}
+
+FileError LogRecovery::show_segment(Opening& opening) {
+  const Segment& segment = *opening.segment;
+  FoundSegment found{segment.number, segment.count, segment.end, opening.summary.body_bytes,
+                     opening.summary.last_published_ms};
+  std::vector<std::byte> front(kHeadBytes);
+  for (size_t at = kFileHeaderBytes; at < segment.end && opening.records.read(front, at);) {
+    // A scanner reads ahead up to its end, and the first record is nearly always whole.
+    const size_t end = std::min<size_t>(segment.end, at + load_head(front.data()).length);
+    const auto head = RecordScanner(opening.records, end, segment.files->seed()).whole_record(at);
+    if (head && head->kind == RecordKind::record) {
+      front.resize(head->length - head->body_bytes());
+      if (!opening.records.read(front, at)) break;
+      found.first_ordinal = head->ordinal;
+      found.first_ms = head->published_ms;
+      found.first_header = ByteSpan(front).last(head->header_bytes);
+      break;
+    }
+    const auto next = RecordScanner(opening.records, segment.end, segment.files->seed())
+                          .next_whole_record(at, {0, segment.count});
+    at = next ? next->at : segment.end;
+  }
+  if (!opening.records.error()) options_.see_segment(found);
+  return error_of(opening.records);
 }
 
 FileError LogRecovery::tell_followers(Opening& opening) {

@@ -65,6 +65,7 @@ class LogRecovery {
   FileError refuse(const std::string& path, uint64_t offset, const std::string& unknown);
 
   [[nodiscard]] FileError recover_segment(const ListedSegment& found);
+  [[nodiscard]] FileError show_segment(Opening& opening);
   [[nodiscard]] FileError tell_followers(Opening& opening);
   [[nodiscard]] FileError read_trailer(Opening& opening);
   [[nodiscard]] FileError scan(Opening& opening);

@@ -17,6 +17,7 @@ constexpr uint32_t kUnwrittenSegmentBytesMax = 64u << 20;
 constexpr uint64_t kUnhandedBytesMax = 1u << 20;
 // What was written stays in memory for a cursor that is close behind, up to this much a log.
 constexpr uint64_t kKeptBytesMax = 1u << 20;
+constexpr uint64_t kStreamKeptBytesMax = 8u << 20;
 constexpr size_t kLargeRemovalsPerTick = 16;
 constexpr uint32_t kLargeSegmentBytes = 1u << 20;
 
@@ -72,6 +73,12 @@ uint32_t LogWriter::next_segment_bytes() const {
   return std::max(segment_bytes_ / kStep, sizes.segment_bytes_min);
 }
 
+void LogWriter::seal_last() {
+  if (log_.segments.empty() || std::exchange(log_.segments.back()->sealed, true)) return;
+  log_.touch(*log_.segments.back(), false);
+  log_.list_sweep();
+}
+
 /// The segment that takes the next record; closes the last one if it is full.
 Segment& LogWriter::open_segment(uint32_t bytes, bool body_file) {
   Segment* last = log_.segments.empty() ? nullptr : log_.segments.back().get();
@@ -80,16 +87,16 @@ Segment& LogWriter::open_segment(uint32_t bytes, bool body_file) {
     uint32_t limit = last->has_files ? last->target_bytes : kUnwrittenSegmentBytesMax;
     const bool fits = end <= limit || last->count == 0;
     if (fits && (!body_file || last->takes_body_files)) return *last;
-    last->sealed = true;
-    log_.touch(*last, false);
-    log_.list_sweep();
+    seal_last();
     segment_bytes_ = next_segment_bytes();
   }
+  if (log_.stream_segment_bytes != 0) segment_bytes_ = log_.stream_segment_bytes;
   segment_opened_ = log_.shard.shard().steady_now();
   number_from(log_.store().origin_floor.load());
   Segment* segment =
       log_.new_segment(static_cast<uint32_t>(next_number_++), random_incarnation(), body_file);
-  segment->target_bytes = segment_bytes_;
+  // A stream closes its segments itself.
+  segment->target_bytes = log_.stream_segment_bytes ? kUnwrittenSegmentBytesMax : segment_bytes_;
   // Where nobody waits for fdatasync, there is nothing to be had from it.
   if (log_.options.durable && log_.store().options.durability == Durability::fsync &&
       segment_bytes_ == log_.store().options.segment_bytes_max)
@@ -329,10 +336,43 @@ bool LogWriter::sweep_segment(Segment& segment, uint64_t& kept) {
   return false;
 }
 
-void LogWriter::sweep() {
+/// Most readers of a stream are near its end, so it frees its oldest chunks first. Returns the size
+/// of the written chunks that stay.
+uint64_t LogWriter::keep_newest_chunks() {
+  const auto is_written = [](const Chunk* c) {
+    return c->published == c->used && !c->barrier_refs;
+  };
+  const auto first = std::ranges::lower_bound(log_.segments, chunks_from_, {}, &Segment::number);
   uint64_t kept = 0;
+  for (auto it = first; it != log_.segments.end(); ++it) {
+    for (const Chunk* chunk : (*it)->chunks) kept += is_written(chunk) ? chunk->capacity : 0;
+  }
+  // Queues need the rest of the memory for what they never have to write.
+  const StoreContext& store = log_.store();
+  const auto may_keep = [&] {
+    return log_.listed_lazy && kept <= kStreamKeptBytesMax && !log_.shard.memory_short() &&
+           store.tail_bytes.load(std::memory_order_relaxed) < store.options.tail_memory_bytes / 2;
+  };
+  for (auto it = first; it != log_.segments.end(); ++it) {
+    Segment& segment = **it;
+    chunks_from_ = segment.number;
+    while (!segment.chunks.empty()) {
+      const bool grows = !segment.sealed && segment.chunks.size() == 1 && log_.listed_lazy;
+      if (grows || !is_written(segment.chunks.front()) || may_keep()) return kept;
+      kept -= segment.chunks.front()->capacity;
+      free_chunk(segment, 0);
+    }
+  }
+  return kept;
+}
+
+void LogWriter::sweep() {
+  const bool is_stream = log_.stream_segment_bytes != 0;
+  uint64_t kept = is_stream ? keep_newest_chunks() : 0;
   for (size_t i = 0; i < log_.segments.size();) {
     Segment& segment = *log_.segments[i];
+    // A stream may have thousands of segments, and only its oldest ones leave.
+    if (is_stream && (!segment.all_gone() || i + 1 == log_.segments.size())) break;
     if (!sweep_segment(segment, kept)) {
       ++i;
       continue;

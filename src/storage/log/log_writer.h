@@ -22,6 +22,8 @@ class LogWriter {
   }
 
   Result<Position> append(const RecordParts& parts);
+  /// Makes the next record begin a segment.
+  void seal_last();
   /// Adds what is not handed over yet. Returns true if it owes durability.
   bool hand_over(Submission& submission);
   void sweep();
@@ -42,6 +44,7 @@ class LogWriter {
   void put_mark(Segment& segment);
   bool note_dead(Segment& segment, Chunk& chunk);
   bool sweep_segment(Segment& segment, uint64_t& kept);
+  uint64_t keep_newest_chunks();
   void free_chunk(Segment& segment, size_t index);
   void release_all_chunks();
 
@@ -54,6 +57,7 @@ class LogWriter {
   SteadyTime segment_opened_;
   uint32_t segment_bytes_;
   uint32_t chunk_bytes_ = ChunkPool::kSmallest;
+  uint32_t chunks_from_ = 0;  // In a stream, no segment with a lower number has chunks.
 };
 
 }  // namespace tarry

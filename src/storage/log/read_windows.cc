@@ -200,9 +200,14 @@ Fetch ReadWindows::load(Segment& segment, uint32_t offset, uint32_t needed, Use 
   LogStream& stream = segment.files->records();
   uint64_t end = std::min<uint64_t>(segment.published_offset, stream.part_end(offset));
   if (end < uint64_t{offset} + kHeadBytes) return Fetch::none;  // no record fits there
-  const uint32_t usual = use == Use::walk ? kOtherWindowBytes : window_bytes(use == Use::at_cursor);
+  const uint32_t usual = use == Use::walk
+                             ? kOtherWindowBytes
+                             : window_bytes(use == Use::at_cursor || use == Use::onward);
   const bool is_long = needed > std::max(usual, kPageBytes) && use != Use::walk;
-  const uint32_t least = use == Use::alone ? std::min(usual, kPageBytes) : usual;
+  const uint32_t least =
+      std::min(usual, use == Use::alone    ? kPageBytes
+                      : use == Use::onward ? std::max(expected_bytes_, kPageBytes)
+                                           : usual);
   const auto bytes =
       static_cast<uint32_t>(std::min<uint64_t>(std::max(needed, least), end - offset));
   if (is_long && !log_.shard.long_reads().admit(log_, bytes)) return Fetch::pending;

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <deque>
 #include <memory>
 #include <vector>
@@ -67,11 +68,15 @@ struct LocatedRecord {
 class ReadWindows {
  public:
   /// A walk from the start of a segment cannot be resumed, so it ignores the pool. The neighbours
-  /// of a record that is read alone are not going to be needed.
-  enum class Use : uint8_t { at_cursor, elsewhere, alone, walk };
+  /// of a record that is read alone are not going to be needed. A stream's reader goes `onward`.
+  enum class Use : uint8_t { at_cursor, elsewhere, alone, walk, onward };
 
   ReadWindows(LogContext& log, const LogCursor& cursor) : log_(log), cursor_(cursor) {}
 
+  /// Says how much the next reader that goes onward is going to need.
+  void expect(uint64_t bytes) {
+    expected_bytes_ = static_cast<uint32_t>(std::min<uint64_t>(bytes, UINT32_MAX));
+  }
   /// Finds a record in memory, or reads it. `none` means that it is damaged or not there.
   Fetch locate(Segment& segment, uint32_t ordinal, uint32_t offset, Use use, LocatedRecord& out);
   Fetch locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offset, Use use,
@@ -102,6 +107,7 @@ class ReadWindows {
   std::vector<ReadWindow> windows_;  // elsewhere, newest first
   LazyContainer<std::vector<ReadWindow>> lent_;  // replaced, but lent out until the turn's end
   uint32_t head_bytes_ = kHeadBytes;  // what recent records had besides their bodies
+  uint32_t expected_bytes_ = 0;
   bool ticked_ = false;              // since the last sweep
 };
 

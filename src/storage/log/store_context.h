@@ -53,6 +53,8 @@ struct StoreContext {
   /// Above every segment number that an open move named at the start. Its source may be gone.
   std::atomic<uint32_t> origin_floor{0};
 
+  /// The start has found a loss that may concern any log, without a trace in that log.
+  bool has_lost_unknown_records = false;
   Inventory inventory;  // of the last clean stop; not changed while shards run
   /// The queues that had a directory at the start, in ascending order. It counts until `writing`.
   std::optional<std::vector<uint64_t>> found_directories;

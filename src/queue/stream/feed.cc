@@ -1,0 +1,109 @@
+#include "queue/stream/feed.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/amqp/table_view.h"
+
+namespace tarry {
+namespace {
+
+constexpr uint64_t kFeedRetryMs = 1000;
+
+bool has_died_in(const PropertiesView& properties, std::string_view queue) {
+  const auto deaths = find_field(properties.headers, "x-death");
+  FieldView death;
+  for (ArrayReader all(deaths && deaths->type == 'A' ? deaths->value : ByteSpan());
+       all.next(death);) {
+    const auto name = death.type == 'F' ? find_field(death.value, "queue") : std::nullopt;
+    if (name && as_text(name->value) == queue) return true;
+  }
+  return false;
+}
+
+}  // namespace
+
+void Feed::start_when_stored(Task then) {
+  parts_.places.store([weak = weak_from_this(), then = std::move(then)]() mutable {
+    if (const auto self = weak.lock()) static_cast<Feed&>(*self).waiting_ = false;
+    then();
+  });
+}
+
+bool Feed::step() {
+  const auto target = queue();
+  if (!target) {
+    parts_.places.erase(place_);
+    return true;
+  }
+  if (copier_.advance() > 0) warned_ = false;
+  if (waits_after_failure()) return false;
+  while (!waiting_ && send_next(*target)) {
+  }
+  copier_.advance();
+  return false;
+}
+
+bool Feed::waits_after_failure() {
+  if (!copier_.failure) return false;
+  if (!copier_.landed()) return true;
+  if (retry_ms_ == 0) {
+    retry_ms_ = parts_.queue.now_ms() + kFeedRetryMs;
+    parts_.queue.schedule_at(retry_timer_, retry_ms_);
+  }
+  if (parts_.queue.now_ms() < retry_ms_) return true;
+  // A queue that refused because it was being deleted is gone by now.
+  if (!std::exchange(warned_, true)) {
+    parts_.queue.home.impl().log->warn("{}: {} takes no messages, and the stream keeps trying: {}",
+                                       parts_.queue.label(), place_.label(),
+                                       dead_letter_failure(copier_.failure->result));
+  }
+  retry_ms_ = 0;
+  need_ = {};
+  copier_.rewind();
+  return false;
+}
+
+/// The question follows the copies, so the answer takes them into account.
+void Feed::ask(QueueHandle& queue, uint64_t bytes) {
+  waiting_ = true;
+  queue.await_need(bytes, [weak = weak_from_this(), &shard = parts_.queue.shard](QueueNeed need) {
+    shard.post([weak, need] {
+      const auto feed = std::static_pointer_cast<Feed>(weak.lock());
+      if (!feed) return;
+      feed->waiting_ = false;
+      feed->need_ = need;
+      feed->parts_.queue.schedule();
+    });
+  });
+}
+
+/// Returns false if the feed has to wait.
+bool Feed::send_next(QueueHandle& queue) {
+  StreamCursor& cursor = copier_.cursor;
+  const uint64_t end = parts_.contents.log().next_offset();
+  StreamRecord message;
+  if (cursor.offset >= end || !copier_.may_send() || read(cursor, end, message) != Fetch::ok)
+    return false;
+  const RecordView& record = message.record;
+  if (!order_.options.filter.passes(record.header)) return true;
+  const auto properties = PropertiesView::parse(record.header);
+  // A queue that got its own dead letters would try them for ever.
+  if (!properties || (record.hops > 0 && has_died_in(*properties, place_.queue_name))) return true;
+  const uint64_t bytes = record.body.size();
+  if (need_.messages == 0 || (bytes > need_.bytes && !need_.is_empty)) {
+    cursor.offset = message.offset;
+    cursor.place = message.position;
+    ask(queue, bytes);
+    return false;
+  }
+  need_ = {need_.messages - 1, need_.bytes - std::min(need_.bytes, bytes), false};
+  OutgoingLetter out;
+  out.letter.routing_keys = {place_.queue_name};  // through the default exchange
+  out.letter.shown_route = record.route;
+  copier_.send(message, *properties, std::move(out));
+  return true;
+}
+
+}  // namespace tarry

@@ -1,0 +1,42 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+
+#include "queue/stream/copier.h"
+
+namespace tarry {
+
+/// Keeps one queue filled from the stream. It asks the queue how much it wants, and sends that.
+class Feed final : public StreamJob {
+ public:
+  Feed(StreamParts& parts, KeptPlace& place, FeedOrder order)
+      : StreamJob(parts), place_(place), order_(std::move(order)), copier_(parts, place) {}
+
+  bool step() override;
+  /// A start recognizes the copies that it finds by the stored place, so none is sent before that.
+  void start_when_stored(Task then);
+  /// Returns null once the queue has ended.
+  std::shared_ptr<QueueHandle> queue() const {
+    auto handle = order_.queue.lock();
+    return handle && !handle->gone() ? handle : nullptr;
+  }
+  KeptPlace& place() const { return place_; }
+  const FeedOrder& order() const { return order_; }
+
+ private:
+  void ask(QueueHandle& queue, uint64_t bytes);
+  bool send_next(QueueHandle& queue);
+  bool waits_after_failure();
+
+  KeptPlace& place_;
+  const FeedOrder order_;
+  Copier copier_;
+  QueueNeed need_;
+  bool waiting_ = true;  // for the first store, or for the queue's answer
+  bool warned_ = false;
+  uint64_t retry_ms_ = 0;
+  LazyTimer retry_timer_;
+};
+
+}  // namespace tarry

@@ -1,0 +1,173 @@
+#include "queue/stream/places.h"
+
+#include <algorithm>
+
+#include "queue/shard/queue_shard_impl.h"
+
+namespace tarry {
+namespace {
+
+constexpr uint64_t kStoreMs = 1000;
+// A queue with open moves cannot be deleted, and keeps them in memory.
+constexpr uint64_t kStoreWithMovesMs = 100;
+constexpr size_t kOpenMovesMax = 16'384;
+// The stored end is never half of this behind, so a jump by it passes every offset that was given.
+constexpr uint64_t kOffsetJump = 1'000'000'000;
+
+}  // namespace
+
+uint8_t KeptPlace::lane() const {
+  constexpr uint64_t kLanes = 128;
+  return static_cast<uint8_t>(kind == Kind::feed
+                                  ? count % kLanes
+                                  : kLanes + std::strtoull(name.c_str(), nullptr, 10) % kLanes);
+}
+
+std::string KeptPlace::label() const {
+  return kind == Kind::feed ? "queue '" + queue_name + "'" : "reader '" + name + "'";
+}
+
+void Places::recover(std::vector<StreamPlace> stored) {
+  for (StreamPlace& place : stored) {
+    if (place.kind == Kind::end) {
+      stored_end_ = place.offset;
+    } else {
+      places_.try_emplace({place.kind, place.name}, KeptPlace{place});
+    }
+  }
+  StreamLog& log = contents_.log();
+  log.skip_to(stored_end_);
+  if (log.may_have_lost_records()) {
+    log.skip_to((log.next_offset() / kOffsetJump + 2) * kOffsetJump);
+    queue_.home.impl().log->warn(
+        "{}: the stream may have lost messages at its end, so its offsets continue at {}",
+        queue_.label(), log.next_offset());
+  }
+  seen_damage_ = log.files()->damaged_count();
+  // After kill -9 the end of the log may be only in the kernel's memory, and yet readers see it.
+  end_ = log.next_offset();
+}
+
+KeptPlace* Places::find(Kind kind, const std::string& name) {
+  const auto found = places_.find({kind, name});
+  return found == places_.end() ? nullptr : &found->second;
+}
+
+std::optional<PeerError> Places::check_room() const {
+  if (places_.size() < kStreamPlacesMax) return std::nullopt;
+  return PeerError::precondition_failed(
+      queue_.label(" has reached its limit of ") + std::to_string(kStreamPlacesMax) +
+      " named readers and fed queues; delete those that are no longer used");
+}
+
+KeptPlace& Places::add(Kind kind, const std::string& name, uint64_t offset) {
+  KeptPlace& place = places_[{kind, name}];
+  place.kind = kind;
+  place.name = name;
+  place.offset = offset;
+  std::erase_if(erased_,
+                [&](const StreamPlace& old) { return old.kind == kind && old.name == name; });
+  note_change(place);
+  return place;
+}
+
+void Places::move(KeptPlace& place, uint64_t offset) {
+  if (std::exchange(place.offset, offset) != offset) note_change(place);
+}
+
+void Places::note_change(KeptPlace& place) {
+  if (place.durable && !std::exchange(place.changed, true)) changed_.push_back(&place);
+}
+
+void Places::erase(KeptPlace& place) {
+  give_up_moves(place);
+  std::erase(changed_, &place);
+  if (place.durable) erased_.push_back({place.kind, place.name});
+  places_.erase({place.kind, place.name});
+}
+
+// -- Moves
+
+void Places::note_move(KeptPlace* place, uint64_t offset, uint64_t token) {
+  ++open_moves_;
+  if (!place) return closing_.push_back(token);
+  place->moves.push_back({offset, token});
+  if (offset < place->offset) note_change(*place);
+}
+
+void Places::give_up_moves(KeptPlace& place) {
+  for (const auto& move : std::exchange(place.moves, {})) closing_.push_back(move.token);
+  note_change(place);
+}
+
+bool Places::has_room_for_moves() const { return open_moves_ < kOpenMovesMax; }
+
+// -- Storing
+
+void Places::store(Task then) {
+  std::vector<StreamPlace> changed;
+  std::vector<uint64_t> tokens = std::exchange(closing_, {});
+  end_ = std::max(end_, contents_.readable_end());
+  for (KeptPlace* place : std::exchange(changed_, {})) {
+    place->changed = false;
+    if (place->durable) changed.push_back(*place);
+    // A place at the end would pass over new messages if a crash gave those offsets again.
+    end_ = std::max(end_, std::min(place->offset, contents_.log().next_offset()));
+    std::erase_if(place->moves, [&](const KeptPlace::OpenMove& move) {
+      if (move.offset < place->offset) tokens.push_back(move.token);
+      return move.offset < place->offset;
+    });
+    if (place->moves.empty()) place->moves.shrink_to_fit();
+  }
+  if (!queue_.gone() && std::exchange(stored_end_, end_) != end_)
+    changed.push_back({.offset = end_});
+  stored_ms_ = queue_.now_ms();
+  ++stores_under_way_;
+  auto stored = [this, owner = queue_.owner(), handle = queue_.shared_handle(),
+                 sink = queue_.letter_sink(), tokens = std::move(tokens),
+                 then = std::move(then)]() mutable {
+    const auto alive = owner.lock();
+    if (!alive) return;
+    for (size_t i = 0; handle && i < tokens.size(); ++i) sink->source_dropped(*handle, tokens[i]);
+    open_moves_ -= tokens.size();
+    --stores_under_way_;
+    queue_.schedule();
+    if (then) then();
+  };
+  if (!queue_.letter_sink()) return stored();
+  queue_.letter_sink()->store_places(queue_.id, std::move(changed), std::exchange(erased_, {}),
+                                     std::move(stored));
+}
+
+void Places::end_turn() {
+  // A segment whose messages are all damaged leaves no trace of their offsets.
+  const MessageLog* files = contents_.log().files();
+  const uint64_t damage = files ? files->damaged_count() : 0;
+  if (std::exchange(seen_damage_, damage) != damage ||
+      contents_.readable_end() > end_ + kOffsetJump / 2)
+    end_ = std::max(end_, contents_.readable_end());
+  if (stores_under_way_ > 0 ||
+      (changed_.empty() && erased_.empty() && closing_.empty() && end_ == stored_end_))
+    return;
+  const uint64_t due_ms = stored_ms_ + (open_moves_ > 0 ? kStoreWithMovesMs : kStoreMs);
+  if (queue_.now_ms() >= due_ms || open_moves_ >= kOpenMovesMax / 4) return store();
+  queue_.schedule_at(timer_, due_ms);
+}
+
+void Places::store_for_stop() {
+  end_ = contents_.log().next_offset();
+  if (!changed_.empty() || !erased_.empty() || end_ != stored_end_) store();
+}
+
+void Places::end() {
+  close();
+  changed_.clear();
+  for (auto& [key, place] : std::exchange(places_, {})) {
+    for (const auto& move : place.moves) closing_.push_back(move.token);
+    if (place.durable) erased_.push_back({place.kind, place.name});
+  }
+  erased_.emplace_back();
+  store();
+}
+
+}  // namespace tarry
