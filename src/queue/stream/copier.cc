@@ -46,7 +46,7 @@ void Copier::send(const StreamRecord& message, const PropertiesView& properties,
   if (place_.durable) {
     const Position at = position_for(message.offset);
     letter.origin = {parts_.queue.id, place_.lane(), at.segment, at.ordinal,
-                     place_.kind == Places::Kind::replay};
+                     place_.kind == StreamPlaces::Kind::replay};
   }
   const auto sequence = static_cast<uint32_t>(first_flight_ + flights_.size());
   flying_bytes_ +=
@@ -104,10 +104,10 @@ uint64_t Copier::rewind() {
 /// upper half of its token.
 void Copier::adopt_move(StreamParts& parts, const Origin& origin, QueueId holder) {
   const uint64_t offset = offset_in({origin.segment, origin.ordinal, 0});
-  KeptPlace* place = parts.places.find(Places::Kind::feed, std::to_string(holder.value));
+  KeptPlace* place = parts.places.find(StreamPlaces::Kind::feed, std::to_string(holder.value));
   auto& all = parts.places.all();
   if (!place || place->lane() != origin.lane) {
-    const auto replay = all.lower_bound({Places::Kind::replay, ""});
+    const auto replay = all.lower_bound({StreamPlaces::Kind::replay, ""});
     place = replay != all.end() && replay->second.lane() == origin.lane ? &replay->second : nullptr;
   }
   const uint64_t token = ++parts.last_adopted;

@@ -24,14 +24,14 @@ bool has_died_in(const PropertiesView& properties, std::string_view queue) {
 
 }  // namespace
 
-void Feed::start_when_stored(Task then) {
+void StreamFeed::start_when_stored(Task then) {
   parts_.places.store([weak = weak_from_this(), then = std::move(then)]() mutable {
-    if (const auto self = weak.lock()) static_cast<Feed&>(*self).waiting_ = false;
+    if (const auto self = weak.lock()) static_cast<StreamFeed&>(*self).waiting_ = false;
     then();
   });
 }
 
-bool Feed::step() {
+bool StreamFeed::step() {
   const auto target = queue();
   if (!target) {
     parts_.places.erase(place_);
@@ -45,7 +45,7 @@ bool Feed::step() {
   return false;
 }
 
-bool Feed::waits_after_failure() {
+bool StreamFeed::waits_after_failure() {
   if (!copier_.failure) return false;
   if (!copier_.landed()) return true;
   if (retry_ms_ == 0) {
@@ -66,11 +66,11 @@ bool Feed::waits_after_failure() {
 }
 
 /// The question follows the copies, so the answer takes them into account.
-void Feed::ask(QueueHandle& queue, uint64_t bytes) {
+void StreamFeed::ask(QueueHandle& queue, uint64_t bytes) {
   waiting_ = true;
   queue.await_need(bytes, [weak = weak_from_this(), &shard = parts_.queue.shard](QueueNeed need) {
     shard.post([weak, need] {
-      const auto feed = std::static_pointer_cast<Feed>(weak.lock());
+      const auto feed = std::static_pointer_cast<StreamFeed>(weak.lock());
       if (!feed) return;
       feed->waiting_ = false;
       feed->need_ = need;
@@ -80,7 +80,7 @@ void Feed::ask(QueueHandle& queue, uint64_t bytes) {
 }
 
 /// Returns false if the feed has to wait.
-bool Feed::send_next(QueueHandle& queue) {
+bool StreamFeed::send_next(QueueHandle& queue) {
   StreamCursor& cursor = copier_.cursor;
   const uint64_t end = parts_.contents.log().next_offset();
   StreamRecord message;

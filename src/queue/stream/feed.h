@@ -8,9 +8,9 @@
 namespace tarry {
 
 /// Keeps one queue filled from the stream. It asks the queue how much it wants, and sends that.
-class Feed final : public StreamJob {
+class StreamFeed final : public StreamJob {
  public:
-  Feed(StreamParts& parts, KeptPlace& place, FeedOrder order)
+  StreamFeed(StreamParts& parts, KeptPlace& place, FeedOrder order)
       : StreamJob(parts), place_(place), order_(std::move(order)), copier_(parts, place) {}
 
   bool step() override;

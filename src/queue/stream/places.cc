@@ -27,7 +27,7 @@ std::string KeptPlace::label() const {
   return kind == Kind::feed ? "queue '" + queue_name + "'" : "reader '" + name + "'";
 }
 
-void Places::recover(std::vector<StreamPlace> stored) {
+void StreamPlaces::recover(std::vector<StreamPlace> stored) {
   for (StreamPlace& place : stored) {
     if (place.kind == Kind::end) {
       stored_end_ = place.offset;
@@ -48,19 +48,19 @@ void Places::recover(std::vector<StreamPlace> stored) {
   end_ = log.next_offset();
 }
 
-KeptPlace* Places::find(Kind kind, const std::string& name) {
+KeptPlace* StreamPlaces::find(Kind kind, const std::string& name) {
   const auto found = places_.find({kind, name});
   return found == places_.end() ? nullptr : &found->second;
 }
 
-std::optional<PeerError> Places::check_room() const {
+std::optional<PeerError> StreamPlaces::check_room() const {
   if (places_.size() < kStreamPlacesMax) return std::nullopt;
   return PeerError::precondition_failed(
       queue_.label(" has reached its limit of ") + std::to_string(kStreamPlacesMax) +
       " named readers and fed queues; delete those that are no longer used");
 }
 
-KeptPlace& Places::add(Kind kind, const std::string& name, uint64_t offset) {
+KeptPlace& StreamPlaces::add(Kind kind, const std::string& name, uint64_t offset) {
   KeptPlace& place = places_[{kind, name}];
   place.kind = kind;
   place.name = name;
@@ -71,15 +71,15 @@ KeptPlace& Places::add(Kind kind, const std::string& name, uint64_t offset) {
   return place;
 }
 
-void Places::move(KeptPlace& place, uint64_t offset) {
+void StreamPlaces::move(KeptPlace& place, uint64_t offset) {
   if (std::exchange(place.offset, offset) != offset) note_change(place);
 }
 
-void Places::note_change(KeptPlace& place) {
+void StreamPlaces::note_change(KeptPlace& place) {
   if (place.durable && !std::exchange(place.changed, true)) changed_.push_back(&place);
 }
 
-void Places::erase(KeptPlace& place) {
+void StreamPlaces::erase(KeptPlace& place) {
   give_up_moves(place);
   std::erase(changed_, &place);
   if (place.durable) erased_.push_back({place.kind, place.name});
@@ -88,23 +88,23 @@ void Places::erase(KeptPlace& place) {
 
 // -- Moves
 
-void Places::note_move(KeptPlace* place, uint64_t offset, uint64_t token) {
+void StreamPlaces::note_move(KeptPlace* place, uint64_t offset, uint64_t token) {
   ++open_moves_;
   if (!place) return closing_.push_back(token);
   place->moves.push_back({offset, token});
   if (offset < place->offset) note_change(*place);
 }
 
-void Places::give_up_moves(KeptPlace& place) {
+void StreamPlaces::give_up_moves(KeptPlace& place) {
   for (const auto& move : std::exchange(place.moves, {})) closing_.push_back(move.token);
   note_change(place);
 }
 
-bool Places::has_room_for_moves() const { return open_moves_ < kOpenMovesMax; }
+bool StreamPlaces::has_room_for_moves() const { return open_moves_ < kOpenMovesMax; }
 
 // -- Storing
 
-void Places::store(Task then) {
+void StreamPlaces::store(Task then) {
   std::vector<StreamPlace> changed;
   std::vector<uint64_t> tokens = std::exchange(closing_, {});
   end_ = std::max(end_, contents_.readable_end());
@@ -139,7 +139,7 @@ void Places::store(Task then) {
                                      std::move(stored));
 }
 
-void Places::end_turn() {
+void StreamPlaces::end_turn() {
   // A segment whose messages are all damaged leaves no trace of their offsets.
   const MessageLog* files = contents_.log().files();
   const uint64_t damage = files ? files->damaged_count() : 0;
@@ -154,12 +154,12 @@ void Places::end_turn() {
   queue_.schedule_at(timer_, due_ms);
 }
 
-void Places::store_for_stop() {
+void StreamPlaces::store_for_stop() {
   end_ = contents_.log().next_offset();
   if (!changed_.empty() || !erased_.empty() || end_ != stored_end_) store();
 }
 
-void Places::end() {
+void StreamPlaces::end() {
   close();
   changed_.clear();
   for (auto& [key, place] : std::exchange(places_, {})) {

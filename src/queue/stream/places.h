@@ -35,12 +35,13 @@ struct KeptPlace : StreamPlace {
 /// Keeps the places of a stream's named readers, feeds and replay, and stores them in the
 /// definitions. It also stores a lower bound of the next offset, for a start that misses the end of
 /// the log.
-class Places {
+class StreamPlaces {
  public:
   using Kind = StreamPlace::Kind;
   using Map = std::map<std::pair<Kind, std::string>, KeptPlace>;
 
-  Places(QueueContext& queue, StreamContents& contents) : queue_(queue), contents_(contents) {}
+  StreamPlaces(QueueContext& queue, StreamContents& contents)
+      : queue_(queue), contents_(contents) {}
 
   /// Call this when the log is open. It decides which offset comes next.
   void recover(std::vector<StreamPlace> stored);

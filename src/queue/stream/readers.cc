@@ -65,7 +65,7 @@ Result<ReaderOptions, PeerError> Readers::check(const ConsumeRequest& request) {
     return invalid("x-stream-automatic-offset-tracking",
                    "the offset is stored under the consumer tag, so the client must choose one");
   }
-  if (options->tracked && !places_.find(Places::Kind::reader, request.tag)) {
+  if (options->tracked && !places_.find(StreamPlaces::Kind::reader, request.tag)) {
     if (auto full = places_.check_room()) return *full;
   }
   return std::move(*options);
@@ -83,9 +83,10 @@ void Readers::add(ConsumeRequest request, uint64_t token) {
   reader.cursor = contents_.cursor_at(options->from);
   if (!options->tracked) return answer(reader);
 
-  KeptPlace* known = places_.find(Places::Kind::reader, reader.request.tag);
+  KeptPlace* known = places_.find(StreamPlaces::Kind::reader, reader.request.tag);
   reader.place =
-      known ? known : &places_.add(Places::Kind::reader, reader.request.tag, reader.cursor.offset);
+      known ? known
+            : &places_.add(StreamPlaces::Kind::reader, reader.request.tag, reader.cursor.offset);
   reader.place->consumers.push_back(reader.id());
   reader.active = reader.place->consumers.size() == 1;
   if (known && reader.active) restart(*known);

@@ -33,7 +33,7 @@ struct StreamConsumer : Consumer {
 /// consumer that waits for credit or for messages costs nothing in a turn.
 class Readers {
  public:
-  Readers(QueueContext& queue, Answers& answers, StreamContents& contents, Places& places)
+  Readers(QueueContext& queue, Answers& answers, StreamContents& contents, StreamPlaces& places)
       : queue_(queue), answers_(answers), contents_(contents), places_(places) {}
 
   size_t count() const { return all_.size() - leavers_; }
@@ -75,7 +75,7 @@ class Readers {
   QueueContext& queue_;
   Answers& answers_;
   StreamContents& contents_;
-  Places& places_;
+  StreamPlaces& places_;
 
   Line ready_, at_end_, at_disk_;
   std::list<StreamConsumer> all_;  // in order of age

@@ -108,7 +108,7 @@ void Replay::end_finding() {
   if (order_.dry_run) return stop(RedriveEnd::completed, "dry run");
   planned_ = true;
   // The place is stored before the plan, so a start knows the copies that it finds.
-  parts_.places.add(Places::Kind::replay, std::to_string(id()), first_match_);
+  parts_.places.add(StreamPlaces::Kind::replay, std::to_string(id()), first_match_);
   parts_.places.store();
   events_.planned({matched_, {{0, position_for(first_match_)}, {1, position_for(last_match_)}}});
 }
@@ -118,9 +118,9 @@ void Replay::end_finding() {
 void Replay::go() {
   if (!planned_ || copier_ || outcome_) return;
   KeptPlace* kept = place();
-  copier_.emplace(
-      parts_,
-      kept ? *kept : parts_.places.add(Places::Kind::replay, std::to_string(id()), first_match_));
+  copier_.emplace(parts_, kept ? *kept
+                               : parts_.places.add(StreamPlaces::Kind::replay, std::to_string(id()),
+                                                   first_match_));
   if (order_.replay.exchange) copier_->unroutable = 0;
   pace_.start();
   count_arrived(0);

@@ -30,7 +30,7 @@ class Replay final : public StreamJob {
 
  private:
   KeptPlace* place() const {
-    return parts_.places.find(Places::Kind::replay, std::to_string(id()));
+    return parts_.places.find(StreamPlaces::Kind::replay, std::to_string(id()));
   }
   bool match(const StreamRecord& message);
   std::string target() const {

@@ -36,7 +36,7 @@ uint64_t Retention::drop(size_t stretches) {
     reader.cursor = {first, reader.cursor.from_ms};
   }
   for (auto& [key, place] : places_.all()) {
-    if (place.kind == Places::Kind::replay || place.offset >= first) continue;
+    if (place.kind == StreamPlaces::Kind::replay || place.offset >= first) continue;
     if (place.consumers.empty()) overtake(place.offset, &place, {});
     places_.move(place, first);
   }
@@ -57,7 +57,7 @@ void Retention::end_turn() {
     if (reader.active) slowest = std::min(slowest, reader.cursor.offset);
   }
   for (const auto& [key, place] : places_.all()) {
-    if (place.kind != Places::Kind::replay) slowest = std::min(slowest, place.offset);
+    if (place.kind != StreamPlaces::Kind::replay) slowest = std::min(slowest, place.offset);
   }
   queue_.figures().set(Figure::reader_lag, contents_.log().count_from(slowest));
 }

@@ -10,7 +10,7 @@ namespace tarry {
 /// wait for any of them, but counts and logs what they miss.
 class Retention {
  public:
-  Retention(QueueContext& queue, StreamContents& contents, Places& places, Readers& readers)
+  Retention(QueueContext& queue, StreamContents& contents, StreamPlaces& places, Readers& readers)
       : queue_(queue), contents_(contents), places_(places), readers_(readers) {}
 
   /// Returns the number of messages in these stretches.
@@ -22,7 +22,7 @@ class Retention {
  private:
   QueueContext& queue_;
   StreamContents& contents_;
-  Places& places_;
+  StreamPlaces& places_;
   Readers& readers_;
   uint64_t next_lag_ms_ = 0, next_warning_ms_ = 0;
   LazyTimer lag_timer_;

@@ -115,7 +115,7 @@ void StreamActor::remove(bool if_unused, bool if_empty, Requester from, uint64_t
 }
 
 void StreamActor::run_remove(const Removal& removal) {
-  const auto is_feed = [](const auto& one) { return one.second.kind == Places::Kind::feed; };
+  const auto is_feed = [](const auto& one) { return one.second.kind == StreamPlaces::Kind::feed; };
   QueueReply reply{.error = {}, .message_count = contents_.log().count_from(0)};
   if (queue_.gone()) {
     reply.error = queue_.gone_error();
@@ -195,14 +195,14 @@ QueueLook StreamActor::look() {
   QueueLook look{.consumers = readers_.infos()};
   queue_.schedule();  // Feeds whose queues have ended leave in that turn.
   const auto add = [&](const std::string& name, const KeptPlace& place, bool connected) {
-    look.readers.push_back({name, place.kind == Places::Kind::feed, connected, place.offset,
+    look.readers.push_back({name, place.kind == StreamPlaces::Kind::feed, connected, place.offset,
                             contents_.log().count_from(place.offset), place.overtaken});
   };
   for (const auto& [key, place] : places_.all()) {
-    if (place.kind == Places::Kind::reader) add(place.name, place, !place.consumers.empty());
+    if (place.kind == StreamPlaces::Kind::reader) add(place.name, place, !place.consumers.empty());
   }
   for (const auto& job : jobs_) {
-    const auto* feed = dynamic_cast<const Feed*>(job.get());
+    const auto* feed = dynamic_cast<const StreamFeed*>(job.get());
     if (feed && feed->queue()) add(feed->place().queue_name, feed->place(), true);
   }
   std::ranges::stable_sort(look.readers, {}, &StreamReaderInfo::name);

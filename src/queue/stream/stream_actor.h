@@ -88,7 +88,7 @@ class StreamActor final : public ShardActor {
   WorkShare work_{queue_};
   Answers answers_{queue_};
   StreamContents contents_{queue_, answers_};
-  Places places_{queue_, contents_};
+  StreamPlaces places_{queue_, contents_};
   Readers readers_{queue_, answers_, contents_, places_};
   Retention retention_{queue_, contents_, places_, readers_};
   StreamParts parts_{queue_, work_, contents_, places_};

@@ -61,7 +61,7 @@ void StreamActor::change_at(const StreamChange& change, uint64_t offset, const D
     if (queue_.disk_refuses()) return done(outcome);
     return queue_.store.when_durable([outcome, done] { done(outcome); });
   }
-  KeptPlace* place = places_.find(Places::Kind::reader, change.name);
+  KeptPlace* place = places_.find(StreamPlaces::Kind::reader, change.name);
   const std::string reader = "reader '" + change.name + "' of " + queue_.label();
   if (change.kind == Kind::forget_reader) {
     if (!place) return done({.error = PeerError::not_found("no " + reader)});
@@ -75,7 +75,7 @@ void StreamActor::change_at(const StreamChange& change, uint64_t offset, const D
     readers_.restart(*place);
   } else {
     if (auto full = places_.check_room()) return done({.error = std::move(full)});
-    places_.add(Places::Kind::reader, change.name, offset);
+    places_.add(StreamPlaces::Kind::reader, change.name, offset);
   }
   answer_when_stored(offset, done);
 }
@@ -84,25 +84,26 @@ void StreamActor::change_at(const StreamChange& change, uint64_t offset, const D
 
 /// The copies get other origins, because the queue would refuse those that it still remembers.
 void StreamActor::move_feed(const std::string& queue, uint64_t offset, const Done& done) {
-  auto* slot = find_job<Feed>(jobs_, [&](const Feed& feed) {
+  auto* slot = find_job<StreamFeed>(jobs_, [&](const StreamFeed& feed) {
     return feed.queue() != nullptr && feed.place().queue_name == queue;
   });
   if (!slot) {
     return done({.error = PeerError::not_found(queue_.label(" feeds no queue '") + queue + "'")});
   }
-  const auto old = std::static_pointer_cast<Feed>(*slot);
+  const auto old = std::static_pointer_cast<StreamFeed>(*slot);
   KeptPlace& place = old->place();
   ++place.count;
   places_.move(place, offset);
   places_.give_up_moves(place);
-  const auto feed = std::make_shared<Feed>(parts_, place, old->order());
+  const auto feed = std::make_shared<StreamFeed>(parts_, place, old->order());
   *slot = feed;
   feed->start_when_stored([offset, done] { done({.offset = offset}); });
 }
 
 void StreamActor::feed(FeedOrder order, Done done) {
   const auto queue = order.queue.lock();
-  const bool has_place = queue && places_.find(Places::Kind::feed, std::to_string(queue->id.value));
+  const bool has_place =
+      queue && places_.find(StreamPlaces::Kind::feed, std::to_string(queue->id.value));
   resolve(has_place ? StreamPoint{} : order.options.from, done,
           [this, order, done](uint64_t offset) { start_feed(order, offset, done); });
 }
@@ -111,15 +112,15 @@ void StreamActor::start_feed(const FeedOrder& order, uint64_t offset, const Done
   const auto queue = order.queue.lock();
   if (!queue) return done({});
   const std::string name = std::to_string(queue->id.value);
-  KeptPlace* place = places_.find(Places::Kind::feed, name);
+  KeptPlace* place = places_.find(StreamPlaces::Kind::feed, name);
   if (place && !place->queue_name.empty()) return answer_when_stored(place->offset, done);
   if (!place) {
     if (auto full = places_.check_room()) return done({.error = std::move(full)});
-    place = &places_.add(Places::Kind::feed, name, offset);
+    place = &places_.add(StreamPlaces::Kind::feed, name, offset);
     place->durable = queue->identity.durable;
   }
   place->queue_name = queue->identity.name;
-  const auto feed = std::make_shared<Feed>(parts_, *place, order);
+  const auto feed = std::make_shared<StreamFeed>(parts_, *place, order);
   start(feed);
   feed->start_when_stored([first = place->offset, done] { done({.offset = first}); });
 }

@@ -16,7 +16,7 @@ struct StreamParts {
   QueueContext& queue;
   WorkShare& work;
   StreamContents& contents;
-  Places& places;
+  StreamPlaces& places;
   /// Each Copier enters itself under the upper half of its tokens.
   std::unordered_map<uint32_t, Copier*> copiers{};
   uint32_t last_copier = 0, last_adopted = 0;
