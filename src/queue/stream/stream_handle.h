@@ -56,8 +56,8 @@ class StreamHandle final : public RoutedHandle<StreamActor> {
                RedriveEvents events) override {
     tell<&StreamActor::redrive>(std::move(order), std::move(progress), std::move(events));
   }
-  void go_redrive(uint64_t id) override { tell<&StreamActor::steer_redrive>(id, false); }
-  void cancel_redrive(uint64_t id) override { tell<&StreamActor::steer_redrive>(id, true); }
+  void go_redrive(uint64_t replay) override { tell<&StreamActor::steer_redrive>(replay, false); }
+  void cancel_redrive(uint64_t replay) override { tell<&StreamActor::steer_redrive>(replay, true); }
   void read_stream(StreamQuery query, std::function<void(StreamPage)> done) override {
     tell<&StreamActor::read>(std::move(query), std::move(done));
   }
