@@ -268,7 +268,7 @@ def commands_exist(site: Site) -> None:
 
 
 def flags_exist(site: Site) -> None:
-    calls = ["tarrymq", "tarrymq-dump", "tarrymqperf", "tarrymqperf retry", "tarrymqctl"]
+    calls = ["tarrymq", "tarrymq-dump", "tarrymqperf", "tarrymqperf retry", "tarrymqperf backlog", "tarrymqctl"]
     calls += ["tarrymqctl " + command for command in commands_of(site) if any(command in piece for piece in CODE)]
     calls += ["tarrymqctl cluster await-in-sync", "tarrymqctl cluster recover"]
     helps = site.shell("\n".join(call + " --help" for call in calls))
