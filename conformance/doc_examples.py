@@ -1,4 +1,4 @@
-"""Runs the README's worker and the examples on retries, flow, dead letters, links and migration, as written.
+"""Runs the README's worker and the examples on retries, flow, dead letters, streams, links and migration, as written.
 
 own_word.py and amqplib/own_word.js run the remaining examples. This script also checks the index of the pages and
 the installed links. Run it with `tools/test conformance/doc_examples.py`.
@@ -241,6 +241,23 @@ def migration(s: Session) -> None:
     check(waiting == [("old", 3), ("order 4711", 2)], f"{waiting} are waiting")
 
 
+def streams(s: Session) -> None:
+    s.python(example("stream"))
+    s.python(example("named-reader"))
+    s.python(example("fed-queue"))
+
+    def places() -> list[tuple[str, int]]:
+        s.connection.process_data_events()
+        return [(reader["name"], reader["offset"]) for reader in s.api("queues/%2F/events/readers")]
+    until(lambda: places() == [("billing", 1), ("reports", 1)], "the reader and the queue have had the message")
+    tag = until(lambda: s.channel.basic_get("billing")[0], "the message in the fed queue").delivery_tag
+    failure = pika.BasicProperties(headers={"x-retry-permanent": True, "x-retry-error": "read timeout"})
+    s.channel.basic_publish("amq.retry", str(tag), b"", failure)
+    s.expect("failures", messages=1)
+    check("order 4711" in s.shell(example("replay")), "read_stream does not show the message")
+    s.expect("billing", messages_ready=1)
+
+
 def links(s: Session) -> None:
     s.channel.queue_declare("orders", durable=True)
     s.publish("orders", "old")
@@ -297,7 +314,7 @@ def session(broker: Broker) -> Iterator[Session]:
 @cases([
     the_worker_of_the_readme, override_commands, waiting_messages_by_command, finding_out_why_messages_fail,
     the_table_of_crash_loops, dead_lettering_by_argument_and_policy, the_five_situations,
-    halted_groups_and_a_rule_with_flow_settings,
+    halted_groups_and_a_rule_with_flow_settings, streams,
 ])
 def test(case, session):
     case(session)

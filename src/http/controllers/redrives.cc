@@ -12,14 +12,15 @@ namespace tarry::http {
 namespace {
 
 ReplayRange read_replay(BodyReader& reader) {
-  using Kind = StreamPoint::Kind;
   only_known(reader.body(),
              {"from", "to", "target", "exchange", "routing_key", "limit", "rate", "filter",
               "reset_budget", "dry_run"},
              "the body", reader);
-  ReplayRange range{read_point(reader, "from", Kind::first), read_point(reader, "to", Kind::next),
+  ReplayRange range{read_point(reader, "from", StreamPoint::Kind::first),
+                    read_point(reader, "to", StreamPoint::Kind::next),
                     reader.optional_text("exchange"), reader.optional_text("routing_key")};
-  const bool counts_back = range.to.kind == Kind::age || range.to.kind == Kind::back;
+  const bool counts_back =
+      range.to.kind == StreamPoint::Kind::age || range.to.kind == StreamPoint::Kind::back;
   if (range.from.kind == range.to.kind &&
       (counts_back ? range.from.value < range.to.value : range.from.value > range.to.value))
     reader.fail("'from' must not be later than 'to'");

@@ -14,7 +14,7 @@ constexpr std::string_view kOffsetHeader = "x-stream-offset";
 constexpr uint64_t kSegmentsPerSizeLimit = 16, kSegmentsPerAgeLimit = 8;
 // Each segment takes memory and a number, so a stream may not make small ones without end.
 constexpr uint64_t kSegmentsBeforeGrowth = 1024, kGrownSegmentBytesMax = 64 << 20;
-constexpr uint64_t kEarlyClosesAtOnce = 4096, kEarlyCloseMs = 100;
+constexpr uint64_t kEarlyClosesAtOnce = 4096, kEarlyCloseMs = 100, kSegmentClaimBytes = 4 << 10;
 
 std::optional<uint64_t> stored_offset(ByteSpan header) {
   const auto properties = PropertiesView::parse(header);
@@ -101,7 +101,10 @@ bool StreamContents::segment_is_full(uint64_t more_bytes) {
       now_ms < last.first_ms + settings.max_age_ms.value_or(UINT64_MAX) / kSegmentsPerAgeLimit)
     return false;
   if (bytes > queue_.store.store().options().segment_bytes_max) return true;
-  if (now_ms < next_early_close_ms_) return false;
+  const MemoryPool& memory = process_memory.definitions;
+  if (now_ms < next_early_close_ms_ ||
+      (log_.stretches().size() > 2 * kSegmentsPerSizeLimit && memory.left() < memory.size() / 2))
+    return false;
   const uint64_t saved_ms = std::min(now_ms, kEarlyClosesAtOnce * kEarlyCloseMs);
   next_early_close_ms_ = std::max(next_early_close_ms_, now_ms - saved_ms) + kEarlyCloseMs;
   return true;
@@ -149,6 +152,7 @@ void StreamContents::end_turn() {
     if (!syncing_.empty() && syncing_.back().first == ticket) syncing_.pop_back();
     syncing_.emplace_back(ticket, end);
   }
+  segments_claim_.set(log_.stretches().size() * kSegmentClaimBytes);
   QueueFigures& figures = queue_.figures();
   const uint64_t count = log_.count_from(0);
   figures.set(Figure::next_offset, end);  // Totals know a stream by it, so it comes first.

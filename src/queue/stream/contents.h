@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "queue/core/answers.h"
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/time_of_day.h"
 #include "tarrymq/storage/stream_log.h"
 
@@ -71,6 +72,7 @@ class StreamContents {
   uint64_t readable_end_ = 0;
   uint64_t next_early_close_ms_ = 0;
   std::string header_;  // scratch space for publish()
+  MemoryClaim segments_claim_{process_memory.definitions};
   TimeOfDayMeter day_;
   LazyTimer age_timer_;
   bool woken_ = false;

@@ -54,6 +54,11 @@ KeptPlace* StreamPlaces::find(Kind kind, const std::string& name) {
 }
 
 std::optional<PeerError> StreamPlaces::check_room() const {
+  if (process_memory.definitions.left() == 0) {
+    return PeerError::precondition_failed(
+        "memory_limit_bytes leaves no room for a new reader of " +
+        queue_.label(": delete unused definitions or raise the limit"));
+  }
   if (places_.size() < kStreamPlacesMax) return std::nullopt;
   return PeerError::precondition_failed(
       queue_.label(" has reached its limit of ") + std::to_string(kStreamPlacesMax) +

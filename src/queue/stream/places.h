@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "queue/stream/contents.h"
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry {
 
@@ -24,6 +25,7 @@ struct KeptPlace : StreamPlace {
   uint64_t overtaken = 0;               // messages that it has missed since the start
   bool durable = true;                  // The place of a transient queue is not stored.
   bool changed = false;
+  MemoryClaim claim{process_memory.definitions, 2 << 10};
 
   /// Returns the lane of its copies' origins. It tells them from those of other places, and from
   /// those before an operator moved a feed.
