@@ -181,9 +181,10 @@ QueueSettings effective_settings(QueueSettings declared, const FieldTable& argum
 QueueSettings stream_settings(QueueSettings declared, const FieldTable& definition) {
   const QueueSettings ruling = effective_settings({}, {}, definition);
   for (const auto setting : {&QueueSettings::max_length_bytes, &QueueSettings::max_age_ms,
-                             &QueueSettings::segment_bytes, &QueueSettings::consumer_timeout_ms}) {
+                             &QueueSettings::segment_bytes}) {
     if (ruling.*setting) declared.*setting = ruling.*setting;
   }
+  declared.consumer_timeout_ms.reset();  // A stream's consumer holds nothing back.
   return declared;
 }
 
