@@ -21,10 +21,12 @@ READ = {"configure": "^---$", "write": "^---$", "read": ".*"}
 MADE = [
     ("vhosts/bunny_testbed", {}), ("vhosts/bunny_dqt_classic", {"default_queue_type": "classic"}),
     ("vhosts/bunny_dqt_quorum", {"default_queue_type": "quorum"}),
+    ("vhosts/bunny_dqt_stream", {"default_queue_type": "stream"}),
     ("users/bunny_gem", {"password": "bunny_password", "tags": ""}),
     ("users/bunny_reader", {"password": "reader_password", "tags": ""}),
     ("permissions/bunny_testbed/bunny_reader", READ)] + [
-    ("permissions/%s/%s" % (v, u), ALL) for v in ("bunny_testbed", "bunny_dqt_classic", "bunny_dqt_quorum")
+    ("permissions/%s/%s" % (v, u), ALL)
+    for v in ("bunny_testbed", "bunny_dqt_classic", "bunny_dqt_quorum", "bunny_dqt_stream")
     for u in ("bunny_gem", "guest")]
 
 

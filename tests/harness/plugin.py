@@ -12,6 +12,7 @@ from . import process
 from .broker import PROGRAM, ROOT, Broker
 from .ctest import CTestList
 from .report import Report
+from .streams import Writer
 from .summary import Summary
 
 # In the order in which they start.
@@ -157,6 +158,14 @@ def url(broker):
     else:
         yield broker.start().url
         assert broker.stop() == 0, "the broker did not stop cleanly"
+
+
+@pytest.fixture
+def writer(broker):
+    """A publisher for streams. It starts the broker, which must stop cleanly afterwards and must log no error."""
+    broker.flags += ["--workers", "2", "--large-message-bytes", str(1 << 20)]
+    yield Writer(broker.start())
+    assert broker.stop() == 0 and " error " not in broker.log(), broker.log_end()
 
 
 @pytest.fixture
