@@ -1,0 +1,119 @@
+"""Cases for streams, mostly under the load of harness/stream_ledger.py."""
+import random
+
+from cases_disks import rot
+from cluster_rig import Cluster
+from harness import check, parameter
+from harness.stream_ledger import LARGE_MESSAGE_BYTES, StreamLedger
+from harness.streams import Reader, Writer, arguments, numbered, numbers, offsets, path, stands_at
+from servers import Node
+
+FORMAT_WITHOUT_STREAMS = 8
+
+
+def load(ledger: StreamLedger, node: Node) -> None:
+    ledger.connect(node)
+    ledger.run(ledger.chance.choice([100, 600]))
+    ledger.replay(node)
+    ledger.run(ledger.chance.choice([0, 30, 200]))
+
+
+def streams_keep_their_promises_across_failovers(cluster: Cluster) -> None:
+    ledger = StreamLedger(random.Random())
+    ledger.declare(cluster.form(large_message_bytes=LARGE_MESSAGE_BYTES, workers=2)[0])
+    for turn in range(parameter("faults", 4)):
+        leader, follower, other = cluster.start()
+        if turn % 4 == 1:   # It has to catch up with segments that were begun and dropped without it.
+            follower.kill()
+        load(ledger, leader)
+        if turn % 4 == 2:
+            cluster.hand_over(other)
+        else:
+            leader.kill()
+    print(ledger.audit(cluster.start()[0]))
+    cluster.compare_stores()
+
+
+def streams_keep_their_promises_when_all_nodes_lose_power(cluster: Cluster) -> None:
+    ledger = StreamLedger(random.Random())
+    for node in cluster.prepare(large_message_bytes=LARGE_MESSAGE_BYTES, workers=2):
+        node.allow_power_cuts()
+    ledger.declare(cluster.start()[0])
+    for _ in range(parameter("faults", 2)):
+        load(ledger, cluster.start()[0])
+        cluster.kill_nodes()
+        for node in cluster.nodes:
+            node.reboot(ledger.chance)
+    print(ledger.audit(cluster.start()[0]))
+    cluster.compare_stores()
+
+
+def streams_keep_their_promises_when_a_single_broker_loses_power(cluster: Cluster) -> None:
+    ledger, [node] = StreamLedger(random.Random()), cluster.prepare(1, large_message_bytes=LARGE_MESSAGE_BYTES)
+    node.allow_power_cuts()
+    ledger.declare(node.start(alone=True))
+    for _ in range(parameter("faults", 12)):
+        load(ledger, node)
+        node.kill()
+        node.reboot(ledger.chance)
+        node.start(alone=True)
+    print(ledger.audit(node))
+
+
+def a_new_leader_knows_the_places_of_readers_and_what_was_trimmed(cluster: Cluster) -> None:
+    old, new, _ = cluster.form()
+    Writer(old).stream(stream_max_segment_size_bytes=10_000).add(numbered(range(100), 1000))
+    Reader(old, "first", name="r").read(70)
+    stands_at(old, "r", 70)
+    old.api(path("s", "readers", "moved"), {"offset": 60}, "PUT")
+    old.api(path("s", "trim"), {"before": 50})
+    first = offsets(Reader(old, "first").take(1))
+    cluster.hand_over(new)
+    check(offsets(Reader(new, "first").take(1)) == first != [0], "the trimmed messages are back")
+    check(offsets(Reader(old, name="moved").take(1)) == [60], "the moved reader is elsewhere")
+    check(offsets(Reader(new, name="r").take(1)) == [70], "the reader is elsewhere")
+    cluster.compare_stores()
+
+
+def a_leader_repairs_a_rotten_message_of_a_stream(cluster: Cluster) -> None:
+    old, rotten, _ = cluster.form()
+    bodies = numbered(range(30), 100_000)
+    Writer(old).stream(stream_max_segment_size_bytes=500_000).add(bodies)
+    cluster.wait_until_in_sync()
+    cluster.hand_over(rotten)   # It has nothing of the messages in memory.
+    rot(cluster, rotten, bodies[12])
+    check([each.body for each in Reader(rotten, "first").read_to(29)] == bodies, "a message is missing or changed")
+    check("was repaired with a follower's copy" in rotten.log(), "the repair is not reported")
+    cluster.compare_stores()
+
+
+def an_elected_node_with_a_damaged_stream_costs_no_message_and_no_offset(cluster: Cluster) -> None:
+    old, rotten, _ = cluster.form()
+    bodies = numbered(range(10), 200)
+    Writer(old).stream().add(bodies)
+    rot(cluster, rotten, bodies[9])
+    old.try_api("POST", "cluster/hand-over", {"node": rotten.name})
+    cluster.wait_for(lambda: "damaged" in rotten.log(), "the damage is reported")
+    leader = cluster.wait_until_in_sync()
+    Writer(leader).add(numbered([10]))
+    deliveries = Reader(leader, "first").read_to(10)
+    check(numbers(deliveries) == offsets(deliveries) == list(range(11)), offsets(deliveries))
+    cluster.compare_stores()
+
+
+def streams_wait_for_the_end_of_an_upgrade(cluster: Cluster) -> None:
+    cluster.form()
+    cluster.kill_nodes()
+    cluster.etcd.write("state", cluster.etcd.read("state") | {"format": FORMAT_WITHOUT_STREAMS})
+    leader = cluster.start()[0]
+    queues = [{"name": name, "vhost": "/", "durable": True, "arguments": named}
+              for name, named in (("s", arguments(queue_type="stream")), ("fed", arguments(stream_source="s")))]
+    status, answer = leader.try_api("PUT", path("s"), queues[0])
+    check(status == 400 and "finish-upgrade" in answer["reason"], f"{status} {answer}")
+    skipped = leader.api("definitions", {"queues": queues})["skipped"]
+    check(["finish-upgrade" in line for line in skipped] == [True, True], skipped)
+    check(leader.get("queues") == [], "a queue was made")
+    cluster.ctl_ok(leader, "cluster", "finish-upgrade")
+    cluster.wait_for_status(lambda status: status["format"] > FORMAT_WITHOUT_STREAMS, "the format has risen")
+    Writer(leader).stream().queue("fed", stream_source="s").add(numbered([0]))
+    check(offsets(Reader(leader, queue="fed").take(1)) == [0], "the queue is not fed")
