@@ -108,6 +108,8 @@ class SummaryBuffer {
     copy.name = identity.name;
     copy.owner = identity.holds_for;
     copy.policy = vhost.policies.empty() ? std::string_view() : *queue.entry->policy;
+    const std::string* source = vhost.fed_queues.empty() ? nullptr : queue.entry->stream_source();
+    copy.stream_source = source ? *source : std::string_view();
     copy.type = identity.type;
     copy.durable = identity.exclusive ? queue.entry->durable : identity.durable;
     copy.exclusive = identity.exclusive;
@@ -126,7 +128,7 @@ class SummaryBuffer {
 
  private:
   struct Copy {
-    std::string vhost, name, owner, policy;
+    std::string vhost, name, owner, policy, stream_source;
     QueueType type = QueueType::classic;
     bool durable = false, exclusive = false, auto_delete = false, retry_enabled = false;
     bool with_companion = false, has_flow = false;
@@ -140,7 +142,7 @@ class SummaryBuffer {
     if (holding) show_delayed_as_ready(queue.numbers, queue.numbers);
     visit_({queue.vhost, queue.name, queue.owner, queue.policy, queue.type, queue.durable,
             queue.exclusive, queue.auto_delete, holding, queue.retry_enabled, queue.numbers,
-            queue.id, queue.has_flow});
+            queue.id, queue.has_flow, queue.stream_source});
     if (!queue.with_companion) return;
     companion_name_.assign(kCompanionPrefix).append(queue.name);
     visit_({queue.vhost, companion_name_, queue.name, kNoPolicy, QueueType::classic, queue.durable,

@@ -10,7 +10,7 @@ std::optional<StreamPoint> point_of_time(const std::string& text) {
   tm parts{};
   const char* at = ::strptime(text.c_str(), "%Y-%m-%dT%H:%M", &parts);
   if (at != nullptr && *at == ':') at = ::strptime(at, ":%S", &parts);
-  if (at == nullptr) return {};
+  if (at == nullptr || text.find('-') != 4) return {};  // strptime() also takes shorter years.
   int64_t ms = 0;
   if (*at == '.') {
     for (int64_t weight = 100; *++at >= '0' && *at <= '9'; weight /= 10) ms += (*at - '0') * weight;
