@@ -284,6 +284,12 @@ Json Client::send(const std::string& method, const std::string& path, const Json
 }
 void Client::remove(const std::string& path) { (void)call("DELETE", path); }
 
+std::string Client::last_header(const char* name) const {
+  curl_header* found = nullptr;
+  return curl_easy_header(curl_, name, 0, CURLH_HEADER, -1, &found) == CURLHE_OK ? found->value
+                                                                                 : "";
+}
+
 std::string without_password(const std::string& uri) {
   const size_t scheme_end = uri.find("://");
   const size_t colon = uri.find(':', scheme_end == std::string::npos ? 0 : scheme_end + 1);

@@ -78,6 +78,8 @@ class Client {
   /// PUT or POST of an object; what came back.
   Json send(const std::string& method, const std::string& path, const Json& body);
   void remove(const std::string& path);
+  /// Returns a header of the last answer, or "" if it had none of that name.
+  std::string last_header(const char* name) const;
   void on_progress(Progress progress) { progress_ = std::move(progress); }
   /// Throws the Failure that describes an unsuccessful answer.
   [[noreturn]] void fail(const std::string& method, const std::string& path,

@@ -117,6 +117,7 @@ void add_live_commands(CLI::App& app, Session& session);
 void add_message_commands(CLI::App& app, Session& session);
 void add_action_commands(CLI::App& app, Session& session);
 void add_redrive_commands(CLI::App& app, Session& session);
+void add_stream_commands(CLI::App& app, Session& session);
 void add_migrate_commands(CLI::App& app, Session& session);
 void add_move_command(CLI::App& app, Session& session);
 void add_process_commands(CLI::App& app, Session& session);

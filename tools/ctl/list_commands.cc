@@ -66,7 +66,8 @@ const List kLists[] = {
      ListScope::one_vhost,
      {"queue.name", "channel_details.name", "consumer_tag", "ack_required", "prefetch_count",
       "active"},
-     "activity_status arguments channel_details consumer_timeout exclusive priority queue"},
+     "activity_status arguments channel_details consumer_timeout exclusive lag offset priority "
+     "queue"},
     {"list_connections",
      "Lists client connections",
      "connections",

@@ -134,7 +134,7 @@ void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
                    "JSON object, such as '{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'")
       ->capture_default_str();
   declare->add_option("--type", o->type, "Queue type (x-queue-type)")
-      ->check(one_of({"classic", "quorum"}));
+      ->check(one_of({"classic", "quorum", "stream"}));
   declare->add_flag("--transient", o->transient, "Do not keep it across a broker restart");
   declare->add_flag("--auto-delete", o->auto_delete,
                     "Delete the queue when its last consumer leaves");

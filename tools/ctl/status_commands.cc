@@ -63,6 +63,8 @@ void status(Session& session) {
   line("Unacknowledged",
        std::to_string(number_at(overview, "queue_totals.messages_unacknowledged")));
   line("Waiting for a retry", std::to_string(number_at(overview, "queue_totals.messages_delayed")));
+  if (const uint64_t kept = number_at(overview, "queue_totals.stream_messages"))
+    line("Kept in streams", std::to_string(kept));
   if (const auto reason = overview.value("disk_alarm_reason", std::string()); !reason.empty())
     line("Writing", "ALARM: " + reason);
   if (overview.value("read_alarm", false))

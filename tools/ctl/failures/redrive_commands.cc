@@ -1,4 +1,5 @@
-// Redrive: dead letters back to where they came from, or to a queue of choice.
+// Redrive: dead letters back to where they came from, or to a queue of choice. A replay is the
+// same for a stretch of a stream.
 #include <chrono>
 #include <iostream>
 #include <thread>
@@ -12,7 +13,7 @@ constexpr const char* kRedriveGroup = "Redrive";
 
 struct RedriveOptions {
   std::string queue, target = "origin", id;
-  Json filter = Json::object();
+  Json filter = Json::object(), replay = Json::object();
   uint64_t limit = 0, rate = 0;
   bool keep_budget = false, dry_run = false, wait = false;
 };
@@ -23,21 +24,23 @@ bool is_over(const std::string& state) {
 
 /// Counting the matches of a filter reads the whole queue, so it is done only for a question.
 std::string redrive_plan(Session& session, const std::string& vhost, const RedriveOptions& o,
-                         Json body, uint64_t ready) {
+                         const std::string& at, Json body, uint64_t ready) {
   uint64_t count = ready;
-  bool exact = !body.contains("filter");
+  bool exact = !body.contains("filter") && o.replay.empty();
   if (!exact && session.asks()) {
     body["dry_run"] = true;
-    count =
-        number_at(session.client().send("POST", path("queues", vhost, o.queue) + "/redrive", body),
-                  "matched");
+    count = number_at(session.client().send("POST", at, body), "matched");
     exact = true;
   }
   if (o.limit > 0) count = std::min(count, o.limit);
   if (count == 0) return "";
-  return std::string("move ") + (exact ? "" : "up to ") + counted(count, "message") +
-         " from queue '" + o.queue + "' in vhost '" + vhost + "' to " +
-         (o.target == "origin" ? "the original queues" : "queue '" + o.target + "'");
+  const bool copies = at.ends_with("/replay");
+  return std::string(copies ? "copy " : "move ") + (exact ? "" : "up to ") +
+         counted(count, "message") + (copies ? " from stream '" : " from queue '") + o.queue +
+         "' in vhost '" + vhost + "' to " +
+         (body.contains("exchange") ? "exchange '" + text_at(body, "exchange") + "'"
+          : o.target == "origin"    ? "the original queues"
+                                    : "queue '" + o.target + "'");
 }
 
 Json find_redrive(Session& session, const VhostFilter& vhosts, const std::string& id) {
@@ -47,21 +50,60 @@ Json find_redrive(Session& session, const VhostFilter& vhosts, const std::string
   return found;
 }
 
-void redrive(Session& session, const std::string& vhost, const RedriveOptions& o) {
+void redrive(Session& session, const std::string& vhost, const RedriveOptions& o, bool is_replay) {
+  const std::string at = path("queues", vhost, o.queue) + (is_replay ? "/replay" : "/redrive");
   Json body{{"target", o.target}, {"reset_budget", !o.keep_budget}, {"dry_run", o.dry_run}};
+  body.update(o.replay);
+  if (body.contains("exchange") && o.target == "origin") body.erase("target");
   if (o.limit > 0) body["limit"] = o.limit;
   if (o.rate > 0) body["rate"] = o.rate;
   if (!o.filter.empty()) body["filter"] = o.filter;
   const Json queue =
       session.client().get(path("queues", vhost, o.queue), {{"columns", "messages_ready"}});
   const uint64_t ready = number_at(queue, "messages_ready");
-  if (!o.dry_run) session.confirm([&] { return redrive_plan(session, vhost, o, body, ready); });
-  const Json answer =
-      session.client().send("POST", path("queues", vhost, o.queue) + "/redrive", body);
+  if (!o.dry_run) session.confirm([&] { return redrive_plan(session, vhost, o, at, body, ready); });
+  const Json answer = session.client().send("POST", at, body);
   if (o.dry_run || !o.wait) return print_object(answer, session.format());
   const Json end = wait_for_redrive(session, at_path(answer, "id"), ready);
   print_object(end, session.format());
   require_completed(end);
+}
+
+void add_redrive_options(CLI::App* command, RedriveOptions& o) {
+  command
+      ->add_option(
+          "--target", o.target,
+          "Target queue, or origin to return each message to the queue that dead-lettered it")
+      ->capture_default_str();
+  command->add_option("--limit", o.limit, "Maximum number of messages to move; 0 means no limit");
+  command->add_option("--rate", o.rate,
+                      "Maximum number of messages to move per second; 0 means no limit");
+  add_stored_filter_options(*command, o.filter);
+  command->add_flag("--keep-budget", o.keep_budget,
+                    "Keep the delivery counts of the messages instead of resetting them");
+  command->add_flag("--dry-run", o.dry_run, "Count the matching messages without moving them");
+  command->add_flag("--wait", o.wait, "Wait until the redrive ends and show its progress");
+}
+
+void add_replay_command(CLI::App& app, Session& session, const std::shared_ptr<RedriveOptions>& o) {
+  CLI::App* replay = add_command_in_vhost(
+      app, session, kStreamGroup, "replay",
+      "Copies a stretch of a stream to a queue or an exchange, as a redrive in the background",
+      [=, &session](const std::string& vhost) { redrive(session, vhost, *o, true); });
+  replay->add_option("stream", o->queue)->required();
+  const auto add = [&](const char* name, const char* key, const char* help) {
+    replay
+        ->add_option_function<std::string>(
+            name, [o, key](const std::string& value) { o->replay[key] = value; }, help)
+        ->check(not_empty());
+  };
+  add("--from", "from", kPointHelp);
+  add("--to", "to", "Where it ends, in the same forms; the default is the present end");
+  add("--target-exchange", "exchange", "Publish to this exchange instead of a target queue");
+  add("--target-key", "routing_key",
+      "The routing key for that exchange, instead of each message's own");
+  add_redrive_options(replay, *o);
+  add_example(*replay, "  tarrymqctl replay events --from 3h --to 1h --target billing --dry-run");
 }
 
 }  // namespace
@@ -71,7 +113,8 @@ Json wait_for_redrive(Session& session, const Json& id, uint64_t expected) {
   for (;;) {
     Json now = session.client().get(path("redrives", cell(id)));
     const uint64_t moved = number_at(now, "moved");
-    bar.show(moved + number_at(now, "skipped"), std::max(expected, moved),
+    bar.show(moved + number_at(now, "skipped"),
+             std::max(now.contains("from") ? number_at(now, "matched") : expected, moved),
              std::to_string(moved) + " moved");
     if (is_over(text_at(now, "state"))) return now;
     std::this_thread::sleep_for(std::chrono::milliseconds(200));
@@ -89,18 +132,9 @@ void add_redrive_commands(CLI::App& app, Session& session) {
   CLI::App* start = add_command_in_vhost(
       app, session, kRedriveGroup, "redrive",
       "Moves dead letters back to their original queues, or to another queue, in the background",
-      [=, &session](const std::string& vhost) { redrive(session, vhost, *o); });
+      [=, &session](const std::string& vhost) { redrive(session, vhost, *o, false); });
   start->add_option("source", o->queue, "The queue that holds the dead letters")->required();
-  start
-      ->add_option(
-          "--target", o->target,
-          "Target queue, or origin to return each message to the queue that dead-lettered it")
-      ->capture_default_str();
-  start->add_option("--limit", o->limit, "Maximum number of messages to move; 0 means no limit");
-  start->add_option("--rate", o->rate,
-                    "Maximum number of messages to move per second; 0 means no limit");
-  add_filter_options(*start, o->filter,
-                     {"stored_in", "state", "due_before", "due_after", "group", "halted"});
+  add_redrive_options(start, *o);
   start
       ->add_option_function<std::string>(
           "--from",
@@ -110,10 +144,6 @@ void add_redrive_commands(CLI::App& app, Session& session) {
           },
           "Move only messages that this queue dead-lettered; the same as --queue")
       ->check(not_empty());
-  start->add_flag("--keep-budget", o->keep_budget,
-                  "Keep the delivery counts of the messages instead of resetting them");
-  start->add_flag("--dry-run", o->dry_run, "Count the matching messages without moving them");
-  start->add_flag("--wait", o->wait, "Wait until the redrive ends and show its progress");
   add_example(*start,
               "  tarrymqctl redrive failed-messages --reason delivery_limit --rate 100 --dry-run\n"
               "  tarrymqctl redrive failed-messages --reason delivery_limit --rate 100 --wait");
@@ -139,6 +169,7 @@ void add_redrive_commands(CLI::App& app, Session& session) {
       })
       ->add_option("id", o->id)
       ->required();
+  add_replay_command(app, session, o);
 }
 
 }  // namespace ctl

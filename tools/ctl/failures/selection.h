@@ -12,11 +12,19 @@
 namespace ctl {
 
 constexpr const char* kFailureGroup = "Failures";
+constexpr const char* kStreamGroup = "Streams";
+constexpr const char* kPointHelp =
+    "An offset, first, last, next, an age such as 2h, or a time such as 2026-01-31T12:00:00Z";
 
 /// Adds the options of the one filter, except those whose keys are in `without`. They put their
 /// values into `filter`, which must outlive the command.
 void add_filter_options(CLI::App& command, Json& filter,
                         std::initializer_list<std::string_view> without = {});
+/// Adds those that make sense for the stored messages of one queue or stream.
+inline void add_stored_filter_options(CLI::App& command, Json& filter) {
+  add_filter_options(command, filter,
+                     {"stored_in", "state", "due_before", "due_after", "group", "halted"});
+}
 /// Returns the filter as the parameters of a GET.
 Query query_of(const Json& filter);
 /// Returns the path of a route that covers all vhosts or one.
