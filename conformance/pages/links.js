@@ -114,4 +114,4 @@ async function run({ browser }) {
   }
 }
 
-module.exports = { checks: [{ name: 'shovels, webhooks and upstreams are added, shown, steered and deleted', run }] };
+module.exports = { MARKUP, button, fill, looks_right, row, submit, checks: [{ name: 'shovels, webhooks and upstreams are added, shown, steered and deleted', run }] };

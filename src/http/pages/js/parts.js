@@ -95,7 +95,7 @@ export const Rate = ({ of }) => html`<span class=${of ? '' : 'zero'}>${rate(of)}
 export const Bytes = ({ of }) => html`<span class=${of ? '' : 'zero'}>${bytes(of)}</span>`;
 
 /** A queue has ready messages, and its last consumer has left. That is in order for one that stores dead letters. */
-export const lost_consumer = (queue, stored_dead) => Boolean(queue.messages_ready && queue.consumer_left_at && !stored_dead);
+export const lost_consumer = (queue, stored_dead) => Boolean(queue.type !== 'stream' && queue.messages_ready && queue.consumer_left_at && !stored_dead);
 
 /** What a queue is, in a few letters. */
 export function QueueFeatures({ queue, all = false }) {
@@ -106,6 +106,7 @@ export function QueueFeatures({ queue, all = false }) {
     ${queue.auto_delete && html`<${Badge} title="Deleted when its last consumer unsubscribes">auto-delete<//>`}
     ${queue.exclusive && html`<${Badge} title="Belongs to one connection and is deleted when it closes">exclusive<//>`}
     ${queue.type && queue.type !== 'classic' && html`<${Badge}>${queue.type}<//>`}
+    ${a['x-stream-source'] !== undefined && html`<${Badge} title=${`Fed from the stream "${a['x-stream-source']}"`}>fed<//>`}
     ${queue.retry_enabled && html`<${Badge} title=${`Rejected messages are redelivered after a delay${queue.retry_rule ? ` (retry rule "${queue.retry_rule}")` : ''}`}>retries<//>`}
     ${a['x-dead-letter-exchange'] !== undefined && html`<${Badge} title=${`Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
     ${a['x-message-ttl'] !== undefined && html`<${Badge} title=${`Messages expire after ${a['x-message-ttl']} ms`}>TTL<//>`}

@@ -28,6 +28,8 @@ const KINDS = {
   link: ['Link', ({ text }) => link(['links'], { tab: text.startsWith('The federation') && 'federation' })],
   breaker: ['Breaker open', queue_tab('flow')],
   halted: ['Halted', (item) => link(['failures'], { queue: item.queue, vhost: item.vhost, halted: true })],
+  overtaken: ['Overtaken', queue_tab('readers')],
+  no_stream: ['No stream', queue_tab('')],
   dead_letters: ['Dead letters', cause_page],
   no_consumer: ['No consumer', queue_tab('')],
   failing: ['Failing', cause_page],

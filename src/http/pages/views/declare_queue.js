@@ -17,7 +17,8 @@ export const QUEUE_ARGUMENTS = {
   'x-max-priority': 'highest message priority, up to 255',
   'x-single-active-consumer': 'if true, only one consumer receives messages at a time',
   'x-delivery-limit': 'maximum number of redeliveries before a message is dead-lettered',
-  'x-queue-type': 'classic or quorum; a quorum queue stores every message, whatever its delivery mode',
+  'x-stream-source': 'stream that feeds this queue',
+  'x-stream-offset': 'where the feed begins: first, last, next, an offset, or an age such as 2h',
   'x-group-by': 'key of the groups that take turns: header:NAME, routing-key, correlation-id, user-id or queue',
   'x-group-order': 'order within each group: none, keep or strict',
   'x-group-limit': 'maximum number of unacknowledged deliveries of one group',
@@ -29,19 +30,26 @@ export const QUEUE_ARGUMENTS = {
 const ARGUMENT_OF = { min: 'x-delayed-retry-min', multiplier: 'x-delayed-retry-multiplier', max: 'x-delayed-retry-max',
   delays: 'x-delayed-retry-delays', limit: 'x-delivery-limit', jitter: 'x-delayed-retry-jitter', max_age: 'x-delayed-retry-max-age' };
 
+const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quorum', 'quorum: stores every message'], ['stream', 'stream: keeps messages for many readers']];
+const STREAM_ARGUMENTS = { 'x-max-length': 'number of messages to keep', 'x-stream-max-segment-size-bytes': 'size of the segments, which retention drops whole' };
+
 export function DeclareQueue({ close, vhost }) {
   const vhosts = useVhosts();
-  const [v, change] = useForm({ vhost, name: '', durable: true, auto_delete: false, dead: '', rows: [] });
+  const [v, change] = useForm({ vhost, name: '', type: '', age: '', mib: '', durable: true, auto_delete: false, dead: '', rows: [] });
   const [retries, set_retries] = useState(false);
   const [retry, set_retry] = useState({ ...SUGGESTED_RETRY, limit: '10' });
+  const stream = v.type === 'stream';
   const send = async () => {
     const args = object_of(v.rows);
-    if (v.dead.trim() !== '') {
+    if (v.type) args['x-queue-type'] = v.type;
+    if (stream && v.age.trim()) args['x-max-age'] = v.age.trim().replace(/d$/, 'D');
+    if (stream && v.mib) args['x-max-length-bytes'] = Number(v.mib) * 2 ** 20;
+    if (!stream && v.dead.trim() !== '') {
       args['x-dead-letter-exchange'] = '';
       args['x-dead-letter-routing-key'] = v.dead.trim();
     }
-    if (retries) for (const [key, value] of Object.entries(retry_values(retry))) args[ARGUMENT_OF[key]] = value;
-    await put(path`queues/${v.vhost}/${v.name}`, { durable: v.durable, auto_delete: v.auto_delete, arguments: args });
+    if (!stream && retries) for (const [key, value] of Object.entries(retry_values(retry))) args[ARGUMENT_OF[key]] = value;
+    await put(path`queues/${v.vhost}/${v.name}`, { durable: stream || v.durable, auto_delete: !stream && v.auto_delete, arguments: args });
     return v;
   };
   return html`
@@ -50,6 +58,11 @@ export function DeclareQueue({ close, vhost }) {
         <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required />
         <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       </div>
+      <${Choice} label="Queue type" value=${v.type} onChange=${(type) => change({ type })} options=${TYPES} />
+      ${stream ? html`<div class="row two">
+        <${Text} label="Keep for" placeholder="no limit" hint="such as 12h, 7D, 3M or 1Y" value=${v.age} onChange=${(age) => change({ age })} />
+        <${Text} label="Keep at most, in MiB" placeholder="no limit" type="number" min="1" value=${v.mib} onChange=${(mib) => change({ mib })} />
+      </div>` : html`
       <${Check} label="durable" hint="the queue and its persistent messages survive a restart" value=${v.durable} onChange=${(durable) => change({ durable })} />
       <${Check} label="auto-delete" hint="deleted when its last consumer unsubscribes" value=${v.auto_delete} onChange=${(auto_delete) => change({ auto_delete })} />
       <${Text} label="Dead-letter queue" value=${v.dead} onChange=${(dead) => change({ dead })}
@@ -57,7 +70,7 @@ export function DeclareQueue({ close, vhost }) {
       <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${retries} onChange=${set_retries} />
       ${retries && html`<fieldset class="inset"><legend>Retries</legend>
         <${RetryFields} values=${retry} change=${(changes) => set_retry({ ...retry, ...changes })} />
-        <${Preview} texts=${retry} /></fieldset>`}
-      <${Pairs} label="More arguments" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${QUEUE_ARGUMENTS} />
+        <${Preview} texts=${retry} /></fieldset>`}`}
+      <${Pairs} label="More arguments" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${stream ? STREAM_ARGUMENTS : QUEUE_ARGUMENTS} />
     <//>`;
 }

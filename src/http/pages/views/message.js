@@ -1,7 +1,7 @@
 // One message, as one reads it: where from, why it failed, headers, payload.
 import { bytes, count, parse_exactly, timestamp_text, value_text, visible } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
-import { Badge, Name, Table } from '../js/parts.js';
+import { Badge, Name, Table, Time } from '../js/parts.js';
 
 /** The newest entry of x-death, or undefined. */
 const last_death = (m) => (Array.isArray(m.properties?.headers?.['x-death']) ? m.properties.headers['x-death'][0] : undefined);
@@ -54,6 +54,7 @@ export const MessageCard = ({ m, number }) => {
     <article class="card">
       <header><b>${count(number)}</b>
         <span>exchange <${Name}>${m.exchange || '(default)'}<//>, key <span class="name mono">${visible(m.routing_key)}</span></span>
+        ${m.stored_at && html`<span>stored <${Time} at=${m.stored_at} /></span>`}
         ${m.redelivered && html`<${Badge} title="This message was delivered before">redelivered<//>`}
         ${death && html`<${Reason} of=${death.reason} />`}
       </header>

@@ -35,6 +35,8 @@ const FIELDS = {
   due_before: { label: 'Due before', type: 'datetime-local' },
 };
 const USUAL = ['text', 'queue', 'state', 'age_max'];
+/** These make no sense for the stored messages of one queue or stream. */
+export const STORED_HIDDEN = ['state', 'stored_in'];
 const USELESS = { waiting: ['reason', 'stored_in'], dead: ['halted', 'due_before'], ready: ['reason', 'stored_in', 'halted', 'due_before'] };
 
 const local_time = (ms) => (Number.isNaN(new Date(ms).getTime()) ? '' : new Date(ms - new Date(ms).getTimezoneOffset() * 60000).toISOString().slice(0, 16));

@@ -48,7 +48,7 @@ function Totals({ overview: o, vhost }) {
       ${o.message_stats?.drop_unroutable_details?.rate > 0 && html`<${Figure} label="Unroutable" value=${per_second('drop_unroutable')} note="dropped"
           kind="warn" title="Dropped because no binding matched and the message was not mandatory" />`}
     <//>
-    <${Tally} of=${['queue', 'consumer', 'connection', 'channel', 'exchange'].map(objects)} />`;
+    <${Tally} of=${['queue', 'consumer', 'connection', 'channel', 'exchange'].map(objects).concat(o.queue_totals.stream_messages > 0 ? [[count(o.queue_totals.stream_messages), 'kept in streams']] : [])} />`;
 }
 
 function Node({ node, overview }) {

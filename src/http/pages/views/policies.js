@@ -16,6 +16,7 @@ const KNOWN = {
   'dead-letter-exchange': 'exchange that receives dead letters', 'dead-letter-routing-key': 'routing key for dead letters',
   'message-ttl': 'milliseconds until a message expires', expires: 'milliseconds until an unused queue is deleted',
   'max-length': 'maximum number of ready messages', 'max-length-bytes': 'maximum total size of ready messages, in bytes',
+  'max-age': 'for streams: how long messages are kept, such as 7D',
   overflow: 'drop-head, reject-publish or reject-publish-dlx', 'delivery-limit': 'maximum number of redeliveries; if the queue argument is also set, the lower value applies',
   'alternate-exchange': 'for exchanges: the exchange that receives unroutable messages', 'consumer-timeout': 'milliseconds within which a delivery must be acknowledged',
   'federation-upstream': 'upstream from which a queue fetches messages; add it on the Links page',
@@ -27,7 +28,7 @@ function Edit({ close, kind, vhost, policy }) {
     apply: policy?.['apply-to'] ?? 'queues', priority: String(policy?.priority ?? 0), rows: policy ? rows_of(policy.definition) : [{ key: '', value: '', kind: 'auto' }] });
   const send = () => put(`${kind}/` + path`${v.vhost}/${v.name}`,
     { pattern: v.pattern, definition: object_of(v.rows), priority: Number(v.priority), 'apply-to': v.apply });
-  const applies = kind === 'policies' ? [['all', 'queues and exchanges'], ['queues', 'queues'], ['exchanges', 'exchanges']] : [['queues', 'queues']];
+  const applies = kind === 'policies' ? [['all', 'queues and exchanges'], ['queues', 'queues'], ['streams', 'streams'], ['exchanges', 'exchanges']] : [['queues', 'queues'], ['streams', 'streams']];
   return html`
     <${Form} close=${close} action="Apply" send=${send}>
       <div class="row">

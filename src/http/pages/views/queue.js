@@ -6,7 +6,7 @@ import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Badge, Countdown, Empty, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time, lost_consumer } from '../js/parts.js';
+import { Badge, Count, Countdown, Empty, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time, lost_consumer } from '../js/parts.js';
 import { go, link, route } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -22,10 +22,14 @@ import { QueueMessages } from './queue_messages.js';
 import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueueWaiting } from './queue_waiting.js';
 import { QUEUE_RANGES, RateCharts, useRange } from './rates.js';
-import { Redrive } from './redrive.js';
+import { Redrive, RedriveFrom } from './redrive.js';
+import { StreamMessages } from './streams/browse.js';
+import { Feed, StreamFigures, StreamReaders, retention_of, trim } from './streams/stream.js';
 
 /** Messages keep waiting after retries were turned off. */
 const can_have_waiting = (q) => q.retry_enabled || q.messages_delayed > 0;
+
+const PLACE_COLUMNS = [['offset', 'Offset'], ['lag', 'Lag']].map(([key, label]) => ({ key, label, num: true, always: true, cell: (c) => html`<${Count} of=${c[key]} />` }));
 
 function Now({ q, live, range, vhost, name }) {
   const stats = q.message_stats ?? {};
@@ -36,8 +40,9 @@ function Now({ q, live, range, vhost, name }) {
   const [own, top] = [failures?.dead, failures?.causes[0]];
   const stored = useLive(causes_path(vhost, { stored_in: name })).data?.dead;
   const tab_link = (tab) => link(['queues', vhost, name], { tab });
+  const [stream, source] = [q.type === 'stream', q.arguments?.['x-stream-source']];
   return html`
-    <${Figures}>
+    ${stream ? html`<${StreamFigures} q=${q} />` : html`<${Figures}>
       <${Figure} label="Ready" value=${count(q.messages_ready)} note=${`${count(q.messages_unacknowledged)} unacked`} />
       ${can_have_waiting(q) && html`<${Figure} label="Waiting for a retry" value=${count(q.messages_delayed)} to=${tab_link('waiting')}
           note=${q.next_due_at ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
@@ -45,11 +50,12 @@ function Now({ q, live, range, vhost, name }) {
       ${stored > 0 && html`<${Figure} label="Dead letters" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${lost_consumer(q, stored) ? 'bad' : ''} to=${tab_link('consumers')}
         note=${q.consumer_left_at ? html`the last left <${Countdown} at=${q.consumer_left_at} />` : undefined} />
-    <//>
+    <//>`}
+    ${!stream && source && html`<${Feed} q=${q} stream=${source} />`}
     ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
       <span class="quiet">${count(top.waiting)} waiting, ${count(top.dead)} dead</span></p>`}
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what])} />
-    <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} />
+    <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} stream=${stream} />
     <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
     ${q.messages_delayed > 0 && html`<${Due} vhost=${vhost} name=${name} />`}
     <div class="columns">
@@ -59,14 +65,15 @@ function Now({ q, live, range, vhost, name }) {
           ['State', q.state],
           ['Policy', q.policy], ['Operator policy', q.operator_policy],
           ['Policy settings', Object.keys(q.effective_policy_definition ?? {}).length > 0 && html`<${Table} of=${q.effective_policy_definition} />`],
-          ['Retries', html`<a href=${link(['queues', vhost, name], { tab: 'retry' })}>${q.retry_enabled ? 'on' : 'off'}</a>`],
+          ['Retention', stream && retention_of(q)],
+          ['Retries', !stream && html`<a href=${link(['queues', vhost, name], { tab: 'retry' })}>${q.retry_enabled ? 'on' : 'off'}</a>`],
           ['Retry rule', q.retry_rule && html`<${RuleLink} name=${q.retry_rule} />`],
           ['Delivery limit', q.delivery_limit],
           ['Owner', q.owner_pid_details?.name && html`<${Name} to=${link(['connections', q.owner_pid_details.name])}>${q.owner_pid_details.name}<//>`],
-          ['Consumer capacity', q.consumers > 0 && `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`],
+          ['Consumer capacity', !stream && q.consumers > 0 && `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`],
           ['Idle since', q.idle_since && html`<${Time} at=${Date.parse(q.idle_since)} />`],
-          ['Since the start', [...moves, ['dead_lettered', 'dead-lettered']].map(([key, what]) => `${count(stats[key] ?? 0)} ${what}`).join(', ')],
-          ['Bodies', `${bytes(q.message_bytes_ready)} ready, ${bytes(q.message_bytes_unacknowledged)} unacked`],
+          ['Since the start', [...moves, ...(stream ? [] : [['dead_lettered', 'dead-lettered']])].map(([key, what]) => `${count(stats[key] ?? 0)} ${what}`).join(', ')],
+          ['Bodies', !stream && `${bytes(q.message_bytes_ready)} ready, ${bytes(q.message_bytes_unacknowledged)} unacked`],
           ['On disk', q.disk_bytes !== undefined && `${bytes(q.disk_bytes)} in ${many(q.segments, 'segment')}`],
           ['In memory', bytes(q.memory)],
           ['Retry lateness', q.retry_stats?.lag?.count > 0 && `on average ${duration(q.retry_stats.lag.mean_ms)}, 99th percentile ${q.retry_stats.lag.p99_ms === null
@@ -97,12 +104,14 @@ export function Queue({ of: [vhost, name] }) {
   const bindings = useBindings(search.tab === 'bindings' ? `${here}/bindings` : null);
   const q = live.data;
   const own = q && !q.internal;
-  const flow = useLive(own ? `${here}/flow` : null);
+  const stream = q?.type === 'stream';
+  const flow = useLive(own && !stream ? `${here}/flow` : null);
   const changed = () => { live.again(); flow.again(); };
 
   const publish = () => ask(`Publish to ${name}`, (close) => html`<${Publish} close=${close} vhost=${vhost} queue=${name} />`).then(live.again);
-  const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} />`)
-    .then((id) => { if (id) { done('The move has started. Its progress is shown under Failures.'); go(['failures'], { tab: 'redrives' }); } });
+  const follow = (what) => (id) => { if (id) { done(`The ${what} has started. Its progress is shown under Failures.`); go(['failures'], { tab: 'redrives' }); } };
+  const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} />`).then(follow('move'));
+  const replay = (start) => ask(`Replay ${name}`, (close) => html`<${RedriveFrom} close=${close} vhost=${vhost} queue=${name} replay=${start} />`).then(follow('replay'));
   const purge = async () => {
     const n = (q.messages_ready ?? 0) + (q.messages_delayed ?? 0);
     const sure = await confirm({ title: `Purge ${name}?`, action: 'Purge',
@@ -120,29 +129,34 @@ export function Queue({ of: [vhost, name] }) {
     if (await ask(`Bind ${name}`, (close) => html`<${Bind} close=${close} vhost=${vhost} to=${name} />`)) { done('Binding added.'); bindings.again(); }
   };
   const tools = q && html`
-    ${own && html`<button onClick=${publish}>Publish …</button><button onClick=${move}>Move …</button>`}
-    ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
-    <button onClick=${purge}>Purge …</button><button onClick=${remove}>Delete …</button>`;
-  const tabs = own ? [['', 'Status'], ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_delayed]] : []),
+    ${own && html`<button onClick=${publish}>Publish …</button>`}
+    ${stream ? html`<button onClick=${() => replay({})}>Replay …</button><button onClick=${() => trim(q).then(live.again)}>Trim …</button>` : html`
+      ${own && html`<button onClick=${move}>Move …</button>`}
+      ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
+      <button onClick=${purge}>Purge …</button>`}
+    <button onClick=${remove}>Delete …</button>`;
+  const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_delayed]] : []),
     ['retry', 'Retry schedule'], ['flow', 'Flow'], ...(flow.data?.effective.group_by ? [['groups', 'Groups', flow.data.groups]] : []),
-    ['messages', 'Messages'], ['dead', 'Dead letters'], ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
-  const other_tab = search.tab === 'groups' ? 'flow' : '';   // It says why there are no groups to show.
+    ['messages', 'Messages'], ['dead', 'Dead letters']];
+  const tabs = own ? [['', 'Status'], ...of_type, ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
+  const other_tab = search.tab === 'groups' && !stream ? 'flow' : '';   // It says why there are no groups to show.
   const tab = tabs.some(([key]) => key === search.tab) ? search.tab : other_tab;
   return html`
-    <${Title} note=${`queue in vhost ${vhost}`} tools=${tools}><${Name}>${name}<//><//>
+    <${Title} note=${`${stream ? 'stream' : 'queue'} in vhost ${vhost}`} tools=${tools}><${Name}>${name}<//><//>
     <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a>`}>${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />` : html`
-      <${Held} q=${q} flow=${flow} changed=${changed} />
+      ${!stream && html`<${Held} q=${q} flow=${flow} changed=${changed} />`}
       <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
       ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${flow.data?.effective.group_by} halted=${q.messages_halted} changed=${changed} />`}
       ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} changed=${changed} />`}
       ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} changed=${changed} />`}
-      ${tab === 'messages' && html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`}
+      ${tab === 'messages' && (stream ? html`<${StreamMessages} q=${q} replay=${replay} />` : html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`)}
+      ${tab === 'readers' && html`<${StreamReaders} q=${q} />`}
       ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0
-        ? html`<${Empty}>This queue has no consumers. Ready messages stay until a consumer subscribes.<//>`
-        : html`<${Rows} label="Consumers" columns=${CONSUMER_COLUMNS.filter((c) => c.key !== 'queue' && c.key !== 'vhost')} rows=${q.consumer_details} total=${q.consumer_details.length < ROWS_AT_ONCE ? undefined : q.consumers} row_key=${consumer_key} />`)}
+        ? html`<${Empty}>${stream ? 'This stream has no consumers.' : 'This queue has no consumers. Ready messages stay until a consumer subscribes.'}<//>`
+        : html`<${Rows} label="Consumers" columns=${CONSUMER_COLUMNS.filter((c) => c.key !== 'queue' && c.key !== 'vhost').concat(stream ? PLACE_COLUMNS : [])} rows=${q.consumer_details} total=${q.consumer_details.length < ROWS_AT_ONCE ? undefined : q.consumers} row_key=${consumer_key} />`)}
       ${tab === 'bindings' && html`<div class="toolbar"><button onClick=${bind}>Bind to an exchange …</button></div>
         <${Bindings} live=${bindings} vhost=${vhost} end="source" none="Only the default exchange routes to this queue." />`}`)}
     <//>

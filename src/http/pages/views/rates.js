@@ -38,6 +38,7 @@ const MOVES = [
   line('retries scheduled', 'c4', 'retry_scheduled', true),
   line('redelivered', 'c5', 'redeliver', true),
 ];
+const STREAM_MOVES = MOVES.slice(0, 3);
 const held = (of) => [
   gauge('ready', 'c1', 'messages_ready', of),
   gauge('unacked', 'c2', 'messages_unacknowledged', of),
@@ -45,18 +46,20 @@ const held = (of) => [
 ];
 const IN_TOTALS = held((o) => o?.queue_totals);
 const IN_OBJECT = held((o) => o);
+const IN_STREAM = [gauge('kept', 'c1', 'messages_ready', (o) => o)];
 
 const lines_of = (wanted, history) => wanted.map((w, i) => ({ ...w, values: history.columns[i] ?? [] }));
 
 /** `live` is that of a queue, or with `totals` that of the overview; read with sample_query(range). */
-export function RateCharts({ id, live, range, keys, totals = false }) {
-  const gauges = totals ? IN_TOTALS : IN_OBJECT;
+export function RateCharts({ id, live, range, keys, totals = false, stream = false }) {
+  const gauges = totals ? IN_TOTALS : stream ? IN_STREAM : IN_OBJECT;
+  const rates = stream ? STREAM_MOVES : MOVES;
   const depth = useHistory(id + ' held', live, range, gauges);
-  const moves = useHistory(id + ' moves', live, range, MOVES);
+  const moves = useHistory(id + ' moves', live, range, rates);
   return html`
     <div class="section-head"><h2>Over time</h2><${RangeChoice} range=${range} keys=${keys} /></div>
     <div class="columns even">
       <${Panel}><${Chart} title="Messages" times=${depth.times} lines=${lines_of(gauges, depth)} say=${count} whole /><//>
-      <${Panel}><${Chart} title="Messages per second" times=${moves.times} lines=${lines_of(MOVES, moves)} say=${(v) => rate(v) + '/s'} /><//>
+      <${Panel}><${Chart} title="Messages per second" times=${moves.times} lines=${lines_of(rates, moves)} say=${(v) => rate(v) + '/s'} /><//>
     </div>`;
 }

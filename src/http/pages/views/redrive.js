@@ -1,4 +1,5 @@
 // Moving messages in the background: dead letters back to where they died, or a queue's messages to another queue.
+// A replay is the same for a stretch of a stream, which keeps its messages.
 import { del, path, post } from '../js/api.js';
 import { Form, attempt, confirm } from '../js/dialog.js';
 import { count, many, rate, visible } from '../js/format.js';
@@ -9,7 +10,8 @@ import { Badge, Count, Countdown, Empty, Loaded, Name, Problem, QueueLink, Time 
 import { Rows } from '../js/table.js';
 import { useSettled } from '../js/use.js';
 import { causes_path } from './causes.js';
-import { Filter, filter_of } from './message_filter.js';
+import { Filter, STORED_HIDDEN, filter_of } from './message_filter.js';
+import { Point, point_of } from './streams/point.js';
 
 /** Calls `run(signal)` whenever `options` have settled. `ready` says that `data` is the answer for the present options. */
 export function useDryRun(options, run) {
@@ -29,26 +31,34 @@ export function useDryRun(options, run) {
 export const DryRun = ({ dry, children }) => (dry.error && !dry.busy ? html`<${Problem} error=${dry.error} />` : html`
   <div class="dry-run ${dry.busy ? 'old' : ''}" role="status" aria-busy=${dry.busy}>${dry.data ? children(dry.data) : html`<p>Counting …</p>`}</div>`);
 
-function RedriveFrom({ close, vhost, queue, filter, children }) {
-  const [v, change] = useForm({ where: 'named', target: '', limit: '', rate: '', reset: true });
-  const [own, change_own] = useForm({});
+/** With `replay`, the queue is a stream, and the form begins with its `from` and `filter`. */
+export function RedriveFrom({ close, vhost, queue, filter, replay, children }) {
+  const [v, change] = useForm({ where: 'named', target: '', limit: '', rate: '', reset: true, from: replay?.from ?? '', to: '', exchange: '', key: '' });
+  const [own, change_own] = useForm(replay?.filter ?? {});
   const names = useLive(path`queues/${vhost}` + '?page=1&page_size=500&columns=name', { every: false });
-  const here = path`queues/${vhost}/${queue}/redrive`;
+  const here = path`queues/${vhost}/${queue}/${replay ? 'replay' : 'redrive'}`;
   const limit = Number(v.limit) || undefined;
   const conditions = filter ? { ...filter, state: 'dead' } : filter_of(own);
-  const body = { target: v.where === 'origin' ? 'origin' : v.target, filter: conditions, limit };
-  const dry = useDryRun([here, body], async (signal) => (body.target ? post(here, { ...body, dry_run: true }, { signal }) : {}));
+  const target = v.where === 'exchange' ? { exchange: v.exchange, routing_key: v.key || undefined } : { target: v.where === 'origin' ? 'origin' : v.target };
+  const body = { ...target, from: point_of(v.from), to: point_of(v.to), filter: conditions, limit };
+  const [verb, effect] = replay ? ['Replay', 'be copied from'] : ['Move', 'leave'];
+  const dry = useDryRun([here, body], async (signal) => (body.target || body.exchange ? post(here, { ...body, dry_run: true }, { signal }) : {}));
   const n = Math.min(dry.data?.matched ?? 0, limit ?? Infinity);
   // The oldest go first, so this limit keeps out what has arrived since the dry run.
   const send = async () => (await post(here, { ...body, limit: n, rate: Number(v.rate) || undefined, reset_budget: v.reset })).id;
   return html`
-    <${Form} close=${close} action=${n > 0 ? `Move ${many(n, 'message')}` : 'Move'} send=${send} ready=${dry.ready && n > 0}>
-      <${DryRun} dry=${dry}>${({ matched, reason }) => (matched === undefined ? html`<p>Choose a target to see how many messages would leave <${Name}>${queue}<//>.</p>` : html`
-        <p>${many(n, filter ? 'dead letter' : 'ready message')} will leave <${Name}>${queue}<//>, the oldest first.</p>
+    <${Form} close=${close} action=${n > 0 ? `${verb} ${many(n, 'message')}` : verb} send=${send} ready=${dry.ready && n > 0}>
+      <${DryRun} dry=${dry}>${({ matched, reason }) => (matched === undefined ? html`<p>Choose a target to see how many messages would ${effect} <${Name}>${queue}<//>.</p>` : html`
+        <p>${many(n, filter ? 'dead letter' : replay ? 'message' : 'ready message')} will ${effect} <${Name}>${queue}<//>, the oldest first.</p>
         ${reason && html`<p class="caution">${visible(reason)}</p>`}`)}<//>
       ${children}
+      ${replay && html`<div class="row two">
+        <${Point} label="From" placeholder="first" value=${v.from} onChange=${(from) => change({ from })} />
+        <${Point} label="Until" placeholder="the present end" hint="in the same forms" value=${v.to} onChange=${(to) => change({ to })} /></div>`}
       <div class="row two">
-        <${Choice} label="To" value=${v.where} onChange=${(where) => change({ where })} options=${[['named', 'another queue'], ['origin', 'the queue in which each died']]} />
+        <${Choice} label="To" value=${v.where} onChange=${(where) => change({ where })} options=${[['named', 'another queue'], ['origin', 'the queue in which each died'], ...(replay ? [['exchange', 'an exchange']] : [])]} />
+        ${v.where === 'exchange' && html`<${Text} label="Target exchange" value=${v.exchange} onChange=${(exchange) => change({ exchange })} required />
+          <${Text} label="With the routing key" placeholder="each message's own" value=${v.key} onChange=${(key) => change({ key })} />`}
         ${v.where === 'named' && html`<${Text} label="Target queue" value=${v.target} onChange=${(target) => change({ target })} required list="redrive-names" />
           <datalist id="redrive-names">${(names.data?.items ?? []).map((q) => q.name).filter((name) => name !== queue && !name.startsWith('amq.retry-')).map((name) => html`<option key=${name} value=${name} />`)}</datalist>`}
       </div>
@@ -57,7 +67,7 @@ function RedriveFrom({ close, vhost, queue, filter, children }) {
         <${Text} label="Messages per second" type="number" min="1" value=${v.rate} onChange=${(r) => change({ rate: r })} placeholder="no limit" />
       </div>
       <${Check} label="Give a fresh budget of attempts" value=${v.reset} onChange=${(reset) => change({ reset })} />
-      ${!filter && html`<${Filter} values=${own} change=${change_own} brief hidden=${['state', 'stored_in']} state="dead" />`}
+      ${!filter && html`<${Filter} values=${own} change=${change_own} brief hidden=${STORED_HIDDEN} state="dead" />`}
     <//>`;
 }
 
@@ -108,8 +118,8 @@ const state_kind = (s) => ({ running: 'wait', completed: 'good', stopped: 'bad',
 export function Redrives() {
   const live = useLive('redrives');
   const columns = [
-    { key: 'queue', label: 'From', cell: (r) => (r.vhost ? html`<${QueueLink} vhost=${r.vhost} name=${r.queue} />` : html`<${Name}>${r.queue}<//>`) },
-    { key: 'target', label: 'To', cell: (r) => html`<${Name}>${r.target === 'origin' ? 'original queues' : r.target}<//>` },
+    { key: 'queue', label: 'From', cell: (r) => (r.vhost ? html`<${QueueLink} vhost=${r.vhost} name=${r.queue} />${r.from !== undefined && html` <span class="quiet">replay from ${r.from} to ${r.to}</span>`}` : html`<${Name}>${r.queue}<//>`) },
+    { key: 'target', label: 'To', cell: (r) => html`<${Name}>${r.target === 'origin' ? 'original queues' : r.target ?? `exchange ${r.exchange || '(default)'}`}<//>` },
     { key: 'state', label: 'State', cell: (r) => html`<${Badge} kind=${state_kind(r.state)}>${r.state}<//> ${r.reason && html`<span class="quiet name">${visible(r.reason)}</span>`}` },
     { key: 'moved', label: 'Moved', num: true, cell: (r) => html`<${Count} of=${r.moved} />` },
     { key: 'skipped', label: 'Skipped', num: true, title: 'Messages that do not match the filter or have no target', cell: (r) => html`<${Count} of=${r.skipped} />` },

@@ -1,0 +1,80 @@
+// What a stream has in place of a backlog: offsets, retention and readers.
+import { del, path, post, put, query } from '../../js/api.js';
+import { Form, ask, attempt, confirm, done } from '../../js/dialog.js';
+import { bytes, count, many, visible } from '../../js/format.js';
+import { html, useState } from '../../js/lib.js';
+import { useLive } from '../../js/live.js';
+import { Ago, Badge, Count, Figure, Figures, Name, QueueLink } from '../../js/parts.js';
+import { link } from '../../js/route.js';
+import { List } from '../../js/table.js';
+import { Point, point_of } from './point.js';
+
+/** A policy takes precedence over a stream's arguments. */
+export function retention_of(q) {
+  const limits = Object.entries({ 'max-age': visible, 'max-length-bytes': bytes, 'max-length': (n) => many(n, 'message') }).flatMap(([key, say]) => {
+    const value = q.effective_policy_definition?.[key] ?? q.arguments?.['x-' + key];
+    return value === undefined ? [] : [say(value)];
+  });
+  return limits.join(', ') || 'no limit';
+}
+
+export function StreamFigures({ q }) {
+  const to = (tab) => link(['queues', q.vhost, q.name], { tab });
+  return html`
+    <${Figures}>
+      <${Figure} label="Messages" value=${count(q.stream_messages)} to=${to('messages')}
+        note=${q.stream_messages > 0 ? `offsets ${count(q.first_offset)} to ${count(q.next_offset - 1)}` : `the next offset is ${count(q.next_offset)}`} />
+      <${Figure} label="Size" value=${bytes(q.stream_bytes)} note=${q.first_timestamp ? html`the oldest came <${Ago} at=${q.first_timestamp} />` : undefined} />
+      <${Figure} label="Largest lag" value=${count(q.reader_lag)} to=${to('readers')}
+        note=${q.messages_overtaken > 0 ? `${count(q.messages_overtaken)} dropped unread` : undefined} />
+      <${Figure} label="Consumers" value=${count(q.consumers)} to=${to('consumers')} />
+    <//>`;
+}
+
+function PointForm({ close, label, action, danger, send, children }) {
+  const [text, set_text] = useState('');
+  return html`<${Form} close=${close} action=${action} danger=${danger} send=${() => send(point_of(text))}>
+    <p>${children}</p><${Point} label=${label} value=${text} onChange=${set_text} required /><//>`;
+}
+
+export async function trim(q) {
+  const result = await ask(`Trim ${q.name}`, (close) => html`<${PointForm} close=${close} label="Before" action="Trim" danger
+    send=${(before) => post(path`queues/${q.vhost}/${q.name}/trim`, { before })}>The messages before this point will be lost, also for
+    ${' '}readers that have not read them. Only whole segments are dropped, and never the newest, so some may stay.<//>`);
+  if (result) done(`${many(result.message_count, 'message was', 'messages were')} dropped. The stream begins at offset ${count(result.first_offset)}.`);
+}
+
+export function StreamReaders({ q }) {
+  const list = {};
+  const place = (r) => path`queues/${q.vhost}/${q.name}/${r.kind === 'queue' ? 'feeds' : 'readers'}/${r.name}`;
+  const move = async (r) => {
+    const result = await ask(`Move ${r.name}`, (close) => html`<${PointForm} close=${close} label="Continue at" action="Move"
+      send=${(offset) => put(place(r), { offset })}>It is at offset ${count(r.offset)}. Moving it back repeats messages, and moving it forward skips them.<//>`);
+    if (result) { done(`${r.name} continues at offset ${count(result.offset)}.`); list.again(); }
+  };
+  const forget = async (r) => {
+    const sure = await confirm({ title: `Forget ${r.name}?`, action: 'Forget', text: `Its place at offset ${count(r.offset)} will be lost. If it returns, it begins at its x-stream-offset.` });
+    if (sure && await attempt(() => del(place(r)), `${r.name} was forgotten.`)) list.again();
+  };
+  const number = (key, label, title) => ({ key, label, title, sort: key, num: true, always: key !== 'overtaken', cell: (r) => html`<${Count} of=${r[key]} />` });
+  const columns = [
+    { key: 'name', label: 'Reader', sort: 'name', cell: (r) => (r.kind === 'queue' ? html`<${QueueLink} vhost=${q.vhost} name=${r.name} /> <${Badge}>fed queue<//>`
+      : html`<${Name}>${r.name}<//> <${Badge} kind=${r.connected ? 'good' : ''}>${r.connected ? 'connected' : 'not connected'}<//>`) },
+    number('offset', 'Offset', 'The first message that it has not finished'), number('lag', 'Lag', 'Stored messages that it has yet to finish'),
+    number('overtaken', 'Dropped unread', 'Messages that retention dropped before it had read them, since the broker started'),
+    { key: 'actions', label: '', num: true, always: true, cell: (r) => html`<button class="small" onClick=${() => move(r)}>Move …</button>
+      ${r.kind !== 'queue' && !r.connected && html` <button class="small" onClick=${() => forget(r)}>Forget …</button>`}` },
+  ];
+  return html`<${List} what="readers" path=${path`queues/${q.vhost}/${q.name}/readers`} columns=${columns} row_key=${place} sort="lag" reverse live_out=${list}
+    empty="The stream has no named readers or fed queues. A consumer with x-stream-automatic-offset-tracking is the first, and a queue with x-stream-source the second." />`;
+}
+
+/** Says from which stream a queue is fed, and how far behind it is. */
+export function Feed({ q, stream }) {
+  const live = useLive(query(path`queues/${q.vhost}/${stream}/readers`, { name: q.name }));
+  if ([400, 404].includes(live.error?.status)) return html`<p class="problem">Nothing feeds this queue, because there is no stream <${Name}>${stream}<//>.</p>`;
+  const feed = live.data?.find((r) => r.kind === 'queue' && r.name === q.name);
+  return html`<p>Fed from the stream <${QueueLink} vhost=${q.vhost} name=${stream} tab="readers" />${feed
+    && `, which has ${many(feed.lag, 'more message')} from offset ${count(feed.offset)} on`}.
+    ${feed?.overtaken > 0 && html` <span class="caution">Retention has dropped ${many(feed.overtaken, 'message')} before they were fed.</span>`}</p>`;
+}
