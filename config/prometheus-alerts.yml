@@ -188,6 +188,22 @@ groups:
         annotations:
           summary: "The backlog of {{ or $labels.queue $labels.instance }} has reached {{ $value }} messages and is growing."
 
+  - name: tarrymq-streams
+    rules:
+      - alert: TarryMQStreamReaderOvertaken
+        expr: increase(tarrymq_stream_overtaken_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention has dropped messages of {{ or $labels.queue $labels.instance }} before a reader had them."
+
+      # Only /metrics/per-object has this series.
+      - alert: TarryMQStreamReaderBehind
+        expr: tarrymq_stream_reader_lag > 10000 and deriv(tarrymq_stream_reader_lag[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.reader }} is {{ $value }} messages behind the stream {{ $labels.queue }}, and its lag is growing."
+
   - name: tarrymq-links
     rules:
       - alert: TarryMQLinkDown

@@ -318,6 +318,28 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQLinkRefused", alertstate="firing", link="old"}', value: 1}]
 
+  - name: TarryMQStreamReaderOvertaken
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_stream_overtaken_total{job="tarrymq", instance="mq", queue="events"}', values: 0x30 500x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 32m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQStreamReaderOvertaken", alertstate="firing", queue="events"}', value: 1}]
+
+  # A reader that catches up is fine.
+  - name: TarryMQStreamReaderBehind
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_stream_reader_lag{job="tarrymq", instance="mq", reader="slow"}', values: 0+1000x60}
+      - {series: 'tarrymq_stream_reader_lag{job="tarrymq", instance="mq", reader="new"}', values: 900000-1000x60}
+    promql_expr_test:
+      - {eval_time: 10m, expr: ALERTS, exp_samples: []}
+      - eval_time: 30m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQStreamReaderBehind", alertstate="firing", reader="slow"}', value: 1}]
+
   # A link with nothing to move is fine.
   - name: TarryMQLinkStuck
     interval: 1m
