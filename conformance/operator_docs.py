@@ -48,7 +48,7 @@ OTHER_NAMES = {
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
     "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id", "key_base64",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
-    "cause_id", "dead_letters", "no_consumer",
+    "cause_id", "dead_letters", "no_consumer", "no_stream",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
     "close_breakers", "connection_name", "dead_letter", "finish_upgrade", "hand_over",
 }
@@ -56,6 +56,8 @@ ADD_LINKS = """tarrymqctl add_shovel s --src-exchange amq.topic --src-exchange-k
 tarrymqctl add_shovel t --src-queue b --dest-exchange amq.direct --dest-exchange-key c
 tarrymqctl add_federation_upstream u amqp://guest:guest@127.0.0.1:5672 --queue orders
 tarrymqctl set_policy f '^failed' '{"federation-upstream": "u"}'"""
+ADD_STREAM = """tarrymqctl declare_queue kept --type stream; tarrymqctl publish kept m
+tarrymqctl move_reader kept r first"""
 SHELL_PRELUDE = """set -euo pipefail
 curl() { command curl --fail --silent --show-error --noproxy '*' "$@"; }
 """
@@ -287,12 +289,13 @@ def settings_and_fields_exist(site: Site) -> None:
     output += site.shell(f"cat '{ROOT}'/docker/{{entrypoint,healthcheck}}")
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
     site.shell(ADD_LINKS)
+    output += site.shell(ADD_STREAM + "; tarrymqctl --format json read_stream kept")
     until(lambda: site.json("/api/federation-links"), "the queue is federated")
     until(lambda: "idle_since" in site.get("/api/queues")[1], "a queue is idle")
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
                  "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics",
                  "/api/queues/%2F/grouped/flow", "/api/failures", "/api/messages", "/api/attention",
-                 "/api/shovels", "/api/federation-links"):
+                 "/api/shovels", "/api/federation-links", "/api/queues/%2F/kept"):
         output += site.get(path)[1]
     words = {word for piece in CODE for word in re.findall(r"^[a-z]+(?:_[a-z0-9]+)+(?=$|[ .=])", piece)}
     metrics = {word for word in words if word.startswith("tarrymq_")}
@@ -326,9 +329,11 @@ def metrics_exist(site: Site) -> None:
     until(lambda: "\ntarrymq_dropped_total{" in site.get("/metrics/per-object")[1], "the drop is counted")
     site.shell("tarrymqctl pause_queue drops")  # Only such a queue has the series of groups, breakers and pauses.
     site.shell(ADD_LINKS)
-    for path in ("/metrics", "/metrics/per-object"):
+    site.shell(ADD_STREAM)
+    without_sum = {"tarrymq_stream_first_offset", "tarrymq_stream_next_offset", "tarrymq_stream_reader_lag"}
+    for path, wanted in (("/metrics", named - without_sum), ("/metrics/per-object", named)):
         samples = set(re.findall(r"^\w+", site.get(path)[1], re.M))
-        require_known("metrics that " + path + " lacks", named, samples | {s.removesuffix("_bucket") for s in samples})
+        require_known("metrics that " + path + " lacks", wanted, samples | {s.removesuffix("_bucket") for s in samples})
 
 
 def alerts_are_documented_and_tested() -> None:
