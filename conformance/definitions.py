@@ -125,7 +125,7 @@ def refused_entries(api: Api) -> None:
              "'type' is missing", "in 'value', 'pattern' is missing", "must be queue or exchange",
              "'source' is missing", "'value' is missing")
     same(api.call("GET", "definitions"), before)
-    api.load(in_root(policies=[{**policy, "pattern": "", "apply-to": "streams"}]))
+    api.load(in_root(policies=[{**policy, "pattern": "", "apply-to": "streams", "definition": {"max-age": "1D"}}]))
     api.shows("policies/%2F/p", {"pattern": ""})
 
 

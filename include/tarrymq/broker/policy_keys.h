@@ -3,11 +3,12 @@
 #include <string>
 #include <vector>
 
-#include "tarrymq/amqp/field_table.h"
-
 namespace tarry {
 
+struct PolicyInfo;
+
 /// Returns the keys of a policy's definition that the broker accepts only because RabbitMQ does.
-std::vector<std::string> policy_keys_without_effect(const FieldTable& definition);
+/// They are all of its keys if it is only for streams and has a key that keeps it from them.
+std::vector<std::string> policy_keys_without_effect(const PolicyInfo& policy);
 
 }  // namespace tarry

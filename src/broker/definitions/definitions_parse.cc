@@ -354,7 +354,7 @@ class DefinitionsParser {
     for (const RemovedKey& removed : remove_unknown_keys(info, for_operators))
       note(removed.key + " left out: " + removed.reason);
     if (info.definition.empty()) return leave_out("none of its settings is supported");
-    for (const std::string& key : policy_keys_without_effect(info.definition))
+    for (const std::string& key : policy_keys_without_effect(info))
       note(key + " is kept but has no effect on this broker");
     (for_operators ? out_.operator_policies : out_.policies)
         .push_back({label_, vhost_, std::move(info)});

@@ -80,6 +80,8 @@ std::string fault_of_webhook(const Core& core, const LinkDefinition::End& source
   if (queue ? core.registry.effective(queue->identity(), *queue).retry_enabled
             : source.predeclared || (declared && declared->settings.retry_enabled))
     return {};
+  if (queue && queue->identity().type == QueueType::stream)
+    return not_on_streams(*source.place.queue, vhost_name, "retries for deliveries to a URL").text;
   return "delivery to a URL needs a queue with retries, but " +
          queue_named(*source.place.queue, vhost_name) +
          (queue ? " has none; give it a retry rule or an override" : " does not exist");

@@ -135,11 +135,12 @@ std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_poli
   return removed;
 }
 
-std::vector<std::string> policy_keys_without_effect(const FieldTable& definition) {
+std::vector<std::string> policy_keys_without_effect(const PolicyInfo& policy) {
+  const bool applies_to_nothing = policy.apply_to == "streams" && !suits_streams(policy.definition);
   std::vector<std::string> keys;
-  for (const auto& [key, value] : definition.entries) {
+  for (const auto& [key, value] : policy.definition.entries) {
     const QueueArgument* row = find_policy_key(key, false);
-    if (row && row->has(QueueArgument::kNoEffect)) keys.push_back(key);
+    if (applies_to_nothing || (row && row->has(QueueArgument::kNoEffect))) keys.push_back(key);
   }
   return keys;
 }
@@ -184,7 +185,6 @@ QueueSettings stream_settings(QueueSettings declared, const FieldTable& definiti
                              &QueueSettings::segment_bytes}) {
     if (ruling.*setting) declared.*setting = ruling.*setting;
   }
-  declared.consumer_timeout_ms.reset();  // A stream's consumer holds nothing back.
   return declared;
 }
 

@@ -11,6 +11,8 @@ namespace tarry {
 namespace {
 
 bool has_effect_on_queue(const QueueArgument& row, QueueType type) {
+  // A stream's consumer holds nothing back, so it has a timeout only if it asks for one.
+  if (type == QueueType::stream && row.name == "x-consumer-timeout") return false;
   return row.is_argument_of(type) && !row.has(QueueArgument::kNoEffect);
 }
 

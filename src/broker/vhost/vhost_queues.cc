@@ -128,7 +128,10 @@ void VhostFace::give_default_type(QueueDeclare& declare, const QueueEntry* exist
     return;
   }
   const auto type = declarable_queue_type(vhost_->about.default_queue_type);
-  const bool is_no_stream = is_reserved_name(declare.name) || declare.arguments.find(kStreamSource);
+  // A shovel's own queue has x-expires.
+  const bool is_no_stream = is_reserved_name(declare.name) ||
+                            declare.arguments.find(kStreamSource) ||
+                            declare.arguments.find("x-expires");
   if (type == QueueType::classic || (type == QueueType::stream && is_no_stream)) return;
   declare.arguments.set("x-queue-type", FieldValue::text(vhost_->about.default_queue_type));
 }

@@ -20,7 +20,7 @@ Json policy_json(const PolicyInfo& policy) {
   Json out{{"vhost", policy.vhost},       {"name", policy.name},
            {"pattern", policy.pattern},   {"apply-to", policy.apply_to},
            {"priority", policy.priority}, {"definition", to_json(policy.definition)}};
-  if (const auto keys = policy_keys_without_effect(policy.definition); !keys.empty())
+  if (const auto keys = policy_keys_without_effect(policy); !keys.empty())
     out["keys_without_effect"] = keys;
   return out;
 }
@@ -53,7 +53,7 @@ std::optional<Response> may_not_write(Context& context, const Request& request,
 }
 
 void log_keys_without_effect(const PolicyInfo& policy) {
-  for (const std::string& key : policy_keys_without_effect(policy.definition)) {
+  for (const std::string& key : policy_keys_without_effect(policy)) {
     log_for("http")->warn("policy '{}' in vhost '{}': {} is kept but has no effect on this broker",
                           policy.name, policy.vhost, key);
   }
