@@ -6,6 +6,7 @@ import collections
 import contextlib
 import os
 import shlex
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any, Iterator
@@ -216,6 +217,24 @@ def test_a_shovel_in_each_direction(kind: str, rabbit: RabbitMQ, broker: Broker,
     check(rabbit.api("queues/case/out")["type"] == kind, "the shovel has declared another kind of queue")
     becomes_empty(rabbit, "in")
     until(lambda: not any(queue["messages"] for queue in broker.api("queues")), "the queues here are empty")
+
+
+def test_a_stream_is_declared_and_a_shovel_copies_its_history(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    def run(command: str) -> str:
+        command = command.replace("admin:secret@old:5672", old.removeprefix("amqp://"))
+        command = command.replace("old:15672", f"127.0.0.1:{rabbit.http}")
+        return subprocess.check_output([CTL, "--uri", f"http://127.0.0.1:{broker.http}", *shlex.split(command)[1:]],
+                                       text=True, stdin=subprocess.DEVNULL, timeout=WAIT_S)
+
+    bodies = fill(old, "events", "stream", 200)
+    until(lambda: rabbit.api("queues/case/events").get("messages"), "RabbitMQ counts the messages")
+    contains(run(example("move") + " --settle 1s --yes"), "its messages stay there", "done")
+    check(broker.api("queues/case/events")["type"] == "stream", "the stream is not declared")
+    broker.api("permissions/case/guest", ALL, "PUT")
+    run(example("copy-stream").replace("\\\n", "") + " -p case")
+    until(lambda: broker.api("queues/case/events")["messages"] == len(bodies), "the messages are copied")
+    copies = broker.api("queues/case/events/stream", {"offset": "first", "count": len(bodies)})
+    check([one["payload"].encode() for one in copies] == bodies, "the copies differ")
 
 
 def test_short_shovels_move_their_number(rabbit: RabbitMQ, broker: Broker, old: str) -> None:

@@ -234,6 +234,10 @@ void Source::leave(const Message& message, const std::string& why) {
   if (left_++ == 0) first_left_ms_ = arrived_ms_;
   first_left_tag_ = std::min(first_left_tag_, message.tag);
   release(message);
+  // On a stream, a new consumer would read again what this one has read.
+  const FieldTable& arguments = definition_.consumer_arguments;
+  if (arguments.find("x-stream-offset") || arguments.find("x-stream-automatic-offset-tracking"))
+    return;
   if (2 * ++left_in_window_ > window_ && left_ < kLeftMax && !consumer_.empty() && is_open() &&
       !run_.finishing)
     consume(window_);

@@ -82,7 +82,8 @@ bool would_overflow(const Json& there, const Json& here) {
 
 /// Returns why a queue does not move, or "" if it does.
 std::string why_it_stays(const Json& there, const Json& here) {
-  if (at_path(there, "arguments.x-queue-type") == "stream") return "a stream cannot move";
+  if (at_path(there, "arguments.x-queue-type") == "stream")
+    return "stream: it is declared here, but its messages stay there";
   if (at_path(there, "internal") == true) return "";
   // An export may leave out a queue that the server has named.
   const bool is_private = at_path(there, "exclusive") == true ||

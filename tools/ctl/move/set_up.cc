@@ -151,7 +151,8 @@ void set_up_links(Client& here, const OldAddress& old, const std::set<std::strin
   std::map<Json, Json> present;
   for (const Json& policy : here.get(path("policies"))) {
     const std::string vhost = text_at(policy, "vhost");
-    if (!vhosts.contains(vhost) || policy.at("apply-to") == "exchanges") continue;
+    const Json& target = policy.at("apply-to");
+    if (!vhosts.contains(vhost) || target == "exchanges" || target == "streams") continue;
     if (is_of_move(text_at(policy, "name")))
       present[identity_of(policy)] = policy;
     else
