@@ -29,7 +29,7 @@ import pika
 import pytest
 
 import surface
-from compare import HERE, STOP_S, Object, Report, broker_on, connect, digest, set_clock, time_of_day
+from compare import HERE, STOP_S, Object, Report, broker_on, connect, digest, read_stream, set_clock, time_of_day
 from harness import BUILD, Broker, cases, check, holds_within, parameter, quote
 from typed_tables import PROPERTIES, Typed, patched_pika
 
@@ -176,7 +176,22 @@ def check_clean(report: Report, bin_dir: str, data: str, expected: Object) -> No
                     patience - time.monotonic(),
                 )
                 check_messages(report, where, entry["ready"], read_queue(channel, entry["name"]))
+        for entry in expected.get("streams", []):
+            check_stream(report, links[entry["vhost"]], entry)
         report.that(broker.stop(STOP_S) == 0, "the broker stops cleanly")
+
+
+def check_stream(report: Report, link: Any, entry: Object) -> None:
+    """The fed queue's messages have been taken by now, so it must get the next message and no old one."""
+    name, stored = entry["name"], entry["messages"]
+    for reader, place in {"": 0, **entry["readers"]}.items():
+        found = [message_of(*one) for one in read_stream(link.channel(), name, len(stored) - place, reader)]
+        check_messages(report, f"stream {name}, reader '{reader}'", stored[place:], found)
+    channel = link.channel()
+    channel.basic_publish("", name, b"new")
+    holds_within(lambda: channel.queue_declare(entry["fed"], passive=True).method.message_count > 0)
+    new = {"body": digest(b"new"), "headers": {"x-stream-offset": ["l", len(stored)]}}
+    check_messages(report, f"{entry['fed']}, fed from {name}", [new], read_queue(channel, entry["fed"]))
 
 
 def declare_again(report: Report, link: Any, entry: Object) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 import pika
 
 from harness import Broker
+from typed_tables import Typed
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 STOP_S = 30
@@ -25,6 +26,19 @@ def broker_on(bin_dir: str, data: str, *flags: str) -> Broker:
 def connect(broker: Broker, vhost: str = "/", user: str = "guest", password: str = "guest") -> pika.BlockingConnection:
     login = pika.PlainCredentials(user, password)
     return pika.BlockingConnection(pika.ConnectionParameters(broker.host, broker.amqp, vhost, login, heartbeat=0))
+
+
+def read_stream(channel: Any, name: str, count: int, reader: str = "") -> list[Any]:
+    """Returns up to `count` deliveries, from the place of a named reader or else from the first message."""
+    found: list[Any] = []
+    arguments = Typed({"x-stream-offset": ["S", "first"], "x-stream-automatic-offset-tracking": ["t", bool(reader)]})
+    channel.basic_qos(prefetch_count=count)
+    channel.basic_consume(name, lambda _, *delivery: found.append(delivery), consumer_tag=reader or None,
+                          arguments=arguments)
+    deadline = time.monotonic() + 60
+    while len(found) < count and time.monotonic() < deadline:
+        channel.connection.process_data_events(0.1)
+    return found[:count]
 
 
 def time_of_day(broker: Broker, broker_ms: int) -> int:

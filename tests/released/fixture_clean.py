@@ -4,7 +4,7 @@ import subprocess
 import time
 from typing import Any
 
-from compare import STOP_S, Object, broker_on
+from compare import STOP_S, Object, broker_on, read_stream
 from fixture_definitions import (
     BINDINGS, EVERY_PROPERTY, EVERY_TYPE, EXCHANGES, GLOBAL_PARAMETERS, L, LINKS, OPERATOR_POLICIES, PERMISSIONS,
     POLICIES, QUEUES, RETRY_RULES, S, TOPIC_PERMISSIONS, USERS, USER_LIMITS, VHOSTS, VHOST_LIMITS, YEAR, definitions)
@@ -287,6 +287,36 @@ def flow(shop: Ledger) -> Object:
     }
 
 
+def stream(shop: Ledger) -> Object:
+    """Stores a stream of several segments with a named reader, a fed queue and a slow replay.
+
+    Returns what the API must show of them.
+    """
+    messages = []
+    for offset in range(60):
+        colour = {} if offset % 3 == 0 else {"x-stream-filter-value": S("red" if offset % 3 == 1 else "green")}
+        message = shop.publish("events", f"event {offset} " * 20, expect=False, headers=colour)
+        messages.append({**message, "headers": {**colour, "x-stream-offset": L(offset)}})
+    fed = [message for offset, message in enumerate(messages) if offset % 3 != 2]
+    assert holds_within(lambda: shop.count("fed") == len(fed))
+    for _ in range(5):
+        shop.channel.basic_ack(shop.take("fed"))
+    shop.ready["fed"] = fed[5:]
+    reader = shop.link.channel()
+    assert len(read_stream(reader, "events", 25, "käse")) == 25
+    reader.basic_ack(25, multiple=True)
+    reader.close()
+    shop.streams.append({"vhost": "shop", "name": "events", "messages": messages, "readers": {"käse": 25},
+                         "fed": "fed"})
+    order: Object = {"from": 10, "to": 40, "exchange": "", "routing_key": "replayed"}
+    started = shop.broker.api("queues/shop/events/replay", {**order, "rate": 0.001})["id"]
+    assert holds_within(lambda: shop.broker.api(f"redrives/{started}")["matched"] == 31)
+    return {
+        f"/api/redrives/{started}": {**order, "state": "running", "matched": 31},
+        "/api/queues/shop/events": {"type": "stream", "first_offset": 0, "next_offset": 60},
+    }
+
+
 def die(shop: Ledger) -> int:
     """Creates dead letters for every reason, held dead letters and a finished redrive, whose id it returns."""
 
@@ -401,6 +431,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         shop.channel.queue_delete("deleted")
         flows.update(link(broker))
         answers = end(shop)
+        answers.update(stream(shop))
         assert broker.stop(STOP_S) == 0
     answers.update(
         {
@@ -458,4 +489,5 @@ def make_clean(bin_dir: str, data: str) -> Object:
             ["käse/1", "grün", "gäste/ü"],
         ],
         "queues": shop.queues() + guests.queues(),
+        "streams": shop.streams,
     }

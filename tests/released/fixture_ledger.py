@@ -22,6 +22,7 @@ class Ledger:
         self.ready: dict[str, list[Object]] = {}
         self.waiting: dict[str, list[Object]] = {}
         self.with_others: dict[str, str] = {}
+        self.streams: list[Object] = []
 
     def attach(self, broker: Broker) -> None:
         self.broker, self.link = broker, connect(broker, self.vhost)
