@@ -23,8 +23,8 @@ import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueueWaiting } from './queue_waiting.js';
 import { QUEUE_RANGES, RateCharts, useRange } from './rates.js';
 import { Redrive, RedriveFrom } from './redrive.js';
-import { StreamMessages } from './streams/browse.js';
-import { Feed, StreamFigures, StreamReaders, retention_of, trim } from './streams/stream.js';
+import { StreamMessages } from '../streams/browse.js';
+import { Feed, StreamFigures, StreamReaders, retention_of, trim } from '../streams/stream.js';
 
 /** Messages keep waiting after retries were turned off. */
 const can_have_waiting = (q) => q.retry_enabled || q.messages_delayed > 0;

@@ -11,7 +11,7 @@ import { Rows } from '../js/table.js';
 import { useSettled } from '../js/use.js';
 import { causes_path } from './causes.js';
 import { Filter, STORED_HIDDEN, filter_of } from './message_filter.js';
-import { Point, point_of } from './streams/point.js';
+import { Point, point_of } from '../streams/point.js';
 
 /** Calls `run(signal)` whenever `options` have settled. `ready` says that `data` is the answer for the present options. */
 export function useDryRun(options, run) {

@@ -1,12 +1,12 @@
 // Looking into a stream. Where it begins and its filter are in the address.
-import { path, post } from '../../js/api.js';
-import { count, parse_exactly } from '../../js/format.js';
-import { html, useEffect, useState } from '../../js/lib.js';
-import { Empty, Panel, Problem } from '../../js/parts.js';
-import { route, search_for } from '../../js/route.js';
-import { useStore } from '../../js/use.js';
-import { MessageCard } from '../message.js';
-import { Condition, Filter, STORED_HIDDEN, filter_of } from '../message_filter.js';
+import { path, post } from '../js/api.js';
+import { count, parse_exactly } from '../js/format.js';
+import { html, useEffect, useState } from '../js/lib.js';
+import { Empty, Panel, Problem } from '../js/parts.js';
+import { route, search_for } from '../js/route.js';
+import { useStore } from '../js/use.js';
+import { MessageCard } from '../views/message.js';
+import { Condition, Filter, STORED_HIDDEN, filter_of } from '../views/message_filter.js';
 import { POINT_HINT, point_of } from './point.js';
 
 const PAGE_SIZE = 20;

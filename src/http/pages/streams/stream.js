@@ -1,12 +1,12 @@
 // What a stream has in place of a backlog: offsets, retention and readers.
-import { del, path, post, put, query } from '../../js/api.js';
-import { Form, ask, attempt, confirm, done } from '../../js/dialog.js';
-import { bytes, count, many, visible } from '../../js/format.js';
-import { html, useState } from '../../js/lib.js';
-import { useLive } from '../../js/live.js';
-import { Ago, Badge, Count, Figure, Figures, Name, QueueLink } from '../../js/parts.js';
-import { link } from '../../js/route.js';
-import { List } from '../../js/table.js';
+import { del, path, post, put, query } from '../js/api.js';
+import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { bytes, count, many, visible } from '../js/format.js';
+import { html, useState } from '../js/lib.js';
+import { useLive } from '../js/live.js';
+import { Ago, Badge, Count, Figure, Figures, Name, QueueLink } from '../js/parts.js';
+import { link } from '../js/route.js';
+import { List } from '../js/table.js';
 import { Point, point_of } from './point.js';
 
 /** A policy takes precedence over a stream's arguments. */

@@ -1,6 +1,6 @@
 // A place in a stream, as one types it.
-import { Text } from '../../js/form.js';
-import { html } from '../../js/lib.js';
+import { Text } from '../js/form.js';
+import { html } from '../js/lib.js';
 
 export const POINT_HINT = 'an offset, first, last, next, an age such as 2h or 7d, or a time such as 2026-11-30 14:00';
 
