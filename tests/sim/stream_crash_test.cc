@@ -1,0 +1,273 @@
+// The disk crashes at each of its calls while streams take publishes, begin and drop segments, feed
+// queues and replay. Nothing confirmed or read is lost, no offset names two messages, and each
+// queue gets each message once.
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <map>
+#include <set>
+
+#include "sim/sim_machine.h"
+#include "storage/offline/store_digest.h"
+#include "support/test_follower.h"
+#include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/management/streams.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry::sim {
+namespace {
+
+using Bodies = std::vector<std::string>;
+using BodiesByOffset = std::map<uint64_t, std::string>;
+using Survives = FaultyFileSystem::Survives;
+
+constexpr size_t kStoredBefore = 3, kKeptByShort = 3;
+
+/// What clients have been told. It must outlive the machine, which may answer until it ends.
+struct StreamPromises {
+  std::map<std::string, std::set<std::string>> confirmed;  // by stream
+  std::map<std::string, BodiesByOffset> seen;
+  bool replay_started = false;
+};
+
+FieldTable stream_arguments() {
+  FieldTable arguments;
+  arguments.set("x-queue-type", FieldValue::text("stream"));
+  arguments.set("x-stream-max-segment-size-bytes", FieldValue::int64(200));
+  return arguments;
+}
+
+/// `s` keeps everything and `short` only its end. `s` feeds `copies`, and `work`, whose messages
+/// die into `archive` at their second rejection.
+void declare_streams(Machine& machine) {
+  FieldTable limited = stream_arguments(), fed;
+  limited.set("x-max-length", FieldValue::int64(kKeptByShort));
+  machine.declare("s", stream_arguments());
+  machine.declare("short", limited);
+  machine.declare("archive", stream_arguments());
+  machine.declare("replayed");
+  fed.set("x-stream-source", FieldValue::text("s"));
+  machine.declare("copies", fed);
+  fed.set("x-max-length", FieldValue::int64(2));
+  fed.set("x-delayed-retry-min", FieldValue::int64(100));
+  fed.set("x-delivery-limit", FieldValue::int64(1));
+  fed.set("x-dead-letter-exchange", FieldValue::text(""));
+  fed.set("x-dead-letter-routing-key", FieldValue::text("archive"));
+  machine.declare("work", fed);
+}
+
+void publish_to_streams(Machine& machine, const std::string& body, StreamPromises& promises) {
+  PropertiesBuilder properties;
+  properties.delivery_mode = 2;
+  for (const char* stream : {"s", "short"}) {
+    machine.management().exchanges->publish(
+        machine.login(), {"/", "", stream, properties.build(body.size()), body},
+        [&confirmed = promises.confirmed[stream], body](auto done) {
+          if (done) confirmed.insert(body);
+        });
+  }
+}
+
+/// The machine's next rounds add the stream's messages to `seen`.
+void look_into(Machine& machine, const std::string& stream, BodiesByOffset& seen) {
+  StreamQuery query;
+  query.count = query.payload_bytes = 100;
+  machine.management().streams->read(machine.login(), "/", stream, query, [&seen](auto page) {
+    if (!page) return;
+    for (const StreamMessage& message : page->messages) {
+      EXPECT_EQ(seen.emplace(message.offset, message.body).first->second, message.body)
+          << "at offset " << message.offset;
+    }
+  });
+}
+
+void look_into_all(Machine& machine, std::map<std::string, BodiesByOffset>& seen) {
+  for (const char* stream : {"s", "short", "archive"}) look_into(machine, stream, seen[stream]);
+}
+
+Bodies bodies_of(const BodiesByOffset& messages) {
+  Bodies bodies;
+  for (const auto& [offset, body] : messages) bodies.push_back(body);
+  return bodies;
+}
+
+Bodies take_all(Machine& machine, const std::string& queue, GetMode mode) {
+  const auto bodies = std::make_shared<Bodies>();
+  machine.management().queues->get_messages(machine.login(), "/", queue, 100, mode, UINT64_MAX,
+                                            [bodies](auto got) {
+                                              ASSERT_TRUE(got);
+                                              for (const GotMessage& message : *got)
+                                                bodies->push_back(message.body);
+                                            });
+  machine.run();
+  return *bodies;
+}
+
+/// Does something in every few rounds, so that the steps overlap.
+void use_streams(Machine& machine, StreamPromises& promises) {
+  int round = 0;
+  machine.run([&] {
+    if (++round > 60) return;
+    if (round % 9 == 1) publish_to_streams(machine, "new" + std::to_string(round), promises);
+    if (round % 5 == 0) machine.get("work", GetMode::reject_requeue_true);
+    if (round % 4 == 0) look_into_all(machine, promises.seen);
+    if (round % 10 == 0) machine.clock().advance_ms(400);
+    if (round != 7) return;
+    RedriveRequest request;
+    request.target = "replayed";
+    request.rate = 2;
+    request.replay.emplace().to = {StreamPoint::Kind::offset, kStoredBefore - 1};
+    machine.management().retries->start_redrive(
+        machine.login(), "/", "s", request,
+        [&promises](auto started) { promises.replay_started = started.has_value(); });
+  });
+}
+
+/// Lets the feeds, the retries and the replay come to their end.
+void finish_work(Machine& machine) {
+  for (int quiet = 0; quiet < 3;) {
+    machine.clock().advance_ms(5000);
+    quiet = take_all(machine, "work", GetMode::reject_requeue_false).empty() ? quiet + 1 : 0;
+  }
+}
+
+void expect_promises_kept(MachineDisk& disk, Machine::Shards shards, MachineLimits limits,
+                          StreamPromises promises, Survives way) {
+  std::map<std::string, BodiesByOffset> stored;
+  Machine machine(disk, shards);
+  ASSERT_TRUE(machine.start(limits));
+  publish_to_streams(machine, "last", promises);
+  finish_work(machine);
+  look_into_all(machine, stored);
+  machine.run();
+  for (const auto& [stream, messages] : stored) {
+    SCOPED_TRACE(stream);
+    ASSERT_FALSE(messages.empty());
+    const Bodies bodies = bodies_of(messages);
+    const std::set<std::string> distinct(bodies.begin(), bodies.end());
+    EXPECT_EQ(distinct.size(), bodies.size());
+    // A lost write before a kept one looks like damage, after which the offsets jump.
+    EXPECT_TRUE(messages.rbegin()->first < 100 || way == Survives::last_writes);
+    const uint64_t first = stream == "short" ? messages.begin()->first : 0;
+    EXPECT_TRUE(std::includes(messages.begin(), messages.end(),
+                              promises.seen[stream].lower_bound(first),
+                              promises.seen[stream].end()));
+    EXPECT_TRUE(stream == "short" || std::ranges::includes(distinct, promises.confirmed[stream]));
+  }
+  EXPECT_EQ(stored["short"].rbegin()->second, "last");
+  EXPECT_GE(stored["short"].rbegin()->first + 1, promises.confirmed["short"].size());
+  EXPECT_LE(stored["short"].size(), kKeptByShort + 1);
+
+  Bodies all = bodies_of(stored["s"]), archived = bodies_of(stored["archive"]);
+  EXPECT_EQ(take_all(machine, "copies", GetMode::ack_requeue_false), all);
+  const Bodies replayed = take_all(machine, "replayed", GetMode::ack_requeue_false);
+  if (promises.replay_started || !replayed.empty()) {
+    EXPECT_EQ(replayed, (Bodies{"old0", "old1", "old2"}));
+  }
+  std::ranges::sort(all);
+  std::ranges::sort(archived);
+  EXPECT_EQ(archived, all);
+}
+
+/// At each call it tries one in `stride` of the ways to lose data. Returns the number of calls.
+uint32_t crash_streams_everywhere(Machine::Shards shards, MachineLimits limits, uint32_t stride) {
+  StreamPromises at_first;
+  MachineDisk before{std::make_unique<FaultyFileSystem>(), {}};
+  EXPECT_FALSE(before.files->make_directory("/d") || before.files->sync_directory("/"));
+  {
+    Machine machine(before, shards);
+    EXPECT_TRUE(machine.start(limits));
+    declare_streams(machine);
+    for (size_t i = 0; i < kStoredBefore; ++i)
+      publish_to_streams(machine, "old" + std::to_string(i), at_first);
+    machine.run();
+  }
+  before.files->reboot(Survives::everything, 1);
+  uint32_t n = 0;
+  for (bool crashed = true; crashed && !testing::Test::HasFailure();) {
+    StreamPromises promises = at_first;
+    MachineDisk used = before.copy();
+    used.files->crash_at(++n);
+    {
+      Machine machine(used, shards);
+      if (machine.start(limits)) use_streams(machine, promises);
+      crashed = used.files->crashed();
+    }
+    EXPECT_TRUE(crashed || (promises.replay_started && !promises.seen["archive"].empty()));
+    SCOPED_TRACE("crash at call " + std::to_string(n));
+    for (const Survives way : FaultyFileSystem::kAllWays) {
+      if ((static_cast<uint32_t>(way) + n) % stride != 0) continue;
+      SCOPED_TRACE("way " + std::to_string(static_cast<int>(way)));
+      MachineDisk disk = used.copy();
+      disk.files->reboot(way, n);
+      expect_promises_kept(disk, shards, limits, promises, way);
+    }
+    SCOPED_TRACE("a kill, a start that shows what it has found, and a power cut");
+    used.files->reboot(Survives::everything, n);
+    {
+      Machine machine(used, shards);
+      EXPECT_TRUE(machine.start(limits));
+      used.files->crash_at(1 + n % 5);
+      look_into_all(machine, promises.seen);
+      machine.run();
+    }
+    used.files->reboot(Survives::nothing, n);
+    expect_promises_kept(used, shards, limits, promises, Survives::nothing);
+  }
+  std::printf("streams: %u crash points\n", n);
+  return n;
+}
+
+TEST(StreamCrash, OnOneShard) {
+  (void)set_log_level("off");
+  EXPECT_GT(crash_streams_everywhere({1, false}, {}, 1), 20u);
+}
+
+TEST(StreamCrash, OnThreeShardsWithFilesAndLittleMemory) {
+  (void)set_log_level("off");
+  EXPECT_GT(crash_streams_everywhere({3, true}, {true, true}, 4), 20u);
+}
+
+Bodies digest_lines(FileSystem& files) {
+  Bodies lines;
+  EXPECT_EQ(digest_segments(files, "/d", [&](const std::string& line) { lines.push_back(line); }),
+            "");
+  return lines;
+}
+
+TEST(StreamReplication, NobodyReadsWhatTheFollowerLacksAndTheFollowerEndsWithTheSame) {
+  (void)set_log_level("off");
+  ManualClock clock;
+  StreamPromises promises;
+  MachineDisk disk{std::make_unique<FaultyFileSystem>(), {}};
+  ChangeSource* source = nullptr;
+  Machine machine(disk, {});
+  ASSERT_TRUE(
+      machine.start({}, [&](Store& store) { source = &replicate(store, {.clock = &clock}); }));
+  (void)source->wait_for({}, false);
+  declare_streams(machine);
+  (void)source->wait_for({"follower"}, false);
+  publish_to_streams(machine, "first", promises);
+  machine.run();
+  look_into_all(machine, promises.seen);
+  machine.run();
+  EXPECT_TRUE(promises.seen["s"].empty() && promises.confirmed["s"].empty());
+  EXPECT_EQ(machine.ready("copies"), 0u);
+
+  FaultyFileSystem files;
+  TestFollower follower(files, "follower");
+  ASSERT_TRUE(follower.open({}));
+  follower.connect(*source);
+  for (int i = 0; i < 12; ++i) {
+    publish_to_streams(machine, std::to_string(i), promises);
+    machine.run([&follower] { follower.exchange(50); });
+  }
+  EXPECT_EQ(machine.ready("copies"), 13u);
+  EXPECT_LE(machine.ready("short"), kKeptByShort);
+  EXPECT_EQ(digest_lines(files), digest_lines(*disk.files));
+  follower.close();
+}
+
+}  // namespace
+}  // namespace tarry::sim
