@@ -317,8 +317,8 @@ def test_the_readers_of_one_channel_are_independent(broker: Broker, writer: Writ
 
 
 def test_only_a_reader_that_asks_for_it_has_an_acknowledgement_timeout(broker: Broker, writer: Writer) -> None:
-    writer.stream().add(numbered(range(2)))
-    patient, asking = (Reader(broker, "first", prefetch=1, consumer_timeout=ms) for ms in (None, 100))
+    writer.stream(consumer_timeout=100).add(numbered(range(2)))
+    patient, asking = (Reader(broker, "first", prefetch=1, consumer_timeout=ms) for ms in (None, 2500))
     [held] = patient.take(1)
     asking.refused(406, "time")
     patient.ack(1, held.tag)

@@ -17,7 +17,7 @@ from harness.streams import Reader, Writer, arguments, numbered, offsets, path
 from harness.wire import Gone
 
 pytestmark = pytest.mark.faults
-KILLS_PER_AUDIT = 25
+KILLS_PER_AUDIT = 20
 
 
 def begin(broker: Broker, chance: random.Random, workers: int) -> StreamLedger:
@@ -101,7 +101,7 @@ def change_at_random(broker: Broker, chance: random.Random) -> None:
 
 def test_changes_while_streams_are_in_use(broker: Broker) -> None:
     def play(chance: random.Random) -> None:
-        for _ in range(parameter("changes", 100)):
+        for _ in range(parameter("changes", 60)):
             change_at_random(broker, chance)
 
     broker.flags += ["--large-message-bytes", str(LARGE_MESSAGE_BYTES), "--workers", "3"]

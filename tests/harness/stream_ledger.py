@@ -17,7 +17,7 @@ import select
 from typing import Any, Callable
 
 from .broker import Broker
-from .checks import check, until
+from .checks import check, holds_within, until
 from .streams import Reader, Writer, ended, number_of, numbered, numbers, offset_of, offsets, path
 from .wire import Closed, Confirm, Delivery, Gone, Method, Wire
 
@@ -176,16 +176,21 @@ class StreamLedger:
         check(stored == sorted(set(stored)) and offsets(deliveries) == sorted(at), "the stream is not in order")
         check(max(at) < 10**9, "the stream has left out offsets as if it had been damaged")
         check(book.confirmed <= set(stored), f"confirmed and lost: {sorted(book.confirmed - set(stored))[:10]}")
+        failing = [number for number in stored if number % 10 == 0]
+
+        def count(queue: str) -> int:
+            return int(broker.api(path(queue))["messages"])
 
         def missing() -> dict[str, list[int]]:
             lacking = {name: set(stored) - book.done[name] for name in ("named", "copies", "work")}
             return {name: sorted(some)[:10] for name, some in lacking.items() if some}
 
         def is_finished() -> bool:
-            return not missing() and stored[-1] in book.done["short"] and not self.committing and not any(
-                broker.api(path(queue))["messages"] for queue in ("copies", "work"))
+            return (not missing() and stored[-1] in book.done["short"] and not self.committing
+                    and count("copies") + count("work") == 0 and count("archive") >= len(failing))
 
-        self.run_until(is_finished, lambda: f"never delivered: {missing()}", publishing=False)
+        self.run_until(is_finished, lambda: f"never delivered: {missing()}; {count('archive')} of {len(failing)} "
+                       "dead letters have arrived", publishing=False)
         self.disconnect()
         check(book.seen["s"] == at, f"read and then lost: {sorted(book.seen['s'].items() - at.items())[:10]}")
         index = {number: position for position, number in enumerate(stored)}
@@ -193,7 +198,7 @@ class StreamLedger:
             for one, then in zip(run, run[1:]):
                 check(one < then and may_be_gone.issuperset(stored[index[one] + 1:index[then]]),
                       f"{name} got {then} after {one}")
-        holds(broker, "archive", [number for number in stored if number % 10 == 0], in_order=False)
+        holds(broker, "archive", failing, in_order=False)
         for number, (started, first, last) in enumerate(book.replays):
             end, stretch = ended(broker, started), [at[offset] for offset in at if first <= offset <= last]
             check((end["state"], end["moved"]) == ("completed", len(stretch))
@@ -205,8 +210,9 @@ class StreamLedger:
 def holds(broker: Broker, queue: str, expected: list[int], in_order: bool = True) -> None:
     """Checks that each of these is there once and nothing else is. They stay there."""
     reader = Reader(broker, "first", queue, prefetch=65_535)
-    found = numbers(reader.take(len(expected)))
+    holds_within(lambda: len(reader.gather(0.1)) >= len(expected), pause_s=0)
+    found = numbers(reader.take(len(reader.waiting)))
     check((found if in_order else sorted(found)) == expected,
-          f"{queue} lacks {sorted(set(expected) - set(found))[:10]} and has {found[:5]} to {found[-5:]}")
+          f"{queue} lacks {sorted(set(expected) - set(found))[:10]} and has {len(found)} of {len(expected)} messages")
     reader.gets_nothing()
     reader.leave()
