@@ -164,6 +164,7 @@ def url(broker):
 def writer(broker):
     """A publisher for streams. It starts the broker, which must stop cleanly afterwards and must log no error."""
     broker.flags += ["--workers", "2", "--large-message-bytes", str(1 << 20)]
+    broker.flags += ["--goodbye-timeout-ms", "100"]   # The clients do not answer when it stops.
     yield Writer(broker.start())
     assert broker.stop() == 0 and " error " not in broker.log(), broker.log_end()
 
