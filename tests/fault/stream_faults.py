@@ -219,19 +219,23 @@ def fill(broker: Broker, place: Place) -> None:
         writer.add([body])
 
 
-# After a kill, damage at the very end looks like a write that was never confirmed.
-AT_THE_END = {"wrong_byte_in_the_last_record", "last_segment_cut", "last_segment_gone"}
+def late_kill(broker: Broker) -> object:
+    """Until the broker has stored the stream's end, damage there looks like a write that was never confirmed."""
+    end = b"\x05countl" + (30).to_bytes(8, "big")
+    until(lambda: any(end in log.read_bytes() for log in Path(broker.data).glob("definitions-and-index/*.log")),
+          "the end of the stream is stored")
+    return broker.kill()
 
 
-@pytest.mark.parametrize("damage, end", [*((damage, Broker.stop) for damage in DAMAGES),
-                                         *((damage, Broker.kill) for damage in DAMAGES if damage not in AT_THE_END)])
+@pytest.mark.parametrize("end", [Broker.stop, late_kill])
+@pytest.mark.parametrize("damage", DAMAGES)
 def test_damaged_segments(broker: Broker, damage: str, end: Callable[[Broker], object]) -> None:
     fill(broker, SEGMENTS)
     assert not end(broker)
     serves_the_rest(broker, set(DAMAGES[damage](broker)))
 
 
-@pytest.mark.parametrize("number, end", [(13, Broker.stop), (29, Broker.stop), (13, Broker.kill)])
+@pytest.mark.parametrize("number, end", [(13, Broker.stop), (29, Broker.stop), (13, Broker.kill), (29, late_kill)])
 def test_a_damaged_journal(broker: Broker, number: int, end: Callable[[Broker], object]) -> None:
     fill(broker, JOURNAL)
     assert not end(broker)

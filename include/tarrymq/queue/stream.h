@@ -81,7 +81,8 @@ struct StreamPlace {
   } kind = Kind::end;
   std::string name{};
   uint64_t offset = 0;  // of the first message that is not done
-  uint64_t count = 0;   // Only the stream interprets it.
+  uint64_t count =
+      0;  // how often a feed was moved, what a replay has copied, or where the records end
 };
 
 /// Keeps a queue filled from a stream, from the queue's stored place or else from `options.from`.

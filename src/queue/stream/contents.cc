@@ -112,6 +112,13 @@ bool StreamContents::segment_is_full(uint64_t more_bytes) {
 
 // -- Reading
 
+uint64_t StreamContents::durable_records_end() const {
+  const auto& all = log_.stretches();
+  const auto behind =
+      std::ranges::lower_bound(all, readable_end_, {}, &StreamLog::Stretch::first_offset);
+  return behind == all.begin() ? 0 : std::min(behind[-1].end(), readable_end_);
+}
+
 std::optional<uint64_t> StreamContents::time_of(const StreamPoint& point) {
   queue_.refresh_time();
   if (point.kind == StreamPoint::Kind::age)

@@ -37,6 +37,9 @@ class StreamContents {
 
   /// A crash could give the offset of a message that is not durable to another one.
   uint64_t readable_end() const { return readable_end_; }
+  /// Returns the offset behind the newest durable message, or 0. Unlike readable_end(), it does not
+  /// pass offsets that were left out.
+  uint64_t durable_records_end() const;
   /// Makes sure that a turn follows when more is readable.
   void await_more() {
     if (readable_end_ < log_.next_offset()) queue_.schedule_after_barrier();

@@ -11,7 +11,7 @@ constexpr uint64_t kStoreMs = 1000;
 // A queue with open moves cannot be deleted, and keeps them in memory.
 constexpr uint64_t kStoreWithMovesMs = 100;
 constexpr size_t kOpenMovesMax = 16'384;
-// The stored end is never half of this behind, so a jump by it passes every offset that was given.
+// The stored end is about a second old, so a jump by this much passes every offset that was given.
 constexpr uint64_t kOffsetJump = 1'000'000'000;
 
 }  // namespace
@@ -28,23 +28,25 @@ std::string KeptPlace::label() const {
 }
 
 void StreamPlaces::recover(std::vector<StreamPlace> stored) {
+  uint64_t had_end = 0;
   for (StreamPlace& place : stored) {
     if (place.kind == Kind::end) {
       stored_end_ = place.offset;
+      had_end = place.count;
     } else {
       places_.try_emplace({place.kind, place.name}, KeptPlace{place});
     }
   }
   StreamLog& log = contents_.log();
+  // After a crash, the log itself takes a damaged end for one that was never durable.
+  const bool has_lost = log.may_have_lost_records() || log.next_offset() < had_end;
   log.skip_to(stored_end_);
-  if (log.may_have_lost_records()) {
+  if (has_lost) {
     log.skip_to((log.next_offset() / kOffsetJump + 2) * kOffsetJump);
-    queue_.home.impl().log->warn(
+    queue_.home.impl().log->error(
         "{}: the stream may have lost messages at its end, so its offsets continue at {}",
         queue_.label(), log.next_offset());
   }
-  seen_damage_ = log.files()->damaged_count();
-  // After kill -9 the end of the log may be only in the kernel's memory, and yet readers see it.
   end_ = log.next_offset();
 }
 
@@ -124,8 +126,9 @@ void StreamPlaces::store(Task then) {
     });
     if (place->moves.empty()) place->moves.shrink_to_fit();
   }
-  if (!queue_.gone() && std::exchange(stored_end_, end_) != end_)
-    changed.push_back({.offset = end_});
+  if (!queue_.gone() && std::exchange(stored_end_, end_) != end_) {
+    changed.push_back({.offset = end_, .count = contents_.durable_records_end()});
+  }
   stored_ms_ = queue_.now_ms();
   ++stores_under_way_;
   auto stored = [this, owner = queue_.owner(), handle = queue_.shared_handle(),
@@ -145,12 +148,7 @@ void StreamPlaces::store(Task then) {
 }
 
 void StreamPlaces::end_turn() {
-  // A segment whose messages are all damaged leaves no trace of their offsets.
-  const MessageLog* files = contents_.log().files();
-  const uint64_t damage = files ? files->damaged_count() : 0;
-  if (std::exchange(seen_damage_, damage) != damage ||
-      contents_.readable_end() > end_ + kOffsetJump / 2)
-    end_ = std::max(end_, contents_.readable_end());
+  end_ = std::max(end_, contents_.readable_end());
   if (stores_under_way_ > 0 ||
       (changed_.empty() && erased_.empty() && closing_.empty() && end_ == stored_end_))
     return;

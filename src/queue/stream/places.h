@@ -35,8 +35,8 @@ struct KeptPlace : StreamPlace {
 };
 
 /// Keeps the places of a stream's named readers, feeds and replay, and stores them in the
-/// definitions. It also stores a lower bound of the next offset, for a start that misses the end of
-/// the log.
+/// definitions. It also stores the end of the stream, so that a start notices if the log has lost
+/// it.
 class StreamPlaces {
  public:
   using Kind = StreamPlace::Kind;
@@ -87,7 +87,6 @@ class StreamPlaces {
   std::vector<uint64_t> closing_;  // the tokens of moves without a place
   size_t open_moves_ = 0, stores_under_way_ = 0;
   uint64_t end_ = 0, stored_end_ = 0;
-  uint64_t seen_damage_ = 0;
   uint64_t stored_ms_ = 0;
   LazyTimer timer_;
 };
