@@ -188,6 +188,23 @@ def a_consumer_over_a_restart(broker):
     check(consumer.seen == [("one", False), ("one", True), ("two", False)], "seen %r" % consumer.seen)
 
 
+def a_stream(broker):
+    """The broker takes this client's prefetch for that of its channel, which a stream would refuse."""
+    stream = kombu.Queue("log", queue_arguments={"x-queue-type": "stream"},
+                         consumer_arguments={"x-stream-offset": "first"})
+    offsets = []
+
+    def handle(_, message):
+        offsets.append(message.headers["x-stream-offset"])
+        message.ack()
+
+    with connect(broker) as connection:
+        for number in range(5):
+            connection.Producer().publish(number, routing_key="log", declare=[stream])
+        with connection.Consumer(stream, callbacks=[handle], prefetch_count=2):
+            drain_until(connection, lambda: offsets == list(range(5)), "the stream is read")
+
+
 CHECKS = (
     ("SimpleQueue and SimpleBuffer", simple_queues),
     ("exchange types", exchange_types),
@@ -195,6 +212,7 @@ CHECKS = (
     ("failover to the second host", failover),
     ("requeue on a queue with retries: later each time, then the dead letters", rejects_and_requeues),
     ("a prefetch that grows under a running consumer", a_prefetch_that_grows),
+    ("a stream", a_stream),
     ("ConsumerMixin over a restart", a_consumer_over_a_restart),
 )
 

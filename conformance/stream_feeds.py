@@ -201,6 +201,39 @@ def test_a_feed_that_competes_with_publishers_for_room_doubles_nothing(broker: B
     assert fed == list(range(300))
 
 
+@pytest.mark.parametrize("limit", [{"max_length": 10}, {"max_length_bytes": 1000}])
+def test_a_full_queue_drops_nothing_that_comes_back(broker: Broker, writer: Writer, limit: dict[str, int]) -> None:
+    writer.stream().add(numbered(range(40), 100)).queue("q", **FED, **limit)
+    worker = Reader(broker, queue="q", prefetch=10)
+    worker.take(10)
+    shows(broker, "q", messages_ready=10, messages_unacknowledged=10)
+    worker.leave()
+    gives(broker, range(40))
+
+
+def test_a_new_limit_drops_nothing(broker: Broker, writer: Writer) -> None:
+    writer.stream().queue("q", **FED).add(numbered([0]))
+    gives(broker, [0])
+    broker.api("policies/%2F/short", {"pattern": "^q$", "definition": {"max-length": 3}}, "PUT")
+    writer.add(numbered(range(1, 50)))
+    gives(broker, range(1, 50))
+
+
+def test_a_message_above_the_size_limit_keeps_its_turn(broker: Broker, writer: Writer) -> None:
+    writer.stream().add([*numbered([0], 10), *numbered([1], 5000), *numbered([2], 10)])
+    writer.queue("q", **FED, max_length_bytes=1000)
+    shows(broker, "q", messages_ready=1)
+    gives(broker, range(3))
+
+
+def test_a_full_queue_gets_its_place_back_after_a_kill(broker: Broker, writer: Writer) -> None:
+    writer.stream().add(numbered(range(3000))).queue("q", **FED)
+    shows(broker, "q", messages_ready=1000)
+    broker.kill()
+    stands_at(broker.start(), "q", 1000)
+    gives(broker, range(3000))
+
+
 def test_a_paused_queue_goes_on_where_it_was(broker: Broker, writer: Writer) -> None:
     writer.stream().queue("q", **FED, group_by="routing-key")
     broker.api(path("q", "pause"), {}, "PUT")

@@ -121,9 +121,10 @@ def test_a_second_reader_of_a_name_stands_by(broker: Broker, writer: Writer) -> 
     third.gets_nothing()
 
 
-def test_a_generated_tag_is_no_name(broker: Broker, writer: Writer) -> None:
+@pytest.mark.parametrize("tag", ["", "ctag1." + "0f" * 16, "None1"])
+def test_a_generated_tag_is_no_name(broker: Broker, writer: Writer, tag: str) -> None:
     writer.stream().qos(1, 1)
-    writer.ask(60, 20, consume("s", "", stream_automatic_offset_tracking=True), 406, "tag")
+    writer.ask(60, 20, consume("s", tag, stream_automatic_offset_tracking=True), 406, "tag")
     assert not places(broker)
 
 

@@ -57,11 +57,11 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
   set->add_option("--priority", o->priority,
                   "If several policies match, the one with the highest priority applies")
       ->capture_default_str();
-  set->add_option(
-         "--apply-to", o->apply_to,
-         is_operator
-             ? "Kind of queue to match: queues, classic_queues or quorum_queues"
-             : "Kind of object to match: all, queues, exchanges, classic_queues or quorum_queues")
+  set->add_option("--apply-to", o->apply_to,
+                  is_operator
+                      ? "Kind of queue to match: queues, classic_queues, quorum_queues or streams"
+                      : "Kind of object to match: all, queues, exchanges, classic_queues, "
+                        "quorum_queues or streams")
       ->capture_default_str();
   add_command_in_vhost(app, session, kPolicyGroup, "clear_" + word,
                        is_operator ? "Removes an operator policy" : "Removes a policy",

@@ -41,6 +41,7 @@ struct Origin {
   /// the source can go once it is found there. Dead letters have at least one hop. Not part of the
   /// identity.
   bool sole = false;
+  bool fed = false;         // A stream feeds it to its queue. This is not stored.
   uint32_t body_bytes = 0;  // Only recovery sets this. It is not part of the identity either.
   friend bool operator==(const Origin& a, const Origin& b) { return (a <=> b) == 0; }
   friend std::strong_ordering operator<=>(const Origin& a, const Origin& b) {

@@ -321,7 +321,10 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   if (identity.type == QueueType::stream) return stream_settings(std::move(own), entry.definition);
   merge_retry_settings(identity, entry, own);
   own.flow = effective_flow(identity, entry);
-  return effective_settings(std::move(own), entry.arguments, entry.definition);
+  own = effective_settings(std::move(own), entry.arguments, entry.definition);
+  // A fed queue is nearly always full, so it would drop a message whenever another came back.
+  if (entry.stream_source()) own.overflow = Overflow::reject_publish;
+  return own;
 }
 
 }  // namespace tarry

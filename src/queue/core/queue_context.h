@@ -77,7 +77,7 @@ class QueueContext {
   // -- Time
 
   /// Reads the shard's clock. Call it wherever control enters the queue and the time is needed.
-  void refresh_time() {
+  [[gnu::always_inline]] void refresh_time() {
     if (const WallTime now = shard.now(); now != time_) set_time(now);
   }
   WallTime time() const { return time_; }

@@ -43,11 +43,9 @@ void Copier::send(const StreamRecord& message, const PropertiesView& properties,
   letter.body = record.body;
   letter.persistent = true;
   letter.priority = properties.priority;
-  if (place_.durable) {
-    const Position at = position_for(message.offset);
-    letter.origin = {parts_.queue.id, place_.lane(), at.segment, at.ordinal,
-                     place_.kind == StreamPlaces::Kind::replay};
-  }
+  const Position at = position_for(message.offset);
+  const bool fed = place_.kind == StreamPlaces::Kind::feed;
+  letter.origin = {parts_.queue.id, place_.lane(), at.segment, at.ordinal, !fed, fed};
   const auto sequence = static_cast<uint32_t>(first_flight_ + flights_.size());
   flying_bytes_ +=
       flights_.emplace_back(Flight{message.offset, record.body.size(), letter.routing_keys[0]})
@@ -60,7 +58,7 @@ void Copier::take_result(StreamParts& parts, uint64_t token, DeadLetterResult re
   parts.queue.schedule();
   const auto found = parts.copiers.find(static_cast<uint32_t>(token >> 32));
   if (found == parts.copiers.end()) {
-    if (has_arrived(result) && token >> 32 != 0) parts.places.note_move(nullptr, 0, token);
+    if (has_arrived(result) && !is_adopted(token)) parts.places.note_move(nullptr, 0, token);
     return;
   }
   Copier& self = *found->second;
@@ -70,7 +68,7 @@ void Copier::take_result(StreamParts& parts, uint64_t token, DeadLetterResult re
   self.flying_bytes_ -= flight.bytes;
   const bool no_route = result == DeadLetterResult::no_route || result == DeadLetterResult::cycle;
   if (has_arrived(result)) {
-    if (self.place_.durable) parts.places.note_move(&self.place_, flight.offset, token);
+    parts.places.note_move(&self.place_, flight.offset, token);
   } else if (no_route && self.unroutable) {
     ++*self.unroutable;
     flight.result = DeadLetterResult::cycle;
@@ -100,8 +98,7 @@ uint64_t Copier::rewind() {
   return arrived;
 }
 
-/// The letter is routed nowhere, and only tells the broker who holds the copy. No Copier has the
-/// upper half of its token.
+/// The letter is routed nowhere, and only tells the broker who holds the copy.
 void Copier::adopt_move(StreamParts& parts, const Origin& origin, QueueId holder) {
   const uint64_t offset = offset_in({origin.segment, origin.ordinal, 0});
   KeptPlace* place = parts.places.find(StreamPlaces::Kind::feed, std::to_string(holder.value));

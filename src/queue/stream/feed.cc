@@ -9,7 +9,7 @@
 namespace tarry {
 namespace {
 
-constexpr uint64_t kFeedRetryMs = 1000;
+constexpr uint64_t kFeedRetryMs = 1000, kNeedMs = 250;
 
 bool has_died_in(const PropertiesView& properties, std::string_view queue) {
   const auto deaths = find_field(properties.headers, "x-death");
@@ -23,6 +23,11 @@ bool has_died_in(const PropertiesView& properties, std::string_view queue) {
 }
 
 }  // namespace
+
+StreamFeed::StreamFeed(StreamParts& parts, KeptPlace& place, FeedOrder order)
+    : StreamJob(parts), place_(place), order_(std::move(order)), copier_(parts, place) {
+  for (const KeptPlace::OpenMove& move : place.moves) found_.insert(move.offset);
+}
 
 void StreamFeed::start_when_stored(Task then) {
   parts_.places.store([weak = weak_from_this(), then = std::move(then)]() mutable {
@@ -39,6 +44,7 @@ bool StreamFeed::step() {
   }
   if (copier_.advance() > 0) warned_ = false;
   if (waits_after_failure()) return false;
+  if (parts_.queue.now_ms() >= need_ends_ms_) need_ = {};
   while (!waiting_ && send_next(*target)) {
   }
   copier_.advance();
@@ -65,8 +71,10 @@ bool StreamFeed::waits_after_failure() {
   return false;
 }
 
-/// The question follows the copies, so the answer takes them into account.
+/// The answer must take all copies into account, so it asks only when they have arrived.
 void StreamFeed::ask(QueueHandle& queue, uint64_t bytes) {
+  need_ = {};
+  if (!copier_.landed()) return;
   waiting_ = true;
   queue.await_need(bytes, [weak = weak_from_this(), &shard = parts_.queue.shard](QueueNeed need) {
     shard.post([weak, need] {
@@ -74,6 +82,7 @@ void StreamFeed::ask(QueueHandle& queue, uint64_t bytes) {
       if (!feed) return;
       feed->waiting_ = false;
       feed->need_ = need;
+      feed->need_ends_ms_ = UINT64_MAX;
       feed->parts_.queue.schedule();
     });
   });
@@ -87,7 +96,7 @@ bool StreamFeed::send_next(QueueHandle& queue) {
   if (cursor.offset >= end || !copier_.may_send() || read(cursor, end, message) != Fetch::ok)
     return false;
   const RecordView& record = message.record;
-  if (!order_.options.filter.passes(record.header)) return true;
+  if (found_.erase(message.offset) > 0 || !order_.options.filter.passes(record.header)) return true;
   const auto properties = PropertiesView::parse(record.header);
   // A queue that got its own dead letters would try them for ever.
   if (!properties || (record.hops > 0 && has_died_in(*properties, place_.queue_name))) return true;
@@ -98,6 +107,7 @@ bool StreamFeed::send_next(QueueHandle& queue) {
     ask(queue, bytes);
     return false;
   }
+  need_ends_ms_ = std::min(need_ends_ms_, parts_.queue.now_ms() + kNeedMs);
   need_ = {need_.messages - 1, need_.bytes - std::min(need_.bytes, bytes), false};
   OutgoingLetter out;
   out.letter.routing_keys = {place_.queue_name};  // through the default exchange

@@ -2,6 +2,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <set>
 
 #include "queue/stream/copier.h"
 
@@ -10,8 +11,7 @@ namespace tarry {
 /// Keeps one queue filled from the stream. It asks the queue how much it wants, and sends that.
 class StreamFeed final : public StreamJob {
  public:
-  StreamFeed(StreamParts& parts, KeptPlace& place, FeedOrder order)
-      : StreamJob(parts), place_(place), order_(std::move(order)), copier_(parts, place) {}
+  StreamFeed(StreamParts& parts, KeptPlace& place, FeedOrder order);
 
   bool step() override;
   /// A start recognizes the copies that it finds by the stored place, so none is sent before that.
@@ -32,7 +32,9 @@ class StreamFeed final : public StreamJob {
   KeptPlace& place_;
   const FeedOrder order_;
   Copier copier_;
+  std::set<uint64_t> found_;  // offsets that the start has found in the queue
   QueueNeed need_;
+  uint64_t need_ends_ms_ = 0;  // The queue may change, so its answer holds only for a while.
   bool waiting_ = true;  // for the first store, or for the queue's answer
   bool warned_ = false;
   uint64_t retry_ms_ = 0;

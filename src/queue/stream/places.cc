@@ -83,7 +83,7 @@ void StreamPlaces::move(KeptPlace& place, uint64_t offset) {
 }
 
 void StreamPlaces::note_change(KeptPlace& place) {
-  if (place.durable && !std::exchange(place.changed, true)) changed_.push_back(&place);
+  if (!std::exchange(place.changed, true)) changed_.push_back(&place);
 }
 
 void StreamPlaces::erase(KeptPlace& place) {
@@ -96,7 +96,8 @@ void StreamPlaces::erase(KeptPlace& place) {
 // -- Moves
 
 void StreamPlaces::note_move(KeptPlace* place, uint64_t offset, uint64_t token) {
-  ++open_moves_;
+  // Only more copies can close those of an earlier run, so they must not hold any back.
+  if (!is_adopted(token)) ++open_moves_;
   if (!place) return closing_.push_back(token);
   place->moves.push_back({offset, token});
   if (offset < place->offset) note_change(*place);
@@ -137,7 +138,7 @@ void StreamPlaces::store(Task then) {
     const auto alive = owner.lock();
     if (!alive) return;
     for (size_t i = 0; handle && i < tokens.size(); ++i) sink->source_dropped(*handle, tokens[i]);
-    open_moves_ -= tokens.size();
+    open_moves_ -= tokens.size() - std::ranges::count_if(tokens, is_adopted);
     --stores_under_way_;
     queue_.schedule();
     if (then) then();

@@ -11,6 +11,9 @@
 
 namespace tarry {
 
+/// The upper half of a token names its Copier. It is 0 for a move that a start has found.
+inline bool is_adopted(uint64_t token) { return token >> 32 == 0; }
+
 /// A StreamPlace, with what the stream knows about it while it runs.
 struct KeptPlace : StreamPlace {
   struct OpenMove {

@@ -145,7 +145,8 @@ Result<ReaderOptions, ArgumentComplaint> ReaderOptions::parse(ByteSpan arguments
   if (const auto field = find_field(arguments, "x-stream-offset")) {
     const auto point = point_of(*field);
     if (!point)
-      return unexpected(*field, "first, last, next, an integer, a timestamp or an age such as 2h");
+      return unexpected(
+          *field, "first, last, next, an integer, a timestamp or an age with Y, M, D, h, m or s");
     options.from = *point;
   }
   if (const auto field = find_field(arguments, "x-filter-match-type")) {

@@ -12,6 +12,14 @@ namespace {
 // A pass reads this much for all consumers together. What it has read stays until the turn's end.
 constexpr uint64_t kStreamPassBytes = 1 << 20;
 
+/// Recognizes the tags of the broker, of pika and aio-pika, and of kombu.
+bool is_generated(std::string_view tag) {
+  constexpr size_t kRandomDigits = 32;
+  return tag.starts_with("amq.ctag-") ||
+         (tag.starts_with("ctag") && tag.find('.') + 1 + kRandomDigits == tag.size()) ||
+         (tag.starts_with("None") && tag.find_first_not_of("0123456789", 4) == tag.npos);
+}
+
 void erase_range(std::map<uint64_t, uint64_t>& ranges, uint64_t first, uint64_t end) {
   auto it = ranges.upper_bound(first);
   if (it != ranges.begin() && std::prev(it)->second > first) --it;
@@ -61,9 +69,9 @@ Result<ReaderOptions, PeerError> Readers::check(const ConsumeRequest& request) {
     return invalid("x-priority", "each consumer of a stream gets every message");
   auto options = ReaderOptions::parse(as_bytes(request.arguments));
   if (!options) return invalid(options.error().argument, options.error().text);
-  if (options->tracked && request.tag.starts_with("amq.ctag-")) {
+  if (options->tracked && is_generated(request.tag)) {
     return invalid("x-stream-automatic-offset-tracking",
-                   "the offset is stored under the consumer tag, so the client must choose one");
+                   "the offset is stored under the consumer tag, so give it one of your own");
   }
   if (options->tracked && !places_.find(StreamPlaces::Kind::reader, request.tag)) {
     if (auto full = places_.check_room()) return *full;

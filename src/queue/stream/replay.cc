@@ -40,6 +40,9 @@ bool Replay::step() {
   if (copier_) copy_some();
   if (!outcome_ || (copier_ && !copier_->landed())) return false;
   if (copier_) count_arrived(copier_->rewind());
+  // Whatever else has not arrived had no route, or was dropped before its turn.
+  if (copier_ && outcome_->first == RedriveEnd::completed)
+    progress_->failed.store(matched_ - std::min(matched_, place()->count));
   copier_.reset();
   events_.ended(outcome_->first, outcome_->second);
   // The place goes after the end is stored, because a start would otherwise begin again.
@@ -154,7 +157,9 @@ void Replay::copy_some() {
                       : "refuses the messages because a queue is full or the disk is full"));
   } else if (all_sent && copier_->landed()) {
     stop(RedriveEnd::completed,
-         place()->count >= matched_ ? "all matching messages were copied"
+         place()->count >= order_.limit.value_or(UINT64_MAX)
+             ? "as many messages as the limit allows were copied"
+         : place()->count >= matched_ ? "all matching messages were copied"
          : copier_->unroutable > 0u
              ? "all matching messages that had a route were copied"
              : "all matching messages that the stream still had were copied");

@@ -79,6 +79,7 @@ class StreamActor final : public ShardActor {
   /// Finds the offset of a point, which for a time needs a read. `done` gets only errors.
   void resolve(const StreamPoint& point, const Done& done, std::function<void(uint64_t)> then);
   void change_at(const StreamChange& change, uint64_t offset, const Done& done);
+  std::shared_ptr<StreamJob>* find_feed(const std::string& queue);
   void move_feed(const std::string& queue, uint64_t offset, const Done& done);
   void start_feed(const FeedOrder& order, uint64_t offset, const Done& done);
   void answer_when_stored(uint64_t offset, Done done);

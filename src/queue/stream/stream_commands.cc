@@ -74,6 +74,13 @@ void StreamActor::change_at(const StreamChange& change, uint64_t offset, const D
     places_.move(*place, offset);
     readers_.restart(*place);
   } else {
+    if (find_feed(change.name)) {
+      return done(
+          {.error = PeerError::soft(
+               409,
+               "'" + change.name +
+                   "' is a fed queue and no reader; move it with --fed-queue, or below /feeds")});
+    }
     if (auto full = places_.check_room()) return done({.error = std::move(full)});
     places_.add(StreamPlaces::Kind::reader, change.name, offset);
   }
@@ -82,11 +89,15 @@ void StreamActor::change_at(const StreamChange& change, uint64_t offset, const D
 
 // -- Feeds
 
-/// The copies get other origins, because the queue would refuse those that it still remembers.
-void StreamActor::move_feed(const std::string& queue, uint64_t offset, const Done& done) {
-  auto* slot = find_job<StreamFeed>(jobs_, [&](const StreamFeed& feed) {
+std::shared_ptr<StreamJob>* StreamActor::find_feed(const std::string& queue) {
+  return find_job<StreamFeed>(jobs_, [&](const StreamFeed& feed) {
     return feed.queue() != nullptr && feed.place().queue_name == queue;
   });
+}
+
+/// The copies get other origins, because the queue would refuse those that it still remembers.
+void StreamActor::move_feed(const std::string& queue, uint64_t offset, const Done& done) {
+  auto* slot = find_feed(queue);
   if (!slot) {
     return done({.error = PeerError::not_found(queue_.label(" feeds no queue '") + queue + "'")});
   }

@@ -80,11 +80,14 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
   const QueueIdentity& queue = run->queue->handle->identity;
   if (word.delay_ms &&
       !run->queue->handle->figures().retry_enabled.load(std::memory_order_relaxed)) {
-    return connection_.fail(this, PeerError::precondition_failed(
-                                      "invalid header 'x-retry-delay': queue '" + queue.name +
-                                      "' in vhost '" + queue.vhost +
-                                      "' does not have retries enabled (declare it with "
-                                      "x-delayed-retry-min, or set a retry rule or an override)"));
+    return connection_.fail(
+        this,
+        PeerError::precondition_failed(
+            "invalid header 'x-retry-delay': queue '" + queue.name + "' in vhost '" + queue.vhost +
+            (queue.type == QueueType::stream
+                 ? "' is a stream; a queue with x-stream-source can retry its messages"
+                 : "' does not have retries enabled (declare it with "
+                   "x-delayed-retry-min, or set a retry rule or an override)")));
   }
   connection_.touch(*this);
   (void)unacked_.take_one(tag, [&](const UnackedRun& one, int entries) {
