@@ -9,7 +9,7 @@ namespace {
 
 class Sleep : public QueueWorld {
  protected:
-  bool asleep() { return static_cast<ActorHandle&>(*queue_).actor()->asleep(); }
+  bool asleep() { return static_cast<ActorHandle&>(*queue_).actor().asleep(); }
   void apply_settings(uint32_t revision) {
     settings_.revision = revision;
     on_shard([&] { queue_->apply(settings_); });
