@@ -211,6 +211,14 @@ def test_a_full_queue_drops_nothing_that_comes_back(broker: Broker, writer: Writ
     gives(broker, range(40))
 
 
+def test_a_retry_does_not_wait_for_room_behind_the_backlog(broker: Broker, writer: Writer) -> None:
+    writer.stream().add(numbered(range(20))).queue("q", **FED, max_length=1, delayed_retry_min=50)
+    worker = Reader(broker, queue="q", prefetch=1)
+    worker.nack(1, worker.take(1)[0].tag)
+    worker.take(1)
+    shows(broker, "q", messages_ready=2, messages_delayed=0)
+
+
 def test_a_new_limit_drops_nothing(broker: Broker, writer: Writer) -> None:
     writer.stream().queue("q", **FED).add(numbered([0]))
     gives(broker, [0])

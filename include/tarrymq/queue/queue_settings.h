@@ -13,7 +13,8 @@ namespace tarry {
 
 struct FlowSettings;
 
-enum class Overflow : uint8_t { drop_head, reject_publish, reject_publish_dlx };
+/// A fed queue has `hold_feed`, which is reject_publish except that due retries are let in.
+enum class Overflow : uint8_t { drop_head, reject_publish, reject_publish_dlx, hold_feed };
 
 /// The properties of a queue that are fixed when it is declared.
 struct QueueIdentity {

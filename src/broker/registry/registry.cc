@@ -323,7 +323,7 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   own.flow = effective_flow(identity, entry);
   own = effective_settings(std::move(own), entry.arguments, entry.definition);
   // A fed queue is nearly always full, so it would drop a message whenever another came back.
-  if (entry.stream_source()) own.overflow = Overflow::reject_publish;
+  if (entry.stream_source()) own.overflow = Overflow::hold_feed;
   return own;
 }
 

@@ -197,7 +197,10 @@ bool WaitingMessages::admit(Lane& lane, const DueEntry& entry) {
 }
 
 bool WaitingMessages::is_full_for(uint64_t body_bytes, Admitted besides) const {
-  return refuses_when_full(queue_.settings()) && lanes_.unpaced() + besides.count > 0 &&
+  // A feed would take all room for as long as its stream has a backlog.
+  return refuses_when_full(queue_.settings()) &&
+         queue_.settings().overflow != Overflow::hold_feed &&
+         lanes_.unpaced() + besides.count > 0 &&
          would_overflow(queue_.settings(), lanes_, body_bytes + besides.body_bytes,
                         1 + besides.count);
 }
