@@ -102,7 +102,7 @@ uint64_t StreamLog::offset_near(uint64_t time_ms) const {
 Result<Position> StreamLog::append(const RecordParts& parts, uint32_t segment_bytes) {
   LogState& log = *log_->state_;
   log.stream_segment_bytes = segment_bytes;
-  const auto position = log.writer.append(parts);
+  auto position = log.writer.append(parts);
   if (!position) return position;
   log.active = true;
   Stretch* last = stretches_.empty() ? nullptr : &stretches_.back();
