@@ -1,7 +1,8 @@
 """Many readers of a stream fit a machine with 256 MiB, and each gets the right messages.
 
     tools/test tests/load/many_stream_readers.py                                                  # a stream of 300 MB
-    TARRY_TEST_STREAM_MB=10000 tools/test tests/load/many_stream_readers.py -n 0 -s --timeout 0   # 10 GB, with the figures
+    TARRY_TEST_STREAM_MB=10000 tools/test tests/load/many_stream_readers.py -n 0 -s --timeout 0
+        # 10 GB, with the figures
 
   scattered   1,000 readers begin at different places, by offset or by time, before and after a kill. Some do not read
               their sockets until the others are done. Another client's confirms go on meanwhile.
