@@ -24,6 +24,7 @@
 #include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -64,6 +65,8 @@ class BrokerImpl final : public Broker {
       for (const auto& [name, user] : core_.registry.users) core_.open_logins.note(core_, user);
     }
     core_.audit->flush();
+    // Whatever follows from the mark has been handed to the definitions or the logs by now.
+    if (is_copy(core_.store)) flush([this] { clear_copy_mark(core_.store); });
     core_.redrives->resume();
     core_.definitions.when_queue_id([] {});  // reserved ahead of the first declaration
     core_.store.on_disk_alarm([this](bool on, const std::string& why) { disk_alarm(on, why); });

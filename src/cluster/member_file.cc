@@ -6,6 +6,7 @@
 
 #include "cluster/recovery_plan.h"
 #include "tarrymq/cluster/membership.h"
+#include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/replace_file.h"
 
 namespace tarry::cluster {
@@ -108,6 +109,8 @@ Result<bool, std::string> leave_cluster(FileSystem& files, const std::string& da
   if (files.status(path).error() == boost::system::errc::no_such_file_or_directory) return false;
   line = take_lock(files, data_dir, "member.lock", member_lock);
   if (!line.empty()) return line;
+  if (const FileError error = set_copy_mark(files, data_dir))
+    return "cannot write to " + data_dir + ": " + error.message();
   FileError error = files.unlink(path);
   if (!error) error = files.sync_directory(data_dir);
   if (error) return "cannot remove " + path + ": " + error.message();

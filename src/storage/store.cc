@@ -12,6 +12,7 @@
 #include "storage/segment/stream_reader.h"
 #include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {
@@ -121,6 +122,13 @@ Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSyste
     return inventory.error();
   }
   impl.inventory = std::move(*inventory);
+  const std::string mark = impl.options.data_dir + "/" + kCopyMarkName;
+  const FileError unmarked = files.status(mark).error();
+  if (unmarked && !is_absent(unmarked)) {
+    if (why) *why = read_failure_text(mark, unmarked);
+    return unmarked;
+  }
+  impl.is_copy = !unmarked;
   // With many queues, both take long. Without a free thread, one follows the other.
   auto journal = std::async(
       manual ? std::launch::deferred : std::launch::async | std::launch::deferred, [&impl] {
@@ -211,6 +219,13 @@ StoreContext& context_of(Store& store) { return store.impl(); }
 const RocksStores& databases_of(Store& store) { return store.impl().databases; }
 bool is_replicated(Store& store) { return store.impl().changes != nullptr; }
 LeadCheck* lead_check_of(Store& store) { return store.impl().changes.get(); }
+
+bool is_copy(Store& store) { return store.impl().is_copy; }
+
+void clear_copy_mark(Store& store) {
+  store.impl().store_thread.run(
+      [&impl = store.impl()] { remove_copy_mark(impl.files, impl.options.data_dir); });
+}
 
 const StoreOptions& Store::options() const { return impl_->options; }
 FileSystem& Store::files() { return impl_->files; }

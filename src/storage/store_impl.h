@@ -20,6 +20,7 @@ struct Store::Impl : StoreContext {
   std::unique_ptr<ChangeLog> changes;  // only on a leader
   RocksStores databases;               // empty in a manual store
   uint64_t journal_damage = 0;         // the number of findings at the start
+  bool is_copy = false;
 };
 
 /// For tests: a store without threads of its own and without RocksDB (definitions() and due() must

@@ -14,6 +14,7 @@
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/backup.h"
+#include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/message_log.h"
 #include "tarrymq/storage/replace_file.h"
 
@@ -183,6 +184,7 @@ class BackupCrash : public testing::Test {
     SCOPED_TRACE(data_dir);
     BackedUpStore opened(disk, data_dir);
     ASSERT_EQ(opened.refusal(), "");
+    EXPECT_EQ(is_copy(opened.store()), data_dir != kLive);
     std::vector<std::string> found, expected = confirmed_;
     if (later) expected.emplace_back("after");
     while (auto text = opened.take()) found.push_back(*text);

@@ -24,6 +24,7 @@ class SetAsideCrash : public ::testing::Test {
   }
   static void expect_all_data_in(const FaultyFileSystem& files, const std::string& directory) {
     const std::string prefix = directory + "/";
+    EXPECT_TRUE(files.exists(prefix + "copy"));
     for (const std::string& name : data_files()) {
       EXPECT_TRUE(files.exists(prefix + name)) << name;
       EXPECT_FALSE(files.exists("/data/" + name)) << name;

@@ -25,6 +25,7 @@
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/rocksdb/rocks_stores.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/copy_mark.h"
 
 namespace tarry {
 namespace {
@@ -220,6 +221,7 @@ class Backup {
     if (!copied) return copied.error().text;
     if (copied->fingerprint != fingerprint_)
       return "the definitions in " + to + " differ from those of the broker";
+    if (FileError error = set_copy_mark(files_, to)) return cannot("mark", to, error);
     // With an inventory, a start notices files that are lost when the backup is moved later.
     if (FileError error = Inventory::write(files_, to, fingerprint_, journal_ends_))
       return cannot("write the inventory of", to, error);

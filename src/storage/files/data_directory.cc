@@ -2,6 +2,7 @@
 
 #include "storage/files/directory_remover.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/replace_file.h"
 #include "tarrymq/storage/store_error.h"
 
@@ -15,7 +16,29 @@ FileError make_directory(FileSystem& files, const std::string& path) {
   return files.sync_directory(parent_directory(path));
 }
 
+/// Recognises the copies of releases that did not mark them. RocksDB's checkpoint has no IDENTITY
+/// until it is opened for writing, and data that is set aside leaves `lock` and `member` behind.
+bool is_unmarked_copy(FileSystem& files, const std::string& data_dir) {
+  const auto has = [&](const std::string& name) { return !!files.status(data_dir + "/" + name); };
+  const auto lacks = [&](const std::string& name) {
+    return is_absent(files.status(data_dir + "/" + name).error());
+  };
+  if (has(kCopyMarkName) || !has("definitions-and-index/CURRENT")) return false;
+  if (lacks("definitions-and-index/IDENTITY") && lacks("definitions-and-index/LOCK")) return true;
+  return lacks("lock") && lacks("member") &&
+         (has("manifest") || parent_directory(data_dir).ends_with(kSetAsideDirectory));
+}
+
 }  // namespace
+
+FileError set_copy_mark(FileSystem& files, const std::string& data_dir) {
+  return replace_file(files, data_dir + "/" + kCopyMarkName, {});
+}
+
+void remove_copy_mark(FileSystem& files, const std::string& data_dir) {
+  const std::string path = data_dir + "/" + kCopyMarkName;
+  if (files.status(path) && !files.unlink(path)) (void)files.sync_directory(data_dir);
+}
 
 Result<std::unique_ptr<FileLock>> take_data_directory(const std::string& data_dir,
                                                       FileSystem& files, std::string* why) {
@@ -29,6 +52,9 @@ Result<std::unique_ptr<FileLock>> take_data_directory(const std::string& data_di
     if (FileError error = make_directory(files, data_dir.substr(0, slash))) return error;
   }
   if (FileError error = make_directory(files, data_dir)) return error;
+  if (is_unmarked_copy(files, data_dir)) {
+    if (FileError error = set_copy_mark(files, data_dir)) return failed("", error);
+  }
   auto lock = files.lock(data_dir + "/lock");
   if (!lock && lock.error() == boost::system::errc::resource_unavailable_try_again) {
     return make_error_code(StoreError::locked);

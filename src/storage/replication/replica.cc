@@ -329,6 +329,7 @@ Applied ReplicaStore::apply_whole(const Change& change, ByteSpan payload, const 
       return disk_problem(disk_->flush());
     case ChangeKind::compared: {
       segments_.end_comparison();
+      remove_copy_mark(disk_->files(), disk_->options().data_dir);  // It has the leader's data.
       if (status_.damaged) {
         if (Applied problem = disk_problem(disk_->flush())) return problem;
         clear_loss_mark(disk_->files(), disk_->options().data_dir);

@@ -11,6 +11,7 @@
 #include "storage/segment/manifest.h"
 #include "storage/segment/stream_reader.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/replace_file.h"
 #include "tarrymq/storage/replication.h"
 
@@ -64,8 +65,8 @@ std::string directory_for_original(FileSystem& files, const std::string& data_di
 /// an interrupted move leaves a directory that still has data.
 Result<std::vector<std::string>> data_names_in(FileSystem& files, const std::string& directory) {
   std::vector<std::string> names;
-  for (const char* name : {"inventory", kManifestName, kLossMarkName, "queues", "journal", "bodies",
-                           "clock", kRocksDirectoryName}) {
+  for (const char* name : {"inventory", kManifestName, kLossMarkName, kCopyMarkName, "queues",
+                           "journal", "bodies", "clock", kRocksDirectoryName}) {
     const std::string path = directory + "/" + name;
     const auto status = files.status(path);
     if (!status && is_absent(status.error())) continue;
@@ -105,7 +106,8 @@ Result<std::string> finish_directory(FileSystem& files, const std::string& data_
                                      const std::string& partial) {
   const std::string target =
       numbered_directory(data_dir, last_number_set_aside(files, data_dir) + 1);
-  FileError error = files.rename(partial, target);
+  FileError error = set_copy_mark(files, partial);
+  if (!error) error = files.rename(partial, target);
   if (!error) error = files.sync_directory(data_dir + kSetAsideDirectory);
   if (error) return {kAsError, error};
   return {kAsValue, target};

@@ -3,13 +3,12 @@
 #include <functional>
 #include <string>
 
+#include "storage/files/data_directory.h"
 #include "storage/segment/segment_files.h"
 
 // Keeps data that a node has to give up, so that an operator can still get at it.
 
 namespace tarry {
-
-inline constexpr const char* kSetAsideDirectory = "/set-aside";
 
 /// Writes a copy of the first bytes of a segment's streams below `set-aside/originals`, unless one
 /// is there already. Returns "" or an error line.
