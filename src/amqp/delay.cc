@@ -80,8 +80,11 @@ ReleasedMessage release_from_delay(ByteSpan header, const PropertiesView& proper
   const uint64_t ms = delay_of(properties).ms;
   const int64_t negated =
       ms > static_cast<uint64_t>(INT64_MAX) ? INT64_MIN : -static_cast<int64_t>(ms);
-  headers->set(kDelayHeader, negated >= INT32_MIN ? FieldValue::int32(static_cast<int32_t>(negated))
-                                                  : FieldValue::int64(negated));
+  // A message from the trash has been released before.
+  if (ms > 0)
+    headers->set(kDelayHeader, negated >= INT32_MIN
+                                   ? FieldValue::int32(static_cast<int32_t>(negated))
+                                   : FieldValue::int64(negated));
   out.header = with_headers(header, *headers);
   return out;
 }

@@ -2,6 +2,7 @@
 
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
+#include "broker/moves/trashes.h"
 #include "broker/policy/rule_sweeps.h"
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
@@ -31,6 +32,7 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
       shards(std::move(all)),
       started_at(c.steady_now()),
       redrives(std::make_unique<Redrives>(*this)),
+      trashes(std::make_unique<Trashes>(*this)),
       rule_sweeps(std::make_unique<RuleSweeps>(*this)),
       next_unreserved_id_(first_unreserved_id(c)) {
   for (Shard* shard : shards) {
@@ -72,6 +74,12 @@ ShardDesk* Core::desk() const {
     if (shards[i] == here) return desks[i].get();
   }
   return nullptr;
+}
+
+std::shared_ptr<QueueHandle> Core::open_by_id(const Vhost& vhost, QueueId id) const {
+  const auto found = vhost.by_id.find(owner_id(id));
+  if (found == vhost.by_id.end()) return nullptr;
+  return is_trash_id(id) ? trashes->open(found->second) : found->second;
 }
 
 bool Core::wait_for_writes(std::chrono::steady_clock::time_point deadline) {

@@ -34,6 +34,7 @@ class Redrives;
 class RuleSweeps;
 class ShardDesk;
 class Store;
+class Trashes;
 class VhostFace;
 
 /// For those few who wait outside of the shards (start, stop): something that they look at may have
@@ -77,6 +78,7 @@ struct Core {
   std::vector<std::unique_ptr<ShardDesk>> desks;
   Registry registry;
   const std::unique_ptr<Redrives> redrives;
+  const std::unique_ptr<Trashes> trashes;
   SlicedWork sliced{*this};
   const std::unique_ptr<RuleSweeps> rule_sweeps;
   Signal signal;  // a connection closed, the last write came back
@@ -92,7 +94,9 @@ struct Core {
 
   /// The desk of the calling shard; null on any other thread.
   ShardDesk* desk() const;
-  size_t shard_index_of(QueueId id) const { return id.value % shards.size(); }
+  size_t shard_index_of(QueueId id) const { return owner_id(id).value % shards.size(); }
+  /// Returns the queue or the trash with this id, or null. It needs the registry's lock.
+  std::shared_ptr<QueueHandle> open_by_id(const Vhost& vhost, QueueId id) const;
 
   /// Hands `batch` over, if there is something in it, and unlocks. What it says has taken effect;
   /// when_durable() tells when it is durable.

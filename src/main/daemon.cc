@@ -227,6 +227,7 @@ std::string Daemon::open() {
   broker_options.login_failures_per_minute =
       static_cast<uint32_t>(settings_.login_failures_per_minute);
   broker_options.audit_entries_max = settings_.audit_entries_max;
+  broker_options.trash = trash_bounds(settings_);
   for (const uint64_t port : {settings_.amqp_port, settings_.amqps_port})
     broker_options.amqp_ports.push_back(static_cast<uint16_t>(port));
   broker_options.link_hosts =

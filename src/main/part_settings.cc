@@ -4,6 +4,7 @@
 
 #include <sys/resource.h>
 
+#include "tarrymq/runtime/disk_space.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/settings/cluster_settings.h"
 
@@ -87,6 +88,15 @@ StoreOptions store_options(const Settings& settings, const MemoryBudget& memory,
   options.record_memory_bytes = memory.record_bytes;
   options.accept_journal_loss = settings.accept_journal_loss;
   return options;
+}
+
+TrashBounds trash_bounds(const Settings& settings) {
+  struct statvfs disk {};
+  const uint64_t disk_bytes = ::statvfs(settings.data_dir.c_str(), &disk) == 0
+                                  ? disk_space_of(disk).total_bytes
+                                  : kUnlimitedDiskBytes;
+  return {std::min(settings.trash_max_bytes, disk_bytes / 100 * settings.trash_max_disk_percent),
+          settings.trash_max_age_ms};
 }
 
 void set_cluster_access(HttpSettings& http, const Settings& settings, ClusterControl& control) {

@@ -6,6 +6,7 @@
 
 #include "main/descriptor_budget.h"
 #include "main/memory_budget.h"
+#include "tarrymq/broker/broker.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/io/tls.h"
 #include "tarrymq/settings/settings.h"
@@ -37,6 +38,8 @@ Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings
 
 StoreOptions store_options(const Settings& settings, const MemoryBudget& memory,
                            const DescriptorBudget& descriptors);
+/// The data directory must exist.
+TrashBounds trash_bounds(const Settings& settings);
 
 /// Lets an HTTP server show and command the cluster.
 void set_cluster_access(HttpSettings& http, const Settings& settings, ClusterControl& control);

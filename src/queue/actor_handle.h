@@ -8,7 +8,7 @@
 
 namespace tarry {
 
-/// The QueueHandle of classic, quorum and holding queues.
+/// The QueueHandle of all queues but streams.
 class ActorHandle final : public RoutedHandle<QueueActor> {
  public:
   using RoutedHandle::RoutedHandle;
@@ -80,6 +80,8 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
     tell<&AwakeQueue::purge_group>(std::move(key), std::move(done));
   }
   void close_breakers() override { tell<&AwakeQueue::close_breakers>(); }
+  void trim_trash() override { tell<&AwakeQueue::schedule>(); }
+  void note_trash(const TrashReport& report) override { tell<&AwakeQueue::note_trash>(report); }
   void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                RedriveEvents events) override {
     tell<&AwakeQueue::redrive>(std::move(order), std::move(progress), std::move(events));

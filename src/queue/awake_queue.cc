@@ -274,7 +274,7 @@ bool AwakeQueue::finish_move(const Origin& origin, std::vector<QueueId> holders)
 void AwakeQueue::dead_letter_done(uint64_t token, DeadLetterResult result) {
   // To wait for the full targets would keep the move open in the others, which holds them up.
   if (result == DeadLetterResult::stored_in_part) {
-    dead_letters_.note_dropped_copy(result);
+    dead_letters_.note_dropped_copy();
     result = DeadLetterResult::stored;
   }
   if (RunningJobs::owns_token(token)) return jobs_.move_done(token, result);

@@ -102,6 +102,7 @@ class AwakeQueue {
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);
   void purge_group(std::string key, std::function<void(GroupAnswer)> done);
   void close_breakers();
+  void note_trash(const TrashReport& report) { dead_letters_.note_trash(report); }
   void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress, RedriveEvents events);
   void go_redrive(uint64_t id);
   void cancel_redrive(uint64_t id);

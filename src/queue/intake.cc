@@ -9,6 +9,11 @@ namespace {
 
 bool is_redriven(const PublishRequest& request) { return request.origin && request.origin->sole; }
 
+/// A full queue refuses such a message, because making room for it would lose another one.
+bool comes_from_trash(const PublishRequest& request) {
+  return request.origin && is_trash_id(request.origin->queue);
+}
+
 /// A dead letter or a redriven message may be the very one whose key the queue remembers, so it is
 /// never a duplicate. A delayed publish is one like any other, because it arrives for the first
 /// time.
@@ -47,7 +52,9 @@ void Intake::publish(const PublishRequest& request) {
     return accept(request);
   if (queue.ending()) [[unlikely]]
     return answers_.confirm(request, Answers::Verdict::refused);
-  const Room room = refuses_when_full(queue.settings()) ? check_room(request) : Room::enough;
+  const Room room = refuses_when_full(queue.settings()) || comes_from_trash(request)
+                        ? check_room(request)
+                        : Room::enough;
   if (room == Room::none) return;
   Lane* lane = lanes_.for_priority(request.priority);
   if (!lane) [[unlikely]]

@@ -1,5 +1,7 @@
 #include "queue/queue_recovery.h"
 
+#include <algorithm>
+
 #include "queue/jobs/waiting_action.h"
 
 namespace tarry {
@@ -45,8 +47,9 @@ bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,
     remove_from_waiting(parts, origin.lane, position);
   }
   // A message of a delayed exchange also has no hops, but it may have several targets.
-  if (origin.sole && !parts.queue.serves_delayed_exchange())
-    return parts.jobs.resume_redrive_move(origin, std::move(holders));
+  if ((origin.sole && !parts.queue.serves_delayed_exchange()) ||
+      std::ranges::any_of(holders, is_trash_id))
+    return parts.jobs.resume_sole_move(origin, std::move(holders));
   return parts.dead_letters.resume_move(*lane, position, logged, std::move(holders));
 }
 

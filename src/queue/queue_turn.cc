@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "queue/awake_queue.h"
+#include "queue/dead_letters/trash_trim.h"
 #include "queue/jobs/waiting_action.h"
 #include "queue/ready/length_limits.h"
 #include "queue/retries/delayed_exchange.h"
@@ -35,6 +36,8 @@ void AwakeQueue::run_turn() {
   dead_letters_.try_held();
   dead_letters_.send_letters();
   jobs_.run();
+  if (queue_.is_trash()) [[unlikely]]
+    trim_trash(queue_, lanes_, work_, jobs_.move_count());
 
   // 4. Answer the commands that depend on all of that, and end the queue if it is time.
   run_late_commands();
@@ -105,7 +108,7 @@ void AwakeQueue::run_late_commands() {
 void AwakeQueue::run_remove(const LateCommand& command) {
   // Other dead letters do not count, because the queue sends them before it ends.
   const auto would_lose_letters = [this] {
-    return dead_letters_.count() > 0 &&
+    return dead_letters_.letter_count() > 0 &&
            (dead_letters_.holds_refused_letters() || dead_letters_.waits_for_disk());
   };
   QueueReply reply;

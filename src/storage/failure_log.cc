@@ -105,6 +105,8 @@ bool FailureLog::may_hold_letters() const {
   return std::ranges::any_of(log_.segments, &Segment::may_hold_letters);
 }
 
+uint64_t FailureLog::held_bytes() const { return log_.held_bytes(); }
+
 void FailureLog::note_due(const Position& position) const {
   Segment* segment = log_.find(position.segment);
   if (!segment || !segment->failures) return;

@@ -299,6 +299,10 @@ std::string Store::read_alarm() const { return impl_->read_alarm.text(); }
 std::string Store::disk_alarm_reason() const { return impl_->barrier->alarm().reason(); }
 bool Store::disk_alarm() const { return impl_->barrier->alarm().on(); }
 bool Store::refuses_appends() const { return impl_->barrier->alarm().refuses_appends(); }
+uint64_t Store::poll_free_bytes() {
+  impl_->barrier->check_free_space_soon();
+  return impl_->barrier->alarm().free_bytes();
+}
 void Store::on_disk_alarm(std::function<void(bool, const std::string&)> listener) {
   impl_->barrier->alarm().listen(std::move(listener));
 }

@@ -19,6 +19,7 @@ everything is drained. It must hold that
   - no retry and no expiry is early;
   - what a committed transaction has taken does not come back;
   - a key of the ordered queue may repeat its last delivery, but never an earlier one (flow-spec 14);
+  - each confirmed message of harness/trash.py is in its queue or in the trash, and not in both;
   - the daemon calls nothing damaged;
   - journal files were retired, and segments were copied forward and written back, in runs that ended with a kill. If the
     machine is too slow for that within the given kills, the loop goes on until it has happened.
@@ -35,6 +36,7 @@ import pytest
 import journal_load
 from harness import check, parameter, until
 from harness.order_book import OrderBook
+from harness.trash import TrashBook
 from harness.wire import Closed, Confirm, Delivery, Gone, Wire
 
 pytestmark = pytest.mark.faults
@@ -310,7 +312,7 @@ def start_clients(broker, ledger, stop):
     return threads
 
 
-def start_order_clients(broker, ledger, order, stop, publishers=1):
+def start_order_clients(broker, ledger, order, stop, publishers=1, others=()):
     def run(work, *more):
         try:
             w = Wire(broker.amqp)
@@ -319,9 +321,9 @@ def start_order_clients(broker, ledger, order, stop, publishers=1):
         except Gone:
             pass
         except Exception as error:
-            ledger.fault("a client of the ordered queue failed: %r" % error)
+            ledger.fault("a client failed: %r" % error)
 
-    jobs = [(order.publish,)] * publishers + [(order.work, ledger.fault)] * 2
+    jobs = [(order.publish,)] * publishers + [(order.work, ledger.fault)] * 2 + [(work,) for work in others]
     threads = [threading.Thread(target=run, args=job, daemon=True) for job in jobs]
     for t in threads:
         t.start()
@@ -331,7 +333,7 @@ def start_order_clients(broker, ledger, order, stop, publishers=1):
 def kill_loop(broker, kills, *flags):
     kills, seed = parameter("kills", kills), parameter("seed", random.randrange(1 << 24))
     broker.flags = [*flags, *parameter("broker_args", "").split()]
-    rnd, ledger, order = random.Random(seed), Ledger(), OrderBook()
+    rnd, ledger, order, trash = random.Random(seed), Ledger(), OrderBook(), TrashBook()
     journal, cleaning = journal_load.JournalLoad(ledger.fault, seed), journal_load.Cleaning(broker)
     print("seed %d; a failure keeps the data in %s" % (seed, broker.dir))
     broker.owns_dir = False
@@ -341,13 +343,15 @@ def kill_loop(broker, kills, *flags):
     with contextlib.closing(Wire(broker.amqp)) as w:
         w.open()
         order.declare(w)
+        trash.declare(w)
     kill = 0
     while kill < kills + (EXTRA_KILLS_MAX if cleaning.missing() else 0):
         kill += 1
         stop = threading.Event()
         journal.begin_run()
         threads = [journal.start(broker.amqp, stop)] + start_clients(broker, ledger, stop)
-        threads += start_order_clients(broker, ledger, order, stop)
+        threads += start_order_clients(broker, ledger, order, stop, others=[trash.work])
+        trash.stir(broker)
         time.sleep(rnd.uniform(0.05, parameter("seconds_between", 0.7)))
         kill_it(broker, ledger)
         stop.set()
@@ -364,6 +368,7 @@ def kill_loop(broker, kills, *flags):
                  len(ledger.faults)), flush=True)
         if ledger.faults:
             break
+    print("%d of %d failing messages are in the trash" % (trash.audit(broker), trash.next))
     stop = threading.Event()
     threads = start_order_clients(broker, ledger, order, stop, publishers=0)
     check_drained(ledger, drain(broker, ledger, journal))

@@ -317,6 +317,17 @@ def stream(shop: Ledger) -> Object:
     }
 
 
+def trash(shop: Ledger) -> Object:
+    """Drops messages at their delivery limit. Returns what the API must show of the trash."""
+    shop.broker.api("queues/shop/dropping", {"durable": True, "arguments": {"x-delivery-limit": 0}}, "PUT")
+    for i in range(3):
+        shop.publish("dropping", f"dropped {i}", expect=False)
+        shop.reject_with(shop.take("dropping"), error="no luck")
+    assert holds_within(lambda: shop.broker.api("queues/shop/dropping")["trash_messages"] == 3)
+    items = [{"payload": f"dropped {i}", "reason": "delivery_limit", "last_error": "no luck"} for i in (2, 1, 0)]
+    return {"/api/messages/shop?queue=dropping&state=dropped": {"items": items}}
+
+
 def die(shop: Ledger) -> int:
     """Creates dead letters for every reason, held dead letters and a finished redrive, whose id it returns."""
 
@@ -432,6 +443,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         flows.update(link(broker))
         answers = end(shop)
         answers.update(stream(shop))
+        answers.update(trash(shop))
         assert broker.stop(STOP_S) == 0
     answers.update(
         {

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/queue/trash.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/storage/record.h"
 
@@ -18,6 +19,7 @@ struct DeadLetter {
   QueueHandle* source = nullptr;  // outlives the answer
   uint64_t token = 0;             // for the answer
   DeathReason reason{};
+  QueueId target{};  // If set, it replaces the routing: the source's trash, or the owner of that.
   std::string_view exchange;              // "" is the default exchange
   std::vector<std::string> routing_keys;  // the first is the message's; more are CC keys
   std::string_view header;                // content header payload
@@ -64,6 +66,8 @@ class DeadLetterSink {
   /// its messages would be lost with it. `then` runs on this shard, perhaps at once, when all
   /// definitions that have been given to the store by now are durable.
   virtual void when_definitions_stored(Task then) { then(); }
+  /// Returns null if queues have no trash.
+  virtual TrashKeeper* trashes() { return nullptr; }
   /// Puts and erases places of a stream in one batch. `then` may be empty. It runs on this shard
   /// once the batch and all earlier definitions are durable.
   virtual void store_places(QueueId /*stream*/, std::vector<StreamPlace> /*changed*/,

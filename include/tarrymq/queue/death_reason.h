@@ -6,7 +6,7 @@
 namespace tarry {
 
 /// Why a message is dead-lettered. `unused` fills the field for a message that leaves a holding
-/// queue, which has not died.
+/// queue, which has not died. If that finds no route, the trash calls it "unroutable".
 enum class DeathReason : uint8_t { rejected, expired, maxlen, delivery_limit, max_age, unused };
 
 /// The reasons that clients and operators see.

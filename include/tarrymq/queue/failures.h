@@ -40,9 +40,9 @@ struct CauseCensus {
 };
 
 /// The place of a message in a list. Dead letters come first and then ready messages, each newest
-/// first, and then waiting messages by their due time.
+/// first, then waiting messages by their due time, and then dropped ones, newest first.
 struct MessageKey {
-  MessageState state = MessageState::dead;  // dead, ready or waiting
+  MessageState state = MessageState::dead;  // dead, ready, waiting or dropped
   uint64_t time_ms = 0;
   MessageId id;
 
@@ -89,8 +89,10 @@ struct SearchQuery {
 };
 
 struct MatchCounts {
-  uint64_t dead = 0, ready = 0, waiting = 0;
+  uint64_t dead = 0, ready = 0, waiting = 0, dropped = 0;
   uint64_t last_attempt = 0;  // of the waiting ones, those whose next failure ends them
+
+  uint64_t failed() const { return waiting + dead + dropped; }
 };
 
 struct SearchResult {

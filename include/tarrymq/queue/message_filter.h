@@ -14,7 +14,7 @@
 // The one filter for listing, counting and acting on stored messages (retry-spec 48).
 namespace tarry {
 
-enum class MessageState : uint8_t { dead, ready, unacked, moving, waiting };
+enum class MessageState : uint8_t { dead, ready, unacked, moving, waiting, dropped };
 const char* message_state_name(MessageState state);
 
 /// Names a message for as long as it stays in its queue.
@@ -44,8 +44,11 @@ struct MessageFilter {
   std::optional<uint64_t> count_min{}, count_max{};    // attempts that have failed
   std::optional<uint64_t> failed_before_ms{}, failed_after_ms{}, due_before_ms{}, due_after_ms{};
   std::optional<bool> halted{};
+  bool any_state = false;  // It also allows `dropped`, which `states` has only if it was named.
 
   bool allows(MessageState state) const;
+  /// Returns true if it asks for dropped messages by their state, or may do so by an id.
+  bool names_dropped() const;
   /// Refuses whatever it does not understand, and empty values, so that no mistake makes a filter
   /// match more. An age is counted back from `now_ms`, which is a time of day like the instants.
   static Result<MessageFilter, std::string> parse(const FilterTerms& terms, TimeOfDay day = {},

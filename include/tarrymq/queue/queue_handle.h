@@ -28,6 +28,7 @@ struct SearchQuery;
 struct SearchResult;
 struct StreamPage;
 struct StreamQuery;
+struct TrashReport;
 struct WaitingOrder;
 struct WaitingOutcome;
 struct WaitingPage;
@@ -126,6 +127,11 @@ class QueueHandle {
   virtual void purge_group(std::string key, std::function<void(GroupAnswer)> done);
   /// Closes the breakers of the queue and of all its groups.
   virtual void close_breakers() {}
+
+  /// Lets a trash look at its bounds again.
+  virtual void trim_trash() {}
+  /// Tells a queue about its trash, for its figures and its log.
+  virtual void note_trash(const TrashReport& /*report*/) {}
 
   // redrive.h describes the steps of a redrive.
   virtual void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,

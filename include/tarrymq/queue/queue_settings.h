@@ -27,7 +27,7 @@ struct QueueIdentity {
   uint16_t max_priority = 0;  // 0: no priorities; else lanes 0..max_priority (<= 255)
   bool single_active_consumer = false;
   std::shared_ptr<const Deduplication> deduplication{};  // null if it is off
-  /// The name of the delayed exchange, if the type is `holding`.
+  /// The name of the delayed exchange, for a holding queue and its trash.
   std::string holds_for{};
 };
 

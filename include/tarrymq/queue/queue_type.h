@@ -18,6 +18,8 @@ enum class QueueType : uint8_t {
   holding,
   /// Keeps its messages until its retention drops them, and lets each consumer read all of them.
   stream,
+  /// Keeps what another queue has dropped (trash.h).
+  trash,
 };
 
 /// Returns true if the queue stores a message whatever its delivery mode.
@@ -34,6 +36,7 @@ constexpr std::string_view queue_type_name(QueueType type) {
       return "stream";
     case QueueType::classic:
     case QueueType::holding:
+    case QueueType::trash:
       break;
   }
   return "classic";

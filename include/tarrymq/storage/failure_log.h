@@ -71,6 +71,8 @@ class FailureLog {
   /// Returns the latest segment up to this number that still has records.
   std::optional<SegmentView> latest_segment(uint32_t number_max = UINT32_MAX) const;
   bool may_hold_letters() const;
+  /// Estimates the space from the first live record of each segment on, written or not.
+  uint64_t held_bytes() const;
   /// The wait of a parked record is over, so it counts as ready.
   void note_due(const Position& position) const;
 

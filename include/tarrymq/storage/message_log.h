@@ -165,6 +165,8 @@ class MessageLog {
     bool durable = true;    // false: files only when memory asks for it, and removed at open
     uint64_t queue_id = 0;  // for log lines
     uint8_t lane = 0;
+    /// Keeps each segment a small part of the log, so that removing old records soon frees space.
+    bool small_segments = false;
     /// Names the vhost and the queue, for log lines. It is called on the log's shard.
     std::function<std::string()> label = [] { return std::string("a queue"); };
     uint64_t queue_ttl_ms = UINT64_MAX;  // of the queue, for when waits end that recovery finds

@@ -107,6 +107,8 @@ class Store {
   /// True while writes fail or less than half of disk_free_min_bytes is free: durable logs take
   /// nothing more. Any thread.
   bool refuses_appends() const;
+  /// Returns the free space at the last check, and asks for another check. Any thread.
+  uint64_t poll_free_bytes();
   void on_disk_alarm(std::function<void(bool on, const std::string& why)> listener);
   /// Names the file and the cause while stored data cannot be read, and is "" otherwise. Any
   /// thread.

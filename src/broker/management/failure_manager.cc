@@ -4,6 +4,7 @@
 #include "broker/auth/access.h"
 #include "broker/management/managers.h"
 #include "broker/moves/redrives.h"
+#include "broker/moves/trashes.h"
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/retries.h"
@@ -66,6 +67,15 @@ bool may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) 
           figures[Figure::ready] + figures[Figure::unacked] + figures[Figure::dead_lettering] > 0);
 }
 
+bool trash_may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) {
+  if ((*queue.figures)[Figure::trash_messages] == 0 || !filter.allows(MessageState::dropped))
+    return false;
+  const std::string& name = queue.identity->name;
+  return filter.queue.value_or(name) == name && filter.stored_in.value_or(name) == name &&
+         (filter.ids.empty() ||
+          std::ranges::count(filter.ids, trash_id(queue.id).value, &MessageId::queue) > 0);
+}
+
 void add_problem(std::vector<std::string>& problems, std::string text) {
   constexpr size_t kProblemsMax = 20;
   if (problems.size() < kProblemsMax) problems.push_back(std::move(text));
@@ -78,14 +88,24 @@ bool has_failed(const QueueHandle& queue, const std::optional<PeerError>& error)
 
 void add_counts(MatchCounts& sum, const MatchCounts& more) {
   sum = {sum.dead + more.dead, sum.ready + more.ready, sum.waiting + more.waiting,
-         sum.last_attempt + more.last_attempt};
+         sum.dropped + more.dropped, sum.last_attempt + more.last_attempt};
+}
+
+/// While memory is short, a count may lack its queue.
+const std::string& failed_in(const QueueIdentity& holder, const CauseCount& count) {
+  return holder.type == QueueType::trash ? holder.name : count.queue;
 }
 
 void add_to_row(CauseRow& row, const QueueIdentity& holder, const CauseCount& count) {
-  if (row.cause.empty()) row = {holder.vhost, count.queue, count.cause, count.example, count.id};
+  if (row.cause.empty())
+    row = {holder.vhost, failed_in(holder, count), count.cause, count.example, count.id};
   if (count.first_ms > 0 && (row.first_ms == 0 || count.first_ms < row.first_ms))
     row.first_ms = count.first_ms;
   row.last_ms = std::max(row.last_ms, count.last_ms);
+  if (holder.type == QueueType::trash) {
+    row.dropped += count.count;
+    return;
+  }
   (count.reason.empty() ? row.waiting : row.dead) += count.count;
   if (count.reason.empty()) return;
   row.reasons[count.reason] += count.count;
@@ -157,7 +177,9 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     add_counts(outcome_.matched, found.counts);
     if (found.counts.waiting > 0) steps_.push_back({queue, false, found.counts.waiting});
     if (found.counts.dead > 0) steps_.push_back({queue, true, found.counts.dead, found.origins});
-    if (found.counts.waiting > 0) outcome_.failed_in[queue->identity.name] += found.counts.waiting;
+    if (found.counts.dropped > 0) steps_.push_back({queue, true, found.counts.dropped});
+    if (const uint64_t own = found.counts.waiting + found.counts.dropped)
+      outcome_.failed_in[queue->identity.name] += own;
     for (const auto& [origin, count] : found.origins) outcome_.failed_in[origin] += count;
     if (!order_.dry_run) return;
     std::shared_lock lock(core_.registry.mutex);
@@ -185,7 +207,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   std::optional<double> rate_of(const Step& step) const {
     if (!order_.rate) return std::nullopt;
     return *order_.rate * static_cast<double>(step.count) /
-           static_cast<double>(outcome_.matched.dead + outcome_.matched.waiting);
+           static_cast<double>(outcome_.matched.failed());
   }
 
   void next_step() {
@@ -204,7 +226,8 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     }
     RedriveRequest request{
         "", {}, rate_of(step), order_.filter, order_.reset_budget.value_or(true)};
-    request.filter.states = {MessageState::dead};
+    const bool from_trash = identity.type == QueueType::trash;
+    request.filter.states = {from_trash ? MessageState::dropped : MessageState::dead};
     request.discard = order_.act == WaitingAct::drop;
     const auto started = [self = shared_from_this(),
                           count = step.count](const Result<RedriveStarted, PeerError>& result) {
@@ -212,8 +235,9 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
       if (result->id != 0) self->outcome_.redrives.push_back(result->id);
       self->end_step({.affected = result->id != 0 ? count : result->matched});
     };
-    // To drop messages, the right to read them is enough, as for a purge.
-    if (request.discard)
+    // To drop messages, the right to read them is enough, as for a purge. The same goes for
+    // giving a queue its own messages back, as for a requeue.
+    if (request.discard || from_trash)
       return core_.redrives->start(step.queue, request,
                                    once_in_force<RedriveStarted>(core_, started));
     retries_.start_redrive(login_, identity.vhost, identity.name, request, started);
@@ -251,7 +275,8 @@ class FailureManager final : public FailureOperations {
 
   void causes(const Login& login, std::string vhost, std::string stored_in,
               Answer<CauseList> answer) override {
-    MessageFilter failed{.states = {MessageState::waiting, MessageState::dead}};
+    MessageFilter failed{
+        .states = {MessageState::waiting, MessageState::dead, MessageState::dropped}};
     if (!stored_in.empty()) failed.stored_in = stored_in;
     struct Sum {
       std::map<std::tuple<std::string, std::string, std::string>, CauseRow> rows;
@@ -266,14 +291,15 @@ class FailureManager final : public FailureOperations {
       if (has_failed(*queue, census.error)) add_problem(sum->list.problems, census.error->text);
       const QueueIdentity& holder = queue->identity;
       for (const CauseCount& count : census.counts)
-        add_to_row(sum->rows[{holder.vhost, count.queue, count.id}], holder, count);
+        add_to_row(sum->rows[{holder.vhost, failed_in(holder, count), count.id}], holder, count);
     };
     round->done = [sum, answer = std::move(answer)] {
       std::vector<CauseRow>& rows = sum->list.rows;
       rows.reserve(sum->rows.size());
       for (auto& [key, row] : sum->rows) rows.push_back(std::move(row));
-      std::ranges::stable_sort(rows, std::greater<>(),
-                               [](const CauseRow& row) { return row.waiting + row.dead; });
+      std::ranges::stable_sort(rows, std::greater<>(), [](const CauseRow& row) {
+        return row.waiting + row.dead + row.dropped;
+      });
       answer(std::move(sum->list));
     };
     round->start(core_);
@@ -303,13 +329,15 @@ class FailureManager final : public FailureOperations {
     std::vector<MessageState> states;
     if (order.filter.allows(MessageState::waiting)) states.push_back(MessageState::waiting);
     if (order.filter.allows(MessageState::dead) && takes_dead) states.push_back(MessageState::dead);
+    if (order.filter.names_dropped() && takes_dead) states.push_back(MessageState::dropped);
     if (states.empty()) {
       return answer(
           bad_request(std::string("the filter selects no message that this action takes; it "
                                   "takes waiting messages") +
-                      (takes_dead ? " and dead letters" : " only")));
+                      (takes_dead ? ", dead letters and dropped messages" : " only")));
     }
     order.filter.states = std::move(states);
+    order.filter.any_state = false;
     uint64_t unreadable = 0;
     std::vector<Handle> queues = queues_for(login, vhost, order.filter, unreadable);
     std::make_shared<FailureAction>(core_, retries_, login, std::move(order), std::move(answer))
@@ -322,10 +350,16 @@ class FailureManager final : public FailureOperations {
     return gather<Handle>(core_, [&](RegistryReader& reader, std::vector<Handle>& out) {
       reader.each_vhost({vhost_name, login.user}, [&](const Vhost& vhost) {
         const auto visit = [&](const QueueIndex::Item& queue) {
-          if (!may_have_match(queue, filter)) return;
-          if (check_right(vhost, &login, Right::read, "queue", queue.identity->name))
-            return out.push_back(queue.entry->handle);
-          ++unreadable;
+          const bool itself = may_have_match(queue, filter);
+          Handle trash =
+              trash_may_have_match(queue, filter) ? core_.trashes->find(queue.id) : nullptr;
+          if (!itself && !trash) return;
+          if (!check_right(vhost, &login, Right::read, "queue", queue.identity->name)) {
+            ++unreadable;
+            return;
+          }
+          if (itself) out.push_back(queue.entry->handle);
+          if (trash) out.push_back(std::move(trash));
         };
         reader.each_queue(vhost, {.name = true, .figures = true}, visit);
       });

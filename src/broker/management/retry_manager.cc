@@ -126,6 +126,24 @@ Result<void, PeerError> check_replay(Core& core, const Login& login, const Queue
   return VhostFace(core, vhost).may_publish(login, *replay.exchange, key);
 }
 
+bool is_of_trash(const MessageFilter& filter) {
+  return std::ranges::count(filter.states, MessageState::dropped) > 0 ||
+         (!filter.ids.empty() && is_trash_id(QueueId{filter.ids.front().queue}));
+}
+
+/// A redrive takes from the queue or from its trash.
+Result<std::shared_ptr<QueueHandle>, PeerError> redrive_source(Core& core,
+                                                               std::shared_ptr<QueueHandle> queue,
+                                                               const MessageFilter& filter) {
+  if (!is_of_trash(filter) || queue->identity.type == QueueType::stream) return queue;
+  if (filter.states.size() > 1 && filter.ids.empty())
+    return bad_request("a redrive takes either dropped messages or others, but not both");
+  const std::shared_lock lock(core.registry.mutex);
+  const auto vhost = core.registry.find_vhost(queue->identity.vhost);
+  if (auto trash = vhost ? core.open_by_id(*vhost, trash_id(queue->id)) : nullptr) return trash;
+  return no_queue(queue->identity.name, queue->identity.vhost);
+}
+
 class RetryManager final : public RetryOperations {
  public:
   explicit RetryManager(Core& core) : core_(core) {}
@@ -226,7 +244,9 @@ class RetryManager final : public RetryOperations {
                  if (!found) return answer(found.error());
                  if (auto valid = check_replay(core_, login, (*found)->identity, request); !valid)
                    return answer(valid.error());
-                 core_.redrives->start(*found, request, answer);
+                 const auto source = redrive_source(core_, *found, request.filter);
+                 if (!source) return answer(source.error());
+                 core_.redrives->start(*source, request, answer);
                });
   }
 
@@ -237,7 +257,8 @@ class RetryManager final : public RetryOperations {
   void cancel_redrive(const Login& login, uint64_t id, Answer<void> answer) override {
     auto info = core_.redrives->find(id);
     if (!info) return answer(PeerError::not_found("no redrive " + std::to_string(id)));
-    auto found = find(login, info->vhost, info->queue, true);
+    const bool restores = is_of_trash(info->request.filter) && info->request.target.empty();
+    auto found = find(login, info->vhost, info->queue, !restores);
     if (!found && found.error().code != 404) return answer(found.error());
     core_.shards[0]->post([this, id, done = once_in_force(core_, std::move(answer))] {
       core_.redrives->cancel(id, [done] { done({}); });

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "broker/core.h"
+#include "broker/moves/trashes.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/walk.h"
 #include "tarrymq/amqp/route.h"
@@ -135,8 +136,15 @@ void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
     out.exchange_missing = true;
     return;
   }
-  if (auto it = vhost->by_id.find(letter.source->id); it != vhost->by_id.end())
-    out.source = it->second;
+  out.source = core_.open_by_id(*vhost, letter.source->id);
+  if (letter.target != QueueId{}) {
+    if (is_trash_id(letter.target) &&
+        !core_.trashes->could_keep(letter.header.size() + letter.body.size()))
+      return;
+    if (const auto target = core_.open_by_id(*vhost, letter.target))
+      out.all = out.to_publish = {target};
+    return;
+  }
   VhostWalk lookup(*vhost);
   std::vector<std::string_view> more;
   for (size_t i = 1; i < letter.routing_keys.size(); ++i) more.push_back(letter.routing_keys[i]);
@@ -168,7 +176,7 @@ void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
   }
   // Holders that are no longer routed to still keep the move open.
   for (QueueId id : other_holders) {
-    if (auto it = vhost->by_id.find(id); it != vhost->by_id.end()) out.all.push_back(it->second);
+    if (auto holder = core_.open_by_id(*vhost, id)) out.all.push_back(std::move(holder));
   }
 }
 
@@ -243,6 +251,8 @@ void ShardDesk::source_dropped(QueueHandle& source, uint64_t token) {
 void ShardDesk::queue_removed(QueueHandle& queue) { core_.queue_ended(queue); }
 
 void ShardDesk::when_definitions_stored(Task then) { core_.when_durable(std::move(then)); }
+
+TrashKeeper* ShardDesk::trashes() { return core_.trashes.get(); }
 
 void ShardDesk::store_places(QueueId stream, std::vector<StreamPlace> changed,
                              std::vector<StreamPlace> erased, Task then) {

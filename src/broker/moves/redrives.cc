@@ -226,10 +226,7 @@ void Redrives::resume() {
     {
       std::shared_lock lock(core_.registry.mutex);
       auto vhost = core_.registry.find_vhost(where.first);
-      if (vhost) {
-        auto it = vhost->by_id.find(where.second);
-        if (it != vhost->by_id.end()) handle = it->second;
-      }
+      if (vhost) handle = core_.open_by_id(*vhost, where.second);
     }
     if (handle)
       run(id, std::move(handle));
@@ -255,6 +252,10 @@ void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
   if (!std::ranges::all_of(request.filter.terms(), is_first)) {
     if (auto allowed = check_format(core_, kRedriveFilterFormat, "redrives with such a filter");
         !allowed)
+      return answer(allowed.error());
+  }
+  if (std::ranges::count(request.filter.states, MessageState::dropped) > 0) {
+    if (auto allowed = check_format(core_, kTrashFormat, "dropped messages"); !allowed)
       return answer(allowed.error());
   }
   Entry entry;

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "broker/moves/trashes.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/holding.h"
 #include "tarrymq/runtime/shard.h"
@@ -42,6 +43,11 @@ void Removal::remove_queue(QueueEntry& entry) {
         batch_.erases.push_back(definition::exception_key(vhost_->name, name, named.first));
     }
   }
+  if (auto trash = core_->trashes->take(id)) {
+    if (entry.stored())
+      batch_.puts.emplace_back(definition::tombstone_key(trash->id), definition::tombstone_value());
+    end_internal_queue(*core_, std::move(trash));
+  }
   add_leftover(
       {Destination::to_queue(id, name), entry.stored(), std::move(entry.sources.get()), {}});
   vhost_->drop_queue(entry);
@@ -54,7 +60,7 @@ void Removal::remove_exchange(std::string_view name) {
   const auto holding = exchange->delays() ? vhost_->queues.find(holding_name(exchange->name()))
                                           : vhost_->queues.end();
   if (holding != vhost_->queues.end()) {
-    end_holding_queue(*core_, holding->second->handle);
+    end_internal_queue(*core_, holding->second->handle);
     remove_queue(*holding->second);
   }
   Leftover leftover{Destination::to_exchange(exchange->name()), exchange->spec().durable, {}, {}};

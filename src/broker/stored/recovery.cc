@@ -11,6 +11,7 @@
 #include "broker/auth/passwords.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
+#include "broker/moves/trashes.h"
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/definition_schema.h"
@@ -81,7 +82,7 @@ class Recovery {
     if (!listed)
       return "cannot read " + core_.store.options().data_dir +
              "/queues: " + listed.error().message();
-    const std::vector<QueueId>& directories = *listed;
+    const std::vector<QueueId>& directories = directories_ = *listed;
     if (everything.empty()) {
       if (!directories.empty()) {
         return "the definitions are empty, but the data of " + std::to_string(directories.size()) +
@@ -109,7 +110,7 @@ class Recovery {
     places_.erase_unused(*core_.redrives, cleanup_);
     bring_queues_back();
     if (!refusal_.empty()) return refusal_;
-    clear_directories(directories);
+    clear_directories();
     remove_unused_exchanges();
     feed_queues();
     return {};
@@ -140,13 +141,14 @@ class Recovery {
   void feed_queues();
   /// On that shard.
   void finish_moves_from(size_t shard) const;
-  void clear_directories(const std::vector<QueueId>& directories);
+  void clear_directories();
 
   Core& core_;
   std::string refusal_;  // set before the third step
   std::map<Kind, std::vector<StoredDefinition>> stored_;
   std::vector<Returning> returning_;
   std::map<std::pair<std::string, std::string>, GroupExceptions> exceptions_;  // by vhost and queue
+  std::vector<QueueId> directories_;                                           // in ascending order
   std::set<uint64_t> tombstones_;
   StoredPlaces places_;
   /// The vhosts and names of the exchanges that had bindings to deleted destinations.
@@ -376,8 +378,10 @@ void Recovery::find_rest_of_deleted_vhosts() {
       if (is_parameter) core_.registry.parameters.erase({s.parts[0], s.parts[1], s.parts[2]});
       if (kind != Kind::queue) continue;
       const QueueId id = definition::queue_from(s.parts[1], s.table).id;
-      cleanup_.puts.emplace_back(definition::tombstone_key(id), definition::tombstone_value());
-      tombstones_.insert(id.value);
+      for (const QueueId gone : {id, trash_id(id)}) {
+        cleanup_.puts.emplace_back(definition::tombstone_key(gone), definition::tombstone_value());
+        tombstones_.insert(gone.value);
+      }
     }
   }
 }
@@ -444,6 +448,8 @@ void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueI
     r.entry->handle = core_.queue_shards[shard]->recover(
         r.id, std::move(*r.identity), std::move(settings), origins, places_.take(r.id));
     r.identity.reset();
+    if (std::ranges::binary_search(directories_, trash_id(r.id).value, {}, &QueueId::value))
+      core_.trashes->recover(r.entry->handle, origins);
   }
 }
 
@@ -455,7 +461,10 @@ void Recovery::make_queues_known(
     for (const auto& [origin, holder] : found) holders_[origin].push_back(holder);
   }
   if (!holders_.empty()) {
-    for (const Returning& r : returning_) handles_[r.id] = r.entry->handle;
+    for (const Returning& r : returning_) {
+      handles_[r.id] = r.entry->handle;
+      if (const auto trash = core_.trashes->find(r.id)) handles_[trash->id] = trash;
+    }
   }
   std::unique_lock lock(core_.registry.mutex);
   add_queues();
@@ -556,13 +565,14 @@ void Recovery::finish_moves_from(size_t shard) const {
   }
 }
 
-void Recovery::clear_directories(const std::vector<QueueId>& directories) {
+void Recovery::clear_directories() {
   std::vector<uint64_t> known;
   for (const Returning& r : returning_) known.push_back(r.id.value);
   std::ranges::sort(known);
   bool unknown_queues = false;
-  for (QueueId id : directories) {
-    if (std::ranges::binary_search(known, id.value) || tombstones_.contains(id.value)) continue;
+  for (QueueId id : directories_) {
+    if (std::ranges::binary_search(known, owner_id(id).value) || tombstones_.contains(id.value))
+      continue;
     unknown_queues = true;
     log_for("broker")->warn(
         "data in {} or in the journal does not belong to any defined queue; it is left untouched",

@@ -29,7 +29,7 @@ void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
   vhost.add_queue(std::move(entry));
 }
 
-void end_holding_queue(Core& core, std::shared_ptr<QueueHandle> queue) {
+void end_internal_queue(Core& core, std::shared_ptr<QueueHandle> queue) {
   Shard& home = queue->shard();
   home.post([&core, queue = std::move(queue)] {
     ShardDesk* desk = core.desk();

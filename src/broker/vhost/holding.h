@@ -30,9 +30,9 @@ inline bool is_internal_queue_name(std::string_view queue) {
 /// exchange is durable.
 void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
                        DefinitionBatch& batch);
-/// The queue was removed from the registry (its batch is handed over under the same hold of the
+/// A holding queue or a trash was removed (its batch is handed over under the same hold of the
 /// lock): ends the actor and, once that is durable, removes the files. Any thread.
-void end_holding_queue(Core& core, std::shared_ptr<QueueHandle> queue);
+void end_internal_queue(Core& core, std::shared_ptr<QueueHandle> queue);
 /// At the start: the exchanges of a vhost get the queues that came back.
 void link_holding_queues(Vhost& vhost);
 

@@ -61,7 +61,9 @@ bool has_retry_metrics(const QueueSummary& queue) {
   return queue.retry_enabled || queue.numbers[Figure::retries_scheduled] > 0 ||
          queue.numbers[Figure::retries_redelivered] > 0 ||
          queue.numbers[Figure::dead_lettered] > 0 || queue.numbers[Figure::dropped] > 0 ||
-         queue.numbers[Figure::copies_dropped] > 0 || queue.numbers[Figure::duplicates_dropped] > 0;
+         queue.numbers[Figure::copies_dropped] > 0 ||
+         queue.numbers[Figure::duplicates_dropped] > 0 ||
+         queue.numbers[Figure::trash_messages] > 0 || queue.numbers[Figure::trash_lost] > 0;
 }
 
 constexpr bool has_plain_metric(const FigureRow& row) {

@@ -12,6 +12,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/queues.h"
+#include "tarrymq/queue/trash.h"
 
 namespace tarry::http {
 namespace {
@@ -30,6 +31,8 @@ enum class ConcernKind : uint8_t {
   alarm,
   cluster,
   link,
+  dropped,
+  lost,
   breaker,
   halted,
   overtaken,
@@ -39,9 +42,9 @@ enum class ConcernKind : uint8_t {
   no_consumer,
   failing
 };
-constexpr std::array kConcernNames{"alarm",        "cluster",     "link",      "breaker",
-                                   "halted",       "overtaken",   "no_stream", "paused",
-                                   "dead_letters", "no_consumer", "failing"};
+constexpr std::array kConcernNames{
+    "alarm",     "cluster",   "link",   "dropped",      "lost",        "breaker", "halted",
+    "overtaken", "no_stream", "paused", "dead_letters", "no_consumer", "failing"};
 
 struct Concern {
   ConcernKind kind = ConcernKind::alarm;
@@ -82,7 +85,7 @@ struct FailureSum {
 
 /// What the counts of causes tell about one queue.
 struct QueueFailures {
-  FailureSum waiting, dead;
+  FailureSum waiting, dead, dropped;
   bool holds_dead = false;    // It stores dead letters.
   bool holds_failed = false;  // Not all of them have merely expired.
   bool loses_failed = false;  // The same for the dead letters that came from it.
@@ -117,10 +120,14 @@ class Attention {
     for (const std::string& problem : causes.problems)
       add({ConcernKind::alarm, true, "Failed messages cannot be counted: " + problem});
     context_.broker.queues->each({vhost, caller_.user}, [this](const QueueSummary& queue) {
+      add_lost(queue);
       if (!queue.internal) add_queue(queue);
     });
     // Dead letters outlive the queue in which they failed, so each() does not lead to all of them.
-    for (const auto& [name, failures] : failures_) add_dead_letters(name, failures);
+    for (const auto& [name, failures] : failures_) {
+      add_dead_letters(name, failures);
+      add_dropped(name, failures.dropped);
+    }
     return std::move(overtaking_);
   }
 
@@ -242,6 +249,7 @@ class Attention {
     QueueFailures& origin = failures_[{row.vhost, row.queue}];
     origin.waiting.add(row, row.waiting, row.last_ms, now_ms_);
     origin.dead.add(row, row.dead, row.last_dead_ms, now_ms_);
+    origin.dropped.add(row, row.dropped, row.last_ms, now_ms_);
     const bool failed = row.reasons.size() > row.reasons.count("expired");
     origin.loses_failed |= failed;
     for (const auto& stored : row.stored_in) {
@@ -365,6 +373,29 @@ class Attention {
     add(name, {ConcernKind::dead_letters, dead.top_is_recent && !intended,
                counted(dead.count, "dead letter is", "dead letters are") + rest, dead.count,
                dead.top, dead.first_ms});
+  }
+
+  void add_dropped(const Name& name, const FailureSum& dropped) {
+    if (dropped.count == 0) return;
+    add(name,
+        {ConcernKind::dropped, true,
+         counted(
+             dropped.count,
+             "message is in the trash, because no queue took it. Drop it, or bring it",
+             "messages are in the trash, because no queue took them. Drop them, or bring them") +
+             " back with: " + trash_remedy(name.first, name.second),
+         dropped.count, dropped.top, dropped.first_ms});
+  }
+
+  void add_lost(const QueueSummary& queue) {
+    const uint64_t lost = queue.numbers[Figure::trash_lost];
+    if (lost == 0) return;
+    add_if_readable(queue, {ConcernKind::lost,
+                            queue.numbers[Figure::trash_lost_ms] + kRecentFailureMs > now_ms_,
+                            counted(lost, "dropped message is", "dropped messages are") +
+                                " gone for good, because the trash was off or at its bounds. A "
+                                "dead-letter queue would keep such messages.",
+                            lost});
   }
 
   Json json_of(const Concern& concern) const {

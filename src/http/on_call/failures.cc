@@ -21,6 +21,7 @@ Json cause_json(const CauseRow& row, TimeOfDay day) {
           {"queue", row.queue},
           {"waiting", row.waiting},
           {"dead", row.dead},
+          {"dropped", row.dropped},
           {"reasons", row.reasons},
           {"stored_in", row.stored_in},
           {"first_seen", instant(row.first_ms)},
@@ -30,8 +31,8 @@ Json cause_json(const CauseRow& row, TimeOfDay day) {
 
 BodyWriter causes_writer(const std::shared_ptr<const CauseList>& list, TimeOfDay day) {
   constexpr size_t kCausesPerSlice = 256;
-  return [list, day, next = size_t{0}, waiting = uint64_t{0},
-          dead = uint64_t{0}](std::string& text) mutable {
+  return [list, day, next = size_t{0}, waiting = uint64_t{0}, dead = uint64_t{0},
+          dropped = uint64_t{0}](std::string& text) mutable {
     if (next == 0) text += R"({"causes":[)";
     for (const size_t end = std::min(next + kCausesPerSlice, list->rows.size()); next < end;
          ++next) {
@@ -39,11 +40,14 @@ BodyWriter causes_writer(const std::shared_ptr<const CauseList>& list, TimeOfDay
       text += (next > 0 ? "," : "") + json_text(cause_json(row, day));
       waiting += row.waiting;
       dead += row.dead;
+      dropped += row.dropped;
     }
     if (next < list->rows.size()) return true;
-    text +=
-        "]," +
-        json_text({{"waiting", waiting}, {"dead", dead}, {"problems", list->problems}}).substr(1);
+    text += "]," + json_text({{"waiting", waiting},
+                              {"dead", dead},
+                              {"dropped", dropped},
+                              {"problems", list->problems}})
+                       .substr(1);
     return false;
   };
 }
@@ -74,7 +78,11 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
 
 // -- Actions
 
-std::string matches_text(const MatchCounts& matched) {
+std::string matches_text(MatchCounts matched) {
+  if (const uint64_t dropped = std::exchange(matched.dropped, 0)) {
+    return (matched.failed() > 0 ? matches_text(matched) + " " : "") +
+           counted(dropped, "message in the trash matches.", "messages in the trash match.");
+  }
   if (matched.waiting + matched.dead == 0) return "No message matches.";
   if (matched.waiting == 0)
     return counted(matched.dead, "dead letter matches.", "dead letters match.");
@@ -98,12 +106,15 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
   } else if (matched.waiting > 0) {
     text += " Waiting messages are retried early, and each failure uses up an attempt.";
   }
-  if (matched.dead > 0) {
-    text += " Dead letters go back to the queue in which they died, ";
+  if (matched.dead + matched.dropped > 0) {
+    text += matched.dropped == 0 ? " Dead letters"
+            : matched.dead == 0  ? " Dropped messages"
+                                 : " Dead letters and dropped messages";
+    text += " go back to the queue in which they died, ";
     text += order.reset_budget.value_or(true) ? "with a fresh budget." : "and keep their count.";
   }
   if (!order.rate) return text;
-  const double seconds = static_cast<double>(matched.waiting + matched.dead) / *order.rate;
+  const double seconds = static_cast<double>(matched.failed()) / *order.rate;
   const auto rounded = [](double value) {
     return static_cast<uint64_t>(std::clamp(value + 0.5, 1.0, 1e15));
   };
@@ -141,11 +152,11 @@ std::string places_text(const std::map<std::string, uint64_t>& failed_in) {
 std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome) {
   const MatchCounts& matched = outcome.matched;
   const std::string text = matches_text(matched) + places_text(outcome.failed_in);
-  if (matched.waiting + matched.dead == 0) return text + why_no_match(order.filter);
+  if (matched.failed() == 0) return text + why_no_match(order.filter);
   if (order.act == WaitingAct::redeliver) return text + retry_text(order, matched);
   if (order.act == WaitingAct::postpone)
     return text + " No retry comes for at least " + duration_text(order.delay_ms) + ".";
-  if (order.act == WaitingAct::drop) return text + " Dropped messages cannot be brought back.";
+  if (order.act == WaitingAct::drop) return text + " What you drop cannot be brought back.";
   return text + " Each goes to the dead-letter exchange of its queue, without another attempt.";
 }
 
@@ -203,7 +214,9 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
       answer_by(responder, [order, day = context.broker.node->time_of_day()](
                                const FailureOutcome& outcome) {
         const MatchCounts& matched = outcome.matched;
-        return Response::json({{"matched", {{"waiting", matched.waiting}, {"dead", matched.dead}}},
+        Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
+        if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
+        return Response::json({{"matched", std::move(counts)},
                                {"last_attempt", matched.last_attempt},
                                {"summary", summary_of(order, outcome)},
                                {"at", day.from_broker_ms(outcome.at_ms)},

@@ -120,6 +120,8 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
     if (query.counts)
       about["matched"] = {
           {"waiting", counts.waiting}, {"dead", counts.dead}, {"ready", counts.ready}};
+    if (query.counts && shows_dropped(query.filter, counts))
+      about["matched"]["dropped"] = counts.dropped;
     Response start;
     start.body = R"({"items":[)";
     send_in_pieces(responder, std::move(start),

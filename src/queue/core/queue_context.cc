@@ -29,7 +29,7 @@ void QueueContext::attach(const std::shared_ptr<QueueHandle>& handle, std::weak_
 }
 
 std::string queue_label(const QueueIdentity& identity) {
-  std::string text = "queue '";
+  std::string text = identity.type == QueueType::trash ? "trash of queue '" : "queue '";
   text.append(identity.name).append("' in vhost '").append(identity.vhost).append("'");
   return text;
 }
@@ -82,6 +82,7 @@ MessageLog::Options QueueContext::log_options(uint8_t lane) const {
   options.durable = identity.durable;
   options.queue_id = id.value;
   options.lane = lane;
+  options.small_segments = is_trash();
   options.label = [&names = identity] { return queue_label(names); };
   return options;
 }

@@ -58,6 +58,7 @@ class QueueContext {
   std::shared_ptr<ShardActor> shared_actor() const { return actor_.lock(); }
   const std::weak_ptr<TurnHook>& owner() const { return owner_; }
   DeadLetterSink* letter_sink() const;
+  TrashKeeper* trashes() const { return letter_sink() ? letter_sink()->trashes() : nullptr; }
 
   // -- Settings
 
@@ -69,6 +70,7 @@ class QueueContext {
   uint64_t ttl_ms() const { return ttl_ms_; }
   /// Returns true for the queue in which an x-delayed-message exchange keeps its messages.
   bool serves_delayed_exchange() const { return identity.type == QueueType::holding; }
+  bool is_trash() const { return identity.type == QueueType::trash; }
   bool has_groups() const { return settings_.flow && settings_.flow->group_by; }
   bool has_dead_letter_exchange() const {
     return settings_.dead_letter_exchange && letter_sink() != nullptr;

@@ -45,8 +45,10 @@ bool DeadLetterStage::waits_for_disk() const {
 void DeadLetterStage::kill(Lane& lane, const Run& run, DeathReason reason,
                            uint32_t delivery_count) {
   if (!queue_.has_dead_letter_exchange()) {
+    if (reason == DeathReason::delivery_limit || reason == DeathReason::max_age)
+      return drop({lane.number, run, reason, delivery_count}, kNoExchange);
     lane.log->settle(run);
-    return drops_.dropped(reason, run.count, kNoExchange);
+    return drops_.discarded(reason, run.count, kNoExchange);
   }
   add_dying({lane.number, run, reason, delivery_count});
   queue_.schedule();
@@ -54,11 +56,40 @@ void DeadLetterStage::kill(Lane& lane, const Run& run, DeathReason reason,
 
 void DeadLetterStage::kill_and_log(Lane& lane, const Position& position, DeathReason reason,
                                    uint32_t delivery_count, std::string_view error) {
-  if (!queue_.has_dead_letter_exchange()) return kill(lane, {position, 1}, reason, delivery_count);
+  const bool drops = !queue_.has_dead_letter_exchange();
+  if (drops && reason == DeathReason::expired)
+    return kill(lane, {position, 1}, reason, delivery_count);
   lane.log->mark_dying(position,
                        {static_cast<uint8_t>(reason), delivery_count, queue_.now_ms(), error});
-  add_dying(dying_run_of({lane.number, position, reason, delivery_count}, true));
+  DyingRun dying = dying_run_of({lane.number, position, reason, delivery_count}, true);
+  if (drops) return drop(std::move(dying), kNoExchange);
+  add_dying(std::move(dying));
   queue_.schedule();
+}
+
+void DeadLetterStage::drop(DyingRun dying, const char* why) {
+  queue_.schedule();
+  if (!drops_.dropped(dying.reason, dying.run.count, why)) {
+    if (!queue_.gone()) lanes_.at(dying.lane).log->settle(dying.run);
+    return;
+  }
+  dying.dropped = true;
+  dying.was_held = false;
+  dropped_count_ += dying.run.count;
+  if (dying_.size() < kDyingRunsMin || (has_room() && dying_count_ < kMovesMax / 2))
+    return add_dying(std::move(dying));
+  // A full stage would stop the queue. Held letters take next to no memory.
+  log_death(dying);
+  for (uint32_t i = 0; i < dying.run.count; ++i)
+    held_.add({dying.lane, nth_of(dying.run, i), dying.reason, dying.delivery_count, false, true});
+}
+
+void DeadLetterStage::drop(const Move& move, const char* why) {
+  if (move.has_source) return drop(dying_run_of(move.letter, move.logged), why);
+  queue_.schedule();
+  if (!drops_.dropped(move.letter.reason, 1, why)) return;
+  ++dropped_count_;
+  send_refused(move.refused->request, {.letter = {.position = {}, .dropped = true}});
 }
 
 void DeadLetterStage::release_delayed(Lane& lane, const Position& position) {
@@ -70,6 +101,7 @@ DeadLetterStage::DyingRun DeadLetterStage::dying_run_of(const HeldLetters::Lette
   DyingRun dying{letter.lane, {letter.position, 1}, letter.reason, letter.delivery_count};
   dying.logged = logged;
   dying.was_held = letter.was_held;
+  dying.dropped = letter.dropped;
   return dying;
 }
 
@@ -89,23 +121,32 @@ void DeadLetterStage::push_dying(DyingRun dying) {
 bool DeadLetterStage::kill_refused(const PublishRequest& request, ByteSpan header) {
   if (!queue_.has_dead_letter_exchange()) {
     // The source of a move decides whether the message is dropped, and counts it.
-    if (request.origin == nullptr) drops_.dropped(DeathReason::maxlen, 1, kNoExchange);
+    if (request.origin == nullptr) drops_.discarded(DeathReason::maxlen, 1, kNoExchange);
     return false;
   }
   // A refusal cannot wait for room, so the publishers wait instead.
   if (queue_.home.letters_held_up() || (holds_refused_letters() && !has_room()))
     queue_.home.impl().gate.slow_down(1, request.body.size());
   if (holds_refused_letters() && store_refused(request, header)) return true;
+  PublishRequest refused = request;
+  refused.header = header;
+  send_refused(refused, {.letter = {}, .refused = std::make_shared<OwnedPublish>(refused)});
+  return false;
+}
+
+void DeadLetterStage::send_refused(const PublishRequest& request, Move move) {
+  move.letter.reason = DeathReason::maxlen;
+  move.has_source = false;
   RecordView record;
   record.persistent = request.persistent;
   record.hops = request.hops;
   record.route = request.route;
-  record.header = header;
+  record.header = request.header;
   record.body = request.body;
   // The letter has no origin, because there is no source record.
-  OutgoingLetter out = make_dead_letter(queue_, record, DeathReason::maxlen, 0, {});
-  send(out, {.letter = {.position = {}, .reason = DeathReason::maxlen}, .has_source = false});
-  return false;
+  OutgoingLetter out =
+      make_dead_letter(queue_, record, DeathReason::maxlen, 0, {}, {}, move.letter.dropped);
+  send(out, std::move(move));
 }
 
 /// The record and its dying event go to different files, and a crash can keep the record alone. The
@@ -170,7 +211,8 @@ bool DeadLetterStage::start_move() {
   if (dying.guessed && fetch == Fetch::ok && !queue_.serves_delayed_exchange())
     guess_death(dying, fetched);
 
-  Move move{{lane.number, position, dying.reason, dying.delivery_count, dying.was_held}};
+  Move move{
+      {lane.number, position, dying.reason, dying.delivery_count, dying.was_held, dying.dropped}};
   // A delayed message is parked in the log, which already says that it has to leave.
   move.logged = dying.logged || queue_.serves_delayed_exchange();
   std::vector<QueueId> holders = dying.holders;
@@ -184,6 +226,7 @@ bool DeadLetterStage::start_move() {
     send_record(lane, move, fetched, attempts, std::move(holders));
   } else {
     end_try(move, false);  // The record is damaged, and the log has reported it.
+    if (move.letter.dropped) --dropped_count_;
   }
   return true;
 }
@@ -193,34 +236,38 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
   const RecordView& record = fetched.record;
   const Position position = move.letter.position;
   std::optional<OutgoingLetter> out;
-  if (queue_.serves_delayed_exchange()) {
+  const bool dropped = move.letter.dropped;
+  if (dropped && !drops_.trash_takes(1)) {
+    end_try(move, true);
+    return end_move(move);
+  }
+  if (queue_.serves_delayed_exchange() && !dropped) {
     out = make_delayed_letter(queue_, record);
     if (!out) {
       end_try(move, false);
       return lane.log->settle({position, 1});
     }
-  } else if (queue_.settings().dead_letter_exchange) {
+  } else if (queue_.settings().dead_letter_exchange || dropped) {
     const std::string error = fetched.has_error ? lane.log->park_error(position) : std::string();
     out = make_dead_letter(queue_, record, move.letter.reason, move.letter.delivery_count, error,
-                           attempts);
+                           attempts, dropped);
     out->letter.one_target_only =
         !stores_reasons_ && queue_.identity.durable && record.persistent && holders.empty();
-  } else {  // A policy has removed the exchange since the message died.
-    end_try(move, false);
+  } else {  // A policy has removed the exchange, or a restart came before the move to the trash.
+    end_try(move, !holds_refused_letters());
     if (holds_refused_letters()) return hold(move, kNoExchange, false);
-    lane.log->settle({position, 1});
-    return drops_.dropped(move.letter.reason, 1, kNoExchange);
+    return drop(move, kNoExchange);
   }
   out->letter.origin = {queue_.id, lane.number, position.segment, position.ordinal};
   out->letter.already_in = std::move(holders);
   move.bytes = record.body.size() + out->header.size();
-  send(*out, move);
+  send(*out, std::move(move));
 }
 
 void DeadLetterStage::send(OutgoingLetter& out, Move move) {
   const uint64_t token = next_token_++;
   moving_bytes_ += move.bytes;
-  moves_.get()[token] = move;
+  moves_.get()[token] = std::move(move);
   out.send(queue_, token);
 }
 
@@ -230,30 +277,36 @@ void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
   const Move& move = node.mapped();
   moving_bytes_ -= move.bytes;
   if (result == DeadLetterResult::several_targets) return begin_storing_reasons(move);
-  end_try(move, !must_hold(result));
-  if (move.has_source && !queue_.gone() && must_hold(result))
+  end_try(move, !must_hold(move, result));
+  if (move.has_source && !queue_.gone() && must_hold(move, result))
     return hold(move, dead_letter_failure(result), result == DeadLetterResult::no_room);
 
   const bool stored = result == DeadLetterResult::stored;
-  if (queue_.serves_delayed_exchange()) {
-    if (!stored) drops_.dropped_copy(result);
-  } else if (stored) {
+  const bool delayed = queue_.serves_delayed_exchange();
+  if (move.letter.dropped) {
+    if (!stored) drops_.lost(1, kTrashIsFull);
+  } else if (!stored) {
+    return drop(move, dead_letter_failure(delayed ? DeadLetterResult::no_route : result));
+  } else if (!delayed) {
     queue_.counts.add(Figure::dead_lettered, move.letter.reason);
-  } else {
-    drops_.dropped(move.letter.reason, 1, dead_letter_failure(result));
   }
-  if (!queue_.gone()) {
-    if (move.has_source) lanes_.at(move.letter.lane).log->settle({move.letter.position, 1});
-    queue_.schedule();
-  }
+  end_move(move);
   if (stored && move.has_source) answers_.report_drop_when_durable(token);
+}
+
+void DeadLetterStage::end_move(const Move& move) {
+  if (move.letter.dropped) --dropped_count_;
+  if (queue_.gone()) return;
+  if (move.has_source) lanes_.at(move.letter.lane).log->settle({move.letter.position, 1});
+  queue_.schedule();
 }
 
 // -- Holding
 
 /// Nobody has chosen to lose messages to a full disk, so those are held under every strategy.
-bool DeadLetterStage::must_hold(DeadLetterResult result) const {
+bool DeadLetterStage::must_hold(const Move& move, DeadLetterResult result) const {
   if (result == DeadLetterResult::stored) return false;
+  if (move.letter.dropped) return result == DeadLetterResult::no_room;
   // A delayed message is a publish, and an exchange drops those that no queue is bound for.
   if (queue_.serves_delayed_exchange())
     return result == DeadLetterResult::no_room || result == DeadLetterResult::refused;
@@ -272,7 +325,12 @@ void DeadLetterStage::hold_for_disk(const HeldLetters::Letter& letter) {
 
 void DeadLetterStage::try_held() {
   if (!held_.in_use()) return;
-  for (const auto& letter : held_.take_due(has_room())) push_dying(dying_run_of(letter, true));
+  for (const auto& letter : held_.take_due(has_room())) {
+    DyingRun dying = dying_run_of(letter, true);
+    // This may be its first try.
+    if (letter.dropped) dying.ticket = lanes_.arrival_ticket(lanes_.at(dying.lane), dying.run);
+    push_dying(std::move(dying));
+  }
 }
 
 void DeadLetterStage::end_try(const Move& move, bool got_through) {

@@ -1,6 +1,8 @@
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
+#include <memory>
 #include <string_view>
 #include <unordered_map>
 #include <vector>
@@ -12,6 +14,7 @@
 #include "queue/dead_letters/held_letters.h"
 #include "queue/dead_letters/outgoing_letter.h"
 #include "queue/ready/lanes.h"
+#include "tarrymq/queue/owned_publish.h"
 #include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
@@ -23,6 +26,9 @@ namespace tarry {
 ///     kill() -> dying -> send_letters() -> moving -> move_done() -> settled in the log
 ///                 ^                                       |
 ///                 '------- try_held() <------ held <------'
+///
+/// A message that the broker gives up on and no queue takes goes through them once more, marked as
+/// `dropped`, with the queue's trash as its target.
 ///
 /// The source keeps its record until the targets have stored theirs
 /// (docs/internals/crash-safety.md).
@@ -38,6 +44,8 @@ class DeadLetterStage {
 
   /// Returns how many messages are dying, moving or held.
   uint64_t count() const { return dying_count_ + moves_.size() + held_.count(); }
+  /// Leaves out those that go to the trash.
+  uint64_t letter_count() const { return count() - std::min(count(), dropped_count_); }
   /// A stage that has ever sent or dropped a message keeps its tokens and the pace of its log.
   bool idle() const { return next_token_ == 1 && count() == 0 && !drops_.used(); }
   /// Returns false if too many letters are queued. Expiry and length limits then pause.
@@ -75,7 +83,8 @@ class DeadLetterStage {
   /// Takes over a letter that an operator's action has sent and that the disk has refused.
   void hold_for_disk(const HeldLetters::Letter& letter);
   /// Counts and logs a move, of this stage or of a job, that has left out a target.
-  void note_dropped_copy(DeadLetterResult why) { drops_.dropped_copy(why); }
+  void note_dropped_copy() { drops_.dropped_copy(); }
+  void note_trash(const TrashReport& report) { drops_.note_trash(report); }
 
   // -- Steps
 
@@ -118,6 +127,7 @@ class DeadLetterStage {
     bool guessed = false;               // the reason was lost in a crash
     bool logged = false;                // the log knows that the messages are dying
     bool was_held = false;              // as in LoggedLetter
+    bool dropped = false;               // as in LoggedLetter
     Ticket ticket = 0;                  // must pass before the letters are sent; 0 if none
   };
   struct Move {
@@ -125,19 +135,24 @@ class DeadLetterStage {
     uint64_t bytes = 0;
     bool logged = false;
     bool has_source = true;  // false for a refused publish, which is in no log
+    std::shared_ptr<const OwnedPublish> refused{};  // a copy of that, in case no queue takes it
   };
 
   static DyingRun dying_run_of(const HeldLetters::Letter& letter, bool logged);
   bool stops_deliveries();
   void add_dying(DyingRun dying);
   void push_dying(DyingRun dying);
+  void drop(DyingRun dying, const char* why);
+  void drop(const Move& move, const char* why);
+  void send_refused(const PublishRequest& request, Move move);
   bool start_move();
   void guess_death(DyingRun& dying, const Fetched& fetched) const;
   void send_record(Lane& lane, Move move, const Fetched& fetched, std::string_view attempts,
                    std::vector<QueueId> holders);
   void send(OutgoingLetter& out, Move move);
+  void end_move(const Move& move);
   void end_try(const Move& move, bool got_through);
-  bool must_hold(DeadLetterResult result) const;
+  bool must_hold(const Move& move, DeadLetterResult result) const;
   void hold(const Move& move, const char* why, bool for_disk);
   void log_death(DyingRun& dying);
   void store_reason(DyingRun& dying);
@@ -151,6 +166,7 @@ class DeadLetterStage {
 
   Fifo<DyingRun> dying_;
   uint64_t dying_count_ = 0;   // messages in dying_
+  uint64_t dropped_count_ = 0;  // those of count() that go to the trash
   size_t old_dying_runs_ = 0;  // log_new_deaths() skips this many at the front of dying_
   LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
   uint64_t moving_bytes_ = 0;

@@ -15,7 +15,7 @@ const char* death_reason_name(DeathReason reason) {
     case DeathReason::max_age:
       return "max_age";
     case DeathReason::unused:
-      break;
+      return "unroutable";
   }
   return "unknown";
 }

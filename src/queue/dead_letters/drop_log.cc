@@ -5,6 +5,7 @@
 
 #include "queue/dead_letters/outgoing_letter.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/runtime/shell_word.h"
 
 namespace tarry {
 namespace {
@@ -13,49 +14,115 @@ constexpr uint64_t kDropLogMs = 1000;
 
 }  // namespace
 
-void DropLog::dropped(DeathReason reason, uint64_t count, const char* why) {
-  queue_.counts.add(Figure::dropped, reason, count);
-  report(count, {why, reason, queue_.settings().dead_letter_exchange.has_value()});
+std::string trash_remedy(std::string_view vhost, std::string_view queue) {
+  const auto option = [](const char* name, std::string_view value) {
+    return name + ((value.starts_with('-') ? "=" : " ") + shell_word(std::string(value)));
+  };
+  return "tarrymqctl retry_messages" + (vhost == "/" ? "" : option(" --vhost", vhost)) +
+         option(" --queue", queue) + " --state dropped";
 }
 
-void DropLog::dropped_copy(DeadLetterResult why) {
+void DropLog::discarded(DeathReason reason, uint64_t count, const char* why) {
+  queue_.counts.add(Figure::dropped, reason, count);
+  report(count, {why, reason});
+}
+
+bool DropLog::dropped(DeathReason reason, uint64_t count, const char* why) {
+  if (queue_.serves_delayed_exchange()) {
+    queue_.counts.add(Figure::copies_dropped, count);
+  } else {
+    queue_.counts.add(Figure::dropped, reason, count);
+  }
+  report(count, {why, reason, true, why_no_trash() == nullptr});
+  return trash_takes(count);
+}
+
+void DropLog::dropped_copy() {
   queue_.counts.add(Figure::copies_dropped);
-  const bool full = why == DeadLetterResult::stored_in_part;
-  report(1,
-         {dead_letter_failure(full ? why : DeadLetterResult::no_route), DeathReason::unused, full});
+  report(1, {dead_letter_failure(DeadLetterResult::stored_in_part), DeathReason::unused, true});
+}
+
+const char* DropLog::why_no_trash() const {
+  if (queue_.gone() || queue_.ending()) return "the queue is being deleted";
+  if (queue_.identity.exclusive) return "an exclusive queue has no trash";
+  TrashKeeper* trashes = queue_.trashes();
+  return trashes ? trashes->why_closed() : "there is no trash";
+}
+
+bool DropLog::trash_takes(uint64_t count) {
+  const char* why = why_no_trash();
+  if (why) lost(count, why);
+  return why == nullptr;
+}
+
+void DropLog::lost(uint64_t count, const char* why) {
+  if (count == 0) return;
+  queue_.counts.add(Figure::trash_lost, count);
+  queue_.figures().set(Figure::trash_lost_ms, queue_.now_ms());
+  queue_.schedule();
+  unlogged_lost_ += count;
+  why_lost_ = why;
+  log_soon(true);
+}
+
+void DropLog::note_trash(const TrashReport& report) {
+  queue_.refresh_time();
+  queue_.figures().set(Figure::trash_messages, report.messages);
+  queue_.figures().set(Figure::trash_bytes, report.bytes);
+  lost(report.too_old, "they were in the trash for longer than trash_max_age_ms");
+  lost(report.pushed_out, kTrashIsFull);
+}
+
+/// Drops that the user has asked for must neither hide a warning nor add to its count.
+void DropLog::report(uint64_t count, Cause cause) {
+  if (unlogged_ > 0 && cause.warns != last_cause_.warns) {
+    if (!cause.warns) return;
+    unlogged_ = 0;
+  }
+  unlogged_ += count;
+  last_cause_ = cause;
+  log_soon(cause.warns);
 }
 
 /// A warning that is held back is written when the pause ends, even if no other drop follows.
-void DropLog::report(uint64_t count, Cause cause) {
-  unlogged_ += count;
-  last_cause_ = cause;
+void DropLog::log_soon(bool warns) {
   const uint64_t next_ms = last_line_ms_ + kDropLogMs;
   if (queue_.now_ms() >= next_ms || queue_.gone()) return flush();
-  if (cause.warns) queue_.set_timer(timer_.get([this] { flush(); }), next_ms);
+  if (warns) queue_.set_timer(timer_.get([this] { flush(); }), next_ms);
 }
 
 void DropLog::flush() {
-  const uint64_t count = std::exchange(unlogged_, 0);
-  if (count == 0) return;
+  if (unlogged_ + unlogged_lost_ == 0) return;
   timer_.cancel();
   last_line_ms_ = std::max(queue_.now_ms(), last_line_ms_ + kDropLogMs);
+  if (unlogged_ > 0) log_drops(std::exchange(unlogged_, 0));
+  if (unlogged_lost_ == 0) return;
+  queue_.home.impl().log->warn("{}: {} message(s) that no queue took cannot be brought back: {}",
+                               queue_.label(), std::exchange(unlogged_lost_, 0), why_lost_);
+}
+
+void DropLog::log_drops(uint64_t count) const {
   const Logger& log = *queue_.home.impl().log;
+  const QueueIdentity& identity = queue_.identity;
   const auto level = last_cause_.warns ? LogLevel::warn : LogLevel::debug;
+  std::string why = last_cause_.why + dead_letter_target_note(queue_.settings());
+  if (last_cause_.kept && !queue_.gone())
+    why +=
+        "; to bring them back from the trash, run " + trash_remedy(identity.vhost, identity.name);
   if (queue_.serves_delayed_exchange()) {
     return log.log(level,
                    "exchange '{}' in vhost '{}': dropped {} message(s) whose delay was over: {}",
-                   queue_.identity.holds_for, queue_.identity.vhost, count, last_cause_.why);
+                   identity.holds_for, identity.vhost, count, why);
   }
   if (last_cause_.reason == DeathReason::unused) {
-    return log.log(
-        level, "{}: dropped {} dead letter(s) or copies of them, the last one because {}{}",
-        queue_.label(), count, last_cause_.why, dead_letter_target_note(queue_.settings()));
+    return log.log(level,
+                   "{}: dropped {} dead letter(s) or copies of them, the last one because {}",
+                   queue_.label(), count, why);
   }
   log.log(
       level,
-      "{}: dropped {} message(s) instead of dead-lettering them, the last one for reason {}: {}{}",
-      queue_.label(), count, death_reason_name(last_cause_.reason), last_cause_.why,
-      dead_letter_target_note(queue_.settings()));
+      "{}: dropped {} message(s) instead of dead-lettering them, the last one for reason {}: {}",
+      queue_.label(), count, death_reason_name(last_cause_.reason), why);
 }
 
 }  // namespace tarry

@@ -7,29 +7,47 @@
 
 namespace tarry {
 
+inline constexpr const char* kTrashIsFull =
+    "the trash has no room for them; see trash_max_bytes, trash_max_disk_percent and the free "
+    "space of the disk";
+
 /// Counts the messages that a queue drops, and logs them at most once a second (retry-spec 32).
 class DropLog {
  public:
   explicit DropLog(QueueContext& queue) : queue_(queue) {}
 
-  /// Reports messages that were dropped instead of dead-lettered. `why` must be a literal.
-  void dropped(DeathReason reason, uint64_t count, const char* why);
-  /// Reports a delayed message without a route, or a move that only some of its targets took.
-  void dropped_copy(DeadLetterResult why);
+  // Each `why` must be a literal.
+
+  /// Reports messages that were dropped as the user has asked.
+  void discarded(DeathReason reason, uint64_t count, const char* why);
+  /// Reports messages that the broker has given up on, or a delayed one without a route. Returns
+  /// true if they go to the trash.
+  [[nodiscard]] bool dropped(DeathReason reason, uint64_t count, const char* why);
+  /// Reports a move that only some of its targets took.
+  void dropped_copy();
+  /// Returns false, and reports the messages as lost, if the queue cannot use its trash.
+  [[nodiscard]] bool trash_takes(uint64_t count);
+  /// Reports dropped messages that the trash does not keep.
+  void lost(uint64_t count, const char* why);
+  void note_trash(const TrashReport& report);
   /// Logs the drops that have not been logged yet.
   void flush();
-  bool used() const { return last_line_ms_ != 0 || unlogged_ > 0; }
+  bool used() const { return last_line_ms_ != 0 || unlogged_ + unlogged_lost_ > 0; }
 
  private:
   struct Cause {
     const char* why = "";
     DeathReason reason{};  // `unused` for dropped_copy()
-    bool warns = false;
+    bool warns = false, kept = false;
   };
   void report(uint64_t count, Cause cause);
+  void log_soon(bool warns);
+  void log_drops(uint64_t count) const;
+  const char* why_no_trash() const;
 
   QueueContext& queue_;
-  uint64_t last_line_ms_ = 0, unlogged_ = 0;
+  uint64_t last_line_ms_ = 0, unlogged_ = 0, unlogged_lost_ = 0;
+  const char* why_lost_ = "";
   Cause last_cause_;
   LazyTimer timer_;
 };

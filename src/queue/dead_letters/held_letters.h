@@ -29,6 +29,8 @@ class HeldLetters {
 
   /// Holds a letter until the next round. `why` is the result of its latest try.
   void hold(const Letter& letter, const char* why, bool for_disk);
+  /// Does the same, without a warning, for a letter that has not been tried.
+  void add(const Letter& letter);
   /// Returns the next batch to try, if it is time for one. Each letter of it must be reported to
   /// try_ended() before another batch is returned. Requires in_use().
   std::vector<Letter> take_due(bool stage_has_room);
@@ -42,8 +44,6 @@ class HeldLetters {
   void close();
 
  private:
-  void add(const Letter& letter);
-
   QueueContext& queue_;
   const Lanes& lanes_;
   WorkShare& work_;

@@ -23,10 +23,12 @@ void LetterSet::add(const LoggedLetter& letter) {
   const auto first = std::ranges::lower_bound(blocks_, place, {}, &Block::place);
   const auto end = std::ranges::upper_bound(blocks_, place, {}, &Block::place);
   const auto alike = std::find_if(first, end, [&](const Block& block) {
-    return block.reason == letter.reason && block.delivery_count == letter.delivery_count;
+    return block.reason == letter.reason && block.delivery_count == letter.delivery_count &&
+           block.dropped == letter.dropped;
   });
   if (alike == end) {
-    blocks_.insert(end, {place.second, bit, letter.delivery_count, letter.lane, letter.reason});
+    blocks_.insert(end, {place.second, bit, letter.delivery_count, letter.lane, letter.reason,
+                         letter.dropped});
   } else {
     alike->members |= bit;
   }
@@ -40,7 +42,8 @@ std::optional<LoggedLetter> LetterSet::take(uint8_t lane, const Position& positi
     if ((block.members & member_bit(position)) == 0) continue;
     block.members &= ~member_bit(position);
     --count_;
-    const LoggedLetter letter{lane, position, block.reason, block.delivery_count, true};
+    const LoggedLetter letter{lane, position,     block.reason, block.delivery_count,
+                              true, block.dropped};
     while (!blocks_.empty() && blocks_.front().members == 0) blocks_.pop_front();
     return letter;
   }

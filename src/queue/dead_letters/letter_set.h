@@ -17,6 +17,7 @@ struct LoggedLetter {
   DeathReason reason{};
   uint32_t delivery_count = 0;
   bool was_held = false;  ///< This is not its first try.
+  bool dropped = false;   ///< It goes to the trash. A start decides that anew.
 };
 
 /// Dead letters in the order of their queue's logs. Neighbours that died alike take three bits
@@ -37,6 +38,7 @@ class LetterSet {
     uint32_t delivery_count;
     uint8_t lane;
     DeathReason reason;
+    bool dropped;
     std::pair<uint8_t, uint64_t> place() const { return {lane, first_key}; }
   };
 

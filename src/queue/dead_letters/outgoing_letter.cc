@@ -19,7 +19,8 @@ void OutgoingLetter::send(QueueContext& queue, uint64_t token) {
 
 OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& record,
                                 DeathReason reason, uint32_t delivery_count,
-                                std::string_view last_error, std::string_view attempts) {
+                                std::string_view last_error, std::string_view attempts,
+                                bool to_trash) {
   const QueueSettings& settings = queue.settings();
   Death death;
   death.queue = queue.identity.name;
@@ -28,14 +29,19 @@ OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& rec
   death.route = record.route;
   death.header = record.header;
   death.hops = record.hops;
-  if (settings.dead_letter_routing_key) death.new_routing_key = *settings.dead_letter_routing_key;
+  if (settings.dead_letter_routing_key && !to_trash)
+    death.new_routing_key = *settings.dead_letter_routing_key;
   // A redrive that kept the budget brought the count of a delivery from another queue.
   death.delivery_count = std::max(delivery_count, record.counter);
   death.last_error = last_error;
   death.attempts = attempts;
   Rewritten rewritten = rewrite_dead_letter(death);
 
-  OutgoingLetter out{{}, *settings.dead_letter_exchange, std::move(rewritten.header)};
+  OutgoingLetter out{{}, settings.dead_letter_exchange.value_or(""), std::move(rewritten.header)};
+  if (to_trash) {
+    out.letter.target = trash_id(queue.id);
+    out.letter.shown_route = record.route;
+  }
   out.letter.reason = reason;
   out.letter.routing_keys = std::move(rewritten.routing_keys);
   out.letter.body = record.body;

@@ -20,10 +20,12 @@ struct OutgoingLetter {
   void send(QueueContext& queue, uint64_t token);
 };
 
-/// Makes the dead letter of a record (retry-spec 30). The queue must have a dead-letter exchange.
+/// Makes the dead letter of a record (retry-spec 30). The queue must have a dead-letter exchange,
+/// unless the letter goes `to_trash`, where it keeps its route.
 OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& record,
                                 DeathReason reason, uint32_t delivery_count,
-                                std::string_view last_error, std::string_view attempts = {});
+                                std::string_view last_error, std::string_view attempts = {},
+                                bool to_trash = false);
 
 /// Makes the message that a delayed exchange sends on when the record's delay is over. Returns
 /// nothing if the record's header is malformed.

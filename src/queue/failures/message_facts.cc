@@ -70,15 +70,15 @@ void MessageFacts::describe(Standing standing) {
       error = as_text(field.value);
   }
   // A message that has come back by way of a wait queue is at work again.
-  const bool is_letter =
-      record.hops > 0 && !death.queue.empty() && !has_been_here && keeps_dead_letters(home_);
+  const bool is_letter = home_.is_trash() || (record.hops > 0 && !death.queue.empty() &&
+                                              !has_been_here && keeps_dead_letters(home_));
   state = standing == Standing::waiting ? MessageState::waiting
           : standing == Standing::dying ? MessageState::moving
-          : is_letter                   ? MessageState::dead
+          : is_letter                   ? letter_state(home_)
           : standing == Standing::out   ? MessageState::unacked
                                         : MessageState::ready;
-  queue = state == MessageState::dead ? death.queue : home_.identity.name;
-  reason = state == MessageState::dead ? death.reason : std::string_view();
+  queue = has_died() ? death.queue : home_.identity.name;
+  reason = has_died() ? death.reason : std::string_view();
 }
 
 /// Returns true if the message has died in this very queue before.
@@ -106,12 +106,13 @@ bool MessageFacts::read_deaths(ByteSpan history) {
 }
 
 const MessageFacts::Naming& MessageFacts::name_cause() {
-  const bool failed = state == MessageState::dead ||
-                      (state == MessageState::waiting && !home_.serves_delayed_exchange());
-  const std::string_view without_text = reason == "expired"  ? "Expired"
-                                        : reason == "maxlen" ? "Queue was full"
-                                        : failed             ? kNoText
-                                                             : "";
+  const bool failed =
+      has_died() || (state == MessageState::waiting && !home_.serves_delayed_exchange());
+  const std::string_view without_text = reason == "expired"      ? "Expired"
+                                        : reason == "maxlen"     ? "Queue was full"
+                                        : reason == "unroutable" ? "No route"
+                                        : failed                 ? kNoText
+                                                                 : "";
   if (error == naming_.error && without_text == naming_.without_text) return naming_;
   naming_.error = error;
   naming_.without_text = without_text;
@@ -122,17 +123,17 @@ const MessageFacts::Naming& MessageFacts::name_cause() {
 }
 
 uint64_t MessageFacts::failed_attempts() const {
-  const bool dead = state == MessageState::dead;
+  const bool dead = has_died();
   const auto history = attempts_of(dead ? properties.headers : ByteSpan(), dead ? "" : attempts);
   if (!history.empty()) return history.back().number;
   if (!dead) return fetched.counter;
   if (death.delivery_count)
     return static_cast<uint64_t>(std::max<int64_t>(*death.delivery_count, 0)) + 1;
-  return reason == "expired" || reason == "maxlen" ? 0 : 1;
+  return reason == "expired" || reason == "maxlen" || reason == "unroutable" ? 0 : 1;
 }
 
 uint64_t MessageFacts::failed_ms() const {
-  if (state == MessageState::dead) return fetched.record.published_ms;
+  if (has_died()) return fetched.record.published_ms;
   const uint64_t time_of_day_ms = last_attempt_time(attempts);
   if (time_of_day_ms == 0) return 0;
   if (!day_) day_ = TimeOfDayMeter().read(home_.shard.clock());

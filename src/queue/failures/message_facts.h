@@ -14,6 +14,10 @@ namespace tarry {
 /// Returns false for a queue that passes its messages on after a TTL. Those are not dead, whatever
 /// their headers say.
 bool keeps_dead_letters(const QueueContext& queue);
+/// Returns the state that letters have in this queue.
+inline MessageState letter_state(const QueueContext& queue) {
+  return queue.is_trash() ? MessageState::dropped : MessageState::dead;
+}
 
 /// Says what filters, counts and lists need to know about one stored message. A job loads one
 /// message after the other into the same object. The views are valid as long as a Fetched is.
@@ -33,6 +37,7 @@ class MessageFacts {
     describe(Standing::ready);
   }
 
+  bool has_died() const { return state == letter_state(home_); }
   /// Returns "" for a message that is not known to have failed.
   const std::string& cause() { return name_cause().cause; }
   const std::string& cause_id() { return name_cause().id; }

@@ -84,12 +84,15 @@ std::string set_number(MessageFilter& filter, const NumberKey& key, const std::s
 
 std::string add_state(MessageFilter& filter, const std::string& text) {
   bool is_known = false;
-  for (const auto state : {MessageState::waiting, MessageState::dead, MessageState::ready}) {
-    if (text != "any" && text != message_state_name(state)) continue;
+  filter.any_state |= text == "any";
+  for (const auto state :
+       {MessageState::waiting, MessageState::dead, MessageState::ready, MessageState::dropped}) {
+    if ((text != "any" || state == MessageState::dropped) && text != message_state_name(state))
+      continue;
     is_known = true;
     if (std::ranges::count(filter.states, state) == 0) filter.states.push_back(state);
   }
-  return is_known ? "" : "must be waiting, dead, ready or any";
+  return is_known ? "" : "must be waiting, dead, dropped, ready or any";
 }
 
 std::string unknown_key() {
@@ -140,7 +143,7 @@ std::string set_term(MessageFilter& filter, const std::string& name, const std::
 }  // namespace
 
 const char* message_state_name(MessageState state) {
-  constexpr std::array kNames{"dead", "ready", "unacked", "moving", "waiting"};
+  constexpr std::array kNames{"dead", "ready", "unacked", "moving", "waiting", "dropped"};
   return kNames.at(static_cast<size_t>(state));
 }
 
@@ -148,7 +151,13 @@ bool MessageFilter::allows(MessageState state) const {
   if (state == MessageState::unacked || state == MessageState::moving) state = MessageState::ready;
   if (state != MessageState::waiting && (due_before_ms || due_after_ms || halted.value_or(false)))
     return false;
+  if (state == MessageState::dropped && any_state) return true;
   return states.empty() || std::ranges::find(states, state) != states.end();
+}
+
+bool MessageFilter::names_dropped() const {
+  return allows(MessageState::dropped) &&
+         (!ids.empty() || std::ranges::count(states, MessageState::dropped) > 0);
 }
 
 Result<MessageFilter, std::string> MessageFilter::parse(const FilterTerms& terms, TimeOfDay day,

@@ -74,7 +74,7 @@ class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
     if (fetch == Fetch::ok && waits) fetch = read_attempts(lane, position, facts_.attempts);
     if (fetch != Fetch::ok) return fetch;
     parts_.work.count_steps(1, facts_.bytes());
-    const bool failed = waits || facts_.state == MessageState::dead;
+    const bool failed = waits || facts_.has_died();
     label = failed ? table_.label_for(facts_, facts_.failed_ms()) : CauseTable::kNoLetter;
     return fetch;
   }

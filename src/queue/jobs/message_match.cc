@@ -109,7 +109,7 @@ bool has_route(const MessageFilter& filter, const MessageFacts& facts) {
            is_equal(filter.routing_key, route.routing_key);
   };
   return matches(split_route(facts.fetched.record.route)) ||
-         (facts.state == MessageState::dead && matches(facts.death));
+         (facts.has_died() && matches(facts.death));
 }
 
 bool has_group(const MessageFilter& filter, const QueueContext& queue, const RecordView& record) {
@@ -196,9 +196,9 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
   constexpr uint64_t kStepsOfOwnRead = 16;
   parts_.work.count_steps(alone ? kStepsOfOwnRead : 1, facts_.bytes());
   origin_ = facts_.queue;
-  const bool in_state = state == MessageState::ready ? facts_.state != MessageState::dead &&
-                                                           facts_.state != MessageState::waiting
-                                                     : facts_.state == state;
+  const bool in_state = state == MessageState::ready
+                            ? !facts_.has_died() && facts_.state != MessageState::waiting
+                            : facts_.state == state;
   return in_state && facts_match(filter_, queue, facts_) ? Fetch::ok : Fetch::none;
 }
 

@@ -80,8 +80,8 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   bool is_wanted(MessageState state) const {
     const MessageFilter& filter = query_.filter;
     if (!filter.allows(state) || (query_.after && query_.after->state > state)) return false;
-    if (state != MessageState::dead &&
-        (filter.reason || (filter.queue && *filter.queue != queue_.identity.name)))
+    if (state != letter_state(queue_) && (queue_.is_trash() || filter.reason ||
+                                          (filter.queue && *filter.queue != queue_.identity.name)))
       return false;
     return query_.counts || !is_full() || (!page_.empty() && page_.rbegin()->first.state >= state);
   }
@@ -97,7 +97,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   // -- Dead letters and ready messages
 
   MessageState walked_state() const {
-    return stage_ == Stage::dead ? MessageState::dead : MessageState::ready;
+    return stage_ == Stage::dead ? letter_state(queue_) : MessageState::ready;
   }
 
   Next enter(const SegmentView& segment) override {
@@ -132,7 +132,8 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
       if (query_.after && !(*query_.after < key)) return Next::segment;
       keep(key, {.position = fetched.position, .lane = lane.number});
     }
-    ++(state == MessageState::dead ? result_.counts.dead : result_.counts.ready);
+    MatchCounts& counts = result_.counts;
+    ++(stage_ == Stage::ready ? counts.ready : queue_.is_trash() ? counts.dropped : counts.dead);
     if (state == MessageState::dead && query_.counts) {
       const std::string origin(matcher_.origin());
       if (result_.origins.size() < kRedriveTargetsMax || result_.origins.contains(origin))

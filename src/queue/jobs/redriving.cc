@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "queue/jobs/message_match.h"
+#include "tarrymq/amqp/delay.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_writer.h"
@@ -202,6 +203,7 @@ bool Redriving::match(const Candidate& candidate) {
   facts_.queue = facts_.death.queue;
   facts_.reason = facts_.death.reason;
   if (!facts_match(order_.filter, queue_, facts_)) return false;
+  if (queue_.is_trash()) return true;
   // A message that died in this very queue has nowhere to go back to.
   return !order_.target.empty() || (!facts_.queue.empty() && facts_.queue != queue_.identity.name);
 }
@@ -279,7 +281,7 @@ void Redriving::discard(Candidate& candidate) {
 
 std::string Redriving::why_nothing() const {
   if (progress_->skipped.load(std::memory_order_relaxed) == 0)
-    return "the queue has no ready messages";
+    return queue_.is_trash() ? "the trash is empty" : "the queue has no ready messages";
   if (!order_.filter.terms().empty()) return "no message matches the filter";
   return "no message has an x-death header from another queue, so none has an origin to go back "
          "to; name a target";
@@ -359,12 +361,20 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
     headers.erase("x-delivery-count");
     if (candidate.fetched.has_error && !facts_.error.empty())
       headers.set_text("x-last-error", facts_.error);
+    // The delay is over, so the exchange routes the message at once.
+    if (!queue_.identity.holds_for.empty()) {
+      const uint64_t delay_ms = std::min<uint64_t>(delay_of(*view).ms, INT64_MAX);
+      if (delay_ms > 0) headers.set_number("x-delay", -static_cast<int64_t>(delay_ms));
+    }
     out.header = without_expiration(record.header, *view, headers);
   }
-  const std::string route = make_route(death.exchange, death.routing_key);
+  // An entry of x-death has the route of its first death, but the trash knows the latest.
+  const std::string route = queue_.is_trash() ? std::string(as_text(record.route))
+                                              : make_route(death.exchange, death.routing_key);
   DeadLetter& letter = out.letter;
   letter.reason = DeathReason::rejected;
   letter.routing_keys = {flight.target};  // through the default exchange
+  if (queue_.is_trash() && order_.target.empty()) letter.target = owner_id(queue_.id);
   letter.body = record.body;
   letter.persistent = record.persistent;
   letter.priority = priority;

@@ -70,9 +70,9 @@ void RunningJobs::drop_source(uint64_t token, uint8_t lane, const Position& posi
   queue_.schedule();
 }
 
-/// A redrive has one target, so nothing is left to send. The letter is routed nowhere, and only
-/// tells the broker who holds the copy.
-bool RunningJobs::resume_redrive_move(const Origin& origin, std::vector<QueueId> holders) {
+/// A redrive or a move into the trash has one target, so nothing is left to send. The letter is
+/// routed nowhere, and only tells the broker who holds the copy.
+bool RunningJobs::resume_sole_move(const Origin& origin, std::vector<QueueId> holders) {
   if (!queue_.letter_sink()) return false;
   const uint64_t token = begin_move(nullptr, origin.lane, {origin.segment, origin.ordinal, 0});
   const auto send = [this, origin, token, holders = std::move(holders)] {

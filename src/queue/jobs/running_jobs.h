@@ -48,8 +48,8 @@ class RunningJobs {
   void move_done(uint64_t token, DeadLetterResult result);
   /// Removes a message whose copy the target has stored.
   void drop_source(uint64_t token, uint8_t lane, const Position& position);
-  /// Finishes a redrive's move whose copy recovery has found in `holders`.
-  bool resume_redrive_move(const Origin& origin, std::vector<QueueId> holders);
+  /// Finishes a move with one target, whose copy recovery has found in `holders`.
+  bool resume_sole_move(const Origin& origin, std::vector<QueueId> holders);
 
  private:
   static constexpr uint64_t kTokenBit = uint64_t{1} << 63;

@@ -18,6 +18,7 @@ void DiskAlarm::listen(Listener listener) {
 
 void DiskAlarm::update(const Causes& causes) {
   const uint64_t free_bytes = causes.free_bytes, margin = free_bytes_min_;
+  free_bytes_ = free_bytes;
   const bool failing = !causes.write_failure.empty();
   std::string why =
       causes.repairs_failure.empty() ? causes.definitions_failure : causes.repairs_failure;

@@ -30,6 +30,7 @@ class DiskAlarm {
   bool refuses_appends() const { return refuses_.load(std::memory_order_relaxed); }
   /// Returns how many bytes may wait to be written without overrunning disk_free_min_bytes by much.
   uint64_t backlog_bytes_max() const { return backlog_bytes_max_.load(std::memory_order_relaxed); }
+  uint64_t free_bytes() const { return free_bytes_.load(std::memory_order_relaxed); }
   std::string reason();
   void listen(Listener listener);
 
@@ -37,7 +38,7 @@ class DiskAlarm {
   const std::string data_dir_;
   const uint64_t free_bytes_min_;
   std::atomic<bool> on_{false}, refuses_{false};
-  std::atomic<uint64_t> backlog_bytes_max_{UINT64_MAX};
+  std::atomic<uint64_t> backlog_bytes_max_{UINT64_MAX}, free_bytes_{UINT64_MAX};
   std::mutex mutex_;  // guards the next two
   Listener listener_;
   std::string reason_;

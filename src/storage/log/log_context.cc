@@ -51,6 +51,18 @@ uint64_t LogContext::disk_bytes() const {
   return bytes;
 }
 
+uint64_t LogContext::held_bytes() const {
+  uint64_t bytes = bodies ? bodies->disk_bytes() : 0;
+  for (const auto& segment : segments) {
+    if (segment->all_gone()) continue;
+    const uint64_t whole = segment->end + segment->events_offset;
+    const uint64_t front =
+        segment->gone_prefix == 0 ? 0 : whole * segment->gone_prefix / segment->count;
+    bytes += whole - std::max(front, segment->hole_bytes);
+  }
+  return bytes;
+}
+
 void LogContext::touch(Segment& segment, bool owes) {
   if (!segment.dirty) {
     segment.dirty = true;

@@ -17,7 +17,7 @@ namespace tarry {
 class LogContext {
  public:
   LogContext(StoreShard::Impl& home, const MessageLog::Options& o, uint64_t& count, uint64_t& bytes)
-      : options{o.durable, o.label},
+      : options{o.durable, o.small_segments, o.label},
         place(o.directory, o.queue_id, o.lane),
         shard(home),
         fresh_count(count),
@@ -37,6 +37,7 @@ class LogContext {
   Position end_position() const;
   LogBodies& make_bodies();
   uint64_t disk_bytes() const;
+  uint64_t held_bytes() const;
 
   /// The segment has something to hand over. With `owes`, somebody may wait for it.
   void touch(Segment& segment, bool owes);
@@ -54,7 +55,7 @@ class LogContext {
 
   /// The rest of MessageLog::Options is in `place`, or serves only the recovery.
   const struct {
-    bool durable;
+    bool durable, small_segments;
     std::function<std::string()> label;
   } options;
   const LogPlace place;

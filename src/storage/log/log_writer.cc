@@ -64,6 +64,13 @@ uint32_t LogWriter::next_segment_bytes() const {
   constexpr size_t kSegmentsWithoutBacklogMax = 2;
   constexpr uint32_t kStep = 4;
   const StoreOptions& sizes = log_.store().options;
+  if (log_.options.small_segments) {
+    constexpr uint64_t kParts = 16;
+    // The files of the largest segments would be kept for reuse.
+    const uint64_t part =
+        std::min<uint64_t>(log_.held_bytes() / kParts, sizes.segment_bytes_max / 2);
+    return std::max(static_cast<uint32_t>(part), sizes.segment_bytes_min);
+  }
   const SteadyTime now = log_.shard.shard().steady_now();
   const bool backlog =
       log_.segments.size() > kSegmentsWithoutBacklogMax || log_.segments.back()->gone_count == 0;
@@ -84,7 +91,8 @@ Segment& LogWriter::open_segment(uint32_t bytes, bool body_file) {
   Segment* last = log_.segments.empty() ? nullptr : log_.segments.back().get();
   if (last && !last->sealed) {
     uint64_t end = uint64_t{last->end} + bytes;
-    uint32_t limit = last->has_files ? last->target_bytes : kUnwrittenSegmentBytesMax;
+    uint32_t limit = last->has_files || log_.options.small_segments ? last->target_bytes
+                                                                    : kUnwrittenSegmentBytesMax;
     const bool fits = end <= limit || last->count == 0;
     if (fits && (!body_file || last->takes_body_files)) return *last;
     seal_last();

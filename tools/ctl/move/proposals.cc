@@ -3,20 +3,12 @@
 
 #include "ctl/move/move.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/shell_word.h"
 
 namespace ctl {
 namespace {
 
-std::string shell_word(const std::string& text) {
-  const auto is_plain = [](unsigned char c) {
-    return std::isalnum(c) != 0 ||
-           std::string_view("._-/,=").find(static_cast<char>(c)) != std::string_view::npos;
-  };
-  if (std::ranges::all_of(text, is_plain)) return text;
-  std::string word = "'";
-  for (const char c : text) word += c == '\'' ? "'\\''" : std::string(1, c);
-  return word + "'";
-}
+using tarry::shell_word;
 
 /// The bindings to queues of one broker.
 class Routes {

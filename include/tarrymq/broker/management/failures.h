@@ -16,7 +16,7 @@ struct CauseRow {
   std::string vhost, queue;
   std::string cause, example;
   std::string id;  // It is "" for the errors beyond the limit of distinct causes.
-  uint64_t waiting = 0, dead = 0;
+  uint64_t waiting = 0, dead = 0, dropped = 0;
   std::map<std::string, uint64_t> reasons{}, stored_in{};  // of the dead letters
   uint64_t first_ms = 0, last_ms = 0, last_dead_ms = 0;  // in broker time; 0 if unknown
 };
@@ -36,7 +36,13 @@ struct MessagePage {
   uint64_t unreadable = 0;            // as in CauseList
 };
 
-/// Dead letters are redriven by `redeliver` and discarded by `drop`. The other acts leave them.
+/// Answers to requests that have nothing to do with the trash do not mention it.
+inline bool shows_dropped(const MessageFilter& filter, const MatchCounts& counts) {
+  return counts.dropped > 0 || (filter.ids.empty() && filter.names_dropped());
+}
+
+/// Dead letters are redriven by `redeliver` and discarded by `drop`, and so are dropped messages if
+/// the filter names them. The other acts leave both.
 struct FailureOrder {
   WaitingAct act = WaitingAct::redeliver;
   MessageFilter filter{};
