@@ -39,7 +39,8 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"GET /api/auth/hash_password/{password}", "administrator"),
     (r"GET /api/(nodes|logs|backup|drain).*", "monitoring"),
     (r"GET /api/(shovels|federation-links).*", "links"),   # RabbitMQ admits only monitoring, and LavinMQ policymaker.
-    (r"\w+ /api/(shovels|federation-links).*", "policymaker"),
+    (r"PUT /api/links/resume", "administrator"),
+    (r"\w+ /api/(shovels|federation-links|links).*", "policymaker"),
     (r"\w+ /api/auth/attempts.*", "monitoring"),
     (r"GET /metrics.*", "monitoring"),
     (r"\w+ /api/((policies|retry-rules)/{vhost}/{name}|parameters.*|global-parameters.*)", "policymaker"),

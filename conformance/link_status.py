@@ -6,13 +6,14 @@ The other broker is a vhost of the test's own broker, reached over TCP. Run it w
 import json
 import re
 import socket
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from ctl_rig import NOT_FOUND, REFUSED, USAGE, Rig, contains
-from harness import Broker, until
+from harness import PROGRAM, Broker, until
 
 pytestmark = pytest.mark.core
 
@@ -95,6 +96,68 @@ def test_H1_a_pause_is_terminated_and_rabbitmqadmin_knows_every_word(site: Site)
         assert re.fullmatch(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d", one["timestamp"])
     assert site.status("PUT", "shovels/%2F/s/resume") == 204
     site.listed("shovels", name="s", state="running")
+
+
+@pytest.mark.parametrize("kind", ["backup", "older backup", "set aside", "older set aside"])
+def test_a_copy_starts_with_its_links_paused_until_they_are_resumed(site: Site, kind: str) -> None:
+    def paused() -> set[str]:
+        links = site.api("GET", "shovels") + site.api("GET", "federation-links")
+        return {one.get("name") or one["upstream"] for one in links if one["paused"]}
+
+    broker = site.broker
+    for name in "s", "off":
+        site.shovel(name)
+    site.api("PUT", "shovels/%2F/off/pause")
+    site.webhook("hook")
+    site.federate("up", site.far, "^q$")
+    site.run("backup", broker.dir + "/backup")
+    broker.stop()
+    subprocess.run([PROGRAM, "--data-dir", broker.data, "--set-data-aside"], check=True)
+    broker.data = broker.dir + ("/backup" if "backup" in kind else "/data/set-aside/1")
+    mark = Path(broker.data, "copy")
+    if "older" in kind:
+        mark.unlink()
+    for starts in 1, 2:
+        broker.start()
+        broker.logged("4 links are paused.*resume_links", starts)
+        site.shovel("s")
+        assert paused() == {"s", "off", "hook", "up"} and site.api("GET", "connections") == []
+        (level, text), = site.concerns()
+        assert level == "action" and "resume_links" in text
+        until(lambda: not mark.exists(), "the mark is gone")
+        broker.kill()
+    broker.start()
+    site.shovel("new")
+    site.run("resume_shovel", "hook")
+    assert site.json("resume_links", "-p", "far") == {"resumed": 0} and paused() == {"s", "off", "up"}
+    assert site.json("resume_links") == {"resumed": 2}
+    site.listed("shovels", name="s", state="running")
+    site.listed("federation-links", status="running")
+    broker.kill()
+    Path(broker.data, "lock").unlink()   # That alone does not make a copy.
+    broker.start()
+    assert paused() == {"off"}
+
+
+def test_a_copy_holds_the_links_of_its_file_and_leaves_the_queue_of_the_original(site: Site, tmp_path: Path) -> None:
+    site.shovel("s", src_uri=site.far, src_queue=None, src_exchange="amq.topic", src_exchange_key="#")
+    site.listed("shovels", state="running")
+    site.run("backup", str(tmp_path / "opened"))
+    site.shovel("later")
+    file = tmp_path / "definitions.json"
+    file.write_text(json.dumps(site.api("GET", "definitions")))
+    queues = site.api("GET", "queues/far?columns=name")
+    site.run("pause_shovel", "s")
+    copy = Broker(None, "--load-definitions", str(file))
+    copy.data = str(tmp_path / "opened")
+    with copy:
+        assert [one["paused_as_copy"] for one in copy.api("shovels")] == [True, True]
+        copy.api("parameters/shovel/%2F/s", None, "DELETE")
+        assert len(copy.api("shovels")) == 1
+        # A successor of the same name starts only when the deleted shovel has cleaned up.
+        Rig(copy).run("add_shovel", "s", "--src-queue", "a", "--dest-queue", "b")
+        until(lambda: copy.api("shovels/%2F/s")["state"] == "running", "the new shovel runs")
+    assert site.api("GET", "queues/far?columns=name") == queues
 
 
 def test_H1_a_full_target_shows_in_blocked_status_alone(site: Site) -> None:

@@ -65,6 +65,7 @@ class BrokerImpl final : public Broker {
       for (const auto& [name, user] : core_.registry.users) core_.open_logins.note(core_, user);
     }
     core_.audit->flush();
+    if (is_copy(core_.store)) links_->hold_all();
     // Whatever follows from the mark has been handed to the definitions or the logs by now.
     if (is_copy(core_.store)) flush([this] { clear_copy_mark(core_.store); });
     core_.redrives->resume();
@@ -89,6 +90,11 @@ class BrokerImpl final : public Broker {
   void import_definitions(std::shared_ptr<Definitions> definitions,
                           Answer<ImportReport> answer) override {
     definitions->replaces_protected_users = true;
+    // The file may have got further links since the copy was made.
+    for (auto& link : definitions->links) {
+      if (link.value.link && link.value.component != kUpstreamSet)
+        link.value.link->held = is_copy(core_.store);
+    }
     apply_definitions(core_, management_, std::move(definitions), std::move(answer));
   }
   void warn_of_logins() override;

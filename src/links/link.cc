@@ -1,5 +1,7 @@
 #include "links/link.h"
 
+#include <algorithm>
+
 #include "links/broker_target.h"
 #include "links/url_target.h"
 #include "tarrymq/queue/queue_handle.h"
@@ -10,6 +12,8 @@ namespace tarry::links {
 namespace {
 
 constexpr int64_t kPatienceMs = 5000, kNever = INT64_MAX;
+constexpr const char* kHeldReason =
+    "paused, because the data is a copy; tarrymqctl resume_links starts it";
 using State = LinkStatus::State;
 
 LinkStatus::End shown_end(const LinkDefinition::End& end) {
@@ -89,7 +93,11 @@ bool Link::follow(const WantedLink& wanted) {
   if (wanted.record.revision != wanted_.record.revision || wanted.queue != wanted_.queue ||
       wanted.set_revision != wanted_.set_revision)
     return false;
-  if (std::exchange(wanted_.record.paused, wanted.record.paused) != wanted.record.paused) restart();
+  if (wanted.record.paused == wanted_.record.paused && wanted.record.held == wanted_.record.held)
+    return true;
+  wanted_.record.paused = wanted.record.paused;
+  wanted_.record.held = wanted.record.held;
+  restart();
   return true;
 }
 
@@ -100,8 +108,11 @@ void Link::restart() {
   failures_ = vain_runs_ = 0;
   probe_.reset();
   probe_claim_.set(0);
-  status_.paused = wanted_.record.paused;
-  const std::string obstacle = status_.paused ? "paused" : wanted_.fault;
+  status_.held = wanted_.record.held;
+  status_.paused = wanted_.record.paused || status_.held;
+  const std::string obstacle = wanted_.record.paused ? "paused"
+                               : status_.held        ? kHeldReason
+                                                     : wanted_.fault;
   next_attempt_ms_ = obstacle.empty() ? 0 : kNever;
   set_state(obstacle.empty() ? State::starting : State::terminated, obstacle);
 }
@@ -117,6 +128,9 @@ void Link::retire(int64_t patience_ms) {
 void Link::leave(const WantedLink* successor) {
   retire(kPatienceMs);
   const LinkDefinition::End& source = wanted_.definition->source;
+  // The queue on another broker is also that of the original, which may still read it.
+  const auto is_remote = [](const LinkUri& uri) { return uri.scheme != LinkUri::Scheme::local; };
+  if (wanted_.record.held && std::ranges::any_of(source.uris, is_remote)) return;
   if (source.place.exchange && wanted_.fault.empty() &&
       (!successor || successor->definition->source.place != source.place))
     cleanup_deletes_ = successor == nullptr;

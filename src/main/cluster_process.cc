@@ -425,6 +425,8 @@ int change_membership(CommandLine::Action action, const Settings& settings) {
   std::string line = "the data directory " + settings.data_dir +
                      (*left ? " no longer belongs to a cluster" : " does not belong to a cluster");
   if (!member.empty()) line += "\n" + member;
+  if (*left)
+    line += "\nIts links, if it has any, stay paused until you run tarrymqctl resume_links.";
   if (sets_aside) {
     const auto has_data = holds_broker_data(posix_file_system(), settings.data_dir);
     line = "the data directory " + settings.data_dir + " holds no data";

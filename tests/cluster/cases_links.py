@@ -1,4 +1,7 @@
 """Cases for shovels and federation links, whose other end is a node that runs alone."""
+import os
+import shutil
+
 from clients import Client, Messages
 from cluster_rig import Cluster
 from harness import check
@@ -45,6 +48,32 @@ def only_the_leader_runs_links_and_they_go_on_after_a_failover(cluster: Cluster)
     cluster.hand_over(leader := cluster.others(leader)[0])
     links_work()
     backlog.verify(leader)
+
+
+def the_links_of_a_restored_cluster_stay_paused_after_a_failover(cluster: Cluster) -> None:
+    def paused() -> bool:
+        return bool(cluster.leader().get("shovels/%2F/s")["paused"])
+
+    first = cluster.prepare()[0].start(alone=True)
+    cluster.ctl_ok(first, "add_shovel", "s", "--src-queue", "a", "--dest-queue", "b")
+    cluster.ctl_ok(first, "backup", str(first.path("backup")))
+    first.stop()
+    shutil.rmtree(first.data)
+    os.unlink(first.path("backup/copy"))   # It is like that of an earlier release now.
+    first.path("backup").rename(first.data)
+    cluster.start(first)
+    cluster.start()
+    check(paused(), "the founder runs the link")
+    first.kill()
+    successor = cluster.wait_for_election(without=first)
+    check(paused(), "its successor runs the link")
+    cluster.ctl_ok(successor, "resume_links")
+    cluster.start()
+    cluster.hand_over(first)
+    check(not paused(), "the founder has paused the link again")
+    cluster.kill_nodes()
+    check("resume_links" in first.run_to_end("--leave-cluster")[1], "leaving does not mention the links")
+    check(first.start(alone=True).get("shovels/%2F/s")["paused"], "a node that has left runs the link")
 
 
 def links_wait_for_the_end_of_an_upgrade(cluster: Cluster) -> None:

@@ -138,6 +138,13 @@ void restart_federation_links(Client& client, const std::string& vhost, const st
                 "no federation link with the id or queue '" + name + "' in vhost '" + vhost + "'"};
 }
 
+void resume_links(Session& session, const VhostFilter& vhosts) {
+  const std::string at = vhosts.name ? path("links", *vhosts.name) : path("links");
+  const Json answer = session.client().call("PUT", at + "/resume").json();
+  if (session.format() == Format::json) return print_object(answer, Format::json);
+  session.say("resumed " + counted(number_at(answer, "resumed"), "link"));
+}
+
 }  // namespace
 
 void add_link_commands(CLI::App& app, Session& session) {
@@ -166,6 +173,10 @@ void add_link_commands(CLI::App& app, Session& session) {
                   [](Client& client, Text vhost, Text name) {
                     client.call("PUT", path("shovels", vhost, name, "resume"));
                   });
+  add_command_across_vhosts(
+      app, session, kLinkGroup, "resume_links",
+      "Starts the links that are paused because the data is a backup or another copy",
+      [&session](const VhostFilter& vhosts) { resume_links(session, vhosts); });
 
   const auto upstream = std::make_shared<Json>(Json::object());
   CLI::App* add = add_defining_command(

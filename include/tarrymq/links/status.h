@@ -30,7 +30,7 @@ struct LinkStatus {
   std::string consumer_tag, ack_mode;
 
   State state = State::starting;
-  bool paused = false;
+  bool paused = false, held = false;  // A link that is held (LinkRecord) counts as paused too.
   std::string reason;       // why it is terminated
   std::string waiting_for;  // why a running link moves nothing now, such as "consumers"
   /// "running", "flow" while it waits to publish again, or "blocked" during the target's alarm.

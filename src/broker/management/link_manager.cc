@@ -1,5 +1,6 @@
 #include "broker/management/link_manager.h"
 
+#include <map>
 #include <nlohmann/json.hpp>
 #include <set>
 
@@ -23,6 +24,57 @@ void LinkManager::start(LinkOptions options) {
   });
   lock.unlock();
   if (any) wake();
+  if (const std::string warning = held_warning({}); !warning.empty())
+    log_for("links")->warn("{}", warning);
+}
+
+uint64_t LinkManager::set_held(const std::string& vhost, bool held, DefinitionBatch& batch) {
+  uint64_t count = 0;
+  for (auto& [key, one] : core_.registry.parameters) {
+    if (!one.link || one.component == kUpstreamSet || (!vhost.empty() && one.vhost != vhost) ||
+        std::exchange(one.link->held, held) == held)
+      continue;
+    batch.puts.emplace_back(definition::parameter_key(one.component, one.vhost, one.name),
+                            definition::parameter_value(one));
+    if (!one.link->paused) ++count;
+  }
+  ++link_change_count;
+  return count;
+}
+
+void LinkManager::hold_all() {
+  std::unique_lock lock(core_.registry.mutex);
+  DefinitionBatch batch;
+  set_held("", true, batch);
+  core_.commit(lock, std::move(batch));
+}
+
+void LinkManager::resume_held(std::string vhost, Answer<uint64_t> answer) {
+  std::unique_lock lock(core_.registry.mutex);
+  if (!vhost.empty() && !core_.registry.find_vhost(vhost)) {
+    lock.unlock();
+    return answer(no_vhost(vhost));
+  }
+  DefinitionBatch batch;
+  const uint64_t count = set_held(vhost, false, batch);
+  if (!batch.empty()) wake();
+  core_.commit(lock, std::move(batch), [answer, count] { answer(success(count)); });
+}
+
+std::string LinkManager::held_warning(const Scope& scope) {
+  std::map<std::string, size_t> held;  // by vhost
+  RegistryReader(core_).each(core_.registry.parameters, [&](const auto& keyed) {
+    if (keyed.second.link && keyed.second.link->held) ++held[keyed.second.vhost];
+  });
+  if (held.empty()) return "";
+  size_t count = 0;
+  RegistryReader(core_).each_vhost(scope, [&](const Vhost& vhost) { count += held[vhost.name]; });
+  if (count == 0) return "";
+  return fmt::format(
+      "{} paused, because this data is a copy: a backup, or what a node of a cluster had. If this "
+      "broker replaces the original, resume its shovels, webhooks and federation with 'tarrymqctl "
+      "resume_links'.",
+      count == 1 ? "1 link is" : std::to_string(count) + " links are");
 }
 
 void LinkManager::wake() {
@@ -80,7 +132,8 @@ void LinkManager::set_paused(std::string vhost, std::string shovel, bool paused,
   if (!parameter) return change.refuse(PeerError::not_found("no " + label));
   if (!parameter->link)
     return change.refuse(PeerError::soft(409, label + " must be declared again"));
-  if (parameter->link->paused == paused)
+  const bool ends_hold = !paused && std::exchange(parameter->link->held, false);
+  if (parameter->link->paused == paused && !ends_hold)
     return change.refuse(
         PeerError::soft(409, label + (paused ? " is already paused" : " is not paused")));
   parameter->link->paused = paused;

@@ -21,10 +21,14 @@ class LinkManager final : public LinkOperations, private LinkHost {
   void await_stop();
   /// A parameter of a link has changed.
   void wake();
+  /// Pauses all links, because the data is a copy. Call it before start().
+  void hold_all();
 
   std::vector<LinkStatus> list(const Scope& scope) override;
   bool restart(LinkStatus::Kind kind, const std::string& vhost, const std::string& name) override;
   void set_paused(std::string vhost, std::string shovel, bool paused, Answer<void> answer) override;
+  std::string held_warning(const Scope& scope) override;
+  void resume_held(std::string vhost, Answer<uint64_t> answer) override;
   std::optional<ParameterInfo> find_shovel(const std::string& vhost,
                                            const std::string& name) override;
 
@@ -39,7 +43,9 @@ class LinkManager final : public LinkOperations, private LinkHost {
                                           const std::string& name) override;
 
   Links* running();
-  /// The caller holds the registry's lock.
+  // The caller of these two holds the registry's lock.
+  /// Returns how many links it has changed, without those that an operator has paused.
+  uint64_t set_held(const std::string& vhost, bool held, DefinitionBatch& batch);
   ParameterInfo* shovel_parameter(const std::string& vhost, const std::string& name);
 
   Core& core_;

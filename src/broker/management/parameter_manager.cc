@@ -82,6 +82,8 @@ class ParameterManager final : public ParameterOperations {
                          " parameters, which is the most that memory_limit_bytes allows");
     }
     record.id = old && old->link ? old->link->id : random_name(8);
+    // Programs and tools repeat their declarations, which must not start the links of a copy.
+    if (old && old->link) record.held = old->link->held;
     record.revision = ++link_change_count;
     links_.wake();
     return {};

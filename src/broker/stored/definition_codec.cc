@@ -310,6 +310,7 @@ std::string parameter_value(const ParameterInfo& parameter) {
     link.set("started_ms", FieldValue::int64(static_cast<int64_t>(record->started_ms)));
     if (record->remaining)
       link.set("remaining", FieldValue::int64(static_cast<int64_t>(*record->remaining)));
+    if (record->held) link.set("held", FieldValue::boolean(true));
     t.set("link", FieldValue::table(std::move(link)));
   }
   return make_value(t);
@@ -440,8 +441,9 @@ RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,
 ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldTable& table) {
   ParameterInfo parameter{parts[0], parts[1], parts[2], text_of(table, "value")};
   if (const FieldTable link = table_of(table, "link"); !link.empty()) {
-    parameter.link = {text_of(link, "owner"), text_of(link, "id"), flag_of(link, "paused"),
-                      amount_of(link, "started_ms").value_or(0), amount_of(link, "remaining")};
+    parameter.link = {text_of(link, "owner"),       text_of(link, "id"),
+                      flag_of(link, "paused"),      amount_of(link, "started_ms").value_or(0),
+                      amount_of(link, "remaining"), flag_of(link, "held")};
   }
   return parameter;
 }

@@ -76,8 +76,8 @@ constexpr KnownField kBindingFields[] = {{"source", 'S'},
                                          {"arguments", 'F'}};
 constexpr KnownField kPolicyFields[] = {
     {"pattern", 'S'}, {"apply_to", 'S'}, {"priority", 'l'}, {"definition", 'F'}};
-constexpr KnownField kLinkFields[] = {
-    {"owner", 'S'}, {"id", 'S'}, {"paused", 't'}, {"started_ms", 'l'}, {"remaining", 'l'}};
+constexpr KnownField kLinkFields[] = {{"owner", 'S'},      {"id", 'S'},        {"paused", 't'},
+                                      {"started_ms", 'l'}, {"remaining", 'l'}, {"held", 't'}};
 constexpr KnownField kParameterFields[] = {{"value", 'S'}, {"link", 'F', kLinkFields}};
 constexpr KnownField kPlaceFields[] = {{"offset", 'l'}, {"count", 'l'}};
 constexpr KnownField kReplayFields[] = {{"from", 'S', {}, {}, is_stored_point},

@@ -89,6 +89,8 @@ constexpr AuditRow kAuditRows[] = {
     {"shovels/vhost/*/*/restart", "link", "restarted the shovel", "restart"},
     {"shovels/*/*/pause", "link", "paused the shovel", "pause"},
     {"shovels/*/*/resume", "link", "resumed the shovel", "resume"},
+    {"links/resume", "link", "resumed the links of a copy", "resume"},
+    {"links/*/resume", "link", "resumed the links of a copy", "resume"},
     {"federation-links/vhost/*/*/*/restart", "link", "restarted a link of the upstream", "restart"},
     {"global-parameters/*", "parameter", "the parameter", nullptr, "global-parameters/*"},
     {"definitions", "definitions", "imported definitions", "import"},

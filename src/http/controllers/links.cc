@@ -20,6 +20,8 @@ ObjectWriter link_fields(const LinkStatus& link, const std::string& node, const 
   out.lazy("timestamp", [&] {
     return utc_text(static_cast<int64_t>(link.changed_ms)).substr(0, 19).replace(10, 1, " ");
   });
+  out.put("paused", link.paused);
+  out.put("paused_as_copy", link.held);
   out.put("ack_mode", link.ack_mode);
   out.put("warning", link.ack_mode == "on-confirm" ? Json() : Json("may lose messages"));
   out.put_name_or_null("waiting_for", link.waiting_for);
@@ -58,7 +60,6 @@ Json shovel_json(const LinkStatus& link, const std::string& node, const Fields& 
   out.put("name", link.name);
   out.put("type", "dynamic");
   out.put("state", kStates.at(static_cast<size_t>(link.state)));
-  out.put("paused", link.paused);
   if (link.state == LinkStatus::State::terminated) out.put("reason", link.reason);
   put_shovel_end(out, "src_", link.source);
   put_shovel_end(out, "dest_", link.target);
@@ -112,7 +113,8 @@ Result<Listing, Response> list_federation_links(Context& context, const Request&
   auto links = visible_links(context, request, LinkStatus::Kind::federation);
   if (!links) return links.error();
   std::erase_if(*links, [only_down](const LinkStatus& link) {
-    return !link.target.place.queue || (only_down && link.state != LinkStatus::State::terminated);
+    return !link.target.place.queue ||
+           (only_down && (link.paused || link.state != LinkStatus::State::terminated));
   });
   return listing_of(
       std::move(*links),
@@ -171,6 +173,14 @@ void set_shovel_paused(Context& context, std::shared_ptr<Request> request, Respo
       });
 }
 
+void resume_links(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const std::string vhost = request->captures.empty() ? "" : request->capture(0);
+  if (vhost.empty() && !request->captures.empty()) return responder.send(Response::not_found());
+  context.broker.links->resume_held(vhost, answer_by(responder, [](uint64_t count) {
+                                      return Response::json(Json{{"resumed", count}});
+                                    }));
+}
+
 Response restart_shovel(Context& context, const Request& request) {
   const bool found = context.broker.links->restart(LinkStatus::Kind::shovel, request.capture(0),
                                                    request.capture(1));
@@ -199,6 +209,10 @@ void add_link_routes(Router& router, Context& context) {
   router.add_direct(Method::get, status, sees, Work::survey, bound(context, get_shovel_status));
   router.add(Method::put, status + "/pause", changes, bound(context, set_shovel_paused, true));
   router.add(Method::put, status + "/resume", changes, bound(context, set_shovel_paused, false));
+  router.add(Method::put, "/api/links/resume", Access::administrator, Work::survey,
+             bound(context, resume_links));
+  router.add(Method::put, "/api/links/{vhost}/resume", changes, Work::survey,
+             bound(context, resume_links));
   const std::string definition = "/api/shovels/vhost/{vhost}/{name}";
   router.add_direct(Method::get, definition, sees, bound(context, get_shovel_definition));
   router.add(Method::del, definition, changes, bound(context, delete_shovel));

@@ -94,6 +94,7 @@ struct QueueFailures {
 
 /// Returns the words for what is wrong with a link, or null. Its first attempt to connect is fine.
 const char* trouble_of(const LinkStatus& link, uint64_t time_of_day_ms) {
+  if (link.held) return nullptr;  // All of these are one concern.
   if (link.paused) return "is paused";
   if (is_down(link)) return link.reason.empty() && link.last_error.empty() ? nullptr : "is down";
   if (is_holding(link)) return "holds messages that its target does not take";
@@ -218,8 +219,10 @@ class Attention {
   void add_links(const std::string& vhost) {
     const TimeOfDay day = context_.broker.node->time_of_day();
     const uint64_t time_ms = day.from_broker_ms(now_ms_);
-    const std::vector<LinkStatus> links =
-        context_.broker.links->list(VhostFilter::for_totals(context_, caller_).scope(vhost));
+    const Scope scope = VhostFilter::for_totals(context_, caller_).scope(vhost);
+    if (std::string held = context_.broker.links->held_warning(scope); !held.empty())
+      add({ConcernKind::link, true, std::move(held)});
+    const std::vector<LinkStatus> links = context_.broker.links->list(scope);
     std::map<std::tuple<Name, bool, std::string_view>, std::vector<const LinkStatus*>> troubled;
     for (const LinkStatus& link : links) {
       if (const char* trouble = trouble_of(link, time_ms))

@@ -20,6 +20,12 @@ class LinkOperations {
   /// in that state already.
   virtual void set_paused(std::string vhost, std::string shovel, bool paused,
                           Answer<void> answer) = 0;
+  /// Says how many links are paused because the data is a copy, and what to do. It is "" if none
+  /// is.
+  virtual std::string held_warning(const Scope& scope) = 0;
+  /// Ends that pause in a vhost, or in all for "". It answers with the number of shovels and
+  /// upstreams that may run now, when that is durable.
+  virtual void resume_held(std::string vhost, Answer<uint64_t> answer) = 0;
   /// Returns the parameter of a shovel without its passwords and secrets.
   virtual std::optional<ParameterInfo> find_shovel(const std::string& vhost,
                                                    const std::string& name) = 0;

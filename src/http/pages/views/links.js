@@ -68,6 +68,7 @@ function State({ of: l }) {
   return html`
     <span class="badges"><${Badge} kind=${kind}>${word}<//>
       ${l.warning && html`<${Badge} kind="warn" title="Its ack-mode is ${l.ack_mode}">${l.warning}<//>`}</span>
+    ${l.paused_as_copy && html`<${Below}>The data is a copy<//>`}
     ${l.waiting_for && html`<${Below}>Waiting for <${Name}>${l.waiting_for}<//><//>`}
     ${typeof l.remaining === 'number' && html`<${Below}>Ends after ${many(l.remaining, 'more message')}<//>`}
     ${reason ? html`<div><${Name}>${reason}<//></div>`
@@ -100,12 +101,16 @@ const figures = (state) => [
 /** The parameter has the password, which does not belong on a screen. */
 const without_login = (uri) => [uri].flat().map((one) => String(one).replace(/^(\w+:\/\/)[^/]*@/, '$1').replace(/\?.*/s, '')).join(', ');
 
+const resume_all = (l) => l.paused_as_copy && ['Resume all', () => put(path`links/${l.vhost}/resume`), 'resumed with the other links of its vhost',
+  'All links of its vhost that are paused because the data is a copy will run. If the original broker still runs, they take its messages or send them again.'];
+
 /** An action is [label, request, what has then happened, the consequence to confirm if there is one]. */
 const TABS = {
   '': { label: 'Shovels and webhooks', what: 'shovels', base: 'shovels', sort: 'name', subject: (s) => `shovel ${s.name}`,
     columns: [{ key: 'name', label: 'Shovel', sort: 'name', cell: (s) => html`${name_of(s)}${shovel_end(s, 'from', 'src')}${shovel_end(s, 'to', 'dest')}` }, ...figures('state')],
     actions: (s) => [
       s.paused ? ['Resume', () => put(path`shovels/${s.vhost}/${s.name}/resume`), 'resumed'] : ['Pause', () => put(path`shovels/${s.vhost}/${s.name}/pause`), 'paused'],
+      resume_all(s),
       !s.paused && ['Restart', () => del(path`shovels/vhost/${s.vhost}/${s.name}/restart`), 'restarted'],
       ['Delete', () => del(path`shovels/vhost/${s.vhost}/${s.name}`), 'deleted', s.src_exchange === undefined
         ? 'The messages that it has not moved stay in the source queue.' : 'The messages that it has collected from the exchange and not yet moved will be lost.']],
@@ -114,7 +119,7 @@ const TABS = {
     columns: [{ key: 'queue', label: 'Queue', sort: 'queue', cell: (l) => html`<${QueueLink} vhost=${l.vhost} name=${l.queue} />${in_vhost(l)}
         <${End} word=${'from'} vhost=${l.vhost} uri=${l.uri} queue=${l.upstream_queue} />` },
       { key: 'upstream', label: 'Upstream', sort: 'upstream', cell: (l) => html`<${Name}>${l.upstream}<//>` }, ...figures('status')],
-    actions: (l) => [['Restart', () => del(path`federation-links/vhost/${l.vhost}/${l.id}/${l.node}/restart`), 'restarted']],
+    actions: (l) => [resume_all(l), !l.paused && ['Restart', () => del(path`federation-links/vhost/${l.vhost}/${l.id}/${l.node}/restart`), 'restarted']],
     empty: 'No queue is federated. With an upstream, and a policy that names it in the key federation-upstream, a queue fetches from another broker what its consumers have room for.' },
   upstreams: { label: 'Upstreams', tag: 'policymaker', what: 'upstreams', base: 'parameters/federation-upstream', sort: 'name', subject: (u) => `upstream ${u.name}`,
     columns: [{ key: 'name', label: 'Upstream', sort: 'name', cell: name_of }, { key: 'uri', label: 'Broker', cell: (u) => html`<${Name}>${without_login(u.value.uri)}<//>
@@ -138,7 +143,7 @@ export function Links() {
     else go(['links'], { tab: form.tab });
   };
   const act = async (subject, [label, request, past, consequence]) => {
-    if (consequence && !await confirm({ title: `${label} the ${subject}?`, action: label, text: consequence })) return;
+    if (consequence && !await confirm({ title: label.endsWith(' all') ? `${label} links?` : `${label} the ${subject}?`, action: label, text: consequence })) return;
     if (await attempt(request, `The ${subject} was ${past}.`)) list.again?.();
   };
   const buttons = { key: 'act', label: '', num: true, cell: (row) => html`<span class="acts">${tab.actions(row).filter(Boolean).map((action) => html`
