@@ -82,6 +82,9 @@ CLI::Validator one_of(const std::vector<std::string>& words);
 /// Runs one look. It returns why the broker could not answer, or "", so that a restart or a
 /// failover does not end the command.
 std::string try_look(const std::function<void()>& look);
+/// Returns the state of a job from `path`. It rides out a restart or a failover for as long as
+/// --timeout allows, so the caller has to check that the answer is still about its own job.
+Json look_at_job(Session& session, const std::string& job, const std::string& path);
 /// Returns a regular expression that matches this text, without anchors.
 std::string literal_pattern(const std::string& name);
 /// Reads "3", "true", "{...}" and the like as JSON; what is none is text. For values of policies

@@ -13,11 +13,22 @@ constexpr auto kLookAgain = std::chrono::milliseconds(200);
 void backup(Session& session, const std::string& directory, bool wait) {
   Json now = session.client().send("POST", "/api/backup", Json{{"directory", directory}});
   if (wait) {
+    const Json started_at = at_path(now, "started_at");
     ProgressBar bar("backup");
     while (now.value("state", "") == "running") {
       bar.show(now.value("bytes", uint64_t{0}), now.value("bytes_total", uint64_t{0}));
       std::this_thread::sleep_for(kLookAgain);
-      now = session.client().get("/api/backup");
+      now = look_at_job(session, "the backup", "/api/backup");
+      if (text_at(now, "directory") != directory || at_path(now, "started_at") != started_at) {
+        throw Failure{
+            kExitRefused,
+            "the broker no longer knows this backup, because it has restarted, the leader has "
+            "changed or another backup has begun. Unless " +
+                directory +
+                " exists on the machine "
+                "that began it, remove any " +
+                directory + ".partial there and make the backup again"};
+      }
     }
   }
   if (now.value("state", "") == "failed")
@@ -39,13 +50,33 @@ void drain(Session& session, uint64_t timeout_s, bool wait) {
       const auto left = now.value("connections", uint64_t{0});
       bar.show(first - std::min(first, left), first, std::to_string(left) + " clients remaining");
       std::this_thread::sleep_for(kLookAgain);
-      now = session.client().get("/api/drain");
+      now = look_at_job(session, "the drain", "/api/drain");
+      if (text_at(now, "state") == "none") {
+        throw Failure{kExitRefused,
+                      "a restart or a change of leader has ended the drain, and the broker accepts "
+                      "clients again"};
+      }
     }
   }
   print_object(now, session.format());
 }
 
 }  // namespace
+
+Json look_at_job(Session& session, const std::string& job, const std::string& path) {
+  const auto deadline =
+      std::chrono::steady_clock::now() + std::chrono::seconds(session.target.timeout_s);
+  for (bool is_first = true;; is_first = false) {
+    Json state;
+    const std::string trouble = try_look([&] { state = session.client().get(path); });
+    if (trouble.empty()) return state;
+    if (std::chrono::steady_clock::now() >= deadline)
+      throw Failure{kExitUnreachable,
+                    ("cannot tell whether " + job + " was done: ").append(trouble)};
+    if (is_first) session.say("trying again: " + trouble);
+    std::this_thread::sleep_for(kLookAgain);
+  }
+}
 
 void add_process_commands(CLI::App& app, Session& session) {
   struct Options {

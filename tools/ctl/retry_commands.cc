@@ -226,9 +226,12 @@ void act_on_delayed(Session& session, const std::string& vhost, const DelayedOpt
   session.confirm([&] { return delayed_plan(session, vhost, o); });
   const Json answer =
       session.client().send("POST", path("queues", vhost, o.queue) + "/delayed/" + o.action, body);
-  if (session.format() == Format::json) return print_object(answer, Format::json);
-  std::cout << counted(number_at(answer, "affected"), "message") << "\n";
-  if (answer.contains("reason")) session.say("tarrymqctl: " + cell(answer["reason"]));
+  if (session.format() == Format::json)
+    print_object(answer, Format::json);
+  else
+    std::cout << counted(number_at(answer, "affected"), "message") << "\n";
+  // The broker gives a reason only if it could not finish.
+  if (answer.contains("reason")) throw Failure{kExitRefused, cell(answer["reason"])};
 }
 
 void add_delayed(CLI::App& app, Session& session) {

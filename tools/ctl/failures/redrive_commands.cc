@@ -110,8 +110,12 @@ void add_replay_command(CLI::App& app, Session& session, const std::shared_ptr<R
 
 Json wait_for_redrive(Session& session, const Json& id, uint64_t expected) {
   ProgressBar bar("redrive");
-  for (;;) {
-    Json now = session.client().get(path("redrives", cell(id)));
+  const std::string job = "redrive " + cell(id), at = path("redrives", cell(id));
+  Json now = session.client().get(at);
+  for (const Json started_at = at_path(now, "started_at");; now = look_at_job(session, job, at)) {
+    // Data that has gone back in time gives the same ids again.
+    if (at_path(now, "started_at") != started_at)
+      throw Failure{kExitRefused, "the broker has lost " + job + ", and another one has its id"};
     const uint64_t moved = number_at(now, "moved");
     bar.show(moved + number_at(now, "skipped"),
              std::max(now.contains("from") ? number_at(now, "matched") : expected, moved),
@@ -125,6 +129,10 @@ void require_completed(const Json& redrive) {
   const std::string state = text_at(redrive, "state");
   if (state != "completed")
     throw Failure{kExitRefused, "the redrive was " + state + ": " + text_at(redrive, "reason")};
+  if (const uint64_t failed = number_at(redrive, "failed"); failed > 0) {
+    throw Failure{kExitRefused,
+                  counted(failed, "message") + " did not arrive: " + text_at(redrive, "reason")};
+  }
 }
 
 void add_redrive_commands(CLI::App& app, Session& session) {
