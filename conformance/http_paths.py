@@ -222,3 +222,32 @@ def test(case, broker):
     with contextlib.closing(api.link):
         api.call(201, "PUT", "/api/queues/%2F/q", {})
         case(api)
+
+
+def test_any_key_or_name_fits_in_the_query_and_a_shortened_path_deletes_no_queue(broker: Broker) -> None:
+    call, at = Api(broker.start()).call, "/api/queues/%2F/"
+    for name, arguments in {"q": {"x-group-by": "header:key"}, "log": {"x-queue-type": "stream"},
+                            "fed": {"x-stream-source": "log"}}.items():
+        call(201, "PUT", at + name, {"durable": True, "arguments": arguments})
+    keys = ["..", ".", "a&b=c +/#", "a"]
+    for key in keys:
+        broker.api("exchanges/%2F/amq.default/publish", {"routing_key": "q", "payload": "m", "payload_encoding": "string",
+                                                         "properties": {"headers": {"key": key}}})
+    for query in "", "?key=", "?name=a", "?key=a&b", "?key=a&dry_run=true":
+        call(400, "DELETE", at + "q/group/contents" + query)
+    for key in keys:
+        group, reader = at + "q/group?key=" + quote(key), at + "log/reader?name=" + quote(key)
+        call(204, "PUT", group, {"paused": True})
+        assert call(200, "GET", group)["state"] == "paused"
+        assert call(200, "DELETE", group.replace("?", "/contents?")) == {"message_count": 1}
+        call(204, "DELETE", group)
+        call(200, "PUT", reader, {"offset": "first"})
+        call(204, "DELETE", reader)
+        assert [entry["text"] for entry in broker.api("audit?limit=4")["items"]] == [
+            f"{words} '{key}'" for words in ("removed the place of the reader", "changed the place of the reader",
+                                             "removed the exception of the group", "purged 1 message of the group")]
+    call(200, "PUT", at + "log/feed?queue=fed", {"offset": "first"})
+    for path in "q/groups/..", "log/readers/..":
+        assert "slash" in call(400, "DELETE", urljoin(at, path))["reason"]
+    for path in "fed/", "q", "log":
+        call(204, "DELETE", at + path)

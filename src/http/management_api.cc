@@ -2,6 +2,7 @@
 
 #include <boost/beast/core/string.hpp>
 #include <ctime>
+#include <utility>
 
 #include "http/api/common.h"
 #include "http/api/proven_answer.h"
@@ -275,6 +276,16 @@ bool ManagementApi::count_change(Request& request) {
 void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder) {
   constexpr size_t kQuickBodyBytesMax = 256 << 10;  // Parsing this takes a few milliseconds.
   const Route* route = router_.match(request->method, request->segments).route;
+  if (const std::string& name = route->query_capture; !name.empty()) {
+    // A further parameter may be the rest of a name whose & was not encoded.
+    const QueryPairs query = std::exchange(request->query, {});
+    if (query.size() != 1 || query[0].first != name || query[0].second.empty()) {
+      return responder.send(
+          Response::bad_request("this route needs the parameter '" + name +
+                                "' with a percent-encoded value, and takes no other"));
+    }
+    request->captures.push_back(query[0].second);
+  }
   const bool large = request->body.size() > kQuickBodyBytesMax;
   Work work = route->work;
   if (work == Work::taking && !large && get_only_looks(*request)) work = Work::listing;

@@ -17,7 +17,9 @@ struct FlowCall {
   Json body = Json::object();
 
   std::string at(const char* route) const { return path("queues", vhost, queue) + route; }
-  std::string group_at() const { return at("/groups/") + encode(key); }
+  std::string group_at(const char* rest = "") const {
+    return at("/group") + rest + "?key=" + encode(key);
+  }
 };
 
 void say_skipped_settings(const Session& session, const Json& flow) {
@@ -79,7 +81,7 @@ void purge_group(Session& session, const FlowCall& call) {
   session.confirm([&] {
     return "remove all ready and waiting messages from " + group + " in vhost '" + call.vhost + "'";
   });
-  const Json answer = session.client().call("DELETE", call.group_at() + "/contents").json();
+  const Json answer = session.client().call("DELETE", call.group_at("/contents")).json();
   if (session.format() == Format::json) return print_object(answer, Format::json);
   std::cout << "purged " << counted(number_at(answer, "message_count"), "message") << " from "
             << printable(group) << "\n";

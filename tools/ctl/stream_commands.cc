@@ -31,7 +31,7 @@ void read_stream(Session& session, const std::string& at, const StreamOptions& o
 }
 
 void move_reader(Session& session, const std::string& at, const StreamOptions& o) {
-  const std::string place = at + (o.is_queue ? "/feeds/" : "/readers/") + encode(o.reader);
+  const std::string place = at + (o.is_queue ? "/feed?queue=" : "/reader?name=") + encode(o.reader);
   print_object(session.client().send("PUT", place, {{"offset", o.point}}), session.format());
 }
 
@@ -70,7 +70,7 @@ void add_stream_commands(CLI::App& app, Session& session) {
   move->add_flag("--fed-queue", o->is_queue, "The reader is a queue with x-stream-source");
   add("forget_reader", "Forgets the place of a named reader that is not connected",
       [o, &session](Text at, Text) {
-        session.client().remove(at + "/readers/" + encode(o->reader));
+        session.client().remove(at + "/reader?name=" + encode(o->reader));
       })
       ->add_option("reader", o->reader)
       ->required()

@@ -128,6 +128,9 @@ std::string audit_path(const Route& route) {
   std::string path;
   for (size_t i = 1; i < route.pattern.size(); ++i)
     path += (i > 1 ? "/" : "") + (route.pattern[i] == "{}" ? "*" : route.pattern[i]);
+  // queues/*/*/group?key has the row of queues/*/*/groups/*, and so on.
+  if (!route.query_capture.empty())
+    path.insert(std::string_view("queues/*/*/").size() + route.pattern.at(4).size(), "s/*");
   return path;
 }
 

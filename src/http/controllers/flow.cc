@@ -246,11 +246,12 @@ void add_flow_routes(Router& router, Context& context) {
   add(Method::put, "resume", resume_queue);
   add(Method::del, "breaker", close_breakers);
   add(Method::get, "groups", list_groups, Work::listing);
-  add(Method::get, "groups/{key}", get_group);
-  add(Method::del, "groups/{key}/contents", purge_group);
+  for (const char* path : {"group?key", "groups/{key}"}) add(Method::get, path, get_group);
+  for (const char* path : {"group/contents?key", "groups/{key}/contents"})
+    add(Method::del, path, purge_group);
   for (const Method method : {Method::put, Method::del}) {
     add(method, "flow", change_flow);
-    add(method, "groups/{key}", change_exception);
+    for (const char* path : {"group?key", "groups/{key}"}) add(method, path, change_exception);
   }
 }
 

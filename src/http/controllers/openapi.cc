@@ -118,6 +118,9 @@ Json openapi_document(std::string_view version, const Router& router) {
     const auto route = there.find(operation_key(operation.method, operation.path));
     if (route == there.end()) continue;
     Json described = operation_json(operation);
+    if (operation.deprecated) described["deprecated"] = true;
+    if (const std::string& name = route->second->query_capture; !name.empty())
+      described["parameters"].emplace_back(query_parameter(name, "string"))["required"] = true;
     if (route->second->access == Access::anyone) described["security"] = Json::array();
     if (is_cluster_route(*route->second)) {
       described["security"] =

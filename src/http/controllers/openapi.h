@@ -18,6 +18,7 @@ struct ApiOperation {
                            // filter, sort, columns, "stats" for the ranges of rates and history
   const char* body = "";        // what a body holds; "" is none
   const char* answers = "200";  // status codes, with spaces
+  bool deprecated = false;
 };
 std::span<const ApiOperation> api_operations();
 /// The OpenAPI 3.1 document over those operations that the router has.

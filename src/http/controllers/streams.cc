@@ -57,9 +57,12 @@ void add_stream_routes(Router& router, Context& context) {
   };
   router.add(Method::get, stream + "readers", Access::management, Work::listing,
              bound(context, list_readers));
-  add(Method::put, "readers/{reader}", StreamChange::Kind::move_reader);
-  add(Method::del, "readers/{reader}", StreamChange::Kind::forget_reader);
-  add(Method::put, "feeds/{queue}", StreamChange::Kind::move_feed);
+  for (const char* path : {"reader?name", "readers/{reader}"}) {
+    add(Method::put, path, StreamChange::Kind::move_reader);
+    add(Method::del, path, StreamChange::Kind::forget_reader);
+  }
+  for (const char* path : {"feed?queue", "feeds/{queue}"})
+    add(Method::put, path, StreamChange::Kind::move_feed);
   add(Method::post, "trim", StreamChange::Kind::trim);
 }
 

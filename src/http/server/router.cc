@@ -65,8 +65,10 @@ void Router::add(Method method, std::string_view pattern, Access access, Handler
 
 void Router::add(Method method, std::string_view pattern, Access access, Work work, Handler handler,
                  Body body) {
-  routes_.push_back({method, split_pattern(pattern), access, std::move(handler),
-                     std::string(pattern), vhost_capture_of(pattern), body, work});
+  const std::string_view path = pattern.substr(0, pattern.find('?'));
+  routes_.push_back({method, split_pattern(path), access, std::move(handler), std::string(path),
+                     vhost_capture_of(path), body, work});
+  if (path != pattern) routes_.back().query_capture = pattern.substr(path.size() + 1);
 }
 
 void Router::add_direct(Method method, std::string_view pattern, Access access,

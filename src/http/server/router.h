@@ -51,13 +51,16 @@ struct Route {
   std::optional<size_t> vhost_capture{};  // which capture is {vhost}
   Body body = Body::small;
   Work work = Work::quick;
+  std::string query_capture{};  // the query parameter that gives the last capture, or ""
 };
 
 /// A table of routes; the first that fits wins, literal segments before "{}" by the order of add().
 class Router {
  public:
   /// `pattern` such as "/api/queues/{vhost}/{name}"; captures come in order, whatever the braces
-  /// say.
+  /// say. With an end such as "?key", the query must be that parameter alone, and it is the last
+  /// capture. Use that for names that an application's data decides, because clients remove "." and
+  /// ".." from a path.
   void add(Method method, std::string_view pattern, Access access, Handler handler,
            Body body = Body::small);
   void add(Method method, std::string_view pattern, Access access, Work work, Handler handler,

@@ -39,7 +39,8 @@ std::optional<Target> Target::parse(std::string_view target) {
   if (question != std::string_view::npos && !parse_query(target.substr(question + 1), out.query)) {
     return std::nullopt;
   }
-  if (!path.empty() && path.back() == '/') path.remove_suffix(1);
+  out.ends_with_slash = path.ends_with('/');
+  if (out.ends_with_slash) path.remove_suffix(1);
   out.last_segment_as_sent = path.substr(path.rfind('/') + 1);
   while (!path.empty()) {
     const size_t slash = path.find('/');

@@ -87,6 +87,8 @@ export async function call(method, target, body, { patience_ms = method === 'GET
 async function answer_of(method, target, body, { signal, headers = {}, as = authorization, read }) {
   // A look that was due just after the log-out: the page is about to go, and its end is not awaited.
   if (!as) throw new ApiError(401, 'You are logged out.');
+  // A browser removes these two from a path, however they are encoded, so the request would reach another object.
+  if (/\/\.\.?(\/|$)/.test(target.split('?')[0])) throw new ApiError(400, 'A browser cannot ask for the names . and .., so use tarrymqctl.');
   let response;
   try {
     response = await fetch('api/' + target, {

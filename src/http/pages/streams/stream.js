@@ -46,7 +46,7 @@ export async function trim(q) {
 
 export function StreamReaders({ q }) {
   const list = {};
-  const place = (r) => path`queues/${q.vhost}/${q.name}/${r.kind === 'queue' ? 'feeds' : 'readers'}/${r.name}`;
+  const place = (r) => path`queues/${q.vhost}/${q.name}/` + (r.kind === 'queue' ? path`feed?queue=${r.name}` : path`reader?name=${r.name}`);
   const move = async (r) => {
     const result = await ask(`Move ${r.name}`, (close) => html`<${PointForm} close=${close} label="Continue at" action="Move"
       send=${(offset) => put(place(r), { offset })}>It is at offset ${count(r.offset)}. Moving it back repeats messages, and moving it forward skips them.<//>`);

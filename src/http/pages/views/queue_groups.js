@@ -26,11 +26,8 @@ const STATES = {
   idle: ['', 'It has no ready messages'],
 };
 
-/** A browser resolves these two in a path, however they are encoded, so a purge of ".." would reach the whole queue. */
-const has_address = (key) => key !== '.' && key !== '..';
-
-/** Returns a key as a segment of a path. One that is not UTF-8 comes in base64. */
-const segment_of = (group) => (group.key_base64
+/** Returns a key percent-encoded. One that is not UTF-8 comes in base64. */
+const encoded_key = (group) => (group.key_base64
   ? Array.from(atob(group.key_base64), (c) => '%' + c.charCodeAt(0).toString(16).padStart(2, '0')).join('') : encodeURIComponent(group.key));
 
 const exception_text = (e) => [e?.paused && 'paused', e?.limit && `limit ${count(e.limit)}`, e?.rate && `rate ${e.rate}`].filter(Boolean).join(', ');
@@ -55,21 +52,21 @@ function Exception({ close, at, exception, effective }) {
 /** `flow` is the answer of GET .../flow. */
 export function QueueGroups({ vhost, name, flow, changed }) {
   const { search } = useStore(route);
-  const here = path`queues/${vhost}/${name}/groups`;
+  const here = path`queues/${vhost}/${name}`;
   const key = useSettled(search.key ?? '', 250);
   const state = search.state ?? '';
-  const one = has_address(key) ? `${here}/${segment_of({ key })}` : null;
-  const live = useLive(key ? one : query(here, { count: LISTED, state }));
+  const address_of = (group, rest = '') => `${here}/group${rest}?key=${encoded_key(group)}`;
+  const live = useLive(key ? address_of({ key }) : query(`${here}/groups`, { count: LISTED, state }));
   const reload = () => { live.again(); changed(); };
 
   const change = async (group) => {
-    const form = (close) => html`<${Exception} close=${close} at=${`${here}/${segment_of(group)}`} exception=${group.exception} effective=${flow.effective} />`;
+    const form = (close) => html`<${Exception} close=${close} at=${address_of(group)} exception=${group.exception} effective=${flow.effective} />`;
     if (await ask(`Exception for ${group.key}`, form)) { done('The exception was saved.'); reload(); }
   };
   const purge = async (group) => {
     const sure = await confirm({ title: `Purge group ${group.key}?`, action: 'Purge',
       text: `${many(group.ready + group.delayed, 'message')}, ready, waiting or halted, will be lost. Unacknowledged messages are kept.` });
-    if (sure && await attempt(() => del(`${here}/${segment_of(group)}/contents`), (answer) => `${many(answer.message_count, 'message')} purged.`)) reload();
+    if (sure && await attempt(() => del(address_of(group, '/contents')), (answer) => `${many(answer.message_count, 'message')} purged.`)) reload();
   };
   const columns = [
     { key: 'key', label: 'Key', cell: (g) => html`<span class="name mono">${g.key}</span>${g.key_base64 && html` <${Badge} kind="given" title="The key is not UTF-8">base64 ${g.key_base64}<//>`}` },
@@ -78,9 +75,9 @@ export function QueueGroups({ vhost, name, flow, changed }) {
     { key: 'unacked', label: 'Unacked', num: true, cell: (g) => html`<${Count} of=${g.unacked} />` },
     { key: 'waiting', label: 'Waiting', num: true, cell: (g) => html`<${Count} of=${g.delayed} />` },
     { key: 'exception', label: 'Exception', cell: (g) => exception_text(g.exception) },
-    { key: 'act', label: '', num: true, cell: (g) => (!has_address(g.key) ? html`<span class="quiet">use tarrymqctl</span>` : html`<span class="acts">
+    { key: 'act', label: '', num: true, cell: (g) => html`<span class="acts">
         <button class="small" aria-label="Pause or limit ${g.key}" onClick=${() => change(g)}>Pause or limit …</button>
-        <button class="small" aria-label="Purge ${g.key}" onClick=${() => purge(g)}>Purge …</button></span>`) },
+        <button class="small" aria-label="Purge ${g.key}" onClick=${() => purge(g)}>Purge …</button></span>` },
   ];
   return html`
     <div class="toolbar">
@@ -92,9 +89,8 @@ export function QueueGroups({ vhost, name, flow, changed }) {
       <span class="quiet">grouped by <span class="mono name">${flow.effective.group_by}</span></span>
     </div>
     ${flow.unsorted > 0 && html`<p class="caution">${many(flow.unsorted, 'message has', 'messages have')} yet to be sorted into groups.</p>`}
-    ${!one ? html`<${Empty}>A browser cannot ask for this key. Use <span class="mono">tarrymqctl group</span>.<//>` : html`
     <${Loaded} live=${live}>${(data) => (data.length === 0
       ? html`<${Empty}>${state ? 'No group with messages is in this state.' : 'No message has a key.'} Look up a key to see or change its exception.<//>` : html`
-      <${Rows} label="Groups" columns=${columns} rows=${[data].flat()} row_key=${segment_of} />
-      ${data.length === LISTED && html`<p class="quiet">These are the ${LISTED} largest. Look up any other group by its key.</p>`}`)}<//>`}`;
+      <${Rows} label="Groups" columns=${columns} rows=${[data].flat()} row_key=${encoded_key} />
+      ${data.length === LISTED && html`<p class="quiet">These are the ${LISTED} largest. Look up any other group by its key.</p>`}`)}<//>`;
 }
