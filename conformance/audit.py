@@ -171,6 +171,14 @@ def test_an_action_across_queues_shows_in_the_history_of_each(broker: Broker) ->
         ("a", "dropped 1 message", order), ("b", "dropped 2 messages", order)]
 
 
+def test_a_request_that_has_ended_leaves_no_intent_behind(broker: Broker) -> None:
+    assert broker.request("PUT", "/api/policies/%2F/p", {"pattern": "("}).status == 400
+    for _ in range(2):
+        broker.api("vhosts/v", {}, "PUT")
+    broker.kill()
+    assert texts(broker.start()) == ["created the vhost"]
+
+
 def test_no_secret_is_recorded(broker: Broker) -> None:
     uri = "amqp://guest:SECRET@localhost:%d" % broker.amqp
     broker.api("users/kim", {"password": "SECRET", "tags": ""}, "PUT")

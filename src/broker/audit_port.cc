@@ -23,6 +23,12 @@ FieldTable audit_details(const QueueEntry& queue) {
            {"arguments", FieldValue::table(queue.arguments)}}};
 }
 
+ObjectChange creation_of(const QueueEntry& queue) {
+  const QueueIdentity& its = queue.identity();
+  return {ObjectChange::Action::create, "queue", its.vhost,           its.name,
+          lifetime_of(queue),           {},      audit_details(queue)};
+}
+
 FieldTable audit_details(const ExchangeSpec& exchange) {
   return {{{"type", FieldValue::text(std::string(exchange_type_name(exchange.type)))},
            {"durable", FieldValue::boolean(exchange.durable)},

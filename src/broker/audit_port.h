@@ -25,6 +25,7 @@ struct ObjectChange {
   std::optional<uint64_t> messages{};
   FieldTable details{};  // describes what was created or removed
 };
+ObjectChange creation_of(const QueueEntry& queue);
 FieldTable audit_details(const QueueEntry& queue);
 FieldTable audit_details(const ExchangeSpec& exchange);
 FieldTable audit_details(const BindingSpec& binding);
@@ -43,9 +44,14 @@ class AuditPort {
   /// Records the change if it is worth an entry, and says whether the answer should wait for that.
   /// A null login is that of an import. The caller must not hold the registry's lock.
   virtual Stored note(const Login* login, const ObjectChange& change) = 0;
+  /// These two are for a change that can be noted only after a wait. AuditOperations describes
+  /// intents. Withdraw one after the note, or when nothing was changed.
+  virtual uint64_t intend(const Login& login, const ObjectChange& change) = 0;
+  virtual void withdraw(uint64_t intent) = 0;
   /// Takes a stored entry at the start.
   virtual void restore(std::string key, const std::string& json) = 0;
-  /// Hands the entries that are only in memory to the store, and erases those beyond the bound.
+  /// Turns all intents into entries, hands the entries that are only in memory to the store, and
+  /// erases those beyond the bound.
   virtual void flush() = 0;
 };
 

@@ -143,6 +143,7 @@ void BrokerImpl::close_connections() {
 
 /// The first pass lets the settlements of the closed connections reach the queues of other shards.
 void BrokerImpl::flush(std::function<void()> done) {
+  core_.audit->flush();  // The passes do not end in a cluster that cannot confirm.
   flush_shards([this, done = std::move(done)] { flush_shards(done); });
 }
 

@@ -38,7 +38,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   void stat(bool is_use, Requester from, uint64_t token) override {
     tell<&AwakeQueue::stat>(is_use, from, token);
   }
-  void purge(Requester from, uint64_t token) override { tell<&AwakeQueue::purge>(from, token); }
+  void purge(Requester from, uint64_t token, std::function<void(uint64_t)> purged) override {
+    tell<&AwakeQueue::purge>(from, token, std::move(purged));
+  }
   void sync(Requester from, uint64_t token) override { tell<&AwakeQueue::sync>(from, token); }
   void remove(bool if_unused, bool if_empty, Requester from, uint64_t token) override {
     tell<&AwakeQueue::remove>(if_unused, if_empty, from, token);

@@ -137,8 +137,10 @@ void AwakeQueue::stat(bool is_use, Requester from, uint64_t token) {
   queue_.schedule();
 }
 
-void AwakeQueue::purge(Requester from, uint64_t token) {
+void AwakeQueue::purge(Requester from, uint64_t token,
+                       const std::function<void(uint64_t)>& report) {
   const uint64_t purged = message_count();
+  if (report && !queue_.gone()) report(purged);
   lanes_.purge();
   waiting_.purge();
   expiry_.purge();

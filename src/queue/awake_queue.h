@@ -79,7 +79,7 @@ class AwakeQueue {
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
   void get(bool no_ack, Requester from, uint64_t token, bool peek);
   void stat(bool is_use, Requester from, uint64_t token);
-  void purge(Requester from, uint64_t token);
+  void purge(Requester from, uint64_t token, const std::function<void(uint64_t)>& report);
   void sync(Requester from, uint64_t token);
   void remove(bool if_unused, bool if_empty, Requester from, uint64_t token);
   void set_paused(ConsumerId id, bool paused) { deliveries_.set_paused(id, paused); }

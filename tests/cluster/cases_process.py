@@ -9,10 +9,11 @@ import struct
 import subprocess
 import threading
 from pathlib import Path
+from typing import Any
 
-from clients import Messages, publisher, with_client
+from clients import Client, Messages, publisher, with_client
 from cluster_rig import Cluster
-from harness import PROGRAM, check, free_port, parameter
+from harness import PROGRAM, check, free_port, parameter, until
 from servers import DEADLINE_S, Node
 from steps import LONG_TIMEOUT_MS, under_load, wait_for_confirms
 
@@ -106,6 +107,51 @@ def the_audit_record_survives_a_failover_and_a_hand_over(cluster: Cluster) -> No
     cluster.ctl_ok(successor, "cluster", "hand-over")
     newest, *older = cluster.wait_for_election(without=successor).get("audit")["items"]
     check(newest["action"] == "hand_over" and older == before, newest)
+
+
+def changes_that_wait_for_the_followers_are_in_the_audit_record(cluster: Cluster) -> None:
+    leader, *followers = cluster.form()
+    for queue in "http", "amqp", "got":
+        Messages(queue).add(leader, 3)
+    for queue in "dropped", "waiting":
+        leader.api("queues/%2F/" + queue, {"durable": True, "arguments": {"x-delayed-retry-min": 1}}, "PUT")
+        leader.api(f"queues/%2F/{queue}/delayed", {"messages": [
+            {"payload": "m", "delay_ms": 3600000, "properties": {"delivery_mode": 2}}]})
+    last_id = leader.get("audit")["items"][0]["id"]
+
+    def texts(node: Node) -> list[str]:
+        return sorted(f"{one['name']}: {one['text'].split(' (')[0]}" for one in node.get("audit")["items"]
+                      if one["id"] > last_id)
+
+    def ask(*request: Any) -> None:
+        threading.Thread(target=leader.try_api, args=request, daemon=True).start()
+
+    for node in followers:
+        node.kill()
+    ask("PUT", "vhosts/v", {})
+    cluster.wait_for(lambda: texts(leader) == ["v: may have created the vhost"], "the request shows")
+    cluster.start()
+    cluster.wait_for(lambda: texts(leader) == ["v: created the vhost"], "its outcome has replaced it")
+    expected = ["amqp: purged 3 messages", "db-password: may have created the parameter",
+                "dropped: may have dropped messages", "got: got 2 messages without putting them back in place",
+                "http: purged 3 messages", "v: created the vhost",
+                "waiting: may have purged messages that waited for a retry or a delay"]
+    with Client(leader) as client:
+        for node in followers:
+            node.kill()
+        client.method(1, 50, 30, b"\0\0\4amqp\0")   # queue.purge
+        ask("DELETE", "queues/%2F/http/contents")
+        ask("DELETE", "queues/%2F/amq.retry-waiting/contents")
+        ask("POST", "queues/%2F/dropped/delayed/drop", {"all": True})
+        ask("POST", "queues/%2F/got/get", {"count": 2, "ackmode": "ack_requeue_false"})
+        ask("PUT", "global-parameters/db-password", {"value": "SECRET"})
+        until(lambda: texts(leader) == expected, lambda: f"the record has {texts(leader)}")
+    for text in expected:
+        leader.logged(text.split(": ")[1])
+    check("SECRET" not in leader.log(), "the log has a secret")
+    leader.stop()
+    cluster.start(leader, followers[0])
+    check(texts(cluster.leader()) == expected, texts(cluster.leader()))
 
 
 def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster: Cluster) -> None:

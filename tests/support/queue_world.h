@@ -410,7 +410,7 @@ class QueueWorld : public ::testing::Test {
     return last_reply();
   }
   uint64_t purge() {
-    on_shard([&] { queue_->purge(here(), ++token_); });
+    on_shard([&] { queue_->purge(here(), ++token_, {}); });
     return last_reply().messages;
   }
   RecordingSink::Reply remove(bool if_unused = false, bool if_empty = false) {

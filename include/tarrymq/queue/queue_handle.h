@@ -85,8 +85,9 @@ class QueueHandle {
   virtual void peek(Requester from, uint64_t token) = 0;
   /// Answers with the numbers of ready messages and consumers. `is_use` restarts x-expires.
   virtual void stat(bool is_use, Requester from, uint64_t token) = 0;
-  /// Answers when the purge is durable.
-  virtual void purge(Requester from, uint64_t token) = 0;
+  /// Answers when the purge is durable. `purged` gets the number of messages at once, on the
+  /// queue's shard.
+  virtual void purge(Requester from, uint64_t token, std::function<void(uint64_t)> purged) = 0;
   /// Answers when all earlier commands from the caller's shard are durable.
   virtual void sync(Requester from, uint64_t token) = 0;
   /// Deletes the queue, or answers 406 if `if_unused` or `if_empty` forbids that. Deleting cancels

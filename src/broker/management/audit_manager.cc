@@ -22,6 +22,7 @@ constexpr size_t kAuditTextBytesMax = 512, kAuditValueBytesMax = 4096;
 constexpr size_t kAuditBytesPerEntry = 1024, kAuditBytesMin = 128 << 10;
 /// A cluster that cannot confirm finishes no write. Further entries then wait in memory.
 constexpr size_t kAuditWritesMax = 1024;
+constexpr uint32_t kIntentHiddenMs = 1000;
 
 std::string audit_dump(const json& value) {
   return value.dump(-1, ' ', false, json::error_handler_t::replace);
@@ -63,11 +64,47 @@ json audit_json(AuditEvent event, uint64_t time_ms) {
 void log_audit_entry(const json& entry) {
   std::string line;
   for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "address", "client",
-                            "via", "text", "old", "new"}) {
-    if (entry[field].is_null()) continue;
+                            "via", "unfinished", "text", "old", "new"}) {
+    if (entry.value(field, json()).is_null()) continue;
     line += (line.empty() ? "" : " ") + (field + ('=' + audit_dump(entry[field])));
   }
   log_for("audit")->info("{}", printable_json(line));
+}
+
+bool adds_object(const ObjectChange& change) {
+  return change.action == ObjectChange::Action::create ||
+         change.action == ObjectChange::Action::bind;
+}
+
+AuditEvent audit_event(const Login& login, const ObjectChange& change) {
+  // In the order of ObjectChange::Action.
+  static constexpr std::pair<const char*, const char*> kWords[] = {
+      {"create", "created the "},
+      {"delete", "deleted the "},
+      {"purge", "purged #"},
+      {"purge", "purged # that waited for a retry or a delay"},
+      {"get", "got # without putting them back in place"},
+      {"bind", "added a binding"},
+      {"unbind", "removed a binding"}};
+  const auto& [action, text] = kWords[static_cast<size_t>(change.action)];
+  AuditEvent event{login,
+                   action,
+                   std::string(change.kind),
+                   std::string(change.vhost),
+                   std::string(change.name),
+                   text,
+                   change.messages};
+  if (event.text.ends_with(' '))
+    event.text += event.kind + (change.messages.value_or(0) > 0 ? " with #" : "");
+  const bool adds = adds_object(change);
+  if (!change.details.entries.empty())
+    (adds ? event.new_value : event.old_value) = to_json(change.details);
+  if (change.kind == "binding") {
+    const json& binding = adds ? event.new_value : event.old_value;
+    event.text += " from '" + binding.value("source", "") + "' with the key '" +
+                  without_secrets(binding["routing_key"]).get<std::string>() + "'";
+  }
+  return event;
 }
 
 /// An entry with the fields that a query looks at. Only `is_stored` changes, under the mutex.
@@ -96,7 +133,7 @@ struct AuditItem {
            (wanted_name == source && (own_kind || wanted_kind == "exchange"));
   }
 
-  uint64_t id = 0;
+  uint64_t id = 0, intent = 0;  // the intent of this run that it was made of
   size_t lane = 0;
   bool is_stored = false;
   std::string key, text, vhost, kind, name, user, action, source, destination_kind;
@@ -106,15 +143,28 @@ class AuditManager final : public AuditOperations, public AuditPort {
  public:
   explicit AuditManager(Core& core) : core_(core) {}
 
-  void record(std::vector<AuditEvent> events, std::function<void()> then) override {
+  void record(uint64_t intent, std::vector<AuditEvent> events,
+              std::function<void()> then) override {
     for (AuditEvent& event : events) add(std::move(event), false);
+    forget(intent);
     if (write() == Stored::yes) return then();
     core_.when_durable(std::move(then));
+  }
+  uint64_t intend(AuditEvent event) override;
+  uint64_t intend(const Login& login, const ObjectChange& change) override {
+    return intend(audit_event(login, change));
+  }
+  void withdraw(uint64_t intent) override {
+    forget(intent);
+    if (intent != 0) write();
   }
   std::vector<json> list(const AuditQuery& query) override;
   Stored note(const Login* login, const ObjectChange& change) override;
   void restore(std::string key, const std::string& text) override;
-  void flush() override { write(); }
+  void flush() override {
+    show_intents({INT64_MAX});
+    write();
+  }
 
  private:
   using Item = std::shared_ptr<AuditItem>;
@@ -124,11 +174,23 @@ class AuditManager final : public AuditOperations, public AuditPort {
     std::deque<Item> items;
     size_t bytes = 0;
   };
+  /// It is stored as an entry without an id, which an older release erases.
+  struct Intent {
+    std::string key, text;
+    SteadyTime due{};
+    bool is_stored = false;
+  };
 
   void add(AuditEvent event, bool is_routine);
+  void forget(uint64_t intent);
+  /// Turns the intents that are due into entries, and says whether there were any.
+  bool show_intents(SteadyTime now);
   Stored write();
-  // These two need the mutex.
+  // These five need the mutex.
+  void watch_intents();
+  void append(json entry, uint64_t intent);
   void keep(Item item);
+  void erase(Lane& lane, const std::deque<Item>::iterator& place);
   void trim();
 
   Core& core_;
@@ -136,22 +198,14 @@ class AuditManager final : public AuditOperations, public AuditPort {
   std::array<Lane, 3> lanes_;
   std::map<uint64_t, Item> unstored_;
   std::vector<std::string> erases_;
-  uint64_t next_id_ = 1;
+  std::map<uint64_t, Intent> intents_;
+  uint64_t next_id_ = 1, next_intent_ = 1;
   size_t writes_ = 0;
-  bool write_is_due_ = false;
+  bool write_is_due_ = false, is_watching_ = false;
 };
 
 Stored AuditManager::note(const Login* login, const ObjectChange& change) {
   using Action = ObjectChange::Action;
-  // In the order of Action.
-  static constexpr std::pair<const char*, const char*> kWords[] = {
-      {"create", "created the "},
-      {"delete", "deleted the "},
-      {"purge", "purged #"},
-      {"purge", "purged # that waited for a retry or a delay"},
-      {"get", "got # without putting them back in place"},
-      {"bind", "added a binding"},
-      {"unbind", "removed a binding"}};
   if (login == nullptr) return Stored::yes;
   const bool is_temporary = change.lifetime <= Lifetime::temporary;
   const bool took_messages = change.messages.value_or(0) > 0;
@@ -159,25 +213,9 @@ Stored AuditManager::note(const Login* login, const ObjectChange& change) {
       (!took_messages || change.lifetime == Lifetime::exclusive))
     return Stored::yes;
 
-  const auto& [action, text] = kWords[static_cast<size_t>(change.action)];
-  AuditEvent event{*login,
-                   action,
-                   std::string(change.kind),
-                   std::string(change.vhost),
-                   std::string(change.name),
-                   text,
-                   change.messages};
-  if (event.text.ends_with(' ')) event.text += event.kind + (took_messages ? " with #" : "");
-  const bool adds = change.action == Action::create || change.action == Action::bind;
-  if (!change.details.entries.empty())
-    (adds ? event.new_value : event.old_value) = to_json(change.details);
-  if (change.kind == "binding") {
-    const json& binding = adds ? event.new_value : event.old_value;
-    event.text += " from '" + binding.value("source", "") + "' with the key '" +
-                  without_secrets(binding["routing_key"]).get<std::string>() + "'";
-  }
-  const bool is_routine = is_temporary || adds || (!login->over_http && !took_messages);
-  add(std::move(event), is_routine);
+  const bool is_routine =
+      is_temporary || adds_object(change) || (!login->over_http && !took_messages);
+  add(audit_event(*login, change), is_routine);
   // What needed no sync gets none for its entry, which is then stored with the next one.
   const bool needed_sync =
       change.lifetime == Lifetime::durable && (took_messages || change.action != Action::purge);
@@ -192,9 +230,79 @@ void AuditManager::add(AuditEvent event, bool is_routine) {
   entry = json::parse(audit_dump(entry));
   if (is_routine) entry["routine"] = true;
   const std::unique_lock lock(mutex_);
+  append(std::move(entry), 0);
+}
+
+uint64_t AuditManager::intend(AuditEvent event) {
+  if (const size_t at = event.text.find(" #"); at < event.text.find('\''))
+    event.text.replace(at + 1, 1, "messages");
+  event.text = "may have " + event.text + " (the request has not finished)";
+  event.count.reset();
+  json entry = audit_json(std::move(event), core_.clock.system_now().floor_ms());
+  entry["unfinished"] = true;
+  std::unique_lock lock(mutex_);
+  const uint64_t number = next_intent_++;
+  // A start reads them in the order of their keys.
+  intents_[number] = {
+      definition::parameter_key(kComponent, "", fmt::format("intent-{:020}", number)),
+      audit_dump(entry), core_.clock.steady_now().plus_ms(kIntentHiddenMs)};
+  watch_intents();
+  lock.unlock();
+  write();
+  return number;
+}
+
+void AuditManager::watch_intents() {
+  if (intents_.empty() || std::exchange(is_watching_, true)) return;
+  core_.shards[0]->post([this] {
+    core_.desks[0]->run_later(kIntentHiddenMs / 4, [this] {
+      if (show_intents(core_.clock.steady_now())) write();
+      const std::unique_lock lock(mutex_);
+      is_watching_ = false;
+      watch_intents();
+    });
+  });
+}
+
+bool AuditManager::show_intents(SteadyTime now) {
+  const std::unique_lock lock(mutex_);
+  const size_t before = intents_.size();
+  while (!intents_.empty() && now >= intents_.begin()->second.due) {
+    const auto first = intents_.extract(intents_.begin());
+    if (first.mapped().is_stored) erases_.push_back(first.mapped().key);
+    json entry = json::parse(first.mapped().text);
+    log_audit_entry(entry);
+    append(std::move(entry), first.key());
+  }
+  return intents_.size() < before;
+}
+
+void AuditManager::forget(uint64_t intent) {
+  if (intent == 0) return;
+  const std::unique_lock lock(mutex_);
+  if (const auto hidden = intents_.extract(intent)) {
+    if (hidden.mapped().is_stored) erases_.push_back(hidden.mapped().key);
+    return;
+  }
+  for (Lane& lane : lanes_) {
+    const auto shown = std::ranges::find(lane.items, intent, &AuditItem::intent);
+    if (shown != lane.items.end()) erase(lane, shown);
+  }
+}
+
+void AuditManager::erase(Lane& lane, const std::deque<Item>::iterator& place) {
+  const AuditItem& item = **place;
+  if (item.is_stored) erases_.push_back(item.key);
+  unstored_.erase(item.id);
+  lane.bytes -= item.text.size();
+  lane.items.erase(place);
+}
+
+void AuditManager::append(json entry, uint64_t intent) {
   entry["id"] = next_id_;
   auto item = std::make_shared<AuditItem>(
       entry, definition::parameter_key(kComponent, "", std::to_string(next_id_)), entry.dump());
+  item->intent = intent;
   unstored_[item->id] = item;
   keep(std::move(item));
   trim();
@@ -203,6 +311,10 @@ void AuditManager::add(AuditEvent event, bool is_routine) {
 void AuditManager::restore(std::string key, const std::string& text) {
   const json entry = json::parse(text, nullptr, false);
   const std::unique_lock lock(mutex_);
+  if (!entry.contains("id") && entry.contains("unfinished")) {
+    intents_[next_intent_++] = {std::move(key), text, {}, true};
+    return;
+  }
   if (!entry.contains("id") || !entry["id"].is_number_unsigned())
     return erases_.push_back(std::move(key));
   auto item = std::make_shared<AuditItem>(entry, std::move(key), text);
@@ -229,11 +341,7 @@ void AuditManager::trim() {
       const uint64_t age = lane.items.empty() ? 0 : next_id_ - lane.items.front()->id;
       return std::pair(count > count_max ? lane.items.size() : lane.bytes, age);
     });
-    const AuditItem& oldest = *largest.items.front();
-    if (oldest.is_stored) erases_.push_back(oldest.key);
-    unstored_.erase(oldest.id);
-    largest.bytes -= oldest.text.size();
-    largest.items.pop_front();
+    erase(largest, largest.items.begin());
   }
 }
 
@@ -248,6 +356,10 @@ Stored AuditManager::write() {
   for (const auto& [id, item] : std::exchange(unstored_, {})) {
     batch.puts.emplace_back(item->key, definition::parameter_value({"", "", "", item->text}));
     item->is_stored = true;
+  }
+  for (auto& [number, intent] : intents_) {
+    if (core_.options.audit_entries_max > 0 && !std::exchange(intent.is_stored, true))
+      batch.puts.emplace_back(intent.key, definition::parameter_value({"", "", "", intent.text}));
   }
   // Another thread may just have handed the caller's entry over.
   if (batch.empty()) return writes_ > 0 ? Stored::not_yet : Stored::yes;

@@ -326,22 +326,25 @@ class QueueManager final : public QueueOperations {
       // This filter matches nothing, so a message that is rejected meanwhile is kept.
       if (if_empty) order.filter.emplace().due_before_ms = 0;
       const bool refused = if_empty && info->numbers[Figure::ready] > 0;
+      // The waiting messages belong to the history of their own queue.
+      const std::string owner = is_holding_name(name) ? name : info->owner;
+      const auto change = [vhost, owner](std::optional<uint64_t> count) {
+        return ObjectChange{
+            ObjectChange::Action::purge_waiting, "queue", vhost, owner, Lifetime::durable, count};
+      };
+      const uint64_t intent = if_empty ? 0 : core_.audit->intend(login, change({}));
       const auto dropped = [=, this](Result<WaitingOutcome, PeerError> outcome) {
+        if (outcome && outcome->affected > 0) core_.audit->note(&login, change(outcome->affected));
+        // A disk that fails may stop the drop halfway.
+        if (outcome || outcome.error().code != 506) core_.audit->withdraw(intent);
         if (!outcome) return answer(outcome.error());
-        if (outcome->affected > 0) {
-          // The waiting messages belong to the history of their own queue.
-          core_.audit->note(&login, {ObjectChange::Action::purge_waiting, "queue", vhost,
-                                     is_holding_name(name) ? name : info->owner, Lifetime::durable,
-                                     outcome->affected});
-        }
         if (refused)
           return answer(PeerError::precondition_failed(queue_named(name, vhost) + " not empty"));
         // A drop gives a reason only if it had to leave messages behind.
         if (!outcome->reason.empty()) return answer(PeerError::soft(506, outcome->reason));
         answer(success(outcome->affected));
       };
-      retries_.act_on_waiting(login, vhost, is_holding_name(name) ? name : info->owner,
-                              std::move(order), dropped);
+      retries_.act_on_waiting(login, vhost, owner, std::move(order), dropped);
     });
   }
 

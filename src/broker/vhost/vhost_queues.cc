@@ -361,9 +361,13 @@ void VhostFace::finish_creation(Lock& lock, const Actor& actor,
         named("stream", entry->identity().name, name()));
   }
   if (!own.stream) return answer_created(actor.login, *entry, answer);
-  own.start([self = core_.face(vhost_), kept = KeptActor(actor), entry,
+  const uint64_t intent =
+      audits_declarations(actor.login) ? core_.audit->intend(*actor.login, creation_of(*entry)) : 0;
+  own.start([self = core_.face(vhost_), kept = KeptActor(actor), entry, intent,
              answer](const Result<void, PeerError>& fed) {
-    if (fed) return self->answer_created(kept.actor().login, *entry, answer);
+    if (fed) self->answer_created(kept.actor().login, *entry, answer);
+    self->core_.audit->withdraw(intent);
+    if (fed) return;
     ShardDesk& desk = *self->core_.desk();
     entry->handle->remove(false, false, desk.me(), desk.expect([=](const QueueReply&) {
       self->core_.forget_queue(*entry->handle);
@@ -375,15 +379,7 @@ void VhostFace::finish_creation(Lock& lock, const Actor& actor,
 void VhostFace::answer_created(const Login* login, const QueueEntry& entry,
                                const VhostAnswer<QueueDeclared>& answer) {
   const std::string& queue = entry.identity().name;
-  if (audits_declarations(login)) {
-    core_.audit->note(login, {ObjectChange::Action::create,
-                              "queue",
-                              name(),
-                              queue,
-                              lifetime_of(entry),
-                              {},
-                              audit_details(entry)});
-  }
+  if (audits_declarations(login)) core_.audit->note(login, creation_of(entry));
   tell(answer, QueueDeclared{queue, 0, 0}, entry.stored() ? Stored::not_yet : Stored::yes);
 }
 
@@ -455,15 +451,19 @@ void VhostFace::purge_queue(const Actor& actor, std::string queue, VhostAnswer<u
   if (!entry) return answer(entry.error());
   ShardDesk* desk = core_.desk();
   TARRY_INVARIANT(desk != nullptr);
-  uint64_t token = desk->expect([self = core_.face(vhost_), purged = *entry,
-                                 kept = KeptActor(actor), answer](const QueueReply& reply) {
+  const auto self = core_.face(vhost_);
+  const auto noted = std::make_shared<Stored>(Stored::yes);
+  uint64_t token = desk->expect([self, noted, keep = *entry, answer](const QueueReply& reply) {
     if (reply.error) return answer(*reply.error);
-    const Stored noted = self->core_.audit->note(
-        kept.actor().login, {ObjectChange::Action::purge, "queue", self->name(),
-                             purged->identity().name, lifetime_of(*purged), reply.message_count});
-    self->tell(answer, success(reply.message_count), noted);
+    self->tell(answer, success(reply.message_count), *noted);
   });
-  (*entry)->handle->purge(desk->me(), token);
+  // The messages are gone even if the reply never comes, so the entry does not wait for it.
+  (*entry)->handle->purge(
+      desk->me(), token, [self, noted, purged = *entry, kept = KeptActor(actor)](uint64_t count) {
+        *noted = self->core_.audit->note(kept.actor().login,
+                                         {ObjectChange::Action::purge, "queue", self->name(),
+                                          purged->identity().name, lifetime_of(*purged), count});
+      });
 }
 
 void VhostFace::connection_closed(ConnectionId connection) {

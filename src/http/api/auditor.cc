@@ -186,6 +186,7 @@ class Auditor::Change final : public Responder::Sink, public std::enable_shared_
 
   void begin() {
     const auto run = [self = shared_from_this()] {
+      self->intend();
       self->route_.handler(self->request_, Responder(self));
     };
     if (row_.shown_by.empty()) return run();
@@ -196,7 +197,13 @@ class Auditor::Change final : public Responder::Sink, public std::enable_shared_
   }
 
   void deliver(Response response) override {
-    if (response.status >= 300 || is_dry_run(response)) return responder_.send(std::move(response));
+    // Such a request may have done a part of its work, so its intent stays. It also ends like this
+    // when it is dropped at a stop.
+    if (response.status == 500) return responder_.send(std::move(response));
+    if (response.status >= 300 || is_dry_run(response)) {
+      if (const auto audit = audit_.lock()) audit->withdraw(intent_);
+      return responder_.send(std::move(response));
+    }
     response_ = std::move(response);
     if (row_.shown_by.empty()) return finish(std::nullopt);
     read(
@@ -215,6 +222,7 @@ class Auditor::Change final : public Responder::Sink, public std::enable_shared_
   bool starts_redrive() const {
     return row_.path == "queues/*/*/redrive" || row_.path == "queues/*/*/replay";
   }
+  void intend();
   void read(std::function<void(std::optional<Json>)> then);
   AuditEvent describe(const std::optional<Json>& now, const Json& answer) const;
   void describe_parameter(AuditEvent& event) const;
@@ -229,7 +237,28 @@ class Auditor::Change final : public Responder::Sink, public std::enable_shared_
   Json body_;
   std::optional<Json> old_;
   Response response_;
+  uint64_t intent_ = 0;
+  // At a stop, a refusal may come when the auditor is gone.
+  const std::weak_ptr<AuditOperations> audit_ = auditor_.context_.broker.audit;
 };
+
+void Auditor::Change::intend() {
+  // A backup is answered at once, and would contain its own intent.
+  if (row_.path == "backup") return;
+  const bool is_across_queues = row_.path == "messages/*/*";
+  const bool has_dry_run = is_across_queues || starts_redrive() ||
+                           (row_.path == "retry-rules/*/*" && request_->method == Method::put);
+  if (has_dry_run && (audit_field(body_, "dry_run") == true || request_->query_flag("dry_run")))
+    return;
+  AuditEvent event = describe(std::nullopt, Json());
+  if (is_across_queues)
+    event.name = text_from_json(audit_field(audit_field(body_, "filter"), "queue")).value_or("");
+  // Nothing has checked the body yet, so it could have a secret under any name.
+  const bool is_plain = event.kind == "queue" || event.kind == "retry_rule" ||
+                        event.kind.ends_with("policy") || row_.path == "users/bulk-delete";
+  event.new_value = is_plain ? body_ : Json();
+  intent_ = auditor_.context_.broker.audit->intend(std::move(event));
+}
 
 void Auditor::Change::read(std::function<void(std::optional<Json>)> then) {
   auto get = std::make_shared<Request>();
@@ -371,13 +400,13 @@ void Auditor::Change::finish(std::optional<Json> now) {
   const Json answer = Json::parse(response_.body, nullptr, false);
   AuditEvent event = describe(now, answer);
   // Tools that apply their configuration again and again would fill the record.
-  if (old_ && now && event.old_value == event.new_value)
-    return responder_.send(std::move(response_));
+  const bool is_same = old_ && now && event.old_value == event.new_value;
+  auto events = is_same ? std::vector<AuditEvent>() : for_each_object(std::move(event), answer);
   const auto send = [self = shared_from_this()] {
     self->responder_.send(std::move(self->response_));
   };
   const bool waits = !is_about_the_process(*request_);
-  auditor_.context_.broker.audit->record(for_each_object(std::move(event), answer), [=] {
+  auditor_.context_.broker.audit->record(intent_, std::move(events), [=] {
     if (waits) send();
   });
   if (!waits) send();

@@ -34,7 +34,7 @@ class StreamHandle final : public RoutedHandle<StreamActor> {
   void peek(Requester from, uint64_t token) override {
     tell<&StreamActor::refuse>("basic.get", from, token);
   }
-  void purge(Requester from, uint64_t token) override {
+  void purge(Requester from, uint64_t token, std::function<void(uint64_t)>) override {
     tell<&StreamActor::refuse>("queue.purge", from, token);
   }
   void stat(bool, Requester from, uint64_t token) override {

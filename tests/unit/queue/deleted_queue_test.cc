@@ -46,7 +46,7 @@ TEST_P(DeletedQueue, AnswersItsLastHolder) {
   remove();
   as_client([&] {
     queue_->sync(client(), 1);
-    queue_->purge(client(), 2);
+    queue_->purge(client(), 2, {});
     queue_->get(false, client(), 3);
     queue_->stat(true, client(), 4);
     queue_->remove(false, false, client(), 5);
@@ -88,7 +88,7 @@ TEST_P(DeletedQueue, APurgeAndACommitWaitUntilTheDeletionIsStored) {
   publish({"a"});
   queues_->set_dead_letter_sink(definitions_);
   as_client([&] {
-    queue_->purge(client(), 1);
+    queue_->purge(client(), 1, {});
     queue_->remove(false, false, {}, 0);
   });
   as_client([&] {

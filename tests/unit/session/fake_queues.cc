@@ -149,7 +149,7 @@ class FakeHandle final : public QueueHandle {
 
   // Only the broker gives these commands.
   void peek(Requester, uint64_t) override { unexpected(); }
-  void purge(Requester, uint64_t) override { unexpected(); }
+  void purge(Requester, uint64_t, std::function<void(uint64_t)>) override { unexpected(); }
   void remove(bool, bool, Requester, uint64_t) override { unexpected(); }
   void close_move(const Origin&) override { unexpected(); }
   void apply(QueueSettings) override { unexpected(); }

@@ -33,9 +33,16 @@ struct AuditQuery {
 class AuditOperations {
  public:
   virtual ~AuditOperations() = default;
-  /// Logs and keeps the events. `then` runs once they are durable, or at once if that has to wait
-  /// for room on the disk.
-  virtual void record(std::vector<AuditEvent> events, std::function<void()> then) = 0;
+  /// Stores the intent of a change, which may take effect long before its outcome is known. After a
+  /// second, a stop or a crash, it becomes an entry that says "may have". Returns its number, which
+  /// is not 0.
+  virtual uint64_t intend(AuditEvent event) = 0;
+  /// Removes an intent, or the entry that it has become. It ignores 0.
+  virtual void withdraw(uint64_t intent) = 0;
+  /// Logs and keeps the events in place of the intent. `then` runs once they are durable, or at
+  /// once if that has to wait for room on the disk.
+  virtual void record(uint64_t intent, std::vector<AuditEvent> events,
+                      std::function<void()> then) = 0;
   /// Returns the entries as the HTTP API shows them, the newest first.
   virtual std::vector<nlohmann::json> list(const AuditQuery& query) = 0;
 };
