@@ -134,7 +134,8 @@ def test_a_copy_starts_with_its_links_paused_until_they_are_resumed(site: Site, 
     site.listed("shovels", name="s", state="running")
     site.listed("federation-links", status="running")
     broker.kill()
-    Path(broker.data, "lock").unlink()   # That alone does not make a copy.
+    if "backup" in kind:
+        Path(broker.data, "lock").unlink()   # That alone does not make a copy.
     broker.start()
     assert paused() == {"off"}
 

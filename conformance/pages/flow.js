@@ -144,7 +144,6 @@ check('groups are listed, looked up, limited and purged, whatever their keys', S
     await fail({ 'x-retry-permanent': true });
     await show(`${HERE}?tab=groups`);
     await shows([MARKUP, 'a\ufffd', '..', LONG]);
-    equal(await button(page, 'Purge ..').count(), 0, 'buttons for a key that a browser cannot send');
     await button(page, `Pause or limit ${MARKUP}`).click();
     await dialog(page).getByLabel('paused').check();
     await dialog(page).getByLabel('Rate', { exact: true }).fill('3');
@@ -158,7 +157,9 @@ check('groups are listed, looked up, limited and purged, whatever their keys', S
     await page.getByLabel('Filter by state').selectOption('halted');
     await shows([LONG]);
     await page.getByLabel('Look up a key').fill('..');
-    await page.getByText('A browser cannot ask for this key').waitFor();
+    await button(page, 'Purge ..').click();
+    await button(dialog(page), 'Purge').click();
+    await page.getByText('3 messages purged').waitFor();
     await page.getByLabel('Look up a key').fill('unknown');
     await page.getByRole('row', { name: 'unknown idle' }).waitFor();
     await page.getByLabel('Look up a key').fill(MARKUP);
