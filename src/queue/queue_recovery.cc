@@ -14,6 +14,10 @@ void recover_lane(const QueueParts& parts, uint8_t number, std::unique_ptr<Messa
   const std::vector<ParkedBatch> batches = log.recovered_batches();
   log.forget_recovered();
   if (log.segment_count() == 0) return;
+  // The first request after a start may come before the first turn.
+  if (parts.queue.is_trash())
+    parts.queue.trashes()->report(parts.queue.id,
+                                  {log.fresh_count(), FailureLog(log).held_bytes()});
   parts.lanes.adopt_recovered(number, std::move(opened));
   for (const ParkedBatch& batch : batches) parts.waiting.recover_batch(number, batch);
 }

@@ -14,6 +14,7 @@
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/store_error.h"
+#include "tarrymq/storage/trash_id.h"
 
 namespace tarry {
 
@@ -210,8 +211,11 @@ ChangeSource& replicate(Store& store, const ChangeSourceOptions& options) {
   // A node that an operator has made the leader may have a queue's files without the reservation of
   // its id. If they cannot be listed, the broker refuses to start.
   const auto ids = store.queue_directories();
-  if (ids && !ids->empty() && impl.databases.skip_queue_ids)
-    impl.databases.skip_queue_ids(ids->back().value + 1);
+  if (ids && !ids->empty() && impl.databases.skip_queue_ids) {
+    uint64_t last = 0;
+    for (const QueueId id : *ids) last = std::max(last, owner_id(id).value);
+    impl.databases.skip_queue_ids(last + 1);
+  }
   return *impl.changes;
 }
 

@@ -4,19 +4,12 @@
 #include <string>
 #include <string_view>
 
-#include "tarrymq/runtime/ids.h"
+#include "tarrymq/storage/trash_id.h"
 
 // A queue's trash keeps the messages that the broker has given up on and that no queue has taken
 // (retry-spec 50). It is a queue of its own, with the name and the shard of its owner, which no
 // list shows. Messages enter it as dead letters and leave it by a redrive.
 namespace tarry {
-
-/// The id of a trash follows from that of its owner, so a trash needs no definition.
-inline constexpr uint64_t kTrashIdBit = uint64_t{1} << 62;
-constexpr bool is_trash_id(QueueId id) { return (id.value & kTrashIdBit) != 0; }
-constexpr QueueId trash_id(QueueId owner) { return QueueId{owner.value | kTrashIdBit}; }
-/// Returns any other id as it is.
-constexpr QueueId owner_id(QueueId trash) { return QueueId{trash.value & ~kTrashIdBit}; }
 
 /// The bounds of all trashes together. With 0 bytes, nothing is kept.
 struct TrashBounds {

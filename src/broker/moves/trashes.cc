@@ -60,10 +60,12 @@ Trashes::Handle Trashes::open(const Handle& owner) {
 
 void Trashes::recover(const Handle& owner, std::vector<std::pair<Origin, QueueId>>& origins) {
   QueueShard& home = *core_.queue_shards[core_.shard_index_of(owner->id)];
+  std::unique_lock lock(mutex_);
+  Entry& entry = entries_[owner->id.value] = {owner, nullptr};
+  lock.unlock();  // The trash reports what it finds.
   Handle trash = home.recover(trash_id(owner->id), trash_identity(owner->identity), {}, origins);
-  const std::lock_guard lock(mutex_);
-  entries_[owner->id.value] = {owner, std::move(trash), {}, false};
-  ++uncounted_;
+  lock.lock();
+  entry.trash = std::move(trash);
 }
 
 Trashes::Handle Trashes::take(QueueId owner) {
@@ -71,7 +73,6 @@ Trashes::Handle Trashes::take(QueueId owner) {
   const auto node = entries_.extract(owner.value);
   if (!node) return nullptr;
   used_ -= node.mapped().content.bytes;
-  if (!node.mapped().counted) --uncounted_;
   return node.mapped().trash;
 }
 
@@ -100,7 +101,6 @@ void Trashes::report(QueueId trash, const TrashReport& report) {
   const auto found = entries_.find(owner_id(trash).value);
   if (found == entries_.end()) return;
   Entry& entry = found->second;
-  if (!std::exchange(entry.counted, true)) --uncounted_;
   if (entry.content == report) return;
   used_ += report.bytes - entry.content.bytes;
   entry.content = {report.messages, report.bytes, report.oldest_ms};
@@ -133,8 +133,7 @@ void Trashes::sweep() {
     room_ = share_ = bounds_.bytes;
     return;
   }
-  const bool is_calm =
-      uncounted_ == 0 && measure_room() > kAmpleDiskBytes && used_ == used_lately_[2];
+  const bool is_calm = measure_room() > kAmpleDiskBytes && used_ == used_lately_[2];
   std::vector<uint64_t> sizes;
   sizes.reserve(entries_.size());
   for (const auto& [id, entry] : entries_) sizes.push_back(entry.content.bytes);

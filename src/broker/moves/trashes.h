@@ -48,7 +48,6 @@ class Trashes final : public TrashKeeper {
   struct Entry {
     Handle owner, trash;
     TrashReport content{};
-    bool counted = true;  // It is false from a start until its first report.
   };
 
   void sweep();
@@ -64,7 +63,6 @@ class Trashes final : public TrashKeeper {
   uint64_t used_ = 0;
   uint64_t share_;  // A trash gives up messages for the sake of others only above this size.
   std::array<uint64_t, 3> used_lately_{};  // at the last sweeps, the latest first
-  size_t uncounted_ = 0;
   bool sweeping_ = false;
 };
 

@@ -341,6 +341,11 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   if (vhost == nullptr) return {};
   const std::string& name = decoded->key.parts[1];
   definition::StoredQueue stored = definition::queue_from(name, decoded->table);
+  if (is_trash_id(stored.id)) {
+    return queue_named(name, vhost->name) +
+           " has the id of a trash, because an older version made a cluster from the data of a "
+           "newer one; run that version, and use tarrymqctl move_from on a new cluster";
+  }
   auto entry = std::make_shared<QueueEntry>();
   auto checked = check_stored_queue(core_, vhost->name, stored, *entry);
   if (!checked)
