@@ -20,6 +20,7 @@ import cases_links
 import cases_operators
 import cases_process
 import cases_streams
+import cases_trash
 from cluster_rig import Cluster, run_apart
 from harness import ROOT, cases, check
 
@@ -43,7 +44,7 @@ def every_row_has_a_test(_: Cluster) -> None:
 CASES: dict[str, Callable[[Cluster], None]] = {
     name: function
     for module in (cases_etcd, cases_disks, cases_operators, cases_process, cases_failover, cases_clients, cases_links,
-                   cases_streams)
+                   cases_streams, cases_trash)
     for name, function in vars(module).items()
     if inspect.isfunction(function) and function.__annotations__ == {"cluster": Cluster, "return": None}}
 CASES[every_row_has_a_test.__name__] = every_row_has_a_test

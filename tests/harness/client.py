@@ -8,7 +8,7 @@ from .wire import Closed, Delivery, Method, Wire, short, table
 
 def connect(broker):
     """Returns a connection whose channel 1 is open."""
-    wire = Wire(broker.amqp)
+    wire = Wire(broker.amqp, broker.host)
     wire.open()
     return wire
 

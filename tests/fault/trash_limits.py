@@ -1,0 +1,76 @@
+"""Tries the trash with little memory, a small disk and a disk that fails (retry-spec 50).
+
+TARRY_TEST_MESSAGES and TARRY_TEST_QUEUES change the sizes.
+"""
+import pytest
+from harness import parameter, until
+from harness.client import connect, receive
+from harness.shims import faulty_disk, set_fault
+from harness.small_machine import MIB, SmallDisk, SmallMachine
+from harness.trash import NO_RETRY, NO_ROUTE, await_trash, bring_back, drop, figures, kept_and_lost, stored
+
+pytestmark = pytest.mark.faults
+
+
+def test_a_flood_of_drops_fits_into_128_mib(broker):
+    count = parameter("messages", 200_000)
+    with SmallMachine(broker, 128):
+        wire = connect(broker.start())
+        wire.declare(1, "q", NO_ROUTE)
+        for number in range(count):
+            wire.publish(1, "", "q", b"%d" % number, flush=number % 1000 == 0)
+        until(lambda: wire.depth(1, "q") == count, "the messages did not arrive")
+        broker.api("policies/%2F/slip", {"pattern": "q", "definition": {"message-ttl": 1}}, "PUT")
+        until(lambda: kept_and_lost(broker, "q")[0] > 0, "nothing is dropped")
+        broker.kill()
+        await_trash(broker.start(), "q", count)
+        assert broker.api("failures")["dropped"] == count
+        broker.api("policies/%2F/slip", method="DELETE")
+        bring_back(broker, "q")
+        assert figures(broker, "q")["messages_ready"] == count
+
+
+def test_many_queues_with_a_trash_fit_into_128_mib(broker):
+    names = [f"q{number}" for number in range(parameter("queues", 2000))]
+    with SmallMachine(broker, 128):
+        broker.start().api("definitions", {"queues": [
+            {"name": name, "vhost": "/", "durable": True, "arguments": {"x-max-length": 0, **NO_ROUTE}} for name in names]})
+        wire = connect(broker)
+        for name in names:
+            wire.publish(1, "", name, b"1", flush=True)
+        until(lambda: broker.api("failures")["dropped"] == len(names), "messages are missing")
+        broker.stop()
+        assert broker.start().api("failures")["dropped"] == len(names)
+        assert broker.api("messages/%2F/drop", {"filter": {"state": "dropped"}})["affected"] == len(names)
+
+
+def test_it_takes_its_part_of_the_disk_and_gives_way_before_the_alarm(broker):
+    with SmallDisk(broker, 400) as disk:
+        if not disk.real:
+            broker.flags = [f"--trash-max-bytes={20 * MIB}"]
+        drop(broker.start(), "quiet", range(5))
+        drop(broker, "busy", range(600), 100_000)
+        until(lambda: sum(kept_and_lost(broker, "busy")) == 600, "messages are missing")
+        assert 10 * MIB < figures(broker, "busy")["trash_bytes"] <= 20 * MIB
+        if disk.real:
+            disk.fill(55 * MIB)
+            until(lambda: disk.free_bytes() > 65 * MIB and kept_and_lost(broker, "busy")[0] < 50, "the trash does not give way")
+        assert stored(broker, "quiet") == list(range(5)) and "disk alarm" not in broker.log()
+
+
+def test_a_write_error_loses_no_dropped_message(broker):
+    broker.environment.update(faulty_disk(broker, "0"))
+    wire = connect(broker.start())
+    wire.declare(1, "q", NO_RETRY)
+    for number in range(4):
+        wire.publish(1, "", "q", b"%d" % number)
+    wire.consume(1, "q")
+    deliveries = receive(wire, 4)
+    set_fault(broker, "E")
+    wire.nack(1, deliveries[0].tag)
+    broker.logged("refuse new messages")
+    for delivery in deliveries[1:]:
+        wire.publish(1, "amq.retry", str(delivery.tag), b"", {"x-retry-permanent": True}, flush=True)
+    broker.logged("are held")
+    set_fault(broker, "0")
+    await_trash(broker, "q", 4)

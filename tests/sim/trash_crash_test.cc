@@ -1,0 +1,169 @@
+// The disk crashes at each of its calls while messages go into the trash, come back from it, and
+// are deleted with their queue (retry-spec 50). Each message is always in exactly one place.
+#include <gtest/gtest.h>
+
+#include <algorithm>
+
+#include "broker/moves/trashes.h"
+#include "sim/sim_machine.h"
+#include "tarrymq/broker/management/failures.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry::sim {
+namespace {
+
+using TrashStep = std::function<void(Machine&)>;
+
+/// Returns the sorted bodies of all messages in a state, in whichever queue.
+std::string stored_bodies(Machine& machine, const std::string& state) {
+  std::string bodies;
+  machine.management().failures->search(
+      machine.login(), "/",
+      {.filter = *MessageFilter::parse({{"state", state}}), .limit = 100, .payload_bytes = 1},
+      [&bodies](const auto& page) {
+        for (const FoundMessage& message : page->messages) bodies += message.body;
+      });
+  machine.run();
+  std::ranges::sort(bodies);
+  return bodies;
+}
+
+void fill_dropping_queues(Machine& machine) {
+  FieldTable limited, lost;
+  limited.set("x-delivery-limit", FieldValue::int64(0));
+  lost.set("x-dead-letter-exchange", FieldValue::text("missing"));
+  machine.declare("limited", limited);
+  machine.declare("lost", lost);
+  for (const char* body : {"a", "b"}) machine.publish("limited", body);
+  for (const char* body : {"c", "d"}) machine.publish("lost", body);
+}
+
+void fail_all_four(Machine& machine) {
+  int round = 0;
+  machine.run([&] {
+    if (++round != 1 && round != 3) return;
+    machine.get("limited", GetMode::reject_requeue_true);
+    machine.get("lost", GetMode::reject_requeue_false);
+  });
+}
+
+void fill_trash(Machine& machine) {
+  fill_dropping_queues(machine);
+  fail_all_four(machine);
+  EXPECT_EQ(stored_bodies(machine, "dropped"), "abcd");
+}
+
+void bring_all_back(Machine& machine) {
+  machine.clock().advance_ms(60'000);  // It begins anew with each start, and so before the drops.
+  machine.management().failures->act(
+      machine.login(), "/", {.filter = {.states = {MessageState::dropped}}}, [](const auto&) {});
+  machine.run();
+}
+
+void expect_each_once(Machine& machine) {
+  EXPECT_EQ(stored_bodies(machine, "any"), "abcd");
+  bring_all_back(machine);
+  EXPECT_EQ(stored_bodies(machine, "dropped"), "");
+  EXPECT_EQ(machine.ready("limited") + machine.ready("lost"), 4u);
+}
+
+/// Starts a broker and lets it do `step`, unless the disk crashes before.
+void run_on(MachineDisk& disk, size_t shards, const TrashStep& step) {
+  Machine machine(disk, {shards, false});
+  if (!machine.start({.small_segments = shards > 1})) return;
+  machine.run();
+  if (step && !disk.files->crashed()) step(machine);
+}
+
+void crash_trash_everywhere(const TrashStep& prepare, const TrashStep& step,
+                            const TrashStep& check) {
+  (void)set_log_level("off");
+  Random random(1);
+  for (const size_t shards : {size_t{1}, size_t{3}}) {
+    MachineDisk before{std::make_unique<FaultyFileSystem>(), {}};
+    ASSERT_FALSE(before.files->make_directory("/d") || before.files->sync_directory("/"));
+    run_on(before, shards, prepare);
+    before.files->reboot(FaultyFileSystem::Survives::everything, 1);
+    uint32_t call = 1;
+    for (bool crashed = true; crashed && !testing::Test::HasFailure(); ++call) {
+      MachineDisk first = before.copy();
+      run_on(first, shards, [&](Machine& machine) {
+        first.files->crash_at(call);
+        step(machine);
+      });
+      crashed = first.files->crashed();
+      for (const auto survives : FaultyFileSystem::kAllWays) {
+        SCOPED_TRACE(testing::Message() << shards << " shards, call " << call << ", way "
+                                        << static_cast<int>(survives));
+        MachineDisk disk = first.copy();
+        disk.files->reboot(survives, call);
+        if (random.one_in(2)) {  // The start crashes too.
+          disk.files->crash_at(1 + random.below(30));
+          run_on(disk, shards, {});
+          disk.files->reboot(survives, call);
+        }
+        Machine machine(disk, {shards, false});
+        ASSERT_TRUE(machine.start());
+        machine.run();
+        check(machine);
+      }
+    }
+    EXPECT_GT(call, 3u);
+  }
+}
+
+TEST(TrashCrash, Rule50_AMessageIsInItsQueueOrInTheTrash) {
+  crash_trash_everywhere(fill_dropping_queues, fail_all_four, expect_each_once);
+}
+
+TEST(TrashCrash, Rule50_AMessageComesBackOnce) {
+  crash_trash_everywhere(fill_trash, bring_all_back, expect_each_once);
+}
+
+TEST(TrashCrash, Rule50_TheTrashGoesWithItsQueueAndNotBefore) {
+  const auto remove = [](Machine& machine) {
+    machine.management().queues->remove(machine.login(), "/", "lost", false, false,
+                                        [](const auto&) {});
+    machine.run();
+  };
+  crash_trash_everywhere(fill_trash, remove, [](Machine& machine) {
+    const bool exists = machine.management().queues->find("/", "lost").has_value();
+    EXPECT_EQ(stored_bodies(machine, "dropped"), exists ? "abcd" : "ab");
+    EXPECT_EQ(std::ranges::count_if(*machine.store().queue_directories(), is_trash_id),
+              exists ? 2 : 1);
+  });
+}
+
+TEST(TrashBounds, Rule50_AMessageStaysForSevenDays) {
+  MachineDisk disk{std::make_unique<FaultyFileSystem>(), {}};
+  Machine machine(disk, {});
+  ASSERT_TRUE(machine.start());
+  fill_trash(machine);
+  machine.clock().advance_ms(int64_t{7} * 24 * 3'600'000 - 10'000);
+  machine.run();
+  EXPECT_EQ(stored_bodies(machine, "dropped"), "abcd");
+  machine.clock().advance_ms(10'000);
+  machine.run();
+  EXPECT_EQ(stored_bodies(machine, "any"), "");
+  EXPECT_EQ(machine.management().queues->find("/", "lost")->numbers[Figure::trash_lost], 2u);
+}
+
+TEST(TrashBounds, Rule50_TheShareIsTheLargestThatFits) {
+  Random random(1);
+  for (int trial = 0; trial < 2000; ++trial) {
+    std::vector<uint64_t> sizes(1 + random.below(8));
+    for (uint64_t& size : sizes) size = random.below(100);
+    const uint64_t room = random.below(400), share = fair_share(sizes, room);
+    *std::ranges::max_element(sizes) = UINT64_MAX;
+    const auto total_at = [&sizes](uint64_t limit) {
+      uint64_t total = 0;
+      for (const uint64_t size : sizes) total += std::min(size, limit);
+      return total;
+    };
+    ASSERT_LE(total_at(share), room);
+    ASSERT_GT(total_at(share + 1), room);
+  }
+}
+
+}  // namespace
+}  // namespace tarry::sim
