@@ -53,6 +53,14 @@ class Shop(Rig):
                        "x-retry-permanent": is_last and dies}
             self.channel.basic_publish("amq.retry", str(tag), b"", pika.BasicProperties(headers=headers))
 
+    def drop(self, *names: str) -> None:
+        """Fails messages for good in a queue that has no dead-letter exchange."""
+        self.channel.queue_declare("sms", durable=True, arguments={"x-delayed-retry-min": HOUR_MS})
+        before = self.api("GET", "failures")["dropped"]
+        for name in names:
+            self.fail(name, "no credit", dies=True, queue="sms")
+        self.expect(dropped=before + len(names))
+
     def expect(self, **counts: int) -> None:
         until(lambda: counts.items() <= self.api("GET", "failures").items(), f"the failures are {counts}")
 
@@ -198,6 +206,53 @@ def tail_prints_each_new_failure_once(shop: Shop) -> None:
     shop.expect(waiting=6, dead=2)
 
 
+def the_trash_is_shown_and_tables_keep_their_columns(shop: Shop) -> None:
+    shop.drop("sms-1")
+    with Terminal(shop, "tail", "sms") as terminal:
+        terminal.expect("following")
+        shop.drop("sms-2")
+        terminal.expect("sms-2  attempt 1 dropped (rejected): no credit")
+    check(shop.names("list_messages", "--state", "dropped") == shop.names("find", "sms-") == ["sms-2", "sms-1"],
+          "the list and the search")
+    contains(shop.run("show_message", shop.json("find", "sms-1")[0]["id"])[0], "state: dropped (rejected)")
+    for words in ("--queue", "sms"), ("--error", "credit"):
+        check([row["dropped"] for row in shop.json("list_failures", *words)] == [2], words)
+    out, err = shop.run("list_failures")
+    check("dropped" not in out and "no credit" in out and "the trash has 2 messages" in err, out + err)
+    check(shop.run("-q", "list_failures", "--state", "dropped")[0].split()[1:5] == ["sms", "0", "0", "2"], "the column")
+    for command in ["list_failures"], ["top", "--once"]:
+        with Terminal(shop, *command) as terminal:
+            check(re.search(r"dead +dropped .*sms( +0)+ +2 ", terminal.finish(), re.S), terminal.screen())
+    check(re.search(r"^! sms: .*--state dropped.*\n +Top cause", shop.run("top")[0], re.M), "top names no remedy")
+
+
+def the_trash_is_taken_only_by_its_state_or_an_id(shop: Shop) -> None:
+    shop.drop("sms-1", "sms-2", "sms-3")
+    shop.run("drop_messages", "--all")
+    for line in ("list_messages", "export_messages", "export_messages --format csv", "retry_messages --queue sms",
+                 "drop_messages --all", "drop_messages --state any", "redrive sms"):
+        contains(shop.run(*line.split())[1], "the trash has 3 such messages")
+    for line, question in (("drop_messages --state dropped", "drop 3 messages"), ("delete_vhost /", "3 in the trash"),
+                           ("delete_queue sms", "3 messages in the trash"),
+                           ("redrive sms --state dropped", "3 messages from the trash")):
+        with Terminal(shop, *line.split()) as terminal:
+            terminal.expect("[y/N]")
+            contains(terminal.screen(), question)
+    shop.run("drop_messages", shop.json("find", "sms-1")[0]["id"])
+    shop.run("redrive", "sms", "--state", "dropped", "--target", "mail", "--message-id", "sms-2", "--wait")
+    contains(shop.run("retry_messages", "--queue", "sms", "--state", "dropped", "--wait")[1], "moved 1 message\n")
+    shop.expect(dropped=0)
+    places = {(message["properties"]["message_id"], message["stored_in"]) for message in shop.json("find", "sms-")}
+    check(places == {("sms-2", "mail"), ("sms-3", "sms")}, places)
+
+
+def deleting_a_delayed_exchange_names_its_trash(shop: Shop) -> None:
+    shop.channel.exchange_declare("later", "x-delayed-message", arguments={"x-delayed-type": "direct"})
+    shop.channel.basic_publish("later", "nowhere", b"m", pika.BasicProperties(headers={"x-delay": 1}))
+    shop.expect(dropped=1)
+    contains(shop.run("delete_exchange", "later")[1], "1 message in the trash")
+
+
 def texts_stay_text(shop: Shop) -> None:
     queue = ODD + "pay"
     shop.channel.queue_declare(queue, durable=True)
@@ -222,7 +277,8 @@ def texts_stay_text(shop: Shop) -> None:
     causes_are_counted_with_any_filter, lists_and_exports_reach_every_message, a_message_is_found_and_shown,
     actions_take_ids_a_filter_or_all, the_older_commands_take_the_filter, a_mistake_never_widens_an_action,
     a_question_covers_only_what_it_counted, top_shows_what_is_wrong_and_restores_the_terminal,
-    tail_prints_each_new_failure_once, texts_stay_text,
+    tail_prints_each_new_failure_once, the_trash_is_shown_and_tables_keep_their_columns,
+    the_trash_is_taken_only_by_its_state_or_an_id, deleting_a_delayed_exchange_names_its_trash, texts_stay_text,
 ])
 def test(case, broker):
     with Shop(broker.start()) as shop:

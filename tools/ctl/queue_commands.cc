@@ -31,7 +31,7 @@ std::string exchange_part(const std::string& name) { return name.empty() ? "amq.
 
 /// What the named queues hold. It leaves out queues that do not exist.
 struct QueueContents {
-  uint64_t queues = 0, queued = 0, unacknowledged = 0, consumers = 0;
+  uint64_t queues = 0, queued = 0, unacknowledged = 0, consumers = 0, dropped = 0;
   std::string label;     // "queue 'orders' in vhost '/'" or "2 queues in vhost '/'"
   bool complete = true;  // It is false if the user may not read the figures of a queue.
 };
@@ -43,7 +43,8 @@ QueueContents contents_of(Session& session, const std::string& vhost,
     const Answer answer = session.client().try_call(
         "GET", with_query(path("queues", vhost, name),
                           {{"columns",
-                            "messages_ready,messages_delayed,messages_unacknowledged,consumers"}}));
+                            "messages_ready,messages_delayed,messages_unacknowledged,consumers,"
+                            "trash_messages"}}));
     if (answer.status == 404) continue;
     if (answer.status == 401) session.client().fail("GET", path("queues", vhost, name), answer);
     const Json queue = answer.status == 200 ? answer.json() : Json();
@@ -51,6 +52,7 @@ QueueContents contents_of(Session& session, const std::string& vhost,
     contents.queued += number_at(queue, "messages_ready") + number_at(queue, "messages_delayed");
     contents.unacknowledged += number_at(queue, "messages_unacknowledged");
     contents.consumers += number_at(queue, "consumers");
+    contents.dropped += number_at(queue, "trash_messages");
     contents.label =
         ++contents.queues == 1 ? "queue '" + name + "'" : counted(contents.queues, "queue");
   }
@@ -79,9 +81,12 @@ void delete_queues(Session& session, const std::string& vhost, const QueueOption
     const QueueContents contents = contents_of(session, vhost, o.names);
     if (!contents.complete) return "delete " + contents.label;
     const uint64_t messages = contents.queued + contents.unacknowledged;
-    if (contents.queues <= 1 && messages == 0 && contents.consumers == 0) return "";
-    return "delete " + contents.label + " with " + counted(messages, "message") + " and " +
-           counted(contents.consumers, "consumer") + (o.if_empty ? ", if empty" : "") +
+    if (contents.queues <= 1 && messages + contents.dropped == 0 && contents.consumers == 0)
+      return "";
+    return "delete " + contents.label + " with " + counted(messages, "message") +
+           (contents.dropped > 0 ? ", " + counted(contents.dropped, "message") + " in the trash"
+                                 : "") +
+           " and " + counted(contents.consumers, "consumer") + (o.if_empty ? ", if empty" : "") +
            (o.if_unused ? ", if unused" : "");
   });
   const auto missing = for_each_queue(o.names, [&](const std::string& name) {
@@ -139,7 +144,8 @@ void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
   declare->add_flag("--auto-delete", o->auto_delete,
                     "Delete the queue when its last consumer leaves");
   CLI::App* remove = add_command_in_vhost(
-      app, session, kQueueGroup, "delete_queue", "Deletes queues with all their messages",
+      app, session, kQueueGroup, "delete_queue",
+      "Deletes queues with all their messages and their trash",
       [=, &session](const std::string& vhost) { delete_queues(session, vhost, *o); });
   remove->add_option("names", o->names)->required();
   remove->add_flag("--if-unused", o->if_unused, "Delete a queue only if it has no consumers");
@@ -149,6 +155,15 @@ void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
       "Removes the messages of queues, including those that wait for a retry",
       [=, &session](const std::string& vhost) { purge_queues(session, vhost, *o); });
   purge->add_option("names", o->names)->required();
+}
+
+/// Only a delayed exchange has messages at stake, which a queue of its own holds.
+std::string exchange_deletion_plan(Session& session, const std::string& vhost,
+                                   const std::string& name) {
+  const uint64_t dropped = contents_of(session, vhost, {"amq.delayed-" + name}).dropped;
+  if (dropped == 0) return "";
+  return "delete exchange '" + name + "' in vhost '" + vhost + "' with " +
+         counted(dropped, "message") + " in the trash";
 }
 
 void add_exchange_management(CLI::App& app, Session& session, const Shared& o) {
@@ -175,6 +190,7 @@ void add_exchange_management(CLI::App& app, Session& session, const Shared& o) {
   CLI::App* remove = add_command_in_vhost(
       app, session, kQueueGroup, "delete_exchange", "Deletes an exchange and its bindings",
       [=, &session](const std::string& vhost) {
+        session.confirm([&] { return exchange_deletion_plan(session, vhost, o->name); });
         session.client().remove(with_query(path("exchanges", vhost, o->name), conditions(*o)));
       });
   remove->add_option("name", o->name)->required();

@@ -24,6 +24,11 @@ void show_so_far(const Json& queue) {
             << cell(queue.value("messages_delayed", Json(0))) << " waiting now\n"
             << "dead-lettered: " << by_reason(stats.value("dead_lettered", Json::object()))
             << "; dropped: " << by_reason(stats.value("dropped", Json::object())) << "\n";
+  if (const uint64_t kept = number_at(queue, "trash_messages"),
+      lost = number_at(stats, "trash_lost");
+      kept + lost > 0)
+    std::cout << "in the trash now: " << kept << "; lost because it could not keep them: " << lost
+              << "\n";
   const Json lag = stats.value("lag", Json::object());
   if (lag.value("count", uint64_t{0}) == 0) return;
   std::cout << "lag behind the due time: mean " << cell(lag["mean_ms"]) << " ms, 99th percentile "
@@ -76,7 +81,7 @@ void show_retry(Session& session, const std::string& vhost, const std::string& q
     if (!gap.empty()) std::cout << "the queue drops messages at the limit, because " << gap << "\n";
   }
   show_so_far(session.client().get(path("queues", vhost, queue),
-                                   {{"columns", "retry_stats,messages_delayed"}}));
+                                   {{"columns", "retry_stats,messages_delayed,trash_messages"}}));
   say_warnings(session, retry);
 }
 

@@ -10,9 +10,14 @@ std::string vhost_deletion_plan(Session& session, const std::string& vhost) {
   const Json connections =
       session.client().try_get(path("vhosts", vhost) + "/connections", {{"columns", "name"}});
   const uint64_t messages = number_at(totals, "messages") + number_at(totals, "messages_delayed");
+  uint64_t dropped = 0;
+  for (const Json& queue :
+       session.client().try_get(path("queues", vhost), {{"columns", "trash_messages"}}))
+    dropped += number_at(queue, "trash_messages");
   return "delete vhost '" + vhost + "' with " + counted(number_at(totals, "queues"), "queue") +
-         " and " + counted(messages, "message") + ", and close " +
-         counted(connections.size(), "connection");
+         " and " + counted(messages, "message") +
+         (dropped > 0 ? " plus " + std::to_string(dropped) + " in the trash" : "") +
+         ", and close " + counted(connections.size(), "connection");
 }
 
 }  // namespace

@@ -8,20 +8,29 @@ namespace {
 
 struct Action {
   const char *command, *route, *done, *help, *example;
+  bool takes_dropped = false;
 };
 
 constexpr Action kRetryAction{
-    "retry_messages", "retry", "started to retry",
-    "Retries waiting messages now, and sends dead letters back to their queues",
-    "--cause 9f3a01bc77d2 --rate 100 --dry-run"};
+    "retry_messages",
+    "retry",
+    "started to retry",
+    "Retries waiting messages now, and sends dead or dropped ones back to their queues",
+    "--cause 9f3a01bc77d2 --rate 100 --dry-run\n"
+    "  tarrymqctl retry_messages --queue payments --state dropped",
+    true};
 constexpr Action kPostponeAction{"postpone_messages", "postpone", "postponed",
                                  "Makes waiting messages wait longer", "--queue mail --delay 2h"};
 constexpr Action kDeadLetterAction{"dead_letter_messages", "dead-letter", "dead-lettered",
                                    "Dead-letters waiting messages now",
                                    "--queue payments --error CardDeclined"};
-constexpr Action kDropAction{"drop_messages", "drop", "dropped",
-                             "Discards waiting messages and dead letters for good",
-                             "--state dead --age-min 30d"};
+constexpr Action kDropAction{
+    "drop_messages",
+    "drop",
+    "dropped",
+    "Deletes waiting, dead or dropped messages for good; they do not go to the trash",
+    "--state dead --age-min 30d",
+    true};
 
 struct ActionOptions {
   std::vector<std::string> ids;
@@ -41,13 +50,18 @@ Json action_body(const ActionOptions& o) {
   return body;
 }
 
+uint64_t matched_in(const Json& answer) {
+  return number_at(answer, "matched.waiting") + number_at(answer, "matched.dead") +
+         number_at(answer, "matched.dropped");
+}
+
 /// Asks after a dry run, and then narrows `body` so that it covers nothing that matches only later.
 void confirm_action(Session& session, const std::string& vhost, const std::string& action,
                     Json& body) {
   Json trial = body;
   trial["dry_run"] = true;
   const Json plan = session.client().send("POST", path("messages", vhost, action), trial);
-  const uint64_t count = number_at(plan, "matched.waiting") + number_at(plan, "matched.dead");
+  const uint64_t count = matched_in(plan);
   if (count > 0) {
     session.say(text_at(plan, "summary"));
     say_problems(session, plan);
@@ -74,22 +88,26 @@ void act(Session& session, const std::string& vhost, const Action& action, const
               << "\n";
   }
   std::cout.flush();
+  if (action.takes_dropped && o.ids.empty() && matched_in(answer) == 0)
+    point_to_trash(session, {vhost}, o.filter);
   if (o.dry_run) return say_problems(session, answer);
   std::string problems;
   for (const Json& problem : answer["problems"])
     problems += (problems.empty() ? "" : "; ") + cell(problem);
-  const uint64_t dead = number_at(answer, "matched.dead");
+  const uint64_t dead = number_at(answer, "matched.dead"),
+                 dropped = number_at(answer, "matched.dropped");
   for (const Json& id : answer["redrives"]) {
-    const Json end = o.wait ? wait_for_redrive(session, id, dead) : Json();
+    const Json end = o.wait ? wait_for_redrive(session, id, dead + dropped) : Json();
     if (session.format() == Format::table) {
-      session.say(o.wait ? "redrive " + cell(id) + " moved " +
-                               counted(number_at(end, "moved"), "dead letter")
-                         : "tarrymqctl redrive_status " + cell(id) + " shows the progress");
+      session.say(
+          o.wait ? "redrive " + cell(id) + " moved " +
+                       counted(number_at(end, "moved"), dropped > 0 ? "message" : "dead letter")
+                 : "tarrymqctl redrive_status " + cell(id) + " shows the progress");
     }
     if (o.wait) require_completed(end);
   }
   if (!problems.empty()) throw Failure{kExitRefused, problems};
-  if (!o.ids.empty() && dead + number_at(answer, "matched.waiting") == 0) {
+  if (!o.ids.empty() && matched_in(answer) == 0) {
     throw Failure{kExitNotFound, "no such message in vhost '" + vhost +
                                      "'; an id changes when its message moves, so find it again"};
   }
@@ -108,10 +126,11 @@ void add_retry_options(CLI::App& command, ActionOptions& o) {
         name, [&o, reset](int64_t count) { o.body["reset_budget"] = (count > 0) == reset; }, help);
   };
   add_budget("--reset-budget", true,
-             "Count the attempts from 0 again, which is the default for dead letters")
+             "Count the attempts from 0 again, which is the default for dead and dropped messages")
       ->excludes(add_budget("--keep-budget", false,
                             "Go on counting, which is the default for waiting messages"));
-  command.add_flag("--wait", o.wait, "Wait until all dead letters are back in their queues");
+  command.add_flag("--wait", o.wait,
+                   "Wait until all dead and dropped messages are back in their queues");
 }
 
 }  // namespace
@@ -123,7 +142,8 @@ void add_action_commands(CLI::App& app, Session& session) {
         app, session, kFailureGroup, action.command, action.help,
         [o, action, &session](const std::string& vhost) { act(session, vhost, action, *o); });
     command->add_option("ids", o->ids, "Ids from list_messages, find or tail")->check(not_empty());
-    command->add_flag("--all", o->all, "Select all such messages in the vhost");
+    command->add_flag("--all", o->all,
+                      "Select all such messages in the vhost, except those in the trash");
     command->add_flag("--dry-run", o->dry_run, "Only say what would happen");
     add_filter_options(*command, o->filter);
     add_example(*command, std::string("  tarrymqctl ") + action.command + " " + action.example);

@@ -41,7 +41,7 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
   for (const Json& cause : failures.at("causes")) {
     Json& row = found[{text_at(cause, "vhost"), text_at(cause, "queue")}];
     row.emplace("cause", cause.at("cause"));
-    for (const char* key : {"waiting", "dead"})
+    for (const char* key : {"waiting", "dead", "dropped"})
       row[key] = number_at(row, key) + number_at(cause, key);
   }
   std::string columns = "vhost,name,type";
@@ -67,12 +67,14 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
   }
   Json::array_t rows;
   for (auto& [key, row] : found) {
-    row.update({{"vhost", key.first}, {"queue", key.second}, {"dead", number_at(row, "dead")}});
+    row.update({{"vhost", key.first}, {"queue", key.second}});
+    for (const char* state : {"dead", "dropped"}) row[state] = number_at(row, state);
     rows.push_back(std::move(row));
   }
   std::ranges::stable_sort(rows, std::greater(), [](const Json& row) {
-    return std::tuple(number_at(row, "waiting") + number_at(row, "dead"),
-                      number_at(row, "ready") + number_at(row, "unacked"), row.value("in/s", 0.0));
+    return std::tuple(
+        number_at(row, "waiting") + number_at(row, "dead") + number_at(row, "dropped"),
+        number_at(row, "ready") + number_at(row, "unacked"), row.value("in/s", 0.0));
   });
   rows.resize(std::min(rows.size(), count));
   for (Json& row : rows) {
@@ -111,7 +113,14 @@ std::vector<std::string> top_lines(const Json& look, std::optional<size_t> width
     if (names_vhost(item)) place += (place.empty() ? "" : " in ") + text_at(item, "vhost");
     std::string text = (item.at("level") == "action" ? "! " : "- ") + place +
                        (place.empty() ? "" : ": ") + text_at(item, "text");
-    if (item.at("cause").is_string()) text += " Top cause: " + text_at(item, "cause");
+    if (item.at("cause").is_string()) {
+      // This text ends in a command, which nothing may follow on its line.
+      if (item.at("kind") == "dropped") {
+        add_wrapped(lines, printable(text), width.value_or(SIZE_MAX));
+        text = "   ";
+      }
+      text += " Top cause: " + text_at(item, "cause");
+    }
     add_wrapped(lines, printable(text), width.value_or(SIZE_MAX));
   }
   if (const uint64_t more = items.size() - shown + number_at(look, "more"); more > 0)
@@ -124,6 +133,10 @@ std::vector<std::string> top_lines(const Json& look, std::optional<size_t> width
     columns.insert(columns.end() - 1, "retry/s");
     columns.insert(columns.begin() + 1, "consumers");
   }
+  // A script may count the columns, so only a terminal gets this one.
+  const auto has_dropped = [](const Json& row) { return number_at(row, "dropped") > 0; };
+  if (output_columns() && std::any_of(queues.begin(), queues.end(), has_dropped))
+    columns.insert(std::ranges::find(columns, "in/s"), "dropped");
   if (std::any_of(queues.begin(), queues.end(), names_vhost))
     columns.insert(columns.begin(), "vhost");
   std::ranges::move(table_lines(queues, columns, true, width), std::back_inserter(lines));
@@ -205,11 +218,12 @@ class Tail {
   }
 
   /// This is cheap for the broker, unlike a list of messages.
-  uint64_t latest_failure() const {
+  uint64_t latest_failure() {
     uint64_t ms = 0;
     for (const char* place : {"queue", "stored_in"}) {
       const Json answer =
           session_.client().get(path_in(vhost_, "failures"), {{place, options_.queue}});
+      knows_trash_ = answer.contains("dropped");
       for (const Json& row : answer.at("causes"))
         ms = std::max({ms, number_at(row, "last_seen"), number_at(row, "last_dead_at")});
     }
@@ -219,7 +233,7 @@ class Tail {
   /// The history also has the attempts that came and went between two looks.
   void add_failures_of(const Json& message, std::map<Key, std::vector<Json>>& out) {
     Json attempts = at_path(message, "attempts");
-    const bool is_dead = message.at("state") == "dead";
+    const bool is_dead = message.at("state") == "dead" || message.at("state") == "dropped";
     if (is_dead || attempts.empty()) {
       Json last = attempts.empty() ? Json::object() : attempts.back();
       if (!attempts.empty()) {
@@ -249,6 +263,8 @@ class Tail {
       Json filter = options_.filter;
       filter.update({{place, options_.queue}, {"failed_after", floor_ms_}});
       if (place == "stored_in") filter["state"] = "dead";
+      else if (knows_trash_)
+        filter["state"] = {"waiting", "dead", "dropped"};
       const uint64_t matched =
           for_each_page(session_, vhost_, filter, kMessagesMax, 200, [&](Json& messages) {
             for (const Json& message : messages) {
@@ -285,6 +301,7 @@ class Tail {
   Session& session_;
   const VhostFilter vhost_;
   const TailOptions& options_;
+  bool knows_trash_ = false;  // An older broker refuses the state dropped.
   uint64_t floor_ms_;  // Messages that last failed up to this time have been seen.
   uint64_t since_ms_;  // `printed_` has all that was printed of the failures after this time.
   std::deque<std::pair<LiveClock::time_point, uint64_t>> latest_;
@@ -341,10 +358,9 @@ void add_live_commands(CLI::App& app, Session& session) {
       *follow, o->filter,
       {"queue", "stored_in", "state", "age_min", "age_max", "failed_before", "failed_after"});
   follow->footer(
-      "It looks at the waiting messages and dead letters up to four times a second, and cannot "
-      "see\n"
+      "It looks at waiting, dead and dropped messages up to four times a second, and cannot see\n"
       "new messages. It shows a failure late if the message is redelivered before the next look,\n"
-      "and never if the message then succeeds, is dropped or leaves its dead-letter queue.\n\n" +
+      "and never if the message then succeeds, is deleted or leaves its dead-letter queue.\n\n" +
       follow->get_footer());
 }
 

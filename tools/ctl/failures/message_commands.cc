@@ -1,5 +1,6 @@
 // Commands that read failures: their causes, lists, the search, one message, and exports.
 #include <algorithm>
+#include <array>
 #include <cstdio>
 #include <iostream>
 #include <map>
@@ -13,6 +14,7 @@ namespace ctl {
 namespace {
 
 constexpr uint64_t kMessagesOnTerminal = 50;
+constexpr std::array kFailedStates{"waiting", "dead", "dropped"};
 
 struct ReadOptions {
   Json filter = Json::object();
@@ -50,22 +52,26 @@ void print_with_errors(const Session& session, const Json& rows,
 }
 
 /// The broker keeps counts for each queue. Any other filter needs a walk through the matches.
-Json count_causes(Session& session, const VhostFilter& vhosts, const Json& filter) {
+Json count_causes(Session& session, const VhostFilter& vhosts, Json filter) {
   if (filter.size() == filter.count("queue") + filter.count("stored_in")) {
     const Json counted = session.client().get(path_in(vhosts, "failures"), query_of(filter));
     say_problems(session, counted);
     return counted.at("causes");
   }
+  // An older broker has no trash, and would refuse that state.
+  if (!filter.contains("state") &&
+      number_at(session.client().get(path_in(vhosts, "failures")), "dropped") > 0)
+    filter["state"] = kFailedStates;
   std::map<Json, Json> found;
   for_each_page(session, vhosts, filter, 0, 0, [&](Json& messages) {
     for (Json& message : messages) {
-      if (message["state"] != "waiting" && message["state"] != "dead") continue;
+      if (std::ranges::count(kFailedStates, text_at(message, "state")) == 0) continue;
       const Json key{{"id", message["cause_id"]},
                      {"cause", message["cause"]},
                      {"vhost", message["vhost"]},
                      {"queue", message["queue"]}};
       Json& row = found.try_emplace(key, key).first->second;
-      for (const char* state : {"waiting", "dead"})
+      for (const char* state : kFailedStates)
         row[state] = number_at(row, state) + (message["state"] == state ? 1 : 0);
       const Json& time = message["failed_at"];
       if (row["first_seen"].is_null() || time < row["first_seen"]) row["first_seen"] = time;
@@ -75,7 +81,7 @@ Json count_causes(Session& session, const VhostFilter& vhosts, const Json& filte
   Json::array_t rows;
   for (auto& entry : found) rows.push_back(std::move(entry.second));
   std::ranges::stable_sort(rows, std::greater(), [](const Json& row) {
-    return number_at(row, "waiting") + number_at(row, "dead");
+    return number_at(row, "waiting") + number_at(row, "dead") + number_at(row, "dropped");
   });
   return rows;
 }
@@ -83,16 +89,26 @@ Json count_causes(Session& session, const VhostFilter& vhosts, const Json& filte
 void list_failures(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
   Json rows = count_causes(session, vhosts, o.filter);
   if (session.format() == Format::json) return print_object(rows, Format::json);
-  if (rows.empty())
-    return session.say(o.filter.empty() ? "no failed messages"
-                                        : "no failed message matches the filter");
+  if (rows.empty()) {
+    session.say(o.filter.empty() ? "no failed messages" : "no failed message matches the filter");
+    if (o.filter.contains("state")) point_to_trash(session, vhosts, o.filter);
+    return;
+  }
+  uint64_t dropped = 0;
   for (Json& row : rows) {
+    dropped += number_at(row, "dropped");
     for (const char* key : {"first_seen", "last_seen"}) row[key] = time_text(row[key]);
   }
   std::vector<std::string> columns{"id",         "queue",     "waiting", "dead",
                                    "first_seen", "last_seen", "cause"};
   add_vhost_column(session, vhosts, columns);
+  // A script may count the columns, so it gets this one only if it asks.
+  const bool shows_dropped = names_state(o.filter, "dropped") || (dropped > 0 && output_columns());
+  if (shows_dropped) columns.insert(std::ranges::find(columns, "first_seen"), "dropped");
   print_with_errors(session, rows, columns, !session.quiet);
+  if (dropped > 0 && !shows_dropped)
+    session.say("the trash has " + counted(dropped, "message") +
+                " with these causes, which --state dropped counts");
 }
 
 /// Prints the matches page by page, so that any number of them fits in memory.
@@ -127,6 +143,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   }
   std::cout.flush();
   if (shown == 0) session.say("no message matches");
+  if (shown == 0 && !names_state(o.filter, "any")) point_to_trash(session, vhosts, o.filter);
   if (shown == limit && limit != 0 && matched > shown) {
     session.say("these are " + std::to_string(shown) + " of " + std::to_string(matched) +
                 " matches; narrow the filter, or list all with --limit 0");
@@ -192,8 +209,10 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
   // A file gets the exact text of a CSV. JSON can be escaped without changing its value.
   const bool is_json = o.format == "jsonl", escapes = is_json || output_columns();
   std::string line;
+  int64_t lines = is_json ? 0 : -1;  // The head of a CSV does not count.
   session.client().download(
       with_query(path_in(vhosts, "messages"), query), [&](std::string_view bytes) {
+        if (lines <= 0) lines += std::ranges::count(bytes, '\n');
         if (!escapes) return std::cout.write(bytes.data(), std::ssize(bytes)).good();
         for (size_t end = 0; (end = bytes.find('\n')) != std::string_view::npos; line.clear()) {
           line += bytes.substr(0, end);
@@ -205,6 +224,7 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
         return std::cout.good();
       });
   if (!std::cout.flush()) throw Failure{kExitRefused, "cannot write the output"};
+  if (lines <= 0) point_to_trash(session, vhosts, o.filter);
 }
 
 }  // namespace
@@ -218,7 +238,8 @@ void add_message_commands(CLI::App& app, Session& session) {
         [o, run, &session](const VhostFilter& vhosts) { run(session, vhosts, *o); });
   };
   CLI::App* causes =
-      add("list_failures", "Counts waiting retries and dead letters by cause", list_failures);
+      add("list_failures", "Counts waiting retries, dead letters and dropped messages by cause",
+          list_failures);
   add_example(*causes, "  tarrymqctl list_failures --queue payments");
   CLI::App* list =
       add("list_messages", "Lists dead letters, newest first, and then waiting retries",
@@ -262,6 +283,8 @@ void add_message_commands(CLI::App& app, Session& session) {
       ->capture_default_str();
   add_example(*save, "  tarrymqctl export_messages --state dead --format csv > dead.csv");
   for (CLI::App* command : {causes, list, save}) add_filter_options(*command, o->filter);
+  causes->get_option("--state")->description(
+      "Repeat it for several; the default is waiting, dead and dropped");
 }
 
 }  // namespace ctl

@@ -36,8 +36,11 @@ std::string redrive_plan(Session& session, const std::string& vhost, const Redri
   if (count == 0) return "";
   const bool copies = at.ends_with("/replay");
   return std::string(copies ? "copy " : "move ") + (exact ? "" : "up to ") +
-         counted(count, "message") + (copies ? " from stream '" : " from queue '") + o.queue +
-         "' in vhost '" + vhost + "' to " +
+         counted(count, "message") +
+         (copies                             ? " from stream '"
+          : names_state(o.filter, "dropped") ? " from the trash of queue '"
+                                             : " from queue '") +
+         o.queue + "' in vhost '" + vhost + "' to " +
          (body.contains("exchange") ? "exchange '" + text_at(body, "exchange") + "'"
           : o.target == "origin"    ? "the original queues"
                                     : "queue '" + o.target + "'");
@@ -58,9 +61,14 @@ void redrive(Session& session, const std::string& vhost, const RedriveOptions& o
   if (o.limit > 0) body["limit"] = o.limit;
   if (o.rate > 0) body["rate"] = o.rate;
   if (!o.filter.empty()) body["filter"] = o.filter;
-  const Json queue =
-      session.client().get(path("queues", vhost, o.queue), {{"columns", "messages_ready"}});
-  const uint64_t ready = number_at(queue, "messages_ready");
+  const char* figure = names_state(o.filter, "dropped") ? "trash_messages" : "messages_ready";
+  const uint64_t ready = number_at(
+      session.client().get(path("queues", vhost, o.queue), {{"columns", figure}}), figure);
+  if (ready == 0 && !is_replay) {
+    Json filter = o.filter;
+    filter["stored_in"] = o.queue;
+    point_to_trash(session, {vhost}, std::move(filter));
+  }
   if (!o.dry_run) session.confirm([&] { return redrive_plan(session, vhost, o, at, body, ready); });
   const Json answer = session.client().send("POST", at, body);
   if (o.dry_run || !o.wait) return print_object(answer, session.format());
@@ -143,6 +151,11 @@ void add_redrive_commands(CLI::App& app, Session& session) {
       [=, &session](const std::string& vhost) { redrive(session, vhost, *o, false); });
   start->add_option("source", o->queue, "The queue that holds the dead letters")->required();
   add_redrive_options(start, *o);
+  start
+      ->add_option_function<std::string>(
+          "--state", [o](const std::string& state) { o->filter["state"] = state; },
+          "Move the messages in the source's trash instead of its ready ones")
+      ->check(one_of({"dropped"}));
   start
       ->add_option_function<std::string>(
           "--from",

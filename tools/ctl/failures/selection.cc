@@ -21,12 +21,12 @@ struct FilterOption {
 constexpr FilterOption kFilterOptions[] = {
     {"queue", FilterValue::text, "The queue in which the message failed, or in which it is ready"},
     {"stored_in", FilterValue::text, "The queue that holds it, such as a dead-letter queue"},
-    {"state", FilterValue::states, "Repeat it for several; the default is waiting and dead"},
+    {"state", FilterValue::states,
+     "Repeat it for several; dropped is the trash, and the default is waiting and dead"},
     {"cause", FilterValue::texts,
      "An id or a whole name from list_failures; repeat it for several"},
     {"error", FilterValue::text, "Part of the last error"},
-    {"reason", FilterValue::text,
-     "Why it became a dead letter, such as rejected or delivery_limit"},
+    {"reason", FilterValue::text, "Why it is dead or dropped, such as rejected or delivery_limit"},
     {"attempt_min", FilterValue::number, "At least this many attempts have failed"},
     {"attempt_max", FilterValue::number, "At most this many attempts have failed"},
     {"age_min", FilterValue::duration, "It last failed at least this long ago, such as 30m"},
@@ -76,7 +76,7 @@ CLI::Option* add_filter_option(CLI::App& command, Json& filter, const FilterOpti
           add_stored<std::vector<std::string>>(command, name, filter, row)->allow_extra_args(false);
       return row.value == FilterValue::texts
                  ? option
-                 : option->check(one_of({"waiting", "dead", "ready", "any"}));
+                 : option->check(one_of({"waiting", "dead", "dropped", "ready", "any"}));
     }
     case FilterValue::number:
       return add_stored<int64_t>(command, name, filter, row);
@@ -124,6 +124,22 @@ void say_problems(const Session& session, const Json& answer) {
     session.say("tarrymqctl: warning: " + cell(problem));
 }
 
+bool names_state(const Json& filter, const char* state) {
+  const Json states = at_path(filter, "state");
+  return std::find(states.begin(), states.end(), state) != states.end();
+}
+
+void point_to_trash(Session& session, const VhostFilter& vhosts, Json filter) {
+  // Scripts that read JSON may have merged stderr into stdout.
+  if (session.quiet || session.format() == Format::json || names_state(filter, "dropped")) return;
+  filter.update({{"state", "dropped"}, {"limit", 0}});
+  const uint64_t count = number_at(
+      session.client().try_get(path_in(vhosts, "messages"), query_of(filter)), "matched.dropped");
+  if (count > 0)
+    session.say("the trash has " + counted(count, "such message") +
+                ", which --state dropped selects");
+}
+
 uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,
                        uint64_t limit, uint32_t payload_bytes,
                        const std::function<void(Json& messages)>& take) {
@@ -156,7 +172,8 @@ std::string error_line(const Json& message) {
 std::string state_text(const Json& message) {
   const std::string state = text_at(message, "state"), reason = text_at(message, "reason");
   if (at_path(message, "halted") == true) return "halted";
-  return state == "dead" && !reason.empty() ? "dead (" + reason + ")" : state;
+  return (state == "dead" || state == "dropped") && !reason.empty() ? state + " (" + reason + ")"
+                                                                    : state;
 }
 
 }  // namespace ctl

@@ -32,6 +32,10 @@ std::string path_in(const VhostFilter& vhosts, std::string_view route);
 
 /// Prints a warning for each of the `problems` in an answer.
 void say_problems(const Session& session, const Json& answer);
+/// Returns whether the filter has this very word among its states.
+bool names_state(const Json& filter, const char* state);
+/// Tells a user whose command has found nothing what the same filter would find in the trash.
+void point_to_trash(Session& session, const VhostFilter& vhosts, Json filter);
 /// Passes the matches to `take` in pages, of which the first is passed even if it is empty. It
 /// stops after `limit` messages unless that is 0, and returns how many match.
 uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,
@@ -39,7 +43,7 @@ uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& 
                        const std::function<void(Json& messages)>& take);
 /// Returns a message's last error in one line, which for a stack trace is its cause.
 std::string error_line(const Json& message);
-/// Returns the state with a dead letter's reason, as in "dead (expired)".
+/// Returns the state with the reason of a dead or dropped message, as in "dead (expired)".
 std::string state_text(const Json& message);
 
 /// Shows a redrive's progress until it ends, and returns its last status.
