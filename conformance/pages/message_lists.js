@@ -21,11 +21,11 @@ async function act(page, verb, summary, n) {
 }
 
 /** Declares `queue` in the vhost of `url`, and fails a message there with `text` for each of the headers in `ways`. */
-async function fail(url, queue, text, ways) {
+async function fail(url, queue, text, ways, target = { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'failed' }) {
   const connection = await amqp.connect(url, { clientProperties: { connection_name: text } });
   const channel = await connection.createConfirmChannel();
   await channel.assertQueue('failed');
-  await channel.assertQueue(queue, { arguments: { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'failed', 'x-delayed-retry-min': 3600000, 'x-delivery-limit': 2 } });
+  await channel.assertQueue(queue, { arguments: { ...target, 'x-delayed-retry-min': 3600000, 'x-delivery-limit': 2 } });
   for (const headers of ways) {
     channel.sendToQueue(queue, Buffer.from(text), { messageId: text, correlationId: text, headers: { [text]: text } });
     const message = await until('a message', () => channel.get(queue));
@@ -128,6 +128,78 @@ check('one message, a selection and all vhosts are acted on', async ({ page, api
   await counted(page, '11 waiting messages');
   await act(page, 'Retry', /Vhost \/: 10 match, and 10 are on their last attempt/, 11);
   equal(await matched(api, 'state=waiting'), { dead: 0, ready: 0, waiting: 27 }, 'what still waits');
+});
+
+/** Puts `n` messages into the trash of the queue sms. */
+async function drop({ api, broker }, text, n) {
+  const dropped = async () => (await api.call('GET', 'failures')).dropped;
+  const before = await dropped();
+  await fail(broker.url, 'sms', text, Array(n).fill(DEAD), {});
+  await until('the dropped messages', async () => await dropped() === before + n);
+}
+
+for (const size of ['wide', 'narrow']) {
+  check(`the overview leads to the trash, and a retry takes what it has counted: ${size}`, async (shop) => {
+    const { page, api, show } = shop;
+    await drop(shop, 'no credit', 3);
+    await show('failures');
+    await looks_right(page, `trash-causes-${size}`);
+    await page.getByRole('link', { name: 'no credit' }).click();
+    await counted(page, '3 dropped messages');
+    await page.locator('.found tbody a').first().click();
+    await page.locator('.timeline .dropped').waitFor();
+    await looks_right(page, `trash-message-${size}`);
+    await show('');
+    await page.locator('.figure', { hasText: 'In the trash' }).waitFor();
+    await looks_right(page, `trash-overview-${size}`);
+    await page.locator('.finding.action').getByText('Dropped', { exact: true }).click();
+    await counted(page, '3 dropped messages');
+    await looks_right(page, `trash-queue-${size}`);
+    await button(page, 'Retry …').click();
+    await button(dialog(page), 'Retry 3 messages').waitFor();
+    await looks_right(page, `trash-retry-${size}`);
+    await drop(shop, 'late', 1);
+    await button(dialog(page), 'Retry 3 messages').click();
+    await page.getByText('3 messages have left the trash of sms').waitFor();
+    await counted(page, '1 dropped message');
+    await until('the retried messages', async () => (await api.call('GET', 'queues/%2F/sms')).messages_ready === 3);
+  }, { size });
+}
+
+check('the trash is named before a deletion, and its messages are moved and dropped', async (shop) => {
+  const { page, api, show } = shop;
+  for (const text of ['no credit', 'bad number', 'too long']) await drop(shop, text, 1);
+  for (const address of ['queues/%2F/sms', 'queues', 'vhosts']) {
+    await show(address);
+    if (address === 'queues') await page.getByLabel(/Select.*sms/).check();
+    await button(page.locator('main'), 'Delete').click();
+    await dialog(page).getByText('3 messages in the trash will be lost too.').waitFor();
+    await button(dialog(page), 'Cancel').click();
+  }
+  await show('failures?text=credit&state=any');
+  await act(page, 'Drop', '1 message in the trash matches', 1);
+  await show('queues/%2F/sms?tab=trash');
+  await page.locator('.found').getByLabel('Select bad number').check();
+  await button(page, 'Move to …').click();
+  await dialog(page).getByLabel('Target queue').fill('failed');
+  await dialog(page).getByText('1 message will leave the trash of sms').waitFor();
+  await button(dialog(page), 'Move 1 message').click();
+  await counted(page, '1 dropped message');
+  const { items } = await api.call('GET', 'messages?state=dropped');
+  equal(items.map((m) => m.payload), ['too long'], 'the trash');
+});
+
+check('the trash of a delayed exchange is reached from the overview', async ({ page, api, show }) => {
+  await api.call('PUT', 'exchanges/%2F/later', { type: 'x-delayed-message', arguments: { 'x-delayed-type': 'direct' } });
+  await api.call('POST', 'exchanges/%2F/later/publish', { routing_key: 'k', payload: 'm', payload_encoding: 'string', properties: { headers: { 'x-delay': 1 } } });
+  await page.locator('.finding.action').getByText('Dropped', { exact: true }).click();
+  await counted(page, '1 dropped message');
+  await looks_right(page, 'trash-delayed');
+  await page.locator('.found tbody a').click();
+  await page.getByText('Dropped: no route').waitFor();
+  await show('exchanges/%2F/later');
+  await button(page, 'Delete …').click();
+  await dialog(page).getByText('1 message in the trash').waitFor();
 });
 
 check('a search is cancelled by its button and by leaving the page', async ({ page, show }) => {

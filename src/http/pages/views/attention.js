@@ -30,6 +30,8 @@ const KINDS = {
   halted: ['Halted', (item) => link(['failures'], { queue: item.queue, vhost: item.vhost, halted: true })],
   overtaken: ['Overtaken', queue_tab('readers')],
   no_stream: ['No stream', queue_tab('')],
+  lost: ['Lost', queue_tab('trash')],
+  dropped: ['Dropped', queue_tab('trash')],
   dead_letters: ['Dead letters', cause_page],
   no_consumer: ['No consumer', queue_tab('')],
   failing: ['Failing', cause_page],

@@ -1,10 +1,11 @@
-// Why messages fail: waiting messages and dead letters counted by cause, the largest first.
+// Why messages fail: waiting, dead and dropped messages counted by cause, the largest first.
 import { path, query } from '../js/api.js';
 import { count, many, visible } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { Ago, Count, Name } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
 import { Rows } from '../js/table.js';
+import { failed_states, sum_of } from './message_filter.js';
 
 const CAUSES_SHOWN = 5;
 const QUEUES_SHOWN = 3;
@@ -16,18 +17,17 @@ export const causes_path = (vhost, filter) => query(vhost ? path`failures/${vhos
 function by_cause(rows, states) {
   const causes = new Map();
   for (const row of rows) {
-    const [waiting, dead] = ['waiting', 'dead'].map((state) => (states.includes(state) ? row[state] : 0));
-    if (waiting + dead === 0) continue;
+    const n = sum_of(row, states);
+    if (n === 0) continue;
     const id = row.id ?? '';   // "Other errors" has none, so no filter can name it.
-    if (!causes.has(id)) causes.set(id, { id, cause: row.cause, example: row.example, waiting: 0, dead: 0, first: Infinity, last: 0, queues: [] });
+    if (!causes.has(id)) causes.set(id, { id, cause: row.cause, example: row.example, waiting: 0, dead: 0, dropped: 0, first: Infinity, last: 0, queues: [] });
     const sum = causes.get(id);
-    sum.waiting += waiting;
-    sum.dead += dead;
+    for (const state of states) sum[state] += row[state];
     sum.first = Math.min(sum.first, row.first_seen ?? Infinity);
     sum.last = Math.max(sum.last, row.last_seen ?? 0);
-    sum.queues.push({ vhost: row.vhost, queue: row.queue, n: waiting + dead });
+    sum.queues.push({ vhost: row.vhost, queue: row.queue, n });
   }
-  return [...causes.values()].sort((a, b) => b.waiting + b.dead - a.waiting - a.dead);
+  return [...causes.values()].sort((a, b) => sum_of(b) - sum_of(a));
 }
 
 /**
@@ -40,15 +40,14 @@ export function Causes({ rows, filter: given }) {
   const [most, set_most] = useState(given ? null : Infinity);   // null: as few as make sense
   const { parts, search } = route.read();
   const to = (changes) => link(parts, { ...search, cursor: '', page: '', ...changes });
-  const asked = [filter.state ?? 'any'].flat();
-  const states = ['waiting', 'dead'].filter((state) => asked.includes(state) || asked.includes('any'));
+  const states = failed_states(filter).filter((state) => state !== 'dropped' || rows.some((row) => row.dropped > 0));
   const all = by_cause(rows, states);
   const chosen = [filter.cause ?? []].flat();
   const is_chosen = (c) => chosen.includes(c.id) || chosen.includes(c.cause);
   const only_chosen = most === null && all.some(is_chosen);
   const causes = all.filter((c, i) => is_chosen(c) || (!only_chosen && i < (most ?? CAUSES_SHOWN)));
   if (causes.length === 0) return null;
-  const largest = causes[0].waiting + causes[0].dead;
+  const largest = sum_of(causes[0]);
   const several_vhosts = rows.some((row) => row.vhost !== rows[0].vhost);
   const ids = causes.filter((c) => c.id && (given ? is_chosen(c) : picked.has(c.id))).map((c) => c.id);
   const narrow_list = (next) => { set_most(most ?? CAUSES_SHOWN); search_for({ cause: [...next], cursor: '', page: '' }, true); };
@@ -64,7 +63,7 @@ export function Causes({ rows, filter: given }) {
         ${c.queues.length > QUEUES_SHOWN && html`<span>and ${many(c.queues.length - QUEUES_SHOWN, 'more queue')}</span>`}</div>`}` },
     causes.length > 1 && { key: 'share', label: 'Share', wide: true, cell: (c) => html`<div class="share" aria-hidden="true">
       ${states.map((state) => c[state] > 0 && html`<span key=${state} class=${state} style=${{ width: `${100 * c[state] / largest}%` }} />`)}</div>` },
-    ...states.map((state) => ({ key: state, label: html`<span class="state ${state}">${state === 'dead' ? 'Dead' : 'Waiting'}</span>`, num: true,
+    ...states.map((state) => ({ key: state, label: html`<span class="state ${state}">${state[0].toUpperCase() + state.slice(1)}</span>`, num: true,
       cell: (c) => (c[state] > 0 ? html`<b>${count(c[state])}</b>` : html`<${Count} of=${0} />`) })),
     { key: 'first', label: 'First seen', num: true, cell: (c) => html`<span class="seen"><${Ago} at=${c.first} /></span>` },
     { key: 'last', label: 'Last seen', num: true, cell: (c) => html`<span class="seen"><${Ago} at=${c.last} /></span>` },

@@ -66,7 +66,7 @@ export function DeclareQueue({ close, vhost }) {
       <${Check} label="durable" hint="the queue and its persistent messages survive a restart" value=${v.durable} onChange=${(durable) => change({ durable })} />
       <${Check} label="auto-delete" hint="deleted when its last consumer unsubscribes" value=${v.auto_delete} onChange=${(auto_delete) => change({ auto_delete })} />
       <${Text} label="Dead-letter queue" value=${v.dead} onChange=${(dead) => change({ dead })}
-        hint="declare that queue separately; if empty, dead letters are dropped unless an argument or a policy routes them" />
+        hint="declare that queue separately; without one, a message that uses up its attempts is kept only for a while, in the trash" />
       <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${retries} onChange=${set_retries} />
       ${retries && html`<fieldset class="inset"><legend>Retries</legend>
         <${RetryFields} values=${retry} change=${(changes) => set_retry({ ...retry, ...changes })} />

@@ -12,24 +12,25 @@ import { filter_of } from './message_filter.js';
 import { MessageList } from './message_list.js';
 import { Redrives } from './redrive.js';
 
-const NO_FAILURES = 'No message waits for a retry, and no dead letters are stored.';
+const NO_FAILURES = 'No message waits for a retry, no dead letters are stored, and the trash is empty.';
 
-/** Dead letters that no queue took have no cause to be counted by. */
+/** These counters include the drops that the trash does not take, which have no cause to be counted by. */
 function Dropped({ vhost }) {
   const { data } = useLive(query(vhost ? path`queues/${vhost}` : 'queues',
     { page: 1, page_size: 5, sort: 'message_stats.dropped', sort_reverse: true, columns: 'name,vhost,retry_stats.dropped' }), { every: false });
   const queues = (data?.items ?? []).map((q) => ({ ...q, n: Object.values(q.retry_stats?.dropped ?? {}).reduce((a, b) => a + b, 0) })).filter((q) => q.n > 0);
-  return queues.length > 0 && html`<p class="caution">Since the broker started, dead letters were dropped because no queue took them:
+  return queues.length > 0 && html`<p class="quiet">Dropped since the broker started, whether or not the trash has them:
     ${queues.map((q, i) => html`${i > 0 ? ',' : ''} ${count(q.n)} of <${QueueLink} vhost=${q.vhost} name=${q.name} tab="dead" />`)}.</p>`;
 }
 
 function AllCauses({ vhost }) {
   const live = useLive(causes_path(vhost));
   return html`
-    <${Loaded} live=${live}>${({ causes, waiting, dead, problems }) => (causes.length + problems.length === 0 ? html`<${Empty}>${NO_FAILURES}<//>` : html`
+    <${Loaded} live=${live}>${({ causes, waiting, dead, dropped, problems }) => (causes.length + problems.length === 0 ? html`<${Empty}>${NO_FAILURES}<//>` : html`
       ${problems.map((text) => html`<p key=${text} class="caution">These counts are incomplete: ${visible(text)}</p>`)}
       <p class="lead"><a href=${link(['failures'], { state: 'waiting' })}>${many(waiting, 'message waits', 'messages wait')}</a> for a retry,
-        and <a href=${link(['failures'], { state: 'dead' })}>${many(dead, 'is dead', 'are dead')}</a>. Choose a cause to act on its messages.</p>
+        and <a href=${link(['failures'], { state: 'dead' })}>${many(dead, 'is dead', 'are dead')}</a>.${dropped > 0 && html` The trash has <a href=${link(['failures'], { state: 'dropped' })}>${many(dropped, 'dropped message')}</a>.`}
+        ${' '}Choose a cause to act on its messages.</p>
       <${Causes} rows=${causes} />`)}<//>
     <${Dropped} vhost=${vhost} />`;
 }

@@ -5,6 +5,7 @@ import { bytes, count, many, visible } from '../js/format.js';
 import { Check, Choice, Text, useForm } from '../js/form.js';
 import { html, useEffect, useRef, useState } from '../js/lib.js';
 import { Name } from '../js/parts.js';
+import { FAILED, failed_states, sum_of } from './message_filter.js';
 import { DryRun, Redrive, useDryRun } from './redrive.js';
 
 /** The browser holds an export until it is complete, so it has a limit. */
@@ -17,10 +18,11 @@ const ACTIONS = {
   retry: { verb: 'Retry', past: 'sent back for another attempt' },
   postpone: { verb: 'Postpone', past: 'postponed', only_waiting: true },
   'dead-letter': { verb: 'Dead-letter', past: 'dead-lettered', only_waiting: true },
-  drop: { verb: 'Drop', past: 'dropped', danger: true },
+  drop: { verb: 'Drop', past: 'dropped for good', danger: true },
 };
 
-const total = (answers, key) => answers.reduce((sum, answer) => sum + answer.matched[key], 0);
+/** Messages in these states return only by a redrive. */
+const GIVEN_UP = ['dead', 'dropped'];
 
 /** An action covers one vhost, so with all vhosts shown it runs in each that has failures. */
 async function vhosts_of(vhost, signal) {
@@ -30,22 +32,24 @@ async function vhosts_of(vhost, signal) {
 function Action({ close, action, vhost, filter, matched }) {
   const { verb, danger } = ACTIONS[action];
   const [v, change] = useForm({ rate: '', fresh: matched.waiting === 0, delay: '30m' });
-  const is_mixed = matched.waiting > 0 && matched.dead > 0;
+  const is_mixed = matched.waiting > 0 && sum_of(matched, GIVEN_UP) > 0;
+  // The dry run and the action name the same states, and the trash only if the list has shown that it matches.
+  const taken = { ...filter, state: failed_states(filter).filter((state) => state !== 'dropped' || matched.dropped > 0) };
   const options = action === 'postpone' ? { delay: v.delay } : action !== 'retry' ? {}
     : { rate: v.rate === '' ? undefined : Number(v.rate), reset_budget: is_mixed && !v.fresh ? undefined : v.fresh };
   const route_in = (name) => path`messages/${name}/${action}`;
   const dry = useDryRun(options, async (signal) => {
     const answers = [];
     for (const name of await vhosts_of(vhost, signal)) {
-      answers.push({ vhost: name, ...await post(route_in(name), { filter: { state: ['waiting', 'dead'], ...filter }, ...options, dry_run: true }, { signal }) });
+      answers.push({ vhost: name, ...await post(route_in(name), { filter: taken, ...options, dry_run: true }, { signal }) });
     }
-    return answers.filter((a) => a.matched.waiting + a.matched.dead + a.problems.length > 0);
+    return answers.filter((a) => sum_of(a.matched, FAILED) + a.problems.length > 0);
   });
-  const n = dry.data ? total(dry.data, 'waiting') + total(dry.data, 'dead') : 0;
+  const n = (dry.data ?? []).reduce((sum, a) => sum + sum_of(a.matched, FAILED), 0);
   async function send() {
     const answers = [];
     for (const counted of dry.data) {   // A refusal in one vhost must not hide what was done in the others.
-      answers.push(await post(route_in(counted.vhost), { filter: { ...filter, failed_before: counted.at }, ...options })
+      answers.push(await post(route_in(counted.vhost), { filter: { ...taken, failed_before: counted.at }, ...options })
         .catch((error) => ({ affected: 0, redrives: [], problems: [error.message] })));
     }
     return answers;
@@ -55,7 +59,7 @@ function Action({ close, action, vhost, filter, matched }) {
       <${DryRun} dry=${dry}>${(answers) => (answers.length === 0 ? html`<p>No message matches.</p>` : answers.map((a) => html`
         <p key=${a.vhost}>${answers.length > 1 && html`<b>Vhost <${Name}>${a.vhost}<//>: </b>`}${a.summary}</p>
         ${a.problems.map((text) => html`<p key=${text} class="caution">${visible(text)}</p>`)}`))}<//>
-      ${ACTIONS[action].only_waiting && matched.dead > 0 && html`<p class="quiet">This takes only waiting messages. The dead letters stay as they are.</p>`}
+      ${ACTIONS[action].only_waiting && is_mixed && html`<p class="quiet">This takes only waiting messages. The others stay as they are.</p>`}
       ${action === 'retry' && html`
         <${Text} label="Messages per second" type="number" min="0.001" step="any" placeholder="no limit" value=${v.rate} onChange=${(rate) => change({ rate })}
           hint="A limit spares a service that has only just recovered.${dry.data?.length > 1 ? ' It applies to each vhost.' : ''}" />
@@ -88,7 +92,7 @@ function Export({ close, vhost, filter, matched }) {
   }
   return html`
     <${Form} close=${close} action="Export" send=${send}>
-      <div class="dry-run"><p>${many(matched.waiting + matched.dead + matched.ready, 'message matches', 'messages match')}. An export changes nothing.</p></div>
+      <div class="dry-run"><p>${many(sum_of(matched), 'message matches', 'messages match')}. An export changes nothing.</p></div>
       <${Choice} label="Format" value=${format} onChange=${set_format} options=${[['csv', 'CSV, for a spreadsheet'], ['jsonl', 'JSON lines, for a program']]}
         hint=${format === 'csv' ? 'Each row has the error and the first 24,000 bytes of the payload.' : 'Each line has the properties, the history and up to 8 MiB of the payload.'} />
       ${size !== null && html`<p class="quiet">${bytes(size)} received</p>`}
@@ -111,16 +115,17 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
     if (refused > 0 || problems.length > 0) failed(`${refused > 0 ? count(refused) : 'Some were'} not ${past}: ${problems.join('; ')}`);
     changed(redrives);
   }
+  const movable = GIVEN_UP.filter((state) => matched[state] > 0);
   async function move() {
-    const id = await ask('Move dead letters', (close) => html`<${Redrive} close=${close} vhost=${vhost} filter=${{ ...filter, stored_in }} />`);
+    const id = await ask(matched.dropped > 0 ? 'Move messages' : 'Move dead letters', (close) => html`<${Redrive} close=${close} vhost=${vhost} filter=${{ ...filter, stored_in, state: movable }} />`);
     if (id) changed([id]);
   }
-  const button = (action, kind = '') => matched.waiting + (ACTIONS[action].only_waiting ? 0 : matched.dead) > 0
+  const button = (action, kind = '') => sum_of(matched, ACTIONS[action].only_waiting ? ['waiting'] : FAILED) > 0
     && html`<button class=${kind} onClick=${() => act(action)}>${ACTIONS[action].verb} …</button>`;
   return html`
     <div class="tools" role="group" aria-label="Actions on ${what}">
       ${button('retry', 'primary')}${button('postpone')}${button('dead-letter')}
-      ${matched.dead > 0 && html`<button onClick=${move} title="Send dead letters to another queue, or only some of them back">Move to …</button>`}
+      ${movable.length > 0 && html`<button onClick=${move} title="Send dead or dropped messages to another queue, or only some of them back">Move to …</button>`}
       ${button('drop')}
       <button onClick=${() => ask(`Export ${what}`, (close) => html`<${Export} close=${close} ...${given} />`)}>Export …</button>
     </div>`;
@@ -128,8 +133,8 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
 
 /** The buttons for exactly these messages. */
 export function ActionsOn({ messages, ...more }) {
-  const [waiting, dead] = ['waiting', 'dead'].map((state) => messages.filter((m) => m.state === state));
+  const [waiting, dead, dropped] = FAILED.map((state) => messages.filter((m) => m.state === state));
   const common = (some, key) => (some.every((m) => m[key] === some[0][key]) ? some[0]?.[key] : undefined);
-  return html`<${Actions} ...${more} vhost=${common(messages, 'vhost') ?? ''} stored_in=${common(dead, 'stored_in')} filter=${{ id: messages.map((m) => m.id) }}
-    matched=${{ waiting: waiting.length, dead: dead.length, ready: messages.length - waiting.length - dead.length }} />`;
+  return html`<${Actions} ...${more} vhost=${common(messages, 'vhost') ?? ''} stored_in=${common([...dead, ...dropped], 'stored_in')} filter=${{ id: messages.map((m) => m.id) }}
+    matched=${{ waiting: waiting.length, dead: dead.length, dropped: dropped.length, ready: messages.filter((m) => !FAILED.includes(m.state)).length }} />`;
 }

@@ -10,12 +10,24 @@ const OTHER_KEYS = ['tab', 'view', 'vhost', 'cursor', 'page'];
 /** The filter in an address. An unknown key stays in it, so that the API refuses it and nothing matches by mistake. */
 export const filter_of = (search) => Object.fromEntries(Object.entries(search).filter(([key, value]) => !OTHER_KEYS.includes(key) && value !== ''));
 
-export const REASONS = { delivery_limit: 'no attempts left', rejected: 'rejected for good', expired: 'expired', maxlen: 'queue was full', max_age: 'too old' };
+/** The states of messages that have failed. The pages list all three unless the address says otherwise. */
+export const FAILED = ['waiting', 'dead', 'dropped'];
+
+/** Returns the states of failed messages that a filter allows. */
+export function failed_states(filter) {
+  const asked = [filter.state ?? 'any'].flat();
+  return FAILED.filter((state) => asked.includes(state) || asked.includes('any'));
+}
+
+/** Adds up `counts` over `states`. */
+export const sum_of = (counts, states = [...FAILED, 'ready']) => states.reduce((sum, state) => sum + (counts[state] ?? 0), 0);
+
+export const REASONS = { delivery_limit: 'no attempts left', rejected: 'rejected for good', expired: 'expired', maxlen: 'queue was full', max_age: 'too old', unroutable: 'no route' };
 
 const FIELDS = {
   text: { label: 'Contains', placeholder: 'id, body or error', 'data-filter': true },
   queue: { label: 'Queue', placeholder: 'any' },
-  state: { label: 'State', options: [['', 'waiting or dead'], ['waiting', 'waiting'], ['dead', 'dead'], ['ready', 'ready or unacked'], ['any', 'any']] },
+  state: { label: 'State', options: [['', 'all that failed'], ['waiting', 'waiting'], ['dead', 'dead'], ['dropped', 'dropped (trash)'], ['ready', 'ready or unacked'], ['any', 'any']] },
   age_max: { label: 'Failed within', options: [['', 'any time'], ['5m', '5 minutes'], ['1h', '1 hour'], ['6h', '6 hours'], ['1d', '1 day'], ['7d', '7 days']] },
   error: { label: 'Error contains' },
   body: { label: 'Body contains' },
@@ -37,7 +49,8 @@ const FIELDS = {
 const USUAL = ['text', 'queue', 'state', 'age_max'];
 /** These make no sense for the stored messages of one queue or stream. */
 export const STORED_HIDDEN = ['state', 'stored_in'];
-const USELESS = { waiting: ['reason', 'stored_in'], dead: ['halted', 'due_before'], ready: ['reason', 'stored_in', 'halted', 'due_before'] };
+const USELESS = { waiting: ['reason', 'stored_in'], dead: ['halted', 'due_before'], dropped: ['stored_in', 'halted', 'due_before'],
+  ready: ['reason', 'stored_in', 'halted', 'due_before'] };
 
 const local_time = (ms) => (Number.isNaN(new Date(ms).getTime()) ? '' : new Date(ms - new Date(ms).getTimezoneOffset() * 60000).toISOString().slice(0, 16));
 

@@ -8,7 +8,7 @@ import { Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { Causes, causes_path } from './causes.js';
 import { Actions, ActionsOn, messages_path } from './message_actions.js';
-import { Filter, filter_of } from './message_filter.js';
+import { FAILED, Filter, filter_of, sum_of } from './message_filter.js';
 import { RedriveProgress } from './redrive.js';
 
 const PAGE = { limit: 50, payload_bytes: 160 };
@@ -47,8 +47,8 @@ function columns_for(vhost, fixed, group_by = '') {
 }
 
 function Counts({ matched }) {
-  const states = ['dead', 'ready', 'waiting'].filter((state) => matched[state] > 0);
-  const all = matched.dead + matched.ready + matched.waiting;
+  const states = ['dead', 'ready', 'waiting', 'dropped'].filter((state) => matched[state] > 0);
+  const all = sum_of(matched);
   if (states.length === 1) return html`<b>${many(all, states[0] === 'dead' ? 'dead letter' : `${states[0]} message`)}</b>`;
   return html`<b>${many(all, 'message')}</b> ${states.map((state) => html`<span key=${state} class="state ${state}">${count(matched[state])} ${state}</span> `)}`;
 }
@@ -60,7 +60,7 @@ function Counts({ matched }) {
 export function MessageList({ vhost, fixed, with_causes = true, empty, group_by, changed, children }) {
   const { search } = useStore(route);
   const own = filter_of(search);
-  const filter = { ...own, ...fixed };
+  const filter = { state: own.id ? 'any' : FAILED, ...own, ...fixed };
   const first_page = messages_path(vhost, { ...filter, ...PAGE });
   const target = messages_path(vhost, { ...filter, ...PAGE, cursor: search.cursor });
   const [cancelled, cancel] = useState(null);
@@ -88,7 +88,7 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   const error = !busy && !stopped && (live.error ?? (search.cursor && counts.error));
   const data = stopped || error ? null : live.data;
   const matched = data && !busy && (search.cursor ? counts.data : data).matched;
-  const any = matched && matched.waiting + matched.dead + matched.ready > 0;
+  const any = matched && sum_of(matched) > 0;
   const selection = (data?.items ?? []).filter((m) => picked.has(m.id));
   const is_filtered = Object.keys(own).length > 0;
   const names = useRef(Object.create(null)).current;   // of the chosen causes, also after their last message is gone
@@ -99,7 +99,7 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   const is_past_end = matched && search.cursor && data.items.length === 0 && !data.next;
   useEffect(() => { if (is_past_end) change({}); }, [is_past_end]);
   const is_empty = matched && !any && !is_filtered && data.problems.length === 0;
-  useEffect(() => { if (is_empty) live.again(); }, [causes.data?.waiting, causes.data?.dead]);   // The first failure shows by itself.
+  useEffect(() => { if (is_empty) live.again(); }, [causes.data?.waiting, causes.data?.dead, causes.data?.dropped]);   // The first failure shows by itself.
   if (is_empty) {
     return html`${progress}<${Empty}>${empty} <button class="plain" onClick=${again}>Refresh</button><//>`;
   }
@@ -131,7 +131,8 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
         <button aria-label="Previous page" disabled=${page !== 2 && !trail.cursors[page - 1]} onClick=${() => turn(page - 1, trail.cursors[page - 1])}>‹</button>
         <span>page ${count(page)}</span>
         <button aria-label="Next page" disabled=${busy || !data?.next} onClick=${() => turn(page + 1, data.next)}>›</button>
-        <span class="quiet">${{ dead: 'The newest come first.', waiting: 'The next due come first.' }[filter.state] ?? 'The newest dead letters come first, and waiting messages last.'}</span>
+        <span class="quiet">${{ dead: 'The newest come first.', dropped: 'The newest come first.', waiting: 'The next due come first.' }[filter.state]
+          ?? `The newest dead letters come first, and ${matched?.dropped > 0 ? 'dropped' : 'waiting'} messages last.`}</span>
       </nav>`}
     </section>`;
 }

@@ -21,12 +21,14 @@ const RETURNS = {
 
 const Step = ({ at, kind = '', children }) => html`<li class=${kind}><span class="when">${at ? html`<${Time} at=${at} />` : ''}</span><div>${children}</div></li>`;
 
+const has_died = (m) => m.state === 'dead' || m.state === 'dropped';
+
 function History({ m }) {
   const missing = (m.attempts[0]?.attempt ?? m.attempt + 1) - 1;
   const began = m.attempts[0]?.time ?? m.failed_at ?? Infinity;
   return html`
     <ol class="timeline">
-      ${m.state !== 'dead' && m.published_at <= began && html`<${Step} at=${m.published_at}><b>Arrived</b> in <${Name}>${m.queue}<//><//>`}
+      ${!has_died(m) && m.published_at <= began && html`<${Step} at=${m.published_at}><b>Arrived</b> in <${Name}>${m.queue}<//><//>`}
       ${missing > 0 && html`<${Step}><span class="quiet">${many(missing, 'earlier attempt is', 'earlier attempts are')} not on record.</span><//>`}
       ${m.attempts.map((a, i) => html`
         <${Step} key=${i} at=${a.time} kind="attempt">
@@ -35,6 +37,8 @@ function History({ m }) {
           <div class="below"><${Name}>${a.consumer || 'unknown consumer'}<//>${i > 0 && ` · ${duration(Math.max(0, a.time - m.attempts[i - 1].time))} later`}</div>
         <//>`)}
       ${m.state === 'dead' && html`<${Step} at=${m.failed_at} kind="dead"><b>Dead-lettered</b> to <${Name}>${m.stored_in}<//>: ${REASONS[m.reason] ?? visible(m.reason)}<//>`}
+      ${m.state === 'dropped' && html`<${Step} at=${m.failed_at} kind="dropped"><b>Dropped</b>: ${REASONS[m.reason] ?? visible(m.reason)}
+        <div class="below">No queue took it, so the trash keeps it for a limited time.</div><//>`}
       ${m.state === 'waiting' && (m.halted ? html`<${Step} kind="next"><b>Halted</b>: it is never due, and its group waits behind it.<//>`
         : html`<${Step} at=${m.due_at} kind="next"><b>Attempt ${count(m.attempt + 1)}</b> is due <${Countdown} at=${m.due_at} />${m.last_attempt && ', and is the last'}<//>`)}
       ${m.state === 'ready' && html`<${Step} kind="next"><b>Ready</b> for a consumer<//>`}
@@ -44,8 +48,8 @@ function History({ m }) {
 }
 
 function Found({ m }) {
-  const tab = { waiting: 'waiting', dead: 'dead' }[m.state];
-  const death = m.state === 'dead' ? m.properties.headers['x-death'][0] : {};
+  const tab = { waiting: 'waiting', dead: 'dead', dropped: 'trash' }[m.state];
+  const death = (has_died(m) && m.properties.headers?.['x-death']?.[0]) || {};
   const related = m.properties?.correlation_id;
   return html`
     ${m.cause && html`<${Panel} title="Last error" tools=${m.cause_id && html`<a href=${link(['failures'], { cause: m.cause_id, vhost: m.vhost })}>All messages with this cause</a>`}>
@@ -55,7 +59,7 @@ function Found({ m }) {
       <${Panel} title="History"><${History} m=${m} /><//>
       <div>
         <${Panel} title="Where it is"><${Facts} of=${[
-          [m.state === 'dead' ? 'Died in' : 'Queue', html`<${QueueLink} vhost=${m.vhost} name=${m.queue} tab=${tab} />`],
+          [{ dead: 'Died in', dropped: 'In the trash of' }[m.state] ?? 'Queue', html`<${QueueLink} vhost=${m.vhost} name=${m.queue} tab=${tab} />`],
           ['Stored in', m.stored_in !== m.queue && html`<${QueueLink} vhost=${m.vhost} name=${m.stored_in} tab=${tab} />`],
           ['Vhost', html`<${Name}>${m.vhost}<//>`],
           ['Exchange', html`<${ExchangeLink} vhost=${m.vhost} name=${death.exchange ?? m.exchange} />`],
@@ -79,6 +83,6 @@ export function MessagePage({ of: [vhost, id] }) {
       <${Name}>${m ? message_name(m) : 'Message'}<//><//>
     <${RedriveProgress} ids=${redrives} ended=${changed} />
     <${Loaded} live=${live}>${({ problems }) => (m ? html`<${Found} m=${m} />` : html`
-      <${Empty}>${problems.length ? visible(problems.join('; ')) : 'This message is no longer here. It was acknowledged, dropped or moved to another queue.'}
+      <${Empty}>${problems.length ? visible(problems.join('; ')) : 'This message is no longer here. It was acknowledged, deleted, or moved to a queue or the trash.'}
         ${find && html` <a href=${search_link(find)}>Search for <${Name}>${String(find)}<//></a>`}<//>`)}<//>`;
 }

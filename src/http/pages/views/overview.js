@@ -43,6 +43,8 @@ function Totals({ overview: o, vhost }) {
         to="#/queues?sort=messages_ready&desc=1" />
       <${Figure} label="Waiting for a retry" value=${count(o.queue_totals.messages_delayed)} note=${spread('in', 'waiting')} to="#/failures?state=waiting" />
       <${Figure} label="Dead letters" title="Dead letters that are stored" value=${count(failures?.dead)} note=${spread('from', 'dead')} to="#/failures?state=dead" />
+      ${failures?.dropped > 0 && html`<${Figure} label="In the trash" title="Dropped messages that can still be retried" value=${count(failures.dropped)}
+          note=${spread('from', 'dropped')} kind="bad" to="#/failures?state=dropped" />`}
       <${Figure} label="Published" value=${per_second('publish')} note=${`${per_second('deliver_get')} delivered`}
         to="#/queues?sort=message_stats.publish_details.rate&desc=1" />
       ${o.message_stats?.drop_unroutable_details?.rate > 0 && html`<${Figure} label="Unroutable" value=${per_second('drop_unroutable')} note="dropped"

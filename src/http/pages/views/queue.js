@@ -6,7 +6,7 @@ import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Badge, Count, Countdown, Empty, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time, lost_consumer } from '../js/parts.js';
+import { Badge, Count, Countdown, Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time, lost_consumer } from '../js/parts.js';
 import { go, link, route } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -15,7 +15,7 @@ import { causes_path } from './causes.js';
 import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
 import { Publish } from './publish.js';
-import { QueueDead } from './queue_dead.js';
+import { QueueDead, QueueTrash, trash_warning } from './queue_dead.js';
 import { Held, QueueFlow, pause } from './queue_flow.js';
 import { QueueGroups } from './queue_groups.js';
 import { QueueMessages } from './queue_messages.js';
@@ -28,6 +28,9 @@ import { Feed, StreamFigures, StreamReaders, retention_of, trim } from '../strea
 
 /** Messages keep waiting after retries were turned off. */
 const can_have_waiting = (q) => q.retry_enabled || q.messages_delayed > 0;
+
+/** The queue of a delayed exchange, which goes only with that exchange. */
+const is_holding = (q) => q.internal && q.name.startsWith('amq.delayed-');
 
 const PLACE_COLUMNS = [['offset', 'Offset'], ['lag', 'Lag']].map(([key, label]) => ({ key, label, num: true, always: true, cell: (c) => html`<${Count} of=${c[key]} />` }));
 
@@ -48,12 +51,13 @@ function Now({ q, live, range, vhost, name }) {
           note=${q.next_due_at ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
       ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" value=${count(own)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
       ${stored > 0 && html`<${Figure} label="Dead letters" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
+      ${q.trash_messages > 0 && html`<${Figure} label="In the trash" value=${count(q.trash_messages)} note=${bytes(q.trash_bytes)} kind="bad" to=${tab_link('trash')} />`}
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${lost_consumer(q, stored) ? 'bad' : ''} to=${tab_link('consumers')}
         note=${q.consumer_left_at ? html`the last left <${Countdown} at=${q.consumer_left_at} />` : undefined} />
     <//>`}
     ${!stream && source && html`<${Feed} q=${q} stream=${source} />`}
     ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
-      <span class="quiet">${count(top.waiting)} waiting, ${count(top.dead)} dead</span></p>`}
+      <span class="quiet">${count(top.waiting)} waiting, ${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what])} />
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} stream=${stream} />
     <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
@@ -86,10 +90,11 @@ function Now({ q, live, range, vhost, name }) {
     </div>`;
 }
 
-/** A companion: what waits for its owner. */
+/** A companion: what waits for its owner, which is a queue or a delayed exchange. */
 const Companion = ({ q, vhost }) => html`
-  <p><${Badge}>internal<//> Rejected messages of <${QueueLink} vhost=${vhost} name=${q.owner} />, waiting for retry.
-    To inspect or move them, use <a href=${link(['queues', vhost, q.owner], { tab: 'waiting' })}>that queue's Waiting tab</a>.</p>
+  <p><${Badge}>internal<//> ${is_holding(q) ? html`Messages of exchange <${ExchangeLink} vhost=${vhost} name=${q.owner} />, waiting for their x-delay.`
+    : html`Rejected messages of <${QueueLink} vhost=${vhost} name=${q.owner} />, waiting for retry.
+    ${' '}To inspect or move them, use <a href=${link(['queues', vhost, q.owner], { tab: 'waiting' })}>that queue's Waiting tab</a>.`}</p>
   <${Figures}>
     <${Figure} label="Waiting" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} />
     <${Figure} label="Next due" value=${html`<${Countdown} at=${q.next_due_at} />`} />
@@ -116,13 +121,13 @@ export function Queue({ of: [vhost, name] }) {
     const n = (q.messages_ready ?? 0) + (q.messages_delayed ?? 0);
     const sure = await confirm({ title: `Purge ${name}?`, action: 'Purge',
       text: q.internal ? `${many(q.messages_ready, 'waiting message')} will be lost, not dead-lettered.`
-        : `${many(n, 'message')}, ready or waiting for a retry, will be lost. Unacknowledged messages are kept.` });
+        : `${many(n, 'message')}, ready or waiting for a retry, will be lost. Unacknowledged messages${q.trash_messages > 0 ? ' and the trash' : ''} are kept.` });
     if (sure && await attempt(() => del(`${here}/contents`), `${name} was purged.`)) live.again();
   };
   const remove = async () => {
     const sure = await confirm({ title: `Delete ${name}?`, action: 'Delete',
       text: q.internal ? 'Its waiting messages will be lost. The queue is created again when the next message has to wait.'
-        : `The queue, its bindings and its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} will be lost, and its ${many(q.consumers, 'consumer')} will be cancelled.` });
+        : `The queue, its bindings and its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} will be lost, and its ${many(q.consumers, 'consumer')} will be cancelled.${await trash_warning(here)}` });
     if (sure && await attempt(() => del(here), `${name} was deleted.`)) go(['queues']);
   };
   const bind = async () => {
@@ -134,16 +139,18 @@ export function Queue({ of: [vhost, name] }) {
       ${own && html`<button onClick=${move}>Move …</button>`}
       ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
       <button onClick=${purge}>Purge …</button>`}
-    <button onClick=${remove}>Delete …</button>`;
+    ${!is_holding(q) && html`<button onClick=${remove}>Delete …</button>`}`;
+  const has_trash = q?.trash_messages > 0 || q?.retry_stats?.trash_lost > 0 || search.tab === 'trash';
+  const trash = html`<${QueueTrash} vhost=${vhost} name=${name} q=${q} changed=${changed} />`;
   const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_delayed]] : []),
     ['retry', 'Retry schedule'], ['flow', 'Flow'], ...(flow.data?.effective.group_by ? [['groups', 'Groups', flow.data.groups]] : []),
-    ['messages', 'Messages'], ['dead', 'Dead letters']];
+    ['messages', 'Messages'], ['dead', 'Dead letters'], ...(has_trash ? [['trash', 'Trash', q.trash_messages]] : [])];
   const tabs = own ? [['', 'Status'], ...of_type, ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
   const other_tab = search.tab === 'groups' && !stream ? 'flow' : '';   // It says why there are no groups to show.
   const tab = tabs.some(([key]) => key === search.tab) ? search.tab : other_tab;
   return html`
     <${Title} note=${`${stream ? 'stream' : 'queue'} in vhost ${vhost}`} tools=${tools}><${Name}>${name}<//><//>
-    <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a>`}>${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />` : html`
+    <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a>`}>${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />${has_trash && trash}` : html`
       ${!stream && html`<${Held} q=${q} flow=${flow} changed=${changed} />`}
       <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
@@ -154,6 +161,7 @@ export function Queue({ of: [vhost, name] }) {
       ${tab === 'messages' && (stream ? html`<${StreamMessages} q=${q} replay=${replay} />` : html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`)}
       ${tab === 'readers' && html`<${StreamReaders} q=${q} />`}
       ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
+      ${tab === 'trash' && trash}
       ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0
         ? html`<${Empty}>${stream ? 'This stream has no consumers.' : 'This queue has no consumers. Ready messages stay until a consumer subscribes.'}<//>`
         : html`<${Rows} label="Consumers" columns=${CONSUMER_COLUMNS.filter((c) => c.key !== 'queue' && c.key !== 'vhost').concat(stream ? PLACE_COLUMNS : [])} rows=${q.consumer_details} total=${q.consumer_details.length < ROWS_AT_ONCE ? undefined : q.consumers} row_key=${consumer_key} />`)}

@@ -1,6 +1,7 @@
-// The dead letters of a queue, both ways: those that it gave up (and where they are now), and those that it holds.
-import { path } from '../js/api.js';
-import { count, visible } from '../js/format.js';
+// The dead letters of a queue, both ways: those that it gave up (and where they are now), and those that it holds. Those
+// that no queue took are in its trash.
+import { get, path } from '../js/api.js';
+import { count, many, visible } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { ExchangeLink, Loaded, Name, QueueLink, Tabs } from '../js/parts.js';
@@ -67,4 +68,19 @@ export function QueueDead({ vhost, name, q, changed }) {
         empty=${html`${view === 'held' ? 'This queue holds no dead letters.' : 'No dead letters of this queue are stored.'} ${q.messages_ready > 0
           && html`<a href=${link(['failures'], { stored_in: name, vhost, state: 'any' })}>Show all its messages</a>`}`} />`;
   }}<//>`}<//>`;
+}
+
+export const QueueTrash = ({ vhost, name, q, changed }) => html`
+  <p class="quiet lead">The trash has the messages that the broker gave up on and no queue took. It keeps them for a limited time, and the oldest go when it is full.
+    ${!q.internal && html` <a href=${link(['queues', vhost, name], { tab: 'dead' })}>See where dead letters go.</a>`}</p>
+  ${q.retry_stats?.trash_lost > 0 && html`<p class="caution lead">Since the broker started, ${many(q.retry_stats.trash_lost, 'message was', 'messages were')} lost that the trash could not keep.
+    ${' '}The settings trash_max_bytes, trash_max_disk_percent and trash_max_age_ms bound it.</p>`}
+  <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'dropped' }} changed=${changed} empty="The trash of this queue is empty." />`;
+
+/** Returns a sentence for the question before a deletion, or "". It covers the queue at the path `at`, or those listed there that `goes` accepts. */
+export async function trash_warning(at, goes = Boolean) {
+  const found = await get(`${at}?columns=vhost,name,trash_messages`).catch(() => null);
+  if (!found) return ' Messages in the trash will be lost too.';
+  const n = [found].flat().filter(goes).reduce((sum, q) => sum + (q.trash_messages ?? 0), 0);
+  return n > 0 ? ` ${many(n, 'message')} in the trash will be lost too.` : '';
 }

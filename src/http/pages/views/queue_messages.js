@@ -16,7 +16,7 @@ const MODES = [
 const ASKED = {
   ack_requeue_false: ['Remove these messages?', 'They are shown here once and removed from the queue.', 'Remove them'],
   reject_requeue_true: ['Reject these messages?', 'Each rejection counts as a failed delivery. The message is requeued, after a delay if the queue has retries, or is dead-lettered if it has exceeded the delivery limit.', 'Reject them'],
-  reject_requeue_false: ['Dead-letter these messages?', 'They go to the dead-letter exchange, or are dropped if the queue has none.', 'Dead-letter them'],
+  reject_requeue_false: ['Dead-letter these messages?', 'They go to the dead-letter exchange, or are lost for good if the queue has none.', 'Dead-letter them'],
 };
 
 export function QueueMessages({ vhost, name, q, done }) {

@@ -10,6 +10,7 @@ import { link, route, search_for } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { DeclareQueue } from './declare_queue.js';
+import { trash_warning } from './queue_dead.js';
 
 const moved = (key) => (q) => html`<${Rate} of=${q.message_stats?.[key + '_details']?.rate ?? 0} />`;
 
@@ -36,7 +37,8 @@ function dead_letter_counts(failures) {
 const failed_count = (q, state, n) => (n > 0 ? html`<a href=${link(['failures'], { queue: q.name, vhost: q.vhost, state })}>${count(n)}</a>` : html`<${Count} of=${n} />`);
 
 const columns_of = ([dead, stored]) => [
-  { key: 'name', label: 'Queue', sort: 'name', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />${q.internal && html` <${Badge} title=${`Waiting messages of ${q.owner}`}>internal<//>`}${stored(q) > 0 && html` <${Badge} title=${`It stores ${many(stored(q), 'dead letter')}`}>dead letters<//>`}<${Holds} q=${q} />` },
+  { key: 'name', label: 'Queue', sort: 'name', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />${q.internal && html` <${Badge} title=${`Waiting messages of ${q.owner}`}>internal<//>`}${stored(q) > 0 && html` <${Badge} title=${`It stores ${many(stored(q), 'dead letter')}`}>dead letters<//>`}<${Holds} q=${q} />
+    ${q.trash_messages > 0 && html` <${Badge} kind="bad">${count(q.trash_messages)} in the trash<//>`}` },
   { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (q) => html`<span class="name">${q.vhost}</span>` },
   { key: 'features', label: 'Features', wide: true, cell: (q) => html`<${QueueFeatures} queue=${q} />${q.policy && html` <${Badge} kind="given" title="Policy">${q.policy}<//>`}` },
   { key: 'ready', label: 'Ready', sort: 'messages_ready', num: true, always: true,
@@ -54,7 +56,7 @@ const columns_of = ([dead, stored]) => [
 ];
 const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 'internal', 'owner', 'arguments', 'policy', 'operator_policy',
   'retry_enabled', 'retry_rule', 'state', 'breaker_open', 'groups_breaker_open', 'groups_halted', 'messages_halted', 'consumer_left_at',
-  'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'consumers', 'disk_bytes', 'message_stats.publish_details',
+  'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'consumers', 'disk_bytes', 'trash_messages', 'message_stats.publish_details',
   'message_stats.deliver_get_details', 'message_stats.ack_details'].join();
 
 /** The same to each of them, a few at once; tells how many it did not work for, and why. */
@@ -98,10 +100,14 @@ export function Queues() {
     pick(new Set());
     list.again?.();
   };
+  const remove = async () => {
+    const trash = await trash_warning(vhost ? path`queues/${vhost}` : 'queues', (q) => picked.has(key_of(q)));
+    await each('Delete', `The queues, their bindings and all their messages will be lost.${trash}`, (v, n) => del(path`queues/${v}/${n}`), 'deleted');
+  };
   const tools = picked.size > 0 && html`
     <span>${count(picked.size)} selected</span>
     <button onClick=${() => each('Purge', 'All messages that are ready or waiting for retry will be lost.', (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
-    <button onClick=${() => each('Delete', 'The queues, their bindings and all their messages will be lost.', (v, n) => del(path`queues/${v}/${n}`), 'deleted')}>Delete …</button>
+    <button onClick=${remove}>Delete …</button>
     <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`;
   const companion_choice = html`
     <label class="check" title="These internal queues list the waiting retries of their owners once more"><input type="checkbox" checked=${companions}

@@ -31,6 +31,9 @@ export function useDryRun(options, run) {
 export const DryRun = ({ dry, children }) => (dry.error && !dry.busy ? html`<${Problem} error=${dry.error} />` : html`
   <div class="dry-run ${dry.busy ? 'old' : ''}" role="status" aria-busy=${dry.busy}>${dry.data ? children(dry.data) : html`<p>Counting …</p>`}</div>`);
 
+/** Returns the words to put before the name of the source of a redrive with this filter, or "". */
+const trash_of = (filter) => (String(filter?.state) === 'dropped' ? 'the trash of ' : '');
+
 /** With `replay`, the queue is a stream, and the form begins with its `from` and `filter`. */
 export function RedriveFrom({ close, vhost, queue, filter, replay, children }) {
   const [v, change] = useForm({ where: 'named', target: '', limit: '', rate: '', reset: true, from: replay?.from ?? '', to: '', exchange: '', key: '' });
@@ -38,7 +41,8 @@ export function RedriveFrom({ close, vhost, queue, filter, replay, children }) {
   const names = useLive(path`queues/${vhost}` + '?page=1&page_size=500&columns=name', { every: false });
   const here = path`queues/${vhost}/${queue}/${replay ? 'replay' : 'redrive'}`;
   const limit = Number(v.limit) || undefined;
-  const conditions = filter ? { ...filter, state: 'dead' } : filter_of(own);
+  const conditions = filter ?? filter_of(own);
+  const source = html`${trash_of(filter)}<${Name}>${queue}<//>`;
   const target = v.where === 'exchange' ? { exchange: v.exchange, routing_key: v.key || undefined } : { target: v.where === 'origin' ? 'origin' : v.target };
   const body = { ...target, from: point_of(v.from), to: point_of(v.to), filter: conditions, limit };
   const [verb, effect] = replay ? ['Replay', 'be copied from'] : ['Move', 'leave'];
@@ -48,8 +52,8 @@ export function RedriveFrom({ close, vhost, queue, filter, replay, children }) {
   const send = async () => (await post(here, { ...body, limit: n, rate: Number(v.rate) || undefined, reset_budget: v.reset })).id;
   return html`
     <${Form} close=${close} action=${n > 0 ? `${verb} ${many(n, 'message')}` : verb} send=${send} ready=${dry.ready && n > 0}>
-      <${DryRun} dry=${dry}>${({ matched, reason }) => (matched === undefined ? html`<p>Choose a target to see how many messages would ${effect} <${Name}>${queue}<//>.</p>` : html`
-        <p>${many(n, filter ? 'dead letter' : replay ? 'message' : 'ready message')} will ${effect} <${Name}>${queue}<//>, the oldest first.</p>
+      <${DryRun} dry=${dry}>${({ matched, reason }) => (matched === undefined ? html`<p>Choose a target to see how many messages would ${effect} ${source}.</p>` : html`
+        <p>${many(n, replay || trash_of(filter) ? 'message' : filter ? 'dead letter' : 'ready message')} will ${effect} ${source}, the oldest first.</p>
         ${reason && html`<p class="caution">${visible(reason)}</p>`}`)}<//>
       ${children}
       ${replay && html`<div class="row two">
@@ -72,8 +76,8 @@ export function RedriveFrom({ close, vhost, queue, filter, replay, children }) {
 }
 
 /**
- * A form in a dialog, which closes with the redrive's id. It moves the ready messages of `queue`, or else the dead letters that
- * match `filter`. A redrive has one source, so one chooses among the queues that hold some.
+ * A form in a dialog, which closes with the redrive's id. It moves the ready messages of `queue`, or else the dead or dropped
+ * ones that match `filter`. A redrive has one source, so one chooses among the queues and trashes that hold some.
  */
 export function Redrive({ close, vhost, queue, filter }) {
   const live = useLive(filter ? causes_path(vhost, filter) : null, { every: false });
@@ -81,16 +85,18 @@ export function Redrive({ close, vhost, queue, filter }) {
   if (!filter) return html`<${RedriveFrom} close=${close} vhost=${vhost} queue=${queue} />`;
   return html`<${Loaded} live=${live}>${({ causes }) => {
     const rows = causes.filter((row) => !filter.cause || [filter.cause].flat().some((cause) => cause === row.id || cause === row.cause));
-    const sources = [...new Map(rows.flatMap((row) => Object.keys(row.stored_in).map((name) => [JSON.stringify([row.vhost, name]), [row.vhost, name]]))).values()];
-    if (sources.length === 0) return html`<${Empty}>No dead letter matches any more.<//>`;
-    return html`<${RedriveFrom} close=${close} vhost=${sources[chosen][0]} queue=${sources[chosen][1]} filter=${filter}>
+    const holders = (row, state) => (state === 'dead' ? Object.keys(row.stored_in ?? {}) : row.dropped > 0 ? [row.queue] : []);
+    const places = filter.state.flatMap((state) => rows.flatMap((row) => holders(row, state).map((name) => [row.vhost, name, state])));
+    const sources = [...new Map(places.map((place) => [JSON.stringify(place), place])).values()];
+    if (sources.length === 0) return html`<${Empty}>No message matches any more.<//>`;
+    return html`<${RedriveFrom} close=${close} vhost=${sources[chosen][0]} queue=${sources[chosen][1]} filter=${{ ...filter, state: sources[chosen][2] }}>
       ${sources.length > 1 && html`<${Choice} label="From" value=${chosen} onChange=${choose}
-        options=${sources.map(([its_vhost, name], i) => [String(i), visible(vhost ? name : `${name} in ${its_vhost}`)])} />`}<//>`;
+        options=${sources.map(([its_vhost, name, state], i) => [String(i), trash_of({ state }) + visible(vhost ? name : `${name} in ${its_vhost}`)])} />`}<//>`;
   }}<//>`;
 }
 
 async function cancel(r, live) {
-  const sure = await confirm({ title: 'Cancel this redrive?', text: `The messages already moved (${count(r.moved)}) stay where they are now. The rest stay in ${visible(r.queue)}.`, action: 'Cancel the redrive' });
+  const sure = await confirm({ title: 'Cancel this redrive?', text: `The messages already moved (${count(r.moved)}) stay where they are now. The rest stay in ${trash_of(r.filter)}${visible(r.queue)}.`, action: 'Cancel the redrive' });
   if (sure && await attempt(() => del(path`redrives/${String(r.id)}`), 'Redrive cancelled.')) live.again();
 }
 
@@ -107,7 +113,7 @@ export function RedriveProgress({ ids, ended }) {
   return own.map((r) => html`
     <p key=${r.id} class=${r.state === 'stopped' || r.failed ? 'problem' : 'progress'} role="status">
       <span>${r.finished_at ? `The redrive ${r.state === 'completed' ? 'is complete' : `was ${r.state}`}` : 'A redrive is running'}:
-        ${' '}${many(r.moved, 'dead letter has', 'dead letters have')} left <${Name}>${r.queue}<//>.${r.state === 'stopped' && ` ${visible(r.reason)}`}</span>
+        ${' '}${many(r.moved, trash_of(r.filter) ? 'message' : 'dead letter')} ${r.moved === 1 ? 'has' : 'have'} left ${trash_of(r.filter)}<${Name}>${r.queue}<//>.${r.state === 'stopped' && ` ${visible(r.reason)}`}</span>
       ${!r.finished_at && html`<progress max=${r.matched || 1} value=${r.moved} aria-label="Progress" /><button class="small" onClick=${() => cancel(r, live)}>Cancel …</button>`}
     </p>`);
 }
@@ -118,7 +124,7 @@ const state_kind = (s) => ({ running: 'wait', completed: 'good', stopped: 'bad',
 export function Redrives() {
   const live = useLive('redrives');
   const columns = [
-    { key: 'queue', label: 'From', cell: (r) => (r.vhost ? html`<${QueueLink} vhost=${r.vhost} name=${r.queue} />${r.from !== undefined && html` <span class="quiet">replay from ${r.from} to ${r.to}</span>`}` : html`<${Name}>${r.queue}<//>`) },
+    { key: 'queue', label: 'From', cell: (r) => (r.vhost ? html`${trash_of(r.filter)}<${QueueLink} vhost=${r.vhost} name=${r.queue} />${r.from !== undefined && html` <span class="quiet">replay from ${r.from} to ${r.to}</span>`}` : html`<${Name}>${r.queue}<//>`) },
     { key: 'target', label: 'To', cell: (r) => html`<${Name}>${r.target === 'origin' ? 'original queues' : r.target ?? `exchange ${r.exchange || '(default)'}`}<//>` },
     { key: 'state', label: 'State', cell: (r) => html`<${Badge} kind=${state_kind(r.state)}>${r.state}<//> ${r.reason && html`<span class="quiet name">${visible(r.reason)}</span>`}` },
     { key: 'moved', label: 'Moved', num: true, cell: (r) => html`<${Count} of=${r.moved} />` },
@@ -131,7 +137,7 @@ export function Redrives() {
   ];
   return html`<${Loaded} live=${live} missing="This broker does not support redrives.">${(data) => {
     const list = (data.items ?? data).slice().reverse();   // the API tells the oldest first
-    return list.length === 0 ? html`<${Empty}>There are no running or recent redrives. One starts when you retry or move dead letters.<//>`
+    return list.length === 0 ? html`<${Empty}>There are no running or recent redrives. One starts when you retry or move dead or dropped messages.<//>`
       : html`<${Rows} label="Redrives" columns=${columns} rows=${list} row_key=${(r) => String(r.id)} />`;
   }}<//>`;
 }

@@ -10,6 +10,7 @@ import { Badge, Count, Rate } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { RecentChanges } from './audit.js';
+import { trash_warning } from './queue_dead.js';
 
 const LIMITS = [['max-queues', 'Maximum queues'], ['max-connections', 'Maximum connections']];
 
@@ -52,7 +53,7 @@ export function Vhosts() {
   };
   const remove = async (v) => {
     const sure = await confirm({ title: `Delete vhost ${v.name}?`, action: 'Delete',
-      text: `All its exchanges, queues and ${many(v.messages, 'message')} will be lost, and its connections will be closed.` });
+      text: `All its exchanges, queues and ${many(v.messages, 'message')} will be lost, and its connections will be closed.${await trash_warning(path`queues/${v.name}`)}` });
     if (sure && await attempt(() => del(path`vhosts/${v.name}`), `Vhost ${v.name} was deleted.`)) list.again?.();
   };
   const columns = [
