@@ -110,6 +110,25 @@ groups:
         annotations:
           summary: "Messages of {{ or $labels.queue $labels.instance }} have used up their retries and were dead-lettered."
 
+      - alert: TarryMQTrashNotEmpty
+        expr: tarrymq_trash_messages > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} dropped messages of {{ or $labels.queue $labels.instance }} are in the trash, which keeps them for a limited time."
+
+      # The second half catches a counter that is above zero when it first appears.
+      - alert: TarryMQMessagesLost
+        expr: |
+          increase(tarrymq_trash_lost_total[10m]) > 0
+          or (
+            tarrymq_trash_lost_total > 0
+            unless tarrymq_trash_lost_total offset 10m
+            and on (job, instance) tarrymq_uptime_seconds offset 10m
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "Dropped messages of {{ or $labels.queue $labels.instance }} are lost because the trash could not keep them."
+
       # Dead letters in transit count too, so a busy queue may never reach zero. Its dead letters keep leaving, however.
       - alert: TarryMQDeadLettersHeld
         expr: tarrymq_queue_messages_dead_lettering > 0 and resets(tarrymq_queue_messages_dead_lettering[10m]) == 0

@@ -156,6 +156,31 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQMessagesDropped", alertstate="firing", queue="orders", reason="delivery_limit"}', value: 1}]
 
+  # It fires until the trash is empty.
+  - name: TarryMQTrashNotEmpty
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_trash_messages{job="tarrymq", instance="mq", queue="orders"}', values: 20x60 0x10}
+    promql_expr_test:
+      - {eval_time: 65m, expr: ALERTS, exp_samples: []}
+      - eval_time: 59m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQTrashNotEmpty", alertstate="firing", queue="orders"}', value: 1}]
+
+  # A count from before the first scrape is ignored, but a counter that appears later is not.
+  - name: TarryMQMessagesLost
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
+      - {series: 'tarrymq_trash_lost_total{job="tarrymq", instance="mq", queue="orders"}', values: 7x30 8x30}
+      - {series: 'tarrymq_trash_lost_total{job="tarrymq", instance="mq", queue="mails"}', values: _x30 1x30}
+    promql_expr_test:
+      - {eval_time: 5m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 50m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity, queue) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQMessagesLost", alertstate="firing"}', value: 2}]
+
   # A count from before the first scrape is ignored.
   - name: TarryMQRetriesExhausted
     interval: 1m
