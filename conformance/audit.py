@@ -2,15 +2,18 @@
 
 Run it with `tools/test conformance/audit.py`.
 """
+import contextlib
 import json
 import re
 import urllib.parse
+from pathlib import Path
 from typing import Any
 
 import pika
 import pytest
 from ctl_rig import USAGE, Rig, is_open
 from harness import Broker, Http, quote, until
+from harness.shims import faulty_disk, set_fault
 
 pytestmark = pytest.mark.core
 
@@ -177,6 +180,26 @@ def test_a_request_that_has_ended_leaves_no_intent_behind(broker: Broker) -> Non
         broker.api("vhosts/v", {}, "PUT")
     broker.kill()
     assert texts(broker.start()) == ["created the vhost"]
+
+
+def test_a_start_records_the_request_that_a_crash_has_cut_short(broker: Broker) -> None:
+    broker.stop()
+    broker.environment.update(faulty_disk(broker, "0"))
+    broker.start().api("vhosts/v", {}, "PUT")
+    set_fault(broker, "H")
+    with contextlib.closing(Http(broker.http).connect()) as client:
+        client.request("DELETE", "/api/vhosts/v", headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="})
+        definitions = Path(broker.data, "definitions-and-index")
+        until(lambda: any(b"may have deleted" in log.read_bytes() for log in definitions.glob("*.log")),
+              "the intent is written")
+    broker.kill()
+    set_fault(broker, "0")
+    lines = broker.log_count("may have deleted")
+    for _ in range(2):
+        entry, = entries(broker.start(), action="delete")
+        assert entry["unfinished"] and (entry["name"], entry["user"]) == ("v", "guest")
+        broker.stop()
+    assert broker.log_count("may have deleted") == lines + 1
 
 
 def test_no_secret_is_recorded(broker: Broker) -> None:

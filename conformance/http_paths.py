@@ -231,8 +231,8 @@ def test_any_key_or_name_fits_in_the_query_and_a_shortened_path_deletes_no_queue
         call(201, "PUT", at + name, {"durable": True, "arguments": arguments})
     keys = ["..", ".", "a&b=c +/#", "a"]
     for key in keys:
-        broker.api("exchanges/%2F/amq.default/publish", {"routing_key": "q", "payload": "m", "payload_encoding": "string",
-                                                         "properties": {"headers": {"key": key}}})
+        broker.api("exchanges/%2F/amq.default/publish", {
+            "routing_key": "q", "payload": "m", "payload_encoding": "string", "properties": {"headers": {"key": key}}})
     for query in "", "?key=", "?name=a", "?key=a&b", "?key=a&dry_run=true":
         call(400, "DELETE", at + "q/group/contents" + query)
     for key in keys:
