@@ -82,19 +82,34 @@ def refusal(api: Api, arguments: Any, queue: str = "q") -> str:
     return str(closed.value.reply_text)
 
 
-def test_f1_a_wrong_or_misspelt_argument_is_named_and_creates_nothing(api: Api) -> None:
+def test_f1_a_wrong_argument_is_named_and_creates_nothing(api: Api) -> None:
     for name, value, words in [
             ("x-group-by", "tenant", "header:NAME"), ("x-group-by", "header:", "header:NAME"),
             ("x-group-by", "header:" + "h" * 256, "header:NAME"), ("x-group-order", True, "keep or strict"),
             ("x-group-limit", 0, ">= 1, got 0"), ("x-group-limit", "2", "an integer"),
             ("x-rate-limit", 1_000_001, "10/s"), ("x-group-rate", "5/week", "10/s"),
-            ("x-breaker-failures", 101, "1 to 100"), ("x-isolate-suspects", 1, "boolean"),
-            ("x-group-limt", 2, "did you mean x-group-limit?"), ("x-breaker-failure", 2, "x-breaker-failures?"),
-            ("x-ratelimit", 2, "did you mean x-rate-limit?"), ("x-isolate-suspect", True, "x-isolate-suspects?"),
-            ("x_rate_limit", 2, "did you mean x-rate-limit?")]:
+            ("x-breaker-failures", 101, "1 to 100"), ("x-isolate-suspects", 1, "boolean")]:
         text = refusal(api, {**BY, **RETRY, name: value})
         assert f"'{name}'" in text and words in text
     assert api("GET", "/queues") == []
+
+
+def test_f1_an_unknown_name_near_an_argument_is_accepted_with_a_hint(api: Api) -> None:
+    meant = {"x-group-limt": "x-group-limit", "x-group-id": "x-group-by", "x-rate-limits": "x-rate-limit",
+             "x_rate_limit": "x-rate-limit", "x-breaker-failure": "x-breaker-failures",
+             "x-stream-sorce": "x-stream-source", "x-dead-letter-queue": "dead_letter_queue"}
+    with channel_of(api) as channel:
+        for name, hint in meant.items():
+            channel.queue_declare(name, durable=True, arguments={name: 1})
+            channel.queue_declare(name, durable=True, arguments={"x-group-name": 1, "x-delayed-reply-delay": 1})
+            assert [hint in text for text in api("GET", name)["argument_hints"]] == [True]
+    api.broker.logged("argument 'x-group-limt' is unknown and has no effect; did you mean x-group-limit")
+    api.declare("many", {f"x-group-{n}": n for n in range(100)})
+    report = api("POST", "/definitions/%2F", {"queues": [{"name": "imported", "arguments": {"x-group-id": "a"}}]})
+    assert "x-group-by?" in report["skipped"][0]
+    api.crash()
+    assert api("GET", "imported")["arguments"] == {"x-group-id": "a"}
+    assert len(api("GET", "many")["argument_hints"]) == 5
 
 
 def test_f1_a_redeclaration_compares_the_arguments_but_not_the_override(api: Api) -> None:

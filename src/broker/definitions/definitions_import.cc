@@ -311,6 +311,8 @@ class Import : public std::enable_shared_from_this<Import> {
     const auto vhost = vhost_of(entry);
     if (!vhost || compare_if_exists(*vhost, entry)) return;
     leave_out_refused(declare.arguments, entry.label);
+    for (const std::string& hint : argument_hints(declare.arguments))
+      note(entry.label + ": " + hint);
     for (const auto& [argument, value] : declare.arguments.entries) {
       const QueueArgument* row = find_queue_argument(argument);
       if (row && row->has(QueueArgument::kNoEffect | QueueArgument::kQuorum))
@@ -334,7 +336,7 @@ class Import : public std::enable_shared_from_this<Import> {
     const QueueType type = queue_type_of(arguments);
     std::erase_if(arguments.entries, [&](const auto& entry) {
       auto complaint = foreign_complaint(entry.first, entry.second, type);
-      if (const auto hint = spelling_hint(entry.first)) complaint = ": " + *hint;
+      if (const auto hint = retry_misspelling(entry.first)) complaint = ": " + *hint;
       if (complaint)
         note(label + ": argument " + entry.first + " left out: not a valid argument" + *complaint);
       return complaint.has_value();

@@ -11,6 +11,7 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
 #include "broker/vhost/holding.h"
+#include "broker/vhost/misspelt_arguments.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/queues.h"
@@ -210,7 +211,10 @@ class QueueManager final : public QueueOperations {
     }
     auto entry = found->find_queue(meant);
     if (!entry) return std::nullopt;
-    return queue_info(core_.registry, *entry);
+    QueueInfo info = queue_info(core_.registry, *entry);
+    lock.unlock();
+    info.argument_hints = argument_hints(info.arguments);
+    return info;
   }
 
   void each(const Scope& scope, const std::function<void(const QueueSummary&)>& visit) override {

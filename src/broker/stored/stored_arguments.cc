@@ -53,8 +53,7 @@ Result<CheckedQueue, PeerError> check_stored_queue(const Core& core, const std::
     saturate_amounts(declare.arguments);
     checked = check();
   }
-  if (auto spelt = check_spelling(vhost, declare, {}); !spelt)
-    log_for("broker")->warn("a stored argument has no effect: {}", spelt.error().text);
+  log_argument_hints(vhost, declare.name, declare.arguments);
   entry.arguments = std::move(declare.arguments);
   return checked;
 }

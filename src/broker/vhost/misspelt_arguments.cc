@@ -4,10 +4,12 @@
 #include <array>
 #include <cctype>
 #include <set>
+#include <span>
 #include <utility>
 
 #include "broker/policy/queue_arguments.h"
 #include "broker/wording.h"
+#include "tarrymq/io/throttled_log.h"
 #include "tarrymq/runtime/edit_distance.h"
 
 namespace tarry {
@@ -36,10 +38,14 @@ std::string in_usual_spelling(std::string_view argument) {
 bool looks_like_retry_argument(std::string_view name) {
   constexpr size_t kMistakesMax = 3;
   if (name.starts_with("x-delayed-retry") || name.starts_with("x-delay-retry")) return true;
-  return std::ranges::any_of(kSuggestedNames, [name](std::string_view known) {
-    return name.size() <= known.size() + kMistakesMax &&
-           known.size() <= name.size() + kMistakesMax && edit_distance(name, known) <= kMistakesMax;
-  });
+  // Releases have accepted the names near any later argument, so those must not be refused.
+  constexpr size_t kGuardedNames = 6;
+  return std::ranges::any_of(std::span(kSuggestedNames).first(kGuardedNames),
+                             [name](std::string_view known) {
+                               return name.size() <= known.size() + kMistakesMax &&
+                                      known.size() <= name.size() + kMistakesMax &&
+                                      edit_distance(name, known) <= kMistakesMax;
+                             });
 }
 
 std::string_view nearest_retry_argument(std::string_view name) {
@@ -76,7 +82,7 @@ std::optional<std::string> flow_hint(std::string_view argument, std::string_view
   const FlowKey nearest = std::ranges::min(
       keys, {}, [name](const FlowKey& key) { return edit_distance(name, key.argument); });
   if (!has_prefix && edit_distance(name, nearest.argument) > 1) return std::nullopt;
-  return "unknown flow argument; did you mean " + std::string(nearest.argument) + "?";
+  return "did you mean " + std::string(nearest.argument) + "?";
 }
 
 std::optional<std::string> feed_hint(std::string_view argument, std::string_view name) {
@@ -87,18 +93,47 @@ std::optional<std::string> feed_hint(std::string_view argument, std::string_view
         name.size() <= row.name.size() + kMistakesMax &&
         name.size() + kMistakesMax >= row.name.size() &&
         edit_distance(name, row.name) <= kMistakesMax)
-      return "unknown stream argument; did you mean " + std::string(row.name) + "?";
+      return "did you mean " + std::string(row.name) + "?";
   }
   return std::nullopt;
 }
 
-}  // namespace
-
-std::optional<std::string> spelling_hint(std::string_view argument) {
+std::optional<std::string> hint_for(std::string_view argument) {
   if (find_queue_argument(argument)) return std::nullopt;
   const std::string name = in_usual_spelling(argument);
+  if (name == "x-dead-letter-queue")
+    return "use x-dead-letter-exchange, or the dead_letter_queue of a retry rule or an override";
+  if (name == "x-max-retries") return "did you mean x-delivery-limit?";
+  if (looks_like_retry_argument(name))
+    return "did you mean " + std::string(nearest_retry_argument(name)) + "?";
   if (auto hint = feed_hint(argument, name)) return hint;
-  if (!looks_like_retry_argument(name)) return flow_hint(argument, name);
+  return flow_hint(argument, name);
+}
+
+}  // namespace
+
+std::vector<std::string> argument_hints(const FieldTable& arguments) {
+  constexpr size_t kHintsMax = 5;
+  std::vector<std::string> hints;
+  for (const auto& [argument, value] : arguments.entries) {
+    if (const auto hint = hint_for(argument))
+      hints.push_back("argument '" + argument + "' is unknown and has no effect; " + *hint);
+    if (hints.size() == kHintsMax) break;
+  }
+  return hints;
+}
+
+void log_argument_hints(const std::string& vhost, const std::string& queue,
+                        const FieldTable& arguments) {
+  thread_local ThrottledLog log("broker");
+  for (const std::string& hint : argument_hints(arguments))
+    log.warn(queue_named(queue, vhost) + ": " + hint);
+}
+
+std::optional<std::string> retry_misspelling(std::string_view argument) {
+  if (find_queue_argument(argument)) return std::nullopt;
+  const std::string name = in_usual_spelling(argument);
+  if (!looks_like_retry_argument(name)) return std::nullopt;
   std::string hint = "unknown retry argument; did you mean ";
   hint.append(nearest_retry_argument(name)).append("?");
   if (asks_for_attempts(name)) hint += " The number of retries is set by x-delivery-limit.";
@@ -109,7 +144,7 @@ Result<void, PeerError> check_spelling(const std::string& vhost, const QueueDecl
                                        const FieldTable& stored) {
   std::set<std::string_view> stored_names;
   for (const auto& [argument, value] : declare.arguments.entries) {
-    const auto hint = spelling_hint(argument);
+    const auto hint = retry_misspelling(argument);
     if (!hint) continue;
     if (stored_names.empty()) {
       for (const auto& entry : stored.entries) stored_names.insert(entry.first);

@@ -190,6 +190,7 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
     }
     if (auto checked = check_foreign_arguments(name(), declare); !checked)
       return answer(checked.error());
+    log_argument_hints(name(), declare.name, declare.arguments);
   }
   auto self = core_.face(vhost_);
   auto again = [self, kept = KeptActor(actor), declare, answer] {
@@ -355,6 +356,7 @@ void VhostFace::finish_creation(Lock& lock, const Actor& actor,
   definition::put_queue(*entry, batch);
   core_.commit(lock, std::move(batch));
   start_feeds(std::move(feeds));
+  log_argument_hints(name(), entry->identity().name, entry->arguments);
   if (is_stream && entry->arguments.find("x-stream-offset")) {
     log_for("broker")->warn(
         "x-stream-offset has no effect in the declaration of {}; give it to basic.consume",

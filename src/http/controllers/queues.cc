@@ -76,6 +76,7 @@ void put_chosen_consumer(Json& object, const QueueInfo& queue,
 Json looked_at_json(Context& context, const QueueInfo& info, const QueueLook& look,
                     const Fields& fields, const StatsRange& range, size_t consumers_max) {
   Json object = queue_json(context, info, fields, range);
+  if (fields.wants("argument_hints")) object["argument_hints"] = info.argument_hints;
   if (fields.wants("head_message_timestamp")) {
     object["head_message_timestamp"] =
         look.head_timestamp_s ? Json(*look.head_timestamp_s) : Json();

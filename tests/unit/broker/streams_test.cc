@@ -55,8 +55,6 @@ TEST_F(Streams, ST04_ARefusedArgumentPointsToWhatWorks) {
   EXPECT_THAT(refusal(stream("s", arguments({{"x-message-ttl", one}}))), HasSubstr("x-max-age"));
   for (const char* name : {"x-delayed-retry-min", "x-rate-limit", "x-message-deduplication"})
     EXPECT_THAT(refusal(stream("s", arguments({{name, one}}))), HasSubstr("x-stream-source"));
-  EXPECT_THAT(refusal(queue("q", arguments({{"x-stream-sorce", text("s")}}))),
-              HasSubstr("did you mean x-stream-source?"));
 }
 
 TEST_F(Streams, ST05_AConsumerTimeoutIsIgnored) {

@@ -21,6 +21,8 @@ struct QueueInfo {
   ConnectionId exclusive_owner;
   QueueNumbers numbers;
   uint64_t id = 0;  // of its life: never reused; a companion has its owner's
+
+  std::vector<std::string> argument_hints{};  // Only find() fills them in.
 };
 /// The part of a QueueInfo that can be read without copying. It is valid only during the call that
 /// receives it.

@@ -55,6 +55,7 @@ function Now({ q, live, range, vhost, name }) {
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${lost_consumer(q, stored) ? 'bad' : ''} to=${tab_link('consumers')}
         note=${q.consumer_left_at ? html`the last left <${Countdown} at=${q.consumer_left_at} />` : undefined} />
     <//>`}
+    ${q.argument_hints?.map((hint) => html`<p key=${hint} class="caution">The ${hint}</p>`)}
     ${!stream && source && html`<${Feed} q=${q} stream=${source} />`}
     ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
       <span class="quiet">${count(top.waiting)} waiting, ${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
