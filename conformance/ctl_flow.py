@@ -33,7 +33,7 @@ def f4_one_command_sets_a_rule_with_retry_and_flow_settings(rig: Rig) -> None:
     contains(out, "created retry rule 'shop'", "\n  shop.urgent: ", "x-max-priority", "covers 2 queues")
     flow = "group_by=header:order group_order=keep breaker_failures=5 isolate_suspects=true\n"
     contains(rig.run("retry_rule", "shop")[0], "settings: delays=1s,10s,1m,1h " + flow)
-    contains(rig.run("list_retry_rules")[0], "1s,10s,1m,1h", flow)
+    contains(rig.run("list_retry_rules")[0], "1s,10s,1m,1h", flow.strip())
     check(rig.json("list_retry_rules")[0]["flow"]["breaker_failures"] == 5, "the list in JSON")
     contains(rig.run("flow", "shop.orders")[0], "rule: 'shop' with ", flow, "group_by=rule")
     contains(rig.run("flow", "shop.urgent")[1], "is skipped: group_order ", "x-max-priority")

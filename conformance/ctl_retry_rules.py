@@ -165,48 +165,64 @@ def one_command_sets_up_a_dead_letter_queue(rig: Rig) -> None:
         rig.api("PUT", f"queues/safe/{name}", {"durable": True, "arguments": arguments})
     rig.run("-p", "safe", "bind", "amq.direct", "elsewhere", "a.own")
     before, option = rig.api("GET", "definitions"), ("--dead-letter-queue", "a.dead")
-    out, err = safe_rule(rig, "safe", r"^a\.", *option, "--dry-run")
+    out, _ = safe_rule(rig, "safe", r"^a\.", *option, "--dry-run")
     contains(out, "would cover 2 queues", "would go to queue 'a.dead'", "without a dead-letter exchange: 0\n")
-    contains(err, "in the arguments of queue 'a.own' takes precedence")
+    contains(out, "takes precedence (1):\n  a.own\n")
     check(rig.api("GET", "definitions") == before, "the dry run changed something")
-    contains(safe_rule(rig, "safe", r"^a\.", *option)[0], "covers 2 queues", "leaves out the dead-letter queue")
+    contains(safe_rule(rig, "safe", r"^a\.", *option)[0], "covers 2 queues")
     after = rig.api("GET", "definitions")
     safe_rule(rig, "safe", r"^a\.", *option)
     check(rig.api("GET", "definitions") == after, "a repetition changed something")
     dead = rig.api("GET", "queues/safe/a.dead")
     check(dead["durable"] and not dead["retry_rule"] and not dead.get("policy"), dead)
-    strategy = rig.api("GET", "queues/safe/a.work")["effective_policy_definition"]["dead-letter-strategy"]
-    check(strategy == "at-least-once", strategy)
     fail_once(rig, "safe", "a.work", "a.dead")
     fail_once(rig, "safe", "a.own", "elsewhere")
     safe_rule(rig, "safe", "work$")
     fail_once(rig, "safe", "b.work", "a.dead")
     contains(rig.run("-p", "safe", "retry_rule", "r")[0], "dead letters go to queue 'a.dead'")
-    contains(rig.run("-p", "safe", "retry_rule_clear", "r")[1], "also removed policy 'tarry.rule.r'")
+    contains(rig.run("-p", "safe", "retry_rule_clear", "r")[1], "no more dead letters go to queue 'a.dead'")
     check(rig.api("GET", "policies/safe") == [] == rig.api("GET", "retry-rules/safe"), "something is left")
     check(len(rig.json("-p", "safe", "get", "a.dead", "-n", "9")) == 2, "the dead letters are gone")
 
 
-def the_dead_letter_queue_respects_other_policies(rig: Rig) -> None:
-    rig.run("add_vhost", "ruled")
-    for words in ("long",), ("short",), ("brief", "--transient"):
-        rig.run("-p", "ruled", "declare_queue", *words)
-    rig.run("-p", "ruled", "set_policy", "limits", "^short", '{"max-length": 5}')
-    before, option = rig.api("GET", "definitions"), ("--dead-letter-queue", "dead")
-    contains(safe_rule(rig, "ruled", "long", "--dead-letter-queue", "brief", status=REFUSED)[1], "transient")
-    for more in (), ("--dry-run",):
-        _, err = safe_rule(rig, "ruled", "", *option, *more, status=REFUSED)
-        contains(err, "policy 'limits' applies to queue 'short'", "nothing was changed")
-    check(rig.api("GET", "definitions") == before, "a refused command changed something")
-    keys = err[err.index("{"):err.index("}")]
-    rig.run("-p", "ruled", "set_policy", "limits", "^short", keys + ', "max-length": 5}')
-    check(safe_rule(rig, "ruled", "", *option)[1] == "", "a warning although the policy has the keys")
-    check(rig.api("GET", "queues/ruled/short")["policy"] == "limits", "the policy was defeated")
-    for queue in "long", "short":
-        fail_once(rig, "ruled", queue, "dead")
-    contains(safe_rule(rig, "ruled", "short", "--dead-letter-queue", "unused", status=REFUSED)[1], "policy 'limits'")
-    contains(rig.run("-p", "ruled", "set_policy", "later", "^long", '{"max-length": 5}')[1],
-             "retry rule 'r' now drops the messages of 1 queue")
+def replacing_names_what_it_removes(rig: Rig) -> None:
+    rig.run("add_vhost", "less")
+    rig.run("-p", "less", "declare_queue", "q")
+    safe_rule(rig, "less", "q", "--dead-letter-queue", "dead", "--group-by", "queue")
+    contains(safe_rule(rig, "less", "q", "--dry-run")[0], "would remove from the rule: group_by=queue\n")
+    rule = "-p", "less", "retry_rule_set", "r", "q", "--rate", "5"
+    contains(rig.run(*rule)[0], "rule: limit=0 min=3600000 group_by=queue;", "no retries any more", "queue 'dead'")
+    contains(rig.run(*rule, "--no-dead-letter-queue", "--format", "json")[1], "rule: dead_letter_queue=dead\n")
+    override = "-p", "less", "retry_set", "q", "--min", "1h"
+    rig.run(*override, "--jitter", "5", "--dead-letter-queue", "own")
+    contains(rig.run(*override, "--limit", "0")[1], "removed from the override: jitter=5\n")
+    fail_once(rig, "less", "q", "own")
+    contains(rig.run(*override, "--no-dead-letter-queue")[1], "dead_letter_queue=own", "no dead-letter exchange")
+
+
+def a_rule_with_a_policy_keeps_working(rig: Rig) -> None:
+    rig.run("add_vhost", "old")
+    exchange = "tarry.dead-letters.dead"
+    as_released = {
+        "queues": [{"name": name} for name in ("q1", "q2", "q3", "dead", "copy")],
+        "exchanges": [{"name": exchange, "type": "fanout"}], "bindings": [{"source": exchange, "destination": "dead"}],
+        "retry_rules": [{"name": "r", "pattern": "^q", "min": 1, "limit": 0}],
+        "policies": [{"name": "tarry.rule.r", "pattern": "^q", "apply-to": "queues", "priority": -1000000,
+                      "definition": {"dead-letter-exchange": exchange, "dead-letter-strategy": "at-least-once"}}]}
+    rig.api("POST", "definitions/old", as_released)
+    rig.run("-p", "old", "set_policy", "later", "^q2", '{"max-length": 5}')
+    rig.run("-p", "old", "retry_set", "q3", "--dead-letter-queue", "own")
+    for queue, target in ("q1", "dead"), ("q2", "dead"), ("q3", "own"):
+        fail_once(rig, "old", queue, target)
+    contains(rig.run("-p", "old", "retry_rule", "r")[0], "dead letters go to queue 'dead'")
+    contains(safe_rule(rig, "old", "^q")[1], "removed policy 'tarry.rule.r'")
+    check(rig.api("GET", "queues/old/q1")["dead_letter_queue"] == "dead", "the key has not taken over")
+    rig.api("POST", "definitions/old", as_released)
+    rig.run("-p", "old", "bind", exchange, "copy", "k")
+    safe_rule(rig, "old", "^q[12]")
+    fail_once(rig, "old", "q2", "copy")
+    contains(rig.run("-p", "old", "retry_rule_clear", "r")[1], "also removed policy 'tarry.rule.r'")
+    check(rig.api("GET", "queues/old/q2")["dead_letter_exchange"] is None, "the exchange is still in effect")
 
 
 def options_are_completed_after_an_alias(rig: Rig) -> None:
@@ -230,7 +246,7 @@ def rig():
     retry_shows_where_each_value_comes_from, a_defeated_override_is_reported, an_override_turns_retries_on_and_off,
     migrate_waiting_accepts_a_queue_that_a_rule_covers, mistakes_are_named, names_cannot_control_the_terminal,
     rules_travel_in_definitions_and_can_be_removed, options_are_completed_after_an_alias, durations_take_units,
-    one_command_sets_up_a_dead_letter_queue, the_dead_letter_queue_respects_other_policies,
+    one_command_sets_up_a_dead_letter_queue, replacing_names_what_it_removes, a_rule_with_a_policy_keeps_working,
 ])
 def test(case, rig):
     case(rig)

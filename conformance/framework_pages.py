@@ -46,7 +46,7 @@ def run_rule_commands(rig: Rig, page: str) -> None:
 
 def check_coverage(rig: Rig, work_queues: set[str]) -> None:
     queues = rig.queues()
-    for field, value in ("retry_rule", "work"), ("policy", "tarry.rule.work"):
+    for field, value in ("retry_rule", "work"), ("dead_letter_queue", "failed-messages"):
         covered = {name for name, queue in queues.items() if queue.get(field) == value}
         check(covered == work_queues, f"the {field} covers {covered} of {list(queues)}")
 

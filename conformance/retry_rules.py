@@ -392,8 +392,8 @@ def test_the_examples_of_the_page(w: World) -> None:
     same(w.call("GET", "retry-rules"), [])
     shell(w.broker, example("rule-commands"))
     shown = w.retry("shop.orders")
-    same((shown["schedule"], shown["dead_letter_exchange"]),
-         ([500, 1000, 2000, 4000, 8000], "tarry.dead-letters.failed-messages"))
+    same((shown["schedule"], shown["effective"]["dead_letter_queue"]),
+         ([500, 1000, 2000, 4000, 8000], "failed-messages"))
     w.queue("failed-messages")
     check('"queues":1' in shell(w.broker, example("rule-http")), "the rule covers no queue")
     same(w.call("GET", "retry-rules"), [])

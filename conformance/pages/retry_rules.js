@@ -69,6 +69,35 @@ check('a retry rule is reviewed in a dry run, saved, changed and removed', async
   none(troubles);
 });
 
+check('a rule and an override get a dead-letter queue, and a review names what a rule loses', async (world) => {
+  const { api, base } = world;
+  await api.call('PUT', 'queues/%2F/kept', { arguments: { 'x-group-id': 'mine' } });
+  await api.call('PUT', 'retry-rules/%2F/keeper', { pattern: '^kept$', min: 1000, jitter: 5 });
+  const { page, troubles } = await page_of(world, 'maker');
+  await visit(page, base, 'retries?tab=rules');
+  await button(page, 'Change keeper').click();
+  await top_dialog(page).getByLabel('Dead-letter queue').fill('kept.dead');
+  await top_dialog(page).getByLabel('Jitter').fill('');
+  await button(top_dialog(page), 'Review').click();
+  await page.getByText('The rule will lose').waitFor();
+  equal(await listed(page, 'Removed settings'), ['Jitter 5 %'], 'removed settings');
+  await button(page, 'Save the rule').click();
+  await page.getByText('Dead-letter queue kept.dead').waitFor();
+  await visit(page, base, 'queues/%2F/kept');
+  await page.getByText('did you mean x-group-by?').waitFor();
+  await visit(page, base, 'queues/%2F/kept?tab=dead');
+  await page.getByText('Dead letters go to kept.dead').waitFor();
+  await visit(page, base, 'queues/%2F/kept?tab=retry');
+  await button(page, 'Override').click();
+  await top_dialog(page).getByLabel('Dead-letter queue').fill('kept.own');
+  await button(top_dialog(page), 'Apply').click();
+  await page.getByRole('row', { name: 'Dead-letter queue kept.own override' }).waitFor();
+  await page.close();
+  await api.call('DELETE', 'retry-rules/%2F/keeper');
+  for (const name of ['kept', 'kept.dead', 'kept.own']) await api.call('DELETE', `queues/%2F/${name}`);
+  none(troubles);
+});
+
 check('the dry run of a retry rule draws only a few of many names', async (world) => {
   const { page, troubles } = await page_of(world, 'maker');
   const names = Array.from({ length: 50000 }, (_, i) => `tenant.${i}`);

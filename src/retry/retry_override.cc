@@ -37,7 +37,7 @@ Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view k
                                   [&](const RetryKey& k) { return k.name == key; });
   if (known == kRetryKeys.end()) {
     return "unknown key '" + std::string(key) +
-           "': expected min, multiplier, delays, max, limit, jitter or max_age" +
+           "': expected min, multiplier, delays, max, limit, jitter, max_age or dead_letter_queue" +
            (key == "type" ? "; only the queue argument x-delayed-retry-type sets the type" : "");
   }
   if (auto set = known->set(out, value); !set) return std::string(key) + ": " + set.error();
@@ -53,6 +53,23 @@ Result<void, std::string> set_retry_delays(RetryOverride& out, std::string_view 
   }
   out.delays = std::move(*delays);
   return {};
+}
+
+Result<void, std::string> set_dead_letter_queue(RetryOverride& out, std::string_view name) {
+  if (name.empty() || name.size() > UINT8_MAX || name.starts_with("amq.") ||
+      name.find_first_of("\r\n") != std::string_view::npos) {
+    return std::string(kDeadLetterQueueKey) +
+           ": expected a name of 1 to 255 bytes that has no line ends and does not begin with "
+           "'amq.'";
+  }
+  out.dead_letter_queue = name;
+  return {};
+}
+
+bool RetryOverride::needs_retries() const {
+  return delays || std::ranges::any_of(kRetryKeys, [this](const RetryKey& key) {
+           return (this->*key.value).has_value();
+         });
 }
 
 RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallback) {

@@ -77,10 +77,15 @@ def f44_flow_settings_wait_for_the_end_of_an_upgrade_and_survive_a_failover(clus
     check(leader.try_api("PUT", "queues/%2F/q", {"durable": True})[0] == 201, "a plain queue was refused")
     changes = {"queues/%2F/ordered": {"durable": True, "arguments": {"x-group-by": "queue", "x-group-order": "keep"}},
                "retry-rules/%2F/r": {"pattern": "q", "rate": 5}, "queues/%2F/q/flow": {"group_by": "routing-key"},
-               "queues/%2F/q/pause": {"note": "kept", "duration": "1d"}, "queues/%2F/q/retry": {"delays": "1s"}}
+               "queues/%2F/q/pause": {"note": "kept", "duration": "1d"}, "queues/%2F/q/retry": {"delays": "1s"},
+               "retry-rules/%2F/keyed": {"pattern": "q", "dead_letter_queue": "failed"}}
     for path, body in changes.items():
         status, answer = leader.try_api("PUT", path, body)
         check(status == 400 and "finish-upgrade" in answer["reason"], f"{path}: {status} {answer}")
+    status, answer = leader.try_api("PUT", "queues/%2F/q/retry", {"dead_letter_queue": "failed"})
+    check(status == 400 and "finish-upgrade" in answer["reason"], f"the override: {status} {answer}")
+    cluster.ctl_ok(leader, "retry_rule_set", "safe", "q", "--min", "1s", "--dead-letter-queue", "dead")
+    check(leader.get("queues/%2F/q")["policy"] == "tarry.rule.safe", "no policy stands in for the key")
     cluster.ctl_ok(leader, "cluster", "finish-upgrade")
     cluster.wait_for_status(lambda status: status["format"] > 5, "the format has risen")
     for path, body in (changes | {"queues/%2F/q/groups/a": {"limit": 1}}).items():

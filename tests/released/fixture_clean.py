@@ -261,7 +261,8 @@ def rule(shop: Ledger) -> None:
     for one in RETRY_RULES:
         change("PUT", f"retry-rules/shop/{quote(one['name'])}", one)
     change("PUT", "retry-rules/shop/gone", {"pattern": "^ruled-once$", "min": 2_000_000_000})
-    change("PUT", "queues/shop/ruled-by-override/retry", {"min": 2_000_000_000, "limit": 4})
+    change("PUT", "queues/shop/ruled-by-override/retry",
+           {"min": 2_000_000_000, "limit": 4, "dead_letter_queue": "dead"})
     shop.wait("ruled", "waits by a rule", lambda: shop.reject_with(first), 2_000_000_000)
     for queue in "ruled-once", "ruled-by-override":
         shop.publish(queue, "waits", expect=False)
@@ -463,11 +464,12 @@ def make_clean(bin_dir: str, data: str) -> Object:
             "/api/queues/shop/retry-override/retry": {
                 "override": {"min": 2_000_000_000, "limit": 30, "max": 2_100_000_000, "jitter": 0}
             },
-            "/api/queues/shop/ruled": {"retry_enabled": True, "retry_rule": "règle", "delivery_limit": 8},
+            "/api/queues/shop/ruled": {"retry_enabled": True, "retry_rule": "règle", "delivery_limit": 8,
+                                       "dead_letter_queue": "dead"},
             "/api/queues/shop/ruled-once": {"retry_enabled": False, "messages_delayed": 1},
             "/api/queues/shop/ruled-by-override/retry": {
                 "enabled": True,
-                "override": {"min": 2_000_000_000, "limit": 4},
+                "override": {"min": 2_000_000_000, "limit": 4, "dead_letter_queue": "dead"},
             },
             "/api/queues/shop/held": {"messages_dead_lettering": 4},
             "/api/vhosts/shop": {"protected_from_deletion": True},

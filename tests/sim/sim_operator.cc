@@ -38,7 +38,7 @@ void SimWorld::change_retry_rule() {
   rule.priority = 1;
   trace("operator changes the retry rule " + rule.name);
   if (random_.one_in(2)) return rules.remove(rule.vhost, rule.name, [](const auto&) {});
-  rules.put(rule, [](const auto&) {});
+  rules.put({}, rule, [](const auto&) {});
 }
 
 /// It goes on over a crash, if it was durable before.

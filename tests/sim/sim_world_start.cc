@@ -112,7 +112,7 @@ void SimWorld::declare(bool all) {
       const QueueSpec& spec = model_.queues()[i];
       if (all && spec.by_rule) {
         ++wanted;
-        broker_->management().retry_rules->put(retry_rule_for(spec), answered);
+        broker_->management().retry_rules->put({}, retry_rule_for(spec), answered);
       }
       if (i == kChurned || (!all && !spec.transient)) continue;
       ++wanted;

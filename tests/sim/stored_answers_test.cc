@@ -186,7 +186,7 @@ TEST_P(StoredAnswers, ChangesWaitForABusyShard) {
       [&] { api().policies->remove("/", "short", false, answer()); },
       [&] { api().retries->put_override(guest_, "/", "work", retry_after(5), answer()); },
       [&] { api().retries->put_override(guest_, "/", "work", std::nullopt, answer()); },
-      [&] { api().retry_rules->put(rule_for(".*"), answer()); },
+      [&] { api().retry_rules->put({}, rule_for(".*"), answer()); },
       [&] { api().retry_rules->remove("/", "rule", answer()); },
       [&] { api().users->remove("guest", answer()); },
       [&] { api().vhosts->remove("/", answer()); }};
@@ -198,11 +198,11 @@ TEST_P(StoredAnswers, ChangesWaitForABusyShard) {
 }
 
 TEST_P(StoredAnswers, ARetryRuleComesChangesAndGoes) {
-  api().retry_rules->put(rule_for("^dead$"), answer());
+  api().retry_rules->put({}, rule_for("^dead$"), answer());
   cut_power_at_answer();
   EXPECT_TRUE(delays_rejections("dead"));
 
-  api().retry_rules->put(rule_for("^later$"), answer());
+  api().retry_rules->put({}, rule_for("^later$"), answer());
   cut_power_at_answer();
   EXPECT_FALSE(delays_rejections("dead"));
   EXPECT_EQ(machine_->ready("amq.retry-dead"), 1U);
@@ -216,14 +216,14 @@ TEST_P(StoredAnswers, ARetryRuleComesChangesAndGoes) {
 }
 
 TEST_P(StoredAnswers, SecondPutOfARetryRule) {
-  api().retry_rules->put(rule_for("^dead$"), kUnheard);
-  api().retry_rules->put(rule_for("^dead$"), answer());
+  api().retry_rules->put({}, rule_for("^dead$"), kUnheard);
+  api().retry_rules->put({}, rule_for("^dead$"), answer());
   cut_power_at_answer();
   EXPECT_TRUE(delays_rejections("dead"));
 }
 
 TEST_P(StoredAnswers, SecondDeletionOfARetryRule) {
-  api().retry_rules->put(rule_for("^dead$"), kUnheard);
+  api().retry_rules->put({}, rule_for("^dead$"), kUnheard);
   machine_->run();
   api().retry_rules->remove("/", "rule", kUnheard);
   api().retry_rules->remove("/", "rule", answer());

@@ -46,6 +46,7 @@ const List kLists[] = {
      "effective_policy_definition exclusive exclusive_consumer_tag head_message_timestamp internal "
      "last_due_at memory message_stats messages_details messages_delayed_details "
      "messages_ready_details messages_unacknowledged_details next_due_at node operator_policy "
+     "dead_letter_exchange dead_letter_queue "
      "owner policy retry_enabled retry_rule retry_stats single_active_consumer_tag state type "
      "vhost"},
     {"list_exchanges",
@@ -118,8 +119,9 @@ const List kLists[] = {
      "retry-rules",
      ListScope::one_vhost,
      {"name", "pattern", "priority", "min", "multiplier", "max", "limit", "jitter", "max_age",
-      "queues", "without_dead_letter_exchange", "delays", "flow"},
-     "asking_for_no_limit dead_lettering_to_themselves skipped vhost"},
+      "queues", "without_dead_letter_exchange", "delays", "flow", "dead_letter_queue"},
+     "asking_for_no_limit dead_lettering_to_themselves skipped vhost "
+     "with_own_dead_letter_exchange"},
     {"list_parameters",
      "Lists runtime parameters",
      "parameters",

@@ -1,6 +1,5 @@
 // Policies, operator policies and parameters.
 #include "ctl/command.h"
-#include "ctl/failures/dead_letter_setup.h"
 #include "tarrymq/broker/json_syntax.h"
 
 namespace ctl {
@@ -47,7 +46,6 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
                                {"priority", o->priority},
                                {"apply-to", o->apply_to}});
         say_keys_without_effect(session, path(base, vhost, o->name));
-        if (!is_operator) warn_of_defeated_setups(session, vhost);
       });
   set->add_option("name", o->name)->required();
   set->add_option("pattern", o->pattern, "Regular expression that names must match")->required();

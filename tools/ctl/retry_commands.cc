@@ -53,6 +53,7 @@ std::string retry_state(const Json& retry) {
 std::string dead_letter_gap(const Json& retry) {
   if (!has_path(retry, "dead_letter_exchange")) return "";
   if (retry.at("dead_letter_exchange").is_null()) return "it has no dead-letter exchange";
+  if (at_path(retry, "holds_dead_letters") == true) return "";
   const Json problem = at_path(retry, "dead_letter_problem");
   return problem.is_string() ? cell(problem) : "";
 }
@@ -60,13 +61,17 @@ std::string dead_letter_gap(const Json& retry) {
 void say_warnings(const Session& session, const Json& retry) {
   for (const Json& warning : at_path(retry, "warnings"))
     session.say("tarrymqctl: warning: " + cell(warning));
+  if (const std::string problem = text_at(retry, "dead_letter_problem");
+      !problem.empty() && dead_letter_gap(retry).empty())
+    session.say("tarrymqctl: warning: the queue holds back its dead letters, because " + problem);
 }
 
 void show_retry(Session& session, const std::string& vhost, const std::string& queue) {
   const Json retry = session.client().get(path("queues", vhost, queue) + "/retry");
   if (session.format() == Format::json) return print_object(retry, Format::json);
   const Json rule = at_path(retry, "rule"), changes = at_path(retry, "override");
-  const bool dormant = !has_retries(retry) && !changes.empty();
+  const bool dormant =
+      !has_retries(retry) && !changes.empty() && !changes.contains("dead_letter_queue");
   std::cout << "retries: " << retry_state(retry) << "\n"
             << "rule: " << (rule.is_null() ? "" : "'" + cell(rule.at("name")) + "' with ")
             << settings_text(rule) << "\n"
@@ -86,34 +91,45 @@ void show_retry(Session& session, const std::string& vhost, const std::string& q
 }
 
 void set_override(Session& session, const std::string& vhost, const std::string& queue,
-                  const Json& settings) {
-  if (settings.empty()) {
+                  Json settings, const DeadLetterOptions& dead_letters) {
+  if (settings.empty() && dead_letters.queue.empty()) {
     throw Failure{kExitUsage,
                   "retry_set needs at least one of --min, --multiplier, --delays, --max, --limit, "
-                  "--jitter, --max-age"};
+                  "--jitter, --max-age, --dead-letter-queue"};
   }
   const std::string at = path("queues", vhost, queue) + "/retry";
-  const bool had_retries = has_retries(session.client().try_get(at));
+  const Json before = session.client().get(at);
+  const bool had_retries = has_retries(before);
+  dead_letters.put(settings, text_at(before, "override.dead_letter_queue"));
   session.client().send("PUT", at, settings);
+  if (const Json removed = removed_settings(at_path(before, "override"), settings);
+      !removed.empty())
+    session.say("this has removed from the override: " + settings_text(removed));
   const Json retry = session.client().try_get(at);
-  if (!has_retries(retry)) return;
+  if (retry.is_null()) return;
   if (session.format() == Format::json)
     print_object(retry, Format::json);
-  else if (!session.quiet)
+  else if (!session.quiet && has_retries(retry))
     print_schedule(retry);
   std::cout.flush();
-  if (!had_retries) session.say("retries are now on for queue '" + queue + "'");
+  if (had_retries != has_retries(retry))
+    session.say(std::string("retries are now ") + (had_retries ? "off" : "on") + " for queue '" +
+                queue + "'");
   say_warnings(session, retry);
   const std::string gap = dead_letter_gap(retry);
-  if (had_retries || gap.empty()) return;
+  if ((had_retries && !dead_letters.none) || !has_retries(retry) || gap.empty()) return;
   session.say("tarrymqctl: warning: the queue drops a message when delivery " +
               cell(at_path(retry, "deliveries_max")) + " fails, because " + gap);
 }
 
 void clear_override(Session& session, const std::string& vhost, const std::string& queue) {
   const std::string at = path("queues", vhost, queue) + "/retry";
-  const bool had_retries = has_retries(session.client().try_get(at));
+  const Json before = session.client().try_get(at);
+  const bool had_retries = has_retries(before);
   session.client().remove(at);
+  if (const std::string dead = text_at(before, "override.dead_letter_queue"); !dead.empty())
+    session.say("no more dead letters go to queue '" + dead +
+                "' by this override; that queue and its messages stay");
   const Json retry = session.client().try_get(at);
   if (had_retries && retry.is_object() && !has_retries(retry)) {
     session.say("retries are now off for queue '" + queue +
@@ -129,6 +145,7 @@ void add_schedules(CLI::App& app, Session& session) {
   struct Options {
     std::string queue;
     RetryOptions settings;
+    DeadLetterOptions dead_letters;
   };
   auto o = std::make_shared<Options>();
   add_command_in_vhost(
@@ -142,10 +159,11 @@ void add_schedules(CLI::App& app, Session& session) {
       "Overrides the retry settings of a queue for future rejections; --min or --delays turns "
       "retries on",
       [=, &session](const std::string& vhost) {
-        set_override(session, vhost, o->queue, o->settings.given());
+        set_override(session, vhost, o->queue, o->settings.given(), o->dead_letters);
       });
   set->add_option("queue", o->queue)->required();
   o->settings.add_to(*set);
+  o->dead_letters.add_to(*set);
   add_command_in_vhost(
       app, session, kRetryGroup, "retry_clear",
       "Removes the override, so that only the queue's arguments and its retry rule apply",

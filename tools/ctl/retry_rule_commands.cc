@@ -11,7 +11,8 @@ namespace ctl {
 namespace {
 
 struct RuleOptions {
-  std::string name, pattern, dead_letter_queue;
+  std::string name, pattern;
+  DeadLetterOptions dead_letters;
   int64_t priority = 0;
   RetryOptions settings;
   Json flow = Json::object();
@@ -49,9 +50,18 @@ void print_notable_queues(const Json& rule) {
                        "covered queues that asked for no delivery limit, but get one with retries");
   print_counted_queues(rule, "dead_lettering_to_themselves",
                        "covered queues that are their own dead-letter target");
+  print_counted_queues(rule, "with_own_dead_letter_exchange",
+                       "queues whose own dead-letter exchange takes precedence");
 }
 
 bool gives_retries(const Json& rule) { return rule.contains("min") || rule.contains("delays"); }
+
+std::string removal_text(const Json& removed, const Json& rule, bool dry_run) {
+  const bool ends_retries = gives_retries(removed) && !gives_retries(rule);
+  return std::string(dry_run ? "this would remove" : "this has removed") +
+         " from the rule: " + settings_text(removed) +
+         (ends_retries ? "; without --min or --delays, it gives no retries any more" : "");
+}
 
 /// Prints the totals. They come last, so that long lists of names do not push them off the screen.
 void print_rule_totals(const Json& rule, bool dry_run) {
@@ -61,9 +71,10 @@ void print_rule_totals(const Json& rule, bool dry_run) {
             << (dry_run ? " and skip " : " and skips ") << at_path(rule, "skipped").size() << "\n";
   if (rule.contains("dead_letter_queue")) {
     std::cout << "dead letters " << (dry_run ? "would go" : "go") << " to queue '"
-              << cell(rule.at("dead_letter_queue")) << "', at least once, wherever policy '"
-              << cell(rule.at("dead_letter_policy")) << "' applies\n";
+              << cell(rule.at("dead_letter_queue")) << "', at least once\n";
   }
+  if (const Json removed = at_path(rule, "removed"); !removed.empty())
+    std::cout << removal_text(removed, rule, dry_run) << "\n";
   if (covered == 0 || !gives_retries(rule)) return;
   std::cout << "covered queues without a dead-letter exchange: " << dropping;
   if (dropping > 0)
@@ -89,8 +100,10 @@ void print_rule_dry_run(const Json& rule) {
   std::cout << "this was a dry run, and nothing was changed\n";
 }
 
+/// `queue` is the dead-letter queue that the rule has through a policy, or "".
 void add_dead_letter_fields(Json& rule, const DeadLetterSetup& setup, const std::string& queue) {
-  if (queue.empty()) return;
+  if (rule.contains("dead_letter_queue")) rule["dead_letter_policy"] = nullptr;
+  if (queue.empty() || rule.contains("dead_letter_queue")) return;
   rule["dead_letter_queue"] = queue;
   rule["dead_letter_policy"] = setup.policy();
   if (!rule.contains("dry_run")) return;
@@ -102,25 +115,43 @@ void add_dead_letter_fields(Json& rule, const DeadLetterSetup& setup, const std:
 void set_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
   Json body = o.settings.given();
   body.update(o.flow);
-  if (body.empty())
-    throw Failure{kExitUsage, "retry_rule_set needs --min, --delays or a flow setting"};
+  if (body.empty() && o.dead_letters.queue.empty())
+    throw Failure{kExitUsage,
+                  "retry_rule_set needs --min, --delays or a flow setting, or --dead-letter-queue"};
   body["pattern"] = o.pattern;
   body["priority"] = o.priority;
-  // A rule keeps its dead-letter queue, so that the policy follows a new pattern.
-  const DeadLetterSetup setup(session, vhost, o.name);
-  const std::string dead =
-      o.dead_letter_queue.empty() ? setup.present_queue() : o.dead_letter_queue;
-  if (!dead.empty()) setup.apply(dead, body, o.dry_run);
   const std::string at = path("retry-rules", vhost, o.name);
+  const DeadLetterSetup setup(session, vhost, o.name);
+  const std::string of_policy = setup.present_queue();
+  const Answer present = session.client().try_call("GET", at);
+  if (present.status != 200 && present.status != 404) session.client().fail("GET", at, present);
+  Json before = present.status == 200 ? present.json() : Json::object();
+  add_dead_letter_fields(before, setup, of_policy);
+  o.dead_letters.put(body, text_at(before, "dead_letter_queue"));
+  const Json removed = removed_settings(before, body);
+  const std::string dead = text_at(body, "dead_letter_queue");
+  const bool by_policy = !dead.empty() && setup.is_needed(body);
+  if (by_policy) {
+    body.erase("dead_letter_queue");
+    setup.apply(dead, body, o.dry_run);
+  }
   // Only a dry run tells which queues lose the rule that this one replaces.
   Json trial = body;
   trial["dry_run"] = true;
   const Json preview = session.client().send("PUT", at, trial);
   Json rule = o.dry_run ? preview : session.client().send("PUT", at, body);
+  if (!o.dry_run && !by_policy && !of_policy.empty()) {
+    session.client().remove(path("policies", vhost, setup.policy()));
+    session.say("removed policy '" + setup.policy() + "', which the rule no longer needs");
+  }
   const bool replaced = rule.is_null();  // The broker then answers without a body.
   if (replaced) rule = session.client().get(at);
   add_dead_letter_fields(rule, setup, dead);
-  if (session.format() == Format::json) return print_object(rule, Format::json);
+  if (session.format() == Format::json) {
+    if (!removed.empty()) session.say(removal_text(removed, rule, o.dry_run));
+    return print_object(rule, Format::json);
+  }
+  rule["removed"] = removed;
   if (o.dry_run) return print_rule_dry_run(rule);
   std::cout << (replaced ? "replaced" : "created") << " retry rule '" << printable(o.name)
             << "' in vhost '" << printable(vhost) << "'\n";
@@ -150,9 +181,13 @@ void show_retry_rule(Session& session, const std::string& vhost, const std::stri
 void clear_retry_rule(Session& session, const std::string& vhost, const std::string& name) {
   const DeadLetterSetup setup(session, vhost, name);
   const std::string dead = setup.present_queue(), at = path("retry-rules", vhost, name);
+  const std::string of_rule = text_at(session.client().try_get(at), "dead_letter_queue");
   // The policy outlives a rule that was deleted over HTTP.
   if (dead.empty() || session.client().try_call("GET", at).status != 404)
     session.client().remove(at);
+  if (!of_rule.empty())
+    session.say("no more dead letters go to queue '" + of_rule +
+                "' by this rule; that queue and its messages stay");
   if (dead.empty()) return;
   session.client().remove(path("policies", vhost, setup.policy()));
   session.say("also removed policy '" + setup.policy() +
@@ -175,7 +210,7 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   set->alias("set_retry_rule");
   CLI::App* clear = add_command_in_vhost(
       app, session, kRetryGroup, "retry_rule_clear",
-      "Removes a retry rule and the policy of its --dead-letter-queue; waiting messages still come "
+      "Removes a retry rule, but not its dead-letter queue; waiting messages still come "
       "back at their due time",
       [=, &session](const std::string& vhost) { clear_retry_rule(session, vhost, o->name); });
   clear->alias("clear_retry_rule")->alias("retry_rule_delete");
@@ -189,10 +224,7 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   set->add_option("--priority", o->priority,
                   "If several rules match, the one with the highest priority applies")
       ->capture_default_str();
-  set->add_option("--dead-letter-queue", o->dead_letter_queue,
-                  "Keep the messages that use up their retries in this durable queue, which is "
-                  "declared if it is missing. The rule keeps it when you change other settings")
-      ->check(not_empty());
+  o->dead_letters.add_to(*set);
   set->add_flag("--dry-run", o->dry_run,
                 "Name the queues that the rule would cover or skip, without setting it");
   add_example(

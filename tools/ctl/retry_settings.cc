@@ -34,6 +34,13 @@ std::string in_seconds(int64_t ms) {
   return text;
 }
 
+std::vector<std::string> setting_keys() {
+  std::vector<std::string> keys = flow_keys();
+  keys.insert(keys.begin(), {"delays", "jitter", "limit", "max", "max_age", "min", "multiplier",
+                             "type", "dead_letter_queue"});
+  return keys;
+}
+
 }  // namespace
 
 void RetryOptions::add_to(CLI::App& command) {
@@ -63,6 +70,22 @@ Json RetryOptions::given() const {
   }
   if (delays) settings["delays"] = *delays;
   return settings;
+}
+
+void DeadLetterOptions::add_to(CLI::App& command) {
+  command
+      .add_option("--dead-letter-queue", queue,
+                  "Keep dead letters in this durable queue, which is declared if it is missing. "
+                  "It stays when you change other settings")
+      ->check(not_empty());
+  command.add_flag("--no-dead-letter-queue", none, "Stop using the present dead-letter queue");
+}
+
+void DeadLetterOptions::put(Json& body, const std::string& present) const {
+  if (none && !queue.empty())
+    throw Failure{kExitUsage, "give either --dead-letter-queue or --no-dead-letter-queue"};
+  const std::string& name = queue.empty() ? present : queue;
+  if (!none && !name.empty()) body["dead_letter_queue"] = name;
 }
 
 void add_value_option(CLI::App& command, const std::string& name, Json& body, const char* key,
@@ -96,15 +119,20 @@ std::vector<std::string> flow_keys() {
 }
 
 std::string settings_text(const Json& settings) {
-  std::vector<std::string> keys = flow_keys();
-  keys.insert(keys.begin(),
-              {"delays", "jitter", "limit", "max", "max_age", "min", "multiplier", "type"});
   std::string text;
-  for (const std::string& key : keys) {
+  for (const std::string& key : setting_keys()) {
     const Json value = at_path(settings, key);
     if (!value.is_null()) text += (text.empty() ? "" : " ") + key + "=" + cell(value);
   }
   return text.empty() ? "none" : text;
+}
+
+Json removed_settings(const Json& before, const Json& after) {
+  Json removed = Json::object();
+  for (const std::string& key : setting_keys()) {
+    if (before.contains(key) && !after.contains(key)) removed[key] = before.at(key);
+  }
+  return removed;
 }
 
 Json preview_schedule(Session& session, const Json& settings) {

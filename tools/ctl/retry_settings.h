@@ -21,6 +21,16 @@ struct RetryOptions {
   Json given() const;
 };
 
+/// A rule or an override keeps its dead-letter queue unless one of these options is given.
+struct DeadLetterOptions {
+  std::string queue;
+  bool none = false;
+
+  void add_to(CLI::App& command);
+  /// Adds the key to `body`. `present` is the dead-letter queue so far, or "".
+  void put(Json& body, const std::string& present) const;
+};
+
 // These options put their values into `body`, which must outlive the command. The broker checks
 // them.
 
@@ -37,6 +47,8 @@ std::vector<std::string> flow_keys();
 
 /// Returns the retry and flow settings in an object as text such as "limit=5 min=500", or "none".
 std::string settings_text(const Json& settings);
+/// Returns the retry and flow settings that `before` has and `after` lacks.
+Json removed_settings(const Json& before, const Json& after);
 /// Asks the broker for the schedule that these retry settings give.
 Json preview_schedule(Session& session, const Json& settings);
 /// Prints the delays in an answer that has the fields schedule, total_ms and deliveries_max.

@@ -97,6 +97,10 @@ struct RetryInfo {
   std::optional<std::string> dead_letter_exchange;
   std::string dead_letter_obstacle;  // why dead letters reach no queue despite an exchange, or ""
   std::vector<std::string> warnings;
+  // The dead-letter queue in effect, "override" or "rule", and the rule that has one. Each may be
+  // "".
+  std::string dead_letter_queue, dead_letter_source, dead_letter_rule;
+  bool holds_dead_letters = false;  // while no queue takes them
 
   /// Names where the effective value of a member of RetryOverride comes from.
   template <class Value>

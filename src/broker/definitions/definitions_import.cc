@@ -6,8 +6,10 @@
 #include "broker/auth/access.h"
 #include "broker/auth/passwords.h"
 #include "broker/definitions/definitions.h"
+#include "broker/management/dead_letter_queues.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
+#include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/in_force.h"
@@ -184,6 +186,8 @@ class Import : public std::enable_shared_from_this<Import> {
                 if (!changed)
                   return note("policies and retry rules left out: " + changed.error().text);
                 changed_rules_.push_back(std::move(*changed));
+                for (const auto& rule : rules.retry_rules)
+                  want_dead_letter_queue(vhost, rule->info.settings);
               });
   }
 
@@ -197,6 +201,9 @@ class Import : public std::enable_shared_from_this<Import> {
     });
     add_wait();
     add_stage(fed_queues_, Slice::kStepsOfQueue, [this](auto& entry) { queue(entry); });
+    add_wait();
+    add_stage(dead_letter_queues_, Slice::kStepsOfQueue,
+              [this](const auto&, const auto& entry) { dead_letter_queue(entry); });
     add_wait();
     add_stage(all_->bindings, 4, [this](auto& entry) { binding(entry); });
     // A new limit can dead-letter messages at once, so the existing queues get it only when the
@@ -354,6 +361,7 @@ class Import : public std::enable_shared_from_this<Import> {
     if (wanted.retry_override && !wanted.retry_override->empty()) {
       change_retry_override(core_, nullptr, entry.vhost, name, *wanted.retry_override,
                             step<void>(entry.label + ": retry_override"));
+      want_dead_letter_queue(entry.vhost, *wanted.retry_override);
     }
     const auto change = [&](const char* what, const QueueEdit& edit) {
       change_queue(core_, nullptr, entry.vhost, name, what, edit,
@@ -406,6 +414,28 @@ class Import : public std::enable_shared_from_this<Import> {
     return true;
   }
 
+  void want_dead_letter_queue(const std::string& vhost, const RetryOverride& settings) {
+    if (const auto& name = settings.dead_letter_queue)
+      dead_letter_queues_[{vhost, *name}] = {named("dead-letter queue", *name, vhost), vhost,
+                                             *name};
+  }
+
+  /// This comes after the file's queues, which may give the queue arguments.
+  void dead_letter_queue(const Defined<std::string>& entry) {
+    const auto vhost = vhost_of(entry);
+    if (!vhost) return;
+    const std::string& name = entry.value;
+    std::shared_lock lock(core_.registry.mutex);
+    const auto fit =
+        check_dead_letter_queue(*vhost, nullptr, name, queue_leading_to(*vhost, name, name));
+    if (!fit) note(entry.label + " is used despite a problem: " + fit.error().text);
+    if (vhost->find_queue(name)) return;
+    lock.unlock();
+    VhostFace(core_, vhost)
+        .declare_queue(actor(), {.name = name, .durable = true, .arguments = {}},
+                       when_in_effect(step<QueueDeclared>(entry.label)));
+  }
+
   void binding(Defined<BindingSpec>& entry) {
     if (entry.value.destination_is_queue && is_internal_queue_name(entry.value.destination))
       return note(entry.label + " left out: its destination is an internal queue");
@@ -425,6 +455,7 @@ class Import : public std::enable_shared_from_this<Import> {
   std::map<std::string, NewRules> rules_;  // by vhost
   std::vector<ChangedRules> changed_rules_;
   std::vector<Defined<QueueDefinition>> fed_queues_;
+  std::map<std::pair<std::string, std::string>, Defined<std::string>> dead_letter_queues_;
   std::vector<Stage> stages_;
   size_t stage_ = 0, open_steps_ = 0;
   bool paused_ = false;

@@ -375,6 +375,9 @@ class DefinitionsParser {
       if (auto set = set_retry_delays(rule.settings, *list); !set)
         in.fail("delays: " + set.error());
     }
+    if (const auto name = in.text(kDeadLetterQueueKey)) {
+      if (auto set = set_dead_letter_queue(rule.settings, *name); !set) in.fail(set.error());
+    }
     json flow = json::object();
     for (const FlowKey& key : flow_keys()) {
       if (const json* value = in.find(key.name)) flow[key.name] = *value;
@@ -456,8 +459,9 @@ class DefinitionsParser {
 
   std::optional<RetryOverride> read_retry_override(json values) {
     if (is_blank_json(values)) return RetryOverride();
-    for (json& value : values) {
-      if (const auto number = integer_from_json(value)) value = *number;
+    for (const auto& item : values.items()) {
+      if (item.key() == kDeadLetterQueueKey) continue;
+      if (const auto number = integer_from_json(item.value())) item.value() = *number;
     }
     auto changes = retry_override_from_json(values);
     if (changes) return *changes;

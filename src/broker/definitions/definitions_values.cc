@@ -135,6 +135,7 @@ json to_json(const RetryOverride& changes) {
     if (const auto& value = changes.*key.value) out[key.name] = *value;
   }
   if (changes.delays) out[kRetryDelaysKey] = changes.delays.text();
+  if (changes.dead_letter_queue) out[kDeadLetterQueueKey] = *changes.dead_letter_queue;
   return out;
 }
 
@@ -142,7 +143,7 @@ Result<RetryOverride, std::string> retry_override_from_json(const json& object) 
   if (!object.is_object()) return std::string("expected an object");
   RetryOverride changes;
   for (const auto& [key, value] : object.items()) {
-    if (key == kRetryDelaysKey) continue;
+    if (key == kRetryDelaysKey || key == kDeadLetterQueueKey) continue;
     const auto set =
         set_retry_value(changes, key, argument_from_json(with_units_resolved(key, value)));
     if (set) continue;
@@ -156,6 +157,12 @@ Result<RetryOverride, std::string> retry_override_from_json(const json& object) 
     }
     if (auto set = set_retry_delays(changes, list->get_ref<const std::string&>()); !set)
       return "delays: " + set.error();
+  }
+  if (const auto name = object.find(kDeadLetterQueueKey);
+      name != object.end() && !name->is_null()) {
+    const auto set =
+        set_dead_letter_queue(changes, name->is_string() ? name->get<std::string>() : "");
+    if (!set) return set.error();
   }
   return changes;
 }

@@ -4,6 +4,7 @@
 #include "broker/management/getting.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
+#include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
@@ -46,6 +47,8 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   const QueueSettings settings = registry.effective(identity, entry);
   info.retry_enabled = settings.retry_enabled;
   info.delivery_limit = settings.delivery_limit;
+  info.dead_letter_exchange = settings.dead_letter_exchange;
+  info.dead_letter_queue = dead_letter_way(entry).queue();
   info.asks_for_no_limit = asks_for_no_limit(entry);
   if (const RetryRule* rule = ruling_retry_rule(identity, entry)) info.retry_rule = rule->info.name;
   info.exclusive_owner = entry.exclusive_owner;

@@ -1,13 +1,16 @@
 #include "broker/auth/access.h"
+#include "broker/management/dead_letter_queues.h"
 #include "broker/management/http_message.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
+#include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/flow_format.h"
+#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/vhost_face.h"
@@ -23,10 +26,15 @@ namespace {
 constexpr std::string_view kRetryNoun = "retry settings";
 
 /// An export may hold an override that has lost its rule, so an import accepts one without effect.
-Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverride& changes,
-                                       bool is_import) {
+Result<void, PeerError> check_override(const Core& core, const QueueEntry& entry,
+                                       const RetryOverride& changes, bool is_import) {
   const QueueIdentity& identity = entry.identity();
   const std::string queue = queue_named(identity.name, identity.vhost);
+  if (auto allowed = check_flow_format(core); changes.delays && !allowed) return allowed;
+  if (auto allowed = check_dead_letter_format(core, changes); !allowed) return allowed;
+  if (changes.dead_letter_queue == identity.name)
+    return bad_request("dead_letter_queue: " + queue + " cannot be its own dead-letter queue");
+  if (changes.dead_letter_queue && !changes.needs_retries()) return {};
   if (const std::string_view obstacle = retry_obstacle(identity); !obstacle.empty())
     return bad_request(queue + " cannot have retries because " + std::string(obstacle));
   if (is_import || has_retries(identity, entry, changes)) return {};
@@ -35,9 +43,26 @@ Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverr
                      "must set the first delay in milliseconds, or delays");
 }
 
+/// Checks all of an override with a dead-letter queue, so that a refused one declares nothing.
+Result<void, PeerError> check_override_target(const Core& core, const Login& login,
+                                              const std::string& vhost_name,
+                                              const std::string& queue,
+                                              const RetryOverride& changes) {
+  const std::shared_lock lock(core.registry.mutex);
+  const auto entry = managed_queue(core, &login, Right::configure, vhost_name, queue, kRetryNoun);
+  if (!entry) return entry.error();
+  if (auto valid = check_override(core, **entry, changes, false); !valid) return valid;
+  const std::string& target = *changes.dead_letter_queue;
+  if ((*entry)->retry_override->dead_letter_queue == target) return {};
+  const Vhost& vhost = *core.registry.find_vhost(vhost_name);
+  if (auto right = check_right(vhost, &login, Right::read, "queue", queue); !right) return right;
+  return check_dead_letter_queue(vhost, &login, target,
+                                 queue_leading_to(vhost, target, queue).empty() ? "" : queue);
+}
+
 void note_retries_turned_on(QueueEntry& entry) {
   entry.companion_gone_at.reset();
-  if (dead_letter_exchange_of(entry)) return;
+  if (dead_letter_way(entry).exchange) return;
   log_for("broker")->warn(
       "an override has turned retries on for {}, which has no dead-letter exchange; it drops a "
       "message that reaches the delivery limit",
@@ -156,19 +181,23 @@ class RetryManager final : public RetryOperations {
     auto entry = managed_queue(core_, nullptr, Right::read, vhost_name, meant_queue(*vhost, queue),
                                kRetryNoun);
     if (!entry) return entry.error();
-    RetryInfo info = retry_info(core_.registry, **entry);
-    info.dead_letter_obstacle = dead_letter_obstacle(*vhost, **entry);
-    return info;
+    return retry_info(core_.registry, *vhost, **entry);
   }
 
   void put_override(const Login& login, std::string vhost_name, std::string queue,
                     std::optional<RetryOverride> changes, Answer<void> answer) override {
     queue = meant_queue(core_.registry, vhost_name, queue);
-    after_what_was_sent(core_,
-                        [this, login, vhost_name, queue, changes, answer = std::move(answer)] {
-                          change_retry_override(core_, &login, vhost_name, queue, changes,
-                                                once_in_force(core_, answer));
-                        });
+    const auto change = [=, this](const Result<void, PeerError>& ready) {
+      if (!ready) return answer(ready);
+      change_retry_override(core_, &login, vhost_name, queue, changes,
+                            once_in_force(core_, answer));
+    };
+    after_what_was_sent(core_, [=, this] {
+      if (!changes || !changes->dead_letter_queue) return change({});
+      if (auto valid = check_override_target(core_, login, vhost_name, queue, *changes); !valid)
+        return answer(valid);
+      provide_dead_letter_queue(core_, login, vhost_name, *changes->dead_letter_queue, change);
+    });
   }
 
   void list_waiting(const Login& login, std::string vhost, std::string queue, WaitingQuery query,
@@ -342,13 +371,12 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
                            const Answer<void>& answer) {
   const auto edit = [&](QueueEntry& entry, DefinitionBatch& batch) -> Result<void, PeerError> {
     if (changes) {
-      if (auto valid = check_override(entry, *changes, login == nullptr); !valid) return valid;
-      if (auto allowed = check_flow_format(core); changes->delays && !allowed) return allowed;
-      if (changes->has_first_delay() &&
-          !has_retries(entry.identity(), entry, *entry.retry_override))
-        note_retries_turned_on(entry);
+      if (auto valid = check_override(core, entry, *changes, login == nullptr); !valid)
+        return valid;
     }
+    const bool had_retries = has_retries(entry.identity(), entry, *entry.retry_override);
     entry.retry_override = SharedValue(changes.value_or(RetryOverride()));
+    if (!had_retries && entry.retry_override->has_first_delay()) note_retries_turned_on(entry);
     ++entry.revision;
     definition::put_queue(entry, batch);
     return {};

@@ -4,11 +4,14 @@
 #include <unordered_map>
 #include <utility>
 
+#include "broker/management/dead_letter_queues.h"
 #include "broker/management/managers.h"
+#include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/registry_reader.h"
+#include "broker/stored/formats.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/retry_rules.h"
 
@@ -16,29 +19,29 @@ namespace tarry {
 namespace {
 
 /// What a rule does to a queue for which it wins with its retry settings, its flow settings or
-/// both.
+/// its dead-letter queue.
 struct RuleEffect {
-  bool gives_retries = false, gives_flow = false;
+  bool gives_retries = false, gives_flow = false, gives_target = false;
+  bool has_own_exchange = false;  // So it does not use the dead-letter queue.
   std::string skipped;  // why a part of it has no effect, or ""
-  // The rest is set only if it gives retries.
+  // The rest is set only if it gives retries or the target.
   std::string dead_letter_obstacle;
   bool lacks_exchange = false, asks_for_no_limit = false, is_own_target = false;
+
+  bool covers() const { return gives_retries || gives_flow || gives_target; }
 };
 
 /// `flow` has the flow settings with which the rule wins. `has_rule_retries` says whether any rule
 /// with retry settings matches the queue.
-RuleEffect effect_on(const Vhost& vhost, const QueueEntry& entry, bool wins_retries,
-                     const FlowValues& flow, bool has_rule_retries) {
+RuleEffect effect_on(const QueueEntry& entry, bool wins_retries, const FlowValues& flow,
+                     bool has_rule_retries) {
   const QueueIdentity& identity = entry.identity();
   const std::string_view obstacle = retry_rule_obstacle(identity, entry);
   RuleEffect out;
   if (wins_retries) out.skipped = obstacle;
   if (wins_retries && obstacle.empty()) {
     out.gives_retries = true;
-    out.dead_letter_obstacle = dead_letter_obstacle(vhost, entry);
-    out.lacks_exchange = dead_letter_exchange_of(entry) == nullptr;
     out.asks_for_no_limit = asks_for_no_limit(entry);
-    out.is_own_target = dead_letters_to_itself(vhost, entry);
   }
   if (flow.empty()) return out;
   const bool retries = has_own_retries(identity, entry, *entry.retry_override) ||
@@ -54,12 +57,27 @@ RuleEffect effect_on(const Vhost& vhost, const QueueEntry& entry, bool wins_retr
   return out;
 }
 
+/// Completes the effect of the rule `name` on a queue that has `target` from it or another rule.
+void add_dead_letter_effect(const Vhost& vhost, const QueueEntry& entry, const std::string& name,
+                            const RuleTarget& target, RuleEffect& out) {
+  const DeadLetterWay way = dead_letter_way(entry, target);
+  if (target.rule == name && !target.queue.empty()) {
+    out.gives_target = way.source == "rule";
+    out.has_own_exchange = way.source.empty();
+  }
+  if (!out.gives_retries && !out.gives_target) return;
+  out.dead_letter_obstacle = dead_letter_obstacle(vhost, way);
+  out.lacks_exchange = way.exchange == nullptr;
+  out.is_own_target = dead_letters_to_itself(vhost, entry, way);
+}
+
 void count_effect(const std::string& queue, const RuleEffect& effect, RetryRuleState& state) {
   if (!effect.skipped.empty()) state.skipped.push_back({queue, effect.skipped});
-  if (effect.gives_retries || effect.gives_flow) ++state.queues;
+  if (effect.covers()) ++state.queues;
   if (effect.lacks_exchange) ++state.without_dead_letter_exchange;
   if (!effect.dead_letter_obstacle.empty()) ++state.with_unroutable_dead_letters;
   if (effect.asks_for_no_limit) state.asking_for_no_limit.add(queue);
+  if (effect.has_own_exchange) state.with_own_dead_letter_exchange.add(queue);
   if (effect.is_own_target) state.dead_lettering_to_themselves.add(queue);
 }
 
@@ -71,10 +89,12 @@ bool has_rule_name(const SharedRetryRule& rule, const std::string& name) {
 RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std::string& name) {
   const bool wins_retries = has_rule_name(entry.retry_rule, name);
   const bool wins_flow = has_rule_name(entry.flow().rule, name);
-  if (!wins_retries && !wins_flow) return {};
-  return effect_on(vhost, entry, wins_retries,
-                   wins_flow ? entry.flow().rule_values() : FlowValues(),
-                   entry.retry_rule != nullptr);
+  if (!wins_retries && !wins_flow && entry.rule_target->rule != name) return {};
+  RuleEffect out =
+      effect_on(entry, wins_retries, wins_flow ? entry.flow().rule_values() : FlowValues(),
+                entry.retry_rule != nullptr);
+  add_dead_letter_effect(vhost, entry, name, *entry.rule_target, out);
+  return out;
 }
 
 /// What a preview needs of a queue. It is copied, so that the new pattern is tried under no lock.
@@ -82,14 +102,15 @@ struct RuleCandidate {
   std::string name;
   RuleEffect effect;         // if the pattern matches
   SharedRetryRule stronger;  // It matches the name, and outranks the new rule in one of its kinds.
-  bool gets_retries_now = false, gets_flow_now = false;  // from the rule that is replaced
+  // From the rule that is replaced:
+  bool gets_retries_now = false, is_covered_now = false;
 };
 
 RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const RetryRule& rule) {
   const std::string& name = entry.identity().name;
   const auto best_other = [&](bool (*is_of_kind)(const RetryRule&)) {
     return vhost.retry_rules.winner(name, [&](const RetryRule& other) {
-      return other.info.name != rule.info.name && is_of_kind(other);
+      return other.info.name != rule.info.name && is_of_kind(other) && !other.spares(name);
     });
   };
   RuleCandidate out{name, {}, {}};
@@ -98,14 +119,20 @@ RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const Re
     out.stronger = other;
     return false;
   };
+  RuleTarget target = target_of(vhost, rule);
+  if (const auto rival = dead_letter_rule(vhost, name, rule.info.name);
+      rival && (target.rule.empty() || !wins_over(rival)))
+    target = target_of(vhost, *rival);
   const bool wins_flow = gives_flow(rule) && wins_over(best_other(gives_flow));
   const SharedRetryRule other = best_other(gives_retries);
   const bool wins_retries = gives_retries(rule) && wins_over(other);
-  out.effect = effect_on(vhost, entry, wins_retries, wins_flow ? rule.info.flow : FlowValues(),
+  out.effect = effect_on(entry, wins_retries, wins_flow ? rule.info.flow : FlowValues(),
                          wins_retries || other);
+  add_dead_letter_effect(vhost, entry, rule.info.name, target, out.effect);
+  if (out.effect.gives_target) out.effect.dead_letter_obstacle.clear();  // It would be declared.
   const RuleEffect now = present_effect(vhost, entry, rule.info.name);
   out.gets_retries_now = now.gives_retries;
-  out.gets_flow_now = now.gives_flow;
+  out.is_covered_now = now.covers();
   return out;
 }
 
@@ -122,19 +149,19 @@ std::vector<std::string> affected_prefixes(const Vhost& vhost, const RetryRule& 
 }
 
 void add_to_preview(const RetryRule& rule, RuleCandidate queue, RetryRulePreview& out) {
-  if (!rule.pattern.matches(queue.name))
+  if (!rule.covers(queue.name))
     queue.effect = {};
   else if (queue.stronger)
     out.overruled.push_back({queue.name, queue.stronger->info.name});
   const RuleEffect& effect = queue.effect;
   count_effect(queue.name, effect, out.state);
   if (!effect.gives_retries &&
-      (queue.gets_retries_now || (queue.gets_flow_now && !effect.gives_flow)))
+      (queue.gets_retries_now || (queue.is_covered_now && !effect.covers())))
     out.no_longer_covered.push_back(queue.name);
   if (effect.lacks_exchange) out.without_dead_letter_exchange.push_back(queue.name);
   if (!effect.dead_letter_obstacle.empty())
     out.unroutable.push_back({queue.name, effect.dead_letter_obstacle});
-  if (effect.gives_retries || effect.gives_flow) out.queues.push_back(std::move(queue.name));
+  if (effect.covers()) out.queues.push_back(std::move(queue.name));
 }
 
 void count_ruled_queue(const Vhost& vhost, const QueueEntry& entry, RetryRuleState& state) {
@@ -151,14 +178,18 @@ void add_rule_states(RegistryReader& reader, const Vhost& vhost, std::deque<Retr
   });
   reader.each_queue(vhost, {.name = true}, [&](const QueueIndex::Item& queue) {
     const QueueEntry& entry = *queue.entry;
-    const auto count = [&](const SharedRetryRule& rule) {
-      const auto state = rule ? states.find(rule->info.name) : states.end();
+    const auto count = [&](std::string_view rule) {
+      const auto state = rule.empty() ? states.end() : states.find(rule);
       if (state != states.end()) count_ruled_queue(vhost, entry, *state->second);
     };
-    count(entry.retry_rule);
-    if (const auto& rule = entry.flow().rule;
-        rule && !has_rule_name(entry.retry_rule, rule->info.name))
-      count(rule);
+    const auto name_of = [](const SharedRetryRule& rule) {
+      return rule ? std::string_view(rule->info.name) : std::string_view();
+    };
+    const std::string_view retries = name_of(entry.retry_rule), flow = name_of(entry.flow().rule);
+    const std::string_view target = entry.rule_target->rule;
+    count(retries);
+    if (flow != retries) count(flow);
+    if (target != retries && target != flow) count(target);
   });
 }
 
@@ -190,10 +221,11 @@ class RetryRuleManager final : public RetryRuleOperations {
     return state;
   }
 
-  Result<RetryRulePreview, PeerError> preview(RetryRuleInfo info) override {
+  Result<RetryRulePreview, PeerError> preview(const Login& login, RetryRuleInfo info) override {
     const auto checked = check(std::move(info));
     if (!checked) return checked.error();
     const RetryRule& rule = **checked;
+    if (auto valid = check_target(login, rule); !valid) return valid.error();
     bool has_vhost = false;
     auto queues = gather<RuleCandidate>(core_, [&](RegistryReader& reader, auto& found) {
       const auto vhost = core_.registry.find_vhost(rule.info.vhost);
@@ -213,10 +245,17 @@ class RetryRuleManager final : public RetryRuleOperations {
     return out;
   }
 
-  void put(RetryRuleInfo info, Answer<bool> answer) override {
+  void put(const Login& login, RetryRuleInfo info, Answer<bool> answer) override {
     const auto rule = prepare_retry_rule(core_, std::move(info));
     if (!rule) return answer(rule.error());
-    put_rules(core_, (*rule)->info.vhost, {{}, {}, {*rule}}, std::move(answer));
+    if (auto valid = check_target(login, **rule); !valid) return answer(valid.error());
+    const auto store = [this, checked = *rule, answer](const Result<void, PeerError>& ready) {
+      if (!ready) return answer(ready.error());
+      put_rules(core_, checked->info.vhost, {{}, {}, {checked}}, answer);
+    };
+    const auto& target = (*rule)->info.settings.dead_letter_queue;
+    if (!target) return store({});
+    provide_dead_letter_queue(core_, login, (*rule)->info.vhost, *target, store);
   }
 
   void remove(std::string vhost, std::string name, Answer<void> answer) override {
@@ -229,6 +268,23 @@ class RetryRuleManager final : public RetryRuleOperations {
     if (rule && too_slow_on_names(core_.registry, (*rule)->info.vhost, (*rule)->pattern))
       return bad_request("pattern: " + PatternScan::too_slow((*rule)->info.pattern));
     return rule;
+  }
+
+  Result<void, PeerError> check_target(const Login& login, const RetryRule& rule) const {
+    const RetryRuleInfo& info = rule.info;
+    const auto& target = info.settings.dead_letter_queue;
+    if (!target) return {};
+    if (auto allowed = check_dead_letter_format(core_, info.settings); !allowed) return allowed;
+    const std::shared_lock lock(core_.registry.mutex);
+    const auto vhost = core_.registry.find_vhost(info.vhost);
+    if (!vhost) return no_vhost(info.vhost);
+    // A change of the other settings sends no dead letter anywhere new.
+    if (const auto old = vhost->retry_rules.find(info.name); old && old->spares(*target) &&
+                                                             old->info.pattern == info.pattern &&
+                                                             old->info.priority == info.priority)
+      return {};
+    return check_dead_letter_queue(*vhost, &login, *target,
+                                   queue_leading_to(*vhost, *target, *target, &rule));
   }
 
   Core& core_;

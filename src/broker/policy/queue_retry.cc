@@ -1,10 +1,7 @@
 #include "broker/policy/queue_retry.h"
 
-#include <algorithm>
-
-#include "broker/vhost/walk.h"
+#include "broker/policy/dead_letter_way.h"
 #include "broker/wording.h"
-#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -28,16 +25,30 @@ RetryOverride declared_retry_settings(const QueueEntry& entry) {
   return out;
 }
 
-const std::string* argument_or_policy(const std::optional<std::string>& declared,
-                                      const QueueEntry& entry, std::string_view policy_key) {
-  if (declared) return &*declared;
-  const FieldValue* of_policy = entry.definition.find(policy_key);
-  return of_policy ? of_policy->text() : nullptr;
-}
-
-const std::string* dead_letter_key_of(const QueueEntry& entry) {
-  return argument_or_policy(entry.declared->dead_letter_routing_key, entry,
-                            "dead-letter-routing-key");
+void add_dead_letter_info(const Vhost& vhost, const QueueEntry& entry, RetryInfo& info) {
+  const DeadLetterWay way = dead_letter_way(entry);
+  info.dead_letter_obstacle = dead_letter_obstacle(vhost, way);
+  info.dead_letter_queue = way.queue();
+  info.dead_letter_source = way.source;
+  info.dead_letter_rule = entry.rule_target->rule;
+  const std::string asked = info.changes.dead_letter_queue.value_or(entry.rule_target->queue);
+  if (asked.empty()) return;
+  const auto warn = [&](const std::string& rest) {
+    info.warnings.push_back("The dead-letter queue '" + asked + "' " + rest + ".");
+  };
+  if (way.source.empty()) {
+    if (way.exchange && way.exchange->empty() && way.key && *way.key == asked) return;
+    return warn("is not used, because the queue has a dead-letter exchange from " +
+                (entry.declared->dead_letter_exchange ? "its arguments"
+                                                      : "policy '" + *entry.policy + "'"));
+  }
+  if (dead_letters_to_itself(vhost, entry, way)) warn("sends its own dead letters back here");
+  const auto target = vhost.find_queue(asked);
+  if (!target) return;
+  if (const std::string_view kind = short_lived_kind(*target); !kind.empty())
+    warn("is " + std::string(kind) + ", so it can lose its dead letters");
+  else if (target->definition.find("expires"))
+    warn("has a policy with expires, so it can lose its dead letters");
 }
 
 }  // namespace
@@ -90,7 +101,7 @@ void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry
   settings.delivery_limit = merged.limit;
 }
 
-RetryInfo retry_info(const Registry& registry, const QueueEntry& entry) {
+RetryInfo retry_info(const Registry& registry, const Vhost& vhost, const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
   QueueSettings own = *entry.declared;
   merge_retry_settings(identity, entry, own);
@@ -112,40 +123,9 @@ RetryInfo retry_info(const Registry& registry, const QueueEntry& entry) {
                            effective.delivery_limit != own.delivery_limit;
   info.dead_letter_exchange = effective.dead_letter_exchange;
   info.warnings = retry_warnings(info, entry, effective.message_ttl_ms);
+  info.holds_dead_letters = effective.dead_letter_at_least_once;
+  add_dead_letter_info(vhost, entry, info);
   return info;
-}
-
-const std::string* dead_letter_exchange_of(const QueueEntry& entry) {
-  return argument_or_policy(entry.declared->dead_letter_exchange, entry, "dead-letter-exchange");
-}
-
-std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry) {
-  const std::string* named_exchange = dead_letter_exchange_of(entry);
-  if (!named_exchange) return {};
-  const std::string name = without_line_ends(*named_exchange);
-  if (name.empty()) {
-    const std::string* key = dead_letter_key_of(entry);
-    if (!key || vhost.queues.contains(*key)) return {};
-    return "its dead-letter queue '" + *key + "' does not exist";
-  }
-  const Exchange* exchange = vhost.find_exchange(name);
-  if (exchange && (!exchange->empty() || exchange->alternate())) return {};
-  return "its dead-letter exchange '" + name +
-         (exchange ? "' has no bindings" : "' does not exist");
-}
-
-bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry) {
-  const std::string* name = dead_letter_exchange_of(entry);
-  if (!name || (!name->empty() && entry.sources.empty())) return false;
-  const std::string* key = dead_letter_key_of(entry);
-  const auto self = Destination::to_queue(entry.handle->id, entry.identity().name);
-  VhostWalk lookup(vhost);
-  const Exchange* exchange = name->empty() ? nullptr : lookup.find_exchange(*name);
-  const bool any_binding_counts = exchange && (!key || exchange->type() == ExchangeType::fanout);
-  if (any_binding_counts && exchange->has_bindings_to(self)) return true;
-  RouteResult route;
-  walk_route(lookup, {*name, key ? *key : self.name, {}, {}}, route);
-  return std::ranges::binary_search(route.queues, self.queue);
 }
 
 bool asks_for_no_limit(const QueueEntry& entry) {

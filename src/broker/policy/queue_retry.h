@@ -26,19 +26,11 @@ bool has_retries(const QueueIdentity& identity, const QueueEntry& entry,
 void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry,
                           QueueSettings& settings);
 
-RetryInfo retry_info(const Registry& registry, const QueueEntry& entry);
+RetryInfo retry_info(const Registry& registry, const Vhost& vhost, const QueueEntry& entry);
 /// Returns a sentence for each way in which the override or the rule does not do what it says.
 /// `ttl_ms` is the queue's effective message TTL.
 std::vector<std::string> retry_warnings(const RetryInfo& info, const QueueEntry& entry,
                                         std::optional<uint64_t> ttl_ms);
-/// Returns the name that the arguments or the policies give, or null.
-const std::string* dead_letter_exchange_of(const QueueEntry& entry);
-/// Returns why no dead letter of the queue can reach a queue, although it names an exchange.
-/// Returns "" if its dead letters may reach one.
-std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry);
-/// Returns true if the queue's dead letters come back to it. Without a routing key for them, that
-/// depends on the message, and this returns true if they may.
-bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry);
 /// Returns true if the queue's argument, or else its policy, has the delivery limit -1.
 bool asks_for_no_limit(const QueueEntry& entry);
 /// Logs a warning if the queue matches a rule that has to leave it alone (retry-spec 44).

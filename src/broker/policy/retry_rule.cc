@@ -9,8 +9,10 @@ namespace tarry {
 Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
   if (info.name.empty() || info.name.size() > kNameBytesMax)
     return bad_request("the name of a retry rule must be 1 to 255 bytes long");
-  const bool has_only_flow = info.settings.empty() && !info.flow.empty();
-  if (!info.settings.has_first_delay() && !has_only_flow) return bad_request(kFirstDelayMissing);
+  const RetryOverride& settings = info.settings;
+  if (!settings.has_first_delay() &&
+      (settings.needs_retries() || (settings.empty() && info.flow.empty())))
+    return bad_request(kFirstDelayMissing);
   auto pattern = Pattern::compile(info.pattern);
   if (!pattern) return bad_request("pattern: " + pattern.error());
   return std::make_shared<const RetryRule>(RetryRule{std::move(info), *pattern, pattern->clues()});

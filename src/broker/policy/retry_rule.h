@@ -15,13 +15,24 @@ struct RetryRule {
   RetryRuleInfo info;
   Pattern pattern;
   std::vector<Pattern::Clue> clues;
+
+  /// A rule leaves its own dead-letter queue alone.
+  bool spares(std::string_view queue) const { return info.settings.dead_letter_queue == queue; }
+  bool covers(std::string_view queue) const { return !spares(queue) && pattern.matches(queue); }
 };
 using SharedRetryRule = std::shared_ptr<const RetryRule>;
 using RetryRuleSet = RuleSet<RetryRule>;
 
 /// A queue's rule is chosen once among each of these two kinds (flow-spec 4).
-inline bool gives_retries(const RetryRule& rule) { return !rule.info.settings.empty(); }
+inline bool gives_retries(const RetryRule& rule) { return rule.info.settings.has_first_delay(); }
 inline bool gives_flow(const RetryRule& rule) { return !rule.info.flow.empty(); }
+
+/// Where a rule sends dead letters: to its queue, or else to the exchange of the policy that stands
+/// for one (runtime/rule_policy.h).
+struct RuleTarget {
+  std::string rule, exchange, queue;
+  friend bool operator==(const RuleTarget&, const RuleTarget&) = default;
+};
 
 /// The error is a 400.
 Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info);

@@ -92,7 +92,8 @@ class RetryWarnings {
       return;
     const std::string ending = " ends the retries early, because " + schedule_in_words() + ".";
     const std::string_view source = info_.source_of(&RetryOverride::max_age_ms);
-    const bool is_meant = source == "override" || (source == "rule" && info_.changes.empty());
+    const bool is_meant =
+        source == "override" || (source == "rule" && !info_.changes.needs_retries());
     // The age is checked before the last delay, and the TTL also during it.
     if (retry_.max_age_ms && !is_meant && *retry_.max_age_ms < total_ms(limit_ - 1)) {
       found_.push_back("The maximum age of " + duration_text(*retry_.max_age_ms) + " from " +
@@ -154,7 +155,11 @@ class RetryWarnings {
 std::vector<std::string> retry_warnings(const RetryInfo& info, const QueueEntry& entry,
                                         std::optional<uint64_t> ttl_ms) {
   if (info.enabled) return RetryWarnings(info, entry).find(ttl_ms);
-  if (info.changes.empty()) return {};
+  if (!info.changes.needs_retries()) return {};
+  if (info.changes.dead_letter_queue)
+    return {
+        "Only the override's dead-letter queue counts, because nothing gives the queue min or "
+        "delays."};
   return {"The override has no effect, because nothing gives the queue min or delays."};
 }
 

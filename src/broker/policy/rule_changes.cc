@@ -11,6 +11,7 @@
 #include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
+#include "tarrymq/io/throttled_log.h"
 
 namespace tarry {
 namespace {
@@ -81,6 +82,15 @@ void delete_rule(Core& core, RuleKind kind, std::string_view noun, const std::st
   spread_rules(core, {std::move(vhost), {erased->pattern}}, std::move(answer));
 }
 
+void log_lost_target(const Vhost& vhost, const RetryRuleInfo& rule) {
+  const SharedRetryRule old = vhost.retry_rules.find(rule.name);
+  if (!old || !old->info.settings.dead_letter_queue || rule.settings.dead_letter_queue) return;
+  thread_local ThrottledLog log("broker");
+  log.warn(named("retry rule", rule.name, vhost.name) +
+           " was replaced by one without its dead_letter_queue '" +
+           *old->info.settings.dead_letter_queue + "'");
+}
+
 /// Tries the names that begin with `prefix`, and holds the lock only to copy some of them.
 template <class Names>
 void scan_names(const Registry& registry, const Names& names, std::string_view prefix,
@@ -131,6 +141,8 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {
   const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
   if (present && RetryRuleKind::value(present->info) == RetryRuleKind::value(info)) return present;
+  if (auto allowed = check_dead_letter_format(core, info.settings); !allowed)
+    return allowed.error();
   auto rule = refuse_if_slow(core, check_retry_rule(std::move(info)));
   if (rule && (gives_flow(**rule) || (*rule)->info.settings.delays)) {
     if (auto allowed = check_flow_format(core); !allowed) return allowed.error();
@@ -148,6 +160,7 @@ Result<ChangedRules, PeerError> store_rules(Core& core, const std::string& vhost
   DefinitionBatch batch;
   put_in_vhost(PolicyKind{false}, rules.policies, changed, batch);
   put_in_vhost(PolicyKind{true}, rules.operator_policies, changed, batch);
+  for (const SharedRetryRule& rule : rules.retry_rules) log_lost_target(*changed.vhost, rule->info);
   put_in_vhost(RetryRuleKind{}, rules.retry_rules, changed, batch);
   core.commit(lock, std::move(batch));
   return changed;

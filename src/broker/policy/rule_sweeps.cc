@@ -4,6 +4,7 @@
 #include <iterator>
 #include <utility>
 
+#include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_retry.h"
 #include "tarrymq/runtime/log.h"
 
@@ -109,7 +110,7 @@ bool RuleSweeps::visit(const Vhost& vhost, QueueEntry& entry, Sweep& sweep) {
   const RetryRule* rule = ruling_retry_rule(identity, entry);
   if (rule && !had_retries) {
     entry.companion_gone_at.reset();
-    if (!dead_letter_exchange_of(entry)) {
+    if (!dead_letter_way(entry).exchange) {
       Unprotected& queues = sweep.unprotected[rule->info.name];
       if (queues.count++ == 0) queues.example = identity.name;
     }

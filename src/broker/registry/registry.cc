@@ -2,6 +2,7 @@
 
 #include <array>
 
+#include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_arguments.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
@@ -297,12 +298,20 @@ bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
 bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
                                   QueueEntry& entry) {
   if (identity.type == QueueType::holding || identity.type == QueueType::stream) return false;
-  SharedRetryRule for_flow = vhost.retry_rules.winner(identity.name, gives_flow);
+  const auto winner = [&](bool (*is_of_kind)(const RetryRule&)) {
+    return vhost.retry_rules.winner(identity.name, [&](const RetryRule& one) {
+      return is_of_kind(one) && !one.spares(identity.name);
+    });
+  };
+  SharedRetryRule for_flow = winner(gives_flow);
   const bool has_new_flow = for_flow != entry.flow().rule;
   if (has_new_flow) entry.changed_flow().rule = std::move(for_flow);
-  SharedRetryRule rule = vhost.retry_rules.winner(identity.name, gives_retries);
-  if (rule == entry.retry_rule) return has_new_flow;
+  SharedRetryRule rule = winner(gives_retries);
+  const SharedRetryRule for_letters = dead_letter_rule(vhost, identity.name);
+  RuleTarget target = for_letters ? target_of(vhost, *for_letters) : RuleTarget();
+  if (rule == entry.retry_rule && target == *entry.rule_target) return has_new_flow;
   entry.retry_rule = std::move(rule);
+  entry.rule_target = SharedValue(std::move(target));
   ++entry.revision;
   return true;
 }
@@ -322,6 +331,11 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   merge_retry_settings(identity, entry, own);
   own.flow = effective_flow(identity, entry);
   own = effective_settings(std::move(own), entry.arguments, entry.definition);
+  if (const DeadLetterWay way = dead_letter_way(entry); !way.source.empty()) {
+    own.dead_letter_exchange = *way.exchange;
+    own.dead_letter_routing_key = way.key ? std::optional(*way.key) : std::nullopt;
+    own.dead_letter_at_least_once = true;
+  }
   // A fed queue is nearly always full, so it would drop a message whenever another came back.
   if (entry.stream_source()) own.overflow = Overflow::hold_feed;
   return own;

@@ -71,6 +71,7 @@ struct QueueEntry {
   SharedValue<QueueSettings> declared;        // by the arguments alone
   SharedValue<RetryOverride> retry_override;  // retry-spec 36
   SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.
+  SharedValue<RuleTarget> rule_target;  // of the rule that wins among those that have one
   std::unique_ptr<QueueFlow> own_flow;  // Most queues never need it.
   uint32_t revision = 0;         // of the settings; raise it whenever one of their sources changes
   ConnectionId exclusive_owner;  // 0: not exclusive
@@ -198,7 +199,7 @@ class Registry {
   /// to be applied.
   static bool refresh_policy(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry);
   static void refresh_policy(const Vhost& vhost, Exchange& exchange);
-  /// The same for the two retry rules of a queue (flow-spec 4).
+  /// The same for the retry rules of a queue (retry-spec 43, flow-spec 4).
   static bool refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
                                  QueueEntry& entry);
   QueueSettings effective(const QueueIdentity& identity, const QueueEntry& entry) const;

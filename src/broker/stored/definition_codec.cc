@@ -97,6 +97,8 @@ FieldValue retry_settings_value(const RetryOverride& settings) {
       t.set(key.name, FieldValue::int64(static_cast<int64_t>(*value)));
   }
   if (settings.delays) t.set(kRetryDelaysKey, FieldValue::text(settings.delays.text()));
+  if (const auto& queue = settings.dead_letter_queue)
+    t.set(kDeadLetterQueueKey, FieldValue::text(*queue));
   return FieldValue::table(std::move(t));
 }
 
@@ -112,6 +114,8 @@ RetryOverride retry_settings_of(const FieldTable& table, std::string_view name) 
     if (values.find(key.name)) out.*key.value = static_cast<uint64_t>(number_of(values, key.name));
   }
   if (auto delays = RetryDelays::parse(text_of(values, kRetryDelaysKey))) out.delays = *delays;
+  if (values.find(kDeadLetterQueueKey))
+    out.dead_letter_queue = text_of(values, kDeadLetterQueueKey);
   return out;
 }
 

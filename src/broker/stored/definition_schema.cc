@@ -50,8 +50,8 @@ constexpr KnownField kTopicPermissionFields[] = {{"write", 'S'}, {"read", 'S'}};
 constexpr KnownField kExchangeFields[] = {
     {"type", 'S'}, {"auto_delete", 't'}, {"internal", 't'}, {"arguments", 'F'}};
 constexpr KnownField kRetryOverrideFields[] = {
-    {"min", 'l'},    {"multiplier", 'l'}, {"max", 'l'},   {"limit", 'l'},
-    {"jitter", 'l'}, {"max_age", 'l'},    {"delays", 'S'}};
+    {"min", 'l'},    {"multiplier", 'l'}, {"max", 'l'},    {"limit", 'l'},
+    {"jitter", 'l'}, {"max_age", 'l'},    {"delays", 'S'}, {"dead_letter_queue", 'S'}};
 constexpr KnownField kQueueFields[] = {{"id", 'l'},
                                        {"auto_delete", 't'},
                                        {"arguments", 'F'},

@@ -30,7 +30,8 @@ constexpr std::string_view kVhostValues =
 constexpr std::string_view kRuleFigures =
     "- vhost name queues skipped without_dead_letter_exchange with_unroutable_dead_letters "
     "asking_for_no_limit queue_names_asking_for_no_limit dead_lettering_to_themselves "
-    "queue_names_dead_lettering_to_themselves";
+    "queue_names_dead_lettering_to_themselves with_own_dead_letter_exchange "
+    "queue_names_with_own_dead_letter_exchange";
 
 constexpr AuditRow kAuditRows[] = {
     {"queues/*/*", nullptr},

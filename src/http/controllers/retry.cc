@@ -62,6 +62,12 @@ Json retry_json(const RetryInfo& info) {
     if (effective.*key.value) out["sources"][key.name] = info.source_of(key.value);
   }
   if (effective.delays) out["sources"][kRetryDelaysKey] = info.source_of(&RetryOverride::delays);
+  if (!info.dead_letter_queue.empty()) {
+    out["effective"][kDeadLetterQueueKey] = info.dead_letter_queue;
+    out["sources"][kDeadLetterQueueKey] = info.dead_letter_source;
+  }
+  out["dead_letter_rule"] = info.dead_letter_rule.empty() ? Json() : Json(info.dead_letter_rule);
+  out["holds_dead_letters"] = info.holds_dead_letters;
   if (info.enabled) {
     put_schedule(out, info.effective, effective.limit);
   } else {
@@ -117,6 +123,7 @@ Json value_of(const std::string& text) {
 Response preview(Context&, const Request& request) {
   Json values = Json::object();
   for (const auto& [key, value] : request.query) {
+    if (key == kDeadLetterQueueKey) continue;
     if (key == "type") {
       if (value == "all" || value == "failed" || value == "returned") continue;
       return Response::bad_request("type: got '" + value + "', expected all, failed or returned");

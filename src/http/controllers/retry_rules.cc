@@ -22,6 +22,8 @@ constexpr const char* kOtherRuleKeys[] = {"pattern",
                                           "queue_names_asking_for_no_limit",
                                           "dead_lettering_to_themselves",
                                           "queue_names_dead_lettering_to_themselves",
+                                          "with_own_dead_letter_exchange",
+                                          "queue_names_with_own_dead_letter_exchange",
                                           "skipped"};
 
 Json notes_json(const std::vector<QueueNote>& notes, const char* text_key) {
@@ -44,6 +46,10 @@ Json rule_json(const RetryRuleState& state) {
   out["queue_names_asking_for_no_limit"] = state.asking_for_no_limit.names;
   out["dead_lettering_to_themselves"] = state.dead_lettering_to_themselves.count;
   out["queue_names_dead_lettering_to_themselves"] = state.dead_lettering_to_themselves.names;
+  if (state.rule.settings.dead_letter_queue) {
+    out["with_own_dead_letter_exchange"] = state.with_own_dead_letter_exchange.count;
+    out["queue_names_with_own_dead_letter_exchange"] = state.with_own_dead_letter_exchange.names;
+  }
   out["skipped"] = notes_json(state.skipped, "reason");
   return out;
 }
@@ -57,7 +63,7 @@ Json preview_json(const RetryRulePreview& preview) {
   out["unroutable_dead_letters"] = notes_json(preview.unroutable, "reason");
   out["overruled"] = notes_json(preview.overruled, "rule");
   const RetryOverride& settings = preview.state.rule.settings;
-  if (settings.empty()) {
+  if (!settings.has_first_delay()) {
     out.update({{"schedule", Json::array()}, {"total_ms", 0}, {"deliveries_max", nullptr}});
     return out;
   }
@@ -164,16 +170,19 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
   const bool in_body = reader.flag("dry_run", false);
   const bool in_query = query_asks_for_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  Login login = login_of(*request);
+  login.unrestricted = request->caller.administrator();  // as for a policy
   if (in_body || in_query) {
-    const auto preview = context.broker.retry_rules->preview(rule);
+    const auto preview = context.broker.retry_rules->preview(login, rule);
     return responder.send(preview ? Response::json(preview_json(*preview))
                                   : error_response(preview.error()));
   }
-  context.broker.retry_rules->put(rule, [&context, rule, responder](Result<bool, PeerError> set) {
-    if (!set) return responder.send(error_response(set.error()));
-    responder.send_later(
-        [&context, rule, is_new = *set] { return rule_stored(context, rule, is_new); });
-  });
+  context.broker.retry_rules->put(
+      login, rule, [&context, rule, responder](Result<bool, PeerError> set) {
+        if (!set) return responder.send(error_response(set.error()));
+        responder.send_later(
+            [&context, rule, is_new = *set] { return rule_stored(context, rule, is_new); });
+      });
 }
 
 void delete_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {

@@ -178,6 +178,9 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : no_limit);
   out.put("retry_enabled", queue.retry_enabled);
   out.put_name_or_null("retry_rule", queue.retry_rule);
+  out.put("dead_letter_exchange",
+          queue.dead_letter_exchange ? Json(*queue.dead_letter_exchange) : Json());
+  out.put_name_or_null("dead_letter_queue", queue.dead_letter_queue);
   put_idle_since(out, context, static_cast<int64_t>(queue.numbers[Figure::active_at_ns]));
   put_figures(out, context.broker, queue);
   if (wants_rates(fields)) put_rates(context, out, queue, fields, range);

@@ -12,6 +12,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/queue/trash.h"
 
 namespace tarry::http {
@@ -37,14 +38,15 @@ enum class ConcernKind : uint8_t {
   halted,
   overtaken,
   no_stream,
+  no_target,
   paused,
   dead_letters,
   no_consumer,
   failing
 };
 constexpr std::array kConcernNames{
-    "alarm",     "cluster",   "link",   "dropped",      "lost",        "breaker", "halted",
-    "overtaken", "no_stream", "paused", "dead_letters", "no_consumer", "failing"};
+    "alarm",     "cluster",   "link",      "dropped", "lost",         "breaker",     "halted",
+    "overtaken", "no_stream", "no_target", "paused",  "dead_letters", "no_consumer", "failing"};
 
 struct Concern {
   ConcernKind kind = ConcernKind::alarm;
@@ -272,6 +274,7 @@ class Attention {
       return;
     }
     if (!queue.stream_source.empty()) add_source(queue);
+    if (numbers[Figure::dead_lettering] > 0) add_missing_target(queue);
     QueueFailures none;
     const auto found = failures_.find({queue.vhost, queue.name});
     QueueFailures& failures = found == failures_.end() ? none : found->second;
@@ -317,6 +320,16 @@ class Attention {
     add_if_readable(queue, {ConcernKind::no_stream, true,
                             "Nothing feeds the queue, because there is no stream '" +
                                 std::string(queue.stream_source) + "'."});
+  }
+
+  void add_missing_target(const QueueSummary& queue) {
+    const auto info = context_.broker.retries->settings(queue.vhost, queue.name);
+    if (!info || !info->holds_dead_letters || info->dead_letter_obstacle.empty()) return;
+    const uint64_t held = queue.numbers[Figure::dead_lettering];
+    add_if_readable(queue, {ConcernKind::no_target, true,
+                            "The queue holds back " + counted(held, "dead letter", "dead letters") +
+                                ", because " + info->dead_letter_obstacle + ".",
+                            held});
   }
 
   void add_holds(const QueueSummary& queue, const CauseRow* cause) {

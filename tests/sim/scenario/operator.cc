@@ -226,6 +226,7 @@ class Operation {
     const std::string pattern =
         value_name(Option::pattern, step_.get(Option::pattern, kEveryQueue));
     management_.retry_rules->put(
+        {},
         {"/", rule_name(step_.queue), pattern, step_.get(Option::priority, 0), retry_settings()},
         Plain{request_});
   }

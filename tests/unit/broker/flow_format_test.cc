@@ -32,7 +32,7 @@ class FlowFormat : public BrokerTest {
         continue;
       }
       accepted += ask<Answered<bool>>([&](auto answer) {
-                    management().retry_rules->put(rule, answer);
+                    management().retry_rules->put({}, rule, answer);
                   }).has_value();
     }
     for (const auto& [name, value] :

@@ -433,10 +433,10 @@ struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
   std::optional<RetryRuleState> find(const std::string&, const std::string&) override {
     return std::nullopt;
   }
-  Result<RetryRulePreview, PeerError> preview(RetryRuleInfo rule) override {
+  Result<RetryRulePreview, PeerError> preview(const Login&, RetryRuleInfo rule) override {
     return RetryRulePreview{{rule}};
   }
-  void put(RetryRuleInfo, Answer<bool> answer) override { give(answer, true); }
+  void put(const Login&, RetryRuleInfo, Answer<bool> answer) override { give(answer, true); }
   void remove(std::string, std::string, Answer<void> answer) override { give(answer); }
 };
 

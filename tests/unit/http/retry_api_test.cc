@@ -28,7 +28,7 @@ TEST_F(RetryApi, Rule36_GetShowsDeclaredOverrideEffectiveAndTheSchedule) {
     "declared": {"min": 500, "multiplier": 2, "max": null, "limit": 4, "jitter": 0, "max_age": null, "type": null,
                  "delays": null},
     "override": {"max": 3000}, "rule": null, "enabled": true, "unavailable": null, "dead_letter_exchange": null,
-    "dead_letter_problem": null, "warnings": [],
+    "dead_letter_problem": null, "warnings": [], "dead_letter_rule": null, "holds_dead_letters": false,
     "sources": {"min": "declared", "multiplier": "declared", "max": "override", "limit": "declared", "jitter": "default"},
     "effective": {"min": 500, "multiplier": 2, "max": 3000, "limit": 4, "jitter": 0, "max_age": null, "type": null,
                   "delays": null},
@@ -64,7 +64,8 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
       {R"({"multiplier": 1.5})", "multiplier: got number 1.5, expected an integer >= 1"},
       {R"({"limit": null})", "limit: got null, expected an integer >= 0"},
       {R"({"type": "all"})",
-       "unknown key 'type': expected min, multiplier, delays, max, limit, jitter or max_age; only "
+       "unknown key 'type': expected min, multiplier, delays, max, limit, jitter, max_age or "
+       "dead_letter_queue; only "
        "the "
        "queue argument x-delayed-retry-type sets the type"}};
   for (const auto& [body, reason] : cases) {

@@ -1,21 +1,17 @@
 #include "ctl/failures/dead_letter_setup.h"
 
 #include <algorithm>
-#include <map>
-#include <set>
+
+#include "tarrymq/runtime/rule_policy.h"
 
 namespace ctl {
 namespace {
 
-constexpr std::string_view kSetupPolicyPrefix = "tarry.rule.";
-// A routing key in the policy would also apply to queues that declare a dead-letter exchange of
-// their own, and misroute their letters. An exchange for each dead-letter queue needs none.
-constexpr std::string_view kSetupExchangePrefix = "tarry.dead-letters.";
 // These policies rank among themselves as their rules do, and below those that people write.
 constexpr int64_t kSetupPriority = -1'000'000;
 
 std::string exchange_before(const std::string& queue) {
-  return std::string(kSetupExchangePrefix) + queue;
+  return std::string(tarry::kRuleExchangePrefix) + queue;
 }
 
 Json dead_letter_keys(const std::string& queue) {
@@ -43,29 +39,20 @@ bool preview_matches(const Json& preview, const std::string& queue) {
   return false;
 }
 
-/// Returns words such as "4 queues ('a', 'b', 'c', ...)".
-std::string some_names(const std::vector<std::string>& names, const std::string& noun) {
-  constexpr size_t kShown = 3;
-  std::string list;
-  for (size_t i = 0; i < std::min(names.size(), kShown); ++i)
-    list += (i == 0 ? "'" : ", '") + names[i] + "'";
-  if (names.size() == 1) return noun + " " + list;
-  return counted(names.size(), noun) + " (" + list + (names.size() > kShown ? ", ...)" : ")");
-}
-
 }  // namespace
 
 DeadLetterSetup::DeadLetterSetup(Session& session, std::string vhost, std::string rule)
     : session_(session),
       vhost_(std::move(vhost)),
       rule_(std::move(rule)),
-      policy_(std::string(kSetupPolicyPrefix) + rule_) {}
+      policy_(std::string(tarry::kRulePolicyPrefix) + rule_) {}
 
 std::string DeadLetterSetup::present_queue() const {
   const std::string exchange = text_at(session_.client().try_get(path("policies", vhost_, policy_)),
                                        "definition.dead-letter-exchange");
-  return exchange.starts_with(kSetupExchangePrefix) ? exchange.substr(kSetupExchangePrefix.size())
-                                                    : "";
+  return exchange.starts_with(tarry::kRuleExchangePrefix)
+             ? exchange.substr(tarry::kRuleExchangePrefix.size())
+             : "";
 }
 
 Json DeadLetterSetup::preview(Json body) const {
@@ -73,64 +60,27 @@ Json DeadLetterSetup::preview(Json body) const {
   return session_.client().send("PUT", path("retry-rules", vhost_, rule_), body);
 }
 
-void DeadLetterSetup::check_other_policies(const std::string& queue, const Json& covered,
-                                           int64_t priority) const {
-  std::map<std::string, Json> policies;
-  for (const Json& one : session_.client().get(path("policies", vhost_))) {
-    if (one.at("name") != policy_ && one.at("apply-to") != "exchanges")
-      policies[one.at("name")] = one;
+bool DeadLetterSetup::is_needed(const Json& body) const {
+  Client& client = session_.client();
+  const std::string queue = body.at("dead_letter_queue");
+  if (present_queue() == queue &&
+      client.try_get(path("exchanges", vhost_, exchange_before(queue), "bindings", "source"))
+              .size() > 1)
+    return true;
+  try {
+    preview(body);
+    return false;
+  } catch (const Failure& refusal) {
+    if (!refusal.line.ends_with("finish-upgrade") &&
+        !refusal.line.starts_with("unknown key 'dead_letter_queue'"))
+      throw;
   }
-  std::set<std::string> names = covered;
-  names.erase(queue);
-  std::map<std::string, std::vector<std::string>> ruled_by;
-  std::vector<std::string> declaring;
-  for (const Json& one :
-       session_.client().get(path("queues", vhost_), {{"columns", "name,policy,arguments"}})) {
-    if (!names.contains(one.at("name"))) continue;
-    if (has_path(one, "arguments.x-dead-letter-exchange"))
-      declaring.push_back(one.at("name"));
-    else
-      ruled_by[text_at(one, "policy")].push_back(one.at("name"));
-  }
-  std::vector<std::string> warnings;
-  if (!declaring.empty()) {
-    warnings.push_back("the dead-letter exchange in the arguments of " +
-                       some_names(declaring, "queue") + " takes precedence");
-  }
-  for (const auto& [name, other] : policies) {
-    const int64_t rank = other.at("priority");
-    const bool wins = rank > priority || (rank == priority && name < policy_);
-    const bool has_exchange = has_path(other, "definition.dead-letter-exchange");
-    const Json& definition = other.at("definition");
-    const auto ruled = ruled_by.find(name);
-    if (!wins && name.starts_with(kSetupPolicyPrefix)) continue;
-    if (ruled == ruled_by.end()) {
-      if (wins && has_exchange) continue;
-      warnings.push_back("a later queue that also matches policy '" + name + "' (" +
-                         text_at(other, "pattern") + ") gets " +
-                         (wins ? "no dead-letter exchange" : "none of that policy's keys"));
-      continue;
-    }
-    const std::string applies =
-        "policy '" + name + "' applies to " + some_names(ruled->second, "queue");
-    const std::string exchange = text_at(definition, "dead-letter-exchange");
-    const bool same_target = exchange.empty()
-                                 ? text_at(definition, "dead-letter-routing-key") == queue
-                                 : exchange == exchange_before(queue);
-    // The option would take keys away, leave a queue to drop messages, or have no effect at all.
-    if (!wins || !has_exchange || (!same_target && ruled->second.size() == names.size())) {
-      throw Failure{kExitRefused,
-                    applies + ", and a queue has only one policy, so nothing was changed. " +
-                        (wins ? "Add " + dead_letter_keys(queue).dump() + " to that policy"
-                              : "Raise its priority") +
-                        ", and repeat this command."};
-    }
-    Json with_keys = definition;
-    with_keys.update(dead_letter_keys(queue));
-    if (with_keys != definition)
-      warnings.push_back(applies + ", whose dead letters follow it instead: " + definition.dump());
-  }
-  for (const std::string& warning : warnings) session_.say("tarrymqctl: warning: " + warning);
+  session_.say(
+      "tarrymqctl: warning: the broker cannot store a rule's dead-letter queue until its upgrade "
+      "is "
+      "finished, so policy '" +
+      policy_ + "' stands in; an older version ignores it for a queue with another policy");
+  return true;
 }
 
 void DeadLetterSetup::apply(const std::string& queue, Json& body, bool dry_run) const {
@@ -147,7 +97,6 @@ void DeadLetterSetup::apply(const std::string& queue, Json& body, bool dry_run) 
   const int64_t priority = std::max<int64_t>(
       INT32_MIN,
       kSetupPriority + std::min(body.at("priority").get<int64_t>(), -kSetupPriority - 1));
-  check_other_policies(queue, covers.at("queue_names"), priority);
   if (!dry_run) {
     if (found.is_null()) {
       client.send("PUT", at, {{"durable", true}});
@@ -166,22 +115,6 @@ void DeadLetterSetup::apply(const std::string& queue, Json& body, bool dry_run) 
                {"apply-to", "queues"},
                {"priority", priority},
                {"definition", dead_letter_keys(queue)}});
-}
-
-void warn_of_defeated_setups(Session& session, const std::string& vhost) {
-  for (const Json& policy :
-       session.client().try_get(path("policies", vhost), {{"columns", "name"}})) {
-    const std::string name = text_at(policy, "name");
-    if (!name.starts_with(kSetupPolicyPrefix)) continue;
-    const std::string rule = name.substr(kSetupPolicyPrefix.size());
-    const uint64_t dropping = number_at(session.client().try_get(path("retry-rules", vhost, rule)),
-                                        "without_dead_letter_exchange");
-    if (dropping == 0) continue;
-    session.say("tarrymqctl: warning: retry rule '" + rule + "' now drops the messages of " +
-                counted(dropping, "queue") +
-                " at the limit, because a queue has only one policy; " +
-                "copy the keys of policy '" + name + "' into yours");
-  }
 }
 
 }  // namespace ctl

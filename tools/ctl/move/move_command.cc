@@ -23,7 +23,7 @@ constexpr int kSettleMs = 30'000;
 constexpr const char* kQueueColumns =
     "vhost,name,exclusive,auto_delete,internal,arguments,effective_policy_definition,"
     "retry_enabled,consumers,messages,messages_delayed,messages_dead_lettering,messages_dlx,"
-    "message_bytes_ready,message_stats";
+    "message_bytes_ready,message_stats,dead_letter_queue";
 
 struct MoveOptions {
   std::string from, management;

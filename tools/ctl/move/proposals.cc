@@ -82,7 +82,8 @@ std::vector<std::string> retry_proposals(const Json& definitions, const Queues& 
                           shell_word("^" + literal_pattern(name) + "$");
     command += steps_ms.size() > 1 ? " --delays " + steps : " --min " + steps + " --multiplier 1";
     if (!setting_of(queues.at(place), "dead-letter-exchange").is_string()) {
-      command += " " + shell_word("--dead-letter-queue=" + name + ".dead");
+      if (at_path(queues.at(place), "dead_letter_queue").is_null())
+        command += " " + shell_word("--dead-letter-queue=" + name + ".dead");
     } else {
       for (const std::string& next : routes.targets(queues.at(place), queues)) {
         if (!wait_queues.contains({vhost, next})) continue;

@@ -22,6 +22,8 @@ struct QueueInfo {
   QueueNumbers numbers;
   uint64_t id = 0;  // of its life: never reused; a companion has its owner's
 
+  std::optional<std::string> dead_letter_exchange{};  // the effective one
+  std::string dead_letter_queue{};            // of the override or a rule, if that is in effect
   std::vector<std::string> argument_hints{};  // Only find() fills them in.
 };
 /// The part of a QueueInfo that can be read without copying. It is valid only during the call that

@@ -34,6 +34,7 @@ struct RetryRuleState {
   std::vector<QueueNote> skipped{};           // The text says why a setting has no effect.
   NamedQueues asking_for_no_limit{};          // They get a limit all the same.
   NamedQueues dead_lettering_to_themselves{};
+  NamedQueues with_own_dead_letter_exchange{};  // They do not use the rule's dead-letter queue.
 };
 
 /// What a rule would do. Each list is sorted by the queues' names.
@@ -54,10 +55,11 @@ class RetryRuleOperations {
   /// those whose names begin as the pattern requires. A shard should not call them.
   virtual std::vector<RetryRuleState> list(const std::string& vhost) = 0;
   virtual std::optional<RetryRuleState> find(const std::string& vhost, const std::string& name) = 0;
-  virtual Result<RetryRulePreview, PeerError> preview(RetryRuleInfo rule) = 0;
+  virtual Result<RetryRulePreview, PeerError> preview(const Login& login, RetryRuleInfo rule) = 0;
   /// Queues that are declared after the call see the change. The answer comes when it is durable
-  /// and has reached all other queues. It is true if the rule is new.
-  virtual void put(RetryRuleInfo rule, Answer<bool> answer) = 0;
+  /// and has reached all other queues. It is true if the rule is new. The user needs rights only
+  /// for the dead-letter queue, which is declared if it is missing.
+  virtual void put(const Login& login, RetryRuleInfo rule, Answer<bool> answer) = 0;
   virtual void remove(std::string vhost, std::string name, Answer<void> answer) = 0;
 };
 

@@ -32,6 +32,7 @@ const KINDS = {
   no_stream: ['No stream', queue_tab('')],
   lost: ['Lost', queue_tab('trash')],
   dropped: ['Dropped', queue_tab('trash')],
+  no_target: ['No target', queue_tab('dead')],
   dead_letters: ['Dead letters', cause_page],
   no_consumer: ['No consumer', queue_tab('')],
   failing: ['Failing', cause_page],

@@ -74,6 +74,7 @@ function Now({ q, live, range, vhost, name }) {
           ['Retries', !stream && html`<a href=${link(['queues', vhost, name], { tab: 'retry' })}>${q.retry_enabled ? 'on' : 'off'}</a>`],
           ['Retry rule', q.retry_rule && html`<${RuleLink} name=${q.retry_rule} />`],
           ['Delivery limit', q.delivery_limit],
+          ['Dead-letter queue', q.dead_letter_queue && html`<${QueueLink} vhost=${vhost} name=${q.dead_letter_queue} tab="dead" />`],
           ['Owner', q.owner_pid_details?.name && html`<${Name} to=${link(['connections', q.owner_pid_details.name])}>${q.owner_pid_details.name}<//>`],
           ['Consumer capacity', !stream && q.consumers > 0 && `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`],
           ['Idle since', q.idle_since && html`<${Time} at=${Date.parse(q.idle_since)} />`],

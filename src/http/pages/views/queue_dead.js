@@ -11,13 +11,13 @@ import { causes_path } from './causes.js';
 import { REASONS } from './message_filter.js';
 import { MessageList } from './message_list.js';
 
-/** {exchange, key} that a queue's dead letters go to, by arguments and policy; null: they are dropped. */
+/** {exchange, key} that a queue's dead letters go to; null: they are dropped. */
 function dead_letter_way(q) {
   const own = q.arguments ?? {};
   const policy = q.effective_policy_definition ?? {};
-  const exchange = own['x-dead-letter-exchange'] ?? policy['dead-letter-exchange'];
-  if (exchange === undefined) return null;
-  return { exchange, key: own['x-dead-letter-routing-key'] ?? policy['dead-letter-routing-key'] };
+  const exchange = q.dead_letter_exchange;
+  if (exchange === null) return null;
+  return { exchange, key: q.dead_letter_queue ?? own['x-dead-letter-routing-key'] ?? policy['dead-letter-routing-key'] };
 }
 
 /** Names of the queues that a way leads to, as far as its bindings tell; undefined while they are read. */
@@ -44,9 +44,9 @@ function Way({ vhost, q }) {
   const is_direct = way?.exchange === '' && targets.length > 0;
   const target = useLive(is_direct ? path`queues/${vhost}/${targets[0]}?columns=name` : null, { every: false });
   const [sent, dropped] = [q.retry_stats?.dead_lettered, q.retry_stats?.dropped].map(listed);
-  const loss = !way ? 'This queue has no dead-letter exchange, so its dead letters are dropped. Set dead-letter-exchange in a policy to keep them.'
+  const loss = !way ? 'This queue has no dead-letter exchange, so its dead letters are dropped. Name a dead-letter queue in a retry rule or an override to keep them.'
     : targets?.length === 0 ? 'No queue is bound to that exchange with a matching key, so dead letters are dropped. Bind a queue to keep them.'
-      : is_direct && target.error?.status === 404 && `The queue ${visible(targets[0])} does not exist, so dead letters are dropped. Declare it to keep them.`;
+      : is_direct && target.error?.status === 404 && `The queue ${visible(targets[0])} does not exist, so dead letters are ${q.dead_letter_queue ? 'held back' : 'dropped'}. Declare it to keep them.`;
   return html`
     ${way && html`<p class="quiet lead">Dead letters go${!is_direct && html` through exchange <${ExchangeLink} vhost=${vhost} name=${way.exchange} />
       ${way.key === undefined ? ' with their own key' : html` with key <${Name}>${way.key}<//>`}`}${(targets ?? []).slice(0, 5).map((name, i) => html`${i ? ',' : ' to'} <${QueueLink} vhost=${vhost} name=${name} tab="dead" />`)}.

@@ -3,11 +3,12 @@ import { del, path, put } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
-import { html } from '../js/lib.js';
+import { html, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Loaded, Name, Panel } from '../js/parts.js';
 import { link } from '../js/route.js';
-import { Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, Schedule, has_first_delay, laid_over, retry_texts, retry_values, setting_text } from './schedule.js';
+import { DEAD_LETTER_KEY, DeadLetterField, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, Schedule,
+  has_first_delay, laid_over, retry_texts, retry_values, setting_text } from './schedule.js';
 
 export const RuleLink = ({ name }) => html`<${Name} to=${link(['retries'], { tab: 'rules', name })}>${name}<//>`;
 
@@ -24,22 +25,28 @@ function DropWarning({ data }) {
   if (data.dead_letter_problem) return html`<p class="caution">Dead letters of this queue reach no queue, because ${data.dead_letter_problem}.</p>`;
   return data.dead_letter_exchange === null && html`
   <p class="caution">This queue has no dead-letter exchange, so it drops a message that exceeds the limit. To keep such messages,
-    set <span class="mono">dead-letter-exchange</span> in a policy.</p>`;
+    name a dead-letter queue in a retry rule or in the override.</p>`;
 }
+
+const losing_queue = (data) => (data.override.dead_letter_queue ? ` The override will no longer send dead letters to ${data.override.dead_letter_queue}.` : '');
 
 function Override({ close, here, data, policy_limit }) {
   const base = inherited(data);
   const [texts, change] = useForm({ ...(data.enabled ? {} : SUGGESTED_RETRY), ...retry_texts(data.override) });
+  const [dead, set_dead] = useState(data.override.dead_letter_queue ?? '');
+  const dead_letter_queue = dead.trim() || undefined;
   const given = Object.fromEntries(Object.entries(texts).filter(([, text]) => text.trim() !== ''));
   return html`
-    <${Form} close=${close} action=${data.enabled ? 'Apply' : 'Turn on'} send=${() => put(here, retry_values(texts))}>
+    <${Form} close=${close} action=${data.enabled ? 'Apply' : 'Turn on'} send=${() => put(here, { ...retry_values(texts), dead_letter_queue })}>
       <p>${data.enabled ? 'These values apply to future rejections. Messages that are already waiting keep their due times.'
         : 'From now on, a rejected message will wait before it is delivered again. Clients keep declaring the queue as they do today.'}
         ${' '}An empty field keeps the value of the queue's arguments or its retry rule, which is shown as a placeholder.</p>
-      <${DropWarning} data=${data} />
+      ${!dead_letter_queue && html`<${DropWarning} data=${data} />`}
+      <${DeadLetterField} value=${dead} onChange=${set_dead} placeholder=${data.sources.dead_letter_queue === 'rule' ? data.effective.dead_letter_queue : ''} />
+      ${!dead_letter_queue && data.override.dead_letter_queue && html`<p class="caution">${losing_queue(data)}</p>`}
       <${RetryFields} values=${texts} inherited=${base} change=${change} needs_min=${!has_first_delay(base)} />
       ${policy_limit >= 0 && html`<p>A policy allows at most ${many(policy_limit, 'redelivery', 'redeliveries')}.</p>`}
-      <${Preview} texts=${laid_over(base, given)} policy_limit=${policy_limit} drops=${data.dead_letter_exchange === null} />
+      <${Preview} texts=${laid_over(base, given)} policy_limit=${policy_limit} drops=${!dead_letter_queue && data.dead_letter_exchange === null} />
     <//>`;
 }
 
@@ -75,7 +82,7 @@ const RetriesOff = ({ data, waiting }) => html`
       ? html`<p>The queue was declared with <span class="mono">x-delayed-retry-type: disabled</span>, so retry rules skip it. An override can still turn retries on.</p>`
       : html`<p>You can turn retries on for this queue here, or for many queues with a <a href=${link(['retries'], { tab: 'rules' })}>retry rule</a>.
           Programs that use the queue need no change.</p>`}
-  ${has_override(data) && html`<p>The override has no effect while retries are off.</p>`}
+  ${data.warnings.map((warning) => html`<p key=${warning}>${warning}</p>`)}
   ${waiting > 0 && html`<p>${many(waiting, 'message is', 'messages are')} still waiting and will come back when due.</p>`}`;
 
 /** `changed` is called after the override has changed. */
@@ -89,11 +96,11 @@ export function QueueRetry({ vhost, name, q, changed }) {
     done(data.enabled ? 'Override applied.' : 'Retries were turned on.');
     reload();
   };
-  const remove = async (turns_off) => {
+  const remove = async (data, turns_off) => {
     const sure = await confirm(turns_off
       ? { title: `Turn retries off for ${name}?`, action: 'Turn off', danger: false,
-        text: 'This removes the override. Rejected messages will be requeued at once, and those that are already waiting still come back at their due time.' }
-      : { title: 'Remove the override?', action: 'Remove', danger: false, text: "Only the queue's arguments and its retry rule will apply to future rejections." });
+        text: 'This removes the override. Rejected messages will be requeued at once, and those that are already waiting still come back at their due time.' + losing_queue(data) }
+      : { title: 'Remove the override?', action: 'Remove', danger: false, text: "Only the queue's arguments and its retry rule will apply to future rejections." + losing_queue(data) });
     if (sure && await attempt(() => del(here), turns_off ? 'Retries were turned off.' : 'Override removed.')) reload();
   };
   return html`
@@ -101,7 +108,7 @@ export function QueueRetry({ vhost, name, q, changed }) {
       const turns_off = data.enabled && !has_first_delay(inherited(data));
       const tools = html`
         ${data.enabled && html`<button onClick=${() => change(data)}>${has_override(data) ? 'Change the override …' : 'Override …'}</button>`}
-        ${has_override(data) && html`<button onClick=${() => remove(turns_off)}>${turns_off ? 'Turn retries off …' : 'Remove the override …'}</button>`}`;
+        ${has_override(data) && html`<button onClick=${() => remove(data, turns_off)}>${turns_off ? 'Turn retries off …' : 'Remove the override …'}</button>`}`;
       return html`
         <div class="columns">
           ${data.enabled ? html`
@@ -112,7 +119,9 @@ export function QueueRetry({ vhost, name, q, changed }) {
               <${RetriesOff} data=${data} waiting=${q.messages_delayed} /><//>`}
           ${[data.effective, data.declared, data.override].some(has_values) && html`<${Panel} title="Settings" tools=${tools}>
             ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
-            <${Settings} label="Retry settings" data=${data} keys=${[...RETRY_KEYS, ['type', 'Type']]} show=${setting_text} />
+            ${data.sources.dead_letter_queue === 'rule' && data.dead_letter_rule !== data.rule?.name
+              && html`<p>Its dead-letter queue comes from the rule <${RuleLink} name=${data.dead_letter_rule} />.</p>`}
+            <${Settings} label="Retry settings" data=${data} keys=${[...RETRY_KEYS, DEAD_LETTER_KEY, ['type', 'Type']]} show=${setting_text} />
             <p class="quiet">The override takes precedence over the declared arguments, and those over a retry rule. An override survives
               restarts, and clients keep declaring the queue with its original arguments.</p>
           <//>`}

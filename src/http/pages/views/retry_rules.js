@@ -3,14 +3,14 @@ import { del, get, may, path, put } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Check, Choice, Text, useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
-import { html } from '../js/lib.js';
+import { html, useState } from '../js/lib.js';
 import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { RecentChanges } from './audit.js';
 import { useVhosts } from './exchanges.js';
 import { FLOW_KEYS, FlowFields, flow_text, flow_texts, flow_values } from './flow_fields.js';
 import { Coverage, Skipped } from './rule_coverage.js';
-import { Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, retry_texts, retry_values, setting_text } from './schedule.js';
+import { DEAD_LETTER_KEY, DeadLetterField, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, retry_texts, retry_values, setting_text } from './schedule.js';
 
 const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
 
@@ -19,11 +19,22 @@ const has_any = (rule, keys) => keys.some(([key]) => rule?.[key] !== undefined);
 /** Returns what the rule would cover, without changing anything. */
 const dry_run = (rule) => put(rule_path(rule), { ...rule, skipped: undefined, dry_run: true });
 
+const settings_of = (rule, keys, show) => keys.filter(([key]) => rule[key] !== undefined).map(([key, label]) => html`
+  <li key=${key}><span class="key">${label}</span> ${show(key, rule[key])}</li>`);
+const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [...RETRY_KEYS, DEAD_LETTER_KEY], setting_text)}${settings_of(of, FLOW_KEYS, flow_text)}</ul>`;
+
+function Removed({ from, rule }) {
+  const lost = Object.fromEntries(Object.entries(from).filter(([key]) => rule[key] === undefined));
+  return has_any(lost, [...RETRY_KEYS, DEAD_LETTER_KEY, ...FLOW_KEYS]) && html`
+    <section class="queue-names caution" aria-label="Removed settings"><header><h3>The rule will lose these settings</h3></header><${Settings} of=${lost} /></section>`;
+}
+
 /** The last step before a rule is saved. `replaced` is the existing rule of the same name, if there is one. */
 const Review = ({ close, rule, coverage, replaced }) => html`
   <${Form} close=${close} action="Save the rule" cancel="Back" send=${() => put(rule_path(rule), rule)}>
     <p tabindex="-1" data-first>The rule will cover <b>${many(coverage.queues, 'queue')}</b> and skip ${count(coverage.skipped.length)}. It also applies to matching queues that are declared later.
       ${replaced && ` It replaces the rule of the same name, which covers ${many(replaced.queues, 'queue')}.`} Nothing has been changed yet.</p>
+    ${replaced && html`<${Removed} from=${replaced} rule=${rule} />`}
     <${Coverage} of=${coverage} />
   <//>`;
 
@@ -33,9 +44,11 @@ function Edit({ close, vhost, rule }) {
   const [texts, change_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
   const [flow, change_flow] = useForm(flow_texts(rule));
   const [has, change_has] = useForm({ retries: !rule || has_any(rule, RETRY_KEYS), flow: has_any(rule, FLOW_KEYS) });
+  const [dead, set_dead] = useState(rule?.dead_letter_queue ?? '');
   const review = async () => {
-    const wanted = { ...v, priority: Number(v.priority), ...(has.retries && retry_values(texts)), ...(has.flow && flow_values(flow)) };
-    const [coverage, rules] = await Promise.all([dry_run(wanted), get(path`retry-rules/${v.vhost}?columns=name,queues`)]);
+    const wanted = { ...v, priority: Number(v.priority), dead_letter_queue: dead.trim() || undefined,
+      ...(has.retries && retry_values(texts)), ...(has.flow && flow_values(flow)) };
+    const [coverage, rules] = await Promise.all([dry_run(wanted), get(path`retry-rules/${v.vhost}`)]);
     const replaced = rules.find((other) => other.name === v.name);
     const saved = await ask(`Dry run of retry rule ${v.name}`, (back) => html`<${Review} close=${back} rule=${wanted} coverage=${coverage} replaced=${replaced} />`);
     return saved ? wanted : false;
@@ -51,6 +64,7 @@ function Edit({ close, vhost, rule }) {
           hint="a regular expression such as ^orders; an empty one matches every queue" />
         <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
       </div>
+      <${DeadLetterField} value=${dead} onChange=${set_dead} />
       <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
       <${Check} label="flow settings" hint="order, turns, rates, a breaker and suspects" value=${has.flow} onChange=${(on) => change_has({ flow: on })} />
       ${has.flow && html`<fieldset class="inset"><legend>Flow</legend><${FlowFields} values=${flow} change=${change_flow} /></fieldset>`}
@@ -79,10 +93,6 @@ const show_skipped = (rule) => ask(`Queues that retry rule ${rule.name} skips`, 
 const QueueCount = ({ of, label, show }) => (of > 0 && show
   ? html`<button class="plain name" aria-label="${count(of)} ${label}" onClick=${show}>${count(of)}</button>` : html`<${Count} of=${of} />`);
 
-const settings_of = (rule, keys, show) => keys.filter(([key]) => rule[key] !== undefined).map(([key, label]) => html`
-  <li key=${key}><span class="key">${label}</span> ${show(key, rule[key])}</li>`);
-const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, RETRY_KEYS, setting_text)}${settings_of(of, FLOW_KEYS, flow_text)}</ul>`;
-
 /** `list.again` is set to a function that reloads the list. */
 export function RetryRules({ vhost, list }) {
   const writes = may().policymaker;
@@ -90,6 +100,7 @@ export function RetryRules({ vhost, list }) {
   const remove = async (rule) => {
     const sure = await confirm({ title: `Remove retry rule ${rule.name}?`, action: 'Remove',
       text: html`The rule covers ${many(rule.queues, 'queue')}.
+        ${rule.dead_letter_queue && html` It will no longer send their dead letters to <${Name}>${rule.dead_letter_queue}<//>, which stays.`}
         ${has_any(rule, FLOW_KEYS) && ' They lose its flow settings at once, also for their backlog.'}
         ${has_any(rule, RETRY_KEYS) && ' Unless another rule, an argument or an override gives them retries, they will requeue rejected '
           + 'messages at once. Messages that are already waiting still come back at their due time.'}` });

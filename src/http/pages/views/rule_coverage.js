@@ -35,7 +35,7 @@ export const Skipped = ({ of }) => html`<${QueueNames} title="Skipped queues" en
 /** `of` is the answer of a dry run. The queues that would lose messages come first. */
 export const Coverage = ({ of }) => html`
   <${QueueNames} title="Without a dead-letter exchange" warns entries=${of.queue_names_without_dead_letter_exchange}
-    note="These queues drop a message when it exceeds the limit. To keep such messages, set dead-letter-exchange in a policy." />
+    note="These queues drop a message when it exceeds the limit. To keep such messages, give the rule a dead-letter queue." />
   <${QueueNames} title="Dead letters reach no queue" warns entries=${of.unroutable_dead_letters}
     note="Declare and bind what is missing, so that these queues keep their dead letters." detail=${(entry) => entry.reason} />
   <${QueueNames} title="Asked for no delivery limit" warns entries=${of.queue_names_asking_for_no_limit ?? []} total=${of.asking_for_no_limit}
@@ -43,7 +43,9 @@ export const Coverage = ({ of }) => html`
   <${QueueNames} title="Their own dead-letter target" warns entries=${of.queue_names_dead_lettering_to_themselves ?? []} total=${of.dead_lettering_to_themselves}
     note="A message that exceeds the limit comes back to these queues and starts over. Keep dead-letter queues out of the pattern." />
   <${QueueNames} title="No longer covered" warns entries=${of.queue_names_no_longer_covered}
-    note="These queues lose the rule's retries or flow settings, unless another rule, an argument or an override provides them." />
+    note="These queues lose the rule's settings, unless another rule, an argument or an override provides them." />
+  <${QueueNames} title="With an exchange of their own" entries=${of.queue_names_with_own_dead_letter_exchange ?? []} total=${of.with_own_dead_letter_exchange}
+    note="Their dead letters follow their arguments or their policy, and not the rule." />
   <${Skipped} of=${of} />
   <${QueueNames} title="Matching, but another rule wins" entries=${of.overruled} detail=${(entry) => `it follows rule "${entry.rule}"`} />
   <${QueueNames} title="Covered queues" entries=${of.queue_names} />`;

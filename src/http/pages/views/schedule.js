@@ -1,6 +1,6 @@
 // The delays of a retry schedule: shown, and asked from the broker while one types.
 import { query } from '../js/api.js';
-import { count, duration, parse_duration } from '../js/format.js';
+import { count, duration, parse_duration, visible } from '../js/format.js';
 import { Text } from '../js/form.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -41,12 +41,20 @@ export const RETRY_KEYS = [
   ['max_age', 'Max age', 'an older message is dead-lettered when rejected; empty: no limit', true],
 ];
 
+/** Only a rule and an override have this setting, with or without retries. */
+export const DEAD_LETTER_KEY = ['dead_letter_queue', 'Dead-letter queue'];
+
+export const DeadLetterField = ({ value, onChange, placeholder = '' }) => html`
+  <${Text} label="Dead-letter queue" value=${value} onChange=${onChange} placeholder=${placeholder}
+    hint="keeps the dead letters of a queue that has no exchange for them; it is declared if it is missing" />`;
+
 /** What a form starts with when it turns retries on. */
 export const SUGGESTED_RETRY = { min: '1s', multiplier: '2', max: '5m' };
 
 /** Returns the value of a setting as people read it. */
 export function setting_text(key, value) {
   if (key === 'type' || key === 'delays') return value;
+  if (key === DEAD_LETTER_KEY[0]) return visible(value);
   if (key === 'jitter') return `${value} %`;
   return RETRY_KEYS.some(([name, , , is_time]) => name === key && is_time) ? duration(value) : count(value);
 }

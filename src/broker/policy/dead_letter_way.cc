@@ -1,0 +1,123 @@
+#include "broker/policy/dead_letter_way.h"
+
+#include <algorithm>
+
+#include "broker/vhost/walk.h"
+#include "tarrymq/amqp/line_ends.h"
+#include "tarrymq/runtime/rule_policy.h"
+
+namespace tarry {
+namespace {
+
+const std::string* policy_text(const FieldTable& definition, std::string_view key) {
+  const FieldValue* value = definition.find(key);
+  return value ? value->text() : nullptr;
+}
+
+/// Returns the exchange of a policy that stands for a rule's dead-letter queue, or else null.
+const std::string* rule_policy_exchange(std::string_view policy, const FieldTable& definition) {
+  if (!policy.starts_with(kRulePolicyPrefix)) return nullptr;
+  const std::string* exchange = policy_text(definition, "dead-letter-exchange");
+  return exchange && exchange->starts_with(kRuleExchangePrefix) ? exchange : nullptr;
+}
+
+const std::string* rule_policy_exchange(const Vhost& vhost, const RetryRule& rule) {
+  if (vhost.policies.empty()) return nullptr;
+  const auto policy = vhost.policies.find(std::string(kRulePolicyPrefix) + rule.info.name);
+  // A change of the policy reaches only the queues that its own pattern matches.
+  if (!policy || policy->info.pattern != rule.info.pattern) return nullptr;
+  return rule_policy_exchange(policy->info.name, policy->info.definition);
+}
+
+}  // namespace
+
+RuleTarget target_of(const Vhost& vhost, const RetryRule& rule) {
+  if (const auto& queue = rule.info.settings.dead_letter_queue) return {rule.info.name, "", *queue};
+  const std::string* exchange = rule_policy_exchange(vhost, rule);
+  return exchange ? RuleTarget{rule.info.name, *exchange, ""} : RuleTarget();
+}
+
+SharedRetryRule dead_letter_rule(const Vhost& vhost, std::string_view queue,
+                                 std::string_view except) {
+  return vhost.retry_rules.winner(queue, [&](const RetryRule& rule) {
+    return rule.info.name != except && !rule.spares(queue) &&
+           (rule.info.settings.dead_letter_queue || rule_policy_exchange(vhost, rule) != nullptr);
+  });
+}
+
+DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule) {
+  static const std::string default_exchange;
+  const auto& exchange = entry.declared->dead_letter_exchange;
+  const auto& key = entry.declared->dead_letter_routing_key;
+  const DeadLetterWay own{
+      exchange ? &*exchange : policy_text(entry.definition, "dead-letter-exchange"),
+      key ? &*key : policy_text(entry.definition, "dead-letter-routing-key")};
+  if (exchange || (own.exchange && !rule_policy_exchange(*entry.policy, entry.definition)))
+    return own;
+  if (const auto& queue = entry.retry_override->dead_letter_queue)
+    return {&default_exchange, &*queue, "override"};
+  if (!of_rule.queue.empty()) return {&default_exchange, &of_rule.queue, "rule"};
+  if (own.exchange || of_rule.exchange.empty()) return own;
+  return {&of_rule.exchange, nullptr, "rule"};
+}
+
+std::string dead_letter_obstacle(const Vhost& vhost, const DeadLetterWay& way) {
+  if (!way.exchange) return {};
+  const std::string name = without_line_ends(*way.exchange);
+  if (name.empty()) {
+    if (!way.key || vhost.queues.contains(*way.key)) return {};
+    return "its dead-letter queue '" + *way.key + "' does not exist";
+  }
+  const Exchange* exchange = vhost.find_exchange(name);
+  if (exchange && (!exchange->empty() || exchange->alternate())) return {};
+  return "its dead-letter exchange '" + name +
+         (exchange ? "' has no bindings" : "' does not exist");
+}
+
+bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry, const DeadLetterWay& way) {
+  if (!way.queue().empty()) {
+    const auto target = vhost.find_queue(*way.key);  // Nearly always, the path ends there.
+    return target && dead_letter_way(*target).exchange != nullptr &&
+           !queue_leading_to(vhost, *way.key, entry.identity().name).empty();
+  }
+  const std::string* name = way.exchange;
+  if (!name || (!name->empty() && entry.sources.empty())) return false;
+  const auto self = Destination::to_queue(entry.handle->id, entry.identity().name);
+  VhostWalk lookup(vhost);
+  const Exchange* exchange = name->empty() ? nullptr : lookup.find_exchange(*name);
+  const bool any_binding_counts =
+      exchange && (!way.key || exchange->type() == ExchangeType::fanout);
+  if (any_binding_counts && exchange->has_bindings_to(self)) return true;
+  RouteResult route;
+  walk_route(lookup, {*name, way.key ? *way.key : self.name, {}, {}}, route);
+  return std::ranges::binary_search(route.queues, self.queue);
+}
+
+std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_view goal,
+                             const RetryRule* proposed) {
+  constexpr int kHopsMax = 16;
+  for (int hops = 0; hops < kHopsMax && !queue.empty(); ++hops) {
+    const auto entry = vhost.find_queue(queue);
+    if (entry && entry->identity().type == QueueType::stream) break;
+    // The queue may be missing, or a change of the rules may not have reached it yet.
+    const auto other = dead_letter_rule(vhost, queue, proposed ? proposed->info.name : "");
+    const bool wins =
+        proposed && proposed->covers(queue) && (!other || outranks(*proposed, *other));
+    const RetryRule* rule = wins ? proposed : other.get();
+    const RuleTarget target = rule ? target_of(vhost, *rule) : RuleTarget();
+    std::string next = entry ? dead_letter_way(*entry, target).queue() : target.queue;
+    if (next == goal) return queue;
+    queue = std::move(next);
+  }
+  return {};
+}
+
+std::string_view short_lived_kind(const QueueEntry& entry) {
+  const QueueIdentity& identity = entry.identity();
+  if (identity.exclusive) return "exclusive";
+  if (identity.auto_delete) return "auto-delete";
+  if (!identity.durable) return "transient";
+  return entry.declared->expires_ms ? "declared with x-expires" : "";
+}
+
+}  // namespace tarry

@@ -1,0 +1,47 @@
+#pragma once
+
+// Finds out where a queue's dead letters go (retry-spec 43). These functions need the registry's
+// lock, and a shared one is enough.
+
+#include <string>
+#include <string_view>
+
+#include "broker/registry/registry.h"
+
+namespace tarry {
+
+/// It points into the values from which it was made.
+struct DeadLetterWay {
+  const std::string* exchange = nullptr;  // null if the queue has none
+  const std::string* key = nullptr;
+  std::string_view source{};  // "override", "rule", or "" for the queue's arguments and policy
+
+  /// Returns the dead-letter queue of the override or the rule if that is in effect, or else "".
+  std::string queue() const { return key && !source.empty() ? *key : std::string(); }
+};
+
+/// Returns where this rule sends dead letters. The result is empty if it does not say.
+RuleTarget target_of(const Vhost& vhost, const RetryRule& rule);
+/// Returns the rule that wins for this queue among those with a target, or null. The rule with the
+/// name `except` takes no part.
+SharedRetryRule dead_letter_rule(const Vhost& vhost, std::string_view queue,
+                                 std::string_view except = {});
+
+DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule);
+inline DeadLetterWay dead_letter_way(const QueueEntry& entry) {
+  return dead_letter_way(entry, *entry.rule_target);
+}
+
+/// Returns why no dead letter can reach a queue, although the way has an exchange, or "".
+std::string dead_letter_obstacle(const Vhost& vhost, const DeadLetterWay& way);
+/// Returns true if the queue's dead letters come back to it. Without a routing key for them, that
+/// depends on the message, and this returns true if they may.
+bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry, const DeadLetterWay& way);
+/// Follows the dead-letter queues of rules and overrides from `queue`, as if the rule `proposed`
+/// were set. Returns the queue on that path whose dead letters go to `goal`, or "".
+std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_view goal,
+                             const RetryRule* proposed = nullptr);
+/// Returns a word such as "transient" if the queue can vanish with its messages, or "".
+std::string_view short_lived_kind(const QueueEntry& entry);
+
+}  // namespace tarry
