@@ -217,6 +217,21 @@ TEST_F(BodyFileTest, BodiesOfASegmentThatWasSetAsideAreKept) {
   EXPECT_EQ(body_paths(world_).size(), 1u);
 }
 
+TEST_F(BodyFileTest, ASharedBodyStaysForASegmentThatWasSetAside) {
+  append_in_file(world_, 1, 2);
+  append_in_file(world_, 2);
+  ASSERT_TRUE(world_.commit());
+  const std::string segment = segment_paths().back();  // of the second log
+  ASSERT_FALSE(fs_.rename(segment, segment + ".damaged"));
+  restart();
+  for (int i = 0; i < 2; ++i) world_.settle(world_.deliver());
+  ASSERT_TRUE(world_.commit());
+  EXPECT_EQ(body_paths(world_).size(), 1U);
+  ASSERT_FALSE(fs_.rename(segment + ".damaged", segment));
+  restart();
+  EXPECT_THAT(world_.look(1).fresh, testing::ElementsAre(1));
+}
+
 TEST_F(BodyFileTest, ALongRecordIsServedThroughACopy) {
   world_.body_bytes = 1'500'000;
   world_.record_memory_bytes = 100'000;

@@ -303,6 +303,18 @@ TEST_F(JournalFaults, ATruncatedFileIsReportedAfterACleanStop) {
   EXPECT_EQ(after.look().fresh, (std::vector<uint32_t>{1, 2}));
 }
 
+TEST_F(JournalFaults, AFileWithoutAnyIntactRecordIsReportedAndKeptAfterAKill) {
+  ASSERT_TRUE(world.start() && world.append(1) && world.commit());
+  const auto disk = fs.clone();
+  const std::string path = files_ending_with(fs, ".jnl").at(0);
+  for (const uint64_t offset : {0, 9, 18}) disk->flip_byte(path, offset);
+  Reopened after(*disk, world);
+  ASSERT_TRUE(after.start());
+  EXPECT_EQ(after.store().impl().journal_damage, 1U);
+  for (int i = 0; i < 6; ++i) after.round();
+  EXPECT_TRUE(disk->exists(path + ".damaged"));
+}
+
 TEST_F(JournalFaults, AFileThatIsMissingBetweenTwoOthersIsReportedWithoutAnInventory) {
   world.journal.kept_bytes = 100'000;
   ASSERT_TRUE(world.start());

@@ -133,14 +133,74 @@ TEST_F(OpeningASegment, AFileInWhichNothingCanBeVerifiedIsKept) {
   EXPECT_TRUE(is_set_aside(records_));
 }
 
-TEST_F(OpeningASegment, ALaterPartWithoutItsHeaderIsKept) {
-  fill(true);
-  const std::string part = files_ending_with(*disk_, ".1.seg").at(0);
-  lose_header(part);
-  EXPECT_THAT(start().value(), ElementsAre(2));
-  EXPECT_TRUE(is_set_aside(part));
+TEST_F(OpeningASegment, AllRebuildTheHeaderOfEitherPartFromTheOther) {
+  for (const char junk : {'\0', 'x'}) {
+    for (const bool later : {false, true}) {
+      fill(true);
+      ASSERT_FALSE(disk_->unlink(acks_));
+      write(later ? files_ending_with(*disk_, ".1.seg").at(0) : records_,
+            as_bytes(std::string(64, junk)));
+      EXPECT_THAT(start().value(), ElementsAre(1, 2, 3, 4));
+      EXPECT_EQ(dump().records.size(), 4U);
+      ASSERT_FALSE(follow());
+      disk_ = std::move(after_);
+      EXPECT_THAT(dump().damage, IsEmpty());
+      EXPECT_THAT(start().value(), ElementsAre(1, 2, 3, 4));
+    }
+  }
+}
+
+TEST_F(OpeningASegment, EitherPartIsKeptIfNothingInItCanBeVerified) {
+  for (const bool later : {false, true}) {
+    fill(true);
+    const std::string part = later ? files_ending_with(*disk_, ".1.seg").at(0) : records_;
+    write(part, as_bytes(std::string(disk_->size_of(part) - 1, '\0')));
+    EXPECT_EQ(start().value().size(), later ? 1U : 2U);
+    EXPECT_TRUE(is_set_aside(part));
+    ASSERT_FALSE(follow());
+    EXPECT_TRUE(is_set_aside(part));
+  }
+}
+
+TEST_F(OpeningASegment, TheHeaderOfASpareFileDoesNotCondemnRecords) {
+  fill();
+  write(records_, as_bytes("TMQFREE\n" + std::string(56, '\0')));
+  set_in_header(records_, 8, 1);
+  EXPECT_THAT(start().value(), ElementsAre(2, 3, 4));
   ASSERT_FALSE(follow());
-  EXPECT_TRUE(is_set_aside(part));
+  EXPECT_TRUE(after_->exists(records_));
+}
+
+TEST_F(OpeningASegment, AnEndThatCannotBeTornIsCopiedBeforeItIsCut) {
+  fill();
+  ASSERT_FALSE(Inventory::write(*disk_, "/d", "", {}));
+  disk_->flip_byte(records_, disk_->size_of(records_) - 1);
+  EXPECT_THAT(start().value(), ElementsAre(2, 3));
+  EXPECT_EQ(*read_whole_file(*after_, files_ending_with(*after_, ".seg.1").at(0)),
+            *read_whole_file(*disk_, records_));
+}
+
+TEST_F(OpeningASegment, ADamagedBodyThatLooksLikeHeadsHidesNoLaterRecord) {
+  (void)set_log_level("off");
+  std::vector<std::byte> heads(100 * kHeadBytes);
+  for (size_t at = 0; at < heads.size(); at += kHeadBytes) {
+    store_le(&heads[at + 4], uint32_t{3001});  // length
+    store_le(&heads[at + 8], uint32_t{1});     // ordinal
+    heads[at + 12] = static_cast<std::byte>(RecordKind::record);
+  }
+  FaultyFileSystem fs;
+  StorageWorld world(fs);
+  world.body_bytes = heads.size();
+  world.segment_bytes = 1 << 20;
+  ASSERT_TRUE(world.start() && world.append(1) && world.append(2) && world.append(3) &&
+              world.commit());
+  disk_ = fs.clone();
+  ASSERT_FALSE(change_file(*disk_, files_ending_with(fs, ".seg").at(0), [&](File& file) {
+    return write_at(file, heads, kFileHeaderBytes + kHeadBytes);
+  }));
+  Reopened after(*disk_, world);
+  ASSERT_TRUE(after.start());
+  EXPECT_THAT(after.look().fresh, ElementsAre(2, 3));
 }
 
 TEST_F(OpeningASegment, TheFileOfAnotherQueueIsKeptAndOnlyTheDumpShowsIt) {

@@ -4,6 +4,7 @@
 #include <random>
 #include <utility>
 
+#include "storage/files/file_calls.h"
 #include "storage/segment/stream_reader.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
@@ -70,12 +71,37 @@ std::vector<std::shared_ptr<StoredBody>> BodyStore::pinned() {
   return bodies;
 }
 
+void BodyStore::note_set_aside(const std::string& log_directory) {
+  doubt_references();
+  const std::lock_guard lock(mutex_);
+  logs_with_set_aside_.insert(log_directory);
+}
+
+/// The records of such files cannot be verified, but ids are random, so it is enough to find them.
+void BodyStore::keep_named_in(const std::string& log_directory) {
+  const auto keep_all = [&] {
+    for (const auto& entry : by_id_) kept_ids_.insert(entry.first);
+  };
+  const auto entries = files_.list(log_directory);
+  if (!entries) return keep_all();
+  for (const DirectoryEntry& entry : *entries) {
+    if (!entry.name.ends_with(".seg.damaged") || by_id_.empty()) continue;
+    const auto bytes = read_whole_file(files_, log_directory + "/" + entry.name);
+    if (!bytes) return keep_all();
+    for (size_t at = 0; at + sizeof(uint64_t) <= bytes->size(); ++at) {
+      if (const auto id = load_le<uint64_t>(bytes->data() + at); by_id_.contains(id))
+        kept_ids_.insert(id);
+    }
+  }
+}
+
 void BodyStore::remove_unused() {
   const std::string directory = options_.data_dir + kBodiesDirectory;
   const auto entries = files_.list(directory);
   std::unordered_map<uint64_t, std::weak_ptr<StoredBody>> unseen;
   {
     std::lock_guard lock(mutex_);
+    for (const std::string& log : logs_with_set_aside_) keep_named_in(log);
     references_known_ = true;
     unseen = by_id_;
   }
@@ -123,7 +149,7 @@ void BodyStore::forget(const StoredBody& body) {
   const auto known = by_id_.find(id);
   if (known == by_id_.end() || !known->second.expired()) return;  // open() has replaced it
   by_id_.erase(known);
-  if (closed_ || (body.recovered() && !references_known_)) return;
+  if (closed_ || (body.recovered() && !references_known_) || kept_ids_.contains(id)) return;
   if (replicator != nullptr && body.reference().persistent())
     replicator->body_removed(body.reference());
   options_.on_remover([this, id] { unlink(id, true); });

@@ -3,6 +3,7 @@
 #include <atomic>
 #include <map>
 #include <mutex>
+#include <set>
 #include <unordered_map>
 #include <vector>
 
@@ -47,6 +48,9 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
 
   /// Notes that some records could not be read, so that their bodies may only seem unused.
   void doubt_references() { doubted_ = true; }
+  /// Does the same for a log with *.damaged files. A body that one of them shares with another
+  /// queue stays when that queue is done with it.
+  void note_set_aside(const std::string& log_directory);
   /// See Store::remove_unused_bodies(). No file of an earlier process is unlinked before this.
   void remove_unused();
   /// Tries the failed unlinks again. The barrier calls it once a second.
@@ -71,6 +75,7 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
  private:
   static constexpr uint64_t kQueuedBytesMax = 1u << 20;
   void unlink(uint64_t id, bool first_attempt);
+  void keep_named_in(const std::string& log_directory);  // under the mutex
 
   FileSystem& files_;
   const Options options_;
@@ -79,6 +84,8 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
 
   std::mutex mutex_;  // guards the rest; no StoredBody may end under it
   std::unordered_map<uint64_t, std::weak_ptr<StoredBody>> by_id_;
+  std::set<std::string> logs_with_set_aside_;
+  std::set<uint64_t> kept_ids_;
   std::map<Origin, std::shared_ptr<StoredBody>> pins_;
   std::vector<uint64_t> failed_unlinks_;
   bool references_known_ = false, closed_ = false;

@@ -1,6 +1,9 @@
 #include "storage/files/file_calls.h"
 
+#include <algorithm>
 #include <array>
+
+#include "tarrymq/storage/replace_file.h"
 
 namespace tarry {
 
@@ -53,6 +56,28 @@ FileError rename_to_damaged(FileSystem& files, const std::string& path) {
     const std::string aside = path + (n == 0 ? "" : "." + std::to_string(n)) + ".damaged";
     const FileError error = files.open(aside, FileSystem::Open::read).error();
     if (error) return is_absent(error) ? files.rename(path, aside) : error;
+  }
+}
+
+Result<std::string> copy_to_originals(FileSystem& files, const std::string& data_dir,
+                                      const std::string& path) {
+  const std::string folder = data_dir + "/originals";
+  FileError error = files.make_directory(folder);
+  if (!error || error == boost::system::errc::file_exists) error = files.sync_directory(data_dir);
+  const auto bytes = error ? error : read_whole_file(files, path);
+  if (!bytes) return {kAsError, bytes.error()};
+  std::string name = path.substr(data_dir.size() + 1);
+  if (name.ends_with(".damaged")) name.resize(name.rfind('.'));
+  std::ranges::replace(name, '/', '-');
+  const std::string base = folder + "/" + name + ".";
+  for (int number = 1;; ++number) {
+    const std::string copy = base + std::to_string(number);
+    error = files.status(copy).error();
+    if (!error) continue;
+    if (is_absent(error)) error = replace_file(files, copy, *bytes);
+    if (!error) return {kAsValue, copy};
+    (void)files.unlink(copy + ".new");  // A full disk needs its space.
+    return {kAsError, error};
   }
 }
 

@@ -60,5 +60,8 @@ template <class Change>
                                             const FileHeader& header);
 /// Renames the file to `path`.damaged, or to `path`.N.damaged if that name is taken.
 [[nodiscard]] FileError rename_to_damaged(FileSystem& files, const std::string& path);
+/// Copies a file of the data directory durably to an unused name in `originals/`, and returns that.
+Result<std::string> copy_to_originals(FileSystem& files, const std::string& data_dir,
+                                      const std::string& path);
 
 }  // namespace tarry

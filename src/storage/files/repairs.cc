@@ -69,6 +69,17 @@ void Repairs::put_aside(const std::string& path) {
       {"rename " + path, [path](FileSystem& files) { return rename_to_damaged(files, path); }});
 }
 
+void Repairs::keep_original(const std::string& data_dir, const std::string& path) {
+  auto run = [=](FileSystem& files) {
+    if (const auto copy = copy_to_originals(files, data_dir, path))
+      log_for("storage")->warn("{} is kept as {} before it is repaired", path, *copy);
+    else
+      log_for("storage")->error("could not keep a copy of {}: {}", path, copy.error().message());
+    return FileError{};
+  };
+  steps_.push_back({"copy " + path, std::move(run)});
+}
+
 void Repairs::truncate(const std::string& path, uint64_t size_bytes) {
   auto run = [=](FileSystem& files) {
     return change_file(files, path, [&](File& file) { return file.truncate(size_bytes); });

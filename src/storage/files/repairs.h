@@ -21,6 +21,8 @@ class Repairs {
   void unlink(const std::string& path);
   /// As rename_to_damaged().
   void put_aside(const std::string& path);
+  /// As copy_to_originals(). The other repairs go on if it fails, so that a full disk can be freed.
+  void keep_original(const std::string& data_dir, const std::string& path);
   void truncate(const std::string& path, uint64_t size_bytes);
   void write_header(const std::string& path, const FileHeader& header);
   /// Unlinks groups of files in `directory`, each after the removal of the one before is durable.

@@ -187,7 +187,7 @@ Result<LoadedJournal, StoreFailure> load_journal(FileSystem& files,
     // A power cut at durability `os` can do this too, so it does not stop the start.
     const auto needed = inventory.needed().find(text);
     if (!file.damaged && needed != inventory.needed().end() &&
-        (file.size_bytes == 0 || file.end < needed->second)) {
+        (file.end == 0 || file.end < needed->second)) {
       loaded.damage.push_back(file.path() +
                               (file.size_bytes == 0 ? " is empty" : " has lost its end") +
                               "; its messages are lost or delivered again");

@@ -219,6 +219,11 @@ FileError LogRecovery::scan(Opening& opening) {
     }
     at = end;
   }
+  // Only a torn tail may go without a copy, and a clean stop leaves none.
+  const std::string last = opening.records.path();
+  if (scanner.was_hasty() ||
+      (at < std::min<uint64_t>(end, opening.records.file_size) && size_at_stop(last)))
+    repairs.keep_original(shard_.store().options().data_dir, last);
   seal(opening, index, static_cast<uint32_t>(at));
   return {};
 }
@@ -229,8 +234,8 @@ void LogRecovery::note_open_end(const Opening& opening, size_t from, size_t to) 
   if (!size_at_stop(path)) {
     if (opening.records.journal.empty()) open_ends_.push_back(path);
   } else if (from < to) {
-    report_file(path, "is damaged from byte " + std::to_string(from) +
-                          " to its end; that part is discarded");
+    report_file(
+        path, "is damaged from byte " + std::to_string(from) + " to its end; that part is cut off");
   }
 }
 

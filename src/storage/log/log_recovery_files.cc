@@ -83,7 +83,8 @@ Result<std::map<uint32_t, ListedSegment>> LogRecovery::list() {
     auto name = SegmentFileName::parse(entry.name);
     if (!name) continue;
     log_.writer.number_from(uint64_t{name->number} + 1 + gap);
-    if (entry.name.ends_with(".damaged")) shard_.context().bodies->doubt_references();
+    if (entry.name.ends_with(".damaged"))
+      shard_.context().bodies->note_set_aside(options_.directory);
     if (entry.name.ends_with(".damaged") && !shard_.context().writing) {
       log_for("storage")->warn(
           "{}: {}/{} was set aside earlier; tarrymq-dump --recover may restore it",
@@ -139,10 +140,9 @@ void LogRecovery::forget_in_journal(const SegmentKey& key) {
 
 void LogRecovery::discard(const std::string& path, bool empty) {
   discarded_.insert(path);
-  if (empty)
-    repairs.unlink(path);
-  else
-    repairs.put_aside(path);
+  if (empty) return repairs.unlink(path);
+  repairs.put_aside(path);
+  shard_.context().bodies->note_set_aside(options_.directory);
 }
 
 void LogRecovery::act_on_findings(const OpenedStream& stream, bool ack_log) {
@@ -150,27 +150,33 @@ void LogRecovery::act_on_findings(const OpenedStream& stream, bool ack_log) {
     shard_.context().pool->forget_end(part.path);  // of an earlier opening by this process
     // Its header is written again when the journal's bytes are written back.
     if (part.finding == PartFile::Finding::unfinished) continue;
-    if (part.finding == PartFile::Finding::unused) {
+    // After a clean stop, no file is one whose first sync never returned.
+    const auto before = size_at_stop(part.path);
+    const bool may_be_torn = part.blank && !(before && part.has_content());
+    if (part.finding == PartFile::Finding::unused && may_be_torn) {
       discard(part.path, true);
       continue;
     }
-    if (auto before = size_at_stop(part.path); before && *before != part.size) {
+    if (before && *before != part.size) {
       report_file(part.path, "has " + std::to_string(part.size) +
                                  " bytes, but at the last stop it had " + std::to_string(*before));
     }
     if (part.counts && part.damaged) {
       repairs.write_header(part.path, part.header);
-      report_file(part.path, "had a damaged header, which was rebuilt");
+      if (may_be_torn && part.index > 0)
+        log_for("storage")->warn("{}: {} had no header, so it was given one", options_.label(),
+                                 part.path);
+      else
+        report_file(part.path, "had a damaged header, which was rebuilt");
     }
     if (part.counts) continue;
-    if (part.index == 0 && stream.journal.empty() && (!ack_log || part.blank))
+    if (part.index == 0 && stream.journal.empty() && (ack_log ? part.blank : stream.parts.empty()))
       continue;  // a segment: quarantine()
-    // Nothing in a blank file was confirmed. Any other one is damage.
-    if (!part.blank)
+    if (!may_be_torn)
       report_file(part.path,
                   "has a header that is damaged or belongs to another file; the file is kept as " +
                       part.path + ".damaged");
-    discard(part.path, part.blank);
+    discard(part.path, !part.has_content());
   }
 }
 

@@ -149,8 +149,9 @@ class SegmentRestorer {
     PartFile part{.path = member.path(), .header = member.header, .size = member.bytes.size()};
     if (const auto judged = judge_header(part, member.bytes); !judged)
       return leave_all(judged.error().text);
-    member.header_lost = part.damaged;
-    if (part.finding == PartFile::Finding::unused) {
+    const bool unused = part.finding == PartFile::Finding::unused;
+    member.header_lost = part.damaged || unused;
+    if (unused && !solve_segment_seed(member.bytes, {})) {
       leave(member, "it is a spare file and holds no messages; you can delete it");
     } else if (part.finding == PartFile::Finding::misplaced || part.header.start > UINT32_MAX) {
       leave(member, "its header belongs to another file");
@@ -273,20 +274,9 @@ class SegmentRestorer {
 
   /// Copies the file as it was found to an unused name, and adds that name to `text`.
   bool keep_original(const SegmentMember& member, std::string& text) {
-    const std::string folder = run_.data_dir + "/originals";
-    const FileError made = files_.make_directory(folder);
-    if (made != boost::system::errc::file_exists && !succeeded(made, "create " + folder))
-      return false;
-    std::string name = member.proper_path.substr(run_.data_dir.size() + 1);
-    std::replace(name.begin(), name.end(), '/', '-');
-    for (int number = 1;; ++number) {
-      const std::string path = folder + "/" + name + "." + std::to_string(number);
-      const auto taken = files_.open(path, FileSystem::Open::read);
-      if (taken) continue;
-      if (!is_absent(taken.error())) return succeeded(taken.error(), "open " + path);
-      text += "; the original is kept as " + path;
-      return write(path, 0, member.bytes, true) && sync(folder) && sync(run_.data_dir);
-    }
+    const auto copy = copy_to_originals(files_, run_.data_dir, member.path());
+    if (copy) text += "; the original is kept as " + *copy;
+    return succeeded(copy.error(), "copy " + member.path() + " to " + run_.data_dir + "/originals");
   }
 
   bool give_name_back(SegmentMember& member, const std::optional<MissingFooter>& footer) {

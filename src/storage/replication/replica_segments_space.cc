@@ -60,7 +60,7 @@ std::string ReplicaSegments::take_over(SurveyedSegment& found) {
     if (part.is_intact()) continue;
     std::string failure =
         part.counts ? tidying_failure(part.path, rewrite_file_header(files, part.path, part.header))
-                    : give_up_file(files, part.path, !part.blank);
+                    : give_up_file(files, part.path, part.has_content());
     if (!failure.empty()) return failure;
   }
   Segment& segment = add(found.key, found.extent.incarnation, found.body_files);

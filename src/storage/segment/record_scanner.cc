@@ -1,6 +1,7 @@
 #include "storage/segment/record_scanner.h"
 
 #include <algorithm>
+#include <array>
 
 #include "storage/format/unknown_content.h"
 
@@ -46,11 +47,20 @@ uint32_t RecordScanner::message_bytes(size_t at, const RecordHead& head) {
       .size;
 }
 
+/// Reports whether the end, or a head with the next ordinal, follows what may be a record.
+bool RecordScanner::has_successor(size_t at, const RecordHead& head) {
+  std::array<std::byte, kHeadBytes> next{};
+  return at + head.length + kHeadBytes > end_ ||
+         (stream_.read(next, at + head.length) &&
+          load_head(next.data()).ordinal == head.ordinal + 1);
+}
+
 /// In a file that was written over, another segment's records follow. They fail this one's seed,
-/// but their bodies may look like heads of long records, so the search has a limit.
+/// but their bodies may look like heads of long records, so the search has a limit. After half of
+/// it, only the likeliest heads are tried.
 std::optional<RecordScanner::Found> RecordScanner::next_whole_record(size_t at,
                                                                      OrdinalRun ordinals) {
-  constexpr uint64_t kPassesMax = 16;  // times the file's bytes, in checksums
+  constexpr uint64_t kPassesMax = 32;  // times the file's bytes, in checksums
   uint64_t tried_bytes = 0;
   for (size_t next = at + 1; next + kHeadBytes <= end_; ++next) {
     const RecordHead candidate = load_head(view(next, kHeadBytes));
@@ -62,6 +72,10 @@ std::optional<RecordScanner::Found> RecordScanner::next_whole_record(size_t at,
     }
     if (candidate.kind == RecordKind::footer || !head_makes_sense(candidate)) continue;
     if (candidate.length > end_ - next) continue;
+    if (tried_bytes > kPassesMax / 2 * end_) {
+      hasty_ = true;
+      if (!has_successor(next, candidate)) continue;
+    }
     if (has_right_checksum(next, candidate.length)) return Found{next, candidate.ordinal};
     tried_bytes += candidate.length;
     if (tried_bytes > kPassesMax * end_) break;

@@ -30,18 +30,22 @@ class RecordScanner {
   };
   /// Finds the first whole record after `at` that has one of `ordinals`.
   std::optional<Found> next_whole_record(size_t at, OrdinalRun ordinals);
+  /// Reports whether a search has passed over something that may have been a record.
+  bool was_hasty() const { return hasty_; }
 
  private:
   static constexpr size_t kWindowBytes = 256u << 10;
   /// The range must fit the window and end by `end_`. The result is valid until the next call.
   const std::byte* view(size_t at, size_t bytes);
   bool has_right_checksum(size_t at, size_t length);
+  bool has_successor(size_t at, const RecordHead& head);
 
   StreamReader& stream_;
   const size_t end_;
   const uint32_t seed_;
   std::vector<std::byte> window_;
   size_t window_start_ = 0;
+  bool hasty_ = false;
 };
 
 }  // namespace tarry

@@ -27,7 +27,7 @@ class SegmentOpener {
 
  private:
   using Finding = PartFile::Finding;
-  Outcome rebuild_header(PartFile& part, uint64_t hint) const;
+  Outcome rebuild_header(PartFile& part, const OpenedStream& stream, uint64_t hint) const;
 
   FileSystem& files_;
   const JournalIndex* const journal_;
@@ -49,27 +49,57 @@ SegmentOpener::Outcome SegmentOpener::read_header(PartFile& part) const {
   return judge_header(part, bytes);
 }
 
-/// Takes the incarnation from the hint or from the trailer, if it verifies anything in the file.
-SegmentOpener::Outcome SegmentOpener::rebuild_header(PartFile& part, uint64_t hint) const {
-  constexpr uint64_t kAckBytesMax = 1 << 20;
-  const bool ack_log = part.header.ack_log, shows = purpose_ == OpenFor::showing;
-  // Only its header says where a later part begins.
-  if (shows ? part.size < kFileHeaderBytes : part.index > 0 || !part.has_content()) return {};
-  std::vector<std::byte> bytes(ack_log ? std::min(part.size, kAckBytesMax) : part.size);
+/// Returns the offset of the file's first whole record or event, or 0 if it has none.
+Result<uint64_t> first_whole_in(File& file, const PartFile& part, uint64_t incarnation) {
+  // An ack log can be far larger than a segment. Its windows overlap by more than an event.
+  constexpr uint64_t kAckStepBytes = 1 << 20, kAckOverlapBytes = 64 << 10;
+  const bool ack_log = part.header.ack_log;
+  const uint64_t step = ack_log ? kAckStepBytes : part.size;
+  std::vector<std::byte> bytes;
+  for (uint64_t at = 0; at < part.size; at += step) {
+    bytes.resize(std::min(step + kAckOverlapBytes, part.size - at));
+    if (const auto read = file.pread(bytes, at); !read) return read.error();
+    if (const auto first = find_whole(bytes, kFileHeaderBytes, ack_log, checksum_seed(incarnation)))
+      return at + *first;
+  }
+  return uint64_t{0};
+}
+
+/// Takes the incarnation from the hint, the trailer or another part, if it verifies anything in the
+/// file.
+SegmentOpener::Outcome SegmentOpener::rebuild_header(PartFile& part, const OpenedStream& stream,
+                                                     uint64_t hint) const {
+  const bool guesses =
+      purpose_ == OpenFor::showing && part.index == 0 && part.finding == Finding::lost;
+  if (guesses ? part.size < kFileHeaderBytes : !part.has_content()) return {};
+  std::array<std::byte, kTrailerBytes> trailer{};
   const auto file = files_.open(part.path, FileSystem::Open::read);
-  if (const FileError error = file ? (*file)->pread(bytes, 0).error() : file.error())
+  if (const FileError error =
+          file ? (*file)->pread(trailer, part.size - kTrailerBytes).error() : file.error())
     return OpenFailure{read_failure(part.path, error)};
-  const uint64_t named = trailer_incarnation(ByteSpan(bytes).last(kTrailerBytes)).value_or(0);
-  if (shows) {
+  const uint64_t named = trailer_incarnation(trailer).value_or(0);
+  const auto other = std::ranges::find(stream.files, Finding::own, &PartFile::finding);
+  const uint64_t shared = other == stream.files.end() ? 0 : other->header.incarnation;
+  if (guesses) {
     // A guess is enough here, but for an ack log only the journal's is taken.
-    if (!ack_log || listed_.journal.incarnation != 0)
-      part.header.incarnation = named ? named : hint;
+    if (!part.header.ack_log || listed_.journal.incarnation != 0)
+      part.header.incarnation = named ? named : shared ? shared : hint;
     return {};
   }
-  for (const uint64_t one : {hint, named}) {
-    if (one == 0 || !find_whole(bytes, kFileHeaderBytes, ack_log, checksum_seed(one))) continue;
+  for (const uint64_t one : {hint, named, shared}) {
+    if (one == 0) continue;
+    const auto first = first_whole_in(**file, part, one);
+    if (!first) return OpenFailure{read_failure(part.path, first.error())};
+    if (*first == 0) continue;
+    // A later part has a hole before its start, so it loses nothing if it begins here.
+    if (part.index > 0) part.header.start = *first;
+    for (const PartFile& later : stream.files) {
+      if (later.index > part.index && later.finding == Finding::own)
+        part.header.start = std::min(part.header.start, later.header.start);
+    }
     part.header.incarnation = one;
     part.finding = Finding::own;
+    part.damaged = true;
     break;
   }
   return {};
@@ -91,8 +121,8 @@ SegmentOpener::Outcome SegmentOpener::join(OpenedStream& stream, bool ack_log,
       part.finding = Finding::unfinished;
       header = (ack_log ? listed_.acks : listed_.records).front().header;
       header.incarnation = hint;
-    } else if (part.finding == Finding::lost) {
-      if (Outcome outcome = rebuild_header(part, hint); !outcome) return outcome;
+    } else if (part.finding == Finding::lost || part.finding == Finding::unused) {
+      if (Outcome outcome = rebuild_header(part, stream, hint); !outcome) return outcome;
     }
     const bool agrees = required == 0 || header.incarnation == required;
     if (part.finding == Finding::own && !agrees) part.finding = Finding::foreign;

@@ -84,11 +84,12 @@ SegmentSurvey::Outcome SegmentSurvey::survey(SurveyedSegment& segment,
   if (!opened) return StoreFailure{opened.error().code, opened.error().text};
   OpenedStream &records = opened->records, &acks = opened->acks;
   keep_files(records.files, acks.files);
-  // An ack log counts without records, because a leader may send it first. If the files and the
-  // journal disagree, nothing counts, and the leader sends the segment again.
+  // An ack log counts without records, because a leader may send it first. If the files
+  // disagree and the journal has no records to decide it, the leader sends the segment again.
   const uint64_t incarnation = (records.parts.empty() ? acks : records).incarnation;
   if (incarnation == 0 || (segment.journaled && held.incarnation != incarnation) ||
-      std::ranges::count(segment.files, PartFile::Finding::foreign, &PartFile::finding) > 0)
+      (!held.has_records &&
+       std::ranges::count(segment.files, PartFile::Finding::foreign, &PartFile::finding) > 0))
     return {};
   segment.extent.incarnation = incarnation;
 
