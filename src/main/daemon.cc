@@ -14,7 +14,6 @@
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"
-#include "tarrymq/session/import_alarm.h"
 #include "tarrymq/storage/definition_store.h"
 #include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/file_system.h"

@@ -83,6 +83,8 @@ class Daemon {
   void flush_as_leader();
 
  private:
+  static constexpr const char* kLeaderImporting = "load_definitions is not finished";
+
   struct Worker;
   Daemon(const Settings& settings, std::optional<Lead> lead);
   static Result<std::unique_ptr<Daemon>, std::string> build(const Settings& settings,

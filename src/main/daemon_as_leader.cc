@@ -5,7 +5,6 @@
 #include "main/daemon.h"
 #include "main/part_settings.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/session/import_alarm.h"
 
 namespace tarry {
 

@@ -53,7 +53,7 @@ class Channel {
   // -- Frames (publish.cc, content.cc)
 
   /// basic.publish, with the bytes behind its frame: header and body frame are used in place when
-  /// they are all there. Returns how many of `rest` were used.
+  /// they are all there. Returns how many of `rest` were used, or kPostponed during an alarm.
   size_t on_publish(ByteSpan payload, ByteSpan rest);
   void on_header(ByteSpan payload);
   void on_body(ByteSpan payload);

@@ -5,10 +5,8 @@
 #include <utility>
 
 #include "session/connection_impl.h"
-#include "session/consume/own_word.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/session/import_alarm.h"
 
 namespace tarry {
 namespace {
@@ -16,12 +14,6 @@ namespace {
 ConnectionId next_connection_id() {
   static std::atomic<uint64_t> last{0};
   return ConnectionId(last.fetch_add(1, std::memory_order_relaxed) + 1);
-}
-
-bool publish_waits_for_import(const ConnectionList* list, ByteSpan payload) {
-  PublishFields fields;
-  return list != nullptr && parse_publish(payload, fields) && !is_own_word_route(fields.route) &&
-         std::ranges::count(list->alarms(), kLeaderImporting) > 0;
 }
 
 ConsumerId next_consumer_id() {
@@ -242,10 +234,6 @@ size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest)
   }
   switch (method_) {  // the hot ones first
     case method_id::basic_publish:
-      if (alarm_ && publish_waits_for_import(list_, frame.payload)) [[unlikely]] {
-        note_publisher();
-        return kPostponed;
-      }
       return c->on_publish(frame.payload, rest);
     case method_id::basic_ack: {
       method::BasicAck m;

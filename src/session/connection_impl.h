@@ -200,7 +200,9 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// Returns true if so much is unsent that the consumers have to pause.
   bool outbound_full() const { return outbound_full_; }
   void note_pause_told(Consumer& consumer) { pause_sweep_.note_told(consumer); }
-  void note_publisher();
+  /// Returns false during an alarm. The publish then stays unread until the alarm is over.
+  bool admit_publish();
+  static constexpr size_t kPostponed = SIZE_MAX;  // in place of a number of bytes used
   void note_published() { published_in_read_ = true; }
   QueueSpread& spread() { return spread_; }
   void count_size(uint64_t body_bytes) { figures_->published_sizes.observe(body_bytes); }
@@ -263,7 +265,6 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   size_t take_frames(ByteSpan bytes);
   /// Returns how many bytes of `rest` it used, or kPostponed if the frame has to be offered again.
   size_t on_method_frame(const DecodedFrame& frame, ByteSpan rest);
-  static constexpr size_t kPostponed = SIZE_MAX;
   void follow_orders();
   void on_content_frame(const DecodedFrame& frame);
   void on_connection_method(const Method& m);

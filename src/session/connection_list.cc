@@ -342,7 +342,6 @@ void ConnectionList::add(std::shared_ptr<ConnectionFigures> figures, ConnectionH
   state_->by_user.add(info.user, entry);
   state_->by_vhost.add(info.vhost, entry);
   state_->by_name.add(info.name, entry);
-  if (!state_->alarms.empty()) post_to_connection(home, info.id, read_alarms_of);
 }
 
 void ConnectionList::remove(ConnectionId id) {

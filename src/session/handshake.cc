@@ -215,6 +215,7 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   announced_ = true;
   if (list_) list_->add(figures_, *home_);
   admission = {};
+  if (list_) read_alarms();  // A publish may follow in the same read.
   send(0, method::ConnectionOpenOk{});
   access_.connection_opened(info);
 }
@@ -282,12 +283,13 @@ void ConnectionImpl::tell_blocked() {
   watch_blocked_peer();
 }
 
-void ConnectionImpl::note_publisher() {
+bool ConnectionImpl::admit_publish() {
   publisher_ = published_in_read_ = true;
-  if (!alarm_ || stopped_) [[likely]]
-    return;
+  if (!alarm_) [[likely]]
+    return true;
   set_stopped(true);
   tell_blocked();
+  return false;
 }
 
 }  // namespace tarry

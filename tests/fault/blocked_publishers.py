@@ -118,6 +118,31 @@ def reconnecting(broker: Broker) -> None:
     check(patient.poll(0.01) == [], "the oldest publisher lost its place")
 
 
+def first_publishes(broker: Broker) -> None:
+    start_in_alarm(broker, 1)
+    wires = [Wire(broker.amqp, capabilities=TOLD) for _ in range(4)]
+    for wire, way in zip(wires, ("plain", "confirm", "commit", "close")):
+        wire.open()
+        if way == "confirm":
+            wire.confirm(1)
+        elif way == "commit":
+            wire.call(1, 90, 10, b"", (90, 11))
+        wire.publish(1, "", "work", b"new")
+        if way == "commit":
+            wire.method(1, 90, 20)
+        elif way == "close":
+            wire.method(0, 10, 50, struct.pack(">H", 200) + bytes(5))
+        wire.flush()
+        wire.expect(0, 10, 60)
+    consumer = connect(broker)
+    consumer.declare(1, "moved")
+    check(consumer.depth(1, "work") == 1, "a publish was taken")
+    shovel = {"src-uri": "amqp://", "src-queue": "work", "dest-uri": "amqp://", "dest-queue": "moved"}
+    broker.api("parameters/shovel/%2F/s", {"value": shovel}, "PUT")
+    until(lambda: [link.get("blocked_status") for link in broker.api("shovels")] == ["blocked"], "the link is not held")
+    check(consumer.depth(1, "moved") == 0, "the link's publish was taken")
+
+
 def close_without_alarm(broker: Broker) -> None:
     broker.flags = ["--workers", "2", "--tail-memory-bytes", str(4 << 20)]
     watcher = connect(broker.start())
@@ -134,6 +159,7 @@ CASES = (
     ("closed sockets are noticed, with and without TLS", closed_sockets),
     ("an unreachable host is noticed", lambda broker: unreachable_host(broker, 0 if FULL_SIZE else 2)),
     ("reconnecting publishers leave room for consumers", reconnecting),
+    ("a new connection's first publish waits too", first_publishes),
     ("closing under back-pressure loses nothing", close_without_alarm),
 )
 

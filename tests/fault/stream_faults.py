@@ -16,7 +16,7 @@ from harness.shims import faulty_disk, set_fault
 from harness.small_machine import SmallDisk
 from harness.stored_files import JOURNAL, PLACES, SEGMENTS, Place
 from harness.stream_ledger import LARGE_MESSAGE_BYTES, StreamLedger
-from harness.streams import Reader, Writer, ended, numbered, numbers, offsets, path, shows
+from harness.streams import Reader, Writer, ended, numbered, numbers, offsets, path, shows, stands_at
 from harness.wire import Confirm
 
 pytestmark = pytest.mark.faults
@@ -95,6 +95,23 @@ def test_a_full_disk_is_freed_while_publishers_are_blocked(broker: Broker, way: 
         assert broker.kill() == ""
         deliveries = Reader(broker.start(), "first").read_to(last)
         assert offsets(deliveries) == numbers(deliveries) == list(range(last + 1 - len(deliveries), last + 1))
+
+
+def test_a_replay_waits_for_the_end_of_a_disk_alarm(broker: Broker) -> None:
+    broker.flags += ["--disk-free-min-bytes", str(16 * MIB)]
+    with SmallDisk(broker, 64) as disk:
+        if not disk.real:
+            skip("mounting is not allowed here")
+        Writer(broker.start()).stream().queue("replayed").add(numbered(range(5)))
+        disk.fill(12 * MIB)
+        broker.logged("disk alarm")
+        reader = Reader(broker, queue="replayed")
+        started = broker.api(path("s", "replay"), {"target": "replayed"})["id"]
+        Reader(broker, "first", name="r").read(5)
+        stands_at(broker, "r", 5)
+        reader.gets_nothing()
+        disk.make_room()
+        assert numbers(reader.read(5)) == list(range(5)) and ended(broker, started)["moved"] == 5
 
 
 @pytest.mark.parametrize("place", PLACES, ids=["journal", "segments"])

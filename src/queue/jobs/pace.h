@@ -16,6 +16,13 @@ class Pace {
 
   void start() { from_ = queue_.shard.steady_now(); }
   void count() { ++sent_; }
+  /// Asks for a turn a little later. The time until then is not made up for.
+  void rest() {
+    constexpr int64_t kRestMs = 100;
+    start();
+    sent_ = 0;
+    queue_.shard.timers().schedule(timer_, from_.plus_ms(kRestMs));
+  }
   /// If it returns false, a turn follows in time, and within an hour.
   bool allows() {
     if (!rate_) return true;

@@ -5,6 +5,7 @@
 
 #include "queue/jobs/message_match.h"
 #include "tarrymq/amqp/route.h"
+#include "tarrymq/storage/store.h"
 
 namespace tarry {
 
@@ -139,7 +140,10 @@ void Replay::count_arrived(uint64_t count) {
 void Replay::copy_some() {
   StreamRecord message;
   bool all_sent = copier_->cursor.offset > last_match_;
-  while (!outcome_ && !all_sent && pace_.allows() && copier_->may_send()) {
+  // Unlike a move, a copy frees nothing, so it would take the room that consumers need.
+  const bool waits = parts_.queue.store.store().disk_alarm();
+  if (waits) pace_.rest();
+  while (!waits && !outcome_ && !all_sent && pace_.allows() && copier_->may_send()) {
     const Fetch fetch = read(copier_->cursor, last_match_ + 1, message);
     if (fetch == Fetch::pending) break;
     if (fetch == Fetch::ok && match(message)) send(message);

@@ -39,8 +39,9 @@ size_t Channel::on_publish(ByteSpan payload, ByteSpan rest) {
   }
   // Who only settles by amq.retry is a consumer: an alarm must not keep it from that.
   // A transaction that has begun may finish, because it holds memory or disk space until then.
-  if (!is_own_word_route(fields.route) && !(tx_ && tx_->publishes.count() > 0))
-    connection_.note_publisher();
+  if (!is_own_word_route(fields.route) && !(tx_ && tx_->publishes.count() > 0) &&
+      !connection_.admit_publish()) [[unlikely]]
+    return ConnectionImpl::kPostponed;
   const uint32_t frame_max = connection_.frame_max();
   const DecodedFrame head = decode_frame(rest, frame_max);
   if (is_content(head, FrameType::header, number) &&

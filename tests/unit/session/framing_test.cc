@@ -314,7 +314,7 @@ TEST_P(Framing, AlarmsAreToldToThoseWhoPublishAndStopThem) {
   EXPECT_FALSE(pipe.reading);
   publish(1, "", "q", "two");
   pump();
-  EXPECT_LE(queue().published.size(), 1u);
+  EXPECT_TRUE(queue().published.empty());
   on_shard([&] { connection->set_blocked(false, ""); });
   expect(0, method_id::connection_unblocked);
   EXPECT_EQ(queue().published.size(), 2u);

@@ -301,7 +301,7 @@ TEST_F(Crowd, APublisherLearnsOfAnAlarmWithItsNextInput) {
     input.erase(0, connection->on_bytes(as_bytes(input)));
   });
   expect(0, method_id::connection_blocked);
-  EXPECT_EQ(queue().published.size(), 1U);
+  EXPECT_TRUE(queue().published.empty());
   list.set_blocked(false, "memory");
   expect(0, method_id::connection_unblocked);
   EXPECT_EQ(queue().published.size(), 2U);
