@@ -40,7 +40,7 @@ void ConnectionImpl::watch_blocked_peer() {
 }
 
 void ConnectionImpl::check_blocked_peer() {
-  constexpr int64_t kProbeMs = 3'000, kSilenceMs = 20'000;
+  constexpr int64_t kProbeMs = 3'000, kRareProbeMs = 65'000, kSilenceMs = 20'000;
   if (state_ != State::running || !told_blocked_) return;
   // A connection that is still read reaches its end by itself and loses nothing.
   const bool closed = stopped_ && port_.closed_by_peer();
@@ -53,7 +53,8 @@ void ConnectionImpl::check_blocked_peer() {
   // that did not ask for heartbeats must ignore them (AMQP 0-9-1, 4.2.7).
   const SteadyTime now = shard().steady_now();
   if (now >= next_probe_ && port_.outbound().unsent_bytes() == 0) {
-    next_probe_ = now.plus_ms(kProbeMs);
+    // A client that is told nothing has only its read timeout, which each probe starts anew.
+    next_probe_ = now.plus_ms(heartbeat_s_ || capability_blocked_ ? kProbeMs : kRareProbeMs);
     append_heartbeat(port_.outbound());
     flush_later();
   }
