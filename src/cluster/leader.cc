@@ -121,7 +121,10 @@ void Leader::start_broker() {
   }
   starting_ = true;
   member_.release_store_lock();
+  // The data's epoch rises only after a start has ended, so one that is cut short is repeated.
+  const bool after_recovery = member_.record().data_epoch < set_.state().recovery.epoch;
   context_.ports.host.start_broker(
+      after_recovery,
       context_.on_rules([this](const Result<NodeHost::Started, std::string>& started) {
         if (is_leaving()) return;
         if (!started) return broker_failed(started.error());

@@ -55,10 +55,14 @@ class ClusterProcess final : public cluster::NodeHost {
     return tarry::open_replica(replica_options_, posix_file_system(), clock_);
   }
   Result<std::string, ReplicaFailure> set_data_aside() override;
-  void start_broker(std::function<void(Result<Started, std::string>)> done) override {
+  void start_broker(bool after_recovery,
+                    std::function<void(Result<Started, std::string>)> done) override {
     restart_watch_.watch_rules(static_cast<int64_t>(settings_.cluster_lease_seconds) * 1000 +
                                kRestartPatienceMs);
-    request([&](NodeRequests::Open& open) { open.start_broker = std::move(done); });
+    request([&](NodeRequests::Open& open) {
+      open.start_broker = std::move(done);
+      open.after_recovery = after_recovery;
+    });
   }
   void set_broker_time(int64_t ahead_ns) override {
     bool first = false;
@@ -267,6 +271,7 @@ void ClusterProcess::promote(const NodeRequests::Open& open) {
   lead.control = node_.get();
   lead.steady_clock = &clock_;
   lead.time_ahead_ns = open.time_ahead_ns;
+  lead.after_recovery = open.after_recovery;
   lead.spare_tls = &spare_tls_;
   lead.interrupted = [this] { return restarting_.load(); };
   auto daemon = Daemon::recover_to_lead(reloaded_.value_or(settings_), std::move(lead));

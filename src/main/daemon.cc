@@ -241,6 +241,7 @@ std::string Daemon::open() {
     broker_options.goodbye_timeout_ms =
         std::min(broker_options.goodbye_timeout_ms, kLeaderGoodbyeMs);
     broker_options.stop_timeout_ms = std::min(broker_options.stop_timeout_ms, kLeaderGoodbyeMs);
+    broker_options.after_recovery = lead_->after_recovery;
     broker_options.cluster_format = [node = lead_->control] { return node->status().format; };
   }
   broker_options.interrupted = [this] { return interrupted(); };

@@ -65,6 +65,7 @@ class Daemon {
     /// The certificates that the node has read earlier. The daemon takes them if the files are bad.
     ClientPortTls* spare_tls = nullptr;
     std::function<bool()> interrupted;  // Any thread may call it.
+    bool after_recovery = false;
   };
   /// Does what start() does, but opens no port and does not wait for load_definitions.
   static Result<std::unique_ptr<Daemon>, std::string> recover_to_lead(const Settings& settings,

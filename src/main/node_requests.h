@@ -21,6 +21,7 @@ class NodeRequests {
   /// The requests that are open, and what the node has reported last.
   struct Open {
     std::function<void(Result<cluster::NodeHost::Started, std::string>)> start_broker;
+    bool after_recovery = false;
     std::optional<Restart> restart;
     std::optional<std::string> failure;
     std::optional<int64_t> time_ahead_ns;

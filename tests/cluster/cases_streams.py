@@ -7,6 +7,7 @@ from harness import check, parameter
 from harness.stream_ledger import LARGE_MESSAGE_BYTES, StreamLedger
 from harness.streams import Reader, Writer, arguments, numbered, numbers, offsets, path, stands_at
 from servers import Node
+from steps import check_that_it_waits, recover
 
 FORMAT_WITHOUT_STREAMS = 8
 
@@ -99,6 +100,35 @@ def an_elected_node_with_a_damaged_stream_costs_no_message_and_no_offset(cluster
     deliveries = Reader(leader, "first").read_to(10)
     check(numbers(deliveries) == offsets(deliveries) == list(range(11)), offsets(deliveries))
     cluster.compare_stores()
+
+
+def a_recovery_gives_no_offset_twice(cluster: Cluster) -> None:
+    old, second, behind = cluster.form()
+    writer = Writer(old).stream().queue("fed", stream_source="s", max_length=1)
+    Reader(old, "first", name="r").leave()
+    writer.add(numbered(range(3)))
+    cluster.wait_until_in_sync()
+    behind.kill()
+    cluster.wait_until_dropped(behind)
+    Writer(old).add(numbered(range(3, 10)))
+    cluster.kill_nodes()
+    check_that_it_waits(cluster, behind.start())
+    cluster.wait_for(lambda: not any(cluster.etcd.read(f"nodes/{node.name}") for node in (old, second)),
+                     "the leases end")
+    recover(cluster, behind)
+    cluster.wait_for_election(without=old)
+    behind.kill()
+    cluster.start()
+    behind.kill()   # No message has shown the new offsets to the next leader.
+    new = cluster.wait_until_in_sync()
+    Writer(new).add(numbered([10]))
+    [offset] = offsets(Reader(new, 10).read_to(10))
+    for reader in Reader(new, name="r"), Reader(new, queue="fed"):
+        check(numbers(reader.read(4)) == [0, 1, 2, 10], "a message is skipped")
+    cluster.start()
+    cluster.hand_over(behind)
+    Writer(behind).add(numbered([11]))
+    check(offsets(Reader(behind, offset).read(2)) == [offset, offset + 1], "the offsets have jumped again")
 
 
 def streams_wait_for_the_end_of_an_upgrade(cluster: Cluster) -> None:

@@ -7,13 +7,14 @@ import concurrent.futures
 import contextlib
 import copy
 import random
+import shutil
 from pathlib import Path
 
 import pytest
 
 from harness import Broker, check, parameter, until
 from harness.stream_ledger import LARGE_MESSAGE_BYTES, StreamLedger
-from harness.streams import Reader, Writer, arguments, numbered, offsets, path
+from harness.streams import Reader, Writer, arguments, ended, numbered, numbers, offsets, path
 from harness.wire import Gone
 
 pytestmark = pytest.mark.faults
@@ -67,10 +68,40 @@ def test_a_backup_under_load(broker: Broker) -> None:
             # The copy has all that was promised before the backup, and may know of what was done while it ran.
             book.sent, book.done = ledger.book.sent, copy.deepcopy(ledger.book.done)
             ledger.run(300)
-            print(StreamLedger(ledger.chance, book).audit(restored.start()))
+            print(StreamLedger(ledger.chance, book).audit(restored.start(), restored=True))
             check(" error " not in restored.log(), restored.log_end())
         finally:
             restored.end()
+
+
+def test_no_restore_of_a_backup_gives_an_offset_again(broker: Broker) -> None:
+    writer = Writer(broker.start()).stream().queue("fed", stream_source="s", max_length=1).queue("replayed")
+    Reader(broker, "first", name="r").leave()
+    writer.add(numbered(range(3)))
+    backup = broker.dir + "/backup"
+    broker.api("backup", {"directory": backup})
+    until(lambda: broker.api("backup")["state"] == "done", "the backup does not end")
+    writer.add(numbered([3]))
+    seen = 3
+    for number in 4, 5:
+        assert broker.kill() == ""
+        shutil.rmtree(broker.data)
+        shutil.copytree(backup, broker.data)
+        broker.start()
+        if number == 5:
+            until(lambda: not Path(broker.data, "copy").exists(), "the mark stays")
+            assert broker.kill() == ""
+            broker.start()
+        own = Reader(broker, seen + 1)
+        Writer(broker).add(numbered([number]))
+        [seen] = offsets(own.read_to(number))
+        assert len(broker.api(path("s", "stream"), {"offset": seen, "count": 5})) == 1
+        assert ended(broker, broker.api(path("s", "replay"), {"target": "replayed"})["id"])["moved"] == 4
+        for reader in Reader(broker, name="r"), Reader(broker, queue="fed"), Reader(broker, queue="replayed"):
+            assert numbers(reader.read(4)) == [0, 1, 2, number]
+    assert broker.stop() == 0
+    Writer(broker.start()).add(numbered([6]))
+    assert offsets(Reader(broker, seen).read(2)) == [seen, seen + 1] and " error " not in broker.log()
 
 
 def change_at_random(broker: Broker, chance: random.Random) -> None:

@@ -165,7 +165,7 @@ class StreamLedger:
             started = broker.api(path("s", "replay"), {"from": first, "to": last, "target": target, "rate": 1000})
             self.book.replays.append((started["id"], first, last))
 
-    def audit(self, broker: Broker, disk_has_failed: bool = False) -> str:
+    def audit(self, broker: Broker, disk_has_failed: bool = False, restored: bool = False) -> str:
         """Lets all consumers finish, checks every promise, and says what it has checked."""
         book = self.book
         self.connect(broker)
@@ -174,7 +174,7 @@ class StreamLedger:
         book.sent += 1
         stored, at = numbers(deliveries), dict(zip(offsets(deliveries), numbers(deliveries)))
         check(stored == sorted(set(stored)) and offsets(deliveries) == sorted(at), "the stream is not in order")
-        check(max(at) < 10**9, "the stream has left out offsets as if it had been damaged")
+        check(restored or max(at) < 10**9, "the stream has left out offsets as if it had been damaged")
         check(book.confirmed <= set(stored), f"confirmed and lost: {sorted(book.confirmed - set(stored))[:10]}")
         failing = [number for number in stored if number % 10 == 0]
 

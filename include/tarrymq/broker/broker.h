@@ -46,6 +46,7 @@ struct BrokerOptions {
   std::function<bool()> interrupted;
   /// Returns the storage format that all nodes know. It is empty on a single broker.
   std::function<uint32_t()> cluster_format;
+  bool after_recovery = false;  // An operator has chosen this data, which may lack its latest part.
   /// The process exits after the broker, so the broker closes its queues but does not free them.
   bool process_ends_with_broker = false;
   bool shards_share_thread =

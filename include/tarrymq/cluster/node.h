@@ -57,8 +57,9 @@ class NodeHost {
   virtual Result<std::string, ReplicaFailure> set_data_aside() = 0;
 
   /// Starts the broker on the data directory. It is called at most once. `done` may run on any
-  /// thread.
-  virtual void start_broker(std::function<void(Result<Started, std::string>)> done) = 0;
+  /// thread. With `after_recovery`, no broker has served this data since `cluster recover`.
+  virtual void start_broker(bool after_recovery,
+                            std::function<void(Result<Started, std::string>)> done) = 0;
   /// Reports the leader's broker time as a difference from the local steady time.
   virtual void set_broker_time(int64_t ahead_ns) = 0;
   /// Names the cluster port of the leader to which clients are passed, or "" if there is none.

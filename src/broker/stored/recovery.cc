@@ -8,13 +8,13 @@
 #include <set>
 
 #include "broker/auth/access.h"
-#include "broker/auth/passwords.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
 #include "broker/moves/trashes.h"
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/definition_schema.h"
+#include "broker/stored/first_definitions.h"
 #include "broker/stored/flow_format.h"
 #include "broker/stored/stored_arguments.h"
 #include "broker/stored/stream_places.h"
@@ -25,6 +25,7 @@
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_shard.h"
@@ -89,7 +90,7 @@ class Recovery {
                " queues exists; refusing to start an empty broker on existing data";
       }
       if (std::string refusal = decide(); !refusal.empty()) return refusal;
-      begin_anew();
+      make_first_definitions(core_);
       return {};
     }
     // Queues come last, because they need their vhosts and policies.
@@ -108,8 +109,13 @@ class Recovery {
     find_rest_of_deleted_vhosts();
     for (const Returning& r : returning_) places_.note_queue(r.id, *r.identity, *r.entry);
     places_.erase_unused(*core_.redrives, cleanup_);
+    const bool went_back = is_copy(core_.store) || core_.options.after_recovery;
+    if (went_back) places_.leave_out_lost_offsets(core_.clock.system_now(), cleanup_);
     bring_queues_back();
     if (!refusal_.empty()) return refusal_;
+    // No follower may get the data without the new ends. A full disk must not hold up the start.
+    if (went_back && is_replicated(core_.store) && !core_.store.disk_alarm())
+      core_.definitions.write_and_wait({});
     clear_directories();
     remove_unused_exchanges();
     feed_queues();
@@ -121,7 +127,6 @@ class Recovery {
   std::string obstacle() const;
   /// Lets the store change files from here on, or says why the start is refused.
   std::string decide();
-  void begin_anew();
   Result<void, std::string> sort_in(const RawDefinition& raw);
   Result<void, std::string> make_names();
   Result<void, std::string> make_retry_rules();
@@ -167,30 +172,6 @@ std::string Recovery::obstacle() const {
 std::string Recovery::decide() {
   const std::string found = obstacle();
   return found.empty() ? core_.store.begin_writing() : found;
-}
-
-void Recovery::begin_anew() {
-  Registry& registry = core_.registry;
-  const BrokerOptions& options = core_.options;
-  auto vhost = registry.add_vhost(options.default_vhost);
-  vhost->about.description = "Default virtual host";
-  DefinitionBatch batch;
-  batch.puts.emplace_back(definition::vhost_key(vhost->name), definition::vhost_value(*vhost));
-  if (!options.default_user.empty()) {
-    UserInfo user;
-    user.name = options.default_user;
-    user.password_hash = hash_password(options.default_password);
-    user.tags = {"administrator"};
-    PermissionInfo all{user.name, vhost->name, ".*", ".*", ".*"};
-    Rights rights{all, *Pattern::compile(".*"), *Pattern::compile(".*"), *Pattern::compile(".*")};
-    batch.puts.emplace_back(definition::user_key(user.name), definition::user_value(user));
-    batch.puts.emplace_back(definition::permission_key(vhost->name, user.name),
-                            definition::permission_value(all));
-    vhost->rights.emplace(user.name, std::move(rights));
-    registry.rights_changed(*vhost, user.name);
-    registry.users.emplace(user.name, std::move(user));
-  }
-  core_.definitions.write_and_wait(std::move(batch));
 }
 
 Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {

@@ -1,16 +1,17 @@
 #include "broker/stored/stream_places.h"
 
+#include <algorithm>
 #include <cstdlib>
 
 #include "broker/moves/redrives.h"
 #include "broker/stored/definition_codec.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 
 void StoredPlaces::note_queue(QueueId id, const QueueIdentity& identity, const QueueEntry& entry) {
-  if (places_.empty()) return;
   if (identity.type == QueueType::stream) streams_.insert(id);
-  if (entry.stream_source()) fed_queues_.insert(std::to_string(id.value));
+  if (!places_.empty() && entry.stream_source()) fed_queues_.insert(std::to_string(id.value));
 }
 
 void StoredPlaces::erase_unused(const Redrives& redrives, DefinitionBatch& batch) {
@@ -27,6 +28,25 @@ void StoredPlaces::erase_unused(const Redrives& redrives, DefinitionBatch& batch
       return true;
     });
   }
+}
+
+/// No fixed jump would do: a backup can be months old, and can be restored twice. The clock counts
+/// faster than a stream grows, and stays below 2^53, which JSON readers keep exact, until 2096.
+void StoredPlaces::leave_out_lost_offsets(WallTime now, DefinitionBatch& batch) {
+  constexpr uint64_t k2025Ms = 1'735'689'600'000, kOffsetsPerMs = 4000;
+  constexpr uint64_t kJumpWithoutClock = 2'000'000'000;
+  if (streams_.empty()) return;
+  const uint64_t by_clock = (std::max<uint64_t>(now.floor_ms(), k2025Ms) - k2025Ms) * kOffsetsPerMs;
+  for (const QueueId stream : streams_) {
+    std::vector<StreamPlace>& places = places_[stream];
+    const auto found = std::ranges::find(places, StreamPlace::Kind::end, &StreamPlace::kind);
+    StreamPlace& end = found == places.end() ? places.emplace_back() : *found;
+    end.offset = by_clock > end.offset ? by_clock : end.offset + kJumpWithoutClock;
+    batch.puts.emplace_back(definition::place_key(stream, end), definition::place_value(end));
+  }
+  log_for("broker")->warn(
+      "this data may lack later messages, so the offsets of all streams continue at {} or above",
+      by_clock);
 }
 
 std::vector<StreamPlace> StoredPlaces::take(QueueId queue) {

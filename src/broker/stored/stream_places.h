@@ -18,6 +18,8 @@ class StoredPlaces {
   void note_queue(QueueId id, const QueueIdentity& identity, const QueueEntry& entry);
   /// Erases the places of streams and fed queues that are gone, and of replays that have ended.
   void erase_unused(const Redrives& redrives, DefinitionBatch& batch);
+  /// Moves the end of each stream past all offsets that a lost, later state may have given.
+  void leave_out_lost_offsets(WallTime now, DefinitionBatch& batch);
   /// Several threads may call this, each for its own queues.
   std::vector<StreamPlace> take(QueueId queue);
 

@@ -82,7 +82,8 @@ class SimProcess final : public NodeHost {
     ++machine_.times_set_aside;
     return std::string("/data/set-aside/1");
   }
-  void start_broker(std::function<void(Result<Started, std::string>)> done) override;
+  void start_broker(bool after_recovery,
+                    std::function<void(Result<Started, std::string>)> done) override;
   void set_broker_time(int64_t ahead_ns) override { time_ahead_ns = ahead_ns; }
   void route_clients(const std::string& address) override { route = address; }
   void close_clients_of(const std::string& name) override { lost_nodes += name; }
@@ -322,7 +323,8 @@ inline Result<std::unique_ptr<Replica>, ReplicaFailure> SimProcess::open_replica
       std::make_unique<SimReplica>(cluster_.time, machine_.disk, has_replica));
 }
 
-inline void SimProcess::start_broker(std::function<void(Result<Started, std::string>)> done) {
+inline void SimProcess::start_broker(bool /*after_recovery*/,
+                                     std::function<void(Result<Started, std::string>)> done) {
   if (has_replica) cluster_.violate(machine_.name + " starts its broker while it still follows");
   cluster_.check_epoch(machine_, node->status().epoch);
   disk_.post_after(machine_.start_ms, [this, done] {

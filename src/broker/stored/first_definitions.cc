@@ -1,0 +1,35 @@
+#include "broker/stored/first_definitions.h"
+
+#include <utility>
+
+#include "broker/auth/access.h"
+#include "broker/auth/passwords.h"
+#include "broker/stored/definition_codec.h"
+
+namespace tarry {
+
+void make_first_definitions(Core& core) {
+  Registry& registry = core.registry;
+  const BrokerOptions& options = core.options;
+  auto vhost = registry.add_vhost(options.default_vhost);
+  vhost->about.description = "Default virtual host";
+  DefinitionBatch batch;
+  batch.puts.emplace_back(definition::vhost_key(vhost->name), definition::vhost_value(*vhost));
+  if (!options.default_user.empty()) {
+    UserInfo user;
+    user.name = options.default_user;
+    user.password_hash = hash_password(options.default_password);
+    user.tags = {"administrator"};
+    PermissionInfo all{user.name, vhost->name, ".*", ".*", ".*"};
+    Rights rights{all, *Pattern::compile(".*"), *Pattern::compile(".*"), *Pattern::compile(".*")};
+    batch.puts.emplace_back(definition::user_key(user.name), definition::user_value(user));
+    batch.puts.emplace_back(definition::permission_key(vhost->name, user.name),
+                            definition::permission_value(all));
+    vhost->rights.emplace(user.name, std::move(rights));
+    registry.rights_changed(*vhost, user.name);
+    registry.users.emplace(user.name, std::move(user));
+  }
+  core.definitions.write_and_wait(std::move(batch));
+}
+
+}  // namespace tarry
