@@ -229,6 +229,14 @@ def redrives(s: Session) -> None:
     s.expect("failed-messages", messages=0)
 
 
+def trash(s: Session) -> None:
+    s.channel.queue_declare("invoices", durable=True)
+    s.fail("invoices", "rejected", {"x-retry-permanent": True})
+    s.expect("invoices", trash_messages=1)
+    s.shell(example("trash"))
+    s.expect("invoices", messages_ready=1, trash_messages=0)
+
+
 def migration(s: Session) -> None:
     s.python(example("queue"))
     for queue in ("orders.retry.30s", "orders.retry.5m"):
@@ -321,7 +329,7 @@ def test(case, session):
 
 
 @pytest.mark.clients
-@cases([waiting_messages_over_http, redrives, links, migration])
+@cases([waiting_messages_over_http, redrives, trash, links, migration])
 def test_with_curl(case, session):
     need("curl")
     case(session)
