@@ -7,18 +7,21 @@ import os
 import pytest
 from harness import Http, until
 from harness.client import Client, connect, receive
-from harness.trash import NO_RETRY, NO_ROUTE, await_redrives, await_trash, bring_back, drop, figures, kept_and_lost, stored
+from harness.trash import (NO_RETRY, NO_ROUTE, await_redrives, await_trash, bring_back, drop, figures, kept_and_lost,
+                           stored)
 
 pytestmark = pytest.mark.core
 
 FULL = {"x-max-length": 0, "x-overflow": "reject-publish"}
 TO_FULL = {**NO_ROUTE, "x-dead-letter-routing-key": "full"}
+PERMANENT = {"x-retry-permanent": True, "x-retry-error": "bad"}
 REFUSES = {"x-max-length": 0, "x-overflow": "reject-publish-dlx"}
 MIB = 1 << 20
 
 
 def concerns(http):
-    return [(item["kind"], item["queue"], item["level"]) for item in http.api("attention")["items"] if item["kind"] in ("dropped", "lost")]
+    return [(item["kind"], item["queue"], item["level"]) for item in http.api("attention")["items"]
+            if item["kind"] in ("dropped", "lost")]
 
 
 def act(http, action, **body):
@@ -53,7 +56,7 @@ def test_it_keeps_what_the_user_has_not_asked_to_drop(broker, arguments, ending,
     def is_dropped():
         for delivery in wire.take_early() + wire.poll(0.01):
             if ending == "permanent":
-                wire.publish(1, "amq.retry", str(delivery.tag), b"", {"x-retry-permanent": True, "x-retry-error": "bad"}, flush=True)
+                wire.publish(1, "amq.retry", str(delivery.tag), b"", PERMANENT, flush=True)
             else:
                 wire.nack(1, delivery.tag, requeue=ending == "nack")
         return figures(broker, "q").get("retry_stats", {}).get("dropped")
@@ -88,7 +91,8 @@ def test_an_action_takes_them_only_by_state_or_id(broker):
     drop(broker.start(), "q", range(5))
     await_trash(broker, "q", 5)
     for action in ("retry", "drop"):
-        for body in ({"all": True}, {"filter": {"queue": "q"}}, {"filter": {"state": "any"}}, {"filter": {"reason": "delivery_limit"}}):
+        for body in ({"all": True}, {"filter": {"queue": "q"}}, {"filter": {"state": "any"}},
+                     {"filter": {"reason": "delivery_limit"}}):
             assert act(broker, action, **body)["affected"] == 0
     broker.api("queues/%2F/q/contents", method="DELETE")
     assert broker.api("messages")["items"] == []
@@ -116,7 +120,8 @@ def test_only_a_reader_of_the_queue_sees_them_and_they_go_with_it(broker):
     reader = Http(broker.http, "reader:p")
     hidden = broker.api("messages?state=dropped&queue=theirs")["items"][0]["id"]
     assert reader.api("messages?id=" + hidden)["items"] == [] and concerns(reader) == [("dropped", "mine", "action")]
-    assert reader.request("POST", "/api/queues/%2F/mine/redrive", {"target": "theirs", "filter": {"state": "dropped"}}).status in (401, 403)
+    elsewhere = {"target": "theirs", "filter": {"state": "dropped"}}
+    assert reader.request("POST", "/api/queues/%2F/mine/redrive", elsewhere).status in (401, 403)
     assert act(reader, "retry", filter={"state": "dropped"})["queues"] == {"mine": 3}
     broker.api("queues/%2F/theirs?if-empty=true", method="DELETE")
     broker.api("queues/%2F/theirs", {"durable": True}, "PUT")
@@ -143,6 +148,8 @@ def test_a_delayed_message_without_a_route_is_routed_again_at_once(broker):
     assert [row["cause"] for row in broker.api("failures")["causes"]] == ["No route"]
     client.declare(1, "q")
     client.bind("q", "later", "key")
+    trial = {"target": "q", "filter": {"state": "dropped"}, "dry_run": True}
+    assert broker.api(f"queues/%2F/{holding}/redrive", trial)["matched"] == 1
     bring_back(broker, holding)
     message = until(lambda: client.get("q"), "it did not arrive")
     assert (message.exchange, message.key, message.headers["x-delay"]) == ("later", "key", -3_600_000)
@@ -154,7 +161,8 @@ def test_a_busy_queue_pushes_out_only_its_own_oldest_messages(broker):
     drop(broker, "quiet", [5], 2 * MIB)
     drop(broker, "busy", range(3000), 1000)
     await_trash(broker, "quiet", 5, 1)
-    until(lambda: sum(kept_and_lost(broker, "busy")) == 3000 and figures(broker, "busy")["trash_bytes"] < MIB, "it is too large")
+    until(lambda: sum(kept_and_lost(broker, "busy")) == 3000 and figures(broker, "busy")["trash_bytes"] < MIB,
+          "it is too large")
     kept = stored(broker, "busy")
     assert len(kept) > 500 and kept == list(range(kept[0], 3000))
     assert ("lost", "busy", "action") in concerns(broker)

@@ -25,7 +25,7 @@ def the_trash_loses_and_doubles_nothing_across_failovers(cluster: Cluster) -> No
         worker = threading.Thread(target=work, args=(connect(leader),), daemon=True)
         worker.start()
         book.stir(leader)
-        cluster.wait_for(lambda enough=enough: book.next > enough, "messages fail")
+        cluster.wait_for(lambda: book.next > enough, "messages fail")
         leader.kill()
         worker.join()
     leader = cluster.start()[0]
@@ -47,7 +47,7 @@ def the_trash_waits_for_the_end_of_an_upgrade(cluster: Cluster) -> None:
     leader = cluster.start()[0]
     drop(leader, "q", [1])
     await_trash(leader, "q", 0, 1)
-    cluster.wait_for(lambda: "the trash needs tarrymqctl cluster finish-upgrade" in leader.log(), "the log names the remedy")
+    cluster.wait_for(lambda: "needs tarrymqctl cluster finish-upgrade" in leader.log(), "the log names the remedy")
     cluster.ctl_ok(leader, "cluster", "finish-upgrade")
     cluster.wait_for_status(lambda status: status["format"] > FORMAT_WITHOUT_TRASH, "the format has risen")
     drop(leader, "q", [2])

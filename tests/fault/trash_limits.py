@@ -34,7 +34,8 @@ def test_many_queues_with_a_trash_fit_into_128_mib(broker):
     names = [f"q{number}" for number in range(parameter("queues", 2000))]
     with SmallMachine(broker, 128):
         broker.start().api("definitions", {"queues": [
-            {"name": name, "vhost": "/", "durable": True, "arguments": {"x-max-length": 0, **NO_ROUTE}} for name in names]})
+            {"name": name, "vhost": "/", "durable": True, "arguments": {"x-max-length": 0, **NO_ROUTE}}
+            for name in names]})
         wire = connect(broker)
         for name in names:
             wire.publish(1, "", name, b"1", flush=True)
@@ -54,7 +55,8 @@ def test_it_takes_its_part_of_the_disk_and_gives_way_before_the_alarm(broker):
         assert 10 * MIB < figures(broker, "busy")["trash_bytes"] <= 20 * MIB
         if disk.real:
             disk.fill(55 * MIB)
-            until(lambda: disk.free_bytes() > 65 * MIB and kept_and_lost(broker, "busy")[0] < 50, "the trash does not give way")
+            until(lambda: disk.free_bytes() > 65 * MIB and kept_and_lost(broker, "busy")[0] < 50,
+                  "the trash does not give way")
         assert stored(broker, "quiet") == list(range(5)) and "disk alarm" not in broker.log()
 
 

@@ -7,8 +7,8 @@ from .client import connect, receive
 from .http_client import quote
 from .wire import Confirm, Delivery
 
-NO_RETRY = {"x-delivery-limit": 0}
-NO_ROUTE = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "missing"}
+NO_RETRY: dict[str, object] = {"x-delivery-limit": 0}
+NO_ROUTE: dict[str, object] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "missing"}
 
 
 def figures(broker, queue):
@@ -21,7 +21,8 @@ def kept_and_lost(broker, queue):
 
 
 def await_trash(broker, queue, kept, lost=0):
-    until(lambda: kept_and_lost(broker, queue) == (kept, lost), lambda: f"{queue} has kept and lost {kept_and_lost(broker, queue)}")
+    until(lambda: kept_and_lost(broker, queue) == (kept, lost),
+          lambda: f"{queue} has kept and lost {kept_and_lost(broker, queue)}")
 
 
 def drop(broker, queue, numbers, size=0, arguments=NO_RETRY, requeue=True):
@@ -96,7 +97,7 @@ class TrashBook:
                             self.confirmed[queue].add(number)
 
     def audit(self, broker):
-        """Checks that each confirmed message is in exactly one place, and deletes the queues. Returns the size of the trash."""
+        """Checks that each confirmed message is in one place, and deletes the queues. Returns how many were dropped."""
         for redrive in broker.api("redrives"):
             if redrive["state"] == "running":
                 broker.api(f"redrives/{redrive['id']}", method="DELETE")
@@ -109,8 +110,10 @@ class TrashBook:
 
         until(at_rest, f"{queue} does not come to rest")
         places = collections.Counter(stored(broker, queue, "any"))
-        doubled, missing = [number for number, count in places.items() if count > 1], self.confirmed[queue] - set(places)
+        doubled = [number for number, count in places.items() if count > 1]
+        missing = self.confirmed[queue] - set(places)
         kept, lost = kept_and_lost(broker, queue)
-        check(not doubled and not missing and lost == 0, f"{queue}: doubled {doubled[:5]}, missing {sorted(missing)[:5]}, lost {lost}")
+        check(not doubled and not missing and lost == 0,
+              f"{queue}: doubled {doubled[:5]}, missing {sorted(missing)[:5]}, lost {lost}")
         broker.api("queues/%2F/" + queue, method="DELETE")
         return kept

@@ -253,7 +253,7 @@ class RetryManager final : public RetryOperations {
                      RedriveRequest request, Answer<RedriveStarted> answer) override {
     queue = meant_queue(core_.registry, vhost, queue);
     request.target = meant_queue(core_.registry, vhost, request.target);
-    if (is_companion_name(queue) || is_holding_name(queue)) {
+    if (is_companion_name(queue) || (is_holding_name(queue) && !is_of_trash(request.filter))) {
       return answer(
           bad_request(queue_named(queue, vhost) +
                       " holds delayed messages, not dead letters; to release them now, POST to "
@@ -305,7 +305,8 @@ class RetryManager final : public RetryOperations {
     if (publishing) {
       if (auto right = check_right(*vhost, &login, Right::write, "exchange", ""); !right)
         return right.error();
-    } else if (is_holding_name(queue)) {
+    }
+    if (is_holding_name(queue)) {
       // No client can open the queue in which messages wait for their x-delay.
       if (auto right = check_right(*vhost, &login, Right::read, "queue", queue); !right)
         return right.error();

@@ -19,7 +19,7 @@ std::string trash_remedy(std::string_view vhost, std::string_view queue) {
     return name + ((value.starts_with('-') ? "=" : " ") + shell_word(std::string(value)));
   };
   return "tarrymqctl retry_messages" + (vhost == "/" ? "" : option(" --vhost", vhost)) +
-         option(" --queue", queue) + " --state dropped";
+         option(" --queue", queue) + " --state dropped --wait";
 }
 
 void DropLog::discarded(DeathReason reason, uint64_t count, const char* why) {
