@@ -24,7 +24,7 @@ function inherited(data) {
 function DropWarning({ data }) {
   if (data.dead_letter_problem) return html`<p class="caution">Dead letters of this queue reach no queue, because ${data.dead_letter_problem}.</p>`;
   return data.dead_letter_exchange === null && html`
-  <p class="caution">This queue has no dead-letter exchange, so it drops a message that exceeds the limit. To keep such messages,
+  <p class="caution">This queue has no dead-letter exchange, so it drops a message that exceeds the limit. The trash keeps it only for a time. To keep such messages,
     name a dead-letter queue in a retry rule or in the override.</p>`;
 }
 

@@ -35,7 +35,7 @@ export const Skipped = ({ of }) => html`<${QueueNames} title="Skipped queues" en
 /** `of` is the answer of a dry run. The queues that would lose messages come first. */
 export const Coverage = ({ of }) => html`
   <${QueueNames} title="Without a dead-letter exchange" warns entries=${of.queue_names_without_dead_letter_exchange}
-    note="These queues drop a message when it exceeds the limit. To keep such messages, give the rule a dead-letter queue." />
+    note="These queues drop a message when it exceeds the limit. The trash keeps it only for a time. To keep such messages, give the rule a dead-letter queue." />
   <${QueueNames} title="Dead letters reach no queue" warns entries=${of.unroutable_dead_letters}
     note="Declare and bind what is missing, so that these queues keep their dead letters." detail=${(entry) => entry.reason} />
   <${QueueNames} title="Asked for no delivery limit" warns entries=${of.queue_names_asking_for_no_limit ?? []} total=${of.asking_for_no_limit}
