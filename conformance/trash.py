@@ -87,6 +87,16 @@ def test_a_drop_is_loud_across_a_crash_until_the_messages_are_back(broker):
     assert [int(one.body) for one in receive(wire, 20)] == list(range(20))
 
 
+def test_a_restart_does_not_hide_the_drop_of_a_transient_message(broker):
+    wire = connect(broker.start())
+    wire.declare(1, "q", {"x-max-length": 0, **NO_ROUTE})
+    wire.publish(1, "", "q", b"1", persistent=False, flush=True)
+    await_trash(broker, "q", 1)
+    wire.close()
+    broker.stop()
+    assert concerns(broker.start()) == [("dropped", "q", "action")]
+
+
 def test_an_action_takes_them_only_by_state_or_id(broker):
     drop(broker.start(), "q", range(5))
     await_trash(broker, "q", 5)
@@ -124,6 +134,7 @@ def test_only_a_reader_of_the_queue_sees_them_and_they_go_with_it(broker):
     assert reader.request("POST", "/api/queues/%2F/mine/redrive", elsewhere).status in (401, 403)
     assert act(reader, "retry", filter={"state": "dropped"})["queues"] == {"mine": 3}
     broker.api("queues/%2F/theirs?if-empty=true", method="DELETE")
+    broker.logged("3 message.s. in its trash")
     broker.api("queues/%2F/theirs", {"durable": True}, "PUT")
     assert stored(broker, "theirs") == []
     broker.api("vhosts/%2F", method="DELETE")

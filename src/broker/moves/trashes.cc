@@ -5,7 +5,9 @@
 #include "broker/core.h"
 #include "broker/moves/desk.h"
 #include "broker/stored/formats.h"
+#include "broker/wording.h"
 #include "tarrymq/runtime/disk_space.h"
+#include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
 
@@ -73,6 +75,11 @@ Trashes::Handle Trashes::take(QueueId owner) {
   const auto node = entries_.extract(owner.value);
   if (!node) return nullptr;
   used_ -= node.mapped().content.bytes;
+  if (const uint64_t messages = node.mapped().content.messages) {
+    const QueueIdentity& queue = node.mapped().owner->identity;
+    log_for("broker")->warn("{} is deleted, and with it {} message(s) in its trash",
+                            queue_named(queue.name, queue.vhost), messages);
+  }
   return node.mapped().trash;
 }
 

@@ -70,7 +70,9 @@ void DropLog::note_trash(const TrashReport& report) {
   queue_.figures().set(Figure::trash_messages, report.messages);
   queue_.figures().set(Figure::trash_bytes, report.bytes);
   lost(report.too_old, "they were in the trash for longer than trash_max_age_ms");
-  lost(report.pushed_out, kTrashIsFull);
+  if (report.pushed_out == 0) return;
+  const char* why = why_no_trash();
+  lost(report.pushed_out, why ? why : kTrashIsFull);
 }
 
 /// Drops that the user has asked for must neither hide a warning nor add to its count.

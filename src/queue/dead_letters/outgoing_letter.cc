@@ -45,7 +45,9 @@ OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& rec
   out.letter.reason = reason;
   out.letter.routing_keys = std::move(rewritten.routing_keys);
   out.letter.body = record.body;
-  out.letter.persistent = record.persistent;
+  // A restart must not hide a drop. The file of a transient body would have to be copied, though.
+  out.letter.persistent =
+      record.persistent || (to_trash && queue.identity.durable && !record.body.in_file());
   out.letter.priority = rewritten.priority;
   out.letter.hops = rewritten.hops;
   out.letter.has_delivery_count = rewritten.has_delivery_count;

@@ -146,8 +146,9 @@ bool WaitingAction::redelivered_ones_are_back() const {
 
 bool WaitingAction::start() {
   if (order_.act == WaitingAct::dead_letter && !queue_.has_dead_letter_exchange()) {
-    outcome_.error = PeerError::precondition_failed(queue_.label(
-        " has no dead-letter exchange; set x-dead-letter-exchange, or drop the messages"));
+    outcome_.error = PeerError::precondition_failed(
+        queue_.label(" has no dead-letter exchange; use tarrymqctl retry_set --dead-letter-queue "
+                     "or x-dead-letter-exchange, or drop the messages"));
     return false;
   }
   state_ = State::first_barrier;
