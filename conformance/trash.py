@@ -150,6 +150,21 @@ def test_a_retry_pushes_no_message_out_of_a_full_queue(broker):
     assert (stored(broker, "q", "ready"), stored(broker, "q")) == (list(range(5)), list(range(5, 20)))
 
 
+@pytest.mark.parametrize("limit", [{"max-length": 0}, {"message-ttl": 1}])
+def test_a_policy_for_all_queues_costs_a_rule_no_dead_letter(broker, limit):
+    broker.start()
+    for name in ("shop", "mail"):
+        broker.api("retry-rules/%2F/" + name, {"pattern": "^" + name, "dead_letter_queue": "failed-" + name}, "PUT")
+        drop(broker, name, range(3))
+        until(lambda: figures(broker, "failed-" + name)["messages"] == 3, "the letters did not arrive")
+    broker.api("policies/%2F/own", {"pattern": "^failed-mail$", "priority": 1, "definition": limit}, "PUT")
+    broker.api("policies/%2F/all", {"pattern": ".*", "definition": {"expires": 1, **limit}}, "PUT")
+    left = [{"name": "failed-mail", "messages": 0}, {"name": "failed-shop", "messages": 0}]
+    until(lambda: broker.api("queues?columns=name,messages") == left, "the policies have no effect")
+    await_trash(broker, "failed-shop", 3)
+    assert concerns(broker) == [("dropped", "failed-shop", "action")]
+
+
 def test_a_delayed_message_without_a_route_is_routed_again_at_once(broker):
     client, holding = Client(broker.start().amqp), "amq.delayed-later"
     client.exchange("later", "x-delayed-message", {"x-delayed-type": "direct"}, flags=2)

@@ -66,6 +66,11 @@ class DeadLetterSink {
   /// its messages would be lost with it. `then` runs on this shard, perhaps at once, when all
   /// definitions that have been given to the store by now are durable.
   virtual void when_definitions_stored(Task then) { then(); }
+  /// Returns true if this is the dead-letter queue of a rule, and a policy that is meant for the
+  /// rule's queues gives it `key` too (retry-spec 50).
+  virtual bool is_limited_by_accident(const QueueIdentity& /*queue*/, std::string_view /*key*/) {
+    return false;
+  }
   /// Returns null if queues have no trash.
   virtual TrashKeeper* trashes() { return nullptr; }
   /// Puts and erases places of a stream in one batch. `then` may be empty. It runs on this shard

@@ -6,6 +6,7 @@
 
 #include "broker/core.h"
 #include "broker/moves/trashes.h"
+#include "broker/policy/dead_letter_way.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/walk.h"
 #include "tarrymq/amqp/route.h"
@@ -251,6 +252,13 @@ void ShardDesk::source_dropped(QueueHandle& source, uint64_t token) {
 void ShardDesk::queue_removed(QueueHandle& queue) { core_.queue_ended(queue); }
 
 void ShardDesk::when_definitions_stored(Task then) { core_.when_durable(std::move(then)); }
+
+bool ShardDesk::is_limited_by_accident(const QueueIdentity& queue, std::string_view key) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto vhost = core_.registry.find_vhost(queue.vhost);
+  const auto entry = vhost ? vhost->find_queue(queue.name) : nullptr;
+  return entry && shares_limit_with_sources(*vhost, *entry, key);
+}
 
 TrashKeeper* ShardDesk::trashes() { return core_.trashes.get(); }
 

@@ -52,6 +52,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   void source_dropped(QueueHandle& source, uint64_t token) override;
   void queue_removed(QueueHandle& queue) override;
   void when_definitions_stored(Task then) override;
+  bool is_limited_by_accident(const QueueIdentity& queue, std::string_view key) override;
   TrashKeeper* trashes() override;
   void store_places(QueueId stream, std::vector<StreamPlace> changed,
                     std::vector<StreamPlace> erased, Task then) override;

@@ -112,6 +112,19 @@ std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_
   return {};
 }
 
+bool shares_limit_with_sources(const Vhost& vhost, const QueueEntry& entry, std::string_view key) {
+  if (!entry.definition.find(key) || entry.arguments.find("x-" + std::string(key))) return false;
+  auto policy = vhost.policies.find(*entry.policy);
+  if (!policy || !policy->info.definition.find(key))
+    policy = vhost.operator_policies.find(*entry.operator_policy);
+  return policy &&
+         std::any_of(vhost.retry_rules.begin(), vhost.retry_rules.end(), [&](const auto& one) {
+           const RetryRule& rule = *one.second;
+           return rule.spares(entry.identity().name) &&
+                  policy->pattern.matches(std::string(rule.pattern.prefix()) + "x");
+         });
+}
+
 std::string_view short_lived_kind(const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
   if (identity.exclusive) return "exclusive";

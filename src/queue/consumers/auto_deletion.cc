@@ -11,6 +11,15 @@ void AutoDeletion::note_consumer_left() {
   watch();
 }
 
+/// Nobody uses a dead-letter queue, so a policy that removes unused queues would always take it.
+bool AutoDeletion::is_spared() {
+  constexpr int64_t kAskAgainMs = 1000;
+  if (queue_.identity.auto_delete || !queue_.is_limited_by_accident("expires")) return false;
+  last_use_ = queue_.shard.steady_now().plus_ms(kAskAgainMs);
+  watch();
+  return true;
+}
+
 void AutoDeletion::watch() {
   timer_.cancel();
   const auto& expires_ms = queue_.settings().expires_ms;

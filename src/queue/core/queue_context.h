@@ -72,6 +72,9 @@ class QueueContext {
   bool serves_delayed_exchange() const { return identity.type == QueueType::holding; }
   bool is_trash() const { return identity.type == QueueType::trash; }
   bool has_groups() const { return settings_.flow && settings_.flow->group_by; }
+  bool is_limited_by_accident(std::string_view key) const {
+    return letter_sink() != nullptr && letter_sink()->is_limited_by_accident(identity, key);
+  }
   bool has_dead_letter_exchange() const {
     return settings_.dead_letter_exchange && letter_sink() != nullptr;
   }

@@ -47,11 +47,22 @@ void DeadLetterStage::kill(Lane& lane, const Run& run, DeathReason reason,
   if (!queue_.has_dead_letter_exchange()) {
     if (reason == DeathReason::delivery_limit || reason == DeathReason::max_age)
       return drop({lane.number, run, reason, delivery_count}, kNoExchange);
+    if (is_accident(reason)) {
+      return drop({lane.number, run, reason, delivery_count},
+                  "a policy for other queues also limits this dead-letter queue");
+    }
     lane.log->settle(run);
     return drops_.discarded(reason, run.count, kNoExchange);
   }
   add_dying({lane.number, run, reason, delivery_count});
   queue_.schedule();
+}
+
+bool DeadLetterStage::is_accident(DeathReason reason) const {
+  if (!queue_.figures().may_hold_letters.load(std::memory_order_relaxed)) return false;
+  if (reason == DeathReason::expired) return queue_.is_limited_by_accident("message-ttl");
+  return reason == DeathReason::maxlen && (queue_.is_limited_by_accident("max-length") ||
+                                           queue_.is_limited_by_accident("max-length-bytes"));
 }
 
 void DeadLetterStage::kill_and_log(Lane& lane, const Position& position, DeathReason reason,

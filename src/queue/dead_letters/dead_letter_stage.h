@@ -142,6 +142,7 @@ class DeadLetterStage {
   bool stops_deliveries();
   void add_dying(DyingRun dying);
   void push_dying(DyingRun dying);
+  bool is_accident(DeathReason reason) const;
   void drop(DyingRun dying, const char* why);
   void drop(const Move& move, const char* why);
   void send_refused(const PublishRequest& request, Move move);
