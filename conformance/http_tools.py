@@ -257,6 +257,7 @@ def curl_examples(world):
         lines = [line.strip() for line in file if line.strip().startswith("curl ")]
     check(len(lines) >= 4, "docs/reference/http-api.md has %d curl lines" % len(lines))
     world.admin("declare", "queue", "name=orders", "durable=true", 'arguments={"x-delayed-retry-min": 500}')
+    world.admin("declare", "queue", "name=exports", "durable=true", 'arguments={"x-group-by": "routing-key"}')
     for line in lines:
         command = line.replace("15672", str(world.broker.http)).replace("curl ", "curl -f ", 1)
         done = subprocess.run(["/bin/bash", "-c", command], cwd=world.folder, stdout=subprocess.PIPE,

@@ -49,6 +49,7 @@ OTHER_NAMES = {
     "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id", "key_base64",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "no_target",
+    "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
     "close_breakers", "connection_name", "dead_letter", "finish_upgrade", "hand_over",
 }
