@@ -9,6 +9,8 @@ namespace {
 
 // The first method of a turn also pays for the socket calls.
 constexpr int64_t kMethodSteps = 16, kFirstMethodSteps = 48;
+// An unbind makes an entry for the audit record and a line for the log.
+constexpr int64_t kUnbindSteps = 96;
 // An established connection may do this much in a turn although the shard has no room.
 constexpr int64_t kLightSteps = 256;
 // A client that reconnects sends about this many methods before it gets to work.
@@ -38,6 +40,8 @@ bool ConnectionImpl::admit_method() {
     return false;
   }
   spend(turn_steps_ == 0 ? kFirstMethodSteps : kMethodSteps);
+  if (method_ == method_id::queue_unbind || method_ == method_id::exchange_unbind)
+    spend(kUnbindSteps);
   if (newcomer) ++methods_taken_;
   return true;
 }
