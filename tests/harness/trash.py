@@ -1,14 +1,15 @@
 """Fills and reads the trash (retry-spec 50), and keeps a ledger of it across crashes."""
 import collections
 import json
+from typing import Any
 
 from .checks import check, until
 from .client import connect, receive
 from .http_client import quote
 from .wire import Confirm, Delivery
 
-NO_RETRY: dict[str, object] = {"x-delivery-limit": 0}
-NO_ROUTE: dict[str, object] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "missing"}
+NO_RETRY: dict[str, Any] = {"x-delivery-limit": 0}
+NO_ROUTE: dict[str, Any] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "missing"}
 
 
 def figures(broker, queue):

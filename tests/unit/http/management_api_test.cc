@@ -1,5 +1,7 @@
 #include <gtest/gtest.h>
 
+#include <ctime>
+
 #include "http/api/common.h"
 #include "management_world.h"
 #include "tarrymq/amqp/properties.h"
@@ -287,11 +289,11 @@ TEST_F(ManagementApi, APageOfTenThousandQueuesIsQuick) {
   for (int i = 0; i < 10'000; ++i)
     broker.queue_list.push_back(make_queue("/", "q" + std::to_string(i)));
   (void)get("/api/queues?page=1");
-  auto took = std::chrono::steady_clock::duration::max();
+  int64_t cpu_ms = INT64_MAX;
   for (int i = 0; i < 3; ++i) {  // the least: the rest is the machine's other work
-    const auto begin = std::chrono::steady_clock::now();
+    const std::clock_t begin = std::clock();
     EXPECT_EQ(get("/api/queues?page=50&sort=messages").json()["item_count"], 100);
-    took = std::min(took, std::chrono::steady_clock::now() - begin);
+    cpu_ms = std::min<int64_t>(cpu_ms, (std::clock() - begin) * 1000 / CLOCKS_PER_SEC);
   }
   // Ten times the aim: this may run unoptimised, beside other tests; a hundred times with a
   // sanitizer.
@@ -300,7 +302,7 @@ TEST_F(ManagementApi, APageOfTenThousandQueuesIsQuick) {
 #else
   constexpr int64_t kMostMs = 1000;
 #endif
-  EXPECT_LT(std::chrono::duration_cast<std::chrono::milliseconds>(took).count(), kMostMs);
+  EXPECT_LT(cpu_ms, kMostMs);
 }
 
 // -- Messages
