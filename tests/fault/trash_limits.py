@@ -17,9 +17,11 @@ def test_a_flood_of_drops_fits_into_128_mib(broker):
     with SmallMachine(broker, 128):
         wire = connect(broker.start())
         wire.declare(1, "q", NO_ROUTE)
-        for number in range(count):
-            wire.publish(1, "", "q", b"%d" % number, flush=number % 1000 == 0)
-        until(lambda: wire.depth(1, "q") == count, "the messages did not arrive")
+        wire.call(1, 90, 10, b"", (90, 11))
+        for number in range(1, count + 1):
+            wire.publish(1, "", "q", b"%d" % number)
+            if number % 2000 == 0 or number == count:
+                wire.call(1, 90, 20, b"", (90, 21))   # Only what is committed has to survive the kill.
         broker.api("policies/%2F/slip", {"pattern": "q", "definition": {"message-ttl": 1}}, "PUT")
         until(lambda: kept_and_lost(broker, "q")[0] > 0, "nothing is dropped")
         broker.kill()
