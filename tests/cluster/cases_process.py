@@ -155,7 +155,10 @@ def changes_that_wait_for_the_followers_are_in_the_audit_record(cluster: Cluster
         leader.logged(text.split(": ")[1])
     check("SECRET" not in leader.log(), "the log has a secret")
     leader.stop()
-    cluster.start(leader, followers[0])
+    # A leader that misses one follower before the other drops it, and that one is no witness. Two followers could
+    # elect each other, and neither has these changes.
+    still_in_sync = cluster.etcd.read("state")["in_sync"]
+    cluster.start(leader, next(node for node in followers if node.name in still_in_sync))
     check(texts(cluster.leader()) == expected, texts(cluster.leader()))
 
 
