@@ -376,7 +376,7 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
         return valid;
     }
     const bool had_retries = has_retries(entry.identity(), entry, *entry.retry_override);
-    entry.retry_override = SharedValue(changes.value_or(RetryOverride()));
+    core.registry.find_vhost(vhost)->set_override(entry, changes.value_or(RetryOverride()));
     if (!had_retries && entry.retry_override->has_first_delay()) note_retries_turned_on(entry);
     ++entry.revision;
     definition::put_queue(entry, batch);

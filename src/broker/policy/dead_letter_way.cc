@@ -117,12 +117,19 @@ bool shares_limit_with_sources(const Vhost& vhost, const QueueEntry& entry, std:
   auto policy = vhost.policies.find(*entry.policy);
   if (!policy || !policy->info.definition.find(key))
     policy = vhost.operator_policies.find(*entry.operator_policy);
-  return policy &&
-         std::any_of(vhost.retry_rules.begin(), vhost.retry_rules.end(), [&](const auto& one) {
-           const RetryRule& rule = *one.second;
-           return rule.spares(entry.identity().name) &&
-                  policy->pattern.matches(std::string(rule.pattern.prefix()) + "x");
-         });
+  if (!policy) return false;
+  const std::string& name = entry.identity().name;
+  if (const auto found = vhost.override_sources.find(name); found != vhost.override_sources.end()) {
+    int tries = 16;  // This runs for each letter that a limit removes.
+    for (const std::string_view source : found->second) {
+      if (policy->pattern.matches(source)) return true;
+      if (--tries == 0) break;
+    }
+  }
+  return std::any_of(vhost.retry_rules.begin(), vhost.retry_rules.end(), [&](const auto& one) {
+    const RetryRule& rule = *one.second;
+    return rule.spares(name) && policy->pattern.matches(std::string(rule.pattern.prefix()) + "x");
+  });
 }
 
 std::string_view short_lived_kind(const QueueEntry& entry) {

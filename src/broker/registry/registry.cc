@@ -30,6 +30,19 @@ constexpr std::array kSystemExchanges = {
     SystemExchange{kRetryExchange, ExchangeType::retry},
 };
 
+void add_override_source(Vhost& vhost, const QueueEntry& entry) {
+  if (const auto& target = entry.retry_override->dead_letter_queue)
+    vhost.override_sources[*target].insert(entry.identity().name);
+}
+
+void drop_override_source(Vhost& vhost, const QueueEntry& entry) {
+  const auto& target = entry.retry_override->dead_letter_queue;
+  if (!target) return;
+  const auto sources = vhost.override_sources.find(*target);
+  sources->second.erase(entry.identity().name);
+  if (sources->second.empty()) vhost.override_sources.erase(sources);
+}
+
 }  // namespace
 
 bool is_reserved_name(std::string_view name) { return name.starts_with("amq."); }
@@ -99,12 +112,19 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
   }
   if (entry->identity().type == QueueType::holding) ++holding_queues;
   if (const std::string* stream = entry->stream_source()) fed_queues[*stream].insert(entry.get());
+  add_override_source(*this, *entry);
   note_if_federated(entry->identity(), entry->definition);
   entry->position = queue_index.add(*entry, *entry->handle);
   const std::string& queue = entry->identity().name;
   queues_by_name.emplace_hint(queues_by_name.end(), queue, entry.get());
   queues[queue] = std::move(entry);
   ++version;
+}
+
+void Vhost::set_override(QueueEntry& entry, RetryOverride changes) {
+  drop_override_source(*this, entry);
+  entry.retry_override = SharedValue(std::move(changes));
+  add_override_source(*this, entry);
 }
 
 void Vhost::drop_queue(const QueueEntry& entry) {
@@ -127,6 +147,7 @@ void Vhost::drop_queue(const QueueEntry& entry) {
     fed->second.erase(dropped);
     if (fed->second.empty()) fed_queues.erase(fed);
   }
+  drop_override_source(*this, entry);
   note_if_federated(entry.identity(), entry.definition);
   queues_by_name.erase(entry.identity().name);
   queues.erase(queues.find(entry.identity().name));

@@ -125,6 +125,8 @@ struct Vhost {
   std::map<std::string_view, QueueEntry*> queues_by_name;
   QueueIndex queue_index;
   ByName<std::set<QueueEntry*>> fed_queues;  // by the name of their stream, which may be missing
+  /// For each dead-letter queue that overrides name, the names of their queues.
+  ByName<std::set<std::string_view>> override_sources;
   boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;
   std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
   /// The open connections whose declaration of an exclusive queue waits for a reserved name.
@@ -150,6 +152,8 @@ struct Vhost {
   int64_t limit(std::string_view what) const;
 
   void add_queue(std::shared_ptr<QueueEntry> entry);
+  /// The queue must have been added.
+  void set_override(QueueEntry& entry, RetryOverride changes);
   void add_exchange(std::unique_ptr<Exchange> exchange);
   void abandon_queues_of(ConnectionId owner);
   /// These two leave the bindings and the stored definition to the caller (removal.h). The first
