@@ -37,5 +37,7 @@ class TrashKeeper {
 
 /// Returns the command that brings back what a queue has dropped.
 std::string trash_remedy(std::string_view vhost, std::string_view queue);
+/// Returns the command that moves those messages to another queue, for which it has a placeholder.
+std::string trash_move_remedy(std::string_view vhost, std::string_view queue);
 
 }  // namespace tarry

@@ -12,14 +12,24 @@ namespace {
 
 constexpr uint64_t kDropLogMs = 1000;
 
+std::string shell_option(const char* name, std::string_view value) {
+  return name + ((value.starts_with('-') ? "=" : " ") + shell_word(std::string(value)));
+}
+
+std::string vhost_option(std::string_view vhost) {
+  return vhost == "/" ? "" : shell_option(" --vhost", vhost);
+}
+
 }  // namespace
 
 std::string trash_remedy(std::string_view vhost, std::string_view queue) {
-  const auto option = [](const char* name, std::string_view value) {
-    return name + ((value.starts_with('-') ? "=" : " ") + shell_word(std::string(value)));
-  };
-  return "tarrymqctl retry_messages" + (vhost == "/" ? "" : option(" --vhost", vhost)) +
-         option(" --queue", queue) + " --state dropped --wait";
+  return "tarrymqctl retry_messages" + vhost_option(vhost) + shell_option(" --queue", queue) +
+         " --state dropped --wait";
+}
+
+std::string trash_move_remedy(std::string_view vhost, std::string_view queue) {
+  return "tarrymqctl redrive" + vhost_option(vhost) + " --state dropped --wait --target QUEUE " +
+         (queue.starts_with('-') ? "-- " : "") + shell_word(std::string(queue));
 }
 
 void DropLog::discarded(DeathReason reason, uint64_t count, const char* why) {

@@ -7,6 +7,7 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_writer.h"
+#include "tarrymq/queue/trash.h"
 
 namespace tarry {
 namespace {
@@ -406,10 +407,14 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
   progress_->failed.fetch_add(1, std::memory_order_relaxed);
   const bool missing =
       result == DeadLetterResult::no_route || result == DeadLetterResult::no_exchange;
+  std::string why =
+      missing ? "does not exist" : "refuses the messages because it is full or the disk is full";
+  if (!missing && queue_.is_trash()) {
+    why += "; make room or raise its limit, or move them to another queue with: " +
+           trash_move_remedy(queue_.identity.vhost, queue_.identity.name);
+  }
   stop(RedriveEnd::stopped,
-       "queue '" + flight.target + "' in vhost '" + queue_.identity.vhost + "' " +
-           (missing ? "does not exist"
-                    : "refuses the messages because it is full or the disk is full"));
+       "queue '" + flight.target + "' in vhost '" + queue_.identity.vhost + "' " + why);
   again();
 }
 
