@@ -3,8 +3,10 @@
 Run it with `tools/test conformance/trash.py`.
 """
 import os
+import shlex
 
 import pytest
+from ctl_rig import Rig
 from harness import Http, until
 from harness.client import Client, connect, receive
 from harness.trash import (NO_RETRY, NO_ROUTE, await_redrives, await_trash, bring_back, drop, figures, kept_and_lost,
@@ -132,7 +134,11 @@ def test_only_a_reader_of_the_queue_sees_them_and_they_go_with_it(broker):
     assert reader.api("messages?id=" + hidden)["items"] == [] and concerns(reader) == [("dropped", "mine", "action")]
     elsewhere = {"target": "theirs", "filter": {"state": "dropped"}}
     assert reader.request("POST", "/api/queues/%2F/mine/redrive", elsewhere).status in (401, 403)
+    named = {"filter": {"queue": "theirs", "state": "dropped"}}
+    assert reader.request("POST", "/api/messages/%2F/drop", named).status == 403
     assert act(reader, "retry", filter={"state": "dropped"})["queues"] == {"mine": 3}
+    await_trash(broker, "mine", 0)
+    assert "may not read 1 queue" in act(reader, "drop", filter={"state": "dropped"})["summary"]
     broker.api("queues/%2F/theirs?if-empty=true", method="DELETE")
     broker.logged("3 message.s. in its trash")
     broker.api("queues/%2F/theirs", {"durable": True}, "PUT")
@@ -146,8 +152,12 @@ def test_a_retry_pushes_no_message_out_of_a_full_queue(broker):
     await_trash(broker, "q", 20)
     broker.api("policies/%2F/short", {"pattern": "q", "definition": {"max-length": 5}}, "PUT")
     bring_back(broker, "q")
-    assert "full" in broker.api("redrives")[0]["reason"]
+    why, remedy = broker.api("redrives")[0]["reason"].split(": tarrymqctl ")
+    assert "full" in why
     assert (stored(broker, "q", "ready"), stored(broker, "q")) == (list(range(5)), list(range(5, 20)))
+    broker.api("queues/%2F/QUEUE", {"durable": True}, "PUT")
+    Rig(broker).run(*shlex.split(remedy))
+    assert stored(broker, "QUEUE", "any") + stored(broker, "q") == list(range(5, 20))
 
 
 @pytest.mark.parametrize("limit", [{"max-length": 0}, {"message-ttl": 1}])
@@ -163,6 +173,27 @@ def test_a_policy_for_all_queues_costs_a_rule_no_dead_letter(broker, limit):
     until(lambda: broker.api("queues?columns=name,messages") == left, "the policies have no effect")
     await_trash(broker, "failed-shop", 3)
     assert concerns(broker) == [("dropped", "failed-shop", "action")]
+
+
+@pytest.mark.parametrize("limit", [{"max-length": 0}, {"message-ttl": 1}])
+def test_a_policy_for_all_queues_costs_an_override_no_dead_letter(broker, limit):
+    broker.start()
+    for name in ("shop", "mail"):
+        connect(broker).declare(1, name, NO_RETRY)
+        broker.api(f"queues/%2F/{name}/retry", {"dead_letter_queue": "failed-" + name}, "PUT")
+        drop(broker, name, range(3))
+        until(lambda: figures(broker, "failed-" + name)["messages"] == 3, "the letters did not arrive")
+    broker.stop()
+    worker = connect(broker.start())
+    worker.consume(1, "shop")
+    broker.api("queues/%2F/mail/retry", method="DELETE")
+    broker.api("policies/%2F/all", {"pattern": ".*", "definition": {"expires": 1, **limit}}, "PUT")
+    left = [{"name": "failed-shop", "messages": 0}, {"name": "shop", "messages": 0}]
+    until(lambda: broker.api("queues?columns=name,messages") == left, "the policy has no effect")
+    await_trash(broker, "failed-shop", 3)
+    assert broker.api("queues/%2F/shop/retry")["warnings"] == []
+    worker.close()
+    until(lambda: broker.api("queues") == [], "the dead-letter queue has outlived its override")
 
 
 def test_a_delayed_message_without_a_route_is_routed_again_at_once(broker):

@@ -141,7 +141,8 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
         order_(std::move(order)),
         answer_(std::move(answer)) {}
 
-  void count(std::vector<Handle> queues) {
+  void count(std::vector<Handle> queues, uint64_t unreadable) {
+    outcome_.unreadable = unreadable;
     const auto round = std::make_shared<QueueRound<SearchResult>>();
     round->queues = std::move(queues);
     round->ask = [this](const Handle& queue, auto done) {
@@ -340,8 +341,15 @@ class FailureManager final : public FailureOperations {
     order.filter.any_state = false;
     uint64_t unreadable = 0;
     std::vector<Handle> queues = queues_for(login, vhost, order.filter, unreadable);
+    // Dead letters may be in any queue, but a queue's dropped messages are only in its own trash.
+    const auto& named = order.filter.queue ? order.filter.queue : order.filter.stored_in;
+    if (named && queues.empty() && unreadable > 0 &&
+        order.filter.states == std::vector{MessageState::dropped}) {
+      return answer(PeerError::access_refused("user '" + login.user + "' may not read queue '" +
+                                              *named + "' or its trash"));
+    }
     std::make_shared<FailureAction>(core_, retries_, login, std::move(order), std::move(answer))
-        ->count(std::move(queues));
+        ->count(std::move(queues), unreadable);
   }
 
  private:

@@ -124,8 +124,10 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
                            : counted(rounded(seconds / 3600), "hour.", "hours."));
 }
 
-std::string why_no_match(const MessageFilter& filter) {
+std::string why_no_match(const MessageFilter& filter, uint64_t unreadable) {
   std::string text;
+  if (unreadable > 0)
+    text += " You may not read " + counted(unreadable, "queue", "queues") + " with messages.";
   if (filter.queue) text += " The queue is the one in which a message failed, by its whole name.";
   if (!filter.cause_ids.empty()) text += " A cause needs its whole id or name.";
   if (filter.error || filter.body || filter.text) text += " Upper and lower case differ.";
@@ -152,7 +154,7 @@ std::string places_text(const std::map<std::string, uint64_t>& failed_in) {
 std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome) {
   const MatchCounts& matched = outcome.matched;
   const std::string text = matches_text(matched) + places_text(outcome.failed_in);
-  if (matched.failed() == 0) return text + why_no_match(order.filter);
+  if (matched.failed() == 0) return text + why_no_match(order.filter, outcome.unreadable);
   if (order.act == WaitingAct::redeliver) return text + retry_text(order, matched);
   if (order.act == WaitingAct::postpone)
     return text + " No retry comes for at least " + duration_text(order.delay_ms) + ".";

@@ -61,6 +61,7 @@ struct FailureOutcome {
   std::map<std::string, uint64_t> queues;
   std::vector<uint64_t> redrives;
   std::vector<std::string> problems;
+  uint64_t unreadable = 0;  // as in CauseList
 };
 
 /// Failed messages across queues (retry-spec 46 to 49). Each operation covers the queues that the
