@@ -66,15 +66,23 @@ def test_a_write_error_loses_no_dropped_message(broker):
     broker.environment.update(faulty_disk(broker, "0"))
     wire = connect(broker.start())
     wire.declare(1, "q", NO_RETRY)
+    writer = connect(broker)
+    writer.call(1, 90, 10, b"", (90, 11))
     for number in range(4):
-        wire.publish(1, "", "q", b"%d" % number)
+        writer.publish(1, "", "q", b"%d" % number)
+    writer.call(1, 90, 20, b"", (90, 21))
     wire.consume(1, "q")
     deliveries = receive(wire, 4)
+
+    def fail(delivery):   # A rejection would only requeue it once the broker has noticed the fault (retry-spec 28).
+        wire.publish(1, "amq.retry", str(delivery.tag), b"", {"x-retry-permanent": True}, flush=True)
+
     set_fault(broker, "E")
-    wire.nack(1, deliveries[0].tag)
+    fail(deliveries[0])
     broker.logged("refuse new messages")
     for delivery in deliveries[1:]:
-        wire.publish(1, "amq.retry", str(delivery.tag), b"", {"x-retry-permanent": True}, flush=True)
+        fail(delivery)
     broker.logged("are held")
     set_fault(broker, "0")
     await_trash(broker, "q", 4)
+    assert stored(broker, "q") == list(range(4))
