@@ -3,7 +3,7 @@
 TARRY_TEST_MESSAGES and TARRY_TEST_QUEUES change the sizes.
 """
 import pytest
-from harness import parameter, until
+from harness import Http, parameter, until
 from harness.client import connect, receive
 from harness.shims import faulty_disk, set_fault
 from harness.small_machine import MIB, SmallDisk, SmallMachine
@@ -44,7 +44,8 @@ def test_many_queues_with_a_trash_fit_into_128_mib(broker):
         until(lambda: broker.api("failures")["dropped"] == len(names), "messages are missing")
         broker.stop()
         assert broker.start().api("failures")["dropped"] == len(names)
-        assert broker.api("messages/%2F/drop", {"filter": {"state": "dropped"}})["affected"] == len(names)
+        patient = Http(broker.http, timeout=600)   # The action takes the queues one by one.
+        assert patient.api("messages/%2F/drop", {"filter": {"state": "dropped"}})["affected"] == len(names)
 
 
 def test_it_takes_its_part_of_the_disk_and_gives_way_before_the_alarm(broker):
