@@ -9,7 +9,7 @@ import subprocess
 from harness import BUILD, DEADLINE_S, ROOT, Broker, check
 
 PAGES = ("README.md", "docs/retries.md", "docs/flow.md", "docs/dead-letters.md", "docs/migration.md", "docs/links.md",
-         "docs/streams.md")
+         "docs/webhooks.md", "docs/streams.md")
 
 
 def pages(names: tuple[str, ...] = PAGES) -> str:

@@ -1,118 +1,15 @@
 #include "tarrymq/links/definition.h"
 
 #include <algorithm>
-#include <cmath>
-#include <set>
 
 #include "links/forward.h"
+#include "links/key_reader.h"
+#include "links/webhook_definition.h"
 #include "tarrymq/io/texts.h"
-#include "tarrymq/runtime/base64.h"
-#include "tarrymq/runtime/spaces.h"
 
 namespace tarry {
 namespace links {
 namespace {
-
-/// Reads the keys of a parameter, and collects what is wrong with them. Null counts as missing.
-class KeyReader {
- public:
-  explicit KeyReader(const FieldTable& table) : table_(table) {}
-
-  /// `old_key` is the name that the key once had.
-  const FieldValue* find(const std::string& key, const std::string& old_key = {}) {
-    const FieldValue* found = nullptr;
-    for (const std::string& name : {old_key, key}) {
-      const FieldValue* value = name.empty() ? nullptr : table_.find(name);
-      if (value) read_.insert(name);
-      if (value && value->type != 'V') found = value;
-    }
-    return found;
-  }
-  void fault(const std::string& key, const std::string& what) {
-    faults_ += (faults_.empty() ? "'" : "; '") + key + "' " + what;
-  }
-
-  bool has_faults() const { return !faults_.empty(); }
-
-  std::optional<std::string> name(const std::string& key, bool may_be_empty = true) {
-    const FieldValue* value = find(key);
-    if (!value) return std::nullopt;
-    if (!value->text() || value->text()->size() > 255)
-      fault(key, "must be a string of at most 255 bytes");
-    else if (value->text()->empty() && !may_be_empty)
-      fault(key, "must not be empty");
-    return value->text() ? *value->text() : "";
-  }
-  bool flag(const std::string& key, const std::string& old_key = {}) {
-    const FieldValue* value = find(key, old_key);
-    if (value && !value->boolean()) fault(key, "must be true or false");
-    return value && value->boolean().value_or(false);
-  }
-  std::optional<int64_t> milliseconds(const std::string& key, double min_s) {
-    const FieldValue* value = find(key);
-    if (!value) return std::nullopt;
-    const auto* fraction = std::get_if<double>(&value->value);
-    const double seconds =
-        fraction ? *fraction : static_cast<double>(value->integer().value_or(-1));
-    if (seconds >= min_s && seconds <= 1e9) return static_cast<int64_t>(std::ceil(seconds * 1000));
-    fault(key, min_s == 0 ? "must be 0 or more seconds" : "must be more than 0 seconds");
-    return std::nullopt;
-  }
-  FieldTable table(const std::string& key, const std::string& old_key = {}) {
-    const FieldValue* value = find(key, old_key);
-    if (value && value->table()) return *value->table();
-    // RabbitMQ exports an empty object as an empty list.
-    if (value && !(value->array() && value->array()->empty())) fault(key, "must be an object");
-    return {};
-  }
-  /// Takes a string or a list of strings.
-  std::vector<std::string> texts(const std::string& key) {
-    const FieldValue* value = find(key);
-    if (!value) return {};
-    std::vector<std::string> all;
-    const FieldArray list = value->array() ? *value->array() : FieldArray{*value};
-    for (const FieldValue& one : list) {
-      if (one.text()) all.push_back(*one.text());
-    }
-    if (all.empty() || all.size() < list.size())
-      fault(key, "must be a string, or a list of strings that is not empty");
-    return all;
-  }
-
-  /// One bad URI of a list does not stop the others.
-  std::vector<LinkUri> uris(const std::string& key, const std::string& vhost, bool may_be_url) {
-    if (!find(key)) fault(key, "is missing");
-    std::vector<LinkUri> all;
-    std::string error;
-    for (const std::string& text : texts(key)) {
-      auto uri = LinkUri::parse(text);
-      if (!uri) {
-        error = uri.error();
-        continue;
-      }
-      if (!uri->vhost) uri->vhost = uri->scheme == LinkUri::Scheme::local ? vhost : "/";
-      all.push_back(std::move(*uri));
-    }
-    if (all.empty() && !error.empty()) fault(key, "is not valid: " + error);
-    const auto urls = std::ranges::count(all, LinkUri::Scheme::http, &LinkUri::scheme);
-    if (urls > 0 && !may_be_url) fault(key, "must begin with amqp:// or amqps://");
-    if (urls > 0 && urls < std::ssize(all)) fault(key, "must not mix URLs and brokers");
-    return all;
-  }
-
-  Result<LinkDefinition, std::string> finish(LinkDefinition definition) {
-    for (const auto& entry : table_.entries) {
-      if (!read_.contains(entry.first)) fault(peer_text(entry.first), "is not a known key");
-    }
-    if (!faults_.empty()) return faults_;
-    return definition;
-  }
-
- private:
-  const FieldTable& table_;
-  std::set<std::string> read_;
-  std::string faults_;
-};
 
 void read_common(KeyReader& in, LinkDefinition& out, const char* prefetch_key) {
   if (const FieldValue* value = in.find(prefetch_key, "prefetch-count")) {
@@ -163,28 +60,6 @@ void read_ending(KeyReader& in, LinkDefinition& out) {
     return in.fault("src-delete-after", "must be never, queue-length or a number of messages");
   if (out.ack_mode == "no-ack") in.fault("src-delete-after", "cannot be a number with no-ack");
   out.ends_after_count = static_cast<uint64_t>(*value->integer());
-}
-
-void read_webhook(KeyReader& in, LinkDefinition& out, bool calls_url) {
-  constexpr std::string_view kEncoded = "whsec_";
-  for (const std::string& text : in.texts("dest-http-secret")) {
-    const std::string_view secret = without_white_space(text);
-    const auto key = secret.starts_with(kEncoded) ? base64_decode(secret.substr(kEncoded.size()))
-                                                  : std::string(secret);
-    if (!key || key->empty()) in.fault("dest-http-secret", "is empty, or not Base64 after whsec_");
-    out.secrets.push_back(key.value_or(""));
-  }
-  out.request_timeout_ms = in.milliseconds("dest-timeout", 0.001).value_or(out.request_timeout_ms);
-  if (!calls_url) {
-    for (const char* key : {"dest-http-secret", "dest-timeout"}) {
-      if (in.find(key)) in.fault(key, "needs a URL as 'dest-uri'");
-    }
-    return;
-  }
-  for (const char* key : {"src-exchange", "dest-queue", "dest-exchange", "dest-exchange-key"}) {
-    if (in.find(key)) in.fault(key, "cannot be used with a URL");
-  }
-  if (out.ack_mode != "on-confirm") in.fault("ack-mode", "must be on-confirm for a URL");
 }
 
 /// Reports whether a shovel would certainly put its messages back where it takes them.
