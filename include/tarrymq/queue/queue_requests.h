@@ -105,6 +105,7 @@ struct OwnWord {
   std::optional<uint64_t> delay_ms;  // Replaces the computed delay, if the queue has retries.
   std::string error;                 // At most 4 KiB. It may be empty.
   bool permanent = false;            // Dead-letters the message as rejected, without a retry.
+  bool only_lengthens = false;       // The computed delay holds if it is longer than `delay_ms`.
   // A publisher that wants a confirm sets the remaining fields, as in PublishRequest. The confirm
   // comes when the settlement is durable, and it is a refusal if the queue is gone.
   uint64_t publish_number = 0;

@@ -48,7 +48,9 @@ void Retries::reject(Lane& lane, const SettleRun& settled, Kind kind) {
 
 void Retries::reject(Lane& lane, OwnWord word, Kind kind) {
   const SettleRun settled = word.delivery;
-  const uint32_t delay_ms = delay_ms_of(settled.counter, word.delay_ms);
+  uint32_t delay_ms = delay_ms_of(settled.counter, word.delay_ms);
+  if (word.only_lengthens && word.delay_ms && queue_.settings().retry_enabled)
+    delay_ms = std::max(delay_ms, delay_ms_of(settled.counter, std::nullopt));
   decide(lane, {lane.number, kind, settled.run.first, settled.counter,
                 static_cast<uint32_t>(settled.body_bytes), delay_ms, queue_.now_ceil_ms(),
                 std::make_unique<OwnWord>(std::move(word))});

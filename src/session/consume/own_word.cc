@@ -72,6 +72,8 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
   }
   OwnWord word;
   if (!read_word(view, word)) return;
+  // A link's delay is a receiver's Retry-After, which must not spend the queue's attempts faster.
+  word.only_lengthens = connection_.login().of_link;
   const UnackedRun* run = unacked_.find_run(tag);
   if (!run) {
     return connection_.fail(
