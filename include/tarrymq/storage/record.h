@@ -43,6 +43,7 @@ struct Origin {
   bool sole = false;
   bool fed = false;         // A stream feeds it to its queue. This is not stored.
   uint32_t body_bytes = 0;  // Only recovery sets this. It is not part of the identity either.
+  uint64_t birthmark = 0;   // of the source, for the new record. Comparisons leave it out too.
   friend bool operator==(const Origin& a, const Origin& b) { return (a <=> b) == 0; }
   friend std::strong_ordering operator<=>(const Origin& a, const Origin& b) {
     if (a.queue != b.queue) return a.queue.value <=> b.queue.value;
@@ -75,6 +76,7 @@ struct RecordView {
   uint8_t hops = 0;
   ByteSpan route, header;
   Body body;
+  uint64_t birthmark = 0;  // It is 0 unless a move has brought one; see birthmark_of().
 
   uint64_t expires_ms(uint64_t queue_ttl_ms) const {  // UINT64_MAX: never
     uint64_t ttl = ttl_ms == kNoTtl ? UINT64_MAX : ttl_ms;
@@ -82,5 +84,11 @@ struct RecordView {
     return ttl > UINT64_MAX - published_ms ? UINT64_MAX : published_ms + ttl;
   }
 };
+
+/// Returns 56 bits that stand for a message in all queues to which it moves or a stream copies it.
+/// They are a hash of where and when it was first stored, and no client can set them. The time
+/// tells apart the messages that had the same position before and after a crash or a restore.
+uint64_t birthmark_of(const RecordView& record, QueueId queue, uint8_t lane,
+                      const Position& position);
 
 }  // namespace tarry

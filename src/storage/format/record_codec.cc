@@ -50,7 +50,7 @@ void encode_record(std::byte* out, const RecordParts& parts, uint32_t ordinal,
     store_le<uint64_t>(out, parts.origin->queue.value);
     store_le<uint32_t>(out + 8, parts.origin->segment);
     store_le<uint32_t>(out + 12, parts.origin->ordinal);
-    store_le<uint64_t>(out + 16, parts.origin->lane);
+    store_le<uint64_t>(out + 16, parts.origin->lane | parts.origin->birthmark << 8);
     out += kOriginBytes;
   }
   if (parts.counter) [[unlikely]] {
@@ -69,14 +69,33 @@ RecordView decode_record(const std::byte* p, const RecordHead& head) {
   view.ttl_ms = head.ttl_ms;
   view.persistent = head.flags & kFlagPersistent;
   view.hops = head.hops;
-  const std::byte* at = p + head.fixed_bytes();
-  if (head.flags & kFlagCounter) view.counter = load_le<uint32_t>(at - kCounterBytes);
+  const std::byte* at = p + kHeadBytes;
+  if (head.flags & (kFlagOrigin | kFlagCounter)) [[unlikely]] {
+    if (head.flags & kFlagOrigin) view.birthmark = load_le<uint64_t>(at + 16) >> 8;
+    at = p + head.fixed_bytes();
+    if (head.flags & kFlagCounter) view.counter = load_le<uint32_t>(at - kCounterBytes);
+  }
   view.route = {at, head.route_bytes};
   at += head.route_bytes;
   view.header = {at, head.header_bytes};
   at += head.header_bytes;
-  view.body = {at, head.body_bytes()};
+  view.body = {at, static_cast<size_t>(p + head.length - at)};
   return view;
+}
+
+/// The hash must never change, because the receivers of webhooks remember it.
+uint64_t birthmark_of(const RecordView& record, QueueId queue, uint8_t lane,
+                      const Position& position) {
+  if (record.birthmark != 0) return record.birthmark;
+  uint64_t hash = 0;
+  for (const uint64_t part : {queue.value, record.published_ms << 8 | lane,
+                              uint64_t{position.segment} << 32 | position.ordinal}) {
+    hash += part;
+    hash = (hash ^ (hash >> 30)) * 0xbf58476d1ce4e5b9ull;
+    hash = (hash ^ (hash >> 27)) * 0x94d049bb133111ebull;
+    hash ^= hash >> 31;
+  }
+  return hash >> 8;
 }
 
 Origin decode_origin(const std::byte* p) {
