@@ -40,6 +40,7 @@ struct LinkDefinition {
 
   FieldTable properties;  // to set, by their names in AMQP 0-9-1
   bool forward_headers = false, timestamp_header = false, keeps_user_id = false;
+  bool as_is = false;  // A message enters the target queue with its own exchange, key and history.
 
   std::vector<std::string> secrets;  // the keys that sign requests
   int64_t request_timeout_ms = 30'000;
