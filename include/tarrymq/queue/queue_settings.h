@@ -29,6 +29,7 @@ struct QueueIdentity {
   std::shared_ptr<const Deduplication> deduplication{};  // null if it is off
   /// The name of the delayed exchange, for a holding queue and its trash.
   std::string holds_for{};
+  uint64_t initial_offset = 0;  // of a stream's first message
 };
 
 /// The settings that may change while a queue exists. The broker merges them from the arguments,
