@@ -13,9 +13,10 @@ namespace {
 
 void read_common(KeyReader& in, LinkDefinition& out, const char* prefetch_key) {
   if (const FieldValue* value = in.find(prefetch_key, "prefetch-count")) {
-    const int64_t count = value->integer().value_or(0);
-    if (count < 1 || count > UINT16_MAX) in.fault(prefetch_key, "must be a number from 1 to 65535");
-    out.prefetch = static_cast<uint16_t>(count);
+    const int64_t count = value->integer().value_or(-1);
+    if (count < 0 || count > UINT16_MAX) in.fault(prefetch_key, "must be a number from 0 to 65535");
+    // In RabbitMQ, 0 sets no limit. Here it leaves the default, which bounds what a cut doubles.
+    if (count > 0) out.prefetch = static_cast<uint16_t>(count);
   }
   out.ack_mode = in.name("ack-mode").value_or(out.ack_mode);
   if (out.ack_mode != "on-confirm" && out.ack_mode != "on-publish" && out.ack_mode != "no-ack")
