@@ -43,6 +43,20 @@ std::string plain_name(std::string_view host) {
   return in_lower_case(host.ends_with('.') ? host.substr(0, host.size() - 1) : host);
 }
 
+std::optional<HostPort> server_of(std::string_view url) {
+  const uint16_t usual = url.starts_with("https") ? 443 : 80;
+  if (const size_t at = url.find("://"); at != std::string_view::npos) url.remove_prefix(at + 3);
+  return HostPort::parse(url.substr(0, url.find('/')), usual);
+}
+
+bool is_web_port(uint16_t port) { return port == 80 || port == 443; }
+
+uint16_t port_in(const SocketAddress& address) {
+  sockaddr_in v4{};  // IPv6 has its port at the same place.
+  std::memcpy(&v4, &address.storage, sizeof v4);
+  return ntohs(v4.sin_port);
+}
+
 }  // namespace
 
 Result<AllowedHosts, std::string> AllowedHosts::parse(std::string_view text) {
@@ -66,6 +80,37 @@ Result<AllowedHosts, std::string> AllowedHosts::parse(std::string_view text) {
   return hosts;
 }
 
+void AllowedHosts::keep_from_etcd(std::vector<std::string> endpoints,
+                                  std::function<std::vector<std::string>()> members) {
+  for (const std::string& url : std::vector(endpoints)) {
+    const auto server = server_of(url);
+    if (!server || !is_web_port(server->port)) continue;
+    const auto found = resolve(*server, false);
+    for (const SocketAddress& address : found ? *found : std::vector<SocketAddress>())
+      endpoints.push_back(HostPort{ip_of(address).to_string(), server->port}.text());
+  }
+  etcd_urls_ = [endpoints = std::move(endpoints), members = std::move(members)] {
+    std::vector<std::string> urls = members();
+    urls.insert(urls.end(), endpoints.begin(), endpoints.end());
+    return urls;
+  };
+}
+
+/// A member has more addresses than its URLs tell, and a new one whenever its pod starts again. Its
+/// ports are therefore closed on every host, unless they are those of the web.
+std::string AllowedHosts::refusal(const HostPort& where) const {
+  constexpr uint16_t kClientPort = 2379, kPeerPort = 2380;
+  const auto leads_there = [&where](const std::string& url) {
+    const auto server = server_of(url);
+    return server && server->port == where.port &&
+           (!is_web_port(where.port) || plain_name(server->host) == plain_name(where.host));
+  };
+  if (!etcd_urls_ || (where.port != kClientPort && where.port != kPeerPort &&
+                      std::ranges::none_of(etcd_urls_(), leads_there)))
+    return {};
+  return where.text() + " may be the cluster's etcd, which is never allowed";
+}
+
 std::string AllowedHosts::refusal(const std::string& host, const SocketAddress& address,
                                   bool trusted) const {
   static const Networks never = *Networks::parse(kNeverAllowed);
@@ -74,6 +119,9 @@ std::string AllowedHosts::refusal(const std::string& host, const SocketAddress& 
   const std::string shown = ip.to_string();
   if (never.contains(ip) || never.contains(translated(ip)))
     return shown + " is a link-local or metadata address, which is never allowed";
+  for (const std::string& name : {host, shown}) {
+    if (std::string why = refusal({name, port_in(address)}); !why.empty()) return why;
+  }
   if (names_.empty() && !networks_) {
     if (trusted || !here.contains(ip)) return {};
     return shown +

@@ -272,6 +272,7 @@ void ClusterProcess::promote(const NodeRequests::Open& open) {
   lead.steady_clock = &clock_;
   lead.time_ahead_ns = open.time_ahead_ns;
   lead.after_recovery = open.after_recovery;
+  lead.etcd_endpoints = cluster_.etcd_endpoints;
   lead.spare_tls = &spare_tls_;
   lead.interrupted = [this] { return restarting_.load(); };
   auto daemon = Daemon::recover_to_lead(reloaded_.value_or(settings_), std::move(lead));

@@ -229,8 +229,12 @@ std::string Daemon::open() {
   broker_options.trash = trash_bounds(settings_);
   for (const uint64_t port : {settings_.amqp_port, settings_.amqps_port})
     broker_options.amqp_ports.push_back(static_cast<uint16_t>(port));
-  broker_options.link_hosts =
-      *AllowedHosts::parse(settings_.link_allowed_hosts);  // It was checked.
+  link_hosts_ = *AllowedHosts::parse(settings_.link_allowed_hosts);  // It was checked.
+  if (lead_) {
+    link_hosts_.keep_from_etcd(lead_->etcd_endpoints,
+                               [node = lead_->control] { return node->status().etcd.urls; });
+  }
+  broker_options.link_hosts = link_hosts_;
   broker_options.links_max = memory_.links_max;
   broker_options.frame_max = session_settings_.frame_max;
   broker_options.max_message_bytes = session_settings_.max_message_bytes;
@@ -401,8 +405,7 @@ std::string Daemon::listen() {
 /// The sockets of the links take the place of clients, but at most of half of them.
 void Daemon::start_links() {
   LinkOptions options{
-      *AllowedHosts::parse(settings_.link_allowed_hosts), broker_->management().node->status().node,
-      memory_.limit_bytes / 4,
+      link_hosts_, broker_->management().node->status().node, memory_.limit_bytes / 4,
       [this](Descriptor socket, std::string owner) {
         listener_->adopt_link(std::move(socket), std::move(owner));
       },

@@ -66,6 +66,7 @@ class Daemon {
     ClientPortTls* spare_tls = nullptr;
     std::function<bool()> interrupted;  // Any thread may call it.
     bool after_recovery = false;
+    std::vector<std::string> etcd_endpoints;
   };
   /// Does what start() does, but opens no port and does not wait for load_definitions.
   static Result<std::unique_ptr<Daemon>, std::string> recover_to_lead(const Settings& settings,
@@ -120,6 +121,7 @@ class Daemon {
   SessionSettings session_settings_;  // the listener refers to them
   DescriptorDemand demand_;
   DescriptorBudget budget_;
+  AllowedHosts link_hosts_;
   // In the order of their making; destroyed from the last to the first.
   std::unique_ptr<Store> store_;
   ChangeSource* changes_ = nullptr;  // of the store, on a leader

@@ -89,3 +89,17 @@ def links_wait_for_the_end_of_an_upgrade(cluster: Cluster) -> None:
     cluster.wait_for_status(lambda status: status["format"] > 7, "the format has risen")
     for path, body in links.items():
         leader.api(path, body, "PUT")
+
+
+def no_link_reaches_etcd(cluster: Cluster) -> None:
+    def refusal(url: str) -> str:
+        value = {"src-uri": "amqp://", "src-queue": "q", "src-queue-args": {"x-delayed-retry-min": 50}, "dest-uri": url}
+        status, answer = leader.try_api("PUT", "parameters/shovel/%2F/s", {"value": value})
+        return str(answer["reason"]) if status == 400 else ""
+
+    leader = cluster.form(size=2)[0]
+    cluster.wait_for_status(lambda status: any(each["id"] for each in status["etcd"]["members"]), "etcd is inspected")
+    for member in cluster.etcd.members:
+        for url in member.url, member.peer_url, f"http://localhost:{member.port}":
+            cluster.wait_for(lambda: "etcd" in refusal(url + "/v3/kv/put"), f"a webhook to {url} is refused")
+    check(not refusal(f"http://{leader.host}:{leader.metrics_port}"), "another port is refused too")

@@ -51,6 +51,7 @@ struct EtcdMember {
 
 struct EtcdHealth {
   std::vector<EtcdMember> members;
+  std::vector<std::string> urls;    // at which the members serve clients and each other
   std::vector<std::string> alarms;  // such as "NOSPACE"
   uint64_t size_bytes = 0;          // of the largest database
   std::string problem;              // says in sentences what an operator has to repair, or is ""

@@ -64,6 +64,10 @@ EtcdHealth judge_etcd(const std::vector<EtcdListedMember>& listed,
     health.size_bytes = std::max(health.size_bytes, finding.status->size_bytes);
   }
   health.alarms.assign(alarms.begin(), alarms.end());
+  for (const EtcdListedMember& member : listed) {
+    health.urls.insert(health.urls.end(), member.client_urls.begin(), member.client_urls.end());
+    health.urls.insert(health.urls.end(), member.peer_urls.begin(), member.peer_urls.end());
+  }
   health.members = match_etcd_members(listed, std::move(findings));
 
   const auto say = [&health](const std::string& sentence) {

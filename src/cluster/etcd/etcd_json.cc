@@ -216,7 +216,8 @@ std::vector<EtcdListedMember> etcd_members_in(std::string_view answer) {
   std::vector<EtcdListedMember> members;
   for (const EtcdJson& member : etcd_field(whole, "members")) {
     members.push_back({etcd_id(member, "ID"), peer_text(etcd_string(member, "name")),
-                       etcd_strings(member, "clientURLs"), etcd_flag(member, "isLearner")});
+                       etcd_strings(member, "clientURLs"), etcd_flag(member, "isLearner"),
+                       etcd_strings(member, "peerURLs")});
   }
   return members;
 }

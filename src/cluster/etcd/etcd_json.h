@@ -71,6 +71,7 @@ struct EtcdListedMember {
   std::string id, name;  // A member that has never started has no name and no URLs.
   std::vector<std::string> client_urls;
   bool learner = false;
+  std::vector<std::string> peer_urls{};
 };
 std::vector<EtcdListedMember> etcd_members_in(std::string_view answer);
 
