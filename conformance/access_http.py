@@ -18,6 +18,7 @@ ALL, NONE = ".*", "^$"
 LEVELS = ("management", "policymaker", "monitoring", "administrator")
 WRITES = ("PUT", "POST", "DELETE")
 RETRIES = {"x-delayed-retry-type": "all", "x-delayed-retry-min": 1000}
+FED = {"durable": True, "arguments": {"x-stream-source": "log"}}
 # Which tag a route needs: the first pattern that fits "METHOD /path" of the description. For the routes that RabbitMQ has,
 # this and the next two tables say what RabbitMQ 4.2.5 admits and refuses.
 NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
@@ -75,6 +76,8 @@ class World:
 
     def make(self):
         for path, body in (("queues/%2F/q", {}), ("queues/%2F/r", {"arguments": RETRIES}), ("exchanges/%2F/x", {"type": "topic"}), ("exchanges/%2F/y", {"type": "topic"}),
+                           ("queues/%2F/log", {"durable": True, "arguments": {"x-queue-type": "stream"}}),
+                           ("queues/%2F/fed", FED),
                            ("retry-rules/%2F/p", {"pattern": "^none", "min": 5}),
                            ("policies/%2F/p", {"pattern": "^none", "definition": {"max-length": 5}})):
             self.must("PUT", "/api/" + path, body)
@@ -263,6 +266,14 @@ def rights_in_the_vhost(world):
             ("POST", "queues/%2F/r/delayed", {"messages": [message]},
              [("write", "exchange", "amq.default"), ("read", "queue", "r")]),
             ("POST", "queues/%2F/q/redrive", {"target": "r"}, [("write", "exchange", "amq.default"), ("read", "queue", "q")]),
+            ("POST", "queues/%2F/log/stream", {}, [("read", "queue", "log")]),
+            ("POST", "queues/%2F/log/trim", {"before": "next"}, [("configure", "queue", "log")]),
+            ("PUT", "queues/%2F/log/readers/billing", {"offset": "next"}, [("configure", "queue", "log")]),
+            ("DELETE", "queues/%2F/log/readers/billing", None, [("configure", "queue", "log")]),
+            ("POST", "queues/%2F/log/replay", {"target": "r"}, [("write", "exchange", "amq.default"), ("read", "queue", "log")]),
+            ("POST", "queues/%2F/log/replay", {"exchange": "x"}, [("write", "exchange", "x"), ("read", "queue", "log")]),
+            ("PUT", "queues/%2F/fed2", FED, [("configure", "queue", "fed2"), ("read", "queue", "log")]),
+            ("PUT", "queues/%2F/log/feeds/fed", {"offset": "next"}, [("configure", "queue", "fed"), ("read", "queue", "log")]),
             ("PUT", "queues/%2F/r/retry", {"min": 2000}, [("configure", "queue", "r")]),
             ("DELETE", "queues/%2F/r/retry", None, [("configure", "queue", "r")]),
             ("DELETE", "queues/%2F/q/contents", None, [("read", "queue", "q")]),
@@ -284,6 +295,23 @@ def rights_in_the_vhost(world):
         status, _, text = world.call(method, "/api/" + path, body, "management")
         check(status == 403 and "%s access to topic 'k" % word in text, "%s: %d %s" % (path, status, text))
     world.must("DELETE", "/api/topic-permissions/%2F/management")
+
+
+def rights_of_a_link(world):
+    """Each local end needs what a client would need there."""
+    world.make()
+    for keys, rights, words in (
+            ({"src-queue": "q", "dest-queue": "r"}, (ALL, ALL, NONE), "read access to queue 'q'"),
+            ({"src-exchange": "x", "dest-queue": "r"}, (ALL, ALL, NONE), "read access to exchange 'x'"),
+            ({"src-queue": "log", "dest-queue": "r"}, (ALL, ALL, NONE), "read access to queue 'log'"),
+            ({"src-queue": "r", "dest-uri": "https://hooks.test"}, (ALL, ALL, NONE), "read access to queue 'r'"),
+            ({"src-queue": "q", "dest-queue": "r"}, (ALL, NONE, ALL), "write access to exchange 'amq.default'"),
+            ({"src-queue": "q", "dest-exchange": "x"}, (ALL, NONE, ALL), "write access to exchange 'x'"),
+            ({"src-queue": "q", "dest-queue": "new"}, (NONE, ALL, ALL), "configure access to queue 'new'")):
+        world.user("maker", "policymaker", *rights)
+        value = {"src-uri": "amqp://", "dest-uri": "amqp://", **keys}
+        status, _, text = world.call("PUT", "/api/parameters/shovel/%2F/s", {"value": value}, "maker")
+        check(status == 403 and words in text, "%s: %d %s" % (keys, status, text))
 
 
 def a_policy_sends_nowhere_where_its_maker_may_not_write(world):
@@ -360,7 +388,7 @@ def headers_of_every_answer(world):
 
 
 CASES = [what_each_tag_may, without_the_vhost, lists_across_vhosts, a_header_narrows_lists_to_a_vhost,
-         others_connections, rights_in_the_vhost, a_policy_sends_nowhere_where_its_maker_may_not_write,
+         others_connections, rights_in_the_vhost, rights_of_a_link, a_policy_sends_nowhere_where_its_maker_may_not_write,
          changes_count_at_once, refusals_take_their_time, other_sites, headers_of_every_answer]
 
 

@@ -37,8 +37,8 @@ class BrokerImpl final : public Broker {
   BrokerImpl(BrokerOptions options, Store& store, const Clock& clock, std::vector<Shard*> shards)
       : core_(std::move(options), store, clock, std::move(shards)), access_(core_) {
     management_.audit = make_audit_manager(core_);
-    management_.users = make_user_manager(core_);
-    management_.permissions = make_permission_manager(core_);
+    management_.users = make_user_manager(core_, *links_);
+    management_.permissions = make_permission_manager(core_, *links_);
     management_.vhosts = make_vhost_manager(core_);
     management_.connections = make_connection_manager(core_);
     management_.node = make_node_manager(core_, *management_.connections);

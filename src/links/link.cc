@@ -19,7 +19,7 @@ using State = LinkStatus::State;
 LinkStatus::End shown_end(const LinkDefinition::End& end) {
   if (end.uris.empty()) return {"", "amqp091", end.place};
   const LinkUri& uri = end.uris.front();
-  return {uri.shown, uri.scheme == LinkUri::Scheme::http ? "http" : "amqp091", end.place};
+  return {uri.shown, uri.scheme == LinkUri::Scheme::http ? "http" : "amqp091", end.place, uri.path};
 }
 
 int64_t backoff_ms(int64_t delay_ms, int failures) {
@@ -93,10 +93,12 @@ bool Link::follow(const WantedLink& wanted) {
   if (wanted.record.revision != wanted_.record.revision || wanted.queue != wanted_.queue ||
       wanted.set_revision != wanted_.set_revision)
     return false;
-  if (wanted.record.paused == wanted_.record.paused && wanted.record.held == wanted_.record.held)
-    return true;
-  wanted_.record.paused = wanted.record.paused;
-  wanted_.record.held = wanted.record.held;
+  const auto standing = [](auto& link) {
+    return std::tie(link.record.paused, link.record.held, link.record.owner, link.fault,
+                    link.trusted);
+  };
+  if (standing(wanted) == standing(std::as_const(wanted_))) return true;
+  standing(wanted_) = standing(wanted);
   restart();
   return true;
 }
@@ -108,6 +110,7 @@ void Link::restart() {
   failures_ = vain_runs_ = 0;
   probe_.reset();
   probe_claim_.set(0);
+  status_.owner = wanted_.record.owner;
   status_.held = wanted_.record.held;
   status_.paused = wanted_.record.paused || status_.held;
   const std::string obstacle = wanted_.record.paused ? "paused"
@@ -165,9 +168,7 @@ bool Link::tick(int64_t now_ms, bool may_start) {
 }
 
 void Link::start(int64_t now_ms) {
-  const std::string& owner = wanted_.record.owner;
-  ends_ =
-      std::make_unique<Ends>(*this, owner.empty() || shared_.host.is_administrator(owner), now_ms);
+  ends_ = std::make_unique<Ends>(*this, wanted_.trusted, now_ms);
   if (cleanup_deletes_) {
     ends_->obsolete = true;
     ends_->patience_end_ms = now_ms + kPatienceMs;

@@ -96,7 +96,7 @@ Result<LinkUri, std::string> LinkUri::parse(std::string_view text) {
   } else if (has_at && !http && host.find(':') != std::string_view::npos) {
     return std::string("write / ? and @ in a password or a vhost as %2F %3F and %40");
   }
-  uri.shown = name + "://" + std::string(host) + (path ? "/" + request_target(*path) : "");
+  uri.shown = name + "://" + std::string(host) + (path && !http ? "/" + request_target(*path) : "");
   if (!host.empty() || name != "amqp") {
     uri.scheme = http ? Scheme::http : Scheme::amqp;
     const auto where = HostPort::parse(host, http ? (uri.tls ? 443 : 80) : (uri.tls ? 5671 : 5672));

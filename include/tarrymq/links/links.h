@@ -12,6 +12,7 @@
 
 namespace tarry {
 
+class LeadCheck;
 class QueueHandle;
 
 /// A link that the parameters and policies ask for.
@@ -22,6 +23,8 @@ struct WantedLink {
   LinkRecord record;
   std::shared_ptr<QueueHandle> queue{};  // the federated one
   uint64_t set_revision = 0;             // of the upstream set that names it
+  std::string second_owner{};  // If a set has changed it, this user's rights limit it too.
+  bool trusted = false;        // Its owner is an administrator now.
 };
 
 /// Port: what the links need of the broker. The links' thread calls it.
@@ -34,7 +37,6 @@ class LinkHost {
   /// These two do nothing if the shovel has been replaced. The first stores its progress.
   virtual void save_shovel(const WantedLink& shovel) = 0;
   virtual void remove_shovel(const WantedLink& shovel) = 0;
-  virtual bool is_administrator(const std::string& user) = 0;
   virtual bool keeps_dead_letters(const std::string& vhost, const std::string& queue) = 0;
   virtual std::shared_ptr<QueueHandle> find_queue(const std::string& vhost,
                                                   const std::string& name) = 0;
@@ -48,6 +50,7 @@ struct LinkOptions {
   std::function<void(Descriptor, std::string owner)> adopt;
   /// Asks to hold `count` sockets from now on. Holding fewer is always allowed.
   std::function<bool(size_t count)> hold_sockets;
+  LeadCheck* lead_check = nullptr;  // It is null on a single node.
 };
 
 /// Runs all links on a thread of its own. Any other thread but a shard may call it.

@@ -8,7 +8,7 @@ namespace tarry {
 
 /// What the broker stores with the parameter of a shovel or an upstream.
 struct LinkRecord {
-  /// Local ends have the rights of this user. An import has none, and all rights.
+  /// Local ends have the rights of this user. A link that was imported without one has all rights.
   std::string owner{};
   std::string id{};  // It is random, and stays when the parameter is replaced.
   bool paused = false;
@@ -16,6 +16,7 @@ struct LinkRecord {
   std::optional<uint64_t> remaining{};  // messages, if it ends by itself
   bool held = false;      // It is paused because the data is a copy, whatever `paused` says.
   uint64_t revision = 0;  // It is not stored. It tells a parameter from the one that it replaced.
+  bool imported = false;  // It is not stored, and says that the owner is not the one who asks.
 };
 
 }  // namespace tarry

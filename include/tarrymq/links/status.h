@@ -21,13 +21,14 @@ struct LinkStatus {
   struct End {
     std::string uri, protocol;  // amqp091, local or http
     LinkPlace place;
+    std::string path{};  // of a URL. It may be a secret, so `uri` ends before it.
   };
 
   Kind kind = Kind::shovel;
   std::string vhost, name;  // of the shovel or the upstream
   std::string id;           // eight hexadecimal digits
   End source, target;       // The target of a federation link is its queue here.
-  std::string consumer_tag, ack_mode;
+  std::string consumer_tag, ack_mode, owner;
 
   State state = State::starting;
   bool paused = false, held = false;  // A link that is held (LinkRecord) counts as paused too.

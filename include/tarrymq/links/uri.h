@@ -25,7 +25,7 @@ struct LinkUri {
   HostPort where;
   std::optional<std::string> user, password, vhost;
   std::string path, query;  // of a URL, ready to be sent; the query begins with "?"
-  std::string shown;        // without the login and the query
+  std::string shown;        // without the login, the query and the path of a URL
 
   int64_t heartbeat_s = 30, connection_timeout_ms = 10'000;
   bool external = false;  // The certificate names the user.

@@ -96,6 +96,22 @@ Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Righ
                                    login->user + "'");
 }
 
+Result<void, PeerError> check_topic_right(const Vhost& vhost, const Login* login, Right right,
+                                          std::string_view exchange, std::string_view routing_key) {
+  if (!login || vhost.topic_rights.empty()) return {};
+  auto user = vhost.topic_rights.find(login->user);
+  if (user == vhost.topic_rights.end()) return {};
+  auto rights = user->second.find(exchange);
+  const Exchange* found = vhost.find_exchange(exchange);
+  if (rights == user->second.end() || !found || found->spec().type != ExchangeType::topic)
+    return {};
+  const bool writes = right == Right::write;
+  if ((writes ? rights->second.write : rights->second.read).matches(routing_key)) return {};
+  return PeerError::access_refused(
+      std::string(writes ? "write" : "read") + " access to topic '" + std::string(routing_key) +
+      "' in " + exchange_named(exchange, vhost.name) + " refused for user '" + login->user + "'");
+}
+
 std::string topic_expression(std::string expression, const TopicPermissionInfo& info) {
   for (const auto& [name, value] :
        {std::pair{"{username}", &info.user}, std::pair{"{vhost}", &info.vhost}}) {

@@ -22,6 +22,10 @@ bool is_loopback_user(const BrokerOptions& options, const std::string& user);
 /// lock.
 Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Right right,
                                     std::string_view kind, std::string_view name);
+/// The same for a key, if the exchange is a topic exchange for which the user has topic
+/// permissions.
+Result<void, PeerError> check_topic_right(const Vhost& vhost, const Login* login, Right right,
+                                          std::string_view exchange, std::string_view routing_key);
 /// Returns the expression with {username} and {vhost} filled in, taken literally.
 std::string topic_expression(std::string expression, const TopicPermissionInfo& info);
 

@@ -5,6 +5,7 @@
 #include <map>
 
 #include "broker/audit_port.h"
+#include "broker/auth/access.h"
 #include "broker/management/managers.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/json_values.h"
@@ -69,6 +70,19 @@ void log_audit_entry(const json& entry) {
     line += (line.empty() ? "" : " ") + (field + ('=' + audit_dump(entry[field])));
   }
   log_for("audit")->info("{}", printable_json(line));
+}
+
+/// Removes what an entry about a queue tells of the content of its messages.
+void hide_message_content(json& entry) {
+  auto& text = entry["text"];
+  const std::string words = text.is_string() ? text.get<std::string>() : "";
+  if (const size_t at = words.find(" of the group '"); at != std::string::npos)
+    text = words.substr(0, at) + " of a group";
+  for (json* value : {&entry["old"], &entry["new"]}) {
+    for (const char* field : {"filter", "truncated"}) {
+      if (value->contains(field)) (*value)[field] = kHiddenSecret;
+    }
+  }
 }
 
 bool adds_object(const ObjectChange& change) {
@@ -395,6 +409,12 @@ std::vector<json> AuditManager::list(const AuditQuery& query) {
     if (item.kind == "vhost" && item.action == "delete") known->second = false;
     return known->second && std::ranges::count(kKindsInVhost, item.kind) > 0;
   };
+  const auto may_read_queue = [&](const AuditItem& item) {
+    const std::shared_lock lock(core_.registry.mutex);
+    const auto vhost = core_.registry.find_vhost(item.vhost);
+    const Login reader{*query.reader};
+    return vhost && check_right(*vhost, &reader, Right::read, "queue", item.name);
+  };
   const auto fits = [](const std::string& wanted, const std::string& is) {
     return wanted.empty() || wanted == is;
   };
@@ -402,9 +422,12 @@ std::vector<json> AuditManager::list(const AuditQuery& query) {
   for (const Item& item : all) {
     if (found.size() == query.limit) break;
     if ((query.reader && !may_see(*item)) || item->id >= query.before) continue;
-    if (fits(query.vhost, item->vhost) && fits(query.user, item->user) &&
-        fits(query.action, item->action) && item->is_about(query.kind, query.name))
-      found.emplace_back(json::parse(item->text)).erase("routine");
+    if (!fits(query.vhost, item->vhost) || !fits(query.user, item->user) ||
+        !fits(query.action, item->action) || !item->is_about(query.kind, query.name))
+      continue;
+    found.emplace_back(json::parse(item->text)).erase("routine");
+    if (query.reader && item->kind == "queue" && !may_read_queue(*item))
+      hide_message_content(found.back());
   }
   return found;
 }

@@ -3,11 +3,10 @@
 #include <cctype>
 
 #include "tarrymq/broker/management/audit.h"
+#include "tarrymq/links/uri.h"
 
 namespace tarry {
 namespace {
-
-constexpr const char* kHiddenSecret = "(hidden)";
 
 bool names_a_secret(std::string name) {
   for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
@@ -15,7 +14,8 @@ bool names_a_secret(std::string name) {
   static constexpr const char* kWords[] = {"pass", "pwd",     "secret", "token",
                                            "auth", "private", "cookie", "credential"};
   return std::ranges::any_of(kWords, has) || name.ends_with("hash") || name == "pw" ||
-         name == "sig" || (name.ends_with("key") && !has("routing") && !has("exchange-key"));
+         name == "sig" || name == "dest-http-headers" ||
+         (name.ends_with("key") && !has("routing") && !has("exchange-key"));
 }
 
 /// Returns where the rest of the text may be a secret. Connection strings and the queries of URIs
@@ -31,11 +31,18 @@ size_t secret_tail(const std::string& text, bool is_address) {
 }
 
 void hide_secrets_in(std::string& text, bool is_address) {
+  // Nobody can tell where the password is in a mistyped address.
+  const auto uri = LinkUri::parse(is_address ? text : "");
+  if (is_address && !uri) {
+    text = kHiddenSecret;
+    return;
+  }
   // A careless password may contain any character, so everything up to the last @ goes. If that is
   // in the tail, it may belong to either secret, and nothing after the scheme is safe.
   const size_t scheme_end = text.find("://"), at = text.rfind('@');
   const bool has_login = at != std::string::npos && at > scheme_end;
   size_t tail = secret_tail(text, is_address);
+  if (uri && uri->path.size() > 1) tail = std::min(tail, text.find('/', scheme_end + 3) + 1);
   if (has_login && at >= tail) tail = std::min(tail, scheme_end + 3);
   if (tail != std::string::npos) text.replace(tail, std::string::npos, kHiddenSecret);
   if (has_login && at < tail) text.replace(scheme_end + 3, at - scheme_end - 3, kHiddenSecret);
@@ -53,7 +60,8 @@ void hide_secrets_below(nlohmann::json& value, bool is_address) {
     if (names_a_secret(item.key()) || (is_secret_pair && item.key() == "value")) {
       item.value() = kHiddenSecret;
     } else {
-      hide_secrets_below(item.value(), is_address || item.key().ends_with("uri"));
+      hide_secrets_below(item.value(), is_address || item.key().ends_with("uri") ||
+                                           item.key() == "dest-http-proxy");
     }
   }
 }

@@ -87,6 +87,11 @@ void LinkManager::wake() {
   if (links_) links_->wake();
 }
 
+void LinkManager::rights_changed() {
+  ++link_change_count;
+  if (Links* links = running()) links->wake();
+}
+
 Links* LinkManager::running() {
   const std::lock_guard lock(mutex_);
   return links_.get();
@@ -145,7 +150,8 @@ void LinkManager::set_paused(std::string vhost, std::string shovel, bool paused,
 }
 
 std::optional<ParameterInfo> LinkManager::find_shovel(const std::string& vhost,
-                                                      const std::string& name) {
+                                                      const std::string& name,
+                                                      const std::optional<std::string>& reader) {
   std::shared_lock lock(core_.registry.mutex);
   const ParameterInfo* found = shovel_parameter(vhost, name);
   if (!found) return std::nullopt;
@@ -153,15 +159,17 @@ std::optional<ParameterInfo> LinkManager::find_shovel(const std::string& vhost,
   lock.unlock();
   nlohmann::json value = nlohmann::json::parse(shown.value_json, nullptr, false);
   if (!value.is_object()) value = nlohmann::json::object();
+  const bool with_path = !reader || (shown.link && shown.link->owner == *reader);
   for (const char* key : {"src-uri", "dest-uri"}) {
     if (!value.contains(key)) continue;
     // A loop over a string visits the string itself.
     for (nlohmann::json& text : value[key]) {
       const auto uri = LinkUri::parse(text.is_string() ? text.get<std::string>() : "");
-      text = uri ? uri->shown : "(not a valid URI)";
+      text = uri ? uri->shown + (with_path ? uri->path : "") : "(not a valid URI)";
     }
   }
-  value.erase("dest-http-secret");
+  for (const char* key : {"dest-http-secret", "dest-http-headers", "dest-http-proxy"})
+    value.erase(key);
   shown.value_json = value.dump();
   return shown;
 }
@@ -188,12 +196,6 @@ void LinkManager::remove_shovel(const WantedLink& shovel) {
   core_.registry.parameters.erase(ParameterKey{kShovel, shovel.vhost, shovel.name});
   ++link_change_count;
   core_.commit(lock, {{}, {definition::parameter_key(kShovel, shovel.vhost, shovel.name)}});
-}
-
-bool LinkManager::is_administrator(const std::string& user) {
-  const std::shared_lock lock(core_.registry.mutex);
-  const UserInfo* found = find_in(core_.registry.users, user);
-  return found && found->has_tag("administrator");
 }
 
 bool LinkManager::keeps_dead_letters(const std::string& vhost, const std::string& queue) {

@@ -21,6 +21,8 @@ class LinkManager final : public LinkOperations, private LinkHost {
   void await_stop();
   /// A parameter of a link has changed.
   void wake();
+  /// The tags or the permissions of a user have changed.
+  void rights_changed();
   /// Pauses all links, because the data is a copy. Call it before start().
   void hold_all();
 
@@ -29,15 +31,14 @@ class LinkManager final : public LinkOperations, private LinkHost {
   void set_paused(std::string vhost, std::string shovel, bool paused, Answer<void> answer) override;
   std::string held_warning(const Scope& scope) override;
   void resume_held(std::string vhost, Answer<uint64_t> answer) override;
-  std::optional<ParameterInfo> find_shovel(const std::string& vhost,
-                                           const std::string& name) override;
+  std::optional<ParameterInfo> find_shovel(const std::string& vhost, const std::string& name,
+                                           const std::optional<std::string>& reader) override;
 
  private:
   uint64_t link_changes() override;
   std::vector<WantedLink> wanted_links() override;
   void save_shovel(const WantedLink& shovel) override;
   void remove_shovel(const WantedLink& shovel) override;
-  bool is_administrator(const std::string& user) override;
   bool keeps_dead_letters(const std::string& vhost, const std::string& queue) override;
   std::shared_ptr<QueueHandle> find_queue(const std::string& vhost,
                                           const std::string& name) override;

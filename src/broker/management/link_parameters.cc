@@ -2,13 +2,14 @@
 
 #include <nlohmann/json.hpp>
 
-#include "broker/auth/access.h"
+#include "broker/management/link_rights.h"
 #include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/formats.h"
 #include "broker/vhost/declare.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/json_values.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -41,24 +42,14 @@ const std::string* upstream_of(const FieldValue& member) {
   return name ? name->text() : nullptr;
 }
 
-std::string fault_of_set(const Core& core, const ParameterInfo& set, const FieldValue& value) {
-  if (set.name == "all") return "the set 'all' always exists and has every upstream";
-  if (!value.array()) return "'value' must be a list of objects with the key 'upstream'";
-  for (const FieldValue& member : *value.array()) {
-    if (!upstream_of(member)) return "each member of a set must name its 'upstream'";
-    const FieldTable any{{{"uri", FieldValue::text("amqp://")}}};
-    if (const auto parsed = parse_link(core, set, overridden(any, *member.table())); !parsed)
-      return parsed.error();
-  }
-  return {};
-}
-
 std::string fault_of_end(const Core& core, const LinkDefinition::End& end) {
   for (const LinkUri& uri : end.uris) {
+    if (uri.scheme == LinkUri::Scheme::local) continue;
     // A name is checked whenever it has been resolved, and so is who may reach this machine.
     const auto numeric = resolve(uri.where, true);
-    if (uri.scheme == LinkUri::Scheme::local || !numeric) continue;
-    std::string why = core.options.link_hosts.refusal(uri.where.host, numeric->front(), true);
+    const AllowedHosts& hosts = core.options.link_hosts;
+    std::string why =
+        numeric ? hosts.refusal(uri.where.host, numeric->front(), true) : hosts.refusal(uri.where);
     if (!why.empty()) return why;
   }
   // Another broker may know other arguments.
@@ -87,40 +78,60 @@ std::string fault_of_webhook(const Core& core, const LinkDefinition::End& source
          (queue ? " has none; give it a retry rule or an override" : " does not exist");
 }
 
-/// Each connection of the link checks these rights again, and those that depend on a message.
-Result<void, PeerError> check_end_rights(const Core& core, const Login& owner,
-                                         const LinkDefinition::End& end, Right right) {
+/// An import keeps a link whose owner lacks a right. The link then waits for that right.
+Result<void, PeerError> check_declarer(const Core& core, const ParameterInfo& parameter,
+                                       const LinkDefinition& link) {
+  if (parameter.link->imported) return {};
   const std::shared_lock lock(core.registry.mutex);
-  for (const LinkUri& uri : end.uris) {
-    const auto vhost = core.registry.find_vhost(uri.vhost.value_or(""));
-    if (uri.scheme != LinkUri::Scheme::local || !vhost) continue;
-    const LinkPlace& place = end.place;
-    Result<void, PeerError> allowed;
-    if (place.exchange || (place.queue && right == Right::write))
-      allowed = check_right(*vhost, &owner, right, "exchange", place.exchange.value_or(""));
-    else if (place.queue)
-      allowed = check_right(*vhost, &owner, right, "queue", *place.queue);
-    if (allowed && place.queue && !end.predeclared && !vhost->find_queue(*place.queue))
-      allowed = check_right(*vhost, &owner, Right::configure, "queue", *place.queue);
-    if (!allowed) return allowed;
+  const std::string& owner = parameter.link->owner;
+  auto allowed = check_link_owner(core.registry, owner, parameter.vhost, link);
+  return allowed ? check_link_queues(core.registry, owner, link) : allowed;
+}
+
+/// The other URIs of such a list work, so the link would not show the mistake.
+void warn_of_bad_uris(const ParameterInfo& parameter, const FieldTable& value) {
+  for (const auto& [key, list] : value.entries) {
+    if (!key.ends_with("uri") || !list.array()) continue;
+    size_t number = 0;
+    for (const FieldValue& text : *list.array()) {
+      ++number;
+      if (const auto uri = LinkUri::parse(*text.text()); !uri) {
+        log_for("links")->warn("{} leaves out entry {} of '{}': {}",
+                               named(parameter.component, parameter.name, parameter.vhost), number,
+                               key, uri.error());
+      }
+    }
   }
-  return {};
 }
 
 Result<void, PeerError> check_link(const Core& core, const ParameterInfo& parameter,
                                    const FieldValue& value) {
   const ParsedLink link = parse_link(core, parameter, value);
   if (!link) return bad_request(link.error());
-  if (const Login owner{parameter.link->owner}; !owner.user.empty()) {
-    if (auto allowed = check_end_rights(core, owner, link->source, Right::read); !allowed)
-      return allowed;
-    if (auto allowed = check_end_rights(core, owner, link->target, Right::write); !allowed)
-      return allowed;
-  }
+  if (auto allowed = check_declarer(core, parameter, *link); !allowed) return allowed;
   std::string fault = fault_of_end(core, link->source);
   if (fault.empty()) fault = fault_of_end(core, link->target);
   if (fault.empty() && link->calls_url()) fault = fault_of_webhook(core, link->source);
   if (!fault.empty()) return bad_request(std::move(fault));
+  warn_of_bad_uris(parameter, *value.table());
+  if (!value.table()->find("dest-http-headers") && !value.table()->find("dest-http-proxy"))
+    return {};
+  return check_format(core, kMoveFormat, "webhooks with headers or a proxy");
+}
+
+Result<void, PeerError> check_set(const Core& core, const ParameterInfo& set,
+                                  const FieldValue& value) {
+  if (set.name == "all") return bad_request("the set 'all' always exists and has every upstream");
+  if (!value.array())
+    return bad_request("'value' must be a list of objects with the key 'upstream'");
+  for (const FieldValue& member : *value.array()) {
+    if (!upstream_of(member)) return bad_request("each member of a set must name its 'upstream'");
+    const FieldTable any{{{"uri", FieldValue::text("amqp://")}}};
+    const auto parsed = parse_link(core, set, overridden(any, *member.table()));
+    if (!parsed) return bad_request(parsed.error());
+    if (!member.table()->find("uri")) continue;
+    if (auto allowed = check_declarer(core, set, *parsed); !allowed) return allowed;
+  }
   return {};
 }
 
@@ -159,8 +170,8 @@ std::vector<WantedLink> upstreams_of(const Core& core, const std::vector<Paramet
       if (*upstream_of(member) != upstream.name || !value.table()) continue;
       links.push_back(wanted_link(core, upstream, overridden(*value.table(), *member.table())));
       links.back().set_revision = set->link->revision + 1;
-      // Whoever chooses the address lends the rights.
-      if (member.table()->find("uri")) links.back().record.owner = set->link->owner;
+      const std::shared_lock lock(core.registry.mutex);
+      limit_to_both_owners(core.registry, set->link->owner, *member.table(), links.back());
     }
   }
   return links;
@@ -173,19 +184,32 @@ Result<void, PeerError> check_link_parameter(const Core& core, const ParameterIn
   if (parameter.name.size() > kNameBytesMax) return name_too_long("name", parameter.name);
   if (parameter.value_json.size() > kValueBytesMax)
     return bad_request("'value' is larger than 16 KiB");
-  const FieldValue value = parameter_fields(parameter);
-  if (parameter.component == kUpstreamSet) {
-    if (std::string fault = fault_of_set(core, parameter, value); !fault.empty())
-      return bad_request(std::move(fault));
-  } else if (auto checked = check_link(core, parameter, value); !checked) {
-    return checked;
+  if (parameter.value_json.find(kHiddenSecret) != std::string::npos) {
+    return bad_request(std::string("'value' has ") + kHiddenSecret +
+                       " in place of a secret, which only the link's owner and administrators see");
   }
+  const auto check = parameter.component == kUpstreamSet ? check_set : check_link;
+  if (auto checked = check(core, parameter, parameter_fields(parameter)); !checked) return checked;
   return check_format(core, kLinkFormat, "shovels and upstreams");
+}
+
+std::string why_link_waits(const Core& core, const ParameterInfo& parameter) {
+  if (parameter.component == kUpstreamSet) return {};
+  WantedLink link = wanted_link(core, parameter, parameter_fields(parameter));
+  if (!link.fault.empty()) return {};  // It is refused for that.
+  const std::shared_lock lock(core.registry.mutex);
+  apply_owners_rights(core.registry, link);
+  return link.fault;
 }
 
 std::vector<WantedLink> list_wanted_links(const Core& core) {
   const Registry& registry = core.registry;
   std::vector<WantedLink> links;
+  const auto add = [&](WantedLink link, std::shared_ptr<QueueHandle> queue) {
+    link.queue = std::move(queue);
+    const std::shared_lock lock(registry.mutex);
+    apply_owners_rights(registry, links.emplace_back(std::move(link)));
+  };
   std::map<std::string, std::vector<ParameterInfo>> upstreams;  // and sets, by vhost
   for (ParameterInfo& one : gather<ParameterInfo>(core, [&](RegistryReader&reader, auto&out) {
          reader.each(registry.parameters, [&](const auto& keyed) {
@@ -194,7 +218,7 @@ std::vector<WantedLink> list_wanted_links(const Core& core) {
          });
        })) {
     if (one.component == kShovel)
-      links.push_back(wanted_link(core, one, parameter_fields(one)));
+      add(wanted_link(core, one, parameter_fields(one)), nullptr);
     else
       upstreams[one.vhost].push_back(std::move(one));
   }
@@ -222,7 +246,7 @@ std::vector<WantedLink> list_wanted_links(const Core& core) {
               queue_named(one.queue->identity.name, of_vhost.first), core.options.links_max);
           return links;
         }
-        links.emplace_back(link).queue = one.queue;
+        add(link, one.queue);
       }
     }
   }

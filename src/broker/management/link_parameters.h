@@ -11,6 +11,8 @@ namespace tarry {
 /// Returns 400 with all faults of a parameter that defines_link(), or 403 if its owner lacks a
 /// right. It takes the registry's lock.
 Result<void, PeerError> check_link_parameter(const Core& core, const ParameterInfo& parameter);
+/// Returns "" or the right that the owner of an imported link lacks. It takes the registry's lock.
+std::string why_link_waits(const Core& core, const ParameterInfo& parameter);
 /// Returns the shovels, and a link for each pair of a federated queue and one of its upstreams.
 std::vector<WantedLink> list_wanted_links(const Core& core);
 

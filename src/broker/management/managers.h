@@ -17,8 +17,8 @@
 namespace tarry {
 
 // Each resource of Management is implemented by a class in the file with its name.
-std::shared_ptr<UserOperations> make_user_manager(Core& core);
-std::shared_ptr<PermissionOperations> make_permission_manager(Core& core);
+std::shared_ptr<UserOperations> make_user_manager(Core& core, class LinkManager& links);
+std::shared_ptr<PermissionOperations> make_permission_manager(Core& core, class LinkManager& links);
 std::shared_ptr<VhostOperations> make_vhost_manager(Core& core);
 std::shared_ptr<NodeOperations> make_node_manager(Core& core, ConnectionOperations& connections);
 std::shared_ptr<ExchangeOperations> make_exchange_manager(Core& core);

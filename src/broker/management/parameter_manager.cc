@@ -47,8 +47,9 @@ class ParameterManager final : public ParameterOperations {
     if (parameter.link) {
       const ParameterInfo* old = find_in(core_.registry.parameters, key);
       // load_definitions imports at every start, which must not end a pause.
-      if (parameter.link->owner.empty() && old && old->link &&
-          old->value_json == parameter.value_json)
+      const std::string& owner = parameter.link->owner;
+      if (old && old->link && old->value_json == parameter.value_json &&
+          (owner.empty() || (parameter.link->imported && owner == old->link->owner)))
         return change.commit(success(false));
       if (auto begun = begin_link(*parameter.link, old); !begun)
         return change.refuse(begun.error());

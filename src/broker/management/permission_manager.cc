@@ -1,4 +1,5 @@
 #include "broker/auth/access.h"
+#include "broker/management/link_manager.h"
 #include "broker/management/managers.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
@@ -20,7 +21,7 @@ Pattern compile_right(const char* right, const std::string& text, std::optional<
 
 class PermissionManager final : public PermissionOperations {
  public:
-  explicit PermissionManager(Core& core) : core_(core) {}
+  PermissionManager(Core& core, LinkManager& links) : core_(core), links_(links) {}
 
   bool may_access(std::string_view user, std::string_view vhost) override {
     std::shared_lock lock(core_.registry.mutex);
@@ -65,7 +66,7 @@ class PermissionManager final : public PermissionOperations {
     change.put(definition::permission_key(info.vhost, info.user),
                definition::permission_value(info));
     bool is_new = vhost->rights.insert_or_assign(info.user, std::move(rights)).second;
-    core_.registry.rights_changed(*vhost, info.user);
+    rights_changed(*vhost, info.user);
     change.commit(success(is_new));
   }
 
@@ -78,7 +79,7 @@ class PermissionManager final : public PermissionOperations {
           key, "user '" + user + "' has no permissions in vhost '" + vhost_name + "'");
     }
     change.erase(key);
-    core_.registry.rights_changed(*vhost, user);
+    rights_changed(*vhost, user);
     change.commit();
   }
 
@@ -118,7 +119,7 @@ class PermissionManager final : public PermissionOperations {
                definition::topic_permission_value(info));
     const bool is_new =
         vhost->topic_rights[info.user].insert_or_assign(info.exchange, std::move(rights)).second;
-    core_.registry.rights_changed(*vhost, info.user);
+    rights_changed(*vhost, info.user);
     change.commit(success(is_new));
   }
 
@@ -139,18 +140,24 @@ class PermissionManager final : public PermissionOperations {
     if (erased == 0)
       return change.refuse(PeerError::not_found(
           "user '" + user + "' has no such topic permissions in vhost '" + vhost_name + "'"));
-    core_.registry.rights_changed(*vhost, user);
+    rights_changed(*vhost, user);
     change.commit();
   }
 
  private:
+  void rights_changed(Vhost& vhost, const std::string& user) {
+    core_.registry.rights_changed(vhost, user);
+    links_.rights_changed();
+  }
+
   Core& core_;
+  LinkManager& links_;
 };
 
 }  // namespace
 
-std::shared_ptr<PermissionOperations> make_permission_manager(Core& core) {
-  return std::make_shared<PermissionManager>(core);
+std::shared_ptr<PermissionOperations> make_permission_manager(Core& core, LinkManager& links) {
+  return std::make_shared<PermissionManager>(core, links);
 }
 
 }  // namespace tarry

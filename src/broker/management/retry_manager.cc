@@ -267,7 +267,9 @@ class RetryManager final : public RetryOperations {
       return answer(bad_request("'target': queue '" + queue +
                                 "' is the source queue; name another queue or \"origin\""));
     }
-    with_queue(login, std::move(vhost), std::move(queue), true,
+    // check_replay() asks for the right to write to an exchange that is named.
+    const bool writes_to_queues = !request.replay || !request.replay->exchange;
+    with_queue(login, std::move(vhost), std::move(queue), writes_to_queues,
                [this, login, request = std::move(request),
                 answer = once_in_force(core_, std::move(answer))](auto found) mutable {
                  if (!found) return answer(found.error());
@@ -287,7 +289,9 @@ class RetryManager final : public RetryOperations {
     auto info = core_.redrives->find(id);
     if (!info) return answer(PeerError::not_found("no redrive " + std::to_string(id)));
     const bool restores = is_of_trash(info->request.filter) && info->request.target.empty();
-    auto found = find(login, info->vhost, info->queue, !restores);
+    const std::string exchange =
+        info->request.replay ? info->request.replay->exchange.value_or("") : "";
+    auto found = find(login, info->vhost, info->queue, !restores, exchange);
     if (!found && found.error().code != 404) return answer(found.error());
     core_.shards[0]->post([this, id, done = once_in_force(core_, std::move(answer))] {
       core_.redrives->cancel(id, [done] { done({}); });
@@ -295,15 +299,16 @@ class RetryManager final : public RetryOperations {
   }
 
  private:
-  /// With `publishing`, the user also needs the right to write to the default exchange.
+  /// With `publishing`, the user also needs the right to write to `exchange`.
   Result<std::shared_ptr<QueueHandle>, PeerError> find(const Login& login,
                                                        const std::string& vhost_name,
-                                                       const std::string& queue, bool publishing) {
+                                                       const std::string& queue, bool publishing,
+                                                       std::string_view exchange = "") {
     std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(vhost_name);
     if (!vhost) return no_vhost(vhost_name);
     if (publishing) {
-      if (auto right = check_right(*vhost, &login, Right::write, "exchange", ""); !right)
+      if (auto right = check_right(*vhost, &login, Right::write, "exchange", exchange); !right)
         return right.error();
     }
     if (is_holding_name(queue)) {

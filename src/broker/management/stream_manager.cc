@@ -13,7 +13,7 @@ class StreamManager final : public StreamOperations {
   void read(const Login& login, std::string vhost, std::string stream, StreamQuery query,
             Answer<StreamPage> answer) override {
     after_what_was_sent(core_, [=, this] {
-      const auto found = open(login, vhost, stream, nullptr);
+      const auto found = open(login, vhost, stream, Right::read, nullptr);
       if (!found) return answer(found.error());
       (*found)->read_stream(query, [answer, keep = *found](StreamPage page) {
         if (page.error) return answer(*page.error);
@@ -32,7 +32,9 @@ class StreamManager final : public StreamOperations {
                                 std::to_string(change.name.size())));
     }
     after_what_was_sent(core_, [=, this, done = once_in_force(core_, std::move(answer))] {
-      const auto found = open(login, vhost, stream, moves_feed ? &change.name : nullptr);
+      // A feed belongs to its queue. Every other change affects the stream's other readers.
+      const auto found = moves_feed ? open(login, vhost, stream, Right::read, &change.name)
+                                    : open(login, vhost, stream, Right::configure, nullptr);
       if (!found) return done(found.error());
       (*found)->change_stream(change, [done, keep = *found](StreamOutcome outcome) {
         if (outcome.error) return done(*outcome.error);
@@ -45,13 +47,13 @@ class StreamManager final : public StreamOperations {
   /// The user must also have the right to configure `fed_queue`, unless it is null.
   Result<std::shared_ptr<QueueHandle>, PeerError> open(const Login& login,
                                                        const std::string& vhost_name,
-                                                       const std::string& stream,
+                                                       const std::string& stream, Right needed,
                                                        const std::string* fed_queue) const {
     std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(vhost_name);
     if (!vhost) return no_vhost(vhost_name);
     const std::string name = meant_queue(*vhost, stream);
-    auto right = check_right(*vhost, &login, Right::read, "queue", name);
+    auto right = check_right(*vhost, &login, needed, "queue", name);
     if (right && fed_queue)
       right = check_right(*vhost, &login, Right::configure, "queue", *fed_queue);
     if (!right) return right.error();

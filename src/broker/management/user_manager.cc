@@ -1,8 +1,11 @@
 #include "broker/auth/access.h"
 #include "broker/auth/passwords.h"
+#include "broker/management/link_manager.h"
+#include "broker/management/link_rights.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/registry/in_force.h"
+#include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
@@ -20,7 +23,7 @@ PeerError protected_user(const std::string& name) {
 
 class UserManager final : public UserOperations {
  public:
-  explicit UserManager(Core& core) : core_(core) {}
+  UserManager(Core& core, LinkManager& links) : core_(core), links_(links) {}
 
   void log_in(std::string user, std::string password, LoginOrigin from,
               std::function<void(std::optional<UserInfo>)> answer) override {
@@ -57,6 +60,7 @@ class UserManager final : public UserOperations {
 
   void put(UserInfo info, std::optional<std::string> password, Answer<bool> answer) override {
     store_user(core_, std::move(info), password, false, answer);
+    links_.rights_changed();
   }
 
   void remove(std::string name, Answer<void> answer) override {
@@ -76,6 +80,8 @@ class UserManager final : public UserOperations {
     core_.registry.users.erase(user);
     DefinitionBatch batch;
     batch.erases.push_back(definition::user_key(name));
+    disown_links(core_.registry, name, batch);
+    links_.rights_changed();
     // Freeing compiled patterns is slow, so that happens after the lock is released.
     std::vector<Rights> old_rights;
     std::vector<TopicRights> old_topic_rights;
@@ -115,6 +121,7 @@ class UserManager final : public UserOperations {
 
  private:
   Core& core_;
+  LinkManager& links_;
 };
 
 }  // namespace
@@ -145,12 +152,13 @@ void store_user(Core& core, UserInfo info, const std::optional<std::string>& pas
   change.put(definition::user_key(info.name), definition::user_value(info));
   core.slow_hashes.note_user(info.hashing_algorithm, info.password_hash);
   core.open_logins.note(core, info);
+  ++link_change_count;  // The user's links depend on the tags.
   bool is_new = core.registry.users.insert_or_assign(info.name, info).second;
   change.commit(success(is_new));
 }
 
-std::shared_ptr<UserOperations> make_user_manager(Core& core) {
-  return std::make_shared<UserManager>(core);
+std::shared_ptr<UserOperations> make_user_manager(Core& core, LinkManager& links) {
+  return std::make_shared<UserManager>(core, links);
 }
 
 }  // namespace tarry

@@ -216,23 +216,6 @@ void VhostFace::finish_exchange_removal(Lock& lock, Removal& removal, const std:
   tell(answer, {}, Stored::not_yet);
 }
 
-Result<void, PeerError> VhostFace::check_topic(const Login* login, Right right,
-                                               std::string_view exchange,
-                                               std::string_view routing_key) const {
-  if (!login || vhost_->topic_rights.empty()) return {};
-  auto user = vhost_->topic_rights.find(login->user);
-  if (user == vhost_->topic_rights.end()) return {};
-  auto rights = user->second.find(exchange);
-  const Exchange* found = vhost_->find_exchange(exchange);
-  if (rights == user->second.end() || !found || found->spec().type != ExchangeType::topic)
-    return {};
-  const bool writes = right == Right::write;
-  if ((writes ? rights->second.write : rights->second.read).matches(routing_key)) return {};
-  return PeerError::access_refused(
-      std::string(writes ? "write" : "read") + " access to topic '" + std::string(routing_key) +
-      "' in " + exchange_named(exchange, name()) + " refused for user '" + login->user + "'");
-}
-
 Result<void, PeerError> VhostFace::may_open_channel(const Login& login) {
   int64_t limit = -1;
   {
@@ -251,7 +234,7 @@ Result<void, PeerError> VhostFace::may_publish(const Login& login, std::string_v
                                                std::string_view routing_key) {
   std::shared_lock lock(core_.registry.mutex);
   auto right = check_right(*vhost_, &login, Right::write, "exchange", exchange);
-  return right ? check_topic(&login, Right::write, exchange, routing_key) : right;
+  return right ? check_topic_right(*vhost_, &login, Right::write, exchange, routing_key) : right;
 }
 
 bool VhostFace::may_impersonate(const Login& login) {
@@ -284,7 +267,7 @@ Result<void, PeerError> VhostFace::check_binding(const Actor& actor,
     return no_exchange(spec.destination, name());
   }
   if (!vhost_->find_exchange(spec.source)) return no_exchange(spec.source, name());
-  return check_topic(actor.login, Right::read, spec.source, spec.routing_key);
+  return check_topic_right(*vhost_, actor.login, Right::read, spec.source, spec.routing_key);
 }
 
 void VhostFace::bind(const Actor& actor, BindingSpec spec, VhostAnswer<void> answer) {
@@ -372,14 +355,16 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
       return PeerError::access_refused("cannot publish to internal " +
                                        exchange_named(exchange, name()));
     }
-    if (auto topic = check_topic(&login, Right::write, exchange, routing_key); !topic)
+    if (auto topic = check_topic_right(*vhost_, &login, Right::write, exchange, routing_key);
+        !topic)
       return topic.error();
   }
   if (properties) {
     if (auto bad = append_sender_keys(*properties, true, more_keys)) return *bad;
   }
   for (const std::string_view key : more_keys) {
-    if (auto topic = check_topic(&login, Right::write, exchange, key); !topic) return topic.error();
+    if (auto topic = check_topic_right(*vhost_, &login, Right::write, exchange, key); !topic)
+      return topic.error();
   }
   VhostWalk lookup(*vhost_);
   RouteQuery query{exchange, routing_key, more_keys, properties ? properties->headers : ByteSpan(),

@@ -92,10 +92,6 @@ class VhostFace final : public VhostPort {
   /// lock.
   Result<std::shared_ptr<QueueEntry>, PeerError> usable_queue(const Actor& actor, Right right,
                                                               std::string_view queue) const;
-  /// 403 unless the key is one that the user may use with this exchange, if it is a topic exchange.
-  /// Under the lock.
-  Result<void, PeerError> check_topic(const Login* login, Right right, std::string_view exchange,
-                                      std::string_view routing_key) const;
   static bool locked_for(const QueueEntry& entry, const Actor& actor) {
     return entry.exclusive_owner != ConnectionId{} && entry.exclusive_owner != actor.connection;
   }

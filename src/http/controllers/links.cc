@@ -20,6 +20,7 @@ ObjectWriter link_fields(const LinkStatus& link, const std::string& node, const 
   out.lazy("timestamp", [&] {
     return utc_text(static_cast<int64_t>(link.changed_ms)).substr(0, 19).replace(10, 1, " ");
   });
+  out.put_name_or_null("owner", link.owner);
   out.put("paused", link.paused);
   out.put("paused_as_copy", link.held);
   out.put("ack_mode", link.ack_mode);
@@ -96,6 +97,10 @@ Result<std::vector<LinkStatus>, Response> visible_links(Context& context, const 
   std::vector<LinkStatus> links =
       context.broker.links->list(VhostFilter::for_totals(context, request.caller).scope(*vhost));
   std::erase_if(links, [kind](const LinkStatus& link) { return link.kind != kind; });
+  for (LinkStatus& link : links) {
+    if (request.caller.administrator() || request.caller.user == link.owner)
+      link.target.uri += link.target.path;
+  }
   return links;
 }
 
@@ -143,7 +148,9 @@ Response get_shovel_definition(Context& context, const Request& request) {
   const std::string& vhost = request.capture(0);
   if (auto refusal = vhost_refusal(context, request, vhost, request.caller.monitoring()))
     return std::move(*refusal);
-  const auto shovel = context.broker.links->find_shovel(vhost, request.capture(1));
+  const auto shovel = context.broker.links->find_shovel(
+      vhost, request.capture(1),
+      request.caller.administrator() ? std::nullopt : std::optional(request.caller.user));
   if (!shovel) return no_such_link("shovel", request);
   return Response::json(Json{{"component", shovel->component},
                              {"vhost", shovel->vhost},

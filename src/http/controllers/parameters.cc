@@ -4,6 +4,7 @@
 #include "http/api/common.h"
 #include "http/controllers/shovel_move.h"
 #include "http/json/retry_json.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
@@ -12,13 +13,18 @@
 namespace tarry::http {
 namespace {
 
-Json parameter_json(const ParameterInfo& parameter, bool global) {
+Json parameter_json(const ParameterInfo& parameter, const Caller& caller) {
+  const bool global = parameter.component.empty();
+  const std::string owner = parameter.link ? parameter.link->owner : "";
   Json value = Json::parse(parameter.value_json, nullptr, false);
   if (value.is_discarded()) value = nullptr;
+  if (!global && !caller.administrator() && caller.user != owner)
+    value = without_secrets(std::move(value));
   Json out{{"name", parameter.name}, {"value", std::move(value)}};
   if (global) return out;
   out["component"] = parameter.component;
   out["vhost"] = parameter.vhost;
+  if (!owner.empty()) out["tarry_owner"] = owner;
   return out;
 }
 
@@ -33,14 +39,18 @@ Result<Listing, Response> list_parameters(Context& context, const Request& reque
            (wanted.size() > 1 && p.vhost != wanted[1]) || !visible(p.vhost);
   });
   return listing_of(std::move(parameters), &ParameterInfo::name,
-                    [](const ParameterInfo& p, const Fields&) { return parameter_json(p, false); });
+                    [caller = request.caller](const ParameterInfo& p, const Fields&) {
+                      return parameter_json(p, caller);
+                    });
 }
 
-Result<Listing, Response> list_global_parameters(Context& context, const Request&) {
+Result<Listing, Response> list_global_parameters(Context& context, const Request& request) {
   std::vector<ParameterInfo> parameters = context.broker.parameters->list();
   std::erase_if(parameters, [](const ParameterInfo& p) { return !p.component.empty(); });
   return listing_of(std::move(parameters), &ParameterInfo::name,
-                    [](const ParameterInfo& p, const Fields&) { return parameter_json(p, true); });
+                    [caller = request.caller](const ParameterInfo& p, const Fields&) {
+                      return parameter_json(p, caller);
+                    });
 }
 
 Response get_parameter(Context& context, const Request& request, const ParameterInfo& wanted) {
@@ -48,7 +58,7 @@ Response get_parameter(Context& context, const Request& request, const Parameter
   const auto found = context.broker.parameters->find(wanted.component, wanted.vhost, wanted.name);
   if (!found || !(global || VhostFilter(context, request.caller)(found->vhost)))
     return Response::not_found();
-  return Response::json(parameter_json(*found, global));
+  return Response::json(parameter_json(*found, request.caller));
 }
 
 /// Kept and listed, settings of what is no part of this broker would be a lie.

@@ -4,7 +4,9 @@
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
 #include "http/json/stream_json.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/retries.h"
 
 namespace tarry::http {
@@ -79,7 +81,7 @@ void start_redrive(Context& context, std::shared_ptr<Request> request, Responder
       }));
 }
 
-Json redrive_json(Context& context, const RedriveInfo& info) {
+Json redrive_json(Context& context, const Request& asking, const RedriveInfo& info) {
   const RedriveRequest& request = info.request;
   const auto instant = [](uint64_t ms) { return ms == 0 ? Json() : Json(ms); };
   Json out{{"id", info.id},
@@ -98,6 +100,12 @@ Json redrive_json(Context& context, const RedriveInfo& info) {
            {"started_at", instant(info.started_ms)},
            {"finished_at", instant(info.finished_ms)},
            {"reason", info.reason}};
+  // A filter tells what is in the messages.
+  if (!asking.caller.administrator() &&
+      !context.broker.permissions->may_read(login_of(asking), info.vhost, info.queue)) {
+    for (Json& term : out["filter"])
+      term = term.is_array() ? Json{kHiddenSecret} : Json(kHiddenSecret);
+  }
   if (!request.replay) return out;
   const ReplayRange& range = *request.replay;
   out["from"] = point_json(range.from);
@@ -112,7 +120,7 @@ void list_redrives(Context& context, std::shared_ptr<Request> request, Responder
   VhostFilter visible(context, request->caller);
   Json::array_t list;
   for (const RedriveInfo& info : context.broker.retries->redrives()) {
-    if (visible(info.vhost)) list.push_back(redrive_json(context, info));
+    if (visible(info.vhost)) list.push_back(redrive_json(context, *request, info));
   }
   responder.send(list_response(*request, list, "queue"));
 }
@@ -133,7 +141,7 @@ std::optional<RedriveInfo> find_redrive(Context& context, const Request& request
 
 void get_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (auto info = find_redrive(context, *request, responder))
-    responder.send(Response::json(redrive_json(context, *info)));
+    responder.send(Response::json(redrive_json(context, *request, *info)));
 }
 
 void cancel_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {

@@ -47,7 +47,9 @@ class AuditOperations {
   virtual std::vector<nlohmann::json> list(const AuditQuery& query) = 0;
 };
 
-/// Returns the value without passwords, hashes, tokens and the credentials in URIs.
+inline constexpr const char* kHiddenSecret = "(hidden)";
+/// Returns the value without passwords, hashes, tokens, the credentials in URIs, and the paths and
+/// headers of webhooks.
 nlohmann::json without_secrets(nlohmann::json value);
 
 }  // namespace tarry

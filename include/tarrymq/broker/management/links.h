@@ -26,9 +26,11 @@ class LinkOperations {
   /// Ends that pause in a vhost, or in all for "". It answers with the number of shovels and
   /// upstreams that may run now, when that is durable.
   virtual void resume_held(std::string vhost, Answer<uint64_t> answer) = 0;
-  /// Returns the parameter of a shovel without its passwords and secrets.
+  /// Returns the parameter of a shovel without its passwords and secrets. The paths of its URLs are
+  /// left out too if there is a `reader` who is not its owner.
   virtual std::optional<ParameterInfo> find_shovel(const std::string& vhost,
-                                                   const std::string& name) = 0;
+                                                   const std::string& name,
+                                                   const std::optional<std::string>& reader) = 0;
 };
 
 }  // namespace tarry

@@ -89,6 +89,7 @@ const shovel_end = (s, word, side) => html`<${End} word=${word} vhost=${s.vhost}
   exchange=${s[`${side}_exchange`]} routing_key=${s[`${side}_exchange_key`]} />`;
 const in_vhost = (row) => row.vhost !== '/' && html` <span class="below">in <${Name}>${row.vhost}<//></span>`;
 const name_of = (row) => html`<${Name}>${row.name}<//>${in_vhost(row)}`;
+const owner_of = (l) => l.owner && html`<${Below}>with the rights of <${Name}>${l.owner}<//><//>`;
 const counter = (key, label, title) => ({ key, label, title, sort: key, num: true, cell: (l) => html`<${Count} of=${l[key]} />` });
 const figures = (state) => [
   { key: 'state', label: 'State', sort: state, cell: (l) => html`<${State} of=${l} />` },
@@ -107,7 +108,7 @@ const resume_all = (l) => l.paused_as_copy && ['Resume all', () => put(path`link
 /** An action is [label, request, what has then happened, the consequence to confirm if there is one]. */
 const TABS = {
   '': { label: 'Shovels and webhooks', what: 'shovels', base: 'shovels', sort: 'name', subject: (s) => `shovel ${s.name}`,
-    columns: [{ key: 'name', label: 'Shovel', sort: 'name', cell: (s) => html`${name_of(s)}${shovel_end(s, 'from', 'src')}${shovel_end(s, 'to', 'dest')}` }, ...figures('state')],
+    columns: [{ key: 'name', label: 'Shovel', sort: 'name', cell: (s) => html`${name_of(s)}${shovel_end(s, 'from', 'src')}${shovel_end(s, 'to', 'dest')}${owner_of(s)}` }, ...figures('state')],
     actions: (s) => [
       s.paused ? ['Resume', () => put(path`shovels/${s.vhost}/${s.name}/resume`), 'resumed'] : ['Pause', () => put(path`shovels/${s.vhost}/${s.name}/pause`), 'paused'],
       resume_all(s),
@@ -117,7 +118,7 @@ const TABS = {
     empty: 'There are no shovels. A shovel moves the messages of a queue to another broker, and a webhook delivers them to a URL.' },
   federation: { label: 'Federation links', what: 'federated queues', base: 'federation-links', sort: 'queue', subject: (l) => `link of ${l.queue} to ${l.upstream}`,
     columns: [{ key: 'queue', label: 'Queue', sort: 'queue', cell: (l) => html`<${QueueLink} vhost=${l.vhost} name=${l.queue} />${in_vhost(l)}
-        <${End} word=${'from'} vhost=${l.vhost} uri=${l.uri} queue=${l.upstream_queue} />` },
+        <${End} word=${'from'} vhost=${l.vhost} uri=${l.uri} queue=${l.upstream_queue} />${owner_of(l)}` },
       { key: 'upstream', label: 'Upstream', sort: 'upstream', cell: (l) => html`<${Name}>${l.upstream}<//>` }, ...figures('status')],
     actions: (l) => [resume_all(l), !l.paused && ['Restart', () => del(path`federation-links/vhost/${l.vhost}/${l.id}/${l.node}/restart`), 'restarted']],
     empty: 'No queue is federated. With an upstream, and a policy that names it in the key federation-upstream, a queue fetches from another broker what its consumers have room for.' },
