@@ -8,6 +8,7 @@ import json
 import pytest
 
 from harness import until
+from harness.client import receive
 from link_rig import FIXTURES, RETRIES, Site, says
 
 pytestmark = pytest.mark.core
@@ -85,7 +86,7 @@ def test_a_federation_link_stops_when_its_queue_may_not_be_read(here, other):
     here.declare("q")
     assert put(here, "federation-upstream", "u", {"uri": local(other)}, login) == 201
     here.policy(federation_upstream="u")
-    assert here.consumer("q", 10).next_delivery().body == b"1"
+    assert receive(here.consumer("q", 10), 1)[0].body == b"1"
     other.put("permissions/{}/" + name, {**ALL, "read": "^else"})
     here.link(status="error", error=lacks_right)
     other.shows("queues/{}/q", {"consumers": 0})
@@ -113,7 +114,7 @@ def test_a_new_user_of_the_same_name_gets_neither_the_link_nor_its_secrets(own):
     here.broker.start()
     here.user(name, "policymaker")
     here.status(state="terminated", owner=name + " (deleted)", reason=lacks_right)
-    assert "kept-secret" not in json.dumps(here.request("GET", "parameters", login=login)[1])
+    assert "kept-secret" not in json.dumps(here.request("GET", "parameters", login=login).body)
     here.shovel(login=login, dest_queue="copy")
     here.status(state="running", owner=name)
 
@@ -152,7 +153,7 @@ def test_a_set_does_not_borrow_the_rights_of_an_upstream(here, other, is_remote)
     here.upstream("u", other.uri() if is_remote else local(other), queue="public")
     assert put(here, "federation-upstream-set", "s", [{"upstream": "u", "prefetch-count": 5}], login) == 201
     here.policy(federation_upstream_set="s")
-    assert here.consumer("q", 10).next_delivery().body == b"open"
+    assert receive(here.consumer("q", 10), 1)[0].body == b"open"
     assert put(here, "federation-upstream-set", "s", [{"upstream": "u", "queue": "payroll"}], login) == 204
     here.link(status="error", error=says("its login" if is_remote else "owner lacks a right"))
     other.holds("payroll", 1, consumers=0)
@@ -181,7 +182,7 @@ def test_secrets_show_only_to_the_owner_and_to_administrators(here):
     until(lambda: "leaves out entry 2 of 'uri'" in here.broker.log(), "the log does not name the mistyped URI")
 
     def shown(login, *paths):
-        return json.dumps([here.request("GET", path, login=login)[1] for path in paths])
+        return json.dumps([here.request("GET", path, login=login).body for path in paths])
 
     status = ("shovels", "shovels/{}/s", "shovels/vhost/{}/s")
     for login in owner, "guest:guest":
@@ -192,7 +193,7 @@ def test_secrets_show_only_to_the_owner_and_to_administrators(here):
         assert "hooks.test" in text and "hush" not in text
     assert "hush" not in shown("guest:guest", "audit") + here.broker.log()
 
-    masked = here.request("GET", "parameters/shovel/{}/s", login=colleague)[1]
+    masked = here.request("GET", "parameters/shovel/{}/s", login=colleague).body
     assert put(here, "shovel", "s", masked["value"], colleague) == 400
 
 
@@ -217,4 +218,4 @@ def test_filters_and_group_keys_show_only_to_those_who_may_read_the_queue(here):
     for name, read in ("reader", "^q$"), ("stranger", "^else$"):
         login = here.user(name, "management", read=read)
         for path in "redrives", "audit?action=redrive", "audit?action=purge":
-            assert ("hush" in json.dumps(here.request("GET", path, login=login)[1])) == (name == "reader"), path
+            assert ("hush" in json.dumps(here.request("GET", path, login=login).body)) == (name == "reader"), path
