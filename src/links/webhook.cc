@@ -39,6 +39,16 @@ std::string hmac_sha256(std::string_view key, std::string_view first, std::strin
   return mac;
 }
 
+/// The exchange is the message's birthmark. That has only 56 bits, so the body counts too.
+std::string made_id(const Message& message) {
+  constexpr size_t kIdBytes = 16;
+  std::string id = "msg_";
+  for (const char byte : hmac_sha256(message.exchange, message.body, "").substr(0, kIdBytes)) {
+    for (const int shift : {4, 0}) id += "0123456789abcdef"[(byte >> shift) & 15];
+  }
+  return id;
+}
+
 /// A message must not pose as a proxy, or replace what the link itself says. Some servers take "_"
 /// for "-".
 bool may_pass(std::string_view name) {
@@ -101,7 +111,7 @@ HttpClient::Post webhook_request(const Message& message, const LinkDefinition& d
 
   // A full stop separates the parts of what is signed, so the id must have none.
   const std::string id = view.message_id.value_or("").empty()
-                             ? "msg_" + message.exchange
+                             ? made_id(message)
                              : percent_encode(*view.message_id, "!#$&'()*+,/:;<=>?@[]^`{|}");
   std::string signed_id;
   for (const char c : id) c == '.' ? signed_id += "%2E" : signed_id += c;

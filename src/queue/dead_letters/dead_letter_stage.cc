@@ -270,6 +270,7 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
     return drop(move, kNoExchange);
   }
   out->letter.origin = {queue_.id, lane.number, position.segment, position.ordinal};
+  out->letter.origin.birthmark = birthmark_of(record, queue_.id, lane.number, position);
   out->letter.already_in = std::move(holders);
   move.bytes = record.body.size() + out->header.size();
   send(*out, std::move(move));

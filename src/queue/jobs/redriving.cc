@@ -385,6 +385,7 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
         static_cast<uint32_t>(std::clamp<int64_t>(death.delivery_count.value_or(0), 0, UINT32_MAX));
   }
   letter.origin = {queue_.id, flight.lane, flight.position.segment, flight.position.ordinal, true};
+  letter.origin.birthmark = birthmark_of(record, queue_.id, flight.lane, flight.position);
   flying_bytes_ += flight.body_bytes;
   const uint64_t token = parts_.jobs.begin_move(shared_from_this(), flight.lane, flight.position);
   flights_[token] = std::move(flight);

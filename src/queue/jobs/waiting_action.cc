@@ -375,6 +375,7 @@ void WaitingAction::dead_letter(Lane& lane, const DueFound& found, const Read& r
       make_dead_letter(queue_, read.record, DeathReason::rejected,
                        lanes_.last_shown(lane, position, entry.counter), read.error, read.attempts);
   out.letter.origin = {queue_.id, entry.lane, position.segment, position.ordinal};
+  out.letter.origin.birthmark = birthmark_of(read.record, queue_.id, entry.lane, position);
   const uint64_t token = parts_.jobs.begin_move(shared_from_this(), entry.lane, position);
   moving_[token] = entry;
   moving_bytes_ += entry.body_bytes;

@@ -9,12 +9,10 @@
 namespace tarry {
 namespace {
 
-/// The time tells apart two messages that had the same position before and after a crash. The
-/// result is valid until the next call.
+/// The result is valid until the next call.
 [[gnu::noinline]] ByteSpan route_with_identity(const QueueHandle& queue, const Delivery& d) {
   thread_local std::string route;
-  route = make_route(fmt::format("{:x}-{:x}-{:x}-{:x}-{:x}", d.record.published_ms, queue.id.value,
-                                 d.lane, d.position.segment, d.position.ordinal),
+  route = make_route(fmt::format("{:x}", birthmark_of(d.record, queue.id, d.lane, d.position)),
                      split_route(d.record.route).routing_key);
   return as_bytes(route);
 }
