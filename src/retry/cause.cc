@@ -58,6 +58,34 @@ Text python_line(const std::vector<Text>& lines) {
   return trimmed(line == lines.end() ? *frame : *line);
 }
 
+/// Python frames an exception group with bars, and heads its first member with "+-+--". Returns the
+/// lines of that member without the bars, or those of the group if the text was cut before it.
+/// There are none if a plain traceback follows the group, because that is the later exception.
+std::vector<Text> python_group_member(const std::vector<Text>& lines) {
+  std::vector<Text> member;
+  size_t depth = 0;  // of the bars that `member` is from; 0 outside of a group
+  bool is_complete = false;
+  for (const Text line : lines) {
+    const Text text = trimmed(line);
+    const auto indent = static_cast<size_t>(text.data() - line.data());
+    if (text.starts_with("+ Exception Group Traceback")) {
+      member.clear();
+      depth = std::max<size_t>(indent, 2);  // A client may have trimmed the first line.
+      is_complete = false;
+    } else if (text.starts_with("+-+--") && !is_complete && (depth == 0 || indent >= depth)) {
+      member.clear();
+      depth = indent + 2;
+    } else if (text.starts_with("+--")) {
+      is_complete = true;
+    } else if (text.starts_with("| ") && indent == depth && !is_complete) {
+      member.push_back(text.substr(2));
+    } else if (line.starts_with("  File \"")) {
+      member.clear();
+    }
+  }
+  return member;
+}
+
 /// The other languages print the exception before the first frame.
 Text outermost_line(const std::vector<Text>& lines) {
   const auto frame = std::ranges::find_if(lines, [](Text line) {
@@ -160,6 +188,8 @@ std::string error_line(std::string_view error) {
     rest.remove_prefix(std::min(rest.size(), line.size() + 1));
   }
   if (lines.empty()) return {};
+  if (std::vector<Text> member = python_group_member(lines); !member.empty())
+    lines = std::move(member);
   if (const Text line = python_line(lines); !line.empty()) return std::string(line);
   const Text outer = outermost_line(lines);
   Text inner;

@@ -11,6 +11,28 @@ namespace {
 
 std::string cause_of(std::string_view error) { return cause_of_line(error_line(error)); }
 
+TEST(Cause, Rule46_AnExceptionGroupIsNamedByItsFirstMember) {
+  const std::string plain = "Traceback (most recent call last):\n  File \"a.py\"\nOSError: plain\n";
+  const std::string head =
+      "  + Exception Group Traceback (most recent call last):\n  |   File \"a.py\", line 4\n"
+      "  | ExceptionGroup: tasks (2 sub-exceptions)\n";
+  const std::string group = head +
+                            "  +-+---------------- 1 ----------------\n"
+                            "    | ExceptionGroup: inner (1 sub-exception)\n"
+                            "    +-+---------------- 1 ----------------\n"
+                            "      | Traceback (most recent call last):\n"
+                            "      |   File \"a.py\", line 9, in f\n      |     g()\n"
+                            "      | KeyError: 'CHF'\n"
+                            "      +------------------------------------\n"
+                            "    +---------------- 2 ----------------\n"
+                            "    | ValueError: second\n    +------------------------------------\n";
+  EXPECT_EQ(cause_of(group), "KeyError: 'CHF'");
+  EXPECT_EQ(cause_of(group.substr(2)), "KeyError: 'CHF'");
+  EXPECT_EQ(cause_of(plain + group), "KeyError: 'CHF'");
+  EXPECT_EQ(cause_of(group + plain), "OSError: plain");
+  EXPECT_EQ(cause_of(head), "ExceptionGroup: tasks (* sub-exceptions)");
+}
+
 TEST(Cause, Rule46_AStackTraceIsNamedByItsException) {
   const std::initializer_list<std::pair<const char*, const char*>> cases{
       {"Traceback (most recent call last):\r\n  File \"a.py\", line 4, in f\r\n    g()\r\n"
