@@ -14,6 +14,12 @@ uint64_t shortest_ms(const RetrySettings& settings, uint64_t delay_ms) {
   return std::max<uint64_t>(1, delay_ms - delay_ms * settings.jitter_percent / 100);
 }
 
+RetryType retry_type_named(std::string_view word) {
+  if (word == "all") return RetryType::all;
+  if (word == "failed") return RetryType::failed;
+  return word == "returned" ? RetryType::returned : RetryType::rejections;
+}
+
 }  // namespace
 
 Result<void, std::string> RetryKey::set(RetryOverride& out, const RetryValue& given) const {
@@ -37,8 +43,8 @@ Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view k
                                   [&](const RetryKey& k) { return k.name == key; });
   if (known == kRetryKeys.end()) {
     return "unknown key '" + std::string(key) +
-           "': expected min, multiplier, delays, max, limit, jitter, max_age or dead_letter_queue" +
-           (key == "type" ? "; only the queue argument x-delayed-retry-type sets the type" : "");
+           "': expected min, multiplier, delays, max, limit, jitter, max_age, type or "
+           "dead_letter_queue";
   }
   if (auto set = known->set(out, value); !set) return std::string(key) + ": " + set.error();
   return {};
@@ -55,6 +61,13 @@ Result<void, std::string> set_retry_delays(RetryOverride& out, std::string_view 
   return {};
 }
 
+Result<void, std::string> set_retry_type(RetryOverride& out, std::string_view word) {
+  if (word != "disabled" && retry_type_named(word) == RetryType::rejections)
+    return std::string("expected all, failed, returned or disabled");
+  out.type = word;
+  return {};
+}
+
 Result<void, std::string> set_dead_letter_queue(RetryOverride& out, std::string_view name) {
   if (name.empty() || name.size() > UINT8_MAX || name.starts_with("amq.") ||
       name.find_first_of("\r\n") != std::string_view::npos) {
@@ -67,7 +80,7 @@ Result<void, std::string> set_dead_letter_queue(RetryOverride& out, std::string_
 }
 
 bool RetryOverride::needs_retries() const {
-  return delays || std::ranges::any_of(kRetryKeys, [this](const RetryKey& key) {
+  return delays || type || std::ranges::any_of(kRetryKeys, [this](const RetryKey& key) {
            return (this->*key.value).has_value();
          });
 }
@@ -77,6 +90,7 @@ RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallbac
   for (const RetryKey& key : kRetryKeys) {
     if (!(settings.*key.value)) settings.*key.value = fallback.*key.value;
   }
+  if (!settings.type && !fallback.disables()) settings.type = fallback.type;
   if (settings.delays) settings.min_ms = settings.multiplier = std::nullopt;
   return settings;
 }
@@ -89,6 +103,7 @@ RetrySettings with_override(RetrySettings declared, const RetryOverride& changes
   if (changes.jitter_percent)
     declared.jitter_percent = static_cast<uint8_t>(*changes.jitter_percent);
   if (changes.max_age_ms) declared.max_age_ms = changes.max_age_ms;
+  if (changes.type) declared.type = retry_type_named(*changes.type);
   return declared;
 }
 

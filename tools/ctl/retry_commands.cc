@@ -44,6 +44,7 @@ std::string retry_state(const Json& retry) {
   if (has_retries(retry)) return "on";
   const Json reason = at_path(retry, "unavailable");
   if (!reason.is_null()) return "off, and the queue cannot have them: " + cell(reason);
+  if (at_path(retry, "override.type") == "disabled") return "off by the override's type";
   if (at_path(retry, "declared.type") == "disabled")
     return "off, and retry rules skip the queue; only retry_set --min or --delays turns them on";
   return "off; turn them on with retry_set --min or with retry_rule_set";
@@ -70,8 +71,9 @@ void show_retry(Session& session, const std::string& vhost, const std::string& q
   const Json retry = session.client().get(path("queues", vhost, queue) + "/retry");
   if (session.format() == Format::json) return print_object(retry, Format::json);
   const Json rule = at_path(retry, "rule"), changes = at_path(retry, "override");
-  const bool dormant =
-      !has_retries(retry) && !changes.empty() && !changes.contains("dead_letter_queue");
+  const bool dormant = !has_retries(retry) && !changes.empty() &&
+                       !changes.contains("dead_letter_queue") &&
+                       at_path(changes, "type") != "disabled";
   std::cout << "retries: " << retry_state(retry) << "\n"
             << "rule: " << (rule.is_null() ? "" : "'" + cell(rule.at("name")) + "' with ")
             << settings_text(rule) << "\n"
@@ -95,7 +97,7 @@ void set_override(Session& session, const std::string& vhost, const std::string&
   if (settings.empty() && dead_letters.queue.empty()) {
     throw Failure{kExitUsage,
                   "retry_set needs at least one of --min, --multiplier, --delays, --max, --limit, "
-                  "--jitter, --max-age, --dead-letter-queue"};
+                  "--jitter, --max-age, --type, --dead-letter-queue"};
   }
   const std::string at = path("queues", vhost, queue) + "/retry";
   const Json before = session.client().get(at);

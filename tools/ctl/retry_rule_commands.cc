@@ -11,7 +11,7 @@ namespace ctl {
 namespace {
 
 struct RuleOptions {
-  std::string name, pattern;
+  std::string name, pattern, apply_to = "queues";
   DeadLetterOptions dead_letters;
   int64_t priority = 0;
   RetryOptions settings;
@@ -54,7 +54,9 @@ void print_notable_queues(const Json& rule) {
                        "queues whose own dead-letter exchange takes precedence");
 }
 
-bool gives_retries(const Json& rule) { return rule.contains("min") || rule.contains("delays"); }
+bool gives_retries(const Json& rule) {
+  return (rule.contains("min") || rule.contains("delays")) && at_path(rule, "type") != "disabled";
+}
 
 std::string removal_text(const Json& removed, const Json& rule, bool dry_run) {
   const bool ends_retries = gives_retries(removed) && !gives_retries(rule);
@@ -120,6 +122,7 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
                   "retry_rule_set needs --min, --delays or a flow setting, or --dead-letter-queue"};
   body["pattern"] = o.pattern;
   body["priority"] = o.priority;
+  if (o.apply_to != "queues") body["apply-to"] = o.apply_to;
   const std::string at = path("retry-rules", vhost, o.name);
   const DeadLetterSetup setup(session, vhost, o.name);
   const std::string of_policy = setup.present_queue();
@@ -219,6 +222,8 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
 
   set->add_option("pattern", o->pattern, "Regular expression that queue names must match")
       ->required();
+  set->add_option("--apply-to", o->apply_to,
+                  "queues (the default), classic_queues or quorum_queues");
   o->settings.add_to(*set);
   add_flow_options(*set, o->flow);
   set->add_option("--priority", o->priority,

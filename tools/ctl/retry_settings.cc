@@ -37,7 +37,7 @@ std::string in_seconds(int64_t ms) {
 std::vector<std::string> setting_keys() {
   std::vector<std::string> keys = flow_keys();
   keys.insert(keys.begin(), {"delays", "jitter", "limit", "max", "max_age", "min", "multiplier",
-                             "type", "dead_letter_queue"});
+                             "type", "dead_letter_queue", "apply-to"});
   return keys;
 }
 
@@ -59,6 +59,9 @@ void RetryOptions::add_to(CLI::App& command) {
   add("--max-age", max_age,
       "Dead-letter a rejected message that is older than this, in ms or such as 1d")
       ->transform(duration_in(1));
+  add("--type", type,
+      "Which returns are delayed: failed, returned or all; disabled gives no retries, and without "
+      "a type rejections are delayed");
 }
 
 Json RetryOptions::given() const {
@@ -69,6 +72,7 @@ Json RetryOptions::given() const {
     if (value) settings[key] = *value;
   }
   if (delays) settings["delays"] = *delays;
+  if (type) settings["type"] = *type;
   return settings;
 }
 

@@ -14,7 +14,7 @@ constexpr const char* kRetryGroup = "Retries";
 /// Holds the retry settings that were given as options. The broker checks their ranges.
 struct RetryOptions {
   std::optional<int64_t> min, multiplier, max, limit, jitter, max_age;
-  std::optional<std::string> delays;
+  std::optional<std::string> delays, type;
 
   void add_to(CLI::App& command);
   /// Returns an object with the given settings under their keys in the HTTP API.

@@ -77,6 +77,7 @@ struct RetryRuleInfo {
   int64_t priority = 0;
   RetryOverride settings;
   FlowValues flow{};
+  std::string apply_to = "queues";  // or classic_queues, or quorum_queues
 };
 /// The pause of a queue (flow-spec 38). Its instants are the time of day.
 struct Pause {
@@ -88,7 +89,6 @@ struct Pause {
 struct RetryInfo {
   RetryOverride changes, declared, rule_settings;
   std::string rule;      // name, "" if none
-  std::string type;      // x-delayed-retry-type, "" if not declared
   std::string obstacle;  // why the queue cannot have retries, "" if it can
   bool enabled = false;
   RetrySettings effective;                  // only meaningful when enabled
@@ -102,10 +102,17 @@ struct RetryInfo {
   std::string dead_letter_queue, dead_letter_source, dead_letter_rule;
   bool holds_dead_letters = false;  // while no queue takes them
 
+  /// An override can turn retries on where the declared type is `disabled`.
+  std::optional<std::string> effective_type() const {
+    if (enabled) return with_fallback(with_fallback(changes, declared), rule_settings).type;
+    const bool is_disabled = changes.disables() || declared.disables() || rule_settings.disables();
+    return is_disabled ? std::optional<std::string>("disabled") : std::nullopt;
+  }
+
   /// Names where the effective value of a member of RetryOverride comes from.
   template <class Value>
   std::string_view source_of(Value RetryOverride::*setting) const {
-    if constexpr (!std::is_same_v<Value, RetryDelays>) {
+    if constexpr (std::is_same_v<Value, std::optional<uint64_t>>) {
       if (setting == &RetryOverride::limit && limit_from_policy) return "policy";
     }
     if (enabled && changes.*setting) return "override";

@@ -24,7 +24,9 @@ struct RetryOverride {
   std::optional<uint64_t> min_ms, multiplier, max_ms, limit, jitter_percent, max_age_ms;
   RetryDelays delays{};
   std::optional<std::string> dead_letter_queue{};  // It counts with and without retries.
-  /// Whether these settings turn retries on (flow-spec 31).
+  std::optional<std::string> type{};               // a value of x-delayed-retry-type
+  bool disables() const { return type == "disabled"; }
+  /// Whether these settings turn retries on, unless they are disabled (flow-spec 31).
   bool has_first_delay() const { return min_ms || delays; }
   bool empty() const { return *this == RetryOverride(); }
   /// Whether anything is set that has an effect only with retries.
@@ -59,6 +61,8 @@ inline constexpr std::array<RetryKey, 6> kRetryKeys{{
 inline constexpr const RetryKey& kRetryLimitKey = kRetryKeys[3];
 inline constexpr const char* kRetryDelaysKey = "delays";
 inline constexpr const char* kDeadLetterQueueKey = "dead_letter_queue";
+inline constexpr const char* kRetryTypeKey = "type";
+inline constexpr const char* kRetryTypeArgument = "x-delayed-retry-type";
 inline constexpr const char* kRetryDelaysArgument = "x-delayed-retry-delays";
 inline constexpr const char* kFirstDelayMissing =
     "min is missing: it sets the first delay in milliseconds, unless delays lists them all";
@@ -66,6 +70,9 @@ inline constexpr const char* kFirstDelayMissing =
 /// Sets the list of delays, after all other values of the same source, because it excludes two of
 /// them (flow-spec 31). The error says what is allowed.
 Result<void, std::string> set_retry_delays(RetryOverride& out, std::string_view text);
+
+/// `word` is "" for a value that is no string. The error says what is allowed.
+Result<void, std::string> set_retry_type(RetryOverride& out, std::string_view word);
 
 /// The error names the key and says what is allowed.
 Result<void, std::string> set_dead_letter_queue(RetryOverride& out, std::string_view name);

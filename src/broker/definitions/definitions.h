@@ -37,7 +37,20 @@ struct UserDefinition {
   std::optional<std::string> password;
 };
 
+/// The broker that a file comes from. The values from `lavinmq` on are other brokers.
+enum class FileOrigin : uint8_t { tarrymq, unknown, lavinmq, rabbitmq_3, rabbitmq_4, rabbitmq_4_3 };
+inline bool is_foreign(FileOrigin origin) { return origin >= FileOrigin::lavinmq; }
+
+/// A policy or an operator policy with all the keys that it has in the file.
+struct ImportedPolicy {
+  std::string label;
+  PolicyInfo info;
+  bool for_operators;
+  FileOrigin origin;
+};
+
 struct QueueDefinition {
+  FileOrigin origin = FileOrigin::unknown;
   QueueDeclare declare;
   std::string type;  // RabbitMQ exports it beside the arguments, but ignores it in an import.
   std::optional<RetryOverride> retry_override;
@@ -59,7 +72,8 @@ struct Definitions {
   std::vector<Defined<PermissionInfo>> permissions;
   std::vector<Defined<TopicPermissionInfo>> topic_permissions;
   std::vector<Defined<ParameterInfo>> global_parameters, links;
-  std::vector<Defined<PolicyInfo>> policies, operator_policies;
+  std::vector<ImportedPolicy> file_policies;
+  std::vector<Defined<PolicyInfo>> policies, operator_policies;  // adapt_policies() fills them.
   std::vector<Defined<RetryRuleInfo>> retry_rules;
   std::vector<Defined<ExchangeDeclare>> exchanges;
   std::vector<Defined<QueueDefinition>> queues;

@@ -25,6 +25,46 @@ void convert_setting(std::string_view key, json& value) {
   convert_if(ArgumentValues::Type::name, text_from_json);
 }
 
+void convert_settings(json& values, std::string_view prefix) {
+  for (auto it = values.begin(); it != values.end(); ++it) {
+    const std::string_view setting = it.key();
+    // This is the only argument without the prefix.
+    if (setting == "alternate-exchange") convert_setting(setting, it.value());
+    if (setting.starts_with(prefix)) convert_setting(setting.substr(prefix.size()), it.value());
+  }
+}
+
+/// Many keys of a link exist with "src-", with "dest-" and with neither.
+void convert_link_key(std::string_view key, json& value) {
+  for (const std::string_view side : {"src-", "dest-"}) {
+    if (key.starts_with(side)) key.remove_prefix(side.size());
+  }
+  const auto is = [key](std::initializer_list<std::string_view> keys) {
+    return std::ranges::find(keys, key) != keys.end();
+  };
+  if (is({"prefetch-count", "reconnect-delay", "delete-after", "delete-after-duration", "timeout",
+          "max-hops", "expires", "message-ttl", "delivery_mode", "priority", "timestamp"})) {
+    const json number =
+        value.is_string() ? json::parse(value.get<std::string>(), nullptr, false) : value;
+    if (const auto whole = integer_from_json(number.is_number() ? number : value))
+      value = *whole;
+    else if (number.is_number())
+      value = number;  // Seconds may have a fraction.
+  } else if (is({"predeclared", "add-forward-headers", "add-timestamp-header", "keep-user-id",
+                 "trust-user-id", "bind-nowait"})) {
+    const auto number = integer_from_json(value);
+    if (const auto flag = number == 0 || number == 1 ? number == 1 : flag_from_json(value))
+      value = *flag;
+  } else if (is({"queue", "exchange", "exchange-key", "consumer-name", "consumer-tag", "upstream",
+                 "expiration"})) {
+    if (const auto text = text_from_json(value)) value = *text;
+  } else if (value.is_object() && is({"queue-args"})) {
+    convert_settings(value, "x-");
+  } else if (value.is_object() && is({"publish-properties"})) {
+    value = with_link_types(std::move(value));
+  }
+}
+
 std::string described_value(const json& value) {
   constexpr size_t kShownBytesMax = 40;
   if (value.is_array()) return "a list";
@@ -41,6 +81,16 @@ size_t common_start(std::string_view a, std::string_view b) {
 }
 
 }  // namespace
+
+json with_link_types(json value) {
+  for (auto it = value.begin(); value.is_structured() && it != value.end(); ++it) {
+    if (value.is_object())
+      convert_link_key(it.key(), it.value());
+    else
+      *it = with_link_types(std::move(*it));
+  }
+  return value;
+}
 
 bool is_blank_json(const json& value) {
   return value.is_string() ? value.get_ref<const std::string&>().empty() : value.empty();
@@ -133,12 +183,7 @@ FieldTable EntryReader::table(const char* key) { return to_table(key, object(key
 
 FieldTable EntryReader::settings(const char* key, std::string_view prefix) {
   json values = object(key);
-  for (auto it = values.begin(); it != values.end(); ++it) {
-    const std::string_view setting = it.key();
-    // This is the only argument without the prefix.
-    if (setting == "alternate-exchange") convert_setting(setting, it.value());
-    if (setting.starts_with(prefix)) convert_setting(setting.substr(prefix.size()), it.value());
-  }
+  convert_settings(values, prefix);
   return to_table(key, values);
 }
 

@@ -56,6 +56,9 @@ class EntryReader {
   std::optional<std::string> error_;
 };
 
+/// Converts the known keys of a shovel, an upstream or a set of upstreams to their types.
+nlohmann::json with_link_types(nlohmann::json value);
+
 /// Whether the value is null, "", [] or {}. Templates write any of them for an empty part.
 bool is_blank_json(const nlohmann::json& value);
 

@@ -260,6 +260,7 @@ class Export {
       json& entry = add_entry("retry_rules", vhost_name, rule->info.name);
       entry["pattern"] = rule->info.pattern;
       entry["priority"] = rule->info.priority;
+      if (rule->info.apply_to != "queues") entry["apply-to"] = rule->info.apply_to;
       entry.update(to_json(rule->info.settings));
       entry.update(to_json(rule->info.flow));
     }

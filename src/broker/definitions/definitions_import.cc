@@ -6,6 +6,7 @@
 #include "broker/auth/access.h"
 #include "broker/auth/passwords.h"
 #include "broker/definitions/definitions.h"
+#include "broker/definitions/imported_policies.h"
 #include "broker/management/dead_letter_queues.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
@@ -465,6 +466,7 @@ class Import : public std::enable_shared_from_this<Import> {
 
 void apply_definitions(Core& core, const Management& management,
                        std::shared_ptr<Definitions> definitions, Answer<ImportReport> answer) {
+  adapt_policies(core, *definitions);
   std::make_shared<Import>(core, management, std::move(definitions),
                            once_in_force(core, std::move(answer)))
       ->resume();

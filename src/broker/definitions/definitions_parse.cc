@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <array>
 #include <cctype>
+#include <cstdlib>
 #include <nlohmann/json.hpp>
 
 #include "broker/auth/passwords.h"
@@ -13,7 +14,6 @@
 #include "tarrymq/broker/definition_files.h"
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/json_values.h"
-#include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/links/definition.h"
 #include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/lower_case.h"
@@ -72,9 +72,30 @@ VhostDefinition vhost_fields(EntryReader& in) {
   return out;
 }
 
-bool same_policy(const PolicyInfo& a, const PolicyInfo& b) {
-  return a.pattern == b.pattern && a.apply_to == b.apply_to && a.priority == b.priority &&
-         a.definition == b.definition;
+/// An export of this broker also has a rabbit_version. A file that was written by hand may have no
+/// version at all, but only RabbitMQ 3 mirrors queues.
+FileOrigin origin_of(const json& file) {
+  EntryReader in(file);
+  if (in.text("product_name") == "TarryMQ") return FileOrigin::tarrymq;
+  if (in.find("lavinmq_version")) return FileOrigin::lavinmq;
+  for (const char* key : {"rabbit_version", "rabbitmq_version"}) {
+    const json* value = in.find(key);
+    if (!value) continue;
+    const std::string text = value->is_string() ? value->get<std::string>() : value->dump();
+    char* rest = nullptr;
+    const long major = std::strtol(text.c_str(), &rest, 10);
+    const long minor = *rest == '.' ? std::strtol(rest + 1, nullptr, 10) : 0;
+    if (major == 3) return FileOrigin::rabbitmq_3;
+    return std::pair(major, minor) < std::pair(4L, 3L) ? FileOrigin::rabbitmq_4
+                                                       : FileOrigin::rabbitmq_4_3;
+  }
+  const json* policies = in.find("policies");
+  const auto mirrors = [](const json& one) {
+    return one.contains("definition") && one["definition"].contains("ha-mode");
+  };
+  return policies && std::any_of(policies->begin(), policies->end(), mirrors)
+             ? FileOrigin::rabbitmq_3
+             : FileOrigin::unknown;
 }
 
 class DefinitionsParser {
@@ -93,6 +114,7 @@ class DefinitionsParser {
     }
     for (const std::string& key : syntax.repeated_keys())
       note_on_file("an object has the key '" + key + "' twice, and only the last value is used");
+    origin_ = origin_of(file);
     note_unused_sections(file);
     if (!only_vhost_.empty()) source_vhost(file);
     for (const Section& section : kSections) {
@@ -306,7 +328,8 @@ class DefinitionsParser {
     if (component == "vhost-limits")
       limits(value, vhost_, out_.vhost_limits);
     else if (defines_link(component))
-      add(in, out_.links, ParameterInfo{component, vhost_, name, value->dump(), LinkRecord()});
+      add(in, out_.links,
+          ParameterInfo{component, vhost_, name, with_link_types(*value).dump(), LinkRecord()});
     else
       leave_out("this broker has no such component");
   }
@@ -350,14 +373,7 @@ class DefinitionsParser {
   }
 
   void add_policy(PolicyInfo info, bool for_operators) {
-    // retry-spec 7: the policy is kept without what cannot come from one.
-    for (const RemovedKey& removed : remove_unknown_keys(info, for_operators))
-      note(removed.key + " left out: " + removed.reason);
-    if (info.definition.empty()) return leave_out("none of its settings is supported");
-    for (const std::string& key : policy_keys_without_effect(info))
-      note(key + " is kept but has no effect on this broker");
-    (for_operators ? out_.operator_policies : out_.policies)
-        .push_back({label_, vhost_, std::move(info)});
+    out_.file_policies.push_back({label_, std::move(info), for_operators, origin_});
   }
 
   void retry_rule(EntryReader& in) {
@@ -386,8 +402,10 @@ class DefinitionsParser {
       rule.flow = std::move(*values);
     else
       in.fail(values.error());
-    if (in.find("type"))
-      note("'type' left out: only the queue argument x-delayed-retry-type sets the retry type");
+    if (const auto type = in.text(kRetryTypeKey)) {
+      if (auto set = set_retry_type(rule.settings, *type); !set) in.fail("type: " + set.error());
+    }
+    rule.apply_to = in.text("apply-to").value_or(rule.apply_to);
     add(in, out_.retry_rules, std::move(rule));
   }
 
@@ -414,6 +432,7 @@ class DefinitionsParser {
 
   void queue(EntryReader& in) {
     QueueDefinition queue;
+    queue.origin = origin_;
     queue.declare.name = read_name(in, "queue");
     queue.declare.durable = in.flag("durable").value_or(true);
     queue.declare.auto_delete = in.flag("auto_delete").value_or(false);
@@ -490,6 +509,7 @@ class DefinitionsParser {
   const std::string& only_vhost_;
   const std::string& prefix_;
   Definitions& out_;
+  FileOrigin origin_ = FileOrigin::unknown;
   std::string label_, vhost_;  // of the entry that is being read
   std::map<std::pair<std::string, std::string>, PolicyInfo> policy_parameters_;
 };

@@ -135,6 +135,7 @@ json to_json(const RetryOverride& changes) {
     if (const auto& value = changes.*key.value) out[key.name] = *value;
   }
   if (changes.delays) out[kRetryDelaysKey] = changes.delays.text();
+  if (changes.type) out[kRetryTypeKey] = *changes.type;
   if (changes.dead_letter_queue) out[kDeadLetterQueueKey] = *changes.dead_letter_queue;
   return out;
 }
@@ -143,7 +144,7 @@ Result<RetryOverride, std::string> retry_override_from_json(const json& object) 
   if (!object.is_object()) return std::string("expected an object");
   RetryOverride changes;
   for (const auto& [key, value] : object.items()) {
-    if (key == kRetryDelaysKey || key == kDeadLetterQueueKey) continue;
+    if (key == kRetryDelaysKey || key == kDeadLetterQueueKey || key == kRetryTypeKey) continue;
     const auto set =
         set_retry_value(changes, key, argument_from_json(with_units_resolved(key, value)));
     if (set) continue;
@@ -157,6 +158,10 @@ Result<RetryOverride, std::string> retry_override_from_json(const json& object) 
     }
     if (auto set = set_retry_delays(changes, list->get_ref<const std::string&>()); !set)
       return "delays: " + set.error();
+  }
+  if (const auto type = object.find(kRetryTypeKey); type != object.end() && !type->is_null()) {
+    if (auto set = set_retry_type(changes, text_from_json(*type).value_or("")); !set)
+      return "type: " + set.error();
   }
   if (const auto name = object.find(kDeadLetterQueueKey);
       name != object.end() && !name->is_null()) {

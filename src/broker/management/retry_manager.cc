@@ -31,13 +31,13 @@ Result<void, PeerError> check_override(const Core& core, const QueueEntry& entry
   const QueueIdentity& identity = entry.identity();
   const std::string queue = queue_named(identity.name, identity.vhost);
   if (auto allowed = check_flow_format(core); changes.delays && !allowed) return allowed;
-  if (auto allowed = check_dead_letter_format(core, changes); !allowed) return allowed;
+  if (auto allowed = check_settings_format(core, changes); !allowed) return allowed;
   if (changes.dead_letter_queue == identity.name)
     return bad_request("dead_letter_queue: " + queue + " cannot be its own dead-letter queue");
   if (changes.dead_letter_queue && !changes.needs_retries()) return {};
   if (const std::string_view obstacle = retry_obstacle(identity); !obstacle.empty())
     return bad_request(queue + " cannot have retries because " + std::string(obstacle));
-  if (is_import || has_retries(identity, entry, changes)) return {};
+  if (is_import || changes.disables() || has_retries(identity, entry, changes)) return {};
   return bad_request("min is missing: " + queue +
                      " gets no retries from its arguments or from a retry rule, so the override "
                      "must set the first delay in milliseconds, or delays");
@@ -382,7 +382,8 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
     }
     const bool had_retries = has_retries(entry.identity(), entry, *entry.retry_override);
     core.registry.find_vhost(vhost)->set_override(entry, changes.value_or(RetryOverride()));
-    if (!had_retries && entry.retry_override->has_first_delay()) note_retries_turned_on(entry);
+    if (!had_retries && has_retries(entry.identity(), entry, *entry.retry_override))
+      note_retries_turned_on(entry);
     ++entry.revision;
     definition::put_queue(entry, batch);
     return {};

@@ -22,30 +22,34 @@ namespace {
 /// its dead-letter queue.
 struct RuleEffect {
   bool gives_retries = false, gives_flow = false, gives_target = false;
+  bool withholds_retries = false;  // It wins with the type `disabled`.
   bool has_own_exchange = false;  // So it does not use the dead-letter queue.
   std::string skipped;  // why a part of it has no effect, or ""
   // The rest is set only if it gives retries or the target.
   std::string dead_letter_obstacle;
   bool lacks_exchange = false, asks_for_no_limit = false, is_own_target = false;
 
-  bool covers() const { return gives_retries || gives_flow || gives_target; }
+  bool covers() const { return gives_retries || withholds_retries || gives_flow || gives_target; }
 };
 
-/// `flow` has the flow settings with which the rule wins. `has_rule_retries` says whether any rule
-/// with retry settings matches the queue.
+/// `flow` has the flow settings with which the rule wins. `for_retries` is the rule that wins
+/// with its retry settings, or null.
 RuleEffect effect_on(const QueueEntry& entry, bool wins_retries, const FlowValues& flow,
-                     bool has_rule_retries) {
+                     const RetryRule* for_retries) {
   const QueueIdentity& identity = entry.identity();
   const std::string_view obstacle = retry_rule_obstacle(identity, entry);
   RuleEffect out;
-  if (wins_retries) out.skipped = obstacle;
-  if (wins_retries && obstacle.empty()) {
-    out.gives_retries = true;
-    out.asks_for_no_limit = asks_for_no_limit(entry);
+  const bool has_rule_retries = for_retries != nullptr && gives_retries(*for_retries);
+  const bool is_off = entry.retry_override->disables();
+  out.withholds_retries = wins_retries && !has_rule_retries;
+  if (wins_retries && has_rule_retries) {
+    out.skipped = is_off ? "its override has the type disabled" : obstacle;
+    out.gives_retries = out.skipped.empty();
+    out.asks_for_no_limit = out.gives_retries && asks_for_no_limit(entry);
   }
   if (flow.empty()) return out;
-  const bool retries = has_own_retries(identity, entry, *entry.retry_override) ||
-                       (has_rule_retries && obstacle.empty());
+  const bool retries = !is_off && (has_own_retries(identity, entry, *entry.retry_override) ||
+                                   (has_rule_retries && obstacle.empty()));
   const QueueFlow& own = entry.flow();
   const MergedFlow merged = merge_flow(identity, entry, retries, own.changes, flow);
   for (const auto& setting : flow.entries)
@@ -92,7 +96,7 @@ RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std
   if (!wins_retries && !wins_flow && entry.rule_target->rule != name) return {};
   RuleEffect out =
       effect_on(entry, wins_retries, wins_flow ? entry.flow().rule_values() : FlowValues(),
-                entry.retry_rule != nullptr);
+                entry.retry_rule.get());
   add_dead_letter_effect(vhost, entry, name, *entry.rule_target, out);
   return out;
 }
@@ -100,6 +104,7 @@ RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std
 /// What a preview needs of a queue. It is copied, so that the new pattern is tried under no lock.
 struct RuleCandidate {
   std::string name;
+  QueueType type;
   RuleEffect effect;         // if the pattern matches
   SharedRetryRule stronger;  // It matches the name, and outranks the new rule in one of its kinds.
   // From the rule that is replaced:
@@ -108,26 +113,27 @@ struct RuleCandidate {
 
 RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const RetryRule& rule) {
   const std::string& name = entry.identity().name;
+  const QueueType type = entry.identity().type;
   const auto best_other = [&](bool (*is_of_kind)(const RetryRule&)) {
     return vhost.retry_rules.winner(name, [&](const RetryRule& other) {
-      return other.info.name != rule.info.name && is_of_kind(other) && !other.spares(name);
+      return other.info.name != rule.info.name && is_of_kind(other) && other.admits(name, type);
     });
   };
-  RuleCandidate out{name, {}, {}};
+  RuleCandidate out{name, type, {}, {}};
   const auto wins_over = [&](const SharedRetryRule& other) {
     if (!other || outranks(rule, *other)) return true;
     out.stronger = other;
     return false;
   };
   RuleTarget target = target_of(vhost, rule);
-  if (const auto rival = dead_letter_rule(vhost, name, rule.info.name);
+  if (const auto rival = dead_letter_rule(vhost, name, type, rule.info.name);
       rival && (target.rule.empty() || !wins_over(rival)))
     target = target_of(vhost, *rival);
   const bool wins_flow = gives_flow(rule) && wins_over(best_other(gives_flow));
-  const SharedRetryRule other = best_other(gives_retries);
-  const bool wins_retries = gives_retries(rule) && wins_over(other);
+  const SharedRetryRule other = best_other(decides_retries);
+  const bool wins_retries = decides_retries(rule) && wins_over(other);
   out.effect = effect_on(entry, wins_retries, wins_flow ? rule.info.flow : FlowValues(),
-                         wins_retries || other);
+                         wins_retries ? &rule : other.get());
   add_dead_letter_effect(vhost, entry, rule.info.name, target, out.effect);
   if (out.effect.gives_target) out.effect.dead_letter_obstacle.clear();  // It would be declared.
   const RuleEffect now = present_effect(vhost, entry, rule.info.name);
@@ -149,7 +155,7 @@ std::vector<std::string> affected_prefixes(const Vhost& vhost, const RetryRule& 
 }
 
 void add_to_preview(const RetryRule& rule, RuleCandidate queue, RetryRulePreview& out) {
-  if (!rule.covers(queue.name))
+  if (!rule.covers(queue.name, queue.type))
     queue.effect = {};
   else if (queue.stronger)
     out.overruled.push_back({queue.name, queue.stronger->info.name});
@@ -274,14 +280,14 @@ class RetryRuleManager final : public RetryRuleOperations {
     const RetryRuleInfo& info = rule.info;
     const auto& target = info.settings.dead_letter_queue;
     if (!target) return {};
-    if (auto allowed = check_dead_letter_format(core_, info.settings); !allowed) return allowed;
+    if (auto allowed = check_settings_format(core_, info.settings); !allowed) return allowed;
     const std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(info.vhost);
     if (!vhost) return no_vhost(info.vhost);
     // A change of the other settings sends no dead letter anywhere new.
-    if (const auto old = vhost->retry_rules.find(info.name); old && old->spares(*target) &&
-                                                             old->info.pattern == info.pattern &&
-                                                             old->info.priority == info.priority)
+    if (const auto old = vhost->retry_rules.find(info.name);
+        old && old->spares(*target) && old->info.pattern == info.pattern &&
+        old->info.priority == info.priority && old->info.apply_to == info.apply_to)
       return {};
     return check_dead_letter_queue(*vhost, &login, *target,
                                    queue_leading_to(*vhost, *target, *target, &rule));

@@ -37,10 +37,10 @@ RuleTarget target_of(const Vhost& vhost, const RetryRule& rule) {
   return exchange ? RuleTarget{rule.info.name, *exchange, ""} : RuleTarget();
 }
 
-SharedRetryRule dead_letter_rule(const Vhost& vhost, std::string_view queue,
+SharedRetryRule dead_letter_rule(const Vhost& vhost, std::string_view queue, QueueType type,
                                  std::string_view except) {
   return vhost.retry_rules.winner(queue, [&](const RetryRule& rule) {
-    return rule.info.name != except && !rule.spares(queue) &&
+    return rule.info.name != except && rule.admits(queue, type) &&
            (rule.info.settings.dead_letter_queue || rule_policy_exchange(vhost, rule) != nullptr);
   });
 }
@@ -98,11 +98,12 @@ std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_
   constexpr int kHopsMax = 16;
   for (int hops = 0; hops < kHopsMax && !queue.empty(); ++hops) {
     const auto entry = vhost.find_queue(queue);
-    if (entry && entry->identity().type == QueueType::stream) break;
+    const QueueType type = entry ? entry->identity().type : QueueType::classic;
+    if (type == QueueType::stream) break;
     // The queue may be missing, or a change of the rules may not have reached it yet.
-    const auto other = dead_letter_rule(vhost, queue, proposed ? proposed->info.name : "");
+    const auto other = dead_letter_rule(vhost, queue, type, proposed ? proposed->info.name : "");
     const bool wins =
-        proposed && proposed->covers(queue) && (!other || outranks(*proposed, *other));
+        proposed && proposed->covers(queue, type) && (!other || outranks(*proposed, *other));
     const RetryRule* rule = wins ? proposed : other.get();
     const RuleTarget target = rule ? target_of(vhost, *rule) : RuleTarget();
     std::string next = entry ? dead_letter_way(*entry, target).queue() : target.queue;

@@ -24,7 +24,7 @@ struct DeadLetterWay {
 RuleTarget target_of(const Vhost& vhost, const RetryRule& rule);
 /// Returns the rule that wins for this queue among those with a target, or null. The rule with the
 /// name `except` takes no part.
-SharedRetryRule dead_letter_rule(const Vhost& vhost, std::string_view queue,
+SharedRetryRule dead_letter_rule(const Vhost& vhost, std::string_view queue, QueueType type,
                                  std::string_view except = {});
 
 DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule);

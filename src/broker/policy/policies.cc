@@ -77,7 +77,14 @@ bool suits_streams(const FieldTable& definition) {
   });
 }
 
-bool applies(const PolicyInfo& policy, PolicyTarget target) {
+}  // namespace
+
+PolicyTarget policy_target(QueueType type) {
+  if (type == QueueType::stream) return PolicyTarget::stream;
+  return type == QueueType::quorum ? PolicyTarget::quorum_queue : PolicyTarget::classic_queue;
+}
+
+bool policy_applies(const PolicyInfo& policy, PolicyTarget target) {
   const std::string_view to = policy.apply_to;
   if (target == PolicyTarget::stream)
     return (to == "all" || to == "queues" || to == "streams") && suits_streams(policy.definition);
@@ -87,7 +94,10 @@ bool applies(const PolicyInfo& policy, PolicyTarget target) {
   return to == (target == PolicyTarget::quorum_queue ? "quorum_queues" : "classic_queues");
 }
 
-}  // namespace
+bool same_policy(const PolicyInfo& a, const PolicyInfo& b) {
+  return a.pattern == b.pattern && a.apply_to == b.apply_to && a.priority == b.priority &&
+         a.definition == b.definition;
+}
 
 Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy,
                                              bool was_stored) {
@@ -146,7 +156,7 @@ std::vector<std::string> policy_keys_without_effect(const PolicyInfo& policy) {
 }
 
 const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target) {
-  const auto fits = [target](const Policy& policy) { return applies(policy.info, target); };
+  const auto fits = [target](const Policy& policy) { return policy_applies(policy.info, target); };
   return policies.winner(name, fits).get();
 }
 

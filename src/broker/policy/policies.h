@@ -36,6 +36,11 @@ struct RemovedKey {
 std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy);
 
 enum class PolicyTarget : uint8_t { exchange, classic_queue, quorum_queue, stream };
+PolicyTarget policy_target(QueueType type);
+/// Says whether the policy is for such objects, whatever their names.
+bool policy_applies(const PolicyInfo& policy, PolicyTarget target);
+/// Compares all but the vhost and the name.
+bool same_policy(const PolicyInfo& a, const PolicyInfo& b);
 /// The policy that rules an object: the highest priority that matches, then the first by name. Null
 /// if none does.
 const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target);

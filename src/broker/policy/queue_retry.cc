@@ -8,7 +8,7 @@ namespace tarry {
 namespace {
 
 std::string_view declared_retry_type(const QueueEntry& entry) {
-  const FieldValue* type = entry.arguments.find("x-delayed-retry-type");
+  const FieldValue* type = entry.arguments.find(kRetryTypeArgument);
   return type && type->text() ? std::string_view(*type->text()) : std::string_view();
 }
 
@@ -22,6 +22,7 @@ RetryOverride declared_retry_settings(const QueueEntry& entry) {
   out.max_ms = retry.max_ms;
   out.max_age_ms = retry.max_age_ms;
   out.limit = entry.declared->delivery_limit;
+  if (const std::string_view type = declared_retry_type(entry); !type.empty()) out.type = type;
   return out;
 }
 
@@ -84,7 +85,9 @@ bool has_own_retries(const QueueIdentity& identity, const QueueEntry& entry,
 
 bool has_retries(const QueueIdentity& identity, const QueueEntry& entry,
                  const RetryOverride& changes) {
-  return has_own_retries(identity, entry, changes) || ruling_retry_rule(identity, entry) != nullptr;
+  const RetryRule* rule = ruling_retry_rule(identity, entry);
+  return !changes.disables() &&
+         (has_own_retries(identity, entry, changes) || (rule && gives_retries(*rule)));
 }
 
 void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry,
@@ -96,7 +99,7 @@ void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry
     return;
   }
   RetryOverride merged = with_fallback(*entry.retry_override, declared_retry_settings(entry));
-  if (const RetryRule* rule = ruling_retry_rule(identity, entry))
+  if (const RetryRule* rule = ruling_retry_rule(identity, entry); rule && gives_retries(*rule))
     merged = with_fallback(merged, rule->info.settings);
   settings.retry = with_override(settings.retry, merged);
   settings.delivery_limit = merged.limit;
@@ -111,11 +114,11 @@ RetryInfo retry_info(const Registry& registry, const Vhost& vhost, const QueueEn
   info.enabled = effective.retry_enabled;
   info.obstacle = retry_obstacle(identity);
   info.declared = declared_retry_settings(entry);
-  info.type = declared_retry_type(entry);
   info.changes = *entry.retry_override;
   if (const RetryRule* rule = ruling_retry_rule(identity, entry)) {
     info.rule = rule->info.name;
     info.rule_settings = rule->info.settings;
+    if (!gives_retries(*rule)) (info.rule_settings = {}).type = rule->info.settings.type;
   }
   info.effective = effective.retry;
   info.effective_limit = effective.delivery_limit;
@@ -136,7 +139,7 @@ bool asks_for_no_limit(const QueueEntry& entry) {
 }
 
 void log_if_rule_skips(const QueueEntry& entry) {
-  if (!entry.retry_rule) return;
+  if (!entry.retry_rule || !gives_retries(*entry.retry_rule)) return;
   const QueueIdentity& identity = entry.identity();
   const std::string_view obstacle = retry_rule_obstacle(identity, entry);
   if (obstacle.empty()) return;

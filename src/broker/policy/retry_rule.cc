@@ -10,7 +10,12 @@ Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
   if (info.name.empty() || info.name.size() > kNameBytesMax)
     return bad_request("the name of a retry rule must be 1 to 255 bytes long");
   const RetryOverride& settings = info.settings;
-  if (!settings.has_first_delay() &&
+  if (info.apply_to != "queues" && info.apply_to != "classic_queues" &&
+      info.apply_to != "quorum_queues") {
+    return bad_request("apply-to: expected queues, classic_queues or quorum_queues, got '" +
+                       info.apply_to + "'");
+  }
+  if (!settings.has_first_delay() && !settings.disables() &&
       (settings.needs_retries() || (settings.empty() && info.flow.empty())))
     return bad_request(kFirstDelayMissing);
   auto pattern = Pattern::compile(info.pattern);

@@ -18,14 +18,27 @@ struct RetryRule {
 
   /// A rule leaves its own dead-letter queue alone.
   bool spares(std::string_view queue) const { return info.settings.dead_letter_queue == queue; }
-  bool covers(std::string_view queue) const { return !spares(queue) && pattern.matches(queue); }
+  /// Says whether the rule is for this queue if its pattern matches.
+  bool admits(std::string_view queue, QueueType type) const {
+    return !spares(queue) &&
+           info.apply_to != (type == QueueType::quorum ? "classic_queues" : "quorum_queues");
+  }
+  bool covers(std::string_view queue, QueueType type) const {
+    return admits(queue, type) && pattern.matches(queue);
+  }
 };
 using SharedRetryRule = std::shared_ptr<const RetryRule>;
 using RetryRuleSet = RuleSet<RetryRule>;
 
 /// A queue's rule is chosen once among each of these two kinds (flow-spec 4).
-inline bool gives_retries(const RetryRule& rule) { return rule.info.settings.has_first_delay(); }
+inline bool decides_retries(const RetryRule& rule) {
+  return rule.info.settings.has_first_delay() || rule.info.settings.disables();
+}
 inline bool gives_flow(const RetryRule& rule) { return !rule.info.flow.empty(); }
+/// A rule with the type `disabled` only keeps weaker rules from giving retries.
+inline bool gives_retries(const RetryRule& rule) {
+  return rule.info.settings.has_first_delay() && !rule.info.settings.disables();
+}
 
 /// Where a rule sends dead letters: to its queue, or else to the exchange of the policy that stands
 /// for one (runtime/rule_policy.h).

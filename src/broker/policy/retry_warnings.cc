@@ -124,6 +124,10 @@ class RetryWarnings {
       compare(key.name, rule.*key.value, info_.declared.*key.value,
               key.value == &RetryOverride::min_ms ? delay_source_ : info_.source_of(key.value));
     }
+    if (!info_.declared.disables()) {
+      compare(kRetryTypeKey, rule.type, info_.declared.type,
+              rule.disables() ? delay_source_ : info_.source_of(&RetryOverride::type));
+    }
     if (beaten.empty()) return;
     found_.push_back("The queue's arguments take precedence over these settings of " +
                      in_words("rule") + ": " + beaten + ".");
@@ -155,7 +159,7 @@ class RetryWarnings {
 std::vector<std::string> retry_warnings(const RetryInfo& info, const QueueEntry& entry,
                                         std::optional<uint64_t> ttl_ms) {
   if (info.enabled) return RetryWarnings(info, entry).find(ttl_ms);
-  if (!info.changes.needs_retries()) return {};
+  if (!info.changes.needs_retries() || info.changes.disables()) return {};
   if (info.changes.dead_letter_queue)
     return {
         "Only the override's dead-letter queue counts, because nothing gives the queue min or "

@@ -141,7 +141,9 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {
   const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
   if (present && RetryRuleKind::value(present->info) == RetryRuleKind::value(info)) return present;
-  if (auto allowed = check_dead_letter_format(core, info.settings); !allowed)
+  if (auto allowed = check_settings_format(core, info.settings); !allowed) return allowed.error();
+  if (auto allowed = check_format(core, kMoveFormat, "rules for one type of queue");
+      !allowed && info.apply_to != "queues")
     return allowed.error();
   auto rule = refuse_if_slow(core, check_retry_rule(std::move(info)));
   if (rule && (gives_flow(**rule) || (*rule)->info.settings.delays)) {

@@ -108,7 +108,7 @@ bool RuleSweeps::visit(const Vhost& vhost, QueueEntry& entry, Sweep& sweep) {
   if (!Registry::refresh_retry_rule(vhost, identity, entry)) return has_new_policy;
   log_if_rule_skips(entry);
   const RetryRule* rule = ruling_retry_rule(identity, entry);
-  if (rule && !had_retries) {
+  if (rule && !had_retries && has_retries(identity, entry, *entry.retry_override)) {
     entry.companion_gone_at.reset();
     if (!dead_letter_way(entry).exchange) {
       Unprotected& queues = sweep.unprotected[rule->info.name];

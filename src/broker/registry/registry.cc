@@ -293,9 +293,7 @@ bool Registry::unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& ba
 bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
                               QueueEntry& entry) {
   if (identity.type == QueueType::holding) return false;
-  PolicyTarget target =
-      identity.type == QueueType::quorum ? PolicyTarget::quorum_queue : PolicyTarget::classic_queue;
-  if (identity.type == QueueType::stream) target = PolicyTarget::stream;
+  const PolicyTarget target = policy_target(identity.type);
   const Policy* policy = ruling_policy(vhost.policies, identity.name, target);
   const Policy* operator_policy = ruling_policy(vhost.operator_policies, identity.name, target);
   entry.policy = SharedValue(policy ? policy->info.name : std::string());
@@ -321,14 +319,14 @@ bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& ident
   if (identity.type == QueueType::holding || identity.type == QueueType::stream) return false;
   const auto winner = [&](bool (*is_of_kind)(const RetryRule&)) {
     return vhost.retry_rules.winner(identity.name, [&](const RetryRule& one) {
-      return is_of_kind(one) && !one.spares(identity.name);
+      return is_of_kind(one) && one.admits(identity.name, identity.type);
     });
   };
   SharedRetryRule for_flow = winner(gives_flow);
   const bool has_new_flow = for_flow != entry.flow().rule;
   if (has_new_flow) entry.changed_flow().rule = std::move(for_flow);
-  SharedRetryRule rule = winner(gives_retries);
-  const SharedRetryRule for_letters = dead_letter_rule(vhost, identity.name);
+  SharedRetryRule rule = winner(decides_retries);
+  const SharedRetryRule for_letters = dead_letter_rule(vhost, identity.name, identity.type);
   RuleTarget target = for_letters ? target_of(vhost, *for_letters) : RuleTarget();
   if (rule == entry.retry_rule && target == *entry.rule_target) return has_new_flow;
   entry.retry_rule = std::move(rule);

@@ -97,6 +97,7 @@ FieldValue retry_settings_value(const RetryOverride& settings) {
       t.set(key.name, FieldValue::int64(static_cast<int64_t>(*value)));
   }
   if (settings.delays) t.set(kRetryDelaysKey, FieldValue::text(settings.delays.text()));
+  if (settings.type) t.set(kRetryTypeKey, FieldValue::text(*settings.type));
   if (const auto& queue = settings.dead_letter_queue)
     t.set(kDeadLetterQueueKey, FieldValue::text(*queue));
   return FieldValue::table(std::move(t));
@@ -114,6 +115,7 @@ RetryOverride retry_settings_of(const FieldTable& table, std::string_view name) 
     if (values.find(key.name)) out.*key.value = static_cast<uint64_t>(number_of(values, key.name));
   }
   if (auto delays = RetryDelays::parse(text_of(values, kRetryDelaysKey))) out.delays = *delays;
+  if (values.find(kRetryTypeKey)) out.type = text_of(values, kRetryTypeKey);
   if (values.find(kDeadLetterQueueKey))
     out.dead_letter_queue = text_of(values, kDeadLetterQueueKey);
   return out;
@@ -299,6 +301,7 @@ std::string retry_rule_value(const RetryRuleInfo& rule) {
   t.set("pattern", FieldValue::text(rule.pattern));
   t.set("priority", FieldValue::int64(rule.priority));
   t.set("settings", retry_settings_value(rule.settings));
+  if (rule.apply_to != "queues") t.set("apply_to", FieldValue::text(rule.apply_to));
   if (!rule.flow.empty()) t.set("flow", FieldValue::table(rule.flow));
   return make_value(t);
 }
@@ -439,7 +442,8 @@ RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,
           text_of(table, "pattern"),
           number_of(table, "priority"),
           retry_settings_of(table, "settings"),
-          table_of(table, "flow")};
+          table_of(table, "flow"),
+          table.find("apply_to") ? text_of(table, "apply_to") : "queues"};
 }
 
 ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldTable& table) {

@@ -49,9 +49,16 @@ constexpr KnownField kPermissionFields[] = {{"configure", 'S'}, {"write", 'S'}, 
 constexpr KnownField kTopicPermissionFields[] = {{"write", 'S'}, {"read", 'S'}};
 constexpr KnownField kExchangeFields[] = {
     {"type", 'S'}, {"auto_delete", 't'}, {"internal", 't'}, {"arguments", 'F'}};
-constexpr KnownField kRetryOverrideFields[] = {
-    {"min", 'l'},    {"multiplier", 'l'}, {"max", 'l'},    {"limit", 'l'},
-    {"jitter", 'l'}, {"max_age", 'l'},    {"delays", 'S'}, {"dead_letter_queue", 'S'}};
+constexpr std::string_view kStoredRetryTypes[] = {"all", "failed", "returned", "disabled"};
+constexpr KnownField kRetryOverrideFields[] = {{"min", 'l'},
+                                               {"multiplier", 'l'},
+                                               {"max", 'l'},
+                                               {"limit", 'l'},
+                                               {"jitter", 'l'},
+                                               {"max_age", 'l'},
+                                               {"delays", 'S'},
+                                               {"dead_letter_queue", 'S'},
+                                               {"type", 'S', {}, kStoredRetryTypes}};
 constexpr KnownField kQueueFields[] = {{"id", 'l'},
                                        {"auto_delete", 't'},
                                        {"arguments", 'F'},
@@ -67,6 +74,7 @@ constexpr KnownField kExceptionFields[] = {
     {"limit", 'l'}, {"rate", 'S', {}, {}, is_stored_rate}, {"paused", 't'}};
 constexpr KnownField kRetryRuleFields[] = {{"pattern", 'S'},
                                            {"priority", 'l'},
+                                           {"apply_to", 'S'},
                                            {"settings", 'F', kRetryOverrideFields},
                                            {"flow", 'F', {}, {}, are_flow_values}};
 constexpr KnownField kBindingFields[] = {{"source", 'S'},

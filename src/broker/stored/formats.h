@@ -22,8 +22,9 @@ Result<void, PeerError> check_format(const Core& core, uint32_t format, std::str
 inline Result<void, PeerError> check_stream_format(const Core& core) {
   return check_format(core, kStreamFormat, "streams and the queues that they feed");
 }
-inline Result<void, PeerError> check_dead_letter_format(const Core& core,
-                                                        const RetryOverride& settings) {
+inline Result<void, PeerError> check_settings_format(const Core& core,
+                                                     const RetryOverride& settings) {
+  if (settings.type) return check_format(core, kMoveFormat, "rules and overrides with a type");
   if (!settings.dead_letter_queue) return {};
   return check_format(core, kTrashFormat, "rules and overrides with a dead_letter_queue");
 }

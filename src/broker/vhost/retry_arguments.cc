@@ -10,20 +10,12 @@ namespace tarry {
 namespace {
 
 constexpr const char* kRetryMin = "x-delayed-retry-min";
-constexpr const char* kRetryType = "x-delayed-retry-type";
 constexpr const char* kNeedsRetryMin =
     "requires x-delayed-retry-min or x-delayed-retry-delays, and both are missing";
 
 RetryValue as_retry_value(const FieldValue& value) {
   if (const auto number = value.integer()) return *number;
   return value_in_words(&value);
-}
-
-std::optional<RetryType> retry_type_named(std::string_view word) {
-  if (word == "all") return RetryType::all;
-  if (word == "failed") return RetryType::failed;
-  if (word == "returned") return RetryType::returned;
-  return std::nullopt;
 }
 
 /// Returns what keeps this queue from having retries (retry-spec 5).
@@ -45,15 +37,15 @@ std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& decla
 
 std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& declare,
                                                        QueueSettings& settings) {
-  const FieldValue* type = declare.arguments.find(kRetryType);
-  const std::string word = type && type->text() ? *type->text() : "";
-  const bool disabled = word == "disabled";
-  if (type && !disabled && !retry_type_named(word)) {
-    return {{kRetryType, "got " + (type->is_integer() ? type->to_text() : value_in_words(type)) +
-                             ", expected all, failed, returned or disabled"}};
-  }
-  const FieldValue* list = declare.arguments.find(kRetryDelaysArgument);
   RetryOverride given;
+  const FieldValue* type = declare.arguments.find(kRetryTypeArgument);
+  if (auto set = set_retry_type(given, type && type->text() ? *type->text() : ""); type && !set) {
+    return {{kRetryTypeArgument, "got " +
+                                     (type->is_integer() ? type->to_text() : value_in_words(type)) +
+                                     ", " + set.error()}};
+  }
+  const bool disabled = given.disables();
+  const FieldValue* list = declare.arguments.find(kRetryDelaysArgument);
   for (const RetryKey& key : kRetryKeys) {
     const FieldValue* value = declare.arguments.find(key.argument);
     if (!value || &key == &kRetryLimitKey) continue;
@@ -70,10 +62,9 @@ std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& decla
       return {{kRetryDelaysArgument, set.error()}};
   }
   if (type && !given.has_first_delay() && !disabled)
-    return {{kRetryType, std::string("any type other than disabled ") + kNeedsRetryMin}};
+    return {{kRetryTypeArgument, std::string("any type other than disabled ") + kNeedsRetryMin}};
   const bool enabled = settings.retry_enabled = given.has_first_delay() && !disabled;
   settings.retry = with_override({}, given);
-  settings.retry.type = retry_type_named(word).value_or(RetryType::rejections);
 
   // Clients that were written for RabbitMQ send -1 for "no limit" (retry-spec 3).
   const FieldValue* limit = declare.arguments.find(kRetryLimitKey.argument);

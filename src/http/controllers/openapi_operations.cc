@@ -182,7 +182,7 @@ constexpr ApiOperation kOperations[] = {
      "Shows the retry settings of a queue, where each comes from, and the schedule"},
     {Method::put, "/api/queues/{vhost}/{queue}/retry", "Retries",
      "Sets or replaces the retry override, which can also turn retries on", "",
-     "min multiplier delays max limit jitter max_age dead_letter_queue", "204"},
+     "min multiplier delays max limit jitter max_age type dead_letter_queue", "204"},
     {Method::del, "/api/queues/{vhost}/{queue}/retry", "Retries", "Removes the retry override", "",
      "", "204"},
     {Method::get, "/api/retry-rules", "Retries", "Lists retry rules", "list"},
@@ -195,7 +195,7 @@ constexpr ApiOperation kOperations[] = {
      "dry_run",
      "pattern priority min multiplier delays max limit jitter max_age group_by group_order "
      "group_limit group_rate rate breaker_failures breaker_probe_max breaker_hold_max "
-     "isolate_suspects dead_letter_queue dry_run",
+     "isolate_suspects type apply-to dead_letter_queue dry_run",
      "200 201 204"},
     {Method::del, "/api/retry-rules/{vhost}/{name}", "Retries", "Deletes a retry rule", "", "",
      "204"},

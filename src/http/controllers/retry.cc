@@ -14,8 +14,8 @@ Json or_null(const std::optional<Value>& value) {
 }
 
 /// Unlike to_json(), this writes every key.
-Json settings_json(const RetryOverride& settings, const std::string& type) {
-  Json out{{"type", type.empty() ? Json() : Json(type)}};
+Json settings_json(const RetryOverride& settings) {
+  Json out{{kRetryTypeKey, or_null(settings.type)}};
   for (const RetryKey& key : kRetryKeys) out[key.name] = or_null(settings.*key.value);
   out[kRetryDelaysKey] = settings.delays ? Json(settings.delays.text()) : Json();
   return out;
@@ -24,6 +24,7 @@ Json settings_json(const RetryOverride& settings, const std::string& type) {
 RetryOverride effective_values(const RetryInfo& info) {
   RetryOverride out;
   out.limit = info.effective_limit;
+  out.type = info.effective_type();
   if (!info.enabled) return out;
   out.delays = info.effective.delays;
   if (!out.delays) {
@@ -44,11 +45,10 @@ Json retry_json(const RetryInfo& info) {
   const RetryOverride effective = effective_values(info);
   Json out{{"enabled", info.enabled},
            {"unavailable", info.obstacle.empty() ? Json() : Json(info.obstacle)},
-           {"declared", settings_json(declared, info.type)},
+           {"declared", settings_json(declared)},
            {"override", to_json(info.changes)},
            {"rule", nullptr},
-           {"effective",
-            settings_json(effective, info.enabled && info.type == "disabled" ? "" : info.type)},
+           {"effective", settings_json(effective)},
            {"sources", Json::object()},
            {"warnings", info.warnings},
            {"dead_letter_exchange", or_null(info.dead_letter_exchange)},
@@ -62,6 +62,11 @@ Json retry_json(const RetryInfo& info) {
     if (effective.*key.value) out["sources"][key.name] = info.source_of(key.value);
   }
   if (effective.delays) out["sources"][kRetryDelaysKey] = info.source_of(&RetryOverride::delays);
+  if (effective.type) {
+    out["sources"][kRetryTypeKey] = effective.type == info.changes.type    ? "override"
+                                    : effective.type == info.declared.type ? "declared"
+                                                                           : "rule";
+  }
   if (!info.dead_letter_queue.empty()) {
     out["effective"][kDeadLetterQueueKey] = info.dead_letter_queue;
     out["sources"][kDeadLetterQueueKey] = info.dead_letter_source;

@@ -12,6 +12,7 @@ namespace {
 /// The keys of a body that are not settings. A rule that was read can be sent back as it is.
 constexpr const char* kOtherRuleKeys[] = {"pattern",
                                           "priority",
+                                          "apply-to",
                                           "dry_run",
                                           "vhost",
                                           "name",
@@ -39,6 +40,7 @@ Json rule_json(const RetryRuleState& state) {
   out["name"] = state.rule.name;
   out["pattern"] = state.rule.pattern;
   out["priority"] = state.rule.priority;
+  if (state.rule.apply_to != "queues") out["apply-to"] = state.rule.apply_to;
   out["queues"] = state.queues;
   out["without_dead_letter_exchange"] = state.without_dead_letter_exchange;
   out["with_unroutable_dead_letters"] = state.with_unroutable_dead_letters;
@@ -63,7 +65,7 @@ Json preview_json(const RetryRulePreview& preview) {
   out["unroutable_dead_letters"] = notes_json(preview.unroutable, "reason");
   out["overruled"] = notes_json(preview.overruled, "rule");
   const RetryOverride& settings = preview.state.rule.settings;
-  if (!settings.has_first_delay()) {
+  if (!settings.has_first_delay() || settings.disables()) {
     out.update({{"schedule", Json::array()}, {"total_ms", 0}, {"deliveries_max", nullptr}});
     return out;
   }
@@ -107,11 +109,12 @@ RetryOverride read_rule_settings(Json body, BodyReader& reader) {
   auto settings = retry_override_from_json(body);
   if (settings) return *settings;
   const bool is_unknown = settings.error().starts_with("unknown key");
-  reader.fail(settings.error() +
-              (is_unknown
-                   ? "; a rule also takes pattern, priority and dry_run, and the flow settings " +
-                         flow_key_names()
-                   : ""));
+  reader.fail(
+      settings.error() +
+      (is_unknown
+           ? "; a rule also takes pattern, priority, apply-to and dry_run, and the flow settings " +
+                 flow_key_names()
+           : ""));
   return {};
 }
 
@@ -166,7 +169,8 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
                            reader.required_text("pattern"),
                            reader.integer("priority", 0, INT32_MIN, INT32_MAX),
                            read_rule_settings(reader.body(), reader),
-                           read_rule_flow(reader)};
+                           read_rule_flow(reader),
+                           reader.text("apply-to", "queues")};
   const bool in_body = reader.flag("dry_run", false);
   const bool in_query = query_asks_for_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));

@@ -77,11 +77,11 @@ TEST_F(Dumps, OneOfRabbitMq3ComesOver) {
     EXPECT_EQ(v.limits.at("max-queues"), 50);
     EXPECT_EQ(v.tags, std::vector<std::string>{"t"});
   }
-  for (const char* word : {"user 'old'", "ha-mode", "x-queue-mode", "component 'shovel'",
-                           "component 'plugin-of-ours'", "max-length"}) {
+  for (const char* word : {"user 'old'", "ha-mode", "to classic_queues", "x-queue-mode",
+                           "component 'shovel'", "component 'plugin-of-ours'", "max-length"}) {
     EXPECT_TRUE(names(skipped, word)) << word;
   }
-  EXPECT_EQ(skipped.size(), 6u);
+  EXPECT_EQ(skipped.size(), 7u);
   EXPECT_EQ(management().queues->find("v", "s")->type, QueueType::stream);
   EXPECT_EQ(management().parameters->list().size(), 2u) << "the two global ones";
 }

@@ -189,7 +189,7 @@ TEST_F(Persistence, Rule21_ImportLeavesCompanionsOutAndNamesThem) {
   EXPECT_FALSE(management().queues->find("/", "amq.retry-q"));
 }
 
-TEST_F(Persistence, Rule7_ImportedPoliciesLoseTheirRetryKeysAndTheAnswerNamesThem) {
+TEST_F(Persistence, Rule7_ImportedPoliciesGiveTheirRetryKeysToARule) {
   auto report =
       import({{"policies",
                json::array({{{"name", "p"},
@@ -198,7 +198,7 @@ TEST_F(Persistence, Rule7_ImportedPoliciesLoseTheirRetryKeysAndTheAnswerNamesThe
                              {"definition", {{"delayed-retry-min", 5}, {"max-length", 3}}}}})}});
   ASSERT_TRUE(report);
   ASSERT_EQ(report->skipped.size(), 1u);
-  EXPECT_NE(report->skipped[0].find("delayed-retry-min"), std::string::npos);
+  EXPECT_NE(report->skipped[0].find("retry rule 'p'"), std::string::npos);
   auto policies = management().policies->list({}, false);
   ASSERT_EQ(policies.size(), 1u);
   EXPECT_EQ(policies[0].definition, arguments({{"max-length", FieldValue::int32(3)}}));

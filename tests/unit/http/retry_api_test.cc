@@ -63,11 +63,7 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
        "ms, s, m, h or d, from 1ms to 4294967295ms (49 days)"},
       {R"({"multiplier": 1.5})", "multiplier: got number 1.5, expected an integer >= 1"},
       {R"({"limit": null})", "limit: got null, expected an integer >= 0"},
-      {R"({"type": "all"})",
-       "unknown key 'type': expected min, multiplier, delays, max, limit, jitter, max_age or "
-       "dead_letter_queue; only "
-       "the "
-       "queue argument x-delayed-retry-type sets the type"}};
+      {R"({"type": "some"})", "type: expected all, failed, returned or disabled"}};
   for (const auto& [body, reason] : cases) {
     const auto reply = client->call("PUT", kRetryPath, body);
     EXPECT_EQ(reply.status, 400) << body;

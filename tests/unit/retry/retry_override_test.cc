@@ -24,10 +24,9 @@ TEST(RetryOverride, Rule36_EachKeyHasTheRangeOfItsArgument) {
             "jitter: got 101, expected an integer from 0 to 100 (percent)");
   EXPECT_EQ(complaint("max_age", "string \"1h\""),
             "max_age: got string \"1h\", expected an integer >= 1 (milliseconds)");
-  EXPECT_EQ(complaint("type", int64_t{1}),
-            "unknown key 'type': expected min, multiplier, delays, max, limit, jitter, max_age or "
-            "dead_letter_queue; only "
-            "the queue argument x-delayed-retry-type sets the type");
+  EXPECT_EQ(complaint("kind", int64_t{1}),
+            "unknown key 'kind': expected min, multiplier, delays, max, limit, jitter, max_age, "
+            "type or dead_letter_queue");
 }
 
 TEST(RetryOverride, Rule36_WhatIsNotChangedStaysAsDeclared) {

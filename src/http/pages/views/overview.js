@@ -1,7 +1,7 @@
 // The broker as a whole: what is wrong, what it holds and what moves.
 import { call, may, path, query, vhost_header } from '../js/api.js';
-import { attempt, confirm, done, failed, save_file } from '../js/dialog.js';
-import { bytes, count, duration, many, rate } from '../js/format.js';
+import { ask, attempt, confirm, done, failed, save_file } from '../js/dialog.js';
+import { bytes, count, duration, many, rate, visible } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html, useRef } from '../js/lib.js';
@@ -98,8 +98,9 @@ function Definitions() {
     if (!sure) return;
     try {
       const report = await call('POST', 'definitions', text);
-      if (report?.skipped?.length) failed(`Imported, with these exceptions: ${report.skipped.map((s) => (typeof s === 'string' ? s : JSON.stringify(s))).join('; ')}`);
-      else done(`${chosen.name} was imported.`);
+      if (!report?.skipped?.length) done(`${chosen.name} was imported.`);
+      else await ask('Imported, with these exceptions and changes', () => html`<ul>${report.skipped.map((line, i) => html`
+        <li key=${i} class=${line.includes('can delete messages') ? 'caution' : undefined}>${visible(line)}</li>`)}</ul>`);
     } catch (error) {
       failed(error.message);
     }

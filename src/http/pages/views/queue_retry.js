@@ -17,8 +17,8 @@ const has_override = (data) => has_values(data.override);
 
 /** Returns the settings that apply where the override has none. */
 function inherited(data) {
-  const texts = laid_over(retry_texts(data.rule), retry_texts(data.declared));
-  return data.declared.type === 'disabled' ? { ...texts, min: undefined, delays: undefined } : texts;
+  const texts = laid_over(retry_texts(data.rule?.type === 'disabled' ? {} : data.rule), retry_texts(data.declared));
+  return data.declared.type === 'disabled' ? { ...texts, min: undefined, delays: undefined, type: undefined } : texts;
 }
 
 function DropWarning({ data }) {
@@ -68,7 +68,7 @@ export function Settings({ label: title, data, keys, show }) {
         <tbody>${keys.map(([key, label]) => html`
           <tr key=${key}><th scope="row">${label}</th>
             <td class="num strong"><${Value} of=${data.effective} name=${key} show=${show} /></td>
-            <td>${data.sources[key] ?? (key === 'type' && data.effective.type ? 'declared' : '')}</td>
+            <td>${data.sources[key] ?? ''}</td>
             ${layers.map(([layer, values]) => html`<td key=${layer} class="num"><${Value} of=${values} name=${key} show=${show} /></td>`)}
           </tr>`)}</tbody>
       </table>
@@ -78,6 +78,7 @@ export function Settings({ label: title, data, keys, show }) {
 const RetriesOff = ({ data, waiting }) => html`
   <p>A message that a consumer rejects with requeue is delivered again at once.</p>
   ${data.unavailable ? html`<p class="caution">This queue cannot have retries: ${data.unavailable}.</p>`
+    : data.override.type === 'disabled' ? html`<p>The override has turned retries off with the type <span class="mono">disabled</span>.</p>`
     : data.declared.type === 'disabled'
       ? html`<p>The queue was declared with <span class="mono">x-delayed-retry-type: disabled</span>, so retry rules skip it. An override can still turn retries on.</p>`
       : html`<p>You can turn retries on for this queue here, or for many queues with a <a href=${link(['retries'], { tab: 'rules' })}>retry rule</a>.
@@ -121,7 +122,7 @@ export function QueueRetry({ vhost, name, q, changed }) {
             ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
             ${data.sources.dead_letter_queue === 'rule' && data.dead_letter_rule !== data.rule?.name
               && html`<p>Its dead-letter queue comes from the rule <${RuleLink} name=${data.dead_letter_rule} />.</p>`}
-            <${Settings} label="Retry settings" data=${data} keys=${[...RETRY_KEYS, DEAD_LETTER_KEY, ['type', 'Type']]} show=${setting_text} />
+            <${Settings} label="Retry settings" data=${data} keys=${[...RETRY_KEYS, DEAD_LETTER_KEY]} show=${setting_text} />
             <p class="quiet">The override takes precedence over the declared arguments, and those over a retry rule. An override survives
               restarts, and clients keep declaring the queue with its original arguments.</p>
           <//>`}

@@ -14,6 +14,8 @@ import { DEAD_LETTER_KEY, DeadLetterField, Preview, RETRY_KEYS, RetryFields, SUG
 
 const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
 
+const APPLY_TO = [['queues', 'all queues'], ['classic_queues', 'classic queues'], ['quorum_queues', 'quorum queues']];
+
 const has_any = (rule, keys) => keys.some(([key]) => rule?.[key] !== undefined);
 
 /** Returns what the rule would cover, without changing anything. */
@@ -21,7 +23,7 @@ const dry_run = (rule) => put(rule_path(rule), { ...rule, skipped: undefined, dr
 
 const settings_of = (rule, keys, show) => keys.filter(([key]) => rule[key] !== undefined).map(([key, label]) => html`
   <li key=${key}><span class="key">${label}</span> ${show(key, rule[key])}</li>`);
-const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [...RETRY_KEYS, DEAD_LETTER_KEY], setting_text)}${settings_of(of, FLOW_KEYS, flow_text)}</ul>`;
+const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [['apply-to', 'Apply to']], (_, to) => to.replace('_', ' '))}${settings_of(of, [...RETRY_KEYS, DEAD_LETTER_KEY], setting_text)}${settings_of(of, FLOW_KEYS, flow_text)}</ul>`;
 
 function Removed({ from, rule }) {
   const lost = Object.fromEntries(Object.entries(from).filter(([key]) => rule[key] === undefined));
@@ -40,7 +42,8 @@ const Review = ({ close, rule, coverage, replaced }) => html`
 
 function Edit({ close, vhost, rule }) {
   const vhosts = useVhosts();
-  const [v, change] = useForm({ vhost: rule?.vhost ?? vhost, name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0) });
+  const [v, change] = useForm({ vhost: rule?.vhost ?? vhost, name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0),
+    'apply-to': rule?.['apply-to'] ?? 'queues' });
   const [texts, change_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
   const [flow, change_flow] = useForm(flow_texts(rule));
   const [has, change_has] = useForm({ retries: !rule || has_any(rule, RETRY_KEYS), flow: has_any(rule, FLOW_KEYS) });
@@ -64,6 +67,7 @@ function Edit({ close, vhost, rule }) {
           hint="a regular expression such as ^orders; an empty one matches every queue" />
         <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
       </div>
+      <${Choice} label="Apply to" value=${v['apply-to']} onChange=${(to) => change({ 'apply-to': to })} options=${APPLY_TO} />
       <${DeadLetterField} value=${dead} onChange=${set_dead} />
       <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
       <${Check} label="flow settings" hint="order, turns, rates, a breaker and suspects" value=${has.flow} onChange=${(on) => change_has({ flow: on })} />

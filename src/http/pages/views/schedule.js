@@ -1,7 +1,7 @@
 // The delays of a retry schedule: shown, and asked from the broker while one types.
 import { query } from '../js/api.js';
 import { count, duration, parse_duration, visible } from '../js/format.js';
-import { Text } from '../js/form.js';
+import { Choice, Text } from '../js/form.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Loaded } from '../js/parts.js';
@@ -39,7 +39,10 @@ export const RETRY_KEYS = [
   ['limit', 'Max redeliveries', 'then the message is dead-lettered; by default 20, or the length of the list'],
   ['jitter', 'Jitter', 'random variation of each delay, 0 to 100 percent'],
   ['max_age', 'Max age', 'an older message is dead-lettered when rejected; empty: no limit', true],
+  ['type', 'Type', 'which returns are delayed'],
 ];
+
+const TYPES = [['failed', 'failed: reject and lost consumers'], ['returned', 'returned: nack and timeouts'], ['all', 'all: both of these'], ['disabled', 'disabled: no retries']];
 
 /** Only a rule and an override have this setting, with or without retries. */
 export const DEAD_LETTER_KEY = ['dead_letter_queue', 'Dead-letter queue'];
@@ -92,16 +95,18 @@ export function retry_values(texts) {
   const out = {};
   for (const [key, label, , is_time] of RETRY_KEYS) {
     const text = is_replaced(texts, key) ? '' : (texts[key] ?? '').trim();
-    if (text !== '') out[key] = key === 'delays' ? text : field_number(label, text, is_time);
+    if (text !== '') out[key] = ['delays', 'type'].includes(key) ? text : field_number(label, text, is_time);
   }
   return out;
 }
 
 /** `inherited` holds the texts that apply where a field is left empty. They are shown as placeholders. */
 export const RetryFields = ({ values, change, inherited = {}, needs_min = false }) => html`
-  <div class="row three">${RETRY_KEYS.map(([key, label, hint]) => html`
+  <div class="row three">${RETRY_KEYS.map(([key, label, hint]) => (key === 'type' ? html`
+    <${Choice} key=${key} label=${label} hint=${hint} value=${values.type ?? ''} onChange=${(type) => change({ type })}
+      options=${[['', inherited.type ? `not set: ${inherited.type}` : 'not set: reject and nack'], ...TYPES]} />` : html`
     <${Text} key=${key} label=${label} hint=${hint} value=${is_replaced(values, key) ? '' : values[key] ?? ''} onChange=${(text) => change({ [key]: text })}
-      placeholder=${inherited[key] ?? ''} disabled=${is_replaced(values, key)} required=${needs_min && key === 'min'} />`)}
+      placeholder=${inherited[key] ?? ''} disabled=${is_replaced(values, key)} required=${needs_min && key === 'min' && values.type !== 'disabled'} />`))}
   </div>`;
 
 /** What the schedule of these texts would be. `policy_limit` replaces the default limit and any higher one. */
@@ -112,8 +117,9 @@ export function Preview({ texts, policy_limit, drops }) {
   if (policy_limit >= 0) values.limit = Math.min(values.limit ?? Infinity, policy_limit);
   const asked = useSettled(JSON.stringify(values), 300);
   const usable = JSON.parse(asked);
-  const live = useLive(has_first_delay(usable) ? query('retry-preview', usable) : null, { every: false });
+  const live = useLive(has_first_delay(usable) && usable.type !== 'disabled' ? query('retry-preview', usable) : null, { every: false });
   if (wrong) return html`<p class="problem">${wrong}</p>`;
+  if (usable.type === 'disabled') return html`<p class="quiet">With the type disabled, a rejected message is delivered again at once.</p>`;
   if (!has_first_delay(usable)) return html`<p class="quiet">Enter a first delay or a list of delays to see the schedule.</p>`;
   return html`<${Loaded} live=${live} missing="This broker cannot preview schedules.">${(data) => html`<${Schedule} of=${data} drops=${drops} />`}<//>`;
 }
