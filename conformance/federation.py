@@ -45,7 +45,7 @@ def test_upstreams_sets_and_policies_are_checked(here):
     uri = {"uri": "amqp://nowhere.test"}
     refusals = [(put("federation-upstream", value), word) for value, word in (
         ({}, "uri"), ({"uri": []}, "uri"), ({"uri": "http://nowhere.test"}, "uri"), ({**uri, "colour": 1}, "colour"),
-        ({**uri, "prefetch-count": 0}, "prefetch-count"), ({**uri, "ack-mode": "never"}, "ack-mode"),
+        ({**uri, "prefetch-count": -1}, "prefetch-count"), ({**uri, "ack-mode": "never"}, "ack-mode"),
         ({**uri, "reconnect-delay": -1}, "reconnect-delay"), ({**uri, "trust-user-id": 5}, "trust-user-id"))]
     refusals += [(put("federation-upstream-set", value), word) for value, word in (
         ({"upstream": "u"}, "list|array"), ([{}], "upstream"), ([{"upstream": "u", "colour": 1}], "colour"))]
@@ -133,6 +133,38 @@ def test_F3_a_link_fetches_no_more_than_the_consumers_have_room_for(here, there,
         here.holds("q", 0, room)
         there.holds("q", 500 - done - room)
         work(client, 10)
+
+
+ORDERED = {**RETRIES, "x-delayed-retry-min": 3_600_000, "x-group-by": "header:key", "x-group-order": "keep"}
+
+
+def behind_a_waiting_key(here, there, count, **arguments):
+    """The first of so many messages of one key waits for its retry, and a message of another key follows them."""
+    there.fill("q", numbered(count), {"key": "failing"})
+    here.declare("q", {**ORDERED, **keys(**arguments)})
+    here.upstream("u", there.uri())
+    here.policy(federation_upstream="u")
+    client = here.consumer("q", 5)
+    client.nack(1, client.next(Delivery).tag, requeue=True)
+    client.sync()
+    there.fill("q", [b"other"], {"key": "healthy"})
+    return client
+
+
+def test_F3_a_key_that_waits_does_not_hold_up_the_others(here, there):
+    client = behind_a_waiting_key(here, there, 50)
+    assert work(client, 1)[0].body == b"other"
+    here.put("queues/{}/q/pause")
+    here.link(waiting_for="consumers with room")
+    there.holds("q", 0, consumers=0)
+
+
+@pytest.mark.parametrize("limit, most", [({"x_max_length": 20}, 10), ({"x_max_length_bytes": 1000}, 5)], ids=str)
+def test_F3_what_is_fetched_behind_a_waiting_key_stays_below_a_length_limit(here, there, limit, most):
+    behind_a_waiting_key(here, there, 50, **limit)
+    here.link(waiting_for="consumers with room")
+    here.let_pass(1)
+    there.shows("queues/{}/q", {"messages_ready": lambda left: left >= 50 - most, "messages_unacknowledged": 0})
 
 
 def test_F3_a_link_asks_for_no_more_than_its_prefetch_count(here, peer):

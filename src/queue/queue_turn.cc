@@ -53,7 +53,7 @@ void AwakeQueue::run_turn() {
   if (flow_) [[unlikely]]
     flow_->end_turn(message_count() + settlement_.unacked());
   if (consumers_.room_awaited()) [[unlikely]]
-    consumers_.report_room(lanes_.ready() == 0);
+    consumers_.report_room(federation_need_of(parts()));
   if (need_waiter_) [[unlikely]]
     report_need();
   expiry_.set_timer();

@@ -159,17 +159,15 @@ void Consumers::await_room(RoomWaiter waiter) {
 
 /// A channel does not say how much credit it has left, so a consumer that has not asked for any
 /// counts as room for one message.
-void Consumers::report_room(bool queue_is_empty) {
+void Consumers::report_room(uint64_t most) {
   const auto counts = [](const Consumer* best) { return best && best->request.priority >= 0; };
-  if (!all_.empty() && !(queue_is_empty && (counts(next()) || counts(next_in_need_of_credit()))))
-    return;
+  if (!all_.empty() && !(most > 0 && (counts(next()) || counts(next_in_need_of_credit())))) return;
   uint64_t room = 0;
   for (auto it = all_.begin(); it != all_.end() && room < UINT16_MAX; ++it) {
     if (counts(&*it)) room += it->in_need_of_credit.is_linked() ? 1 : it->capacity();
   }
   const auto waiters = std::move(room_waiters_);
-  const uint64_t each =
-      (std::min<uint64_t>(room, UINT32_MAX) + waiters->size() - 1) / waiters->size();
+  const uint64_t each = (std::min(room, most) + waiters->size() - 1) / waiters->size();
   for (const RoomWaiter& waiter : *waiters) {
     if (const auto tell = waiter.lock()) (*tell)(static_cast<uint32_t>(each));
   }

@@ -113,7 +113,7 @@ class Consumers {
   using RoomWaiter = std::weak_ptr<const std::function<void(uint32_t)>>;
   void await_room(RoomWaiter waiter);
   bool room_awaited() const { return room_waiters_ != nullptr; }
-  void report_room(bool queue_is_empty);
+  void report_room(uint64_t most);
 
  private:
   struct HigherPriority {

@@ -14,6 +14,9 @@ struct NeedWaiter {
   std::function<void(QueueNeed)> done;
 };
 
+/// Returns the most messages that a federation link may fetch now, if the consumers have that room.
+uint64_t federation_need_of(const QueueParts& parts);
+
 /// Returns what a fed queue wants from its stream, or nothing unless that is at least `bytes`.
 std::optional<QueueNeed> need_of(const QueueParts& parts, uint64_t bytes);
 
