@@ -50,6 +50,26 @@ def test_a_stream_is_named_durable_and_shared(broker: Broker, writer: Writer) ->
     shows(broker, "s", type="stream", durable=True)
 
 
+@pytest.mark.parametrize("initial", [1000, (1 << 62) - 1])
+def test_a_stream_begins_at_its_initial_offset(broker: Broker, writer: Writer, initial: int) -> None:
+    for bad in -1, 1 << 62, "1000":
+        refuses_stream(broker, "x-stream-initial-offset", stream_initial_offset=bad)
+    writer.stream(stream_initial_offset=initial).stream("empty", stream_initial_offset=initial)
+    shows(broker, "s", first_offset=initial, next_offset=initial)
+    readers = [Reader(broker, start) for start in ("first", "next", 0, initial)]
+    writer.queue("fed", stream_source="s").add(numbered(range(2)))
+    for reader in *readers, Reader(broker, queue="fed"):
+        assert offsets(reader.take(2)) == [initial, initial + 1]
+    writer.stream().stream(stream_initial_offset=5).queue("plain", stream_initial_offset="any")
+    for name in "s", "plain":
+        broker.logged(f"'{name}'.*x-stream-initial-offset has no effect")
+    broker.kill()
+    broker.start()
+    Writer(broker).add(numbered([2])).add(numbered([0]), "empty")
+    assert offsets(Reader(broker, "first").take(3)) == [initial, initial + 1, initial + 2]
+    assert offsets(Reader(broker, "first", "empty").take(1)) == [initial]
+
+
 def test_the_arguments_of_other_types_are_refused_by_name(broker: Broker, writer: Writer) -> None:
     foreign: dict[str, Any] = dict(
         message_ttl=1000, expires=60_000, dead_letter_exchange="x", dead_letter_routing_key="k",

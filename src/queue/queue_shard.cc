@@ -133,7 +133,7 @@ std::shared_ptr<QueueHandle> QueueShard::create(QueueId id, QueueIdentity identi
   if (identity.type == QueueType::stream) {
     auto stream =
         make_queue<StreamHandle, StreamActor>(*this, id, std::move(identity), std::move(settings));
-    stream->actor().owe_definition();
+    stream->actor().begin_empty();
     return stream;
   }
   auto handle =

@@ -10,6 +10,8 @@
 namespace tarry {
 namespace {
 
+constexpr ArgumentValues kInitialOffsets{ArgumentValues::Type::integer, 0, (int64_t{1} << 62) - 1};
+
 bool has_effect_on_queue(const QueueArgument& row, QueueType type) {
   // A stream's consumer holds nothing back, so it has a timeout only if it asks for one.
   if (type == QueueType::stream && row.name == "x-consumer-timeout") return false;
@@ -123,6 +125,9 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
   };
   if (out.identity.type == QueueType::stream) {
     if (auto suits = check_stream(vhost, declare); !suits) return suits.error();
+    const FieldValue* offset = declare.arguments.find(kInitialOffset);
+    if (offset && kInitialOffsets.include(*offset))
+      out.identity.initial_offset = static_cast<uint64_t>(*offset->integer());
   }
   for (const QueueArgument& row : queue_arguments()) {
     if (!has_effect_on_queue(row, out.identity.type) || row.has(QueueArgument::kRetry) ||
@@ -176,6 +181,16 @@ Result<void, PeerError> check_foreign_arguments(const std::string& vhost,
     }
   }
   return {};
+}
+
+Result<void, PeerError> check_initial_offset(const std::string& vhost,
+                                             const QueueDeclare& declare) {
+  const FieldValue* offset = declare.arguments.find(kInitialOffset);
+  if (!offset || queue_type_of(declare.arguments) != QueueType::stream ||
+      kInitialOffsets.include(*offset))
+    return {};
+  return invalid_argument(kInitialOffset, queue_named(declare.name, vhost),
+                          kInitialOffsets.expected() + ", got " + value_in_words(offset));
 }
 
 Result<void, PeerError> check_queue_equivalent(const std::string& vhost,

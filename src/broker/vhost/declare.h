@@ -13,6 +13,8 @@
 
 namespace tarry {
 
+inline constexpr std::string_view kInitialOffset = "x-stream-initial-offset";
+
 /// Returns the type that x-queue-type names, or classic if it is missing or invalid.
 QueueType queue_type_of(const FieldTable& arguments);
 /// Returns what the arguments of a queue with x-stream-source say about its start and its filter.
@@ -30,6 +32,10 @@ std::optional<std::string> foreign_complaint(std::string_view argument, const Fi
 /// is already stored, or in a definitions file, must not be lost for one of them.
 Result<void, PeerError> check_foreign_arguments(const std::string& vhost,
                                                 const QueueDeclare& declare);
+
+/// Returns 406 if a new stream has a bad initial offset. That argument has no row in the table,
+/// because older releases took any value for any queue, and did not compare it.
+Result<void, PeerError> check_initial_offset(const std::string& vhost, const QueueDeclare& declare);
 
 /// What there is of a queue, for comparing with a new declaration of it.
 struct ExistingQueue {

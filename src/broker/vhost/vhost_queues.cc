@@ -16,6 +16,7 @@
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
+#include "tarrymq/io/throttled_log.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
@@ -42,6 +43,12 @@ Result<std::string, PeerError> name_prefix(const std::string& vhost, const Field
   return invalid_argument("x-name-prefix", queue_named("", vhost),
                           "expected 1 to " + std::to_string(kPrefixBytesMax) +
                               " bytes that do not begin with 'amq.', got " + value_in_words(value));
+}
+
+void log_unused_initial_offset(const QueueEntry& entry) {
+  thread_local ThrottledLog log("broker");
+  log.warn(queue_named(entry.identity().name, entry.identity().vhost) +
+           ": x-stream-initial-offset has no effect, because it counts only for a new stream");
 }
 
 }  // namespace
@@ -191,6 +198,9 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
     if (auto checked = check_foreign_arguments(name(), declare); !checked)
       return answer(checked.error());
     log_argument_hints(name(), declare.name, declare.arguments);
+    const FieldValue* given = declare.arguments.find(kInitialOffset);
+    const FieldValue* kept = entry->arguments.find(kInitialOffset);
+    if (given && !(kept && kept->equivalent(*given))) log_unused_initial_offset(*entry);
   }
   auto self = core_.face(vhost_);
   auto again = [self, kept = KeptActor(actor), declare, answer] {
@@ -269,6 +279,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   }
   if (auto foreign = check_foreign_arguments(name(), declare); !foreign)
     return answer(foreign.error());
+  if (auto offset = check_initial_offset(name(), declare); !offset) return answer(offset.error());
   if (needs_flow_format(declare.arguments)) {
     if (auto allowed = check_flow_format(core_); !allowed) return answer(allowed.error());
   }
@@ -362,6 +373,7 @@ void VhostFace::finish_creation(Lock& lock, const Actor& actor,
         "x-stream-offset has no effect in the declaration of {}; give it to basic.consume",
         named("stream", entry->identity().name, name()));
   }
+  if (!is_stream && entry->arguments.find(kInitialOffset)) log_unused_initial_offset(*entry);
   if (!own.stream) return answer_created(actor.login, *entry, answer);
   const uint64_t intent =
       audits_declarations(actor.login) ? core_.audit->intend(*actor.login, creation_of(*entry)) : 0;

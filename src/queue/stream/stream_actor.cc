@@ -19,6 +19,13 @@ void StreamActor::attach(const std::shared_ptr<QueueHandle>& handle, QueueSettin
   join_shard();
 }
 
+void StreamActor::begin_empty() {
+  answers_.wait_for_definition();
+  places_.recover({});
+  queue_.figures().set(Figure::next_offset, queue_.identity.initial_offset);
+  queue_.figures().set(Figure::first_offset, queue_.identity.initial_offset);
+}
+
 void StreamActor::recover(std::vector<std::pair<Origin, QueueId>>& origins,
                           std::vector<StreamPlace> places) {
   if (!contents_.open()) return;  // Store::unopened_log() says why, and the start is refused.

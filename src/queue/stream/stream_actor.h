@@ -25,7 +25,7 @@ class StreamActor final : public ShardActor {
   // -- For QueueShard. The first two may run on any thread.
 
   void attach(const std::shared_ptr<QueueHandle>& handle, QueueSettings settings);
-  void owe_definition() { answers_.wait_for_definition(); }
+  void begin_empty();
   void recover(std::vector<std::pair<Origin, QueueId>>& origins, std::vector<StreamPlace> places);
   bool hand_over_all() override;
   void close() override;
