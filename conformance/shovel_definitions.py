@@ -34,7 +34,7 @@ REFUSED = [
     ({"src_queue_args": 5}, "src-queue-args"), ({"src_queue_args": {"x-message-ttl": -1}}, "x-message-ttl"),
     ({"dest_uri": "amqp:///%2F", "dest_queue_args": {"x-max-length": "many"}}, "x-max-length"),
     ({"src_predeclared": "perhaps"}, "src-predeclared"),
-    *(({"src_prefetch_count": count}, "prefetch-count") for count in (0, -1, 65536, 1.5, "10")),
+    *(({"src_prefetch_count": count}, "prefetch-count") for count in (-1, 65536, 1.5, "10")),
     ({"src_delete_after": "soon"}, "delete-after"), ({"src_delete_after": -1}, "delete-after"),
     ({"src_delete_after": 5, "ack_mode": "no-ack"}, "no-ack"),
     ({"src_delete_after_duration": "long"}, "src-delete-after-duration"),
@@ -155,6 +155,33 @@ def test_a_uri_is_decoded_and_its_query_is_used(here, peer):
     assert peer.first(spec.Connection.Open).virtual_host == "x/y z"
     assert peer.first(spec.Connection.StartOk).response in ("\0a@b\0p:/+w", b"\0a@b\0p:/+w")
     assert peer.first(spec.Connection.TuneOk).heartbeat == 7
+
+
+def test_what_rabbitmq_takes_is_taken(here, peer):
+    here.shovel(src_uri=peer.uri("?auth_mechanism=external&auth_mechanism=plain&customize_hostname_check=https"
+                                 "&versions=tlsv1.2"), dest_queue="out", src_prefetch_count=0)
+    assert peer.first(spec.Connection.StartOk).mechanism == "EXTERNAL"
+    assert peer.first(Basic.Qos).prefetch_count == 1000
+    here.broker.logged("ignores .*'versions'")
+
+
+def test_a_login_mechanism_that_the_server_lacks_is_passed_over(here, there):
+    here.shovel(src_uri=there.uri("?auth_mechanism=external&auth_mechanism=plain&auth_mechanism=external"),
+                dest_queue="out")
+    here.status(state="running")
+
+
+def test_a_source_that_may_not_be_looked_at_is_consumed(here, peer):
+    """RabbitMQ 4.3 asks for the right to configure in a passive declaration."""
+    usual = peer.answer
+    peer.answer = lambda method, channel: (
+        peer.send(spec.Channel.Close(403, "ACCESS_REFUSED", 50, 10), channel=channel)
+        if isinstance(method, spec.Queue.Declare) else usual(method, channel))
+    here.shovel(src_uri=peer.uri(), dest_queue="out")
+    peer.deliver([b"m"])
+    assert here.bodies("out", 1) == [b"m"]
+    here.shovel(src_uri=peer.uri(), dest_queue="out", src_delete_after="queue-length")
+    here.status(state="terminated", reason=says("403", "queue-length"))
 
 
 def test_a_uri_without_a_host_may_name_another_vhost_here(here):

@@ -1,4 +1,4 @@
-"""What a shovel does with messages and with broken lines (rules S1 to S20 and S25 to S27).
+"""What a shovel does with messages and with broken lines (rules S1 to S18, S20 and S25 to S27).
 
     tools/test conformance/shovels.py [-k S11]
 
@@ -476,35 +476,6 @@ def test_S18_a_deleted_source_is_not_declared_again(here, there):
     assert not there.queues()
     there.fill("q", [b"m"])
     assert here.bodies("out", 1) == [b"m"]
-
-
-def test_S19_an_exchange_is_read_through_a_queue_that_outlives_the_line(here, there):
-    here.shovel("feed", src_uri=there.uri(), src_queue=None, src_exchange="amq.topic", src_exchange_key="a.*",
-                dest_queue="out")
-    here.status("feed", state="running")
-    queue, = there.get("queues/{}")
-    assert queue["durable"] and not queue["exclusive"] and queue["arguments"]["x-expires"] == 86_400_000
-    assert says("feed", here.vhost)(queue["name"])
-    here.put("shovels/{}/feed/pause")
-    there.holds(queue["name"], 0, consumers=0)
-    for key in "a.1", "b.1":
-        there.fill(key, [key.encode()], exchange="amq.topic")
-    here.put("shovels/{}/feed/resume")
-    assert here.bodies("out", 1) == [b"a.1"]
-    here.delete("parameters/shovel/{}/feed")
-    until(lambda: not there.queues(), "the shovel's queue stays")
-
-
-def test_S19_a_queue_that_is_already_gone_is_not_declared_again(here, peer):
-    here.shovel(src_uri=peer.uri(), src_queue=None, src_exchange="events", dest_queue="out")
-    here.status(state="running")
-    usual = peer.answer
-    peer.answer = lambda method, channel: (
-        peer.send(spec.Channel.Close(404, "NOT_FOUND", 50, 40), channel=channel)
-        if isinstance(method, spec.Queue.Delete) else usual(method, channel))
-    here.delete("parameters/shovel/{}/s")
-    until(lambda: len(peer.got(spec.Connection.Close)) == 2, "the link and its cleanup have closed")
-    assert peer.got(spec.Channel.CloseOk) and [method.passive for method in peer.got(spec.Queue.Declare)] == [True]
 
 
 def test_S20_a_stop_waits_for_confirms_but_not_for_ever(own, peer):

@@ -97,7 +97,8 @@ class Peer(Server):
         spec.Connection.Close: spec.Connection.CloseOk(), spec.Channel.Open: spec.Channel.OpenOk(),
         spec.Channel.Close: spec.Channel.CloseOk(), spec.Confirm.Select: spec.Confirm.SelectOk(),
         spec.Exchange.Declare: spec.Exchange.DeclareOk(), spec.Queue.Bind: spec.Queue.BindOk(),
-        spec.Queue.Delete: spec.Queue.DeleteOk(0), Basic.Qos: Basic.QosOk(), Basic.Recover: Basic.RecoverOk()}
+        spec.Queue.Unbind: spec.Queue.UnbindOk(), spec.Queue.Delete: spec.Queue.DeleteOk(0), Basic.Qos: Basic.QosOk(),
+        Basic.Recover: Basic.RecoverOk()}
 
     def __init__(self) -> None:
         self.methods: list[Any] = []

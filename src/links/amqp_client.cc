@@ -68,9 +68,13 @@ bool AmqpClient::begin_delivery(ByteSpan payload) {
 }
 
 void AmqpClient::log_in(const method::ConnectionStart& start) {
-  const std::string_view mechanism = uri_.external ? "EXTERNAL" : "PLAIN";
-  if (start.mechanisms.find(mechanism) == std::string_view::npos)
-    return fail("the server does not offer the login mechanism " + std::string(mechanism));
+  const auto offered = std::ranges::find_if(uri_.mechanisms, [&](std::string_view name) {
+    return start.mechanisms.find(name) != std::string_view::npos;
+  });
+  if (offered == uri_.mechanisms.end())
+    return fail("the server does not offer the login mechanism " + uri_.mechanisms.front());
+  const std::string_view mechanism = *offered;
+  external_ = mechanism == "EXTERNAL";
   FieldTable capabilities, properties;
   for (const char* name : {"publisher_confirms", "basic.nack", "consumer_cancel_notify",
                            "connection.blocked", "authentication_failure_close"})
@@ -79,8 +83,7 @@ void AmqpClient::log_in(const method::ConnectionStart& start) {
   properties.set("product", FieldValue::text("TarryMQ"));
   properties.set("connection_name", FieldValue::text(name_));
   const std::string login =
-      uri_.external ? ""
-                    : '\0' + uri_.user.value_or("guest") + '\0' + uri_.password.value_or("guest");
+      external_ ? "" : '\0' + uri_.user.value_or("guest") + '\0' + uri_.password.value_or("guest");
   append_method(
       out_, 0, method::ConnectionStartOk{as_bytes(properties.encode()), mechanism, login, "en_US"});
   state_ = State::tune;

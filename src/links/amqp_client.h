@@ -66,6 +66,7 @@ class AmqpClient {
   bool stalled() const { return stalled_; }  // by admit()
   uint64_t replies() const { return replies_; }
   const std::optional<std::string>& blocked() const { return blocked_; }
+  bool is_external() const { return external_; }  // The certificate has named the user.
   uint32_t frame_max() const { return frame_max_; }
   int64_t heartbeat_s() const { return heartbeat_s_; }
 
@@ -91,6 +92,7 @@ class AmqpClient {
   Events& events_;
   State state_ = State::start;
   std::string failure_;
+  bool external_ = false;
   uint32_t frame_max_ = kUsualFrameBytes;
   int64_t heartbeat_s_ = 0;
   std::optional<std::string> blocked_;

@@ -23,7 +23,7 @@ BrokerTarget::BrokerTarget(Run& run, Source& source)
 void BrokerTarget::on_open() {
   const bool local = uri().scheme == LinkUri::Scheme::local;
   // A user of an upstream is not the user of the same name here.
-  if (!run_.definition.is_federation() && (local || !uri().external))
+  if (!run_.definition.is_federation() && (local || !client().is_external()))
     forwarder_.target_user = local ? run_.link.record.owner : uri().user.value_or("guest");
   const LinkPlace& place = run_.status.target.place;
   const auto then = [this](const Method&) { prepare_channel(); };

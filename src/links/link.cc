@@ -56,7 +56,7 @@ struct Link::Ends {
 };
 
 Link::Link(Shared& shared, WantedLink wanted, std::string id)
-    : shared_(shared), wanted_(std::move(wanted)), saved_remaining_(wanted_.record.remaining) {
+    : shared_(shared), wanted_(std::move(wanted)), saved_(wanted_.record) {
   const LinkDefinition& definition = *wanted_.definition;
   status_.kind = definition.kind;
   status_.vhost = wanted_.vhost;
@@ -127,16 +127,26 @@ void Link::retire(int64_t patience_ms) {
   set_state(State::terminated, "the broker is stopping");
 }
 
-/// A successor reads the same queue, which still has the old binding.
+/// A successor that reads an exchange has the same queue, and removes the old binding itself.
 void Link::leave(const WantedLink* successor) {
   retire(kPatienceMs);
   const LinkDefinition::End& source = wanted_.definition->source;
   // The queue on another broker is also that of the original, which may still read it.
   const auto is_remote = [](const LinkUri& uri) { return uri.scheme != LinkUri::Scheme::local; };
   if (wanted_.record.held && std::ranges::any_of(source.uris, is_remote)) return;
+  const bool is_replaced = successor && successor->record.id == wanted_.record.id;
   if (source.place.exchange && wanted_.fault.empty() &&
-      (!successor || successor->definition->source.place != source.place))
-    cleanup_deletes_ = successor == nullptr;
+      !(is_replaced && successor->definition->source.place.exchange))
+    cleanup_deletes_ = !is_replaced;
+}
+
+/// The record has the bookmark only as it was stored before the change.
+void Link::take_over(const Link& old) {
+  const LinkRecord& record = old.wanted_.record;
+  if (record.bookmark && record.id == wanted_.record.id &&
+      (old.has_run_ || !wanted_.record.bookmark) &&
+      inherits_bookmark(*wanted_.definition, *old.wanted_.definition))
+    wanted_.record.bookmark = record.bookmark;
 }
 
 void Link::finish(int64_t patience_ms) {
@@ -174,11 +184,13 @@ void Link::start(int64_t now_ms) {
     ends_->patience_end_ms = now_ms + kPatienceMs;
     return ends_->source.clean_up(*std::exchange(cleanup_deletes_, std::nullopt));
   }
+  has_run_ = true;
   ends_->run.probe = std::move(probe_);
   if (wanted_.definition->calls_url())
     ends_->target = std::make_unique<UrlTarget>(ends_->run, ends_->source);
   else
     ends_->target = std::make_unique<BrokerTarget>(ends_->run, ends_->source);
+  if (wanted_.definition->source.place.exchange) ends_->source.collect();
   ends_->run.wake();
 }
 
@@ -198,6 +210,7 @@ void Link::advance(int64_t now_ms) {
       wanted_.record.started_ms = status_.connected_since_ms;
       save();
     }
+    save_progress();
     source.tick(now_ms);
   }
   const auto life_ms = run.definition.ends_after_ms;
@@ -207,7 +220,8 @@ void Link::advance(int64_t now_ms) {
   if (run.done || now_ms >= ends_->patience_end_ms) run.finishing = true;
   if (!run.finishing) return;
   ends_->patience_end_ms = std::min(ends_->patience_end_ms, now_ms + kPatienceMs);
-  const bool busy = source.busy() || (source.is_open() && target && target->busy());
+  const bool busy = source.busy() || (source.is_open() && target && target->busy()) ||
+                    (source.is_binding() && !ends_->obsolete);
   if (busy && now_ms < ends_->patience_end_ms && ends_->closing_end_ms == kNever) return;
   ends_->closing_end_ms = std::min(ends_->closing_end_ms, now_ms + kClosingMs);
   const bool target_closed = !target || target->close();
@@ -215,11 +229,11 @@ void Link::advance(int64_t now_ms) {
 }
 
 void Link::end_run(int64_t now_ms) {
-  constexpr int64_t kSettledMs = 60'000;
-  constexpr int kVainRunsMax = 3;
+  constexpr int64_t kSettledMs = 60'000, kHurryMs = 500;
+  constexpr int kVainRunsMax = 3, kHurriedAttemptsMax = 10;
   const std::unique_ptr<Ends> ends = std::move(ends_);
   Run& run = ends->run;
-  if (wanted_.record.remaining != saved_remaining_) save();
+  save_progress();
   if (run.done) {
     log_for("links")->info("{} is done and deletes itself", run.label());
     next_attempt_ms_ = kNever;
@@ -236,7 +250,8 @@ void Link::end_run(int64_t now_ms) {
   set_state(State::terminated, status_.last_error);
   failures_ = ends->announced && now_ms > ends->since_ms + kSettledMs ? 1 : failures_ + 1;
   const int64_t delay_ms = run.for_good ? 0 : run.definition.reconnect_delay_ms;
-  const int64_t wait_ms = backoff_ms(delay_ms, failures_);
+  const bool hurries = run.hurries && failures_ < kHurriedAttemptsMax;
+  const int64_t wait_ms = backoff_ms(hurries ? std::min(delay_ms, kHurryMs) : delay_ms, failures_);
   next_attempt_ms_ = delay_ms == 0 ? kNever : now_ms + wait_ms;
   if (delay_ms != 0) status_.next_attempt_ms = static_cast<uint64_t>(time_of_day_ms() + wait_ms);
 }
@@ -248,11 +263,18 @@ void Link::measure(int64_t now_ms) {
   const uint64_t count = status_.forwarded - std::exchange(measured_count_, status_.forwarded);
   status_.rate = static_cast<double>(count) * 1000 /
                  static_cast<double>(now_ms - std::exchange(measured_ms_, now_ms));
-  if (wanted_.record.remaining != saved_remaining_) save();
+  save_progress();
+}
+
+void Link::save_progress() {
+  const auto progress = [](const LinkRecord& record) {
+    return std::tie(record.remaining, record.bookmark, record.old_bindings);
+  };
+  if (progress(wanted_.record) != progress(saved_)) save();
 }
 
 void Link::save() {
-  saved_remaining_ = wanted_.record.remaining;
+  saved_ = wanted_.record;
   if (!wanted_.queue) shared_.host.save_shovel(wanted_);
 }
 

@@ -22,6 +22,8 @@ class Link {
   void retire(int64_t patience_ms);
   /// Its parameter has been deleted, or replaced by `successor`.
   void leave(const WantedLink* successor);
+  /// Goes on in a stream where the link that it has replaced has ended.
+  void take_over(const Link& old);
   bool gone() const { return retired_ && !ends_ && !cleanup_deletes_; }
   const LinkStatus& status();
 
@@ -35,6 +37,7 @@ class Link {
   void advance(int64_t now_ms);
   void end_run(int64_t now_ms);
   void measure(int64_t now_ms);
+  void save_progress();
   void save();
   void set_state(LinkStatus::State state, std::string reason = {});
 
@@ -42,14 +45,14 @@ class Link {
   WantedLink wanted_;
   LinkStatus status_;
   std::unique_ptr<Ends> ends_;  // null between two runs
-  bool retired_ = false;
+  bool has_run_ = false, retired_ = false;
   std::optional<bool> cleanup_deletes_;  // as in Source::clean_up(), while that is to be done
   int64_t next_attempt_ms_ = 0, consumed_ms_ = INT64_MIN / 2, measured_ms_ = 0;
   int failures_ = 0, vain_runs_ = 0;  // in a row
   MessagePtr probe_;
   MemoryClaim probe_claim_{shared_.large};
   uint64_t measured_count_ = 0, seen_count_ = 0;
-  std::optional<uint64_t> saved_remaining_;
+  LinkRecord saved_;
 };
 
 }  // namespace tarry::links

@@ -93,6 +93,8 @@ class Engine final : public Links {
     int starts = 0;
     for (const auto& entry : leaving_) {
       if (entry.second->tick(now_ms, starts < kStartsPerTick)) ++starts;
+      const auto successor = entry.second->gone() ? links_.find(entry.first) : links_.end();
+      if (successor != links_.end()) successor->second->take_over(*entry.second);
     }
     std::erase_if(leaving_, [this](const auto& entry) {
       return entry.second->gone() || (state_ != State::running && shared_.runs == 0);

@@ -29,6 +29,7 @@ class Peer : protected AmqpClient::Events {
   /// Offers a message again that admit() has put off.
   void resume();
   void fail(const std::string& why);
+  bool has_socket() const { return place_ != nullptr; }
   AmqpClient& client() { return *client_; }
   const LinkUri& uri() const { return *uri_; }
 

@@ -58,6 +58,7 @@ struct Run {
   std::string failure{};
   bool finishing = false;  // The ends take nothing new.
   bool for_good = false;   // The failure needs a person, so the link does not try again.
+  bool hurries = false;    // Events are lost until the next attempt, so that comes soon.
   bool done = false;       // The shovel has moved all that it should.
 
   void fail(std::string why);

@@ -27,10 +27,17 @@ Source::Source(Run& run)
       queue_(source_queue(run)),
       acks_at_once_(definition_.ack_mode == "no-ack"),
       arriving_(run.shared),
-      claim_(run.shared.shares) {}
+      claim_(run.shared.shares),
+      stream_(run, queue_) {}
+
+void Source::collect() {
+  binding_ = true;
+  connect();
+}
 
 void Source::start(Target& target) {
-  if (!std::exchange(target_, &target)) connect();
+  if (std::exchange(target_, &target)) return;
+  definition_.source.place.exchange ? begin_consuming() : connect();
 }
 
 void Source::clean_up(bool deletes) {
@@ -58,7 +65,26 @@ void Source::on_open() {
 /// one would hide that the old one was deleted.
 void Source::on_channel_error(uint16_t code, const std::string& text) {
   constexpr int32_t kDayMs = 86'400'000;
-  if (code != reply::not_found || !std::exchange(probing_, false)) return fail(text);
+  if (stream_.learns_from(code, text)) {
+    consumer_.clear();
+    if (!run_.finishing) consume(window_);
+    return;
+  }
+  const bool was_probing = std::exchange(probing_, false);
+  const bool missing = code == reply::not_found;
+  if (missing && text.find("no queue") != std::string::npos) stream_.start_over();
+  // It may be allowed to consume from what it may not look at.
+  if (was_probing && code == reply::access_refused && !definition_.source.place.exchange) {
+    if (definition_.ends_after_queue_length)
+      return fail(text + "; queue-length needs the right to look at the queue");
+    return on_declared(method::QueueDeclareOk{});
+  }
+  if (!missing || !was_probing) {
+    binding_ = false;
+    run_.hurries = missing && definition_.source.place.exchange;
+    if (!unbinding_) return fail(text);
+    return fail("an old binding cannot be removed; grant the right, or delete the shovel: " + text);
+  }
   FieldTable arguments = definition_.source.queue_arguments;
   if (definition_.source.place.exchange) {
     if (!arguments.find("x-expires")) arguments.set("x-expires", FieldValue::int32(kDayMs));
@@ -73,12 +99,46 @@ void Source::on_channel_error(uint16_t code, const std::string& text) {
 
 void Source::on_declared(const Method& reply) {
   probing_ = false;
-  if (run_.finishing) return;
+  found_length_ = std::get<method::QueueDeclareOk>(reply).message_count;
+  if (definition_.source.place.exchange) return bind();
+  prepared_ = true;
+  begin_consuming();
+}
+
+/// A binding goes with its exchange, and no broker tells a consumer of that. So it is repeated.
+void Source::bind() {
+  constexpr int64_t kHereMs = 500, kElsewhereMs = 2000;
   const LinkPlace& place = definition_.source.place;
-  if (place.exchange) client().call(method::QueueBind{queue_, *place.exchange, *place.key});
+  next_bind_ms_ = INT64_MAX;
+  client().call(method::QueueBind{queue_, *place.exchange, *place.key}, [this](const Method&) {
+    next_bind_ms_ =
+        monotonic_ms() + (uri().scheme == LinkUri::Scheme::local ? kHereMs : kElsewhereMs);
+    if (!prepared_) unbind_old();
+  });
+  flush();
+}
+
+/// The new binding exists by now, so no event falls between the two.
+void Source::unbind_old() {
+  std::vector<LinkPlace>& old = run_.link.record.old_bindings;
+  unbinding_ = !old.empty();
+  if (unbinding_) {
+    return client().call(method::QueueUnbind{queue_, *old.back().exchange, *old.back().key},
+                         [this, &old](const Method&) {
+                           old.pop_back();
+                           unbind_old();
+                         });
+  }
+  binding_ = false;
+  prepared_ = true;
+  begin_consuming();
+  run_.wake();
+}
+
+void Source::begin_consuming() {
+  if (!prepared_ || !target_ || run_.finishing) return;
   std::optional<uint64_t>& remaining = run_.link.record.remaining;
-  if (!remaining && definition_.ends_after_queue_length)
-    remaining = std::get<method::QueueDeclareOk>(reply).message_count;
+  if (!remaining && definition_.ends_after_queue_length) remaining = found_length_;
   if (!remaining) remaining = definition_.ends_after_count;
   to_take_ = remaining;
   arrived_ms_ = now_ms_ = monotonic_ms();
@@ -101,12 +161,17 @@ void Source::consume(uint16_t window) {
     tag = std::string(utf8_prefix(tag, 240)) + "." + std::to_string(++consumers_made_);
   FieldTable arguments = definition_.consumer_arguments;
   if (definition_.calls_url()) arguments.set(kIdentifyArgument, FieldValue::boolean(true));
+  if (!started_ && !definition_.calls_url()) stream_.prepare(arguments, uri());
   const std::string table = arguments.encode();
   client().call(method::BasicQos{.prefetch_count = window});
   client().call(
       method::BasicConsume{.queue = queue_, .consumer_tag = tag, .arguments = as_bytes(table)},
       [this](const Method&) {
-        if (!std::exchange(started_, true)) run_.wake();
+        constexpr int64_t kFirstMessageMs = 10'000;
+        if (std::exchange(started_, true)) return;
+        stream_.begin();
+        check_stream_ms_ = monotonic_ms() + kFirstMessageMs;
+        run_.wake();
       });
   if (!consumer_.empty()) client().call(method::BasicCancel{consumer_});
   consumer_ = std::move(tag);
@@ -126,7 +191,10 @@ void Source::cancel() {
   flush();
 }
 
-void Source::on_cancelled() { fail("the queue '" + queue_ + "' was deleted or is unavailable"); }
+void Source::on_cancelled() {
+  stream_.start_over();
+  fail("the queue '" + queue_ + "' was deleted or is unavailable");
+}
 
 /// A message that is larger than its link's share has to find room in the other pool. A link that
 /// is stuck therefore cannot keep the small messages of other links waiting.
@@ -151,12 +219,17 @@ std::optional<uint64_t> Source::admit(uint64_t message_bytes) {
 }
 
 void Source::on_delivery(MessagePtr message) {
+  if (stream_.keeps_bookmark() && stream_.is_repeat(*message)) {
+    arriving_.large.set(0);
+    return acks_.push_back(passed_tag_ = message->tag);
+  }
   if (skipping_) return;
   if (window_ == 0 || message->tag <= std::exchange(arriving_.tag, message->tag))
     return fail("the server sent an unexpected delivery");
   arrived_ms_ = now_ms_;
   if (to_take_ && --*to_take_ == 0) cancel();
   arriving_.since_ms = arrived_ms_;
+  if (stream_.keeps_bookmark()) newest_ = arriving_.of_stream = message;
   held_bytes_ += arriving_.bytes;
   held_.push_back(std::move(arriving_));  // Its tag stays for the check above.
   if (too_large_) {
@@ -230,14 +303,17 @@ void Source::leave(const Message& message, const std::string& why) {
   const auto view = PropertiesView::parse(as_bytes(message.header));
   const std::string id =
       view && view->message_id ? " with the id '" + std::string(*view->message_id) + "'" : "";
+  // A stream keeps it in any case. A bookmark that stayed there would repeat all that follows.
+  if (const auto offset = stream_.is_stream() ? stream_offset_of(message) : std::nullopt) {
+    run_.note("the message at offset " + std::to_string(*offset) +
+              " stays in the stream, and is not copied: " + why);
+    return accept(message);
+  }
   run_.note("a message" + id + " stays in the source: " + why);
   if (left_++ == 0) first_left_ms_ = arrived_ms_;
   first_left_tag_ = std::min(first_left_tag_, message.tag);
   release(message);
-  // On a stream, a new consumer would read again what this one has read.
-  const FieldTable& arguments = definition_.consumer_arguments;
-  if (arguments.find("x-stream-offset") || arguments.find("x-stream-automatic-offset-tracking"))
-    return;
+  if (stream_.is_stream()) return;  // A new consumer would read again what this one has read.
   if (2 * ++left_in_window_ > window_ && left_ < kLeftMax && !consumer_.empty() && is_open() &&
       !run_.finishing)
     consume(window_);
@@ -245,6 +321,7 @@ void Source::leave(const Message& message, const std::string& why) {
 
 void Source::before_write() {
   claim_.set_whole_kib(held_bytes_);
+  move_bookmark();
   ask_for_room();
   // Each acknowledgement lets the upstream deliver another message.
   const bool withheld = definition_.is_federation() && !consumer_.empty() && !may_ack_;
@@ -275,6 +352,36 @@ void Source::count_settled() {
                   run_.done = remaining == 0;
                   if (run_.done || run_.finishing) run_.wake();
                 });
+}
+
+/// The bookmark stands at the oldest message that is not settled. A shovel that ends by itself
+/// counts only what is before it, because the rest may come again.
+void Source::move_bookmark() {
+  if (!newest_ || !stream_.keeps_bookmark()) return;
+  const bool behind = held_.empty();
+  const MessagePtr at = behind ? std::move(newest_) : held_.front().of_stream;
+  const uint64_t passed = behind ? at->tag : at->tag - 1;
+  uncounted_ = 0;
+  if (passed == passed_tag_) return;
+  stream_.move_to(*at, behind);
+  const uint64_t count = passed - std::exchange(passed_tag_, passed);
+  if (!to_take_) return;
+  uint64_t& remaining = *run_.link.record.remaining;
+  remaining -= std::min(remaining, count);
+  run_.done = remaining == 0;
+  if (run_.done || run_.finishing) run_.wake();
+}
+
+/// The answer shows that it is not the line which keeps the message back.
+void Source::check_stream() {
+  check_stream_ms_ = INT64_MAX;
+  if (!stream_.misses_repeat(found_length_)) return;
+  client().call(method::BasicQos{.prefetch_count = window_}, [this](const Method&) {
+    if (!stream_.misses_repeat(found_length_)) return;
+    stream_.start_over();
+    fail("the stream '" + queue_ + "' has been declared anew, and is read from its first message");
+  });
+  flush();
 }
 
 /// Others may have taken what a queue-length shovel has counted. Another consumer, such as the
@@ -326,7 +433,10 @@ void Source::tick(int64_t now_ms) {
   constexpr int64_t kHoldMaxMs = 20 * 60'000, kNoRoomMs = 250;
   keep_alive(now_ms_ = now_ms);
   resume();
+  move_bookmark();
   if (!is_open() || !started_ || run_.finishing) return;
+  if (now_ms >= next_bind_ms_) bind();
+  if (now_ms >= check_stream_ms_) check_stream();
   const int64_t oldest_ms = std::min(left_ > 0 ? first_left_ms_ : now_ms,
                                      held_.empty() ? now_ms : held_.front().since_ms);
   // RabbitMQ closes a channel that has held a delivery for 30 minutes.

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "links/peer.h"
+#include "links/stream_reader.h"
 
 namespace tarry::links {
 
@@ -15,6 +16,8 @@ class Source final : public Peer {
  public:
   explicit Source(Run& run);
 
+  /// Binds its queue to the exchange, so that events are collected even while the target is away.
+  void collect();
   void start(Target& target);
   /// Instead of consuming, deletes or unbinds the queue through which the link read an exchange.
   void clean_up(bool deletes);
@@ -22,6 +25,8 @@ class Source final : public Peer {
   bool started() const { return started_; }
   /// Reports whether an answer that counts is still to come.
   bool busy() { return is_open() && to_take_ && (uncounted_ > 0 || client().awaits_reply()); }
+  /// Reports whether collect() is still under way.
+  bool is_binding() const { return binding_ && has_socket(); }
   size_t held() const { return held_.size() + left_; }
 
   /// Acknowledges a message.
@@ -38,6 +43,7 @@ class Source final : public Peer {
     uint64_t bytes = 0;  // of the link's share
     MemoryClaim large;
     int64_t since_ms = 0;
+    MessagePtr of_stream;
   };
 
   void on_open() override;
@@ -48,12 +54,17 @@ class Source final : public Peer {
   void before_write() override;
 
   void on_declared(const Method& reply);
+  void bind();
+  void unbind_old();
+  void begin_consuming();
   void consume(uint16_t window);
   void cancel();
   void release(const Message& message);
   void leave(const Message& message, const std::string& why);
   void settle_by_word(const Message& message, FieldTable headers);
   void count_settled();
+  void move_bookmark();
+  void check_stream();
   void end_if_empty(int64_t now_ms);
   void ask_for_room();
   void on_room(uint32_t room);
@@ -63,7 +74,8 @@ class Source final : public Peer {
   const bool acks_at_once_;
   Target* target_ = nullptr;
   std::optional<bool> cleanup_deletes_;
-  bool probing_ = true, started_ = false;
+  bool probing_ = true, prepared_ = false, started_ = false;
+  uint64_t found_length_ = 0;  // of the queue
 
   std::string consumer_;  // its tag, or "" while there is none
   uint16_t window_ = 0;   // its prefetch
@@ -86,6 +98,16 @@ class Source final : public Peer {
   // Of a shovel that ends by itself:
   std::optional<uint64_t> to_take_;
   uint64_t uncounted_ = 0;
+
+  // Of a shovel from an exchange:
+  bool binding_ = false, unbinding_ = false;
+  int64_t next_bind_ms_ = INT64_MAX;
+
+  // Of a shovel from a stream:
+  StreamReader stream_;
+  MessagePtr newest_;        // until the bookmark is behind it
+  uint64_t passed_tag_ = 0;  // The bookmark is behind this delivery.
+  int64_t check_stream_ms_ = INT64_MAX;
 
   // Of a federation link:
   std::shared_ptr<const std::function<void(uint32_t)>> room_waiter_;  // null unless it has asked

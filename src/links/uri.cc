@@ -43,12 +43,13 @@ std::string read_option(LinkUri& uri, const std::string& name, const std::string
     if (uri.verify && value != "verify_peer") return "verify must be verify_peer or verify_none";
   } else if (name == "auth_mechanism") {
     const std::string word = in_lower_case(value);
-    uri.external = word == "external";
-    if (!uri.external && word != "plain" && word != "amqplain")
+    if (word != "external" && word != "plain" && word != "amqplain")
       return "auth_mechanism must be plain or external";
+    uri.mechanisms.emplace_back(word == "external" ? "EXTERNAL" : "PLAIN");
   } else if (name != "channel_max" && name != "frame_max" && name != "fail_if_no_peer_cert" &&
-             name != "depth") {
-    return "the query has the unknown parameter '" + peer_text(name) + "'";
+             name != "depth" && name != "customize_hostname_check") {
+    // RabbitMQ ignores them too, so definitions that work there have them.
+    uri.ignored += (uri.ignored.empty() ? "'" : ", '") + peer_text(name) + "'";
   }
   return {};
 }
@@ -64,6 +65,7 @@ std::string read_amqp_parts(LinkUri& uri, std::string_view path, std::string_vie
   for (const auto& [name, value] : options) {
     if (std::string fault = read_option(uri, name, value); !fault.empty()) return fault;
   }
+  if (uri.mechanisms.empty()) uri.mechanisms = {"PLAIN"};
   if (uri.key_file.empty()) uri.key_file = uri.cert_file;
   return {};
 }

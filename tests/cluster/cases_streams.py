@@ -35,6 +35,22 @@ def streams_keep_their_promises_across_failovers(cluster: Cluster) -> None:
     cluster.compare_stores()
 
 
+def a_shovel_from_a_stream_goes_on_after_a_failover(cluster: Cluster) -> None:
+    """The shovel waits for its target while the leader changes and the stream grows."""
+    leader = cluster.form()[0]
+    Writer(leader).stream().add(numbered([0])).queue("out")
+    leader.api("parameters/shovel/%2F/s", {"value": {"src-uri": "amqp://", "src-queue": "s", "dest-uri": "amqp://",
+                                                     "dest-queue": "out", "reconnect-delay": 0.2}}, "PUT")
+    cluster.wait_for(lambda: leader.get("shovels/%2F/s")["state"] == "running", "the shovel runs")
+    for start in 1, 11:
+        Writer(leader).remove("out")
+        leader.kill() if start == 1 else cluster.hand_over(cluster.others(leader)[0])
+        leader = cluster.start()[0]
+        Writer(leader).add(numbered(range(start, start + 10))).queue("out")
+        check(numbers(Reader(leader, queue="out").read(10)) == list(range(start, start + 10)), "other messages came")
+        cluster.wait_for(lambda: leader.get("shovels/%2F/s")["pending"] == 0, "the shovel has its confirms")
+
+
 def streams_keep_their_promises_when_all_nodes_lose_power(cluster: Cluster) -> None:
     ledger = StreamLedger(random.Random())
     for node in cluster.prepare(large_message_bytes=LARGE_MESSAGE_BYTES, workers=2):

@@ -28,7 +28,9 @@ struct LinkUri {
   std::string shown;        // without the login, the query and the path of a URL
 
   int64_t heartbeat_s = 30, connection_timeout_ms = 10'000;
-  bool external = false;  // The certificate names the user.
+  std::vector<std::string>
+      mechanisms;       // PLAIN or EXTERNAL; the first that the server offers counts
+  std::string ignored;  // the quoted names of the parameters that are unknown
   bool verify = true;
   std::string ca_file, cert_file, key_file, key_password, tls_name;
 };

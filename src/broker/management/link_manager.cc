@@ -184,6 +184,9 @@ void LinkManager::save_shovel(const WantedLink& shovel) {
   if (!parameter || parameter->link->revision != shovel.record.revision) return;
   parameter->link->started_ms = shovel.record.started_ms;
   parameter->link->remaining = shovel.record.remaining;
+  parameter->link->bookmark = shovel.record.bookmark;
+  parameter->link->old_bindings = shovel.record.old_bindings;
+  parameter->link->stores_place = may_store_place(core_);
   core_.commit(lock, {{{definition::parameter_key(kShovel, shovel.vhost, shovel.name),
                         definition::parameter_value(*parameter)}},
                       {}});

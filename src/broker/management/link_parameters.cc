@@ -114,6 +114,14 @@ Result<void, PeerError> check_link(const Core& core, const ParameterInfo& parame
   if (fault.empty() && link->calls_url()) fault = fault_of_webhook(core, link->source);
   if (!fault.empty()) return bad_request(std::move(fault));
   warn_of_bad_uris(parameter, *value.table());
+  for (const LinkDefinition::End* end : {&link->source, &link->target}) {
+    for (const LinkUri& uri : end->uris) {
+      if (uri.ignored.empty()) continue;
+      log_for("links")->warn("{} ignores the unknown parameters of its URI: {}",
+                             named(parameter.component, parameter.name, parameter.vhost),
+                             uri.ignored);
+    }
+  }
   if (!value.table()->find("dest-http-headers") && !value.table()->find("dest-http-proxy"))
     return {};
   return check_format(core, kMoveFormat, "webhooks with headers or a proxy");
@@ -200,6 +208,23 @@ std::string why_link_waits(const Core& core, const ParameterInfo& parameter) {
   const std::shared_lock lock(core.registry.mutex);
   apply_owners_rights(core.registry, link);
   return link.fault;
+}
+
+bool may_store_place(const Core& core) { return check_format(core, kMoveFormat, "").has_value(); }
+
+void inherit_place(const Core& core, ParameterInfo& shovel, const ParameterInfo& old) {
+  constexpr size_t kOldBindingsMax = 100;
+  const ParsedLink now = parse_link(core, shovel, parameter_fields(shovel));
+  const ParsedLink before = parse_link(core, old, parameter_fields(old));
+  if (shovel.component != kShovel || !old.link || !now || !before) return;
+  LinkRecord& record = *shovel.link;
+  record.stores_place = may_store_place(core);
+  if (inherits_bookmark(*now, *before)) record.bookmark = old.link->bookmark;
+  if (!now->source.place.exchange) return;
+  record.old_bindings = old.link->old_bindings;
+  if (before->source.place.exchange && record.old_bindings.size() < kOldBindingsMax)
+    record.old_bindings.push_back(before->source.place);
+  std::erase(record.old_bindings, now->source.place);
 }
 
 std::vector<WantedLink> list_wanted_links(const Core& core) {

@@ -13,6 +13,10 @@ namespace tarry {
 Result<void, PeerError> check_link_parameter(const Core& core, const ParameterInfo& parameter);
 /// Returns "" or the right that the owner of an imported link lacks. It takes the registry's lock.
 std::string why_link_waits(const Core& core, const ParameterInfo& parameter);
+/// Returns the value for LinkRecord::stores_place.
+bool may_store_place(const Core& core);
+/// Gives the record of a shovel what it keeps of the source of the one that it replaces.
+void inherit_place(const Core& core, ParameterInfo& shovel, const ParameterInfo& old);
 /// Returns the shovels, and a link for each pair of a federated queue and one of its upstreams.
 std::vector<WantedLink> list_wanted_links(const Core& core);
 

@@ -53,6 +53,7 @@ class ParameterManager final : public ParameterOperations {
         return change.commit(success(false));
       if (auto begun = begin_link(*parameter.link, old); !begun)
         return change.refuse(begun.error());
+      if (old) inherit_place(core_, parameter, *old);
     }
     change.put(definition::parameter_key(parameter.component, parameter.vhost, parameter.name),
                definition::parameter_value(parameter));

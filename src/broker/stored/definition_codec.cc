@@ -128,6 +128,19 @@ std::map<std::string, int64_t> limits_of(const FieldTable& table) {
   return out;
 }
 
+void put_link_place(const LinkRecord& record, FieldTable& link) {
+  const auto number = [](uint64_t value) { return FieldValue::int64(static_cast<int64_t>(value)); };
+  if (const auto& bookmark = record.bookmark) {
+    link.set("bookmark", FieldValue::table({{{"offset", number(bookmark->offset)},
+                                             {"time_ms", number(bookmark->time_ms)},
+                                             {"stream_id", number(bookmark->stream_id)}}}));
+  }
+  FieldArray names;
+  for (const LinkPlace& place : record.old_bindings)
+    names.insert(names.end(), {FieldValue::text(*place.exchange), FieldValue::text(*place.key)});
+  if (!names.empty()) link.set("old_bindings", FieldValue::array(std::move(names)));
+}
+
 }  // namespace
 
 std::string vhost_key(std::string_view vhost) { return make_key(Kind::vhost, {vhost}); }
@@ -318,6 +331,7 @@ std::string parameter_value(const ParameterInfo& parameter) {
     if (record->remaining)
       link.set("remaining", FieldValue::int64(static_cast<int64_t>(*record->remaining)));
     if (record->held) link.set("held", FieldValue::boolean(true));
+    if (record->stores_place) put_link_place(*record, link);
     t.set("link", FieldValue::table(std::move(link)));
   }
   return make_value(t);
@@ -452,6 +466,14 @@ ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldT
     parameter.link = {text_of(link, "owner"),       text_of(link, "id"),
                       flag_of(link, "paused"),      amount_of(link, "started_ms").value_or(0),
                       amount_of(link, "remaining"), flag_of(link, "held")};
+    if (const FieldTable bookmark = table_of(link, "bookmark"); !bookmark.empty()) {
+      const auto number = [&](const char* name) { return amount_of(bookmark, name).value_or(0); };
+      parameter.link->bookmark = {number("offset"), number("time_ms"), number("stream_id")};
+    }
+    const FieldValue* old = link.find("old_bindings");
+    const FieldArray names = old && old->array() ? *old->array() : FieldArray();
+    for (size_t i = 0; i + 1 < names.size(); i += 2)
+      parameter.link->old_bindings.push_back({{}, *names[i].text(), *names[i + 1].text()});
   }
   return parameter;
 }

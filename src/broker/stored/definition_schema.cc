@@ -84,8 +84,15 @@ constexpr KnownField kBindingFields[] = {{"source", 'S'},
                                          {"arguments", 'F'}};
 constexpr KnownField kPolicyFields[] = {
     {"pattern", 'S'}, {"apply_to", 'S'}, {"priority", 'l'}, {"definition", 'F'}};
-constexpr KnownField kLinkFields[] = {{"owner", 'S'},      {"id", 'S'},        {"paused", 't'},
-                                      {"started_ms", 'l'}, {"remaining", 'l'}, {"held", 't'}};
+constexpr KnownField kBookmarkFields[] = {{"offset", 'l'}, {"time_ms", 'l'}, {"stream_id", 'l'}};
+constexpr KnownField kLinkFields[] = {{"owner", 'S'},
+                                      {"id", 'S'},
+                                      {"paused", 't'},
+                                      {"started_ms", 'l'},
+                                      {"remaining", 'l'},
+                                      {"held", 't'},
+                                      {"bookmark", 'F', kBookmarkFields},
+                                      {"old_bindings", 'A'}};
 constexpr KnownField kParameterFields[] = {{"value", 'S'}, {"link", 'F', kLinkFields}};
 constexpr KnownField kPlaceFields[] = {{"offset", 'l'}, {"count", 'l'}};
 constexpr KnownField kReplayFields[] = {{"from", 'S', {}, {}, is_stored_point},
