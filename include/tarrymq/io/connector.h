@@ -1,6 +1,7 @@
 #pragma once
 
 #include <functional>
+#include <list>
 #include <optional>
 #include <vector>
 
@@ -11,8 +12,9 @@
 
 namespace tarry {
 
-/// Resolves a host and tries its addresses in order, each for `timeout_ms`. The cause of a failure
-/// is `refused` only if every address that this machine has a route to has refused.
+/// Resolves a host and tries its addresses, each for up to `timeout_ms`. While one is silent, the
+/// next is tried beside it (RFC 8305). The cause of a failure is `refused` only if every address
+/// that this machine has a route to has refused, and `rejected` if the check has allowed none.
 class Connector {
  public:
   using Done = std::function<void(Result<Descriptor, LinkEnd>)>;
@@ -22,8 +24,17 @@ class Connector {
             AddressCheck check = {});
 
  private:
+  struct Attempt {
+    Attempt(EventLoop& loop, Descriptor connecting, bool is_extra);
+    ~Attempt();
+    Descriptor socket;
+    std::optional<SocketWatch> watch;
+    LoopTimer deadline;
+    const bool extra;  // It began beside another.
+  };
+
   void try_next_address();
-  void on_answer(int error);
+  void on_answer(std::list<Attempt>::iterator attempt, int error);
   void finish(Result<Descriptor, LinkEnd> result);
 
   EventLoop& loop_;
@@ -32,11 +43,10 @@ class Connector {
   std::optional<NameLookup> lookup_;
   std::vector<SocketAddress> addresses_;
   size_t next_ = 0;
-  Descriptor socket_;
-  std::optional<SocketWatch> watch_;
-  LoopTimer deadline_;
-  int error_ = 0;        // of the attempts that left this machine
-  int local_error_ = 0;  // of the others
+  std::list<Attempt> attempts_;  // the oldest first
+  LoopTimer timer_;              // for the lookup, and then for the next address
+  int error_ = 0;                // of the attempts that left this machine
+  int local_error_ = 0;          // of the others
 };
 
 }  // namespace tarry
