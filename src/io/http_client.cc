@@ -5,6 +5,11 @@
 #include "io/http_answer.h"
 
 namespace tarry {
+namespace {
+
+constexpr size_t kSmallBodyBytes = 64 << 10;
+
+}  // namespace
 
 HttpClient::HttpClient(EventLoop& loop, DialTarget server)
     : loop_(loop), server_(std::move(server)) {}
@@ -12,24 +17,18 @@ HttpClient::HttpClient(EventLoop& loop, DialTarget server)
 HttpClient::~HttpClient() = default;
 
 void HttpClient::post(Post request) {
-  constexpr size_t kSmallBytes = 64 << 10, kAnswerBytesMax = size_t{8} << 20;
+  constexpr size_t kAnswerBytesMax = size_t{8} << 20;
   request_ = std::move(request);
-  std::string host = server_.where.text();
-  if (server_.where.port == (server_.tls ? 443 : 80)) host.erase(host.rfind(':'));
-  unsent_ = "POST " + request_.path + " HTTP/1.1\r\nHost: " + host +
-            "\r\nContent-Length: " + std::to_string(request_.body.size()) + "\r\n" +
-            request_.headers + "\r\n";
-  if (request_.body.size() <= kSmallBytes) unsent_ += std::exchange(request_.body, {});
-  sent_bytes_ = 0;
-  may_have_sent_ = keep_alive_ = heard_ = false;
+  may_have_sent_ = keep_alive_ = heard_ = was_stale_ = false;
+  fault_.clear();
   reader_ =
-      std::make_unique<HttpAnswerReader>(request_.status_only ? kSmallBytes : kAnswerBytesMax);
-  if (watch_) return watch_->when(SocketWatch::Event::turn, [this] { write_request(); });
+      std::make_unique<HttpAnswerReader>(request_.status_only ? kSmallBodyBytes : kAnswerBytesMax);
+  if (watch_) return watch_->when(SocketWatch::Event::turn, [this] { begin_request(); });
   dialer_.emplace(loop_, server_, [this](Result<SocketStream, std::string> stream) {
     if (!stream) return finish(stream.error());
     stream_ = std::move(*stream);
     watch_.emplace(loop_, stream_.socket());
-    write_request();
+    begin_request();
   });
 }
 
@@ -42,13 +41,28 @@ bool HttpClient::is_reusable() {
 }
 
 void HttpClient::give_up(const std::string& why) {
-  watch_.reset();
   dialer_.reset();
   request_.status_only && reader_->has_header() ? finish(reader_->take()) : finish(why);
 }
 
+void HttpClient::begin_request() {
+  std::string host = server_.where.text();
+  if (server_.where.port == (server_.tls ? 443 : 80)) host.erase(host.rfind(':'));
+  const bool to_proxy = dialer_->ends_at_proxy();
+  unsent_ = (to_proxy ? "POST http://" + host : "POST ") + request_.path +
+            " HTTP/1.1\r\nHost: " + host +
+            "\r\nContent-Length: " + std::to_string(request_.body.size()) + "\r\n" +
+            (to_proxy ? server_.proxy->login : "") + request_.headers + "\r\n";
+  if (request_.body.size() <= kSmallBodyBytes) unsent_ += std::exchange(request_.body, {});
+  sent_bytes_ = 0;
+  may_have_sent_ = writing_ = true;
+  answered_early_ = false;
+  write_request();
+  // A server may answer before it has read the whole request, and then read no further.
+  watch_->when(SocketWatch::Event::readable, [this] { read_answer(); });
+}
+
 void HttpClient::write_request() {
-  may_have_sent_ = true;
   const Transfer sent = stream_.write(as_bytes(unsent_).subspan(sent_bytes_));
   sent_bytes_ += sent.bytes;
   if (sent_bytes_ == unsent_.size()) {
@@ -56,36 +70,50 @@ void HttpClient::write_request() {
     sent_bytes_ = 0;
   }
   // After a failed write, the read tells the cause, or finds an early answer.
-  if (sent.end || unsent_.empty())
-    return watch_->when(SocketWatch::Event::readable, [this] { read_answer(); });
-  watch_->when(SocketWatch::Event::writable, [this] { write_request(); });
+  writing_ = !sent.end && !unsent_.empty();
+  if (writing_) return watch_->when(SocketWatch::Event::writable, [this] { write_request(); });
+  if (answered_early_) finish_if_answered();
 }
 
 void HttpClient::read_answer() {
   std::array<std::byte, 16 << 10> room;
   const Transfer got = stream_.read(room);
+  if (got.bytes > 0) ever_heard_ = heard_ = true;
+  fault_ = reader_->feed(as_text({room.data(), got.bytes}));
   if (got.end) {
     reader_->feed_end();
     was_stale_ = ever_heard_ && !heard_;
     // With TLS 1.3, a server refuses a client's certificate only after the handshake.
     const char* advice = server_.tls ? server_.advice.untrusted_client : server_.advice.needs_tls;
-    if (!reader_->done()) return give_up(got.end->text + (ever_heard_ ? "" : advice));
-  }
-  if (got.bytes > 0) ever_heard_ = heard_ = true;
-  if (const std::string fault = reader_->feed(as_text({room.data(), got.bytes})); !fault.empty())
-    return give_up(fault);
-  if (request_.on_line && !reader_->pass_lines(request_.on_line))
+    if (!reader_->done()) fault_ = got.end->text + (ever_heard_ ? "" : advice);
+  } else if (request_.on_line && fault_.empty() && !reader_->pass_lines(request_.on_line)) {
     return give_up("the server has ended the stream");
-  if (!reader_->done()) {
-    const bool more = got.bytes == room.size();
-    return watch_->when(more ? SocketWatch::Event::turn : SocketWatch::Event::readable,
-                        [this] { read_answer(); });
   }
-  keep_alive_ = reader_->keeps_alive() && unsent_.empty();
-  finish(reader_->take());
+  if (writing_ && reader_->status() != 0) answered_early_ = true;
+  if (!got.end && (writing_ || (!reader_->done() && fault_.empty()))) {
+    const bool more = got.bytes == room.size();
+    watch_->when(more ? SocketWatch::Event::turn : SocketWatch::Event::readable,
+                 [this] { read_answer(); });
+  }
+  finish_if_answered();
+}
+
+void HttpClient::finish_if_answered() {
+  constexpr int64_t kBodyPatienceMs = 1000;
+  // A server that accepts early still wants the rest.
+  if (writing_ && reader_->status() / 100 == 2) return;
+  if (reader_->done() && fault_.empty()) {
+    keep_alive_ = reader_->keeps_alive() && unsent_.empty() && !answered_early_;
+    return finish(reader_->take());
+  }
+  if (!fault_.empty()) return give_up(std::string(fault_));
+  if (request_.status_only && reader_->has_header() && !body_deadline_)
+    body_deadline_.emplace(loop_).set(kBodyPatienceMs, [this] { give_up({}); });
 }
 
 void HttpClient::finish(Result<Answer, std::string> result) {
+  if (!keep_alive_) watch_.reset();
+  body_deadline_.reset();
   reader_.reset();
   std::exchange(request_, {}).done(std::move(result));
 }

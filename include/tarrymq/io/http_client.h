@@ -26,7 +26,7 @@ class HttpClient {
     /// If it is set, it gets the lines of a successful answer as they arrive. It returns false to
     /// end the request, and must not destroy the connection.
     std::function<bool(std::string_view)> on_line;
-    /// The answer is complete with its header, and its body is only read to keep the connection.
+    /// The answer counts once its header has come, and may have only the start of its body.
     bool status_only = false;
   };
 
@@ -36,6 +36,8 @@ class HttpClient {
   void post(Post request);
   /// Reports whether it has begun to write the latest request.
   bool may_have_sent() const { return may_have_sent_; }
+  /// Reports whether it has no connection because the checks of addresses allow none.
+  bool was_forbidden() const { return dialer_ && dialer_->was_forbidden(); }
   /// Reports whether the last answer was complete and the server still keeps the connection open.
   bool is_reusable();
   /// Reports what the last answer has said about that.
@@ -46,8 +48,10 @@ class HttpClient {
   void give_up(const std::string& why);
 
  private:
+  void begin_request();
   void write_request();
   void read_answer();
+  void finish_if_answered();
   void finish(Result<Answer, std::string> result);
 
   EventLoop& loop_;
@@ -59,6 +63,9 @@ class HttpClient {
   std::string unsent_;  // A large body follows it, and stays in the request until then.
   size_t sent_bytes_ = 0;
   std::unique_ptr<HttpAnswerReader> reader_;
+  std::string fault_;  // why no more of the answer can be read
+  std::optional<LoopTimer> body_deadline_;
+  bool writing_ = false, answered_early_ = false;
   bool may_have_sent_ = false, keep_alive_ = false, ever_heard_ = false, heard_ = false,
        was_stale_ = false;
 };
