@@ -55,6 +55,11 @@ serviceMonitor:
   interval: 30s
   path: /metrics/per-object
 
+# Further variables, volumes and mounts of the broker's container, as a pod has them. Webhooks may need a proxy or an authority.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
 podAnnotations: {}
 podLabels: {}
 

@@ -71,6 +71,9 @@ spec:
         {{- if .Values.persistence.backups.enabled }}
         {{- $_ := set $volumes "backups" "/var/lib/tarrymq-backups" }}
         {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       containers:
         - name: tarrymq
           image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
@@ -80,6 +83,9 @@ spec:
           volumeMounts:
             {{- range $volume, $path := $volumes }}
             - {name: {{ $volume }}, mountPath: {{ $path }}}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             {{- range $port, $number := $ports }}
@@ -107,6 +113,9 @@ spec:
             - {name: TARRYMQ_CLUSTER_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             # For some time after a restart, the pod's name in the DNS still leads to its old address.
             - {name: TARRYMQ_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           readinessProbe:
             httpGet:
