@@ -325,6 +325,10 @@ def test_H5_tarrymqctl_steers_shovels_and_webhooks(site: Site, tmp_path: Path) -
     secrets.write_text("new\nold\n")
     site.run(*hook)
     assert site.api("GET", "parameters/shovel/%2F/hook")["value"]["dest-http-secret"] == ["new", "old"]
+    site.run(*hook, "--dest-http-headers", "@-", "--dest-http-proxy", site.url.partition("/in")[0],
+             stdin=b'{\n "Authorization": "Bearer abc"\n}\n')
+    stored = site.api("GET", "parameters/shovel/%2F/hook")["value"]
+    assert stored["dest-http-headers"] == {"Authorization": "Bearer abc"}
     contains(site.run("add_shovel", "none", status=REFUSED)[1], "src-queue")
     site.run("pause_shovel", "s")
     site.run("pause_shovel", "s", status=REFUSED)

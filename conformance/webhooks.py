@@ -1,4 +1,5 @@
-"""Delivery to a URL (rules U1 to U4). link_guard.py tests where requests may go.
+"""Delivery to a URL (rules U1 to U4). webhook_routes.py tests failover and proxies, and link_guard.py where
+requests may go.
 
     tools/test conformance/webhooks.py [-k U2]
 """
@@ -7,6 +8,7 @@ import email.utils
 import hmac
 import itertools
 import re
+import socket
 import ssl
 import threading
 import time
@@ -15,7 +17,7 @@ import pytest
 
 from harness import free_port, until
 from harness.certificates import Authority
-from link_peers import Web, reply
+from link_peers import Server, Web, reply
 from link_rig import FIXTURES, RETRIES, numbered, says
 
 pytestmark = pytest.mark.faults
@@ -55,6 +57,26 @@ def test_U1_without_a_path_in_the_uri_the_message_may_give_one(here, web):
     assert [request.line for request in web.wait_for(2)] == ["POST / HTTP/1.1", "POST /orders/7?new=1 HTTP/1.1"]
 
 
+def test_U1_fixed_headers_replace_those_of_the_link_and_the_message(here, web):
+    fixed = {"authorization": "Bearer abc", "X-Api-Key": "key", "Content-Type": "application/json", "X-Version": 2,
+             "User-Agent": "shop"}
+    hook(here, web.uri(host="kim:secret@localhost"), dest_http_headers=fixed)
+    here.publish("q", content_type="text/plain", headers={"api-key": "forged", "Api_Key": "forged"})
+    request, = web.wait_for(1)
+    assert all(request[name] == str(value) for name, value in fixed.items()) and b"forged" not in request.head
+    for headers in ({"A": "hush\r\nB: c"}, {"Authorization: hush": ""}, {"host": "hush"}, {"Content-Length": 1},
+                    {"A": ["hush"]}, "A: hush", ["A: hush"]):
+        status, answer = here.try_shovel(dest_uri=web.uri(), dest_http_headers=headers)
+        assert status == 400 and "dest-http-headers" in answer["reason"] and "hush" not in answer["reason"], headers
+    assert here.try_shovel(dest_queue="out", dest_http_headers=fixed).status == 400
+
+
+@pytest.mark.parametrize("key", ["dest_queue", "dest_exchange", "dest_http_proxy"])
+def test_U1_a_form_may_leave_a_field_empty(here, web, key):
+    hook(here, web.uri(), [b"m"], **{key: ""})
+    here.status(forwarded=1)
+
+
 @pytest.mark.core
 def test_U1_no_message_adds_a_line_or_changes_the_host(here, web):
     texts = ["a\r\nAdded: 1", "a\nAdded: 1", "a\rAdded: 1", "a\r\n\r\nPOST / HTTP/1.1", "a\0b", "a: b", " ", "\x7f"]
@@ -81,8 +103,8 @@ def test_U1_no_message_adds_a_line_or_changes_the_host(here, web):
 
 @pytest.mark.core
 def test_U2_the_status_decides_between_done_retried_and_dead(here, web):
-    attempts = {**dict.fromkeys([200, 201, 202, 299, 400, 401, 404, 410, 422], 1),
-                **dict.fromkeys([301, 307, 408, 425, 429, 500, 503, 599], 3)}
+    attempts = {**dict.fromkeys([200, 201, 202, 299, 400, 413, 415, 422], 1),
+                **dict.fromkeys([301, 307, 401, 403, 404, 405, 408, 409, 410, 425, 429, 500, 503, 599], 3)}
     web.answer = lambda request: reply(f"{request.body.decode()} Some Words", "Location: " + web.uri("/moved"))
     hook(here, web.uri(), [b"%d" % code for code in attempts], {"x-delivery-limit": 2})
     letters = {int(letter.body): letter.headers["x-last-error"] for letter in here.take("dead", len(attempts) - 4)}
@@ -94,22 +116,61 @@ def test_U2_the_status_decides_between_done_retried_and_dead(here, web):
                 if int(request.body) == code] == [("/hook", number) for number in range(count)]
 
 
-def test_U2_retry_after_becomes_the_delay(here, web):
+def test_U2_retry_after_lengthens_the_delay_up_to_a_day(here, web):
     later = email.utils.formatdate(time.time() + 7200, usegmt=True)
-    delays = {"3600": 3600, later: 7200, "soon": 600, "-5": 600, "9" * 30: 86400}
-    web.answer = lambda request: reply("429 Slow Down", "retry-after: " + request.body.decode())
+    delays = {"3600": 3600, "900.5": 901, later: 7200, str(int(time.time()) + 1800): 1800, "9" * 30: 86400,
+              **dict.fromkeys(["soon", "-5", "0", "1", "Sun, 06 Nov 1994 08:49:37 GMT"], 600)}
+    web.answer = lambda request: reply("413 Not Now" if request.body == b"3600" else "500 Not Now",
+                                       "retry-after: " + request.body.decode())
     began = time.time()
-    hook(here, web.uri(), [text.encode() for text in delays],
-         {"x-delayed-retry-min": 600_000, "x-delayed-retry-max": 86_400_000})
+    hook(here, web.uri(), [text.encode() for text in delays], {"x-delayed-retry-min": 600_000})
     here.holds("q", 0, messages_delayed=len(delays))
     for message in here.get("queues/{}/q/delayed?page=1")["items"]:
         assert began - 2 <= message["due_at"] / 1000 - delays[message["payload"]] <= time.time() + 2, message
 
 
-def test_U2_a_date_in_the_past_lets_the_message_come_again(here, web):
-    web.answer = lambda _: reply("503 Busy", "Retry-After: Sun, 06 Nov 1994 08:49:37 GMT")
-    hook(here, web.uri(), [b"m"], {"x-delivery-limit": 1})
-    assert here.bodies("dead", 1) == [b"m"] and len(web.requests) == 2
+def test_U2_a_receiver_that_asks_for_a_pause_gets_single_requests(here, web):
+    web.answer = lambda _: reply("429 Slow Down", "Retry-After: 3600")
+    began = time.monotonic()
+    hook(here, web.uri(), numbered(100))
+    here.status(waiting_for=says("pause"), returned=lambda count: count >= 10)
+    here.broker.skip(5)
+    here.status(waiting_for=says("pause"), returned=lambda count: count >= 11)
+    assert len(web.requests) <= 11 + (time.monotonic() - began) // 5
+    web.answer = lambda _: reply()
+    here.broker.skip(60)
+    here.holds("q", 0)
+
+
+def test_U2_one_tenant_that_asks_for_a_pause_does_not_stop_the_others(here, web):
+    web.answer = lambda request: reply("429 No", "Retry-After: 3600") if request["X-key"] == "a" else reply()
+    here.declare("q", {**RETRIES, "x-group-by": "header:key"})
+    here.fill("q", numbered(30), {"key": "a"})
+    here.fill("q", numbered(60), {"key": "b"})
+    here.shovel(dest_uri=web.uri(), src_prefetch_count=1)
+    here.status(forwarded=60, returned=30)
+
+
+def test_U2_a_receiver_that_refuses_everything_does_not_empty_a_queue_without_dead_letters(here, web):
+    web.answer = lambda _: reply("400 Wrong Signature")
+    here.declare("q", {"x-delayed-retry-min": 600_000})
+    here.fill("q", numbered(50))
+    here.shovel(dest_uri=web.uri())
+    here.holds("q", 0, messages_delayed=40)
+
+
+def test_U2_the_error_has_the_start_of_the_body_but_no_secret(here, web):
+    def answer(request):
+        target = request.line.split()[1]
+        echo = "\n".join([target, target.replace("/", "\\/"), request["Authorization"], request["X-Key"]])
+        return reply("422 No " + target, body=f"currency\r\n  is missing\x1b {echo} {'x' * 100_000}".encode())
+
+    web.answer = answer
+    hook(here, web.uri("/in/path-hush?k=q-hush", "kim:hush@localhost"), [b"m"], dest_http_headers={"X-Key": "a hush"})
+    error = here.take("dead", 1)[0].headers["x-last-error"]
+    assert error.startswith("HTTP/1.1 422 No (hidden)") and r": currency is missing\x1b (hidden)" in error
+    assert "hush" not in error and base64.b64encode(b"kim:hush").decode() not in error
+    assert error.endswith("xxx...") and len(error) < 500
 
 
 @pytest.mark.parametrize("host, error", [("127.0.0.1", "refused"), ("nowhere.test", "resolve")])
@@ -150,8 +211,9 @@ def test_U2_the_queues_rate_holds(here, web):
     assert web.wait_for(21)[-1].at - began >= 0.99
 
 
-def test_U2_the_queues_breaker_spares_the_messages_in_an_outage(here, web):
-    web.answer = lambda _: reply("503 Down")
+@pytest.mark.parametrize("status", [404, 503])
+def test_U2_the_queues_breaker_spares_the_messages_in_an_outage(here, web, status):
+    web.answer = lambda _: reply(f"{status} Down")
     hook(here, web.uri(), numbered(100), {"x-breaker-failures": 3, "x-breaker-probe-max": 100, "x-delivery-limit": 2},
          src_prefetch_count=2)
     here.shows("queues/{}/q/flow", {"breaker": says("'open'")})
@@ -232,8 +294,9 @@ ANSWERS = {
     "a huge body": (OK + b"Content-Length: 99999999999999\r\n\r\n", b"x" * 65536, True),
     "an endless body": (OK + b"\r\n", b"x" * 65536, True),
     "endless chunks": (CHUNKED, b"1\r\nx\r\n" * 1000, True),
+    "half a head": (OK + b"Content-", b"", True),
     "nothing": (b"", b"", False),
-    "half a head": (OK + b"Content-", b"", False),
+    "half a status": (b"HTTP/1.1 20", b"", False),
     "another protocol": (b"SSH-2.0-OpenSSH\r\n\r\n", b"", False),
     "an endless line": (b"HTTP/1.1 200 ", b"x" * 65536, False),
     "endless fields": (OK, b"A: b\r\n" * 1000, False),
@@ -252,6 +315,49 @@ def test_U3_an_odd_answer_ends_only_its_request(here, web, kind):
         assert letter.body == b"odd" and letter.headers["x-last-error"].isprintable()
 
 
+def test_U3_an_untidy_200_is_a_success_although_the_server_keeps_the_connection(here, web):
+    end = b"Content-Length: 0\r\n\r\n"
+    answers = [
+        *(line + b"\r\n" + end for line in (b"HTTP/2 200", b"http/1.1 200 OK", b"HTTP/1.1  200 OK", b"HTTP/1.1 200OK")),
+        *(OK + field + b"\r\n" + end for field in (b"A : b", b": b", b"A b", b"A: \1\xff", b"A: " + b"x" * 90_000)),
+        b"HTTP/1.1 200 OK\nContent-Length: 0\n\n", b"HTTP/1.1 200 OK\r\r\nContent-Length: 0\r\r\n\r\r\n",
+        OK + b"Content-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+        OK + b"Content-Length: 1\r\nContent-Length: 2\r\n\r\nok", OK + b"Content-Length: 2 bytes\r\n\r\nok",
+        CHUNKED + b"2\nok\n0\n\n", OK + b"\r\n", OK + b"Content-Length: 9\r\n\r\nok"]
+    web.answer = lambda request: answers[int(request.body)]
+    hook(here, web.uri(), numbered(len(answers)), dest_timeout=600)
+    here.status(forwarded=len(answers), returned=0)
+
+
+class Hasty(Server):
+    """Answers after the header, and reads the body only if it has accepted it."""
+    status, size, done = "", 0, threading.Event()
+
+    def serve(self, line):
+        with line.makefile("rb") as stream:
+            while stream.readline().strip():
+                pass
+            line.sendall(reply(self.status))
+            if self.status.startswith("200"):
+                self.size = len(stream.read())
+            else:
+                self.done.wait(120)
+
+
+@pytest.mark.parametrize("status", ["413 Too Large", "200 OK"])
+def test_U3_an_answer_may_come_before_the_request_has_ended(here, serve, status):
+    server = serve(Hasty())
+    server.status, server.done = status, threading.Event()
+    server.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    hook(here, f"http://127.0.0.1:{server.port}/", [bytes(8 << 20)], dest_timeout=600)
+    if status == "200 OK":
+        here.status(forwarded=1)
+        until(lambda: server.size == 8 << 20, lambda: f"only {server.size} bytes came")
+    else:
+        here.status(refused=1, last_error=says("413"))
+    server.done.set()
+
+
 def test_U3_an_answer_may_come_a_byte_at_a_time(here, web):
     def trickle(_):
         for byte in CHUNKED + b"0\r\n\r\n":
@@ -264,7 +370,7 @@ def test_U3_an_answer_may_come_a_byte_at_a_time(here, web):
 
 
 def test_U3_an_answer_that_nobody_asked_for_settles_no_other_message(here, web):
-    web.answer = lambda request: reply() + reply() if request.body == b"0" else reply("410 Gone")
+    web.answer = lambda request: reply() + reply() if request.body == b"0" else reply("400 Bad")
     hook(here, web.uri(), numbered(2), src_prefetch_count=1)
     assert here.bodies("dead", 1) == [b"1"]
 
@@ -284,9 +390,10 @@ def test_U3_https_is_verified(own, serve, folder):
 
 @pytest.mark.core
 def test_U4_requests_are_signed_as_standard_webhooks_describes(here, web):
-    secrets = [bytes(range(24)), b"plain text"]
+    secrets = [bytes(range(24)), b"plain text", b"Ym90aCB3YXlz", b"both ways"]
     began = int(time.time())
-    hook(here, web.uri(), dest_http_secret=["whsec_" + base64.b64encode(secrets[0]).decode(), "plain text"])
+    hook(here, web.uri(),
+         dest_http_secret=["whsec_" + base64.b64encode(secrets[0]).decode(), "plain text", "Ym90aCB3YXlz"])
     here.publish("q", b'{"a": "\xff\0"}', message_id="msg_1")
     request, = web.wait_for(1)
     assert request["webhook-id"] == "msg_1" and began <= int(request["webhook-timestamp"]) <= time.time()

@@ -26,12 +26,14 @@ void read_common(KeyReader& in, LinkDefinition& out, const char* prefetch_key) {
 
 LinkDefinition::End read_end(KeyReader& in, const std::string& side, const std::string& vhost) {
   const bool is_target = side == "dest";
-  LinkDefinition::End end{in.uris(side + "-uri", vhost, is_target),
-                          {in.name(side + "-queue", false), in.name(side + "-exchange", is_target),
+  std::vector<LinkUri> uris = in.uris(side + "-uri", vhost, is_target);
+  const bool is_url = !uris.empty() && uris.front().scheme == LinkUri::Scheme::http;
+  LinkDefinition::End end{std::move(uris),
+                          {in.name(side + "-queue", is_url), in.name(side + "-exchange", is_target),
                            in.name(side + "-exchange-key")},
                           in.table(side + "-queue-args"),
                           in.flag(side + "-predeclared")};
-  if (end.place.queue && end.place.exchange)
+  if (end.place.queue && end.place.exchange && !is_url)
     in.fault(side + "-queue", "and '" + side + "-exchange' exclude each other");
   if (end.place.queue) end.place.key.reset();  // Forms send it even if it does not apply.
   const std::string protocol = in.name(side + "-protocol").value_or("amqp091");

@@ -5,8 +5,6 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
-#include <ctime>
 
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/table_view.h"
@@ -49,15 +47,20 @@ std::string made_id(const Message& message) {
   return id;
 }
 
-/// A message must not pose as a proxy, or replace what the link itself says. Some servers take "_"
-/// for "-".
+/// Some servers take "_" for "-".
+std::string plain_header(std::string_view name) {
+  std::string plain = in_lower_case(name);
+  std::ranges::replace(plain, '_', '-');
+  return plain;
+}
+
+/// A message must not pose as a proxy, or replace what the link itself says.
 bool may_pass(std::string_view name) {
   constexpr std::string_view kTaken[] = {
       "message-id",        "shovel",    "delivery-count", "routing-key",     "host",
       "real-ip",           "client-ip", "http-method",    "method-override", "rewrite-url",
       "http-host-override"};
-  std::string plain = in_lower_case(name);
-  std::ranges::replace(plain, '_', '-');
+  const std::string plain = plain_header(name);
   return !name.empty() && percent_encode(name, "!#$%&'*+^`|") == name &&
          std::ranges::count(kTaken, plain) == 0 && !plain.starts_with("forwarded") &&
          !plain.starts_with("original-") && !plain.starts_with("http-method-") &&
@@ -74,11 +77,18 @@ std::optional<std::string> text_of(const FieldView& field) {
 
 HttpClient::Post webhook_request(const Message& message, const LinkDefinition& definition,
                                  const LinkUri& url, std::string_view shovel, int64_t now_s) {
-  HttpClient::Post post{url.path, "User-Agent: TarryMQ\r\n", message.body, {}, {}, true};
+  HttpClient::Post post{url.path, "", message.body, {}, {}, true};
+  for (const auto& [name, value] : definition.http_headers)
+    post.headers.append(name).append(": ").append(value).append("\r\n");
   // printable() leaves no character that could end the line.
-  const auto add = [&post](std::string_view name, std::optional<std::string_view> value) {
-    if (value) post.headers.append(name).append(": ").append(printable(*value)).append("\r\n");
+  const auto add = [&](std::string_view name, std::optional<std::string_view> value) {
+    const auto replaces = [name](const auto& fixed) {
+      return fixed.first.size() == name.size() && plain_header(fixed.first) == plain_header(name);
+    };
+    if (value && std::ranges::none_of(definition.http_headers, replaces))
+      post.headers.append(name).append(": ").append(printable(*value)).append("\r\n");
   };
+  add("User-Agent", "TarryMQ");
   const auto parsed = PropertiesView::parse(as_bytes(message.header));
   const PropertiesView view = parsed ? *parsed : PropertiesView();
   if (url.user)
@@ -125,21 +135,6 @@ HttpClient::Post webhook_request(const Message& message, const LinkDefinition& d
   }
   if (!signatures.empty()) add("webhook-signature", signatures);
   return post;
-}
-
-std::optional<int64_t> retry_after_ms(const std::string& value, int64_t now_s) {
-  constexpr int64_t kLongestS = 365 * 86'400;
-  int64_t seconds = kLongestS;  // It stays if the number is too large.
-  if (!value.empty() && value.find_first_not_of("0123456789") == std::string::npos) {
-    std::from_chars(value.data(), value.data() + value.size(), seconds);
-    return std::min(seconds, kLongestS) * 1000;
-  }
-  for (const char* format : {"%a, %d %b %Y %T GMT", "%a, %d-%b-%y %T GMT", "%a %b %d %T %Y"}) {
-    std::tm date{};
-    if (::strptime(value.c_str(), format, &date))
-      return std::clamp<int64_t>(::timegm(&date) - now_s, 0, kLongestS) * 1000;
-  }
-  return std::nullopt;
 }
 
 }  // namespace tarry::links

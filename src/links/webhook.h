@@ -1,6 +1,5 @@
 #pragma once
 
-#include <optional>
 #include <string>
 
 #include "links/message.h"
@@ -13,8 +12,5 @@ namespace tarry::links {
 /// its queue (kIdentifyArgument).
 HttpClient::Post webhook_request(const Message& message, const LinkDefinition& definition,
                                  const LinkUri& url, std::string_view shovel, int64_t now_s);
-
-/// Reads the header Retry-After, which has seconds or a date.
-std::optional<int64_t> retry_after_ms(const std::string& value, int64_t now_s);
 
 }  // namespace tarry::links

@@ -41,6 +41,7 @@ SERVICE_MONITORS = {
 BAD_VALUES = [
     ({"replicas": 2}, "replicas"),
     ({"replica": 3}, "replica"),
+    ({"extraEnv": {"https_proxy": "http://proxy"}}, "extraEnv"),
     ({"persistence": {"data": {"size": "8 GB"}}}, "size"),
     ({"settings": {"log_level = 1\nbind": "x"}}, "log_level"),
     ({"resources": {"limit": {"memory": "2Gi"}}}, "limit"),
@@ -68,6 +69,15 @@ def test_the_chart_passes_the_lint_and_names_the_image_of_this_version(folder: s
     helm.succeeds("lint", "--strict", CHART, "--values", example)
     version = subprocess.check_output([PROGRAM, "--version"], text=True).split()[1]
     check(f'image: "tarrymq:{version}"' in helm.succeeds("template", CHART, "--values", example), "appVersion is old")
+
+
+def test_the_values_for_webhooks_reach_the_container(folder: str) -> None:
+    example = Path(folder, "example.yaml")
+    example.write_text(Path(ROOT, "docs", "webhooks.md").read_text().split("```yaml")[1].split("```")[0])
+    rendered = Helm(Path(folder)).succeeds("template", CHART, "--values", example)
+    for after, text in (("volumes:", "name: company-ca"), ("volumeMounts:", "mountPath: /etc/authorities"),
+                        ("env:", "name: https_proxy")):
+        check(text in rendered.partition(after)[2], f"'{text}' is missing")
 
 
 def settings_of(kube: Kubernetes, name: str) -> dict[str, Any]:
@@ -121,6 +131,8 @@ def a_parent_has_the_chart_twice_under_a_long_name(kube: Kubernetes) -> None:
               "antiAffinity": "required", "service": {"type": "LoadBalancer", "annotations": {"a": ODD_TEXT}},
               "podLabels": {"team": "1"}, "podAnnotations": {"b": "true"}, "imagePullSecrets": [{"name": "pull"}],
               "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}],
+              "extraEnv": [{"name": "no_proxy", "value": "*"}], "extraVolumes": [{"name": "more", "emptyDir": {}}],
+              "extraVolumeMounts": [{"name": "more", "mountPath": "/more"}],
               "persistence": {"data": {"storageClass": "fast"}, "backups": {"enabled": False}}}
     before = admitted_pods(kube)
     kube.deploy(release, {"global": {}, "Orders_MQ": values, "mail": values, "unused": {"enabled": False}}, parent)

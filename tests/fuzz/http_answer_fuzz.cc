@@ -2,7 +2,7 @@
 
 #include "fuzz/fuzz_support.h"
 #include "io/http_answer.h"
-#include "links/webhook.h"
+#include "links/webhook_answer.h"
 
 namespace {
 using namespace tarry;
@@ -38,6 +38,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   FUZZ_CHECK(whole->status == parts->status && whole->body == parts->body);
   FUZZ_CHECK(whole->first_line == parts->first_line && whole->retry_after == parts->retry_after);
   const int64_t delay_ms = links::retry_after_ms(whole->retry_after, 1'800'000'000).value_or(0);
-  FUZZ_CHECK(delay_ms >= 0 && delay_ms <= int64_t{365} * 86'400'000);
+  FUZZ_CHECK(delay_ms >= 0 && delay_ms <= 86'400'000);
+  LinkDefinition definition;
+  definition.hidden_texts = {"/token"};
+  const std::string text = links::answer_text(*whole, definition);
+  FUZZ_CHECK(fuzz::is_one_line(text) && text.size() < 600);
   return 0;
 }

@@ -47,7 +47,7 @@ bool is_one_word(std::string_view text) {
   return std::ranges::all_of(text, [](char c) { return c > ' ' && c < '\x7f'; });
 }
 
-/// Whatever the message says, each line is one that the link makes, or begins with "X-".
+/// Whatever the message says, each line is the link's own or fixed, or begins with "X-".
 void check_request(links::Message message, const LinkDefinition& definition, const LinkUri& url) {
   const HttpClient::Post post = links::webhook_request(message, definition, url, "a\r\nb", 1);
   FUZZ_CHECK(post.path.starts_with('/') && is_one_word(post.path));
@@ -62,6 +62,8 @@ void check_request(links::Message message, const LinkDefinition& definition, con
     std::string_view line = next_part(rest, "\r\n");
     FUZZ_CHECK(fuzz::is_one_line(line));
     const std::string name = in_lower_case(next_part(line, ":"));
+    const auto is_it = [&name](const auto& fixed) { return in_lower_case(fixed.first) == name; };
+    if (std::ranges::any_of(definition.http_headers, is_it)) continue;
     FUZZ_CHECK(is_one_word(name) && !name.starts_with("x-forwarded") && name != "x-host");
     FUZZ_CHECK(std::ranges::count(own, name) > 0 ? std::erase(unused, name) == 1
                                                  : name.starts_with("x-"));

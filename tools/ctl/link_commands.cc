@@ -11,9 +11,10 @@ constexpr const char* kLinkGroup = "Links";
 
 enum class KeyType : uint8_t {
   text,
-  secret,   // text, or @FILE for the lines of a file
-  json,     // a number or an object, or else a word
-  seconds,  // also with a unit
+  secret,       // text, or @FILE for the lines of a file
+  json,         // a number or an object, or else a word
+  secret_json,  // an object, or @FILE for one in a file
+  seconds,      // also with a unit
   flag,
 };
 
@@ -52,6 +53,9 @@ constexpr LinkKey kShovelKeys[] = {
     {"dest-add-forward-headers", KeyType::flag, "Add the header x-shovelled"},
     {"dest-http-secret", KeyType::secret,
      "Secret with which requests to a URL are signed, or @FILE"},
+    {"dest-http-headers", KeyType::secret_json,
+     "Fixed headers of requests to a URL, as a JSON object, or @FILE"},
+    {"dest-http-proxy", KeyType::secret, "Proxy for requests to a URL, or @FILE"},
     {"dest-timeout", KeyType::seconds, "Time that a request to a URL may take (default 30s)"},
     {"ack-mode", KeyType::text, kAckModeHelp},
     {"reconnect-delay", KeyType::seconds, kReconnectHelp},
@@ -101,7 +105,9 @@ CLI::App* add_defining_command(CLI::App& app, Session& session, const char* comm
       continue;
     }
     const auto set = [value, key](const std::string& given) {
+      const bool in_file = key.type == KeyType::secret_json && given.starts_with('@');
       (*value)[key.name] = key.type == KeyType::text     ? Json(given)
+                           : in_file                     ? json_or_text(read_file(given.substr(1)))
                            : key.type == KeyType::secret ? text_or_file(given)
                                                          : json_or_text(given);
     };

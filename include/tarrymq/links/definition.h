@@ -43,6 +43,9 @@ struct LinkDefinition {
   bool as_is = false;  // A message enters the target queue with its own exchange, key and history.
 
   std::vector<std::string> secrets;  // the keys that sign requests
+  std::vector<std::pair<std::string, std::string>> http_headers;
+  std::optional<LinkUri> proxy;
+  std::vector<std::string> hidden_texts;  // the secrets that a receiver may repeat in an answer
   int64_t request_timeout_ms = 30'000;
 
   bool calls_url() const { return target.uris.front().scheme == LinkUri::Scheme::http; }
