@@ -133,7 +133,7 @@ const List kLists[] = {
      ListScope::all_vhosts,
      {"vhost", "name", "state", "src_queue", "dest_uri", "forwarded", "pending", "waiting_for",
       "last_error", "reason"},
-     "dest_exchange dest_exchange_key dest_queue paused rate refused remaining returned "
+     "dest_exchange dest_exchange_key dest_queue owner paused rate refused remaining returned "
      "src_exchange src_exchange_key src_uri warning",
      "vhost",
      "shovel_status"},
@@ -147,7 +147,7 @@ const List kLists[] = {
      "federation-links",
      ListScope::all_vhosts,
      {"vhost", "queue", "upstream", "id", "status", "forwarded", "pending", "waiting_for", "error"},
-     "last_error rate refused returned upstream_queue uri warning",
+     "last_error owner rate refused returned upstream_queue uri warning",
      "vhost",
      "federation_status"},
     {"list_global_parameters",

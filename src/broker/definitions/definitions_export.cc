@@ -212,13 +212,15 @@ class Export {
     if (parameter.component.empty())
       out_.add("global_parameters") = {{"name", parameter.name}, {"value", std::move(value)}};
     else
-      add_parameter(parameter.component, parameter.vhost, parameter.name, std::move(value));
+      add_parameter(parameter.component, parameter.vhost, parameter.name, std::move(value),
+                    parameter.link ? parameter.link->owner : "");
   }
 
   void add_parameter(const std::string& component, const std::string& vhost,
-                     const std::string& name, json value) {
+                     const std::string& name, json value, const std::string& owner = "") {
     json& entry = add_entry("parameters", vhost, name);
     entry["component"] = component;
+    if (!owner.empty()) entry["tarry_owner"] = owner;
     entry["value"] = std::move(value);
   }
 

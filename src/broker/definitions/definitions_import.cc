@@ -8,6 +8,7 @@
 #include "broker/definitions/definitions.h"
 #include "broker/definitions/imported_policies.h"
 #include "broker/management/dead_letter_queues.h"
+#include "broker/management/link_parameters.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/policy/dead_letter_way.h"
@@ -215,6 +216,8 @@ class Import : public std::enable_shared_from_this<Import> {
     add_wait();
     // A link would declare a queue that is missing, and without its arguments.
     add_stage(all_->links, Slice::kStepsOfQueue, [this](const auto& link) {
+      if (const std::string why = why_link_waits(core_, link.value); !why.empty())
+        note(link.label + " does not run, because " + why);
       management_.parameters->put(link.value, step<bool>(link.label));
     });
     add_wait();

@@ -322,6 +322,7 @@ class DefinitionsParser {
     }
     const std::string name = in.text("name").value_or("");
     const json* value = in.require("value");
+    const LinkRecord link{.owner = in.text("tarry_owner").value_or(""), .imported = true};
     if (component.empty()) return;
     label_ = prefix_ + named("parameter '" + name + "' of component", component, vhost_);
     if (in.error()) return;
@@ -329,7 +330,7 @@ class DefinitionsParser {
       limits(value, vhost_, out_.vhost_limits);
     else if (defines_link(component))
       add(in, out_.links,
-          ParameterInfo{component, vhost_, name, with_link_types(*value).dump(), LinkRecord()});
+          ParameterInfo{component, vhost_, name, with_link_types(*value).dump(), link});
     else
       leave_out("this broker has no such component");
   }
