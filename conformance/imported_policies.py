@@ -113,6 +113,18 @@ def policies_of_lavinmq(rig: Rig) -> None:
     same(policies_of(rig), {"q1": "size.classic_queues", "q2": None, "s1": "both", "s2": "both.streams", "d": "plugin"})
 
 
+def equal_priorities(rig: Rig) -> None:
+    policies = [policy("keep", "^t", 0, {"dead-letter-exchange": "dead"}), policy("drop", "", 0, TTL),
+                policy("top", "^tt", 1, {"max-length": 9})]
+    queues = [queue("t"), queue("tt"), queue("u")]
+    for _ in range(2):
+        contains(load(rig, RABBITMQ_3, policies, queues), "'keep' in vhost '/' gets the priority 1", "queue 't'")
+        same(policies_of(rig), {"t": "keep", "tt": "top", "u": "drop"})
+    survives_an_export(rig)
+    load(rig, LAVINMQ, [policy("x", "^l", 9, TTL), policy("y", "^l", 9, {"max-length": 9})], [queue("l")])
+    same(policies_of(rig)["l"], "y")
+
+
 def own_policies_keep_their_effect(rig: Rig) -> None:
     ours = policy("ours", "^a", 0, {"delivery-limit": 5, **TTL})
     same(load(rig, {"product_name": "TarryMQ", "rabbit_version": "4.0.0"}, [ours], [queue("a1")]), "")
@@ -240,6 +252,7 @@ def named_everywhere(rig: Rig) -> None:
     ("a policy with a key for another type of queue stays away", keys_of_another_type),
     ("a policy without a supported key still shields", shields),
     ("policies of LavinMQ reach what they reach there", policies_of_lavinmq),
+    ("of equal priorities the old broker's choice wins", equal_priorities),
     ("policies of this broker keep their effect", own_policies_keep_their_effect),
     ("each queue that can still lose messages is named", remaining_dangers),
     ("retries of RabbitMQ become rules", retries_of_rabbitmq),

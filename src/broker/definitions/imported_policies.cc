@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <span>
 
 #include "broker/core.h"
@@ -118,6 +119,7 @@ class PolicyAdapter {
   void adapt() && {
     for (const SharedPolicy& policy : present_policies()) here_.put(policy);
     for (const SharedFilePolicy& policy : policies_) there_.put(policy);
+    break_ties();
     for (FileQueue& queue : vhost_.queues) choose_policy(queue);
     for (const SharedFilePolicy& policy : policies_) add(*policy);
     for (const FileQueue& queue : vhost_.queues) compare(queue);
@@ -148,11 +150,59 @@ class PolicyAdapter {
     return vhost && vhost->find_queue(queue.name());
   }
 
+  template <class Filter>
+  SharedFilePolicy winner_there(const FileQueue& queue, Filter filter) const {
+    return there_.winner(queue.name(), [&](const FilePolicy& one) {
+      return !one.is_refused && (one.targets & target_bit(queue.there)) != 0 && filter(one);
+    });
+  }
+  SharedFilePolicy winner_there(const FileQueue& queue) const {
+    return winner_there(queue, [](const FilePolicy&) { return true; });
+  }
+
+  /// Returns the priorities at which a queue of the file has another policy there than the first by
+  /// name. A policy that is here already with that priority keeps its effect.
+  std::set<int64_t> contested_priorities() const {
+    std::set<int64_t> found;
+    for (const FileQueue& queue : vhost_.queues) {
+      const SharedFilePolicy first = winner_there(queue);
+      if (!first || !is_foreign(first->origin)) continue;
+      const SharedFilePolicy better = winner_there(queue, [&](const FilePolicy& one) {
+        return one.file_priority == first->file_priority && one.place < first->place;
+      });
+      const auto is_here = [this](const FilePolicy& one) {
+        const SharedPolicy present = here_.find(one.info.name);
+        return present && present->info.priority == one.file_priority;
+      };
+      if (better && !(is_here(*first) && is_here(*better))) found.insert(first->file_priority);
+    }
+    return found;
+  }
+
+  /// Gives the policies of each such priority different ones, and raises those above them.
+  void break_ties() {
+    const std::set<int64_t> contested = contested_priorities();
+    if (contested.empty()) return;
+    std::ranges::sort(policies_, {}, [](const SharedFilePolicy& one) {
+      return std::pair(one->file_priority, -one->place);
+    });
+    for (size_t i = 1; i < policies_.size(); ++i) {
+      const FilePolicy& below = *policies_[i - 1];
+      FilePolicy raised = *policies_[i];
+      const bool is_equal =
+          raised.file_priority == below.file_priority && !contested.contains(below.file_priority);
+      const int64_t least = std::min<int64_t>(below.info.priority, INT32_MAX - 1) + !is_equal;
+      if (raised.info.priority >= least) continue;
+      raised.info.priority = least;
+      note(raised, " gets the priority " + std::to_string(least) +
+                       ", to keep the old broker's order among policies of the same priority");
+      there_.put(policies_[i] = std::make_shared<const FilePolicy>(std::move(raised)));
+    }
+  }
+
   void choose_policy(FileQueue& queue) {
     const PolicyTargets target = target_bit(queue.there);
-    const SharedFilePolicy winner = there_.winner(queue.name(), [&](const FilePolicy& one) {
-      return !one.is_refused && (one.targets & target) != 0;
-    });
+    const SharedFilePolicy winner = winner_there(queue);
     queue.policies[for_operators_] = winner;
     if (winner) ruled_[winner.get()].push_back(queue.name());
     const SharedFilePolicy skipped = there_.winner(queue.name(), [&](const FilePolicy& one) {
@@ -295,12 +345,12 @@ class PolicyAdapter {
     }
     const SharedFilePolicy rival = there_.winner(queue.name(), [&](const FilePolicy& one) {
       return &one != &policy && (one.targets & target) != 0 &&
-             one.info.priority >= policy.info.priority &&
+             one.file_priority >= policy.file_priority &&
              (one.kept != policy.kept || one.retries != policy.retries);
     });
-    if (rival && rival->info.priority == policy.info.priority && !rival->is_refused) {
+    if (rival && rival->file_priority == policy.file_priority && !rival->is_refused) {
       return warn(" where the old broker may choose '" + rival->info.name +
-                  "', which has the same priority");
+                  "', which has the same priority in the file");
     }
     if (key.empty()) return;
     if (rival && rival->is_refused)
@@ -319,7 +369,7 @@ class PolicyAdapter {
   FileVhost& vhost_;
   const bool for_operators_;
   Definitions& all_;
-  const std::vector<SharedFilePolicy>& policies_ = vhost_.policies[for_operators_];
+  std::vector<SharedFilePolicy>& policies_ = vhost_.policies[for_operators_];
   RuleSet<FilePolicy> there_;
   PolicySet here_;                                    // as it will be after the import
   std::map<std::string, const FilePolicy*> sources_;  // of the policies in `here_`
@@ -341,6 +391,7 @@ FilePolicy sort_keys(ImportedPolicy imported, std::vector<std::string>& notes) {
   for (const std::string& key : policy_keys_without_effect(rest))
     notes.push_back(policy.label + ": " + key + " is kept but has no effect on this broker");
   policy.kept = std::move(rest.definition);
+  policy.file_priority = policy.info.priority;
   policy.targets = targets_there(policy);
   return policy;
 }
@@ -407,8 +458,12 @@ void adapt_policies(const Core& core, Definitions& all) {
     bool needs_look = false;
   };
   std::map<std::string, Content> vhosts;
+  int64_t place = 0;
   for (ImportedPolicy& imported : std::exchange(all.file_policies, {})) {
     FilePolicy policy = sort_keys(std::move(imported), all.notes);
+    // RabbitMQ takes the first of its export, and LavinMQ the last.
+    ++place;
+    policy.place = policy.origin == FileOrigin::lavinmq ? -place : place;
     Content& content = vhosts[policy.info.vhost];
     content.needs_look = content.needs_look || !needs_no_change(policy);
     const std::pair key(policy.for_operators, policy.info.name);

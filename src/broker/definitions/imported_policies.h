@@ -29,6 +29,8 @@ struct FilePolicy : ImportedPolicy {
   FieldTable kept{};        // the keys that a policy can have here
   RetryOverride retries{};  // its delayed-retry-* keys
   PolicyTargets targets = 0;
+  int64_t file_priority = 0;  // The one in `info` may have been raised to break a tie.
+  int64_t place = 0;          // Of two with the same priority, the lower place wins there.
   Pattern pattern{};
   std::vector<Pattern::Clue> clues{};
   bool is_refused = false;  // It matches every name if its pattern is the reason.
