@@ -275,7 +275,7 @@ void Link::save_progress() {
 
 void Link::save() {
   saved_ = wanted_.record;
-  if (!wanted_.queue) shared_.host.save_shovel(wanted_);
+  if (!wanted_.queue) shared_.host.save_shovel(wanted_, {});
 }
 
 const LinkStatus& Link::status() {

@@ -90,6 +90,7 @@ void Peer::take(ByteSpan bytes) {
   if (unparsed_.empty()) unparsed_.shrink_to_fit();
   was_open_ = was_open_ || client_->open();
   if (client_->ended()) {
+    if (closing_) on_closed();
     (void)stream_.write(client_->output());  // The server may wait for its close-ok.
     return drop(std::string(client_->failure()));
   }

@@ -26,6 +26,8 @@ class Peer : protected AmqpClient::Events {
   /// Calls before_write() and sends the output, once the loop's present work is done.
   void flush();
   virtual void before_write() = 0;
+  /// The server has answered close().
+  virtual void on_closed() {}
   /// Offers a message again that admit() has put off.
   void resume();
   void fail(const std::string& why);

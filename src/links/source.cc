@@ -26,6 +26,7 @@ Source::Source(Run& run)
       definition_(run.definition),
       queue_(source_queue(run)),
       acks_at_once_(definition_.ack_mode == "no-ack"),
+      gate_(run),
       arriving_(run.shared),
       claim_(run.shared.shares),
       stream_(run, queue_) {}
@@ -52,19 +53,55 @@ void Source::on_open() {
     run_.finishing = true;
     run_.wake();
   };
+  const bool drains = (definition_.ends_after_queue_length || definition_.ends_after_count) &&
+                      !run_.link.record.bookmark;  // A stream holds nothing back.
   if (!cleanup_deletes_)
-    client().call(method::QueueDeclare{.queue = queue_, .passive = true},
-                  [this](const Method& reply) { on_declared(reply); });
+    drains&& uri().scheme != LinkUri::Scheme::local ? mark() : declare();
   else if (*cleanup_deletes_)
     client().call(method::QueueDelete{.queue = queue_}, finish);
   else
     client().call(method::QueueUnbind{queue_, *place.exchange, *place.key}, finish);
 }
 
+/// After a cut or a failover, the source holds messages for the earlier connection until it misses
+/// its heartbeats, and AMQP does not show them. A shovel that ends by itself would end without
+/// them. It therefore keeps an exclusive queue there, which lasts as long as the connection.
+void Source::mark() {
+  marking_ = true;
+  const std::string name = "tarry.drain." + run_.link.record.id;
+  client().call(method::QueueDeclare{.queue = name, .exclusive = true}, [this](const Method&) {
+    marking_ = false;
+    declare();
+  });
+}
+
+void Source::wait_for_earlier_run(int64_t wait_ms, bool marks_again) {
+  wait_end_ms_ = monotonic_ms() + wait_ms;
+  marks_again_ = marks_again;
+  run_.status.waiting_for = "the source to give up the shovel's earlier connection";
+}
+
+void Source::declare() {
+  client().call(method::QueueDeclare{.queue = queue_, .passive = true},
+                [this](const Method& reply) { on_declared(reply); });
+}
+
+void Source::on_closed() {
+  if (window_ > 0) run_.link.source_let_go = true;
+}
+
 /// A queue that the link did not make for itself is declared only at the first start. A new, empty
 /// one would hide that the old one was deleted.
 void Source::on_channel_error(uint16_t code, const std::string& text) {
   constexpr int32_t kDayMs = 86'400'000;
+  constexpr int64_t kMarkAgainMs = 2000, kUsualHeartbeatS = 30;
+  if (std::exchange(marking_, false)) {
+    if (code == reply::resource_locked) return wait_for_earlier_run(kMarkAgainMs, true);
+    // It may not declare queues there, so only time shows that an earlier connection has ended.
+    if (run_.link.source_let_go || run_.link.record.started_ms == 0) return declare();
+    const int64_t heartbeat_s = client().heartbeat_s();
+    return wait_for_earlier_run(3000 * (heartbeat_s > 0 ? heartbeat_s : kUsualHeartbeatS), false);
+  }
   if (stream_.learns_from(code, text)) {
     consumer_.clear();
     if (!run_.finishing) consume(window_);
@@ -154,14 +191,30 @@ void Source::begin_consuming() {
   run_.wake();
 }
 
+/// A queue elsewhere gives each message to only one leader. The one that is cut off then does harm
+/// only if its count is lost, or if it hands messages to this broker without confirms, which would
+/// prove its lead.
+bool Source::needs_gate() const {
+  const auto is_local = [](const LinkUri& one) { return one.scheme == LinkUri::Scheme::local; };
+  if (is_local(uri()) || stream_.is_stream()) return true;
+  if (!std::ranges::all_of(definition_.target.uris, is_local)) return to_take_.has_value();
+  return definition_.ack_mode != "on-confirm";
+}
+
 /// A consumer that it replaces is cancelled afterwards, so an auto-delete queue stays.
 void Source::consume(uint16_t window) {
   std::string tag = run_.status.consumer_tag;
   if (!consumer_.empty())
     tag = std::string(utf8_prefix(tag, 240)) + "." + std::to_string(++consumers_made_);
   FieldTable arguments = definition_.consumer_arguments;
-  if (definition_.calls_url()) arguments.set(kIdentifyArgument, FieldValue::boolean(true));
+  if (definition_.calls_url()) {
+    arguments.set(kIdentifyArgument, FieldValue::boolean(true));
+    // The target applies it, because only it knows which requests have been sent, and when.
+    arguments.set("x-consumer-timeout", FieldValue::int32(0));
+  }
+  run_.link.source_let_go = false;
   if (!started_ && !definition_.calls_url()) stream_.prepare(arguments, uri());
+  if (needs_gate()) gate_.apply();
   const std::string table = arguments.encode();
   client().call(method::BasicQos{.prefetch_count = window});
   client().call(
@@ -233,11 +286,16 @@ void Source::on_delivery(MessagePtr message) {
   held_bytes_ += arriving_.bytes;
   held_.push_back(std::move(arriving_));  // Its tag stays for the check above.
   if (too_large_) {
+    gate_.note_bypass();
     const std::string why = "its " + std::to_string(message->body_bytes) +
                             " bytes are more than a link may hold, which is an eighth of "
                             "memory_limit_bytes";
     return definition_.calls_url() ? retry(*message, "not sent: " + why, {}) : leave(*message, why);
   }
+  gate_.try_pass() ? hand_over(std::move(message)) : gate_.wait(std::move(message));
+}
+
+void Source::hand_over(MessagePtr message) {
   if (acks_at_once_) acks_.push_back(message->tag);
   target_->take(std::move(message));
 }
@@ -248,6 +306,7 @@ void Source::release(const Message& message) {
                         : std::ranges::lower_bound(held_, message.tag, {}, &Held::tag);
   held_bytes_ -= held->bytes;
   held_.erase(held);
+  gate_.note_settled();
   may_ask_ = true;
   flush();
   resume();
@@ -338,20 +397,45 @@ void Source::before_write() {
   }
   if (last_before != 0) client().send(method::BasicAck{last_before, true});
   acks_.clear();
-  count_settled();
+  prove_settled();
 }
 
-/// A message counts as moved only when the source has certainly seen its acknowledgement. If that
-/// were lost in a cut, the message would count twice and the shovel would end too early.
-void Source::count_settled() {
-  if (!to_take_ || uncounted_ == 0) return;
+/// A message counts as moved only when the source has certainly seen its acknowledgement, and a
+/// source here has stored it. If that were lost, the message would count twice and the shovel would
+/// end too early. The gate needs the same answer, and the proof that this node still leads.
+void Source::prove_settled() {
+  const bool counts = to_take_ && uncounted_ > 0;
+  if (saving_ || (!counts && !gate_.needs_proof())) return;
+  const uint64_t counted = counts ? std::exchange(uncounted_, 0) : 0, room = gate_.begin_proof();
+  // The next leader goes on at the bookmark that it has, whatever was acknowledged.
+  if (gate_.applies() && stream_.keeps_bookmark() && !definition_.is_federation()) {
+    saving_ = true;
+    return run_.shared.host.save_shovel(run_.link, gate_.on_loop([this, room] {
+      saving_ = false;
+      on_proven(0, room);
+    }));
+  }
+  // A session here answers a link's commit without a transaction, and proves the lead first.
+  if (uri().scheme == LinkUri::Scheme::local) {
+    return client().call(method::TxCommit{},
+                         [this, counted, room](const Method&) { on_proven(counted, room); });
+  }
+  if (gate_.applies()) gate_.when_leading([this, room] { on_proven(0, room); });
+  if (!counts) return;
   client().call(method::BasicQos{.prefetch_count = window_},
-                [this, count = std::exchange(uncounted_, 0)](const Method&) {
-                  uint64_t& remaining = *run_.link.record.remaining;
-                  remaining -= std::min(remaining, count);
-                  run_.done = remaining == 0;
-                  if (run_.done || run_.finishing) run_.wake();
-                });
+                [this, counted](const Method&) { on_proven(counted, 0); });
+}
+
+void Source::on_proven(uint64_t counted, uint64_t room) {
+  if (counted > 0) {
+    uint64_t& remaining = *run_.link.record.remaining;
+    remaining -= std::min(remaining, counted);
+    run_.done = remaining == 0;
+  }
+  gate_.end_proof(room);
+  if (run_.done || run_.finishing) return run_.wake();
+  while (MessagePtr next = run_.finishing ? nullptr : gate_.next()) hand_over(std::move(next));
+  if (!acks_.empty() || gate_.needs_proof()) flush();
 }
 
 /// The bookmark stands at the oldest message that is not settled. A shovel that ends by itself
@@ -434,7 +518,13 @@ void Source::tick(int64_t now_ms) {
   keep_alive(now_ms_ = now_ms);
   resume();
   move_bookmark();
-  if (!is_open() || !started_ || run_.finishing) return;
+  if (!is_open() || run_.finishing) return;
+  if (now_ms >= wait_end_ms_) {
+    wait_end_ms_ = INT64_MAX;
+    marks_again_ ? mark() : declare();
+    flush();
+  }
+  if (!started_) return;
   if (now_ms >= next_bind_ms_) bind();
   if (now_ms >= check_stream_ms_) check_stream();
   const int64_t oldest_ms = std::min(left_ > 0 ? first_left_ms_ : now_ms,
@@ -445,6 +535,7 @@ void Source::tick(int64_t now_ms) {
   if (definition_.ends_after_queue_length) end_if_empty(now_ms);
   std::string& waiting_for = run_.status.waiting_for;
   waiting_for = client().stalled() && held_.empty() ? "memory" : held_.empty() ? "messages" : "";
+  if (gate_.has_waiting()) waiting_for = "the followers";
   if (!definition_.is_federation()) return;
   const bool consumed = run_.link.queue->figures()[Figure::consumers] > 0;
   if (!consumed || now_ms > room_ms_ + kNoRoomMs) {

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "links/lead_gate.h"
 #include "links/peer.h"
 #include "links/stream_reader.h"
 
@@ -52,17 +53,24 @@ class Source final : public Peer {
   void on_delivery(MessagePtr message) override;
   void on_cancelled() override;
   void before_write() override;
+  void on_closed() override;
 
+  void mark();
+  void wait_for_earlier_run(int64_t wait_ms, bool marks_again);
+  void declare();
   void on_declared(const Method& reply);
   void bind();
   void unbind_old();
   void begin_consuming();
   void consume(uint16_t window);
   void cancel();
+  void hand_over(MessagePtr message);
   void release(const Message& message);
   void leave(const Message& message, const std::string& why);
   void settle_by_word(const Message& message, FieldTable headers);
-  void count_settled();
+  bool needs_gate() const;
+  void prove_settled();
+  void on_proven(uint64_t counted, uint64_t room);
   void move_bookmark();
   void check_stream();
   void end_if_empty(int64_t now_ms);
@@ -72,6 +80,7 @@ class Source final : public Peer {
   const LinkDefinition& definition_;
   const std::string queue_;
   const bool acks_at_once_;
+  LeadGate gate_;
   Target* target_ = nullptr;
   std::optional<bool> cleanup_deletes_;
   bool probing_ = true, prepared_ = false, started_ = false;
@@ -98,6 +107,8 @@ class Source final : public Peer {
   // Of a shovel that ends by itself:
   std::optional<uint64_t> to_take_;
   uint64_t uncounted_ = 0;
+  bool marking_ = false, marks_again_ = false;
+  int64_t wait_end_ms_ = INT64_MAX;  // while the source may hold messages for an earlier run
 
   // Of a shovel from an exchange:
   bool binding_ = false, unbinding_ = false;
@@ -108,6 +119,7 @@ class Source final : public Peer {
   MessagePtr newest_;        // until the bookmark is behind it
   uint64_t passed_tag_ = 0;  // The bookmark is behind this delivery.
   int64_t check_stream_ms_ = INT64_MAX;
+  bool saving_ = false;  // the bookmark, for the gate
 
   // Of a federation link:
   std::shared_ptr<const std::function<void(uint32_t)>> room_waiter_;  // null unless it has asked

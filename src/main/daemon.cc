@@ -416,6 +416,7 @@ void Daemon::start_links() {
         listener_->set_connections_max(most - held);
         return true;
       }};
+  options.lead_check = lead_check_of(*store_);
   broker_->start_links(std::move(options));
 }
 

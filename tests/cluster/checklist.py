@@ -16,6 +16,7 @@ import cases_clients
 import cases_disks
 import cases_etcd
 import cases_failover
+import cases_link_cuts
 import cases_links
 import cases_operators
 import cases_process
@@ -44,7 +45,7 @@ def every_row_has_a_test(_: Cluster) -> None:
 CASES: dict[str, Callable[[Cluster], None]] = {
     name: function
     for module in (cases_etcd, cases_disks, cases_operators, cases_process, cases_failover, cases_clients, cases_links,
-                   cases_streams, cases_trash)
+                   cases_link_cuts, cases_streams, cases_trash)
     for name, function in vars(module).items()
     if inspect.isfunction(function) and function.__annotations__ == {"cluster": Cluster, "return": None}}
 CASES[every_row_has_a_test.__name__] = every_row_has_a_test

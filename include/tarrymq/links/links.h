@@ -9,6 +9,7 @@
 #include "tarrymq/links/definition.h"
 #include "tarrymq/links/record.h"
 #include "tarrymq/runtime/descriptor.h"
+#include "tarrymq/runtime/task.h"
 
 namespace tarry {
 
@@ -25,6 +26,7 @@ struct WantedLink {
   uint64_t set_revision = 0;             // of the upstream set that names it
   std::string second_owner{};  // If a set has changed it, this user's rights limit it too.
   bool trusted = false;        // Its owner is an administrator now.
+  bool source_let_go = false;  // Its last run that consumed has closed the source in good order.
 };
 
 /// Port: what the links need of the broker. The links' thread calls it.
@@ -34,8 +36,9 @@ class LinkHost {
   /// Is cheap, and changes whenever wanted_links() may.
   virtual uint64_t link_changes() = 0;
   virtual std::vector<WantedLink> wanted_links() = 0;
-  /// These two do nothing if the shovel has been replaced. The first stores its progress.
-  virtual void save_shovel(const WantedLink& shovel) = 0;
+  /// These two do nothing if the shovel has been replaced. The first stores its progress, and runs
+  /// `stored`, which may be empty, on any thread once that is durable.
+  virtual void save_shovel(const WantedLink& shovel, Task stored) = 0;
   virtual void remove_shovel(const WantedLink& shovel) = 0;
   virtual bool keeps_dead_letters(const std::string& vhost, const std::string& queue) = 0;
   virtual std::shared_ptr<QueueHandle> find_queue(const std::string& vhost,

@@ -178,7 +178,7 @@ uint64_t LinkManager::link_changes() { return link_change_count; }
 
 std::vector<WantedLink> LinkManager::wanted_links() { return list_wanted_links(core_); }
 
-void LinkManager::save_shovel(const WantedLink& shovel) {
+void LinkManager::save_shovel(const WantedLink& shovel, Task stored) {
   std::unique_lock lock(core_.registry.mutex);
   ParameterInfo* parameter = shovel_parameter(shovel.vhost, shovel.name);
   if (!parameter || parameter->link->revision != shovel.record.revision) return;
@@ -189,7 +189,7 @@ void LinkManager::save_shovel(const WantedLink& shovel) {
   parameter->link->stores_place = may_store_place(core_);
   core_.commit(lock, {{{definition::parameter_key(kShovel, shovel.vhost, shovel.name),
                         definition::parameter_value(*parameter)}},
-                      {}});
+                      {}}, std::move(stored));
 }
 
 void LinkManager::remove_shovel(const WantedLink& shovel) {

@@ -37,7 +37,7 @@ class LinkManager final : public LinkOperations, private LinkHost {
  private:
   uint64_t link_changes() override;
   std::vector<WantedLink> wanted_links() override;
-  void save_shovel(const WantedLink& shovel) override;
+  void save_shovel(const WantedLink& shovel, Task stored) override;
   void remove_shovel(const WantedLink& shovel) override;
   bool keeps_dead_letters(const std::string& vhost, const std::string& queue) override;
   std::shared_ptr<QueueHandle> find_queue(const std::string& vhost,

@@ -182,9 +182,16 @@ void StreamActor::stat(Requester from, uint64_t token) {
   answers_.reply_at_turn_end(from, token, std::move(reply));
 }
 
+/// What an acknowledgement changes here is the place of its reader.
 void StreamActor::sync(Requester from, uint64_t token) {
-  answers_.reply_when_durable({from, token});
-  queue_.schedule();
+  const auto reply = [this, from, token] {
+    answers_.reply_when_durable({from, token});
+    queue_.schedule();
+  };
+  const auto is_reader = [](const auto& one) {
+    return one.second.kind == StreamPlaces::Kind::reader && one.second.durable;
+  };
+  !queue_.gone() && std::ranges::any_of(places_.all(), is_reader) ? places_.store(reply) : reply();
 }
 
 void StreamActor::close_move(const Origin& origin) {

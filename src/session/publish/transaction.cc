@@ -71,6 +71,20 @@ void Channel::check_transaction_memory() {
 /// are durable, commit-ok. The other order could lose messages in a crash
 /// (docs/internals/crash-safety.md, row "tx").
 void Channel::on(const method::TxCommit&) {
+  // A link asks in this way whether its settlements in the queue that it has declared are safe. It
+  // needs no transaction, so they take effect at once and its input goes on.
+  if (!tx_ && connection_.login().of_link) {
+    const auto stored = [this, mark = connection_.lead_mark()](Channel* channel,
+                                                               const QueueReply&) {
+      if (!channel) return;
+      connection_.when_led_after(
+          mark, while_open([this] { connection_.send(number, method::TxCommitOk{}); }));
+    };
+    const auto queue = connection_.vhost().find_queue(last_queue_);
+    if (!queue) return stored(this, {});
+    connection_.queues().flush();
+    return queue->sync(connection_.requester(), connection_.expect_reply(*this, false, stored));
+  }
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
   tx_->committing = true;
