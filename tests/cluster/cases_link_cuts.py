@@ -11,11 +11,10 @@ from harness import check, free_port
 from servers import Node
 
 
-def fill_paced(node: Node, queue: str, count: int) -> None:
-    """The rate makes the messages last until the followers have elected a leader."""
+def fill(node: Node, queue: str, arguments: dict[str, Any], numbers: range) -> None:
     with publisher(node) as client:
-        client.declare(1, queue, {"x-rate-limit": "40/s burst 1", "x-delayed-retry-min": 50})
-        for number in range(count):
+        client.declare(1, queue, arguments)
+        for number in numbers:
             client.send(queue, Messages().body(number))
         client.wait_for_confirms()
 
@@ -32,6 +31,10 @@ def shovel(node: Node, source: str, target: str, queue: str, **more: Any) -> Non
 def depth(node: Node, queue: str) -> int:
     status, answer = node.try_api("GET", "queues/%2F/" + queue)
     return int(answer["messages"]) if status == 200 else -1
+
+
+def copies(node: Node, queue: str) -> list[int]:
+    return Messages(queue + ".out").read(node)
 
 
 def serve_requests(host: str) -> tuple[str, list[tuple[bytes, str]]]:
@@ -59,23 +62,34 @@ def a_leader_that_is_cut_off_doubles_only_the_prefetch_of_its_links(cluster: Clu
     other = start_apart(cluster)
     there = f"amqp://guest:guest@{other.host}:{other.amqp}"
     url, requests = serve_requests(other.host.rpartition(".")[0] + ".1")
-    ways = {"out": (here, there), "in": (there, here), "within": (here, here), "past": (there, there),
-            "hook": (here, url)}
-    for queue, (source, target) in ways.items():
-        fill_paced(old if source == here else other, queue, count)
-    for queue, (source, target) in ways.items():
-        shovel(old, source, target, queue, src_prefetch_count=prefetch)
-    cluster.wait_for(lambda: len(requests) > 2 * prefetch, "the links run")
+    # The rate makes the messages of a queue last until the followers have elected a leader.
+    paced, stream = {"x-rate-limit": "40/s burst 1", "x-delayed-retry-min": 50}, {"x-queue-type": "stream"}
+    queues = {"out": (here, there), "in": (there, here), "within": (here, here), "past": (there, there),
+              "hook": (here, url)}
+    streams = {"near": (here, there), "tracked": (here, there), "far": (there, there)}
+    ways, early = queues | streams, range(20)
+    for name, (source, _) in ways.items():
+        fill(old if source == here else other, name, *((paced, range(count)) if name in queues else (stream, early)))
+    for name, (source, target) in ways.items():
+        reader = {"x-stream-offset": "first", "x-stream-automatic-offset-tracking": name == "tracked"}
+        shovel(old, source, target, name, src_prefetch_count=prefetch,
+               src_consumer_args=reader if name in streams else {})
+    cluster.wait_for(lambda: requests and all(depth(other, name + ".out") == len(early) for name in streams),
+                     "the links run")
     with cluster.network.black_hole(old.host, hosts(followers)):
+        fill(other, "far", stream, range(len(early), count - 1))
         new = cluster.leader(among=followers)
         cluster.wait_for(lambda: not old.has_role("leader"), "the old leader has given up")
+    for name in streams:
+        fill(other if name == "far" else new, name, stream, range(count - 1 if name == "far" else len(early), count))
     for queue, (source, target) in ways.items():
-        cluster.wait_for(lambda: depth(new if source == here else other, queue) == 0, f"{queue} is empty")
+        if queue in streams:
+            cluster.wait_for(lambda: count - 1 in copies(other, queue), f"{queue} is copied")
+        else:
+            cluster.wait_for(lambda: depth(new if source == here else other, queue) == 0, f"{queue} is empty")
         arrived: list[Any] = [body for body, _ in requests]
         if target != url:
-            messages = Messages(queue + ".out")
-            messages.sent = count
-            arrived = messages.read(new if target == here else other)
+            arrived = copies(new if target == here else other, queue)
         check(len(set(arrived)) == count, f"{queue}: {len(set(arrived))} of {count} messages have arrived")
         check(len(arrived) <= count + prefetch, f"{queue}: {len(arrived) - count} messages are doubled")
     ids = collections.Counter(name for _, name in set(requests))
@@ -104,7 +118,6 @@ def a_draining_shovel_waits_for_what_a_lost_leader_held(cluster: Cluster) -> Non
         new = cluster.leader(among=followers)
         new.api("policies/%2F/full", None, "DELETE")
         cluster.wait_for(lambda: not new.get("parameters/shovel"), "the shovels have ended")
-    for queue, messages in sent.items():
-        messages.queue += ".out"
-        check(messages.read(new) == list(range(30)), f"{queue}: the shovel has moved other messages")
+    for queue in drains:
+        check(copies(new, queue) == list(range(30)), f"{queue}: the shovel has moved other messages")
     cluster.wait_for(lambda: {queue["name"] for queue in other.get("queues")} == set(drains), "no mark is left")

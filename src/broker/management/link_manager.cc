@@ -187,9 +187,11 @@ void LinkManager::save_shovel(const WantedLink& shovel, Task stored) {
   parameter->link->bookmark = shovel.record.bookmark;
   parameter->link->old_bindings = shovel.record.old_bindings;
   parameter->link->stores_place = may_store_place(core_);
-  core_.commit(lock, {{{definition::parameter_key(kShovel, shovel.vhost, shovel.name),
-                        definition::parameter_value(*parameter)}},
-                      {}}, std::move(stored));
+  core_.commit(lock,
+               {{{definition::parameter_key(kShovel, shovel.vhost, shovel.name),
+                  definition::parameter_value(*parameter)}},
+                {}},
+               std::move(stored));
 }
 
 void LinkManager::remove_shovel(const WantedLink& shovel) {
