@@ -45,7 +45,8 @@ class LinkBroker(Broker):
         Path(self.dir, "hosts").mkdir()
         Path(self.dir, "connects").touch()
         Path(self.dir, "skipped").write_bytes(bytes(8))
-        self.environment = {**preload(self, "fault/link_shim.c"), "LINK_SHIM_DIR": self.dir, **variables}
+        self.environment = {**preload(self, "fault/link_shim.c"), "LINK_SHIM_DIR": self.dir,
+                            "http_proxy": "", "https_proxy": "", **variables}
 
     def resolve(self, name: str, *answers: str) -> None:
         """Each lookup gets the next answer, and the last one repeats. Without any, lookups wait for the next call."""
