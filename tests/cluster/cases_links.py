@@ -98,7 +98,7 @@ def no_link_reaches_etcd(cluster: Cluster) -> None:
         return str(answer["reason"]) if status == 400 else ""
 
     leader = cluster.form(size=2)[0]
-    cluster.wait_for_status(lambda status: any(each["id"] for each in status["etcd"]["members"]), "etcd is inspected")
+    cluster.wait_for_status(lambda status: any(each["id"] for each in status["etcd_members"]), "etcd is inspected")
     for member in cluster.etcd.members:
         for url in member.url, member.peer_url, f"http://localhost:{member.port}":
             cluster.wait_for(lambda: "etcd" in refusal(url + "/v3/kv/put"), f"a webhook to {url} is refused")
