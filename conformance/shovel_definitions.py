@@ -5,6 +5,7 @@
 import json
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 from pika import spec
@@ -182,6 +183,20 @@ def test_a_source_that_may_not_be_looked_at_is_consumed(here, peer):
     assert here.bodies("out", 1) == [b"m"]
     here.shovel(src_uri=peer.uri(), dest_queue="out", src_delete_after="queue-length")
     here.status(state="terminated", reason=says("403", "queue-length"))
+
+
+@pytest.mark.parametrize("query, idle_s", [("", 30), ("?heartbeat=0", 30), ("?heartbeat=100", 100)])
+def test_tcp_keep_alive_ends_a_silent_line_no_sooner_than_its_heartbeats(here, peer, query, idle_s):
+    def timer_s():
+        """The kernel shows when it will send its first probe."""
+        for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
+            _, _, remote, state, _, timer, *_ = line.split()
+            if remote.endswith(f":{peer.port:04X}") and state == "01" and timer.startswith("02:"):
+                return int(timer[3:], 16) / os.sysconf("SC_CLK_TCK")
+        return 0
+
+    here.shovel(src_uri=peer.uri(query), dest_queue="out")
+    until(lambda: idle_s / 3 < timer_s() <= idle_s, lambda: f"the first probe is due in {timer_s()} s")
 
 
 def test_a_uri_without_a_host_may_name_another_vhost_here(here):

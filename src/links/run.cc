@@ -1,5 +1,6 @@
 #include "links/run.h"
 
+#include <algorithm>
 #include <filesystem>
 
 #include "tarrymq/runtime/clock.h"
@@ -47,6 +48,9 @@ Result<DialTarget, std::string> Run::dial_target(const LinkUri& uri) {
     return hosts->refusal(host, address, may_loop_back);
   };
   target.tls_name = uri.tls_name;
+  // TCP must not give up before the heartbeats do, because a cut doubles what is in flight.
+  constexpr int64_t kSilenceMinS = 60, kSilenceMaxS = 65'000;
+  target.silence_s = static_cast<int>(std::clamp(2 * uri.heartbeat_s, kSilenceMinS, kSilenceMaxS));
   target.sockets = shared.sockets + 1;
   if (!uri.tls) return target;
   // The broker can read keys that its users cannot, and opening a pipe would stop all links.
