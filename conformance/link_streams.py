@@ -123,6 +123,21 @@ def test_a_stream_that_is_declared_anew_is_read_from_its_start(here: Site, there
     assert here.bodies("out", count) == numbered(count, 5)
 
 
+@pytest.mark.parametrize("remote", [False, True], ids=["local", "remote"])
+def test_a_shovel_says_what_it_has_missed_of_a_stream(here: Site, there: Site, remote: bool) -> None:
+    source = there if remote else here
+    source.declare("q", {**STREAM, "x-stream-max-segment-size-bytes": 1500})
+    source.fill("q", numbered(2, size=1000))
+    here.shovel(src_uri=there.uri() if remote else LOCAL, dest_queue="out", src_consumer_args=FIRST)
+    here.status(forwarded=2, pending=0)
+    pause(here, source)
+    source.fill("q", numbered(8, 2, 1000))
+    first = source.broker.api(f"queues/{source.vhost}/q/trim", {"before": 7})["first_offset"]
+    source.shows("queues/{}/q", {"first_offset": first})
+    here.put("shovels/{}/s/resume")
+    here.status(forwarded=12 - first, last_error=says(f"offsets 2 to {first - 1},"))
+
+
 def test_another_stream_or_another_start_has_another_bookmark(here: Site) -> None:
     for name, bodies in ("q", numbered(5)), ("other", numbered(8, 5)):
         here.declare(name, STREAM)

@@ -53,6 +53,7 @@ void StreamReader::prepare(FieldTable& arguments, const LinkUri& uri) {
   } else {
     // A stream that has been declared anew would keep the consumer waiting for its offset. The one
     // here has an id, and another must show that it has the last message that was copied.
+    if (here) note_gap(here->figures()[Figure::first_offset]);
     if (!here && start_->offset > 0 && options->filter.values.empty()) repeat_ = start_->offset - 1;
     arguments.set(kStreamOffset,
                   FieldValue::int64(static_cast<int64_t>(repeat_.value_or(start_->offset))));
@@ -71,9 +72,18 @@ void StreamReader::begin() {
 }
 
 bool StreamReader::look_at(const Message& first) {
-  if (repeat_ && stream_offset_of(first) == repeat_) return true;
+  if (const auto offset = repeat_ ? stream_offset_of(first) : std::nullopt) {
+    if (offset == repeat_) return true;
+    note_gap(*offset);
+  }
   move_to(first, false);
   return false;
+}
+
+void StreamReader::note_gap(uint64_t first_kept) {
+  if (start_->offset == 0 || first_kept <= start_->offset) return;
+  run_.note("the stream no longer has the offsets " + std::to_string(start_->offset) + " to " +
+            std::to_string(first_kept - 1) + ", which were not copied; check its retention");
 }
 
 void StreamReader::move_to(const Message& message, bool behind) {

@@ -38,6 +38,7 @@ class StreamReader {
 
  private:
   bool look_at(const Message& first);
+  void note_gap(uint64_t first_kept);
 
   Run& run_;
   const std::string& queue_;

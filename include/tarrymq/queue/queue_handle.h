@@ -104,7 +104,7 @@ class QueueHandle {
   virtual void apply(QueueSettings settings) = 0;
   virtual void consumers(std::function<void(std::vector<ConsumerInfo>)> done) = 0;
   virtual void look(std::function<void(QueueLook)> done) = 0;
-  /// Waits until the queue is empty and its consumers have room, and tells `done` for how many
+  /// Waits until the consumers have room that the queue cannot fill, and tells `done` for how many
   /// messages. It tells 0 if there is no consumer. Those with a negative priority have no room.
   virtual void await_room(std::weak_ptr<const std::function<void(uint32_t)>> /*done*/) {}
   /// Waits until a fed queue wants at least `bytes` more, is empty or has ended. It replaces an
