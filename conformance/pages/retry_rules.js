@@ -186,4 +186,27 @@ check('retries are turned on and off for a queue, and what waits stays visible',
   none(troubles);
 });
 
+check('an import names the queues of its retry rules, and the form keeps and changes their type', async (world) => {
+  const { api, base } = world;
+  const { page, troubles } = await open(world.browser, base);
+  await log_in(page, base, 'guest', 'guest');
+  const file = { rabbit_version: '4.3.1', queues: [{ vhost: '/', name: 'typed.q', arguments: { 'x-queue-type': 'quorum' } }],
+    policies: [{ vhost: '/', name: 'typed', pattern: '^typed', definition: { 'delayed-retry-type': 'failed', 'delayed-retry-min': 1000 } }] };
+  await page.getByLabel('Definitions file').setInputFiles({ name: 'old.json', mimeType: 'application/json', buffer: Buffer.from(JSON.stringify(file)) });
+  await button(top_dialog(page), 'Import').click();
+  await top_dialog(page).getByText("become the retry rule 'typed' for queue 'typed.q'").waitFor();
+  await page.keyboard.press('Escape');
+  await visit(page, base, 'retries?tab=rules');
+  await button(page, 'Change typed').click();
+  equal(await top_dialog(page).getByLabel('Type').inputValue(), 'failed', 'the stored type');
+  await top_dialog(page).getByLabel('Type').selectOption('all');
+  await button(top_dialog(page), 'Review').click();
+  await button(page, 'Save the rule').click();
+  await page.locator('tr', { hasText: 'Apply to quorum queues' }).getByText('Type all').waitFor();
+  await page.close();
+  await api.call('DELETE', 'retry-rules/%2F/typed');
+  await api.call('DELETE', 'queues/%2F/typed.q');
+  none(troubles);
+});
+
 module.exports = { checks };

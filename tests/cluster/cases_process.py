@@ -78,7 +78,9 @@ def f44_flow_settings_wait_for_the_end_of_an_upgrade_and_survive_a_failover(clus
     changes = {"queues/%2F/ordered": {"durable": True, "arguments": {"x-group-by": "queue", "x-group-order": "keep"}},
                "retry-rules/%2F/r": {"pattern": "q", "rate": 5}, "queues/%2F/q/flow": {"group_by": "routing-key"},
                "queues/%2F/q/pause": {"note": "kept", "duration": "1d"}, "queues/%2F/q/retry": {"delays": "1s"},
-               "retry-rules/%2F/keyed": {"pattern": "q", "dead_letter_queue": "failed"}}
+               "retry-rules/%2F/keyed": {"pattern": "q", "dead_letter_queue": "failed"},
+               "retry-rules/%2F/typed": {"pattern": "q", "min": 5, "type": "all", "priority": 1},
+               "retry-rules/%2F/quorum": {"pattern": "q", "min": 5, "apply-to": "quorum_queues", "priority": 2}}
     for path, body in changes.items():
         status, answer = leader.try_api("PUT", path, body)
         check(status == 400 and "finish-upgrade" in answer["reason"], f"{path}: {status} {answer}")
