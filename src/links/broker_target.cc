@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "tarrymq/runtime/only_queue.h"
+
 namespace tarry::links {
 namespace {
 
@@ -38,6 +40,14 @@ void BrokerTarget::on_open() {
 void BrokerTarget::prepare_channel() {
   probing_ = false;
   published_ = 0;
+  if (run_.definition.as_is) {
+    const std::string arguments =
+        FieldTable{{{std::string(kOnlyQueueArgument), FieldValue::boolean(true)}}}.encode();
+    client().send(method::QueueDeclare{.queue = *run_.status.target.place.queue,
+                                       .passive = true,
+                                       .no_wait = true,
+                                       .arguments = as_bytes(arguments)});
+  }
   const auto then = [this](const Method&) {
     if (std::exchange(ready_, true)) return;
     if (run_.probe) unsent_.push_back(run_.probe);
@@ -110,6 +120,7 @@ void BrokerTarget::take(MessagePtr message) {
 bool BrokerTarget::is_untried(const Message& message) const {
   if (!confirms_) return false;
   if (message.body.size() > largest_accepted_) return true;
+  if (run_.definition.as_is) return false;
   const std::string& exchange = message.exchange;
   return !run_.status.target.place.exchange && !exchange.empty() && !exchange.starts_with("amq.") &&
          accepted_exchanges_.size() < kExchangesMax && !accepted_exchanges_.contains(exchange);
@@ -180,8 +191,10 @@ void BrokerTarget::on_confirm(uint64_t number, bool multiple, bool accepted) {
       ++run_.status.returned;  // Nobody wants this event.
       if (!end_probe(*message)) source_.accept(*message);
     } else {
-      const std::string why = "the target has no queue for the exchange '" + message->exchange +
-                              "' and the key '" + message->key + "'";
+      const std::string why = run_.definition.as_is
+                                  ? "the target queue is missing"
+                                  : "the target has no queue for the exchange '" +
+                                        message->exchange + "' and the key '" + message->key + "'";
       hold(std::move(message), run_.status.target.place.queue.has_value(), why);
     }
   }

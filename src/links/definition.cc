@@ -110,6 +110,12 @@ Result<LinkDefinition, std::string> parse_shovel(const FieldTable& value, const 
   out.forward_headers = in.flag("dest-add-forward-headers", "add-forward-headers");
   out.timestamp_header = in.flag("dest-add-timestamp-header", "add-timestamp-header");
   out.keeps_user_id = in.flag("dest-keep-user-id");
+  out.as_is = in.flag("dest-as-is");
+  const auto is_local = [](const LinkUri& uri) { return uri.scheme == LinkUri::Scheme::local; };
+  if (out.as_is && (!out.target.place.queue || !std::ranges::all_of(out.target.uris, is_local)))
+    in.fault("dest-as-is", "needs 'dest-queue' and a 'dest-uri' without a host");
+  if (out.as_is && (out.forward_headers || out.timestamp_header || !out.properties.empty()))
+    in.fault("dest-as-is", "excludes the keys that add headers or set properties");
   for (LinkUri& uri : out.source.uris) {
     if (calls_url && !uri.is_here(ports))
       in.fault("src-uri",
@@ -136,6 +142,7 @@ Result<LinkDefinition, std::string> parse_upstream(const FieldTable& value,
   out.consumer_tag = in.name("consumer-tag").value_or("");
   out.consumer_arguments.set("x-priority", FieldValue::int32(-1));
   out.keeps_user_id = in.flag("trust-user-id");
+  out.as_is = in.flag("as-is");
   // Only exchange federation would use these.
   for (const char* key : {"exchange", "max-hops", "expires", "message-ttl", "queue-type",
                           "ha-policy", "resource-cleanup-mode", "bind-nowait", "channel-use-mode"})

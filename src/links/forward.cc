@@ -49,6 +49,18 @@ bool has_text(const FieldValue& table, std::string_view name, const std::string&
   return value && value->text() && *value->text() == text;
 }
 
+/// A dead-letter key replaces all keys. RabbitMQ 4 then leaves the CC header but no longer routes
+/// by it, which shows in a death that had other keys.
+bool has_lost_its_copies(const FieldTable& headers, const std::string& key) {
+  const FieldValue* deaths = headers.find("x-death");
+  return deaths && deaths->array() &&
+         std::ranges::any_of(*deaths->array(), [&](const FieldValue& death) {
+           const FieldValue* keys = death.table() ? death.table()->find("routing-keys") : nullptr;
+           return keys && keys->array() &&
+                  (keys->array()->size() < 2 || keys->array()->front() != FieldValue::text(key));
+         });
+}
+
 }  // namespace
 
 bool set_property(PropertiesBuilder& properties, std::string_view name, const FieldValue& value) {
@@ -127,10 +139,31 @@ void Forwarder::add_federation_headers(FieldTable& headers, const Message& messa
   headers.set("x-original-routing-key", FieldValue::text(message.key));
 }
 
+Forwarder::Outcome Forwarder::prepare_as_is(Message& message, bool drops_user) const {
+  // Only a message that has been delivered before has a count from the queue that it leaves.
+  const bool drops_count = view.has_delivery_count && !message.redelivered;
+  if (!drops_user && !drops_count && !view.has_bcc && !(view.has_cc && view.has_death))
+    return Outcome::ready;
+  PropertiesBuilder properties = copy_of(view);
+  auto headers = view.headers.empty() ? FieldTable() : FieldTable::decode(view.headers);
+  if (!headers) return Outcome::malformed;
+  headers->erase("BCC");
+  if (drops_count) headers->erase("x-delivery-count");
+  if (view.has_cc && has_lost_its_copies(*headers, message.key)) {
+    headers->set("x-original-cc", *headers->find("CC"));
+    headers->erase("CC");
+  }
+  if (!view.headers.empty()) properties.headers = std::move(*headers);
+  if (drops_user) properties.user_id.reset();
+  message.header = properties.build(message.body_bytes);
+  return Outcome::ready;
+}
+
 Forwarder::Outcome Forwarder::prepare(Message& message) {
   std::string fault;
   if (!PropertiesView::parse_into(as_bytes(message.header), view, fault)) return Outcome::malformed;
   const bool drops_user = view.user_id && !definition.keeps_user_id && *view.user_id != target_user;
+  if (definition.as_is) return prepare_as_is(message, drops_user);
   if (drops_user || view.has_cc || view.has_bcc || view.has_delivery_count ||
       definition.is_federation() || definition.forward_headers || definition.timestamp_header ||
       !definition.properties.empty() || find_field(view.headers, kShovelled)) {

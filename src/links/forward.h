@@ -24,6 +24,7 @@ struct Forwarder {
   Outcome prepare(Message& message);
 
  private:
+  Outcome prepare_as_is(Message& message, bool drops_user) const;
   bool was_here(const FieldTable& headers) const;
   void add_shovel_headers(FieldTable& headers) const;
   void add_federation_headers(FieldTable& headers, const Message& message) const;

@@ -30,6 +30,14 @@ class Link {
   /// A federation link that is not eager connects only while its queue has consumers.
   bool eager = true;
 
+  bool drains() const { return !wanted_.queue && wanted_.definition->as_is; }
+  /// Such a shovel deletes itself, so the federation link of its target keeps its count.
+  void count_drained(const Link& shovel) {
+    if (wanted_.queue && status_.target.place == shovel.status_.target.place &&
+        shovel.wanted_.definition->target.uris.front().vhost == wanted_.vhost)
+      status_.drained += shovel.status_.forwarded;
+  }
+
  private:
   struct Ends;
   void start(int64_t now_ms);

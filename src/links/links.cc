@@ -132,7 +132,11 @@ class Engine final : public Links {
       }
       link->eager = eager;
     }
-    for (const auto& entry : links_) entry.second->leave(nullptr);
+    for (const auto& [key, link] : links_) {
+      link->leave(nullptr);
+      if (!link->drains()) continue;
+      for (const auto& entry : kept) entry.second->count_drained(*link);
+    }
     leaving_.merge(links_);
     links_ = std::move(kept);
     // Queues that come and go must leave most of the time to the messages.

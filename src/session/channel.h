@@ -132,8 +132,7 @@ class Channel {
   /// `request`: with route, header and body; the rest is filled in. Answers where it went if a
   /// message of which only the body is another would go there too, by the same request; else null.
   const RouteTargets* publish(PublishRequest& request, bool mandatory, const PropertiesView& view);
-  void publish_without_line_ends(PublishRequest request, bool mandatory,
-                                 const PropertiesView& view);
+  void publish_to_only_queue(PublishRequest& request, bool mandatory, const PropertiesView& view);
   bool check_properties(const PropertiesView& view, uint32_t& ttl_ms);
   bool check_extra_keys(const PropertiesView& view, ByteSpan& header);
   /// Returns null if the channel has failed, or if the exchange's name has a line end.
@@ -280,6 +279,7 @@ class Channel {
   std::optional<SteadyTime> timed_out_at_;  // closing because of it
   bool consumer_timeouts_ = false;          // a consumer came with one of its own
   std::string last_queue_;
+  std::string only_queue_;  // If it is set, all publishes go there (kOnlyQueueArgument).
   OwedReplies owed_;
 
   Content content_;

@@ -1,6 +1,8 @@
 #include "session/channel.h"
 #include "session/connection_impl.h"
 #include "tarrymq/amqp/line_ends.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/only_queue.h"
 
 namespace tarry {
 namespace {
@@ -122,6 +124,11 @@ void Channel::on(const method::ExchangeUnbind& m) {
 }
 
 void Channel::on(const method::QueueDeclare& m) {
+  // A link's owner chooses the arguments of its other declarations, but not of a passive one.
+  if (connection_.login().of_link && m.passive && find_field(m.arguments, kOnlyQueueArgument)) {
+    only_queue_ = m.queue;
+    return reply(0, m.no_wait, method::QueueDeclareOk{m.queue, 0, 0});
+  }
   QueueDeclare declare;
   declare.name = queue_name_meant(connection_.vhost(), m.queue);
   if (is_reply_name(declare.name) || is_reply_address(declare.name)) {

@@ -84,7 +84,8 @@ void check_forwarding(links::Message message, const LinkDefinition& definition) 
   if (outcome != Outcome::ready) return;
   const auto after = PropertiesView::parse(as_bytes(message.header));
   FUZZ_CHECK(after && after->body_size == message.body_bytes);
-  FUZZ_CHECK(!after->has_cc && !after->has_bcc && !after->has_delivery_count);
+  FUZZ_CHECK(!after->has_bcc);
+  FUZZ_CHECK(definition.as_is || (!after->has_cc && !after->has_delivery_count));
   FUZZ_CHECK(after->user_id.value_or("guest") == "guest" || definition.keeps_user_id ||
              definition.properties.find("user_id"));
   FUZZ_CHECK(forwarder.prepare(message) ==

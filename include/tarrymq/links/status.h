@@ -44,6 +44,7 @@ struct LinkStatus {
   std::optional<uint64_t> remaining, remaining_unacked;
   uint64_t pending = 0;    // taken from the source and not settled
   uint64_t forwarded = 0;  // accepted by the target
+  uint64_t drained = 0;    // put into a federation link's queue by as-is shovels that have ended
   uint64_t returned = 0;   // attempts that were unroutable or nacked, or requests that failed
   uint64_t refused = 0;    // messages that the target will never accept
   double rate = 0;         // messages forwarded in a second

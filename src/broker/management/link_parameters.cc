@@ -17,6 +17,8 @@ namespace {
 
 using ParsedLink = Result<LinkDefinition, std::string>;
 
+constexpr const char* kAsIsLinks = "links that move messages as they are";
+
 /// An older release has stored any value, so one that is not JSON counts as null.
 FieldValue parameter_fields(const ParameterInfo& parameter) {
   const auto value = value_from_json(nlohmann::json::parse(parameter.value_json, nullptr, false));
@@ -122,6 +124,7 @@ Result<void, PeerError> check_link(const Core& core, const ParameterInfo& parame
                              uri.ignored);
     }
   }
+  if (link->as_is) return check_format(core, kMoveFormat, kAsIsLinks);
   if (!value.table()->find("dest-http-headers") && !value.table()->find("dest-http-proxy"))
     return {};
   return check_format(core, kMoveFormat, "webhooks with headers or a proxy");
@@ -137,6 +140,8 @@ Result<void, PeerError> check_set(const Core& core, const ParameterInfo& set,
     const FieldTable any{{{"uri", FieldValue::text("amqp://")}}};
     const auto parsed = parse_link(core, set, overridden(any, *member.table()));
     if (!parsed) return bad_request(parsed.error());
+    if (auto known = check_format(core, kMoveFormat, kAsIsLinks); parsed->as_is && !known)
+      return known;
     if (!member.table()->find("uri")) continue;
     if (auto allowed = check_declarer(core, set, *parsed); !allowed) return allowed;
   }

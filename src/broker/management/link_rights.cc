@@ -46,6 +46,9 @@ Result<void, PeerError> check_link_owner(const Registry& registry, const std::st
   const bool trusted = is_trusted_owner(registry, owner);
   if (!trusted && !user->has_tag("policymaker"))
     return PeerError::access_refused("user '" + owner + "' does not have the tag policymaker");
+  // Such a link could give a message any exchange, and make it pass for a dead letter.
+  if (!trusted && link.as_is)
+    return PeerError::access_refused("only an administrator's links may move messages as they are");
   Result<void, PeerError> allowed;
   if (const auto home = registry.find_vhost(vhost); home && !trusted)
     allowed = check_vhost_access(*home, owner);

@@ -78,6 +78,7 @@ Json federation_link_json(const LinkStatus& link, const std::string& node, const
   out.put("id", link.id);
   out.put("type", "queue");
   out.put("upstream", link.name);
+  out.put("drained", link.drained);
   out.put("uri", link.source.uri);
   out.put("queue", queue_of(link));
   out.put("upstream_queue", link.source.place.queue.value_or(""));

@@ -45,8 +45,11 @@ void Channel::on_header(ByteSpan payload) {
 bool Channel::is_bound_for_quorum(const PropertiesView& view) {
   const RouteParts names = split_route(as_bytes(content_.route));
   RouteTargets targets;
-  const auto routed = connection_.vhost().route(connection_.login(), names.exchange,
-                                                names.routing_key, &view, targets);
+  VhostPort& vhost = connection_.vhost();
+  const auto routed =
+      only_queue_.empty()
+          ? vhost.route(connection_.login(), names.exchange, names.routing_key, &view, targets)
+          : vhost.route(connection_.login(), "", only_queue_, nullptr, targets);
   return routed && (routed->held_to_be_stored || any_stores_every_message(targets));
 }
 

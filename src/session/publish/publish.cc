@@ -1,3 +1,4 @@
+#include <algorithm>
 #include <cstring>
 
 #include "session/channel.h"
@@ -182,6 +183,10 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
                                      const PropertiesView& view) {
   const ByteSpan route = request.route, header = request.header;
   if (!check_properties(view, request.ttl_ms)) return nullptr;
+  if (!only_queue_.empty()) [[unlikely]] {
+    publish_to_only_queue(request, mandatory, view);
+    return nullptr;
+  }
   if (view.reply_to && is_reply_name(*view.reply_to)) {
     std::string addressed;
     if (!address_request(view, header, addressed)) return nullptr;
@@ -199,8 +204,13 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
   const bool to_reply = is_reply_route(route);
   const RouteTargets* targets = to_reply ? nullptr : targets_of(route, view);
   if (!targets && !to_reply) [[unlikely]] {
+    // A route with a line end in its exchange is never cached, so other publishes need no check.
+    const RouteParts names = split_route(route);
+    if (!has_line_end(names.exchange)) return nullptr;
+    const std::string meant = make_route(without_line_ends(names.exchange), names.routing_key);
+    request.route = as_bytes(meant);
     request.header = header;
-    publish_without_line_ends(request, mandatory, view);
+    publish(request, mandatory, view);
     return nullptr;
   }
   connection_.touch(*this);
@@ -241,14 +251,27 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
   return targets == &asked_targets_ ? nullptr : targets;
 }
 
-/// A route with a line end in its exchange is never cached, so other publishes need no check.
-void Channel::publish_without_line_ends(PublishRequest request, bool mandatory,
-                                        const PropertiesView& view) {
-  const RouteParts names = split_route(request.route);
-  if (!has_line_end(names.exchange)) return;
-  const std::string route = make_route(without_line_ends(names.exchange), names.routing_key);
-  request.route = as_bytes(route);
-  publish(request, mandatory, view);
+/// The message has been in a queue of another broker, and goes on from where it was there.
+void Channel::publish_to_only_queue(PublishRequest& request, bool mandatory,
+                                    const PropertiesView& view) {
+  static const PropertiesView without_keys;
+  const RouteTargets* targets = targets_of(as_bytes(make_route("", only_queue_)), without_keys);
+  if (!targets) return;
+  connection_.touch(*this);
+  request.persistent = view.delivery_mode == 2;
+  if (request.body.in_transient_file() &&
+      (request.persistent || any_stores_every_message(*targets)))
+    return publish_through_file({request.route, request.header, request.body, mandatory}, true);
+  ++published_;
+  request.priority = view.priority;
+  // A dead letter has lost its expiration, so a client has published this message again.
+  request.hops = view.has_death && !view.expiration ? 1 : 0;
+  request.has_delivery_count = view.has_delivery_count;
+  if (view.has_delivery_count) {
+    const int64_t count = field_integer(*find_field(view.headers, "x-delivery-count")).value_or(0);
+    request.counter = static_cast<uint32_t>(std::clamp<int64_t>(count, 0, INT32_MAX));
+  }
+  post(*targets, request, mandatory, request.header);
 }
 
 void Channel::post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
