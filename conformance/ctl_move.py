@@ -6,6 +6,7 @@ import json
 import os
 from typing import Any, Callable
 
+import pika
 import pytest
 from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, Rig, contains
 from examples import shell
@@ -230,6 +231,141 @@ def v4_its_proposals_work(s: Site) -> None:
     check(s.length(odd + ".dead") == 0, "the dead-letter queue")
 
 
+def get(broker: Broker, queue: str, how: str = "ack_requeue_false") -> list[dict[str, Any]]:
+    return list(broker.api(f"queues/%2F/{queue}/get", {"count": 10, "ackmode": how, "encoding": "auto"}))
+
+
+def a_message_goes_on_from_where_it_was(s: Site) -> None:
+    for queue in "bystander", "dead", "copies":
+        s.queue(queue)
+    for queue in "drained", "federated":
+        s.queue(queue, dead_letter_exchange="amq.direct", queue_type="quorum", delivery_limit=5)
+        s.old.api(f"bindings/%2F/e/amq.topic/q/{queue}", {"routing_key": "order.*"})
+    s.old.api("bindings/%2F/e/amq.direct/q/dead", {"routing_key": "order.new"})
+    s.old.api("bindings/%2F/e/amq.direct/q/copies", {"routing_key": "bystander"})
+    channel = s.there.connect("/").channel()
+    channel.confirm_delivery()
+    channel.basic_publish("amq.topic", "order.new", bytes(3 << 20), pika.BasicProperties(headers={"CC": ["bystander"]}))
+    for queue in ["drained", "federated"] * 2:
+        channel.basic_nack(until(lambda: channel.basic_get(queue)[0], "the message").delivery_tag)
+    s.start()
+    until(lambda: s.api("GET", "federation-links"), "the links")
+    here = s.connect("/").channel()
+    deliveries = [next(here.consume("federated", inactivity_timeout=60))]
+    channel.connection.close()
+    s.ends()
+    deliveries.append(here.basic_get("drained"))
+    for method, properties, body in deliveries:
+        check((method.exchange, method.routing_key, len(body)) == ("amq.topic", "order.new", 3 << 20), method)
+        check(properties.headers == {"CC": ["bystander"], "x-delivery-count": 2}, properties.headers)
+        here.basic_reject(method.delivery_tag, requeue=False)
+    until(lambda: [s.length(queue) for queue in ("dead", "copies", "bystander")] == [2, 2, 0], "the dead letters")
+    moved = {row["queue"]: row["moved"] for row in json.loads(s.command.log_end(1))["balance"] if row["found"]}
+    check(moved == {"drained": 1, "federated": 1}, moved)
+
+
+def dead_letters_stay_failures_and_the_balance_has_all(s: Site) -> None:
+    s.queue("dead")
+    s.queue("work", 2, dead_letter_exchange="", dead_letter_routing_key="dead")
+    get(s.old, "work", "reject_requeue_false")
+    s.old.api("queues/%2F/private", {"auto_delete": True}, "PUT")
+    publish(s.old, "private")
+    until(lambda: s.old.api("failures")["dead"] == 2, "the letters arrive")
+    out, _ = s.move()
+    balance = " ".join(out.partition("The balance:")[2].split())
+    contains(balance, "/ dead 2 2 0", "/ private 1 0 1 it belongs to its clients",
+             "3 messages found, 2 moved and 1 left behind; 1 queue had no messages")
+    check(s.api("GET", "failures")["dead"] == 2, s.api("GET", "failures"))
+    s.run("redrive", "dead", "--wait")
+    check(s.length("work") == 2, "the letters have not found their queue")
+
+
+def only_wait_queues_are_waited_for(s: Site) -> None:
+    def leads(queue: str, target: str, messages: int = 1, **more: object) -> None:
+        s.queue(queue, messages, dead_letter_exchange="", dead_letter_routing_key=target, **more)
+
+    for queue in "nightly.dead", "archive", "mail":
+        s.queue(queue)
+    leads("nightly", "nightly.dead", message_ttl=24 * HOUR_MS)
+    leads("reports", "archive", message_ttl=HOUR_MS)
+    leads("jobs", "pause", message_ttl=24 * HOUR_MS)
+    leads("pause", "jobs", message_ttl=HOUR_MS)
+    leads("named", "archive", message_ttl=HOUR_MS)
+    leads("mail.retry", "mail", 0)
+    publish(s.old, "mail.retry", expiration=str(HOUR_MS))
+    leads("mail.retry.stuck", "mail")
+    s.start("--wait-queue", "named")
+    waiting = dict.fromkeys(["mail.retry", "named", "pause"], "wait queue:")
+    s.shows(lambda state: {row["queue"]: row["note"][:11] for row in state["queues"]} == waiting, "the wait queues")
+    for queue in waiting:
+        s.old.api(f"queues/%2F/{queue}/contents", method="DELETE")
+    s.ends()
+    check([s.length(queue) for queue in ("nightly", "reports", "jobs", "mail.retry.stuck")] == [1] * 4, "the lengths")
+    rules = [line.split()[2] for line in json.loads(s.command.log_end(1))["proposals"] if line[0] != "#"]
+    check(rules == ["retry.jobs"], rules)
+
+
+def it_stops_before_a_difference_that_loses_messages(s: Site) -> None:
+    s.queue("ttl", 1)
+    policy(s.broker, "here", "^ttl$", 0, {"message-ttl": 1})
+    s.queue("capped", 1, max_length=100)
+    s.api("PUT", "operator-policies/%2F/cap", {"pattern": "^cap", "definition": {"max-length": 5}})
+    s.queue("routed", dead_letter_exchange="amq.topic")
+    s.queue("longer", message_ttl=HOUR_MS)
+    for queue in "routed", "longer", "backlog":
+        s.api("PUT", "queues/%2F/" + queue, {"durable": True})
+    publish(s.broker, "backlog")
+    policy(s.old, "there", "^backlog$", 0, {"message-ttl": 1})
+    before = s.api("GET", "definitions")
+    for options in ["--dry-run"], []:
+        err = s.move(*options, status=REFUSED)[1]
+        contains(err, "4 queues", "'ttl' in vhost '/': message-ttl would be 1 instead of none", "5 instead of 100",
+                 'dead-letter-exchange would be none instead of "amq.topic"', "'backlog' in vhost '/': it has messages")
+    check(s.api("GET", "definitions") == before and s.length("backlog") == 1, "something has changed")
+    s.old.api("policies/%2F/there", method="DELETE")
+    s.api("DELETE", "policies/%2F/here")
+    contains(s.move("--accept-differences")[1], "accepted: queue 'capped'")
+    check((s.length("ttl"), s.length("capped")) == (1, 1), "messages are missing")
+
+
+def a_later_queue_with_such_a_difference_is_held_back(s: Site) -> None:
+    s.queue("early")
+    policy(s.broker, "here", "late", 0, {"message-ttl": 1})
+    client = s.there.connect("/")
+    s.start("--drain", "early")
+    until(lambda: s.api("GET", "federation-links"), "the links")
+    s.queue("too.late", 2)
+    check(s.command.wait() == REFUSED and "'too.late'" in s.command.log(), s.command.log_end())
+    until(lambda: [link["queue"] for link in s.api("GET", "federation-links")] == ["early"], "only one link is left")
+    check(s.old.api("queues/%2F/too.late")["messages"] == 2, "messages have been taken")
+    client.close()
+    s.api("DELETE", "policies/%2F/here")
+    s.move()
+    check(s.length("too.late") == 2, "messages are missing")
+
+
+def only_an_administrators_link_keeps_routes(s: Site) -> None:
+    s.queue("work")
+    s.api("PUT", "queues/%2F/work", {"durable": True})
+    s.api("PUT", "users/tenant", {"password": "tenant", "tags": "policymaker"})
+    s.api("PUT", "permissions/%2F/tenant", ALL)
+    value = {"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "work", "dest-as-is": True}
+    s.run("--user", "tenant", "--password", "tenant", "set_parameter", "shovel", "s", json.dumps(value),
+          status=FORBIDDEN)
+    for wrong in {"dest-uri": s.old.url}, {"dest-queue": None}, {"dest-add-forward-headers": True}:
+        contains(s.run("set_parameter", "shovel", "s", json.dumps(value | wrong), status=REFUSED)[1], "dest-as-is")
+    channel = s.connect("/").channel()
+    channel.confirm_delivery()
+    channel.queue_declare("work", passive=True, arguments={"tarry-only-queue": True})
+    channel.basic_publish("amq.topic", "forged", b"")
+    check(s.length("work") == 0, "a client has chosen the queue")
+
+
+def amqps_means_https(s: Site) -> None:
+    contains(s.run("move_from", "amqps://u:p@127.0.0.1", "--management", f"127.0.0.1:{s.old.http}",
+                   status=UNREACHABLE)[1], f"https://127.0.0.1:{s.old.http}")
+
+
 def mistakes_change_nothing(s: Site) -> None:
     s.queue("work", 1)
     before = s.api("GET", "definitions")
@@ -260,6 +396,9 @@ def mistakes_change_nothing(s: Site) -> None:
     nothing_is_drained_unasked_while_a_client_is_there, it_waits_for_messages_that_no_length_shows,
     it_does_not_overflow_a_queue, a_wrong_address_shows_and_can_be_corrected, one_vhost_moves_with_its_users,
     a_wrong_address_shows_although_no_queue_has_messages, v4_its_proposals_work, mistakes_change_nothing,
+    a_message_goes_on_from_where_it_was, dead_letters_stay_failures_and_the_balance_has_all,
+    only_wait_queues_are_waited_for, it_stops_before_a_difference_that_loses_messages,
+    a_later_queue_with_such_a_difference_is_held_back, only_an_administrators_link_keeps_routes, amqps_means_https,
 ])
 def test(case, broker):
     with Broker() as old, Site(broker.start(), old) as site:

@@ -1,9 +1,10 @@
 """Moves in from a real RabbitMQ: the rehearsal of docs/migration.md, each kind of link, and RabbitMQ's own guide.
 
-Run it with `tools/test conformance/move_in.py`.
+Run it with `tools/test conformance/move_in.py`. TARRY_TEST_SEED and TARRY_TEST_SEEDS choose the random topologies.
 """
 import collections
 import contextlib
+import json
 import os
 import shlex
 import subprocess
@@ -15,13 +16,15 @@ import pika
 import pytest
 from ctl_rig import contains
 from examples import example, shell
-from harness import CTL, ROOT, Broker, Process, check, until
+from harness import CTL, ROOT, Broker, Process, check, parameter, until
 from harness.rabbitmq import RabbitMQ
+from move_play import Player, Topology
 from sources import npm_packages
 
 pytestmark = [pytest.mark.clients, pytest.mark.together]
 
 WAIT_S = 180
+PLAY_S = parameter("play_s", WAIT_S)
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 PROGRAMS = Path(ROOT, "conformance", "moving")
 # The command and the vhost of each flow.
@@ -295,6 +298,103 @@ def test_v1_the_blue_green_guide(kind: str, rabbit: RabbitMQ, broker: Broker, ol
                "parameters/federation-upstream/%2F/blue"):
         broker.api(at, method="DELETE")
     until(lambda: not broker.api("federation-links") and not rabbit.api("vhosts/case/connections"), "the links end")
+
+
+def move_command(rabbit: RabbitMQ, broker: Broker, old: str, *options: str) -> list[str]:
+    return [CTL, "--uri", f"http://127.0.0.1:{broker.http}", "move_from", old, "--management",
+            f"http://127.0.0.1:{rabbit.http}", *options]
+
+
+@pytest.mark.parametrize("seed", range(parameter("seed", 1), parameter("seed", 1) + parameter("seeds", 2)))
+def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker: Broker, old: str,
+                                            request: pytest.FixtureRequest) -> None:
+    """Plays one topology in two vhosts of RabbitMQ, and moves one of them in the middle of the play."""
+    topology = Topology(seed)
+    rabbit.api("vhosts/stays", {}, "PUT")
+    request.addfinalizer(lambda: rabbit.api("vhosts/stays", method="DELETE"))
+    rabbit.api("permissions/stays/guest", ALL, "PUT")
+    begun, federated, drained = topology.some("work"), topology.some("work"), topology.some("ttl", "own")
+    # Of two work queues that lead into each other, one looks like the other's wait queue.
+    work = [name for name, role in topology.roles.items() if role == "work"]
+    drained += [name for name in work for other in topology.targets[name]
+                if other in work and name in topology.targets[other]]
+    players = []
+    for vhost in "stays", "case":
+        for name, keys in topology.operator_policies.items():
+            rabbit.api(f"operator-policies/{vhost}/{name}",
+                       {"pattern": f"^{name}$", "apply-to": "queues", "definition": keys}, "PUT")
+        rabbit.api("definitions/" + vhost, topology.definitions)
+        players.append(Player(topology, rabbit.url.replace("%2F", vhost)))
+    stays, moves = players
+    until(lambda: all("messages" in one for one in rabbit.api("queues")), "RabbitMQ has figures")
+    for player in players:
+        player.publish(topology.early)
+        for queue in begun:
+            player.take_some(queue)
+
+    command = Process(Path(broker.dir, "move.log"), {})
+    request.addfinalizer(command.end)
+    command.spawn(move_command(rabbit, broker, old, "--settle", "4s", "--format", "json",
+                               *(f"--drain={queue}" for queue in drained)))
+    until(lambda: "The links are set up" in command.log() or not command.running(), "the links", WAIT_S)
+    check(command.running(), command.log_end())
+    stays.publish(topology.late)
+    stays.consume([name for name, role in topology.roles.items() if role not in ("ttl", "own")])
+    last_client = moves.connection
+    there = moves.channel
+    moves.connect(broker.url.replace("%2F", "case"))
+    moves.consume(federated)
+
+    def playing(condition: Any) -> Any:
+        return lambda: [player.work() for player in players] and condition()
+
+    until(playing(lambda: not any(there.queue_declare(queue, passive=True).method.message_count
+                                  for queue in federated)), "federation empties its queues", WAIT_S)
+    last_client.close()
+    until(playing(lambda: not command.running()), command.log_end, PLAY_S)
+    check(command.wait() == 0, command.log_end())
+    balance = {row["queue"]: row for row in json.loads(command.log_end(1))["balance"]}
+    check(balance.keys() == topology.roles.keys() and not any(row["left"] for row in balance.values()), balance)
+    for queue, role in topology.roles.items():
+        if role == "limited":
+            check(balance[queue]["found"] == balance[queue]["moved"] == moves.length(queue), balance[queue])
+    moves.publish(topology.late)
+    moves.consume(list(stays.consumed))
+
+    def is_over() -> bool:
+        return stays.deliveries == moves.deliveries and not any(
+            player.length(queue) for player in players for queue in topology.roles)
+
+    def difference() -> str:
+        return "".join(f"\nonly {side}: {delivery}" for side, ours, theirs in (
+            ("without a move", stays, moves), ("with the move", moves, stays))
+            for delivery in sorted((ours.deliveries - theirs.deliveries).items(), key=str)[:12])
+
+    until(playing(is_over), difference, PLAY_S)
+    print(f"seed {seed}: {sum(row['moved'] for row in balance.values())} moved, {moves.deliveries.total()} deliveries")
+    for player in players:
+        player.connection.close()
+
+
+def test_it_stops_where_rabbitmq_heeds_other_settings(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    """On a quorum queue there, a policy's overflow beats the argument. A skipped policy is no difference."""
+    rabbit.api("policies/case/full", {"pattern": "^ledger$", "definition": {"overflow": "reject-publish"}}, "PUT")
+    rabbit.api("policies/case/skipped", {"pattern": "^archive$", "apply-to": "queues",
+                                         "definition": {"delivery-limit": 5, "message-ttl": 1}}, "PUT")
+    rabbit.api("queues/case/ledger", {"durable": True, "arguments": {
+        "x-queue-type": "quorum", "x-max-length": 5, "x-overflow": "drop-head"}}, "PUT")
+    fill(old, "archive", "classic", 3)
+    until(lambda: [one.get("messages") for one in rabbit.api("queues/case")] == [3, 0], "RabbitMQ has figures")
+    for options in ["--dry-run"], []:
+        result = subprocess.run(move_command(rabbit, broker, old, *options), capture_output=True, text=True,
+                                stdin=subprocess.DEVNULL, timeout=WAIT_S)
+        contains(result.stderr, "'ledger'", 'overflow would be "drop-head"')
+        check(result.returncode == 1 and "'archive'" not in result.stderr and not broker.api("queues"), result)
+    rabbit.api("queues/case/ledger", method="DELETE")
+    subprocess.run(move_command(rabbit, broker, old, "--settle", "2s"), check=True, stdin=subprocess.DEVNULL,
+                   timeout=WAIT_S)
+    archive = broker.api("queues/case/archive")
+    check(archive["messages"] == 3 and not archive["effective_policy_definition"], archive)
 
 
 def test_v5_the_rehearsal(rehearsal: Rehearsal) -> None:

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 #include <utility>
@@ -37,14 +38,10 @@ inline QueuePlace place_of(const Json& queue) {
 inline Json setting_of(const Json& queue, const std::string& key) {
   const Json argument = at_path(queue, "arguments.x-" + key);
   const Json policy = at_path(queue, "effective_policy_definition." + key);
-  if (argument.is_number() && policy.is_number()) return std::min(argument, policy);
+  // A delivery limit of -1 is none.
+  if (argument.is_number() && policy.is_number())
+    return argument < 0 || policy < 0 ? std::max(argument, policy) : std::min(argument, policy);
   return argument.is_null() ? policy : argument;
-}
-
-/// Returns whether a queue's messages expire into an exchange.
-inline bool expires_onward(const Json& queue) {
-  return setting_of(queue, "message-ttl").is_number() &&
-         setting_of(queue, "dead-letter-exchange").is_string();
 }
 
 /// Returns the part of the old broker's definitions that is to be imported here, and adds a remark
@@ -52,8 +49,9 @@ inline bool expires_onward(const Json& queue) {
 Json definitions_to_copy(const Json& there, const Json& here, const VhostFilter& vhosts,
                          std::vector<std::string>& remarks);
 
-/// Federates all queues of these vhosts, and changes only what is not so yet.
-void set_up_links(Client& here, const OldAddress& old, const std::set<std::string>& vhosts);
+/// Federates the queues of these vhosts that are not `held`, and changes only what is not so yet.
+void set_up_links(Client& here, const OldAddress& old, const std::set<std::string>& vhosts,
+                  const std::set<QueuePlace>& held);
 /// Starts a shovel that moves what these queues hold there, and then deletes itself.
 void start_shovels(Client& here, const OldAddress& old, const std::vector<QueuePlace>& queues);
 /// Returns the name of that shovel.
@@ -61,8 +59,67 @@ std::string shovel_name(const std::string& queue);
 /// Removes all that the functions above have set up.
 void remove_links(Client& here, const VhostFilter& vhosts);
 
-/// Returns commands that give retries to the queues into which these wait queues lead.
-std::vector<std::string> retry_proposals(const Json& definitions, const Queues& queues,
-                                         const std::set<QueuePlace>& wait_queues);
+/// Says for each queue how its settings here can lose messages that are safe today.
+using Differences = std::map<QueuePlace, std::string>;
+
+/// The queues of both brokers. `overview` is the old broker's.
+struct BothSides {
+  const Json& overview;
+  const Queues &there, &here;
+};
+/// Compares the queues that both brokers have. `exchanges` are those that only the old one has.
+Differences differences(const BothSides& queues, const std::set<QueuePlace>& exchanges);
+/// Returns the differences that an import of `copy` is going to leave or to make, as far as the
+/// definitions of the two brokers tell.
+Differences expected_differences(const BothSides& queues, const Json& copy, Client& here);
+
+/// Tells wait queues from work queues whose worker is away. Both have no consumer, and their
+/// messages expire into an exchange.
+class WaitQueues {
+ public:
+  /// `consumed` are the queues that have had a consumer. It and `queues` outlive this object.
+  WaitQueues(const Json& definitions, const Queues& queues, const std::set<QueuePlace>& consumed);
+
+  /// Returns whether the queue is a wait queue with a TTL.
+  bool waits_by_ttl(const Json& queue) const;
+  /// Returns the expiration of the next message if the queue is a wait queue by that. No figure
+  /// shows it, so this fetches the message and gives it back.
+  std::optional<uint64_t> wait_of_next_message(Client& there, const Json& queue) const;
+  /// Returns whether the queue is a wait queue if its messages have a usual expiration.
+  bool may_wait(const Json& queue) const;
+  /// Returns commands that give retries to the queues into which wait queues lead.
+  std::vector<std::string> retry_proposals() const;
+
+ private:
+  std::set<std::string> targets(const Json& queue) const;
+  /// These two return the delay below which the queue is taken for a wait queue.
+  uint64_t wait_limit_ms(const Json& queue) const;
+  uint64_t wait_limit_ms(const Json& queue, const Json& target) const;
+
+  const Queues& queues_;
+  const std::set<QueuePlace>& consumed_;
+  std::map<QueuePlace, std::string> types_;          // of the exchanges
+  std::map<QueuePlace, Json::array_t> from_, into_;  // the bindings to queues
+};
+
+/// Counts for each queue what a move has found, has moved and leaves behind.
+class Balance {
+ public:
+  /// `moved` is the count of the queue's federation link, if it has one. A new link begins at 0.
+  void note_moved(const QueuePlace& place, std::optional<uint64_t> moved);
+  /// `why` says why these messages stay, if they do.
+  void note_there(const QueuePlace& place, uint64_t messages, const std::string& why);
+  Json rows() const;
+  void print() const;
+
+ private:
+  struct Account {
+    std::optional<uint64_t> moved_before;  // by earlier runs
+    uint64_t found = 0, moved = 0, count_of_links = 0, left = 0;
+    bool has_link = false;
+    std::string why;
+  };
+  std::map<QueuePlace, Account> accounts_;
+};
 
 }  // namespace ctl

@@ -23,13 +23,17 @@ constexpr int kSettleMs = 30'000;
 constexpr const char* kQueueColumns =
     "vhost,name,exclusive,auto_delete,internal,arguments,effective_policy_definition,"
     "retry_enabled,consumers,messages,messages_delayed,messages_dead_lettering,messages_dlx,"
-    "message_bytes_ready,message_stats,dead_letter_queue";
+    "message_bytes_ready,message_stats,dead_letter_queue,type,durable,policy,delivery_limit";
+constexpr const char* kWaitNote = "wait queue: its messages fall due there, or --drain moves them";
+constexpr const char* kNoDefaultLimit =
+    "some quorum queues have RabbitMQ's default delivery limit there and none here, so a message "
+    "that always fails keeps coming back; give them a retry rule or a policy with delivery-limit";
 
 struct MoveOptions {
   std::string from, management;
-  std::vector<std::string> drain;
+  std::vector<std::string> drain, wait;
   int settle_ms = kSettleMs;
-  bool dry_run = false, keep_links = false, remove_links = false;
+  bool dry_run = false, keep_links = false, remove_links = false, accept_differences = false;
 };
 
 /// Splits the old broker's URI into its address, its vhost and the defaults for its HTTP API.
@@ -48,6 +52,10 @@ OldAddress read_old_uri(const std::string& uri, VhostFilter& vhosts, Target& api
   if (slash == host || uri.find('@', slash) != std::string::npos ||
       amqp_parse_url(parts.data(), &info) != AMQP_STATUS_OK)
     throw bad();
+  if (uri.starts_with("amqps://")) {
+    api.scheme = "https";
+    api.port = 15671;
+  }
   api.host = info.host;
   api.user = info.user;
   api.password = info.password;
@@ -67,16 +75,20 @@ Queues queues_of(Client& broker, const VhostFilter& vhosts) {
   const Query query{{"columns", kQueueColumns}, {"hide_companions", "true"}};
   for (Json& queue : vhosts.select(broker.get(path("queues"), query)))
     queues[place_of(queue)].swap(queue);
+  // A shovel that ends by itself marks its connection with such a queue.
+  std::erase_if(queues, [](const auto& one) {
+    return one.first.second.starts_with("tarry.drain.") && at_path(one.second, "exclusive") == true;
+  });
   return queues;
 }
 
-/// Returns whether the queue here would drop its oldest messages to make room for those from there.
+/// Returns whether the queue here would drop or dead-letter messages because of those from there.
 bool would_overflow(const Json& there, const Json& here) {
   const auto exceeds = [&](const char* key, const char* figure) {
     const Json limit = setting_of(here, key);
     return limit.is_number() && limit < number_at(there, figure) + number_at(here, figure);
   };
-  return !cell(setting_of(here, "overflow")).starts_with("reject-publish") &&
+  return setting_of(here, "overflow") != "reject-publish" &&
          (exceeds("max-length", "messages") || exceeds("max-length-bytes", "message_bytes_ready"));
 }
 
@@ -92,6 +104,11 @@ std::string why_it_stays(const Json& there, const Json& here) {
   return is_private ? "it belongs to its clients, and does not move" : "";
 }
 
+/// Ends the command before messages can be lost. It is no Failure, which a look would ride out.
+struct Stop {
+  Differences differences;
+};
+
 class Move {
  public:
   Move(Session& session, const MoveOptions& options, OldAddress old, VhostFilter vhosts, Target api)
@@ -103,21 +120,50 @@ class Move {
 
   void run() {
     try {
+      move();
+    } catch (const Stop& stop) {
+      std::string lines;
+      for (const auto& [place, how] : stop.differences) lines += line_about(place, how) + "\n";
+      std::cerr << lines;
+      throw Failure{kExitRefused,
+                    "the move has stopped, because " + counted(stop.differences.size(), "queue") +
+                        " can lose messages here; correct the settings here and run the command "
+                        "again, or add --accept-differences"};
+    }
+  }
+
+ private:
+  static std::string line_about(const QueuePlace& place, const std::string& how) {
+    return printable("queue '" + place.second + "' in vhost '" + place.first + "': " + how);
+  }
+
+  void move() {
+    try {
+      overview_ = there_.get(path("overview"));
       survey();  // What cannot be watched should fail before anything is changed.
     } catch (const Failure& failure) {
       throw Failure{failure.code, "the old broker: " + failure.line};
     }
     refuse_this_broker();
-    for (const std::string& name : options_.drain) {
-      if (std::ranges::none_of(queues_, [&](const auto& one) { return one.first.second == name; }))
-        throw Failure{kExitNotFound, "--drain: the old broker has no queue '" + name + "'"};
-    }
+    check_names("--drain", options_.drain);
+    check_names("--wait-queue", options_.wait);
     copy_definitions(true);
     if (options_.dry_run) {
-      look();
+      read_links();
+      look(queues_of(here_, vhosts_));
       return finish("this was a dry run, and nothing was changed");
     }
-    set_up_links(here_, old_, moving_vhosts_);
+    compare();
+    if (!differences_.empty()) {
+      // The copies of an earlier run may hide a policy that has been corrected since.
+      if (std::ranges::any_of(here_.get(path("policies")),
+                              [](const Json& one) { return is_of_move(text_at(one, "name")); })) {
+        link();
+        compare();
+      }
+      if (!differences_.empty()) throw Stop{differences_};
+    }
+    link();
     session_.say(
         "The links are set up. Unless one is reported below, move the consumers to this broker, "
         "and then the publishers. You can interrupt this command and run it again.");
@@ -137,7 +183,13 @@ class Move {
     finish(options_.keep_links ? "done; move_from --remove-links removes the links" : "done");
   }
 
- private:
+  void check_names(const std::string& option, const std::vector<std::string>& names) const {
+    for (const std::string& name : names) {
+      if (std::ranges::none_of(queues_, [&](const auto& one) { return one.first.second == name; }))
+        throw Failure{kExitNotFound, option + ": the old broker has no queue '" + name + "'"};
+    }
+  }
+
   void refuse_this_broker() {
     const auto marks = [](Client& broker) {
       const Json overview = broker.get(path("overview"));
@@ -160,7 +212,19 @@ class Move {
     if (!copy.contains("vhosts"))
       throw Failure{kExitNotFound,
                     "the old broker has no vhost '" + vhosts_.name.value_or("/") + "'"};
-    for (const std::string& line : remarks) remark(line);
+    for (const std::string& line : remarks) {
+      // An import changes some policies, so they differ from then on.
+      if (first || !line.starts_with("policies")) remark(line);
+    }
+    const Queues queues_here = queues_of(here_, vhosts_);
+    Differences expected = expected_differences({overview_, queues_, queues_here}, copy, here_);
+    // A queue that appears later is copied all the same, and compare() holds it.
+    std::erase_if(expected, [&](const auto& one) {
+      const auto here = queues_here.find(one.first);
+      return !first && (here == queues_here.end() || !copy.contains("policies") ||
+                        number_at(here->second, "messages") == 0);
+    });
+    if (!unless_accepted(expected).empty()) throw Stop{expected};
     const auto plan = [&] {
       return import_plan(copy, std::nullopt) + ", and federate the queues of " +
              counted(copy.at("vhosts").size(), "vhost");
@@ -171,6 +235,36 @@ class Move {
       remark("skipped or changed: " + cell(line));
     moving_vhosts_.clear();
     for (const Json& vhost : copy.at("vhosts")) moving_vhosts_.insert(text_at(vhost, "name"));
+  }
+
+  Differences unless_accepted(Differences found) {
+    if (!options_.accept_differences) return found;
+    for (const auto& [place, how] : found) remark("accepted: " + line_about(place, how));
+    return {};
+  }
+
+  /// Finds the queues that must get no messages from there, and returns the queues here.
+  Queues compare() {
+    Queues queues_here = queues_of(here_, vhosts_);
+    std::set<QueuePlace> only_there;
+    for (const Json& exchange : exchanges_) only_there.insert(place_of(exchange));
+    for (const Json& exchange : here_.get(path("exchanges"), {{"columns", "vhost,name"}}))
+      only_there.erase(place_of(exchange));
+    for (const auto& [place, queue] : queues_here) {
+      const auto there = queues_.find(place);
+      if (there != queues_.end() && at_path(there->second, "type") == "quorum" &&
+          at_path(there->second, "delivery_limit").is_number() &&
+          at_path(queue, "delivery_limit").is_null())
+        remark(kNoDefaultLimit);
+    }
+    differences_ = unless_accepted(differences({overview_, queues_, queues_here}, only_there));
+    return queues_here;
+  }
+
+  void link() {
+    std::set<QueuePlace> held;
+    for (const auto& [place, how] : differences_) held.insert(place);
+    set_up_links(here_, old_, moving_vhosts_, held);
   }
 
   void survey() {
@@ -201,9 +295,15 @@ class Move {
   /// Returns whether the move is done, and then has removed the links unless they are to stay.
   bool step() {
     survey();
-    set_up_links(here_, old_, moving_vhosts_);
-    look();
+    const Queues queues_here = compare();
+    for (const auto& [place, how] : differences_) remark("held back: " + line_about(place, how));
+    read_links();  // A link that ends takes its count along.
+    link();
+    look(queues_here);
+    // Statistics lag, and whoever changes both brokers changes one of them first.
+    if (MoveClock::now() - unhindered_at_ >= settle_ && is_hindered_) throw Stop{differences_};
     if (MoveClock::now() - busy_at_ < settle_) return false;
+    read_links();
     if (!options_.keep_links) remove_links(here_, vhosts_);
     return true;
   }
@@ -212,24 +312,37 @@ class Move {
   void read_links() {
     shovelled_.clear();
     link_errors_.clear();
+    std::map<QueuePlace, std::optional<uint64_t>> moved;
     for (const Json& link : here_.get(path("federation-links"))) {
-      if (link.at("upstream") != kMoveName || link.at("status") == "running") continue;
       const QueuePlace place{text_at(link, "vhost"), text_at(link, "queue")};
+      if (link.at("upstream") != kMoveName || !vhosts_.admits(place.first)) continue;
+      moved[place] = number_at(link, "forwarded") + number_at(link, "drained");
+      if (link.at("status") == "running") continue;
       const std::string& error = link_errors_[place] = text_at(link, "error");
       // An idle queue has no row in which a wrong address would show.
       if (!error.empty() && queues_.contains(place)) remark("a link cannot run: " + error);
     }
     for (const Json& link : here_.get(path("shovels"))) {
-      if (!is_of_move(text_at(link, "name"))) continue;
+      if (!is_of_move(text_at(link, "name")) || !vhosts_.admits(text_at(link, "vhost"))) continue;
       const QueuePlace place{text_at(link, "vhost"), text_at(link, "src_queue")};
       shovelled_.insert(place);
       link_errors_[place] = text_at(link, link.contains("reason") ? "reason" : "last_error");
     }
+    for (const auto& [place, queue] : queues_) balance_.note_moved(place, moved[place]);
+  }
+
+  /// It looks again only when that message has expired.
+  bool waits_by_expiration(const WaitQueues& wait_queues, const Json& queue) {
+    MoveClock::time_point& due_at = due_at_[place_of(queue)];
+    if (MoveClock::now() < due_at) return true;
+    const auto wait_ms = wait_queues.wait_of_next_message(there_, queue);
+    due_at = MoveClock::now() + std::chrono::milliseconds(wait_ms.value_or(0));
+    return wait_ms.has_value();
   }
 
   /// Says what a queue waits for, and arranges its copy or its shovel if it needs one.
-  std::string treat(const QueuePlace& place, const Json& queue, const Json& here,
-                    bool is_published) {
+  std::string treat(const QueuePlace& place, const Json& queue, const Json& here, bool is_published,
+                    const WaitQueues& wait_queues) {
     const bool asked = std::ranges::count(options_.drain, place.second) > 0;
     const uint64_t messages = number_at(queue, "messages");
     if (at_path(queue, "internal") == true) return "its messages fall due there";
@@ -238,12 +351,18 @@ class Move {
       return "it does not exist here";
     }
     missing_.erase(place);
+    if (const auto found = differences_.find(place); found != differences_.end()) {
+      is_hindered_ = true;
+      return "held back: " + found->second;
+    }
     std::string error = link_errors_[place];
     if (shovelled_.contains(place)) return error.empty() ? "a shovel drains it" : error;
     if (!queue.contains("messages")) return "the old broker has no figures for it";
-    if (!asked && wait_queues_.contains(place)) return "wait queue: its messages fall due there";
+    if (!asked &&
+        (wait_queues.waits_by_ttl(queue) || std::ranges::count(options_.wait, place.second)))
+      return kWaitNote;
     // While a client is left there, it may want these messages, or be about to reconnect.
-    const bool is_deserted = MoveClock::now() - used_at_ >= settle_;
+    const bool is_deserted = !options_.dry_run && MoveClock::now() - used_at_ >= settle_;
     if (messages > 0 && (asked || is_deserted)) {
       if (!asked && would_overflow(queue, here))
         return "its messages exceed the length limit here; --drain moves them all the same";
@@ -251,6 +370,7 @@ class Move {
       const auto last = shovelled_at_.find(place);
       if (shovelled_.size() + to_shovel_.size() < kShovelsMax &&
           (last == shovelled_at_.end() || MoveClock::now() - last->second > settle_ / 2)) {
+        if (!asked && waits_by_expiration(wait_queues, queue)) return kWaitNote;
         to_shovel_.push_back(place);
         shovelled_at_[place] = MoveClock::now();
       }
@@ -260,6 +380,8 @@ class Move {
     if (consumers_.contains(place)) return "move its consumers";
     if (messages == 0 && number_at(queue, "messages_delayed") > 0)
       return "its retries fall due there";
+    if (messages > 0 && wait_queues.may_wait(queue))
+      return "wait queue, if its messages have an expiration: they then fall due there";
     if (messages > 0 && number_at(here, "consumers") == 0)
       return "no consumer; a shovel drains it when all clients have left";
     return is_published ? "move its publishers" : "its last messages are on their way";
@@ -273,35 +395,38 @@ class Move {
     return std::exchange(last->second, count) < count || (rate.is_number() && rate > 0);
   }
 
-  void look() {
-    const Queues queues_here = queues_of(here_, vhosts_);
-    read_links();
+  void look(const Queues& queues_here) {
     if (!clients_.empty()) used_at_ = MoveClock::now();
-    bool is_busy = !clients_.empty();
+    bool is_busy = !clients_.empty() || !shovelled_.empty();
     Json::array_t rows;
-    wait_queues_.clear();
     to_shovel_.clear();
+    is_hindered_ = false;
+    for (const auto& [place, count] : consumers_) consumed_.insert(place);
+    for (const auto& [place, queue] : queues_here) {
+      if (number_at(queue, "consumers") > 0) consumed_.insert(place);
+    }
+    const WaitQueues wait_queues(definitions_, queues_, consumed_);
     for (const auto& [place, queue] : queues_) {
       const auto found = queues_here.find(place);
       const Json here = found == queues_here.end() ? Json() : found->second;
       const auto consumers = consumers_.find(place);
       const bool is_consumed = consumers != consumers_.end();
-      if (is_consumed || number_at(here, "consumers") > 0) work_queues_.insert(place);
-      if (expires_onward(queue) && !work_queues_.contains(place)) wait_queues_.insert(place);
       uint64_t messages = 0;
       for (const char* kind :
            {"messages", "messages_delayed", "messages_dead_lettering", "messages_dlx"})
         messages += number_at(queue, kind);
       const bool is_published = is_published_to(place, queue);
+      std::string note = why_it_stays(queue, here);
+      balance_.note_there(place, messages, note);
       if (messages == 0 && !is_consumed && !is_published && queue.contains("messages")) continue;
-      const std::string note = why_it_stays(queue, here);
       is_busy = is_busy || note.empty();
+      if (note.empty()) note = treat(place, queue, here, is_published, wait_queues);
       rows.push_back({{"vhost", place.first},
                       {"queue", place.second},
                       {"messages", messages},
                       {"consumers", is_consumed ? consumers->second : 0},
                       {"publishing", is_published},
-                      {"note", note.empty() ? treat(place, queue, here, is_published) : note}});
+                      {"note", note}});
     }
     for (const Json& exchange : exchanges_) {
       if (number_at(exchange, "messages_delayed") == 0) continue;
@@ -312,6 +437,7 @@ class Move {
                       {"note", "delayed exchange: its messages fall due there"}});
     }
     if (is_busy) busy_at_ = MoveClock::now();
+    if (!is_hindered_) unhindered_at_ = MoveClock::now();
     show(std::move(rows), is_busy);
     if (options_.dry_run) return;
     start_shovels(here_, old_, to_shovel_);
@@ -348,11 +474,15 @@ class Move {
   }
 
   void finish(const std::string& words) const {
-    const std::vector<std::string> commands = retry_proposals(definitions_, queues_, wait_queues_);
+    const std::vector<std::string> commands =
+        WaitQueues(definitions_, queues_, consumed_).retry_proposals();
     if (session_.format() == Format::json) {
-      std::cout << json_line({{"done", !options_.dry_run}, {"proposals", commands}}) << "\n";
+      Json result{{"done", !options_.dry_run}, {"proposals", commands}};
+      if (!options_.dry_run) result["balance"] = balance_.rows();
+      std::cout << json_line(result) << "\n";
       return;
     }
+    if (!options_.dry_run) balance_.print();
     std::cout << "\n" << words << "\n";
     if (commands.empty()) return;
     std::cout << "\nThese retry rules can replace wait queues, once the consumers reject a failed "
@@ -369,20 +499,24 @@ class Move {
   Client& here_ = session_.client();
 
   // What the old broker last said.
-  Json definitions_, exchanges_, clients_;
+  Json overview_, definitions_, exchanges_, clients_;
   Queues queues_;
   std::map<QueuePlace, uint64_t> consumers_, published_;
 
   std::set<std::string> moving_vhosts_, remarked_;
-  std::set<QueuePlace> work_queues_;  // They have had a consumer, so they are no wait queues.
-  std::set<QueuePlace> wait_queues_, shovelled_, missing_;
+  std::set<QueuePlace> consumed_;  // They have had a consumer, so they are no wait queues.
+  std::set<QueuePlace> shovelled_, missing_;
+  Differences differences_;
+  Balance balance_;
   std::vector<QueuePlace> to_shovel_;
-  std::map<QueuePlace, MoveClock::time_point> shovelled_at_;
+  std::map<QueuePlace, MoveClock::time_point> shovelled_at_, due_at_;
   std::map<QueuePlace, std::string> link_errors_;
   bool is_copy_due_ = false;
+  bool is_hindered_ = false;  // A difference keeps messages or clients there.
   Json shown_;
   /// When the old broker last had a client, and when it last had anything that must move.
   MoveClock::time_point used_at_ = MoveClock::now(), busy_at_ = used_at_;
+  MoveClock::time_point unhindered_at_ = used_at_;
 };
 
 void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options) {
@@ -399,6 +533,7 @@ void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options)
     remove_links(session.client(), vhosts);
     return session.say("the links of the move are removed");
   }
+  if (options.management.starts_with("http://")) api.port = Target().port;
   if (!options.management.empty()) api.read_uri(options.management);
   Move(session, options, old, vhosts, api).run();
 }
@@ -418,13 +553,20 @@ void add_move_command(CLI::App& app, Session& session) {
   command
       ->add_option("--management", o->management,
                    "Its HTTP API as tarrymqctl reaches it; by default port 15672 of that host, "
-                   "with the same login")
+                   "or https and port 15671 for amqps, with the same login")
       ->check(not_empty());
   command
       ->add_option("--drain", o->drain,
                    "Shovel this queue at once, without waiting for the old broker's clients to "
                    "leave; repeat the option for several queues")
       ->allow_extra_args(false);
+  command
+      ->add_option("--wait-queue", o->wait,
+                   "Let this queue's messages fall due on the old broker, although it does not "
+                   "look like a wait queue; repeat the option for several queues")
+      ->allow_extra_args(false);
+  command->add_flag("--accept-differences", o->accept_differences,
+                    "Go on although the settings of a queue here can lose messages");
   command
       ->add_option("--settle", o->settle_ms,
                    "How long the old broker must stay unused, such as 10m; by default 30s. It must "

@@ -24,6 +24,12 @@ Json content_of(const Json& entry) {
   return fields_of(entry, {"password_hash", "pattern", "definition", "configure", "write", "read"});
 }
 
+bool has_retry_keys(const Json& policy) {
+  const Json definition = at_path(policy, "definition");
+  return std::any_of(definition.items().begin(), definition.items().end(),
+                     [](const auto& one) { return one.key().starts_with("delayed-retry-"); });
+}
+
 /// Returns words such as "'orders' in vhost '/'".
 std::string entry_label(const Json& entry) {
   return "'" + text_at(entry, entry.contains("name") ? "name" : "user") + "'" +
@@ -35,7 +41,8 @@ std::string entry_label(const Json& entry) {
 void import_links(Client& here, const Json& parameters, const Json& policies = Json::array()) {
   if (parameters.empty() && policies.empty()) return;
   const Json answer =
-      here.send("POST", path("definitions"), {{"parameters", parameters}, {"policies", policies}});
+      here.send("POST", path("definitions"),
+                {{"product_name", "TarryMQ"}, {"parameters", parameters}, {"policies", policies}});
   for (const Json& line : at_path(answer, "skipped")) {
     if (cell(line).find(" left out") != std::string::npos) throw Failure{kExitRefused, cell(line)};
   }
@@ -80,6 +87,16 @@ Json::array_t federating_policies(const std::string& vhost, Json::array_t own) {
                  {"priority", INT32_MIN},
                  {"definition", {{kUpstreamKey, kMoveName}}}});
   return own;
+}
+
+/// Returns a pattern that matches the same names, except those of the held queues.
+std::string pattern_without(const std::set<QueuePlace>& held, const Json& policy) {
+  std::string names;
+  for (const auto& [vhost, name] : held) {
+    if (vhost == policy.at("vhost")) names += (names.empty() ? "" : "|") + literal_pattern(name);
+  }
+  const std::string pattern = text_at(policy, "pattern");
+  return names.empty() ? pattern : "^(?!(?:" + names + ")$)[\\s\\S]*?(?:" + pattern + ")";
 }
 
 void remove_parameter(Client& here, const Json& link) {
@@ -127,6 +144,8 @@ Json definitions_to_copy(const Json& there, const Json& here, const VhostFilter&
   };
   Json copy = Json::object();
   for (const auto& [section, entries] : there.items()) {
+    // The import has to know whose policies these are.
+    if (entries.is_string()) copy[section] = entries;
     if (!entries.is_array()) continue;
     // An import would replace the objects of the other sections, the caller's password among them.
     std::map<Json, Json> present;
@@ -134,8 +153,14 @@ Json definitions_to_copy(const Json& there, const Json& here, const VhostFilter&
       for (const Json& entry : at_path(here, section))
         present[identity_of(entry)] = content_of(entry);
     }
+    // A policy with the keys of retries has become a rule, which may have been changed since.
+    std::set<Json> rules;
+    if (section == "policies") {
+      for (const Json& rule : at_path(here, "retry_rules")) rules.insert(identity_of(rule));
+    }
     for (const Json& entry : entries) {
       if (!belongs(section, entry)) continue;
+      if (rules.contains(identity_of(entry)) && has_retry_keys(entry)) continue;
       const auto found = present.find(identity_of(entry));
       if (found == present.end())
         copy[section].push_back(entry);
@@ -146,7 +171,8 @@ Json definitions_to_copy(const Json& there, const Json& here, const VhostFilter&
   return copy;
 }
 
-void set_up_links(Client& here, const OldAddress& old, const std::set<std::string>& vhosts) {
+void set_up_links(Client& here, const OldAddress& old, const std::set<std::string>& vhosts,
+                  const std::set<QueuePlace>& held) {
   std::map<std::string, Json::array_t> own;
   std::map<Json, Json> present;
   for (const Json& policy : here.get(path("policies"))) {
@@ -176,9 +202,15 @@ void set_up_links(Client& here, const OldAddress& old, const std::set<std::strin
   };
   Json upstreams = Json::array(), policies = Json::array();
   for (const std::string& vhost : vhosts) {
-    const Json value{{"uri", old.uri(vhost)}, {"consumer-tag", kMoveName}, {"trust-user-id", true}};
+    const Json value{{"uri", old.uri(vhost)},
+                     {"consumer-tag", kMoveName},
+                     {"trust-user-id", true},
+                     {"as-is", true}};
     add_if_new(upstreams, link_parameter(kUpstreamKey, vhost, kMoveName, value));
-    for (const Json& policy : federating_policies(vhost, own[vhost])) add_if_new(policies, policy);
+    for (Json& policy : federating_policies(vhost, own[vhost])) {
+      policy["pattern"] = pattern_without(held, policy);
+      add_if_new(policies, policy);
+    }
   }
   import_links(here, upstreams);
   import_links(here, Json::array(), policies);
@@ -205,7 +237,8 @@ void start_shovels(Client& here, const OldAddress& old, const std::vector<QueueP
                                       {"dest-uri", "amqp:///" + encode(vhost)},
                                       {"dest-queue", queue},
                                       {"dest-predeclared", true},
-                                      {"dest-keep-user-id", true}}));
+                                      {"dest-keep-user-id", true},
+                                      {"dest-as-is", true}}));
   }
   import_links(here, shovels);
 }
