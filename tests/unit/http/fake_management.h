@@ -453,7 +453,8 @@ struct FakeLinkOperations : LinkOperations, virtual FakeState {
   void set_paused(std::string, std::string, bool, Answer<void> answer) override { give(answer); }
   std::string held_warning(const Scope&) override { return ""; }
   void resume_held(std::string, Answer<uint64_t> answer) override { give(answer, uint64_t{0}); }
-  std::optional<ParameterInfo> find_shovel(const std::string&, const std::string&) override {
+  std::optional<ParameterInfo> find_shovel(const std::string&, const std::string&,
+                                           const std::optional<std::string>&) override {
     return std::nullopt;
   }
 };
