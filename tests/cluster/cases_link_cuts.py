@@ -63,13 +63,15 @@ def a_leader_that_is_cut_off_doubles_only_the_prefetch_of_its_links(cluster: Clu
     there = f"amqp://guest:guest@{other.host}:{other.amqp}"
     url, requests = serve_requests(other.host.rpartition(".")[0] + ".1")
     # The rate makes the messages of a queue last until the followers have elected a leader.
-    paced, stream = {"x-rate-limit": "40/s burst 1", "x-delayed-retry-min": 50}, {"x-queue-type": "stream"}
+    paced: dict[str, Any] = {"x-rate-limit": "40/s burst 1", "x-delayed-retry-min": 50}
+    stream = {"x-queue-type": "stream"}
     queues = {"out": (here, there), "in": (there, here), "within": (here, here), "past": (there, there),
               "hook": (here, url)}
     streams = {"near": (here, there), "tracked": (here, there), "far": (there, there)}
     ways, early = queues | streams, range(20)
     for name, (source, _) in ways.items():
-        fill(old if source == here else other, name, *((paced, range(count)) if name in queues else (stream, early)))
+        node = old if source == here else other
+        fill(node, name, paced if name in queues else stream, range(count) if name in queues else early)
     for name, (source, target) in ways.items():
         reader = {"x-stream-offset": "first", "x-stream-automatic-offset-tracking": name == "tracked"}
         shovel(old, source, target, name, src_prefetch_count=prefetch,
