@@ -182,16 +182,17 @@ def check_clean(report: Report, bin_dir: str, data: str, expected: Object) -> No
 
 
 def check_stream(report: Report, link: Any, entry: Object) -> None:
-    """The fed queue's messages have been taken by now, so it must get the next message and no old one."""
+    """The fed queue and a shovel's target are empty by now, so they must get the next message and no old one."""
     name, stored = entry["name"], entry["messages"]
     for reader, place in {"": 0, **entry["readers"]}.items():
         found = [message_of(*one) for one in read_stream(link.channel(), name, len(stored) - place, reader)]
         check_messages(report, f"stream {name}, reader '{reader}'", stored[place:], found)
     channel = link.channel()
     channel.basic_publish("", name, b"new")
-    holds_within(lambda: channel.queue_declare(entry["fed"], passive=True).method.message_count > 0)
     new = {"body": digest(b"new"), "headers": {"x-stream-offset": ["l", len(stored)]}}
-    check_messages(report, f"{entry['fed']}, fed from {name}", [new], read_queue(channel, entry["fed"]))
+    for queue in filter(None, (entry["fed"], entry.get("copy"))):
+        holds_within(lambda: channel.queue_declare(queue, passive=True).method.message_count > 0)
+        check_messages(report, f"{queue}, filled from {name}", [new], read_queue(channel, queue))
 
 
 def declare_again(report: Report, link: Any, entry: Object) -> None:

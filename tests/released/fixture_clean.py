@@ -60,7 +60,9 @@ def link(broker: Broker) -> Object:
     """Stores the links, and pauses the shovel once it has started. Returns what the API must show of them."""
     shown: Object = {f"/api/parameters/{p['component']}/shop/{quote(p['name'])}": p for p in LINKS}
     for path, parameter in shown.items():
-        assert broker.request("PUT", path, parameter).status == 201, path
+        if "src-exchange-key" in parameter["value"]:   # The shovel remembers the binding that it has yet to remove.
+            broker.request("PUT", path, {"value": {**parameter["value"], "src-exchange-key": "old"}})
+        assert broker.request("PUT", path, parameter).status in (201, 204), path
     shovel = f"/api/shovels/shop/{quote(LINKS[0]['name'])}"
     assert holds_within(lambda: broker.api(shovel.removeprefix("/api/"))["state"] == "running", STOP_S)
     assert broker.request("PUT", shovel + "/pause").status == 204
@@ -289,7 +291,7 @@ def flow(shop: Ledger) -> Object:
 
 
 def stream(shop: Ledger) -> Object:
-    """Stores a stream of several segments with a named reader, a fed queue and a slow replay.
+    """Stores a stream of several segments with a named reader, a fed queue, a shovel and a slow replay.
 
     Returns what the API must show of them.
     """
@@ -308,7 +310,12 @@ def stream(shop: Ledger) -> Object:
     reader.basic_ack(25, multiple=True)
     reader.close()
     shop.streams.append({"vhost": "shop", "name": "events", "messages": messages, "readers": {"käse": 25},
-                         "fed": "fed"})
+                         "fed": "fed", "copy": "copied"})
+    copier = {"src-uri": "amqp://", "src-queue": "events", "src-consumer-args": {"x-stream-offset": 50},
+              "dest-uri": "amqp://", "dest-queue": "copied"}
+    shop.broker.api("parameters/shovel/shop/copier", {"value": copier}, "PUT")
+    assert holds_within(lambda: shop.broker.api("shovels/shop/copier")["forwarded"] == 10, STOP_S)
+    shop.channel.queue_purge("copied")
     order: Object = {"from": 10, "to": 40, "exchange": "", "routing_key": "replayed"}
     started = shop.broker.api("queues/shop/events/replay", {**order, "rate": 0.001})["id"]
     assert holds_within(lambda: shop.broker.api(f"redrives/{started}")["matched"] == 31)

@@ -298,6 +298,14 @@ LINKS: list[Object] = [  # They stay within the broker, and their queues are emp
     {"component": "federation-upstream", "vhost": "shop", "name": "old", "value": {"uri": "amqp:///%2F"}},
     {"component": "federation-upstream-set", "vhost": "shop", "name": "both",
      "value": [{"upstream": "old", "queue": "legacy"}]},
+    {"component": "federation-upstream", "vhost": "shop", "name": "moved",
+     "value": {"uri": "amqp:///%2F", "as-is": True}},
+    {"component": "shovel", "vhost": "shop", "name": "hook", "value": {
+        "src-uri": "amqp://", "src-queue": "absent", "src-predeclared": True, "dest-uri": "https://hooks.invalid/in",
+        "dest-http-headers": {"X-Shop": "ü"}, "dest-http-proxy": "http://proxy.invalid:3128"}},
+    {"component": "shovel", "vhost": "shop", "name": "rebound", "value": {
+        "src-uri": "amqp:///absent", "src-exchange": "events", "src-exchange-key": "new", "dest-uri": "amqp://",
+        "dest-queue": "plain"}},
 ]
 USER_LIMITS = {"watch": {"max-connections": 50, "max-channels": 500}}
 VHOST_LIMITS = {"shop": {"max-connections": 500, "max-queues": 400}}
@@ -306,6 +314,8 @@ RETRY_RULES: list[Object] = [
      "max": 3_000_000_000, "limit": 8, "jitter": 0, "max_age": 50 * YEAR, "dead_letter_queue": "dead"},
     {"vhost": "shop", "name": "low", "pattern": "^(ruled|dedup)$", "priority": -1, "min": 1},
     {"vhost": "shop", "name": "turns", "pattern": "^paused$", "priority": 0, "group_by": "routing-key"},
+    {"vhost": "shop", "name": "typed", "pattern": "^none$", "priority": 0, "apply-to": "quorum_queues", "min": 1,
+     "type": "all"},
 ]
 
 
