@@ -313,7 +313,7 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
     rabbit.api("vhosts/stays", {}, "PUT")
     request.addfinalizer(lambda: rabbit.api("vhosts/stays", method="DELETE"))
     rabbit.api("permissions/stays/guest", ALL, "PUT")
-    begun, federated, drained = topology.some("work"), topology.some("work"), topology.some("ttl", "own")
+    begun, federated, drained = topology.some("work"), topology.federated, topology.some("ttl", "own")
     # Of two work queues that lead into each other, one looks like the other's wait queue.
     work = [name for name, role in topology.roles.items() if role == "work"]
     drained += [name for name in work for other in topology.targets[name]

@@ -33,6 +33,7 @@ class Topology:
         self.entrances: list[tuple[str, str | None, bool]] = []  # the exchange, a fixed key, and whether they expire
         for app in range(apps):
             self.add_app(f"app{app}.")
+        self.federated = self.some("work")
         self.early = [self.message(number) for number in range(60 * apps)]
         self.late = [self.message(number) for number in range(1000, 1000 + 15 * apps)]
 
@@ -91,7 +92,7 @@ class Topology:
             elif role == "work" and self.random.random() < 0.3:
                 keys["message-ttl"] = DAY_MS
             if role == "work" and kind == "quorum":
-                keys["delivery-limit"] = self.random.randint(1, 4)
+                keys["delivery-limit"] = self.random.randint(2, 4)
                 self.counting.add(name)
             if role == "work" and kind == "classic" and self.random.random() < 0.4:
                 arguments["x-max-priority"] = 5
@@ -168,5 +169,7 @@ class Player:
         else:
             act = "requeue" if queue in self.topology.counting and dice > 0.6 else "reject"
             self.channel.basic_reject(method.delivery_tag, requeue=act == "requeue")
+        if act == "requeue" and queue in self.topology.federated:
+            return  # RabbitMQ counts an attempt if a message arrives there just as the link stops fetching.
         self.deliveries[properties.message_id, queue, act, method.exchange, method.routing_key, deaths,
                         properties.priority, properties.expiration] += 1

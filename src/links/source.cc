@@ -229,6 +229,7 @@ void Source::consume(uint16_t window) {
   if (!consumer_.empty()) client().call(method::BasicCancel{consumer_});
   consumer_ = std::move(tag);
   window_ = window;
+  credit_ms_ = monotonic_ms();
   left_in_window_ = 0;
   flush();
 }
@@ -396,6 +397,7 @@ void Source::before_write() {
       client().send(method::BasicAck{tag, false});
   }
   if (last_before != 0) client().send(method::BasicAck{last_before, true});
+  if (definition_.as_is && !acks_.empty()) credit_ms_ = monotonic_ms();
   acks_.clear();
   prove_settled();
 }
@@ -497,6 +499,15 @@ void Source::ask_for_room() {
   queue->await_room(room_waiter_);
 }
 
+/// A quorum queue of RabbitMQ takes back the deliveries that a cancel overtakes, and counts an
+/// attempt for each. A link that keeps this count first lets those come that it has asked for.
+void Source::stop_fetching() {
+  constexpr int64_t kOnTheirWayMs = 1000;
+  if (!definition_.as_is || held_.size() + acks_.size() >= window_ ||
+      (monotonic_ms() > credit_ms_ + kOnTheirWayMs && !client().awaits_reply()))
+    cancel();
+}
+
 void Source::on_room(uint32_t room) {
   room_waiter_.reset();
   // If messages have come meanwhile, it asks again when they are in the queue.
@@ -507,7 +518,7 @@ void Source::on_room(uint32_t room) {
   if (consumer_.empty()) {
     if (wanted > 0) consume(wanted);
   } else if (wanted < window_ || wanted >= 2 * window_) {
-    return cancel();
+    return stop_fetching();
   }
   may_ack_ = true;
   flush();
@@ -539,7 +550,7 @@ void Source::tick(int64_t now_ms) {
   if (!definition_.is_federation()) return;
   const bool consumed = run_.link.queue->figures()[Figure::consumers] > 0;
   if (!consumed || now_ms > room_ms_ + kNoRoomMs) {
-    cancel();
+    stop_fetching();
     if (held_.empty()) waiting_for = consumed ? "consumers with room" : "consumers";
   }
   may_ask_ = true;

@@ -75,6 +75,7 @@ class Source final : public Peer {
   void check_stream();
   void end_if_empty(int64_t now_ms);
   void ask_for_room();
+  void stop_fetching();
   void on_room(uint32_t room);
 
   const LinkDefinition& definition_;
@@ -126,6 +127,7 @@ class Source final : public Peer {
   const std::shared_ptr<int> alive_ = std::make_shared<int>();  // for an answer that comes late
   bool may_ask_ = true, may_ack_ = false;
   int64_t room_ms_ = 0;  // when the queue last had room
+  int64_t credit_ms_ = 0;  // when the upstream was last allowed to deliver more
 };
 
 }  // namespace tarry::links
