@@ -27,7 +27,7 @@ class Topology:
         self.top_priority = 4 + seed % 2
         self.roles: dict[str, str] = {}
         self.targets: dict[str, list[str]] = collections.defaultdict(list)  # of dead letters
-        self.counting: set[str] = set()
+        self.requeuing: set[str] = set()
         self.definitions: dict[str, list[dict[str, Any]]] = collections.defaultdict(list)
         self.operator_policies: dict[str, dict[str, Any]] = {}
         self.entrances: list[tuple[str, str | None, bool]] = []  # the exchange, a fixed key, and whether they expire
@@ -77,6 +77,10 @@ class Topology:
             kind, keys, arguments = pick(["classic", "classic", "quorum"]), dict[str, Any](), {}
             if role != "end" and self.random.random() < 0.9:
                 targets = self.random.sample([one for one in of("work", "end", "ttl") if one != name], 2)
+                # RabbitMQ takes a way back through a delivery limit for a cycle, and drops the letter.
+                if role == "work" and kind == "quorum" and self.random.random() < 0.7:
+                    targets = of("end")
+                    self.requeuing.add(name)
                 self.targets[name] = targets
                 if self.random.random() < 0.25:
                     keys |= {"dead-letter-exchange": "", "dead-letter-routing-key": targets[0]}
@@ -93,7 +97,6 @@ class Topology:
                 keys["message-ttl"] = DAY_MS
             if role == "work" and kind == "quorum":
                 keys["delivery-limit"] = self.random.randint(2, 4)
-                self.counting.add(name)
             if role == "work" and kind == "classic" and self.random.random() < 0.4:
                 arguments["x-max-priority"] = 5
             if role == "limited" and self.random.random() < 0.3:
@@ -167,9 +170,10 @@ class Player:
             act = "ack"
             self.channel.basic_ack(method.delivery_tag)
         else:
-            act = "requeue" if queue in self.topology.counting and dice > 0.6 else "reject"
+            act = "requeue" if queue in self.topology.requeuing and dice > 0.6 else "reject"
             self.channel.basic_reject(method.delivery_tag, requeue=act == "requeue")
-        if act == "requeue" and queue in self.topology.federated:
-            return  # RabbitMQ counts an attempt if a message arrives there just as the link stops fetching.
+        # A moved dead letter's attempts begin anew, and RabbitMQ counts one if a link stops fetching just then.
+        if act == "requeue" and (deaths or queue in self.topology.federated):
+            return
         self.deliveries[properties.message_id, queue, act, method.exchange, method.routing_key, deaths,
                         properties.priority, properties.expiration] += 1

@@ -140,8 +140,8 @@ void Forwarder::add_federation_headers(FieldTable& headers, const Message& messa
 }
 
 Forwarder::Outcome Forwarder::prepare_as_is(Message& message, bool drops_user) const {
-  // Only a message that has been delivered before has a count from the queue that it leaves.
-  const bool drops_count = view.has_delivery_count && !message.redelivered;
+  // The count may be a publisher's, and on RabbitMQ a dead letter shows that of an earlier queue.
+  const bool drops_count = view.has_delivery_count && (!message.redelivered || view.has_death);
   if (!drops_user && !drops_count && !view.has_bcc && !(view.has_cc && view.has_death))
     return Outcome::ready;
   PropertiesBuilder properties = copy_of(view);
