@@ -317,7 +317,7 @@ def it_stops_before_a_difference_that_loses_messages(s: Site) -> None:
     publish(s.broker, "backlog")
     policy(s.old, "there", "^backlog$", 0, {"message-ttl": 1})
     before = s.api("GET", "definitions")
-    for options in ["--dry-run"], []:
+    for options in ["--dry-run"], list[str]():
         err = s.move(*options, status=REFUSED)[1]
         contains(err, "4 queues", "'ttl' in vhost '/': message-ttl would be 1 instead of none", "5 instead of 100",
                  'dead-letter-exchange would be none instead of "amq.topic"', "'backlog' in vhost '/': it has messages")
@@ -352,7 +352,9 @@ def only_an_administrators_link_keeps_routes(s: Site) -> None:
     value = {"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "work", "dest-as-is": True}
     s.run("--user", "tenant", "--password", "tenant", "set_parameter", "shovel", "s", json.dumps(value),
           status=FORBIDDEN)
-    for wrong in {"dest-uri": s.old.url}, {"dest-queue": None}, {"dest-add-forward-headers": True}:
+    mistakes: list[dict[str, object]] = [{"dest-uri": s.old.url}, {"dest-queue": None},
+                                         {"dest-add-forward-headers": True}]
+    for wrong in mistakes:
         contains(s.run("set_parameter", "shovel", "s", json.dumps(value | wrong), status=REFUSED)[1], "dest-as-is")
     channel = s.connect("/").channel()
     channel.confirm_delivery()

@@ -346,7 +346,11 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
     moves.consume(federated)
 
     def playing(condition: Any) -> Any:
-        return lambda: [player.work() for player in players] and condition()
+        def holds() -> Any:
+            for player in players:
+                player.work()
+            return condition()
+        return holds
 
     until(playing(lambda: not any(there.queue_declare(queue, passive=True).method.message_count
                                   for queue in federated)), "federation empties its queues", WAIT_S)
@@ -385,7 +389,7 @@ def test_it_stops_where_rabbitmq_heeds_other_settings(rabbit: RabbitMQ, broker: 
         "x-queue-type": "quorum", "x-max-length": 5, "x-overflow": "drop-head"}}, "PUT")
     fill(old, "archive", "classic", 3)
     until(lambda: [one.get("messages") for one in rabbit.api("queues/case")] == [3, 0], "RabbitMQ has figures")
-    for options in ["--dry-run"], []:
+    for options in ["--dry-run"], list[str]():
         result = subprocess.run(move_command(rabbit, broker, old, *options), capture_output=True, text=True,
                                 stdin=subprocess.DEVNULL, timeout=WAIT_S)
         contains(result.stderr, "'ledger'", 'overflow would be "drop-head"')
