@@ -126,7 +126,7 @@ def main() -> None:
                     note(f"{name}, confirmed publishes", size, published)
                     note(f"{name}, shovel ({way})", size, moved)
             plain = {"dest-uri": f"http://127.0.0.1:{port}/"}
-            for row, keys in ("requests", plain), ("signed requests", plain | {"dest-http-secret": "secret"}):
+            for row, keys in ("requests", plain), ("signed requests", plain | {"dest-http-secret": "whsec_AA=="}):
                 note(f"TarryMQ, {row} to a URL", size, web_rate(ours[0], size, max(100, int(count * WEB_SHARE)), keys))
 
     def cell(row: str, size: int) -> str:
