@@ -98,6 +98,29 @@ def test_S19_an_exchange_that_is_declared_anew_is_bound_again(here, there, remot
     assert here.bodies("out", 1) == [b"m"]
 
 
+@pytest.mark.parametrize("remote", [False, True], ids=["local", "remote"])
+def test_S19_a_paused_shovel_keeps_its_binding_and_its_pause(here, there, remote):
+    source = there if remote else here
+    source.put("exchanges/{}/events", {"type": "topic"})
+    read_events(here, source, "old", "events")
+    here.status(state="running")
+    here.put("shovels/{}/s/pause")
+    queue, = [name for name in source.queues() if name != "out"]
+    source.holds(queue, 0, consumers=0)
+    source.delete("exchanges/{}/events")
+    here.status(reason="paused", last_error=says("no exchange 'events'"))
+    source.put("exchanges/{}/events", {"type": "topic"})
+    for key in "old", "new":
+        if key == "new":
+            read_events(here, source, key, "events")
+        bound(source, ("events", key))
+        source.fill(key, [key.encode()], exchange="events")
+    source.holds(queue, 2, consumers=0)
+    here.status(state="terminated", reason="paused", next_attempt_at=None)
+    here.put("shovels/{}/s/resume")
+    assert here.bodies("out", 2) == [b"old", b"new"]
+
+
 def test_S19_a_queue_that_is_already_gone_is_not_declared_again(here, peer):
     here.shovel(src_uri=peer.uri(), src_queue=None, src_exchange="events", dest_queue="out")
     here.status(state="running")

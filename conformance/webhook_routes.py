@@ -75,6 +75,16 @@ def test_a_url_gets_requests_again_when_it_is_back(here, serve, web):
     until(lambda: here.fill("q", [b"m"]) or here.let_pass(0.2) or other.requests, "the URL stays unused")
 
 
+@pytest.mark.parametrize("status", ["404 Not Found", "500 Internal Server Error"])
+def test_a_retry_does_not_stay_with_a_url_that_fails(here, serve, web, status):
+    broken = serve(Web())
+    broken.answer = lambda _: reply(status)
+    here.declare("q", {**ONE_ATTEMPT, "x-delivery-limit": 2})
+    here.fill("q", [b"m"])
+    here.shovel(dest_uri=[broken.uri(), web.uri()])
+    here.status(forwarded=1, returned=1)
+
+
 def test_an_attempt_is_used_when_all_urls_fail(here):
     hook(here, [f"http://127.0.0.1:{free_port()}/hush?hush", "http://nowhere.test/hush"])
     error = here.take("dead", 1)[0].headers["x-last-error"]

@@ -162,14 +162,15 @@ def test_U2_a_receiver_that_refuses_everything_does_not_empty_a_queue_without_de
 def test_U2_the_error_has_the_start_of_the_body_but_no_secret(here, web):
     def answer(request):
         target = request.line.split()[1]
-        echo = "\n".join([target, target.replace("/", "\\/"), request["Authorization"], request["X-Key"]])
+        echo = "\n".join([target, target.replace("/", "\\/"), request["Authorization"],
+                          request["X-Key"].upper()])
         return reply("422 No " + target, body=f"currency\r\n  is missing\x1b {echo} {'x' * 100_000}".encode())
 
     web.answer = answer
     hook(here, web.uri("/in/path-hush?k=q-hush", "kim:hush@localhost"), [b"m"], dest_http_headers={"X-Key": "a hush"})
     error = here.take("dead", 1)[0].headers["x-last-error"]
     assert error.startswith("HTTP/1.1 422 No (hidden)") and r": currency is missing\x1b (hidden)" in error
-    assert "hush" not in error and base64.b64encode(b"kim:hush").decode() not in error
+    assert "hush" not in error.lower() and base64.b64encode(b"kim:hush").decode() not in error
     assert error.endswith("xxx...") and len(error) < 500
 
 

@@ -48,7 +48,7 @@ struct Link::Ends {
   LoopTimer soon;
   Run run;
   Source source{run};
-  std::unique_ptr<Target> target;  // null while it cleans up
+  std::unique_ptr<Target> target;  // null while it cleans up, or only collects
   const int64_t since_ms;
   int64_t patience_end_ms = kNever, closing_end_ms = kNever;
   bool announced = false;
@@ -116,7 +116,10 @@ void Link::restart() {
   const std::string obstacle = wanted_.record.paused ? "paused"
                                : status_.held        ? kHeldReason
                                                      : wanted_.fault;
-  next_attempt_ms_ = obstacle.empty() ? 0 : kNever;
+  // A paused shovel keeps its binding, so that it misses no event.
+  const bool collects =
+      wanted_.definition->source.place.exchange && !status_.held && wanted_.fault.empty();
+  next_attempt_ms_ = obstacle.empty() || collects ? 0 : kNever;
   set_state(obstacle.empty() ? State::starting : State::terminated, obstacle);
 }
 
@@ -184,6 +187,7 @@ void Link::start(int64_t now_ms) {
     ends_->patience_end_ms = now_ms + kPatienceMs;
     return ends_->source.clean_up(*std::exchange(cleanup_deletes_, std::nullopt));
   }
+  if (status_.paused) return ends_->source.collect();
   has_run_ = true;
   ends_->run.probe = std::move(probe_);
   if (wanted_.definition->calls_url())
@@ -229,7 +233,7 @@ void Link::advance(int64_t now_ms) {
 }
 
 void Link::end_run(int64_t now_ms) {
-  constexpr int64_t kSettledMs = 60'000, kHurryMs = 500;
+  constexpr int64_t kSettledMs = 60'000, kHurryMs = 500, kUrgentMs = 2000;
   constexpr int kVainRunsMax = 3, kHurriedAttemptsMax = 10;
   const std::unique_ptr<Ends> ends = std::move(ends_);
   Run& run = ends->run;
@@ -242,18 +246,20 @@ void Link::end_run(int64_t now_ms) {
   if (ends->obsolete || run.failure.empty()) return;
   run.note(run.failure);
   // RabbitMQ drops a message of a quorum queue that has been given back 20 times.
-  const MessagePtr stuck = ends->target->stuck_message();
+  const MessagePtr stuck = ends->target ? ends->target->stuck_message() : nullptr;
   vain_runs_ = stuck ? vain_runs_ + 1 : 0;
   if (vain_runs_ >= kVainRunsMax && run.definition.source.uris[0].scheme != LinkUri::Scheme::local)
     probe_ = stuck;
   probe_claim_.set(probe_ ? probe_->body.size() : 0);
-  set_state(State::terminated, status_.last_error);
+  if (!status_.paused) set_state(State::terminated, status_.last_error);
   failures_ = ends->announced && now_ms > ends->since_ms + kSettledMs ? 1 : failures_ + 1;
   const int64_t delay_ms = run.for_good ? 0 : run.definition.reconnect_delay_ms;
-  const bool hurries = run.hurries && failures_ < kHurriedAttemptsMax;
-  const int64_t wait_ms = backoff_ms(hurries ? std::min(delay_ms, kHurryMs) : delay_ms, failures_);
+  const int64_t hurry_ms = failures_ < kHurriedAttemptsMax ? kHurryMs : kUrgentMs;
+  const int64_t wait_ms =
+      run.hurries ? backoff_ms(std::min(delay_ms, hurry_ms), 0) : backoff_ms(delay_ms, failures_);
   next_attempt_ms_ = delay_ms == 0 ? kNever : now_ms + wait_ms;
-  if (delay_ms != 0) status_.next_attempt_ms = static_cast<uint64_t>(time_of_day_ms() + wait_ms);
+  if (delay_ms != 0 && !status_.paused)
+    status_.next_attempt_ms = static_cast<uint64_t>(time_of_day_ms() + wait_ms);
 }
 
 void Link::measure(int64_t now_ms) {

@@ -146,13 +146,11 @@ void Source::on_declared(const Method& reply) {
 void Source::bind() {
   constexpr int64_t kHereMs = 500, kElsewhereMs = 2000;
   const LinkPlace& place = definition_.source.place;
-  next_bind_ms_ = INT64_MAX;
   client().call(method::QueueBind{queue_, *place.exchange, *place.key}, [this](const Method&) {
     next_bind_ms_ =
         monotonic_ms() + (uri().scheme == LinkUri::Scheme::local ? kHereMs : kElsewhereMs);
     if (!prepared_) unbind_old();
   });
-  flush();
 }
 
 /// The new binding exists by now, so no event falls between the two.
@@ -535,8 +533,13 @@ void Source::tick(int64_t now_ms) {
     marks_again_ ? mark() : declare();
     flush();
   }
+  if (now_ms >= next_bind_ms_) {
+    next_bind_ms_ = INT64_MAX;
+    // A queue without a consumer expires unless it is declared now and then.
+    started_ ? bind() : declare();
+    flush();
+  }
   if (!started_) return;
-  if (now_ms >= next_bind_ms_) bind();
   if (now_ms >= check_stream_ms_) check_stream();
   const int64_t oldest_ms = std::min(left_ > 0 ? first_left_ms_ : now_ms,
                                      held_.empty() ? now_ms : held_.front().since_ms);

@@ -72,7 +72,10 @@ void UrlTarget::on_done(Connections::iterator connection,
   route.forbidden = client.was_forbidden();
   route.reached = route.reached || sent;
   if (!again) route.down = !answer || (answer->status >= 502 && answer->status <= 504);
-  if (client.keeps_alive())
+  // The retry would use this connection, and never try another URL.
+  const bool moves_on = answer && answer->status / 100 != 2 && !blames_message(answer->status) &&
+                        run_.definition.target.uris.size() > 1;
+  if (client.keeps_alive() && !moves_on)
     idle_.splice(idle_.end(), busy_, connection);
   else
     busy_.erase(connection);

@@ -1,6 +1,7 @@
 #include "links/webhook_answer.h"
 
 #include <algorithm>
+#include <cctype>
 #include <charconv>
 #include <ctime>
 
@@ -12,11 +13,13 @@ namespace {
 /// Appends the start of a text, with one space for each run of white space.
 void append_start(std::string& out, std::string_view text, size_t bytes_max,
                   const std::vector<std::string>& hidden) {
+  const auto lower = [](char c) { return std::tolower(static_cast<unsigned char>(c)); };
   const size_t end = out.size() + bytes_max;
   while (!text.empty() && out.size() < end) {
     size_t size = 0;
     for (const std::string& secret : hidden) {
-      if (text.starts_with(secret)) size = std::max(size, secret.size());
+      if (std::ranges::equal(text.substr(0, secret.size()), secret, {}, lower, lower))
+        size = std::max(size, secret.size());
     }
     if (size > 0) {
       out += "(hidden)";

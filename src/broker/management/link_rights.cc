@@ -113,7 +113,8 @@ void apply_owners_rights(const Registry& registry, WantedLink& link) {
                                           link.queue ? &link.queue->identity.name : nullptr);
     if (allowed) continue;
     link.fault = "its owner lacks a right: " + allowed.error().text +
-                 "; grant it, or declare the link again as another user";
+                 (registry.users.contains(owner) ? "; grant it, or declare" : "; declare") +
+                 " the link again as another user";
   }
 }
 

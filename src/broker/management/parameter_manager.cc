@@ -46,7 +46,7 @@ class ParameterManager final : public ParameterOperations {
     ParameterKey key{parameter.component, parameter.vhost, parameter.name};
     if (parameter.link) {
       const ParameterInfo* old = find_in(core_.registry.parameters, key);
-      // load_definitions imports at every start, which must not end a pause.
+      // load_definitions imports at every start, which must not reset a count or a lifetime.
       const std::string& owner = parameter.link->owner;
       if (old && old->link && old->value_json == parameter.value_json &&
           (owner.empty() || (parameter.link->imported && owner == old->link->owner)))
@@ -84,8 +84,11 @@ class ParameterManager final : public ParameterOperations {
                          " parameters, which is the most that memory_limit_bytes allows");
     }
     record.id = old && old->link ? old->link->id : random_name(8);
-    // Programs and tools repeat their declarations, which must not start the links of a copy.
-    if (old && old->link) record.held = old->link->held;
+    // Programs and tools repeat their declarations, which must not end a pause.
+    if (old && old->link) {
+      record.held = old->link->held;
+      record.paused = old->link->paused;
+    }
     record.revision = ++link_change_count;
     links_.wake();
     return {};
