@@ -280,6 +280,20 @@ def dead_letters_stay_failures_and_the_balance_has_all(s: Site) -> None:
     check(s.length("work") == 2, "the letters have not found their queue")
 
 
+def what_comes_later_is_not_counted_as_found(s: Site) -> None:
+    s.queue("later")
+    s.queue("first", 1)
+    s.queue("wait", 1, message_ttl=HOUR_MS, dead_letter_exchange="", dead_letter_routing_key="later")
+    s.start()
+    s.waits_for("wait", "wait queue")
+    until(lambda: s.length("first") == 1, "the shovel, which starts when the lag has passed")
+    publish(s.old, "later")
+    s.old.api("queues/%2F/wait/contents", method="DELETE")
+    s.ends()
+    row, = (row for row in json.loads(s.command.log_end(1))["balance"] if row["queue"] == "later")
+    check((row["found"], row["moved"]) == (0, 1) and "1 arrived" in row["note"], row)
+
+
 def only_wait_queues_are_waited_for(s: Site) -> None:
     def leads(queue: str, target: str, messages: int = 1, **more: object) -> None:
         s.queue(queue, messages, dead_letter_exchange="", dead_letter_routing_key=target, **more)
@@ -290,6 +304,8 @@ def only_wait_queues_are_waited_for(s: Site) -> None:
     leads("reports", "archive", message_ttl=HOUR_MS)
     leads("jobs", "pause", message_ttl=24 * HOUR_MS)
     leads("pause", "jobs", message_ttl=HOUR_MS)
+    leads("sync", "sync.retry", message_ttl=HOUR_MS)
+    leads("sync.retry", "sync", 0, message_ttl=2 * HOUR_MS)
     leads("named", "archive", message_ttl=HOUR_MS)
     leads("mail.retry", "mail", 0)
     publish(s.old, "mail.retry", expiration=str(HOUR_MS))
@@ -300,9 +316,9 @@ def only_wait_queues_are_waited_for(s: Site) -> None:
     for queue in waiting:
         s.old.api(f"queues/%2F/{queue}/contents", method="DELETE")
     s.ends()
-    check([s.length(queue) for queue in ("nightly", "reports", "jobs", "mail.retry.stuck")] == [1] * 4, "the lengths")
+    check({s.length(queue) for queue in ("nightly", "reports", "jobs", "sync", "mail.retry.stuck")} == {1}, "lengths")
     rules = [line.split()[2] for line in json.loads(s.command.log_end(1))["proposals"] if line[0] != "#"]
-    check(rules == ["retry.jobs"], rules)
+    check(rules == ["retry.jobs", "retry.sync"], rules)
 
 
 def it_stops_before_a_difference_that_loses_messages(s: Site) -> None:
@@ -399,6 +415,7 @@ def mistakes_change_nothing(s: Site) -> None:
     it_does_not_overflow_a_queue, a_wrong_address_shows_and_can_be_corrected, one_vhost_moves_with_its_users,
     a_wrong_address_shows_although_no_queue_has_messages, v4_its_proposals_work, mistakes_change_nothing,
     a_message_goes_on_from_where_it_was, dead_letters_stay_failures_and_the_balance_has_all,
+    what_comes_later_is_not_counted_as_found,
     only_wait_queues_are_waited_for, it_stops_before_a_difference_that_loses_messages,
     a_later_queue_with_such_a_difference_is_held_back, only_an_administrators_link_keeps_routes, amqps_means_https,
 ])

@@ -14,11 +14,16 @@ void Balance::note_moved(const QueuePlace& place, std::optional<uint64_t> count)
   account.moved += moved >= last ? moved - last : moved;
 }
 
-/// Statistics lag, so the first look may not show all that was there.
+/// Statistics lag, so the first look may not show all that was there, or may still show what an
+/// earlier run has moved. What comes after that lag has arrived during the move.
 void Balance::note_there(const QueuePlace& place, uint64_t messages, const std::string& why) {
   Account& account = accounts_[place];
-  if (account.moved == account.moved_before.value_or(0))
-    account.found = std::max(account.found, account.moved + messages);
+  const auto now = std::chrono::steady_clock::now();
+  if (!account.lag_ends_at) account.lag_ends_at = now + lag_;
+  if (now <= *account.lag_ends_at && account.moved == account.moved_before.value_or(0)) {
+    account.found =
+        account.moved > 0 ? account.moved + messages : std::max(account.found, messages);
+  }
   account.left = why.empty() ? 0 : messages;
   account.why = why;
 }

@@ -2,6 +2,7 @@
 // is the new one. They keep no state outside this broker, so a move can be interrupted at any time.
 #pragma once
 
+#include <chrono>
 #include <map>
 #include <optional>
 #include <set>
@@ -105,6 +106,8 @@ class WaitQueues {
 /// Counts for each queue what a move has found, has moved and leaves behind.
 class Balance {
  public:
+  /// The old broker's statistics are at most `lag` old.
+  explicit Balance(std::chrono::milliseconds lag) : lag_(lag) {}
   /// `moved` is the count of the queue's federation link, if it has one. A new link begins at 0.
   void note_moved(const QueuePlace& place, std::optional<uint64_t> moved);
   /// `why` says why these messages stay, if they do.
@@ -115,10 +118,12 @@ class Balance {
  private:
   struct Account {
     std::optional<uint64_t> moved_before;  // by earlier runs
+    std::optional<std::chrono::steady_clock::time_point> lag_ends_at;
     uint64_t found = 0, moved = 0, count_of_links = 0, left = 0;
     bool has_link = false;
     std::string why;
   };
+  std::chrono::milliseconds lag_;
   std::map<QueuePlace, Account> accounts_;
 };
 

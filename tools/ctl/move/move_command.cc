@@ -364,13 +364,15 @@ class Move {
     // While a client is left there, it may want these messages, or be about to reconnect.
     const bool is_deserted = !options_.dry_run && MoveClock::now() - used_at_ >= settle_;
     if (messages > 0 && (asked || is_deserted)) {
-      if (!asked && would_overflow(queue, here))
-        return "its messages exceed the length limit here; --drain moves them all the same";
       // The figures may still show the messages that the last shovel has moved.
       const auto last = shovelled_at_.find(place);
-      if (shovelled_.size() + to_shovel_.size() < kShovelsMax &&
-          (last == shovelled_at_.end() || MoveClock::now() - last->second > settle_ / 2)) {
-        if (!asked && waits_by_expiration(wait_queues, queue)) return kWaitNote;
+      if (last != shovelled_at_.end() && MoveClock::now() - last->second <= settle_ / 2)
+        return "a shovel drains it";
+      if (!asked && would_overflow(queue, here))
+        return "its messages exceed the length limit here; --drain moves them all the same";
+      if (shovelled_.size() + to_shovel_.size() < kShovelsMax) {
+        if (!asked && waits_by_expiration(wait_queues, queue))
+          return due_at_[place] > MoveClock::now() ? kWaitNote : "its last messages have just left";
         to_shovel_.push_back(place);
         shovelled_at_[place] = MoveClock::now();
       }
@@ -507,7 +509,7 @@ class Move {
   std::set<QueuePlace> consumed_;  // They have had a consumer, so they are no wait queues.
   std::set<QueuePlace> shovelled_, missing_;
   Differences differences_;
-  Balance balance_;
+  Balance balance_{settle_};
   std::vector<QueuePlace> to_shovel_;
   std::map<QueuePlace, MoveClock::time_point> shovelled_at_, due_at_;
   std::map<QueuePlace, std::string> link_errors_;

@@ -96,9 +96,11 @@ uint64_t WaitQueues::wait_limit_ms(const Json& queue, const Json& target) const 
       consumed_.contains(place_of(target)) || at_path(target, "retry_enabled") == true;
   const bool is_named_so = is_named_for_waiting(name, next);
   if (is_named_so && is_worked_on) return kSureWaitMs;
-  // Of two queues that lead into each other, the one that messages leave sooner is the wait queue.
+  // Of two queues that lead into each other, the one that messages leave sooner is the wait queue,
+  // unless their names say otherwise.
   if (targets(target).contains(name)) {
-    const bool is_sooner = ttl_or_never(queue) < ttl_or_never(target);
+    const bool is_sooner =
+        ttl_or_never(queue) < ttl_or_never(target) && !is_named_for_waiting(next, name);
     return is_worked_on || is_named_so || is_sooner ? kSureWaitMs : 0;
   }
   if (is_named_for_failures(next, name)) return 0;
