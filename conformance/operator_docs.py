@@ -51,6 +51,7 @@ OTHER_NAMES = {
     "cause_id", "dead_letters", "no_consumer", "no_stream", "no_target",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
+    "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "old_bindings",
     "close_breakers", "connection_name", "dead_letter", "finish_upgrade", "hand_over",
 }
 ADD_LINKS = """tarrymqctl add_shovel s --src-exchange amq.topic --src-exchange-key a --dest-queue b
