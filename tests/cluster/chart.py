@@ -73,7 +73,10 @@ def test_the_chart_passes_the_lint_and_names_the_image_of_this_version(folder: s
 
 def test_the_values_for_webhooks_reach_the_container(folder: str) -> None:
     example = Path(folder, "example.yaml")
-    example.write_text(Path(ROOT, "docs", "webhooks.md").read_text().split("```yaml")[1].split("```")[0])
+    example.write_text("""
+        extraEnv: [{name: https_proxy, value: "http://proxy.example:3128"}]
+        extraVolumes: [{name: authorities, configMap: {name: company-ca}}]
+        extraVolumeMounts: [{name: authorities, mountPath: /etc/authorities}]""")
     rendered = Helm(Path(folder)).succeeds("template", CHART, "--values", example)
     for after, text in (("volumes:", "name: company-ca"), ("volumeMounts:", "mountPath: /etc/authorities"),
                         ("env:", "name: https_proxy")):

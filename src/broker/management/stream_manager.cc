@@ -13,7 +13,7 @@ class StreamManager final : public StreamOperations {
   void read(const Login& login, std::string vhost, std::string stream, StreamQuery query,
             Answer<StreamPage> answer) override {
     after_what_was_sent(core_, [=, this] {
-      const auto found = open(login, vhost, stream, Right::read, nullptr);
+      const auto found = open(login, vhost, stream, nullptr);
       if (!found) return answer(found.error());
       (*found)->read_stream(query, [answer, keep = *found](StreamPage page) {
         if (page.error) return answer(*page.error);
@@ -33,8 +33,9 @@ class StreamManager final : public StreamOperations {
     }
     after_what_was_sent(core_, [=, this, done = once_in_force(core_, std::move(answer))] {
       // A feed belongs to its queue. Every other change affects the stream's other readers.
-      const auto found = moves_feed ? open(login, vhost, stream, Right::read, &change.name)
-                                    : open(login, vhost, stream, Right::configure, nullptr);
+      const std::string configured =
+          moves_feed ? change.name : meant_queue(core_.registry, vhost, stream);
+      const auto found = open(login, vhost, stream, &configured);
       if (!found) return done(found.error());
       (*found)->change_stream(change, [done, keep = *found](StreamOutcome outcome) {
         if (outcome.error) return done(*outcome.error);
@@ -44,18 +45,18 @@ class StreamManager final : public StreamOperations {
   }
 
  private:
-  /// The user must also have the right to configure `fed_queue`, unless it is null.
+  /// The user must also have the right to configure `configured`, unless it is null.
   Result<std::shared_ptr<QueueHandle>, PeerError> open(const Login& login,
                                                        const std::string& vhost_name,
-                                                       const std::string& stream, Right needed,
-                                                       const std::string* fed_queue) const {
+                                                       const std::string& stream,
+                                                       const std::string* configured) const {
     std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(vhost_name);
     if (!vhost) return no_vhost(vhost_name);
     const std::string name = meant_queue(*vhost, stream);
-    auto right = check_right(*vhost, &login, needed, "queue", name);
-    if (right && fed_queue)
-      right = check_right(*vhost, &login, Right::configure, "queue", *fed_queue);
+    auto right = check_right(*vhost, &login, Right::read, "queue", name);
+    if (right && configured)
+      right = check_right(*vhost, &login, Right::configure, "queue", *configured);
     if (!right) return right.error();
     if (auto found = vhost->find_stream(name)) return found;
     if (!vhost->find_queue(name)) return no_queue(name, vhost_name);
