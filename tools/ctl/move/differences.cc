@@ -1,4 +1,5 @@
 // Finds the settings with which a queue would lose messages here that it keeps on the old broker.
+#include <algorithm>
 #include <regex>
 
 #include "ctl/move/move.h"
@@ -100,11 +101,12 @@ std::string losses(const Json& before, const Json& after) {
   return all;
 }
 
-/// RabbitMQ knows a new queue's policy only together with its figures.
-bool is_comparable(const Json& there) {
-  return there.contains("messages") && at_path(there, "exclusive") != true &&
-         at_path(there, "auto_delete") != true && at_path(there, "internal") != true;
+bool is_shared(const Json& there) {
+  return at_path(there, "exclusive") != true && at_path(there, "auto_delete") != true &&
+         at_path(there, "internal") != true;
 }
+
+bool is_comparable(const Json& there) { return there.contains("messages") && is_shared(there); }
 
 bool outranks(const Json& policy, const Json& other) {
   const auto rank = [](const Json& one) {
@@ -160,6 +162,13 @@ Json under(Json queue, Json keys, const Json& operator_policy) {
 }
 
 }  // namespace
+
+bool lacks_figures(const Queues& there) {
+  return std::ranges::any_of(there, [](const auto& one) {
+    return is_shared(one.second) &&
+           !(one.second.contains("messages") && one.second.contains(kInForce));
+  });
+}
 
 Differences differences(const BothSides& queues, const std::set<QueuePlace>& exchanges) {
   Differences found;

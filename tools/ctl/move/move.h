@@ -70,6 +70,8 @@ struct BothSides {
 };
 /// Compares the queues that both brokers have. `exchanges` are those that only the old one has.
 Differences differences(const BothSides& queues, const std::set<QueuePlace>& exchanges);
+/// RabbitMQ shows a new queue's policy only together with its figures, some seconds later.
+bool lacks_figures(const Queues& there);
 /// Returns the differences that an import of `copy` is going to leave or to make, as far as the
 /// definitions of the two brokers tell.
 Differences expected_differences(const BothSides& queues, const Json& copy, Client& here);

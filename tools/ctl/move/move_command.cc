@@ -141,6 +141,9 @@ class Move {
     try {
       overview_ = there_.get(path("overview"));
       survey();  // What cannot be watched should fail before anything is changed.
+      const auto patience_end = MoveClock::now() + std::chrono::seconds(15);
+      for (; lacks_figures(queues_) && MoveClock::now() < patience_end; survey())
+        std::this_thread::sleep_for(std::chrono::seconds(1));
     } catch (const Failure& failure) {
       throw Failure{failure.code, "the old broker: " + failure.line};
     }
