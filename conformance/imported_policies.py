@@ -37,7 +37,7 @@ def delayed(**keys: Any) -> dict[str, Any]:
     return {"delayed-retry-" + key: value for key, value in keys.items()}
 
 
-def load(rig: Rig, origin: dict[str, str], policies: list[Any], queues: list[Any], **more: Any) -> str:
+def load(rig: Rig, origin: dict[str, Any], policies: list[Any], queues: list[Any], **more: Any) -> str:
     answer = rig.api("POST", "definitions", {**origin, "policies": policies, "queues": queues, **more})
     return "\n".join(answer["skipped"]) if answer else ""
 

@@ -25,8 +25,8 @@ OPERATOR_KEYS = {"message-ttl", "max-length", "max-length-bytes", "delivery-limi
 
 def random_policy(dice: random.Random, for_operators: bool) -> dict[str, Any]:
     number = 10_000_000 + dice.randrange(1000)
-    values = {**OTHER_KEYS, **dict.fromkeys(sorted(QUEUE_KEYS), number), "max-age": f"{number}s",
-              "dead-letter-exchange": f"x{number}"}
+    values: dict[str, Any] = {**OTHER_KEYS, **dict.fromkeys(sorted(QUEUE_KEYS), number), "max-age": f"{number}s",
+                              "dead-letter-exchange": f"x{number}"}
     keys = dice.sample(sorted(OPERATOR_KEYS if for_operators else values), dice.randint(1, 3))
     return {"pattern": dice.choice(["", "^a", "^b", "m$"]), "priority": dice.randrange(3),
             "apply-to": dice.choice(["queues", "queues", "classic_queues", "quorum_queues", "streams"]

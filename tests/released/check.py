@@ -190,7 +190,7 @@ def check_stream(report: Report, link: Any, entry: Object) -> None:
     channel = link.channel()
     channel.basic_publish("", name, b"new")
     new = {"body": digest(b"new"), "headers": {"x-stream-offset": ["l", len(stored)]}}
-    for queue in filter(None, (entry["fed"], entry.get("copy"))):
+    for queue in [entry[key] for key in ("fed", "copy") if key in entry]:
         holds_within(lambda: channel.queue_declare(queue, passive=True).method.message_count > 0)
         check_messages(report, f"{queue}, filled from {name}", [new], read_queue(channel, queue))
 
