@@ -7,6 +7,7 @@
 #include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/broker/pattern.h"
+#include "tarrymq/queue/queue_type.h"
 
 namespace tarry {
 
