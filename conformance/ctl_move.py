@@ -95,7 +95,8 @@ def v3_it_copies_and_drains_and_leaves_no_trace(s: Site) -> None:
     contains(err, "'mover' exists here and stays", "federation-upstream 'own' in vhost '/' is left out")
     check(out.endswith("\ndone\n") and "skipped" not in err, out + err)
     s.run("authenticate_user", "mover", "another")
-    check([s.length(name) for name in names] == [2] * len(names), "messages are missing")
+    wrong = {name: length for name in names if (length := s.length(name)) != 2}
+    check(not wrong, f"queues do not have their 2 messages: {wrong}: {out}")
     check(not any(queue["messages"] for queue in s.old.api("queues")), "messages were left")
     check(s.old.api("definitions") == before, "the old broker's definitions have changed")
     after = s.api("GET", "definitions")

@@ -173,7 +173,7 @@ class Move {
     for (std::string last_trouble;;) {
       const MoveClock::time_point start = MoveClock::now();
       bool done = false;
-      const std::string trouble = try_look([&] { done = step(); });
+      const std::string trouble = try_look([&] { done = step(start); });
       if (done) break;
       if (!trouble.empty()) used_at_ = busy_at_ = MoveClock::now();
       if (!trouble.empty() && trouble != last_trouble) session_.say("trying again: " + trouble);
@@ -296,7 +296,8 @@ class Move {
   }
 
   /// Returns whether the move is done, and then has removed the links unless they are to stay.
-  bool step() {
+  /// Time counts only up to its `start`, because a slow step must not pass for a quiet one.
+  bool step(MoveClock::time_point start) {
     survey();
     const Queues queues_here = compare();
     for (const auto& [place, how] : differences_) remark("held back: " + line_about(place, how));
@@ -305,7 +306,7 @@ class Move {
     look(queues_here);
     // Statistics lag, and whoever changes both brokers changes one of them first.
     if (MoveClock::now() - unhindered_at_ >= settle_ && is_hindered_) throw Stop{differences_};
-    if (MoveClock::now() - busy_at_ < settle_) return false;
+    if (start - busy_at_ < settle_) return false;
     read_links();
     if (!options_.keep_links) remove_links(here_, vhosts_);
     return true;
@@ -365,7 +366,8 @@ class Move {
         (wait_queues.waits_by_ttl(queue) || std::ranges::count(options_.wait, place.second)))
       return kWaitNote;
     // While a client is left there, it may want these messages, or be about to reconnect.
-    const bool is_deserted = !options_.dry_run && MoveClock::now() - used_at_ >= settle_;
+    const bool is_deserted =
+        !options_.dry_run && clients_.empty() && MoveClock::now() - used_at_ >= settle_;
     if (messages > 0 && (asked || is_deserted)) {
       // The figures may still show the messages that the last shovel has moved.
       const auto last = shovelled_at_.find(place);
