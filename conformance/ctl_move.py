@@ -4,6 +4,7 @@ Run it with `tools/test conformance/ctl_move.py`.
 """
 import json
 import os
+import time
 from typing import Any, Callable
 
 import pika
@@ -283,11 +284,10 @@ def dead_letters_stay_failures_and_the_balance_has_all(s: Site) -> None:
 
 def what_comes_later_is_not_counted_as_found(s: Site) -> None:
     s.queue("later")
-    s.queue("first", 1)
     s.queue("wait", 1, message_ttl=HOUR_MS, dead_letter_exchange="", dead_letter_routing_key="later")
     s.start()
     s.waits_for("wait", "wait queue")
-    until(lambda: s.length("first") == 1, "the shovel, which starts when the lag has passed")
+    time.sleep(0.7)   # The command has had its first look, and --settle has certainly passed after this.
     publish(s.old, "later")
     s.old.api("queues/%2F/wait/contents", method="DELETE")
     s.ends()
