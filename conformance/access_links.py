@@ -195,6 +195,8 @@ def test_secrets_show_only_to_the_owner_and_to_administrators(here):
 
     masked = here.request("GET", "parameters/shovel/{}/s", login=colleague).body
     assert put(here, "shovel", "s", masked["value"], colleague) == 400
+    assert put(here, "federation-upstream-set", "s", [{"upstream": "u", "uri": "amqp://(hidden)@h"}], colleague) == 400
+    assert put(here, "federation-upstream", "v", {"uri": "amqp://far.test", "queue": "a (hidden)"}, colleague) == 201
 
 
 def test_a_replay_needs_only_the_exchange_that_it_names(here):

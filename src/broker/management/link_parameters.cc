@@ -90,6 +90,16 @@ Result<void, PeerError> check_declarer(const Core& core, const ParameterInfo& pa
   return allowed ? check_link_queues(core.registry, owner, link) : allowed;
 }
 
+/// Reports whether a link, or a member of a set, was copied from an answer that hid its secrets.
+bool has_hidden_secret(const FieldValue& value) {
+  if (value.text()) return value.text()->find(kHiddenSecret) != std::string::npos;
+  if (value.array()) return std::ranges::any_of(*value.array(), has_hidden_secret);
+  return value.table() && std::ranges::any_of(value.table()->entries, [](const auto& entry) {
+           return (entry.first.ends_with("uri") || entry.first.starts_with("dest-http-")) &&
+                  has_hidden_secret(entry.second);
+         });
+}
+
 /// The other URIs of such a list work, so the link would not show the mistake.
 void warn_of_bad_uris(const ParameterInfo& parameter, const FieldTable& value) {
   for (const auto& [key, list] : value.entries) {
@@ -197,12 +207,13 @@ Result<void, PeerError> check_link_parameter(const Core& core, const ParameterIn
   if (parameter.name.size() > kNameBytesMax) return name_too_long("name", parameter.name);
   if (parameter.value_json.size() > kValueBytesMax)
     return bad_request("'value' is larger than 16 KiB");
-  if (parameter.value_json.find(kHiddenSecret) != std::string::npos) {
+  const FieldValue value = parameter_fields(parameter);
+  if (has_hidden_secret(value)) {
     return bad_request(std::string("'value' has ") + kHiddenSecret +
                        " in place of a secret, which only the link's owner and administrators see");
   }
   const auto check = parameter.component == kUpstreamSet ? check_set : check_link;
-  if (auto checked = check(core, parameter, parameter_fields(parameter)); !checked) return checked;
+  if (auto checked = check(core, parameter, value); !checked) return checked;
   return check_format(core, kLinkFormat, "shovels and upstreams");
 }
 
