@@ -21,7 +21,7 @@ endforeach()
 string(SHA256 version "${hashes}")
 string(SUBSTRING "${version}" 0 16 version)
 file(WRITE ${OUT} "// Made by cmake/pages.cmake from the files of src/http/pages.
-#include \"http/controllers/assets.h\"
+#include \"http/node/assets.h\"
 
 namespace tarry::http {
 namespace {

@@ -1,10 +1,10 @@
 #include "tarrymq/http/standby_server.h"
 
 #include "http/api/secret_login.h"
-#include "http/controllers/cluster.h"
 #include "http/json/cluster_view.h"
 #include "http/metrics/cluster_metrics.h"
 #include "http/metrics/metrics_series.h"
+#include "http/node/cluster.h"
 #include "http/server/transport.h"
 
 namespace tarry {

@@ -6,9 +6,9 @@
 
 #include "held_sink.h"
 #include "http/api/api.h"
-#include "http/controllers/openapi.h"
-#include "http/controllers/shovel_move.h"
 #include "http/metrics/metrics_series.h"
+#include "http/node/openapi.h"
+#include "http/resources/shovel_move.h"
 #include "management_world.h"
 #include "tarrymq/runtime/log.h"
 

@@ -1,4 +1,4 @@
-#include "http/controllers/assets.h"
+#include "http/node/assets.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "http/controllers/openapi.h"
+#include "http/node/openapi.h"
 
 namespace tarry::http {
 namespace {

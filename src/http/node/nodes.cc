@@ -1,5 +1,5 @@
 // This node and the other members of its cluster.
-#include "http/controllers/nodes.h"
+#include "http/node/nodes.h"
 
 #include <unistd.h>
 

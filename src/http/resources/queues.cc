@@ -1,10 +1,10 @@
 // Queues and their companions: list, look at, declare, delete, purge.
 #include "tarrymq/broker/management/queues.h"
 #include "http/api/common.h"
-#include "http/controllers/queue_selection.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"
 #include "http/json/stream_json.h"
+#include "http/resources/queue_selection.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/flows.h"
 

@@ -213,21 +213,21 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.failures->act(
       login_of(*request), request->capture(0), order,
-      answer_by(responder, [order, day = context.broker.node->time_of_day()](
-                               const FailureOutcome& outcome) {
-        const MatchCounts& matched = outcome.matched;
-        Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
-        if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
-        return Response::json({{"matched", std::move(counts)},
-                               {"last_attempt", matched.last_attempt},
-                               {"summary", summary_of(order, outcome)},
-                               {"at", day.from_broker_ms(outcome.at_ms)},
-                               {"affected", outcome.affected},
-                               {"failed", outcome.failed},
-                               {"queues", outcome.queues},
-                               {"redrives", outcome.redrives},
-                               {"problems", outcome.problems}});
-      }));
+      answer_by(responder,
+                [order, day = context.broker.node->time_of_day()](const FailureOutcome& outcome) {
+                  const MatchCounts& matched = outcome.matched;
+                  Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
+                  if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
+                  return Response::json({{"matched", std::move(counts)},
+                                         {"last_attempt", matched.last_attempt},
+                                         {"summary", summary_of(order, outcome)},
+                                         {"at", day.from_broker_ms(outcome.at_ms)},
+                                         {"affected", outcome.affected},
+                                         {"failed", outcome.failed},
+                                         {"queues", outcome.queues},
+                                         {"redrives", outcome.redrives},
+                                         {"problems", outcome.problems}});
+                }));
 }
 
 }  // namespace

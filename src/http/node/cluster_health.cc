@@ -1,8 +1,8 @@
 // The health checks of a cluster and its members.
 #include <algorithm>
 
-#include "http/controllers/health.h"
 #include "http/json/cluster_view.h"
+#include "http/node/health.h"
 
 namespace tarry::http {
 namespace {

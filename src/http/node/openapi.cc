@@ -1,9 +1,9 @@
-#include "http/controllers/openapi.h"
+#include "http/node/openapi.h"
 
 #include <map>
 
 #include "http/api/common.h"
-#include "http/controllers/cluster.h"
+#include "http/node/cluster.h"
 #include "tarrymq/broker/management/node.h"
 
 namespace tarry::http {

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "http/api/common.h"
-#include "http/controllers/assets.h"
+#include "http/node/assets.h"
 
 namespace tarry::http {
 namespace {

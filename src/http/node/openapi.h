@@ -16,7 +16,7 @@ struct ApiOperation {
   const char* summary;
   const char* query = "";  // names of query parameters, with spaces; "list" stands for paging,
                            // filter, sort, columns, "stats" for the ranges of rates and history
-  const char* body = "";        // what a body holds; "" is none
+  const char* body = "";   // what a body holds; "" is none
   const char* answers = "200";  // status codes, with spaces
   bool deprecated = false;
 };

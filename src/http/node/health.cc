@@ -1,5 +1,5 @@
 // Health checks: 200 {"status": "ok"}, or 503 with a reason.
-#include "http/controllers/health.h"
+#include "http/node/health.h"
 
 #include "http/api/common.h"
 #include "tarrymq/broker/management/node.h"

@@ -1,4 +1,4 @@
-#include "http/controllers/queue_selection.h"
+#include "http/resources/queue_selection.h"
 
 #include <algorithm>
 #include <limits>

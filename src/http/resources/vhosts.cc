@@ -1,9 +1,9 @@
 // Virtual hosts.
 #include "tarrymq/broker/management/vhosts.h"
 #include "http/api/common.h"
-#include "http/controllers/nodes.h"
 #include "http/json/cluster_view.h"
 #include "http/json/queue_json.h"
+#include "http/node/nodes.h"
 #include "tarrymq/broker/management/permissions.h"
 
 namespace tarry::http {

@@ -2,8 +2,8 @@
 // What an older version kept for another component is still shown and may be deleted.
 #include "tarrymq/broker/management/parameters.h"
 #include "http/api/common.h"
-#include "http/controllers/shovel_move.h"
 #include "http/json/retry_json.h"
+#include "http/resources/shovel_move.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"

@@ -1,6 +1,6 @@
 // Counts of login attempts.
 #include "http/api/common.h"
-#include "http/controllers/nodes.h"
+#include "http/node/nodes.h"
 #include "tarrymq/broker/management/users.h"
 
 namespace tarry::http {
