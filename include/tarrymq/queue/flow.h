@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/runtime/rate.h"
 
 // The settings that decide when a queue delivers which message, and what an operator sees of their
 // effect (docs/internals/flow-specification.md). Instants are broker time in ms.
@@ -16,14 +17,6 @@ namespace tarry {
 
 inline constexpr size_t kGroupKeyBytesMax = 255, kGroupExceptionsMax = 10'000;
 inline constexpr size_t kGroupsListedMax = 1000;
-
-/// Allows `count` evenly spaced deliveries in each period, and `burst` at once after idle time.
-struct Rate {
-  uint32_t count = 1;
-  uint32_t period_ms = 1000;
-  uint32_t burst = 1;
-  friend bool operator==(const Rate&, const Rate&) = default;
-};
 
 /// Says where the key of a message comes from.
 struct GroupBy {
