@@ -7,7 +7,7 @@
 
 #include "links/message.h"
 #include "tarrymq/amqp/frame_encoder.h"
-#include "tarrymq/links/uri.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry::links {
 

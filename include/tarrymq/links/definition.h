@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "tarrymq/amqp/field_table.h"
+#include "tarrymq/io/uri.h"
 #include "tarrymq/links/status.h"
-#include "tarrymq/links/uri.h"
 
 namespace tarry {
 

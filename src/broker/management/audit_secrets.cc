@@ -3,7 +3,7 @@
 #include <cctype>
 
 #include "tarrymq/broker/management/audit.h"
-#include "tarrymq/links/uri.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry {
 namespace {

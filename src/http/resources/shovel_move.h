@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "http/server/message.h"
-#include "tarrymq/links/uri.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry::http {
 

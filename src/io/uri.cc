@@ -1,4 +1,4 @@
-#include "tarrymq/links/uri.h"
+#include "tarrymq/io/uri.h"
 
 #include <algorithm>
 #include <charconv>
