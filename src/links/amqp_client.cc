@@ -1,4 +1,4 @@
-#include "links/amqp_client.h"
+#include "tarrymq/links/amqp_client.h"
 
 #include <algorithm>
 

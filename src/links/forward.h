@@ -2,9 +2,9 @@
 
 #include <string>
 
-#include "links/message.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/links/links.h"
+#include "tarrymq/links/message.h"
 
 namespace tarry::links {
 

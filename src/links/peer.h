@@ -4,8 +4,8 @@
 #include <string>
 #include <vector>
 
-#include "links/amqp_client.h"
 #include "links/run.h"
+#include "tarrymq/links/amqp_client.h"
 
 namespace tarry::links {
 

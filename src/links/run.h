@@ -5,10 +5,10 @@
 #include <memory>
 #include <string>
 
-#include "links/message.h"
 #include "tarrymq/io/dialer.h"
 #include "tarrymq/io/throttled_log.h"
 #include "tarrymq/links/links.h"
+#include "tarrymq/links/message.h"
 #include "tarrymq/runtime/memory_pool.h"
 
 namespace tarry::links {

@@ -2,9 +2,9 @@
 
 #include <string>
 
-#include "links/message.h"
 #include "tarrymq/io/http_client.h"
 #include "tarrymq/links/definition.h"
+#include "tarrymq/links/message.h"
 
 namespace tarry::links {
 

@@ -1,7 +1,7 @@
 #include <string>
 
 #include "fuzz/fuzz_support.h"
-#include "links/amqp_client.h"
+#include "tarrymq/links/amqp_client.h"
 
 namespace {
 using namespace tarry;

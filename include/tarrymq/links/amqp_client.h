@@ -5,9 +5,9 @@
 #include <optional>
 #include <string>
 
-#include "links/message.h"
 #include "tarrymq/amqp/frame_encoder.h"
 #include "tarrymq/io/uri.h"
+#include "tarrymq/links/message.h"
 
 namespace tarry::links {
 
