@@ -83,8 +83,8 @@ def the_worker_of_the_readme(s: Session) -> None:
 
 def the_five_situations(s: Session) -> None:
     """The examples assert their results. They fork, so they get a process of their own."""
-    program = (example("flow-setup") + example("flow-order") + example("flow-turns") + example("flow-outage") +
-               example("flow-suspects") + example("flow-rate"))
+    program = (example("flow-order") + example("flow-turns") + example("flow-outage") + example("flow-suspects") +
+               example("flow-rate") + example("flow-program"))
     done = subprocess.run([sys.executable, "-c", redirected(s.broker, program)], capture_output=True, text=True,
                           timeout=5 * DEADLINE_S)
     check(done.returncode == 0 and not done.stderr, done.stderr[-2000:])
