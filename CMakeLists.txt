@@ -1,5 +1,6 @@
 cmake_minimum_required(VERSION 3.25)
-project(tarrymq VERSION 0.1.0 LANGUAGES CXX)
+# Raise the minor number with each storage format or upgrade step, and add a row to docs/upgrading.md.
+project(tarrymq VERSION 0.11.0 LANGUAGES CXX)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
@@ -24,7 +25,7 @@ include(cmake/modules.cmake)
 # The modules, lowest first, but io comes after those that are optimised more (see tarrymq below).
 # What each may include is in tools/check_layers; src/README.md is the map.
 # Ninja compiles them in this order, so small ones at the end keep every core busy.
-tarry_module(runtime LINK spdlog::spdlog Boost::headers Threads::Threads)
+tarry_module(runtime LINK tarry_version spdlog::spdlog Boost::headers Threads::Threads)
 tarry_module(amqp MODULES runtime)
 tarry_module(storage MODULES runtime LINK RocksDB::rocksdb-shared isal::isal)
 tarry_module(routing MODULES runtime amqp)

@@ -14,7 +14,7 @@ if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
 endif()
 target_include_directories(tarry_flags INTERFACE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/src)
 target_compile_definitions(tarry_flags INTERFACE BOOST_ASIO_SEPARATE_COMPILATION BOOST_BEAST_SEPARATE_COMPILATION
-  BOOST_ASIO_NO_DEPRECATED TARRYMQ_VERSION="${PROJECT_VERSION}")
+  BOOST_ASIO_NO_DEPRECATED)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # GCC 12 warns of bounds it gets wrong in inlined containers; the sanitizer builds look for the real thing.
   target_compile_options(tarry_flags INTERFACE -Wno-array-bounds -Wno-stringop-overflow -Wno-restrict

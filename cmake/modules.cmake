@@ -33,3 +33,14 @@ add_custom_command(OUTPUT pages.cc DEPENDS ${pages} cmake/pages.cmake
     -P ${PROJECT_SOURCE_DIR}/cmake/pages.cmake)
 add_library(tarry_pages STATIC pages.cc)
 target_link_libraries(tarry_pages PRIVATE tarry_flags)
+
+# The version and the commit. They are read again when a source changes or git moves HEAD.
+execute_process(COMMAND git -C ${PROJECT_SOURCE_DIR} rev-parse --absolute-git-dir OUTPUT_VARIABLE git_folder
+  OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
+file(GLOB heads CONFIGURE_DEPENDS ${git_folder}/HEAD ${git_folder}/logs/HEAD)
+file(GLOB_RECURSE named CONFIGURE_DEPENDS src/*.cc src/*.h include/*.h tools/*.cc tools/*.h)
+add_custom_command(OUTPUT version.cc DEPENDS ${heads} ${named} ${pages} cmake/version.cmake
+  COMMAND ${CMAKE_COMMAND} -DTOP=${PROJECT_SOURCE_DIR} -DVERSION=${PROJECT_VERSION} -DOUT=${CMAKE_BINARY_DIR}/version.cc
+    -P ${PROJECT_SOURCE_DIR}/cmake/version.cmake)
+add_library(tarry_version STATIC version.cc)
+target_link_libraries(tarry_version PRIVATE tarry_flags)

@@ -1,7 +1,7 @@
 # Programs beside the daemon: a folder each. tarrymq-dump links the broker's storage, and tarrymqctl its settings.
 file(GLOB perf_sources CONFIGURE_DEPENDS perf/*.cc)
 add_executable(tarrymqperf ${perf_sources})
-target_link_libraries(tarrymqperf PRIVATE CLI11::CLI11 Threads::Threads OpenSSL::SSL)
+target_link_libraries(tarrymqperf PRIVATE tarry_version CLI11::CLI11 Threads::Threads OpenSSL::SSL)
 target_include_directories(tarrymqperf PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 tarry_compile(tarrymqperf)
 # Operations over the HTTP API.

@@ -6,6 +6,7 @@
 #include "http/metrics/metrics_series.h"
 #include "http/node/cluster.h"
 #include "http/server/transport.h"
+#include "tarrymq/runtime/version.h"
 
 namespace tarry {
 namespace {
@@ -51,7 +52,7 @@ class StandbyApi final : public http::Api {
   http::Response metrics() const {
     const ClusterStatus status = cluster_.status();
     http::MetricsText out;
-    http::put_own_identity(out, TARRYMQ_VERSION, http::api_node_name(status.node), status.cluster);
+    http::put_own_identity(out, kVersion, http::api_node_name(status.node), status.cluster);
     http::put_cluster_metrics(out, status);
     return http::metrics_response(out.text());
   }

@@ -20,6 +20,7 @@
 #include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
+#include "tarrymq/runtime/version.h"
 #include "tarrymq/settings/cluster_settings.h"
 
 namespace tarry {
@@ -197,7 +198,7 @@ cluster::NodeOptions ClusterProcess::node_options() const {
   options.cluster = settings_.cluster_name;
   options.node = cluster_.node;
   options.address = cluster_.advertise;
-  options.version = TARRYMQ_VERSION;
+  options.version = std::string(kVersion) + "+" + kCommit;
   options.data_dir = settings_.data_dir;
   options.min_in_sync = static_cast<uint32_t>(settings_.cluster_min_in_sync);
   options.lease_seconds = static_cast<int64_t>(settings_.cluster_lease_seconds);

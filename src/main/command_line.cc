@@ -7,6 +7,7 @@
 
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/version.h"
 
 namespace tarry {
 namespace {
@@ -51,10 +52,11 @@ std::string flag_against_demo(const CLI::App& app) {
 CommandLine read_command_line(int argc, const char* const* argv) {
   CommandLine result;
   result.flags.source = "the command line";
-  CLI::App app("TarryMQ " TARRYMQ_VERSION ": an AMQP 0-9-1 broker whose queues retry by themselves",
+  CLI::App app(std::string("TarryMQ ") + kVersion +
+                   ": an AMQP 0-9-1 broker whose queues retry by themselves",
                "tarrymq");
   app.set_help_flag("--help", "Print this help and exit");
-  app.set_version_flag("--version", "tarrymq " TARRYMQ_VERSION);
+  app.set_version_flag("--version", std::string("tarrymq ") + kBuild);
   app.get_formatter()->column_width(32);  // help2man needs two spaces before a description
   app.footer(
       "Every setting can also be given as an environment variable (TARRYMQ_DATA_DIR for "

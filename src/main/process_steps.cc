@@ -8,6 +8,7 @@
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/log_file.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/version.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
@@ -69,8 +70,8 @@ void announce_ready(const ServiceManager& manager, const Settings& settings,
                     const std::string& where) {
   if (const std::string warning = file_system_warning(settings.data_dir); !warning.empty())
     log_for("main")->warn("{}", warning);
-  log_for("main")->info("tarrymq " TARRYMQ_VERSION " started: {}", where);
-  std::printf("tarrymq " TARRYMQ_VERSION " ready: %s\n", where.c_str());
+  log_for("main")->info("tarrymq {} started: {}", kBuild, where);
+  std::printf("tarrymq %s ready: %s\n", kVersion, where.c_str());
   std::fflush(stdout);
   (void)manager.ready(where);  // nobody there: started by hand
 }

@@ -1,6 +1,7 @@
 #include "session/connection_impl.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/version.h"
 
 namespace tarry {
 namespace {
@@ -18,7 +19,7 @@ std::string server_properties() {
   FieldTable properties;
   properties.set("capabilities", FieldValue::table(std::move(capabilities)));
   properties.set("product", FieldValue::text("TarryMQ"));
-  properties.set("version", FieldValue::text(TARRYMQ_VERSION));
+  properties.set("version", FieldValue::text(kVersion));
   properties.set("platform", FieldValue::text("C++"));
   return properties.encode();
 }

@@ -4,6 +4,8 @@
 
 #include <charconv>
 
+#include "tarrymq/runtime/version.h"
+
 namespace ctl {
 namespace {
 
@@ -184,7 +186,8 @@ Answer Client::try_call(const std::string& method, const std::string& path, cons
   set(sink ? CURLOPT_LOW_SPEED_TIME : CURLOPT_TIMEOUT, static_cast<long>(target_.timeout_s));
   set(CURLOPT_NOPROXY, "*");  // a broker is not reached through a proxy of the web
   set(CURLOPT_PATH_AS_IS, 1L);
-  set(CURLOPT_USERAGENT, "tarrymqctl/" TARRYMQ_VERSION);  // The audit record shows it.
+  const std::string agent = std::string("tarrymqctl/") + tarry::kVersion;
+  set(CURLOPT_USERAGENT, agent.c_str());  // The audit record shows it.
   // libcurl repeats any request if a reused connection ends before the answer. Even a repeated
   // DELETE could purge further messages.
   const bool changes = method != "GET";

@@ -7,6 +7,7 @@
 #include "ctl/command.h"
 #include "ctl/display_text.h"
 #include "ctl/spelling.h"
+#include "tarrymq/runtime/version.h"
 
 namespace {
 
@@ -202,7 +203,7 @@ int report_failure(const ctl::Failure& failure) {
 int main(int argc, char** argv) {
   CLI::App app("Manages a TarryMQ broker, or another broker that has RabbitMQ's HTTP API.",
                "tarrymqctl");
-  app.set_version_flag("--version", "tarrymqctl " TARRYMQ_VERSION);
+  app.set_version_flag("--version", std::string("tarrymqctl ") + tarry::kBuild);
   app.require_subcommand(1);
   app.fallthrough();  // options may stand behind the command, too
   app.footer(kFooter);

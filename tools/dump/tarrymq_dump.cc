@@ -20,6 +20,7 @@
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/version.h"
 
 namespace {
 
@@ -333,6 +334,7 @@ int main(int argc, char** argv) {
       "damage.\n"
       "Without --recover it changes nothing, and you can use it while the broker runs.",
       "tarrymq-dump");
+  app.set_version_flag("--version", std::string("tarrymq-dump ") + tarry::kBuild);
   app.footer(
       "A message is ready, delayed (waiting for its due time), dying (being dead-lettered) or "
       "gone\n"

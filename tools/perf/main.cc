@@ -5,6 +5,7 @@
 
 #include "perf/link.h"
 #include "perf/options.h"
+#include "tarrymq/runtime/version.h"
 
 namespace {
 
@@ -182,6 +183,7 @@ int main(int argc, char** argv) {
       "Generates load on an AMQP 0-9-1 broker. The last line of output is the result as JSON.\n"
       "The exit status is 1 if a message was lost, duplicated, out of order or early.",
       "tarrymqperf");
+  app.set_version_flag("--version", std::string("tarrymqperf ") + tarry::kBuild);
   app.require_subcommand(1);
   app.fallthrough();
   app.add_option("--uri", uri,

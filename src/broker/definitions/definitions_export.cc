@@ -18,6 +18,7 @@
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/runtime/version.h"
 
 namespace tarry {
 namespace {
@@ -156,7 +157,7 @@ class Export {
                                 "exchanges", "queues", "bindings"})
       out_.add_section(section);
     out_.set("product_name", "TarryMQ");
-    out_.set("product_version", TARRYMQ_VERSION);
+    out_.set("product_version", kVersion);
     out_.set("rabbit_version", "4.0.0");
     out_.set("rabbitmq_version", "4.0.0");
   }

@@ -4,6 +4,7 @@
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/runtime/version.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -93,7 +94,7 @@ class NodeManager final : public NodeOperations {
 
   OverviewInfo status() override {
     OverviewInfo info;
-    info.version = TARRYMQ_VERSION;
+    info.version = kVersion;
     info.node = info.cluster_name = core_.options.node_name;
     info.uptime_ms =
         static_cast<uint64_t>((core_.clock.steady_now().ns - core_.started_at.ns) / 1'000'000);

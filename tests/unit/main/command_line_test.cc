@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "support/source_tree.h"
+#include "tarrymq/runtime/version.h"
 
 namespace tarry {
 namespace {
@@ -47,7 +48,7 @@ TEST(CommandLine, AnUnknownFlagIsOneLineAndRefused) {
 
 TEST(CommandLine, VersionHelpAndTheFileGoToStdout) {
   EXPECT_EQ(read({"--version"}).action, Action::exit_well);
-  EXPECT_NE(read({"--version"}).output.find(TARRYMQ_VERSION), std::string::npos);
+  EXPECT_NE(read({"--version"}).output.find(kVersion), std::string::npos);
   auto help = read({"--help"});
   EXPECT_EQ(help.action, Action::exit_well);
   for (const auto& row : setting_rows()) {
