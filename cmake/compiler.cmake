@@ -32,6 +32,11 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # Needed by ccache to see through a precompiled header.
   target_compile_options(tarry_flags INTERFACE -fpch-preprocess)
 endif()
+if(CMAKE_BUILD_TYPE STREQUAL "Release")
+  # The broker parses bytes from strangers, so it is hardened like Debian's packages.
+  target_compile_options(tarry_flags INTERFACE -fstack-protector-strong -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
+  target_link_options(tarry_flags INTERFACE -Wl,-z,relro,-z,now)
+endif()
 if(TARRY_SANITIZE)
   target_compile_options(tarry_flags INTERFACE -fsanitize=${TARRY_SANITIZE} -fno-omit-frame-pointer)
   target_compile_definitions(tarry_flags INTERFACE TARRY_SANITIZED)

@@ -13,7 +13,8 @@ foreach(kind LIBRARY INCLUDE PACKAGE)
 endforeach()
 
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
-set(CMAKE_C_FLAGS_INIT "-ffunction-sections -fdata-sections \"-ffile-prefix-map=${top}=.\"")
+set(CMAKE_C_FLAGS_INIT "-fstack-protector-strong -D_FORTIFY_SOURCE=2 -ffunction-sections -fdata-sections \
+  \"-ffile-prefix-map=${top}=.\"")
 set(CMAKE_CXX_FLAGS_INIT ${CMAKE_C_FLAGS_INIT})
 # With -B, the pinned C and C++ libraries come before those that the compiler brings.
 set(CMAKE_EXE_LINKER_FLAGS_INIT "-static-pie -Wl,--gc-sections,-z,relro,-z,now,-z,noexecstack \

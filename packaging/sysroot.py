@@ -43,8 +43,8 @@ def add_source(pin: pins.Pin, arch: str, root: Path) -> None:
     run("dpkg-source", "--extract", pins.fetch(pin), source)
     if pin.package == "libisal":
         run("make", "-f", "Makefile.unx", "lib", "units=crc", f"host_cpu={triplet.split('-')[0]}", "lib_debug=",
-            f"CC={triplet}-gcc-12 --sysroot={root}", f"AR={triplet}-ar", *(["arch=aarch64"] if arch == "arm64" else []),
-            cwd=source)
+            f"CC={triplet}-gcc-12 --sysroot={root} -fstack-protector-strong -D_FORTIFY_SOURCE=2", f"AR={triplet}-ar",
+            *(["arch=aarch64"] if arch == "arm64" else []), cwd=source)
         shutil.copy(source / "bin/isa-l.a", root / "usr/lib" / triplet / "libisal.a")
         shutil.copytree(source / "include", root / "usr/include/isa-l")
     else:
