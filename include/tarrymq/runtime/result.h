@@ -22,7 +22,7 @@ concept FitsOnly =
 /// what a peer did wrong, a struct of its own. It stands in for C++23's std::expected. Boost's
 /// result instantiates about 40 functions for each type, which is 8 % of a large module's build.
 template <class T, class E = boost::system::error_code>
-class Result {
+class [[nodiscard]] Result {
  public:
   Result() : Result(kAsValue) {}
   template <FitsOnly<T, E> A = T>
@@ -72,7 +72,7 @@ class Result {
 
 /// Success or an error.
 template <class E>
-class Result<void, E> {
+class [[nodiscard]] Result<void, E> {
  public:
   Result() = default;
   template <class A = E>
