@@ -503,7 +503,7 @@ def test_S25_acks_are_combined_and_the_last_one_does_not_wait_for_more(here, pee
 
 
 def test_S26_a_large_backlog_moves_between_two_brokers_without_a_loss_or_a_copy(here, there):
-    """tools/bench_links.py measures the speed."""
+    """`tools/bench manual links` measures the speed."""
     there.fill("q", numbered(30_000))
     here.shovel(src_uri=there.uri(), dest_uri=there.uri(), dest_queue="out")
     here.status(forwarded=30_000, pending=0, returned=0)

@@ -17,17 +17,19 @@ import tempfile
 import time
 import traceback
 from pathlib import Path
-from typing import Any, Callable, Iterator, Sequence
+from typing import Any, Callable, Iterable, Iterator, Sequence
 
 import pytest
 
 sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for folder in ("", "load", "cluster")]
+import bench_links  # noqa: E402
 import many_failures  # noqa: E402
 import many_queues  # noqa: E402
 import measure  # noqa: E402
 import sizing  # noqa: E402
 from cluster_rig import Cluster, in_sync, run_apart  # noqa: E402
 from harness import PROGRAM, Broker, check  # noqa: E402
+from harness.rabbitmq import RabbitMQ  # noqa: E402
 
 Figures = dict[str, float]   # by the keys of tarrymqperf's result
 Cell = Callable[[Figures], str]
@@ -136,8 +138,8 @@ class Manual:
                     "retries": ("Retries and backlogs", self.retries), "groups": ("Groups", self.groups),
                     "failures": ("Causes and searches", self.failures),
                     "queues": ("Very many queues", self.queues),
-                    "small": ("Small machines", self.small), "tls": ("TLS", self.tls),
-                    "cluster": ("Cluster", self.cluster)}
+                    "small": ("Small machines", self.small), "links": ("Shovels and webhooks", self.links),
+                    "tls": ("TLS", self.tls), "cluster": ("Cluster", self.cluster)}
         if unknown := set(names) - set(sections):
             sys.exit(f"There is no section {', '.join(sorted(unknown))}. The sections are {', '.join(sections)}.")
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
@@ -308,6 +310,39 @@ class Manual:
         yield head("Idle object", "Memory")
         yield from self.alone("Q1p", ("Empty durable queue", MEMORY_EACH))
         yield from self.alone("C1", ("Connection with one channel", MEMORY_EACH))
+
+    def links(self) -> Lines:
+        def rounds(share: float, work: Callable[..., Any], *arguments: Any) -> list[list[Any]]:
+            """Returns the results of all rounds for each size of a body."""
+            return [[work(*arguments, size, max(100, int(count * share * self.options.scale)))
+                     for _ in range(self.options.rounds)] for size, count in ((16, 2_000_000), (1024, 500_000))]
+
+        def typical(rates: Iterable[float]) -> str:
+            return number(statistics.median(rates), 3)
+
+        def shovels(new_broker: Callable[[], Any], share: float) -> tuple[list[str], list[str]]:
+            """Returns the cells of the publishes, and those of the shovels."""
+            with new_broker() as source, new_broker() as target:
+                ways = [rounds(share, bench_links.shovel_rates, source, target, way) for way in ("pull", "push")]
+            return ([typical(published for published, _ in pull + push) for pull, push in zip(*ways)],
+                    [" and ".join(typical(moved for _, moved in way) for way in both) for both in zip(*ways)])
+
+        def requests() -> list[str]:
+            with Broker() as broker:
+                return [typical(rates) for rates in rounds(0.1, bench_links.web_rate, broker)]
+
+        def rabbitmq() -> RabbitMQ:
+            return RabbitMQ(["rabbitmq_management", "rabbitmq_shovel"], measured=self.options.rabbitmq.absolute())
+
+        failed = [FAILED] * 2
+        yield head("Messages a second", "16 bytes", "1 KiB")
+        published, moved = attempt(shovels, Broker, 1) or (failed, failed)
+        yield row("Confirmed publishes to one broker, for comparison", *published)
+        yield row("Shovel, pulling and pushing", *moved)
+        if "rabbitmq" in self.brokers:
+            _, moved = attempt(shovels, rabbitmq, 0.05) or (failed, failed)
+            yield row("RabbitMQ's shovel, pulling and pushing", *moved)
+        yield row("Signed requests to a URL", *(attempt(requests) or failed))
 
     def tls(self) -> Lines:
         yield head("With TLS", "Result")

@@ -15,31 +15,36 @@ from .ports import free_ports
 from .process import Process
 
 START_S = 300
+ERLANG_FLAGS = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
 # One scheduler that never spins leaves the processors to the other cases.
-ERLANG_FLAGS = ("+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -start_epmd false "
-                "-kernel inet_dist_use_interface {127,0,0,1}")
+MODEST = "+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none "
 
 
 class RabbitMQ(Process):
     """As a context it is started on entry and ended on exit. After `kill`, `start` brings it back with its data."""
 
-    def __init__(self, plugins: Sequence[str] = (), settings: str = "") -> None:
-        self.program = Path(parameter("rabbitmq", f"{ROOT}/build/rabbitmq/bin/rabbitmq-server"))
+    def __init__(self, plugins: Sequence[str] = (), settings: str = "", *, measured: Path | None = None,
+                 amqp: int = 0) -> None:
+        """`measured` is the program for a benchmark. It gets all processors, and no plugin that was not asked for."""
+        self.program = measured or Path(parameter("rabbitmq", f"{ROOT}/build/rabbitmq/bin/rabbitmq-server"))
         if not self.program.exists():
             skip("RabbitMQ is not installed (tools/setup clients)")
         self.dir = tempfile.mkdtemp(prefix="tarrymq-test-rabbitmq-")
         self.host = "127.0.0.1"
         self.amqp, self.http, distribution, epmd = free_ports(4)
+        self.amqp = amqp or self.amqp
         folder = Path(self.dir)
-        (folder / "plugins").write_text(f"[{','.join(['rabbitmq_management', *plugins])}].\n")
-        (folder / "rabbitmq.conf").write_text(
-            f"listeners.tcp.1 = {self.host}:{self.amqp}\nmanagement.tcp.ip = {self.host}\n"
-            f"management.tcp.port = {self.http}\n{settings}")
+        plugins = plugins if measured else ["rabbitmq_management", *plugins]
+        if "rabbitmq_management" in plugins:
+            settings = f"management.tcp.ip = {self.host}\nmanagement.tcp.port = {self.http}\n{settings}"
+        (folder / "plugins").write_text(f"[{','.join(plugins)}].\n")
+        (folder / "rabbitmq.conf").write_text(f"listeners.tcp.1 = {self.host}:{self.amqp}\n{settings}")
         super().__init__(folder / "rabbitmq.log", {
             "HOME": self.dir, "PATH": f"{self.program.parent}:/usr/bin:/bin", "LANG": "C.UTF-8",
             "RUNNING_UNDER_SYSTEMD": "true",   # The script then becomes the server, and signals reach that.
             "ERL_EPMD_ADDRESS": self.host, "ERL_EPMD_PORT": str(epmd), "RABBITMQ_DIST_PORT": str(distribution),
-            "RABBITMQ_NODENAME": f"test{self.amqp}@localhost", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
+            "RABBITMQ_NODENAME": f"test{self.amqp}@localhost",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS if measured else MODEST + ERLANG_FLAGS,
             "RABBITMQ_MNESIA_BASE": f"{folder}/data", "RABBITMQ_LOG_BASE": self.dir, "RABBITMQ_LOGS": "-",
             "RABBITMQ_CONFIG_FILE": f"{folder}/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE": f"{folder}/none",
             "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins"})
