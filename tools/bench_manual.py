@@ -303,10 +303,12 @@ class Manual:
             with sizing.small_broker(memory_mib) as broker:
                 return work(broker)
 
-        columns = speed(), speed(*sizing.PERSISTENT), sizing.queues, sizing.connections, sizing.largest_message
-        yield head("Memory", "Transient messages", "Persistent messages", "Queues", "Connections", "Largest message")
-        for memory_mib in 128, 256, 512:
-            yield row(f"{memory_mib} MiB", *(attempt(confined, memory_mib, work) or FAILED for work in columns))
+        speeds = {"Transient messages": speed(), "Persistent messages": speed(*sizing.PERSISTENT),
+                  "Largest message": sizing.largest_message}
+        for columns in speeds, {"Queues": sizing.queues, "Connections": sizing.connections}:   # for sizing.md
+            yield head("Memory", *columns)
+            for mib in 128, 256, 512:
+                yield row(f"{mib} MiB", *(attempt(confined, mib, work) or FAILED for work in columns.values()))
         yield head("Idle object", "Memory")
         yield from self.alone("Q1p", ("Empty durable queue", MEMORY_EACH))
         yield from self.alone("C1", ("Connection with one channel", MEMORY_EACH))
