@@ -16,16 +16,16 @@ configure_file(${PROJECT_SOURCE_DIR}/cmake/install_service.cmake.in packaging/in
 find_program(TARRY_HELP2MAN help2man)
 set(pages ${CMAKE_BINARY_DIR}/packaging)
 add_custom_target(extras COMMAND ${CMAKE_COMMAND} -E make_directory ${pages})
-function(tarry_page program about)
+function(tarry_page program about)  # Further arguments go to help2man.
   if(TARRY_HELP2MAN)
     add_custom_command(TARGET extras POST_BUILD COMMAND ${CMAKE_COMMAND} -E env LC_ALL=C.UTF-8 ${TARRY_HELP2MAN} --no-info
-      --name=${about} --version-string=${PROJECT_VERSION} --manual=TarryMQ --output=${pages}/${program}.1
+      --name=${about} --version-string=${PROJECT_VERSION} --manual=TarryMQ --output=${pages}/${program}.1 ${ARGN}
       "${CMAKE_CROSSCOMPILING_EMULATOR} ./${program}" WORKING_DIRECTORY ${CMAKE_BINARY_DIR} VERBATIM)
   endif()
   add_dependencies(extras ${program})
 endfunction()
 tarry_page(tarrymq "message broker for AMQP 0-9-1 with delayed retries")
-tarry_page(tarrymqctl "manage a TarryMQ broker")
+tarry_page(tarrymqctl "manage a TarryMQ broker" --help-option=help)
 tarry_page(tarrymqperf "generate load on an AMQP 0-9-1 broker")
 tarry_page(tarrymq-dump "inspect and recover a TarryMQ data directory")
 foreach(shell bash zsh fish)

@@ -125,7 +125,7 @@ def archive(directory: Path, epoch: int) -> bytes:
     return packed.getvalue()
 
 
-def make_images(roots: dict[str, Path], version: str, out: Path) -> None:
+def make_images(roots: dict[str, Path], version: str, commit: str, out: Path) -> None:
     """Writes an archive for `docker load` for each architecture, and an OCI archive that has them all.
 
     umoci could not do this: it drops the health check, and it makes no image for several architectures.
@@ -153,9 +153,10 @@ def make_images(roots: dict[str, Path], version: str, out: Path) -> None:
                 tar.addfile(entry, io.BytesIO(encoded(content)))
 
     manifests = []
+    labels = {"Labels": {"org.opencontainers.image.version": version, "org.opencontainers.image.revision": commit}}
     for arch, root in sorted(roots.items()):
         files, platform = archive(root, epoch), {"architecture": arch, "os": "linux"}
-        config = {**platform, "created": created, "config": settings(), "history": [{"created": created}],
+        config = {**platform, "created": created, "config": settings() | labels, "history": [{"created": created}],
                   "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(files).hexdigest()}"]}}
         layer = gzip.compress(files, 6, mtime=0)
         tags = [f"tarrymq:{version}", "tarrymq:latest"]

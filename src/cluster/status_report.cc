@@ -50,7 +50,10 @@ std::vector<ClusterMember> describe_members(const NodeContext& context, const Cl
           node->instance != state->version.instance)
         member.role = NodeRole::waiting;
       member.address = node->address;
-      member.version = node->version;
+      // "VERSION+COMMIT" is one text, so that a node of an older version shows both too.
+      const size_t plus = node->version.find('+');
+      member.version = node->version.substr(0, plus);
+      if (plus != std::string::npos) member.commit = node->version.substr(plus + 1);
       member.format_min = node->format_min;
       member.format_max = node->format_max;
       member.data_epoch = node->data_epoch;

@@ -26,7 +26,7 @@ struct ClusterMember {
   NodeRole role = NodeRole::waiting;
   bool in_sync = false;
   std::string address;                      // "host:port" of its cluster port
-  std::string version;                      // of its program
+  std::string version, commit;              // of its program
   uint32_t format_min = 0, format_max = 0;  // the formats that it can read and write
   /// The epoch of the last leader whose data it held completely, and the broker time of that.
   uint64_t data_epoch = 0, data_time_ms = 0;

@@ -12,6 +12,7 @@ Json cluster_member_json(const ClusterMember& member) {
               {"in_sync", member.in_sync},
               {"address", member.address},
               {"version", member.version},
+              {"commit", member.commit},
               {"format_min", member.format_min},
               {"format_max", member.format_max},
               {"data_epoch", member.data_epoch},

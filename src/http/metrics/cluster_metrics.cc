@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "http/json/cluster_view.h"
+#include "tarrymq/runtime/version.h"
 
 namespace tarry::http {
 namespace {
@@ -73,7 +74,8 @@ void put_cluster_metrics(MetricsText& out, const ClusterStatus& status) {
 
 void put_own_identity(MetricsText& out, std::string_view version, std::string_view node,
                       std::string_view cluster) {
-  out.gauge("tarrymq_build_info", "The version of TarryMQ, as a label", 1, {{"version", version}});
+  out.gauge("tarrymq_build_info", "The version and the commit of TarryMQ, as labels", 1,
+            {{"version", version}, {"commit", kCommit}});
   out.gauge("tarrymq_identity_info", "The names of the node and the cluster, as labels", 1,
             {{"node", node}, {"cluster", cluster}});
 }

@@ -5,6 +5,7 @@
 #include "http/json/queue_json.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/runtime/version.h"
 
 namespace tarry::http {
 namespace {
@@ -68,6 +69,7 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
   Json stats = message_stats_json(info.totals, view, range.msg_rates);
   Json out{{"product_name", "TarryMQ"},
            {"product_version", info.version},
+           {"product_commit", kCommit},
            {"management_version", kCompatibleVersion},
            {"rabbitmq_version", kCompatibleVersion},
            {"erlang_version", ""},  // tools that list versions take none for a fault

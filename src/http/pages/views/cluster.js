@@ -38,6 +38,7 @@ function Members({ status, again }) {
     { key: 'lag_ms', label: 'Lag time', num: true, title: 'Age of the oldest of that data', cell: (m) => lag(m, duration(m.lag_ms)) },
     { key: 'address', label: 'Address', cell: (m) => m.address || DASH },
     { key: 'version', label: 'Version', cell: (m) => m.version || DASH },
+    { key: 'commit', label: 'Commit', cell: (m) => m.commit || DASH },
     { key: 'act', label: '', num: true, cell: (m) => (may().administrator && can_take_over(m) ? html`<span class="acts">
         <button class="small" aria-label="Hand over to ${m.name}" onClick=${() => hand_over(m)}>Hand over …</button></span>` : '') },
   ];

@@ -61,7 +61,7 @@ function Node({ node, overview }) {
     <${Panel} title="Node">
       <${Facts} of=${[
         ['Name', overview.node],
-        ['Version', overview.product_version],
+        ['Version', `${overview.product_version} (commit ${overview.product_commit})`],
         ['Uptime', duration(overview.uptime ?? node?.uptime)],
         ['Memory', used(node?.mem_used, node?.mem_limit, bytes)],
         ['Disk free', used(node?.disk_free, undefined, bytes)],
