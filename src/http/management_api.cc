@@ -162,7 +162,7 @@ void ManagementApi::admit(Request& head, Admitted done) {
     return done(std::move(response), {});
   }
   head.captures = std::move(match.captures);
-  head.may_be_large = match.route->body == Body::large;
+  head.may_be_large = match.route->is_large;
   if (comes_from_another_site(head)) {
     return done(
         Response::forbidden("refused: the request comes from another site (" + head.origin + ")"),
@@ -276,6 +276,7 @@ bool ManagementApi::count_change(Request& request) {
 void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder) {
   constexpr size_t kQuickBodyBytesMax = 256 << 10;  // Parsing this takes a few milliseconds.
   const Route* route = router_.match(request->method, request->segments).route;
+  request->route = route;
   if (const std::string& name = route->query_capture; !name.empty()) {
     // A further parameter may be the rest of a name whose & was not encoded.
     const QueryPairs query = std::exchange(request->query, {});

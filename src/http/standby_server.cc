@@ -19,13 +19,12 @@ class StandbyApi final : public http::Api {
   StandbyApi(const HttpSettings& settings, Port port)
       : cluster_(*settings.cluster), port_(port), login_(settings) {
     if (port == Port::management) http::add_cluster_routes(router_, settings.cluster);
-    for (const char* path : {"/metrics", "/metrics/per-object"}) {
-      router_.add_direct(http::Method::get, path, http::Access::monitoring,
-                         [this](const http::Request&) { return metrics(); });
-    }
+    const auto own = [this](const auto&, const http::Responder& to) { to.send(metrics()); };
+    router_.add(http::Method::get, "/metrics", http::Access::monitoring, own)
+        .also("/metrics/per-object");
     // A scraper has all nodes as its targets, and a follower has none of these families.
-    router_.add_direct(http::Method::get, "/metrics/detailed", http::Access::monitoring,
-                       [](const http::Request&) { return http::metrics_response(""); });
+    router_.add(http::Method::get, "/metrics/detailed", http::Access::monitoring,
+                [](const auto&, const auto& to) { to.send(http::metrics_response("")); });
   }
 
   void admit(http::Request& head, Admitted done) override {

@@ -9,9 +9,12 @@ namespace tarry::http {
 
 struct Context;
 
-/// Records what the requests other than GET have changed. The old and new values come from the
-/// resource's own GET, and the count from the answer. A route without a row in auditor.cc gets an
-/// entry that is made from its path and its body.
+/// Return a field of what may be any JSON value, or null and "" if there is none.
+Json audit_field(const Json& object, const char* key);
+std::string audit_text(const Json& object, const char* key);
+
+/// Records what the requests other than GET have changed, in the words of their route's Audit. The
+/// old and new values come from the resource's own GET, and the rest from the handler's AuditNote.
 class Auditor {
  public:
   Auditor(Context& context, const Router& router) : context_(context), router_(router) {}

@@ -136,17 +136,6 @@ Scope VhostFilter::scope(std::string vhost) const {
   return {std::move(vhost), sees_all_ ? std::nullopt : std::optional(caller_.user)};
 }
 
-void add_list(Router& router, Context& context, std::string_view pattern, Access access,
-              MakeListing make) {
-  router.add(
-      Method::get, pattern, access, Work::listing,
-      [&context, make = std::move(make)](std::shared_ptr<Request> request, Responder responder) {
-        auto listing = make(context, *request);
-        if (!listing) return responder.send(listing.error());
-        send_list(std::move(request), std::move(responder), std::move(*listing));
-      });
-}
-
 std::string counted(uint64_t count, const char* one, const char* many) {
   std::string digits = std::to_string(count);
   for (size_t at = digits.size(); at > 3;) digits.insert(at -= 3, ",");
@@ -187,7 +176,19 @@ Result<Json, Response> body_object(const Request& request) {
 }
 
 BodyReader::BodyReader(const Request& request)
-    : parsed_(body_object(request)), body_(parsed_ ? *parsed_ : kNoFields) {}
+    : parsed_(body_object(request)), body_(parsed_ ? *parsed_ : kNoFields) {
+  if (request.route != nullptr && request.route->is_strict) refuse_unknown(request.route->body);
+}
+
+void BodyReader::refuse_unknown(std::span<const Field> fields, const char* what) {
+  const std::vector<Field> known = single_fields(fields);
+  for (const auto& item : body_.items()) {
+    if (std::ranges::count(known, item.key(), &Field::name) > 0) continue;
+    std::string names;
+    for (const Field& field : known) names.append(names.empty() ? "" : ", ").append(field.name);
+    return fail(what + (" has an unknown key '" + item.key()) + "'; valid keys: " + names);
+  }
+}
 
 std::optional<Response> BodyReader::refusal() const {
   if (!parsed_) return parsed_.error();

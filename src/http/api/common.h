@@ -6,8 +6,7 @@
 #include <string_view>
 #include <utility>
 
-#include "http/api/api.h"
-#include "http/api/listing.h"
+#include "http/api/routes.h"
 #include "http/api/stats.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/peer_error.h"
@@ -102,7 +101,8 @@ Result<Json, Response> body_object(const Request& request);
 class BodyReader {
  public:
   explicit BodyReader(const Json& body) : body_(body) {}
-  /// Parses the body. If that fails, the reader has no fields, and refusal() says why.
+  /// Parses the body. If that fails, the reader has no fields, and refusal() says why. It also
+  /// refuses the unknown keys of a strict route.
   explicit BodyReader(const Request& request);
   BodyReader(const BodyReader&) = delete;
   const Json& body() const { return body_; }
@@ -117,6 +117,8 @@ class BodyReader {
   FieldTable table(const char* key);
   /// A list of strings, or text with commas between them (tags).
   std::vector<std::string> words(const char* key);
+  /// Fails if the object, which the reason calls `what`, has another key.
+  void refuse_unknown(std::span<const Field> fields, const char* what = "the body");
   void fail(std::string reason) {
     if (!reason_) reason_ = std::move(reason);
   }
@@ -145,33 +147,6 @@ Response with_range(const Request& request, Make make) {
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
   return make(*range);
-}
-/// Gathers what a list shows, or returns the response that refuses it.
-using MakeListing = std::function<Result<Listing, Response>(Context&, const Request&)>;
-/// Adds a GET route whose list the listing workers gather, and then write in slices.
-void add_list(Router& router, Context& context, std::string_view pattern, Access access,
-              MakeListing make);
-/// The same for a function that takes one more argument.
-template <class Make, class Argument>
-void add_list(Router& router, Context& context, std::string_view pattern, Access access, Make make,
-              Argument argument) {
-  add_list(router, context, pattern, access,
-           [=](Context& in, const Request& request) { return make(in, request, argument); });
-}
-
-/// Handlers that need the context and perhaps more arguments, as the router takes them.
-template <class... More>
-Handler bound(Context& context,
-              void (*handler)(Context&, std::shared_ptr<Request>, Responder, More...),
-              More... more) {
-  return [=, &context](std::shared_ptr<Request> request, Responder responder) {
-    handler(context, std::move(request), std::move(responder), more...);
-  };
-}
-template <class... More>
-DirectHandler bound(Context& context, Response (*handler)(Context&, const Request&, More...),
-                    More... more) {
-  return [=, &context](const Request& request) { return handler(context, request, more...); };
 }
 
 }  // namespace tarry::http

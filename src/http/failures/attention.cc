@@ -457,9 +457,10 @@ void get_attention(Context& context, std::shared_ptr<Request> request, Responder
 }  // namespace
 
 void add_attention_routes(Router& router, Context& context) {
-  for (const char* pattern : {"/api/attention", "/api/attention/{vhost}"})
-    router.add(Method::get, pattern, Access::management, Work::survey,
-               bound(context, get_attention));
+  const Routes add{router, context, "Broker"};
+  add(kGet, "/api/attention", get_attention, "Lists what is wrong, the most urgent first")
+      .on(Work::survey)
+      .also("/api/attention/{vhost}");
 }
 
 }  // namespace tarry::http

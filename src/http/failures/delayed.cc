@@ -3,7 +3,6 @@
 #include "http/api/common.h"
 #include "http/json/filter_json.h"
 #include "http/json/message_json.h"
-#include "http/json/retry_json.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
@@ -11,19 +10,6 @@
 #include "tarrymq/runtime/base64.h"
 
 namespace tarry::http {
-
-bool only_known(const Json& object, std::initializer_list<std::string_view> known,
-                const std::string& what, BodyReader& reader) {
-  for (const auto& [key, value] : object.items()) {
-    if (std::find(known.begin(), known.end(), key) != known.end()) continue;
-    std::string names;
-    for (std::string_view name : known) names += (names.empty() ? "" : ", ") + std::string(name);
-    reader.fail(what + " has an unknown key '" + key + "'; valid keys: " + names);
-    return false;
-  }
-  return true;
-}
-
 namespace {
 
 constexpr size_t kParkedAtOnceMax = 1000;
@@ -156,7 +142,6 @@ std::optional<WaitingAct> act_of(const std::string& name) {
 WaitingOrder read_order(Context& context, BodyReader& reader) {
   const Json& body = reader.body();
   WaitingOrder order;
-  if (!only_known(body, {"ids", "filter", "all"}, "the body", reader)) return order;
   const bool all = reader.flag("all", false);
   const int said =
       (body.contains("ids") ? 1 : 0) + (body.contains("filter") ? 1 : 0) + (all ? 1 : 0);
@@ -201,20 +186,24 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
   // This route has no dry run, so the call only refuses one in the query.
   read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
-  context.broker.retries->act_on_waiting(login_of(*request), request->capture(0),
-                                         request->capture(1), std::move(order),
-                                         [responder](Result<WaitingOutcome, PeerError> result) {
-                                           if (!result)
-                                             return responder.send(error_response(result.error()));
-                                           Json out{{"affected", result->affected}};
-                                           if (result->failed > 0) out["failed"] = result->failed;
-                                           if (!result->reason.empty())
-                                             out["reason"] = result->reason;
-                                           responder.send(Response::json(out));
-                                         });
+  context.broker.retries->act_on_waiting(
+      login_of(*request), request->capture(0), request->capture(1), std::move(order),
+      answer_by(responder, [request](const WaitingOutcome& outcome) {
+        request->audit.count = outcome.affected;
+        Json out{{"affected", outcome.affected}};
+        if (outcome.failed > 0) out["failed"] = outcome.failed;
+        if (!outcome.reason.empty()) out["reason"] = outcome.reason;
+        return Response::json(out);
+      }));
 }
 
 // -- Parking
+
+constexpr Field kGivenFields[] = {"exchange routing_key payload_encoding headers_table last_error",
+                                  {"payload", Field::text, kRequired},
+                                  {"properties", Field::object},
+                                  {"delay_ms", Field::integer, kRequired},
+                                  {"delivery_count", Field::integer}};
 
 GivenMessage read_given(const Json& object, BodyReader& outer) {
   GivenMessage message;
@@ -222,13 +211,9 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
     outer.fail("'messages' must be a list of objects");
     return message;
   }
-  if (!only_known(object,
-                  {"exchange", "routing_key", "payload", "payload_encoding", "properties",
-                   "headers_table", "delay_ms", "delivery_count", "last_error"},
-                  "a message", outer)) {
-    return message;
-  }
   BodyReader reader(object);
+  reader.refuse_unknown(kGivenFields, "a message");
+  if (reader.reason()) outer.fail(*reader.reason());
   message.exchange = reader.text("exchange");
   message.routing_key = reader.text("routing_key");
   message.body = reader.required_text("payload");
@@ -285,7 +270,9 @@ void park_messages(Context& context, std::shared_ptr<Request> request, Responder
   }
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.retries->park(login_of(*request), request->capture(0), request->capture(1),
-                               std::move(messages), answer_by(responder, [](uint64_t result) {
+                               std::move(messages),
+                               answer_by(responder, [request](uint64_t result) {
+                                 request->audit.count = result;
                                  return Response::json(Json{{"parked", result}});
                                }));
 }
@@ -293,14 +280,25 @@ void park_messages(Context& context, std::shared_ptr<Request> request, Responder
 }  // namespace
 
 void add_delayed_routes(Router& router, Context& context) {
-  router.add(Method::get, "/api/queues/{vhost}/{name}/delayed", Access::management, Work::listing,
-             bound(context, list_delayed));
-  router.add(Method::post, "/api/queues/{vhost}/{name}/delayed", Access::management,
-             bound(context, park_messages), Body::large);
-  // One name for both, as OpenAPI wants it.
-  constexpr const char* kOne = "/api/queues/{vhost}/{name}/delayed/{id}";
-  router.add(Method::get, kOne, Access::management, Work::listing, bound(context, get_delayed));
-  router.add(Method::post, kOne, Access::management, bound(context, act_on_delayed));
+  const Routes add{router, context, "Retries"};
+  const std::string path = "/api/queues/{vhost}/{queue}/delayed";
+  const Field payload_bytes{"payload_bytes", Field::integer};
+  add(kGet, path, list_delayed, "Lists the messages waiting for retry, ordered by due time")
+      .on(Work::listing)
+      .query({{"page page_size", Field::integer}, {"due_before", Field::instant}, payload_bytes});
+  add(kPost, path, park_messages, "Imports waiting messages, each with its remaining delay",
+      "200 503")
+      .body({{"messages", Field::objects, kRequired, kGivenFields}})
+      .large()
+      .audit({"queue", "import", "imported # to wait for a retry"});
+  // The id and the action have one name, as OpenAPI wants it.
+  add(kGet, path + "/{id}", get_delayed, "Shows a waiting message and its payload")
+      .on(Work::listing)
+      .query({payload_bytes});
+  add(kPost, path + "/{id}", act_on_delayed,
+      "Applies an action to waiting messages; {id} is redeliver, dead-letter or drop", "200")
+      .strict_body({{"ids", Field::texts}, kFilter, {"all", Field::flag}})
+      .audit({.kind = "queue", .amend = word_action});
 }
 
 }  // namespace tarry::http

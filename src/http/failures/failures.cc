@@ -3,7 +3,7 @@
 
 #include "http/api/common.h"
 #include "http/json/filter_json.h"
-#include "http/json/retry_json.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/runtime/duration.h"
 
@@ -171,18 +171,27 @@ uint32_t read_delay(BodyReader& reader) {
   return static_cast<uint32_t>(ms.value_or(0));
 }
 
+constexpr Field kActionFields[] = {kFilter,
+                                   {"all", Field::flag},
+                                   kDryRun,
+                                   {"rate", Field::rate},
+                                   {"reset_budget", Field::flag},
+                                   {"delay", Field::duration}};
+
 FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& reader) {
   FailureOrder order{act};
   const Json& body = reader.body();
+  std::vector<Field> known(std::begin(kActionFields), std::end(kActionFields));
+  std::erase_if(known, [act](const Field& field) {
+    if (field.name == "delay") return act != WaitingAct::postpone;
+    return (field.name == "rate" || field.name == "reset_budget") && act != WaitingAct::redeliver;
+  });
+  reader.refuse_unknown(known);
   if (act == WaitingAct::redeliver) {
-    only_known(body, {"filter", "all", "dry_run", "rate", "reset_budget"}, "the body", reader);
     order.rate = read_rate(reader);
     if (reader.has("reset_budget")) order.reset_budget = reader.flag("reset_budget", false);
   } else if (act == WaitingAct::postpone) {
-    only_known(body, {"filter", "all", "dry_run", "delay"}, "the body", reader);
     order.delay_ms = read_delay(reader);
-  } else {
-    only_known(body, {"filter", "all", "dry_run"}, "the body", reader);
   }
   const FilterTerms terms = filter_terms(reader, false);
   if (reader.flag("all", false) && body.contains("filter"))
@@ -214,7 +223,10 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
   context.broker.failures->act(
       login_of(*request), request->capture(0), order,
       answer_by(responder,
-                [order, day = context.broker.node->time_of_day()](const FailureOutcome& outcome) {
+                [request, order,
+                 day = context.broker.node->time_of_day()](const FailureOutcome& outcome) {
+                  request->audit.is_dry_run = order.dry_run;
+                  request->audit.objects.emplace(outcome.queues.begin(), outcome.queues.end());
                   const MatchCounts& matched = outcome.matched;
                   Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
                   if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
@@ -230,13 +242,26 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
                 }));
 }
 
+void word_filtered_action(AuditEvent& event, const Request& request, const Json& body, bool) {
+  word_action(event, request, body, false);
+  event.name = audit_text(audit_field(body, "filter"), "queue");
+}
+
 }  // namespace
 
 void add_failure_routes(Router& router, Context& context) {
-  for (const char* path : {"/api/failures", "/api/failures/{vhost}"})
-    router.add(Method::get, path, Access::management, Work::listing, bound(context, list_causes));
-  router.add(Method::post, "/api/messages/{vhost}/{action}", Access::management, Work::survey,
-             bound(context, act_on_failures));
+  const Routes add{router, context, "Failures"};
+  add(kGet, "/api/failures", list_causes, "Counts waiting messages and dead letters by cause")
+      .on(Work::listing)
+      .query({"queue", "stored_in"})
+      .also("/api/failures/{vhost}");
+  add(kPost, "/api/messages/{vhost}/{action}", act_on_failures,
+      "Acts on the failed messages that match a filter; {action} is retry (which takes rate "
+      "and reset_budget), postpone (which needs delay), dead-letter or drop",
+      "200")
+      .on(Work::survey)
+      .body(kActionFields)
+      .audit({.kind = "queue", .amend = word_filtered_action});
 }
 
 }  // namespace tarry::http

@@ -1,8 +1,8 @@
 // A queue's flow settings, pause, breakers and groups.
 #include "http/api/common.h"
-#include "http/json/retry_json.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/printable.h"
@@ -158,7 +158,6 @@ void pause_queue(Context& context, std::shared_ptr<Request> request, Responder r
   constexpr size_t kNoteBytesMax = 1024;
   NodeOperations& node = *context.broker.node;
   BodyReader reader(*request);
-  only_known(reader.body(), {"note", "duration", "until"}, "the body", reader);
   Pause pause{reader.text("note"), node.time_of_day().from_broker_ms(node.now().ceil_ms())};
   if (pause.note.size() > kNoteBytesMax) reader.fail("'note' must have at most 1024 bytes");
   if (reader.has("duration")) {
@@ -226,33 +225,52 @@ void get_group(Context& context, std::shared_ptr<Request> request, Responder res
 }
 
 void purge_group(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  context.broker.flows->purge_group(queue_request(*request), request->capture(2),
-                                    answer_by(std::move(responder), [](const GroupAnswer& done) {
-                                      return Response::json({{"message_count", done.purged}});
-                                    }));
+  context.broker.flows->purge_group(
+      queue_request(*request), request->capture(2),
+      answer_by(std::move(responder), [request](const GroupAnswer& done) {
+        request->audit.count = done.purged;
+        return Response::json({{"message_count", done.purged}});
+      }));
 }
 
 }  // namespace
 
 void add_flow_routes(Router& router, Context& context) {
-  const auto add = [&](Method method, const char* path,
-                       void (*handler)(Context&, std::shared_ptr<Request>, Responder),
-                       Work work = Work::quick) {
-    router.add(method, std::string("/api/queues/{vhost}/{queue}/") + path, Access::management, work,
-               bound(context, handler));
-  };
-  add(Method::get, "flow", get_flow);
-  add(Method::put, "pause", pause_queue);
-  add(Method::put, "resume", resume_queue);
-  add(Method::del, "breaker", close_breakers);
-  add(Method::get, "groups", list_groups, Work::listing);
-  for (const char* path : {"group?key", "groups/{key}"}) add(Method::get, path, get_group);
-  for (const char* path : {"group/contents?key", "groups/{key}/contents"})
-    add(Method::del, path, purge_group);
-  for (const Method method : {Method::put, Method::del}) {
-    add(method, "flow", change_flow);
-    for (const char* path : {"group?key", "groups/{key}"}) add(method, path, change_exception);
-  }
+  const Routes add{router, context, "Flow"};
+  const std::string queue = "/api/queues/{vhost}/{queue}/", group = queue + "group?key";
+  const char* flow = "/api/queues/{vhost}/{queue}/flow";
+  const char* old_group = "/api/queues/{vhost}/{queue}/groups/{key}";
+  const Audit changes{"queue", "change", "the flow override", flow, "/override"};
+  const Audit exception{"queue", "change", "the exception of the group '{}'", old_group,
+                        "/exception"};
+  add(kGet, flow, get_flow, "Shows the flow settings, their sources and what holds deliveries");
+  add(kPut, flow, change_flow, "Sets or replaces the flow override")
+      .strict_body(fields_of(kFlowRows))
+      .audit(changes);
+  add(kDelete, flow, change_flow, "Removes the flow override").audit(changes);
+  add(kPut, queue + "pause", pause_queue, "Pauses the deliveries of a queue")
+      .strict_body({"note", {"duration", Field::duration}, {"until", Field::instant}})
+      .audit({"queue", "pause", "paused the queue", flow, "/pause"});
+  add(kPut, queue + "resume", resume_queue, "Ends the pause of a queue")
+      .audit({"queue", "resume", "resumed the queue", flow, "/pause"});
+  add(kDelete, queue + "breaker", close_breakers,
+      "Closes the breakers of a queue and all its groups")
+      .audit({"queue", "close_breakers", "closed the breakers"});
+  add(kGet, queue + "groups", list_groups, "Lists the groups with the most messages")
+      .on(Work::listing)
+      .query({{"count", Field::integer}, "state"});
+  add(kGet, group, get_group, "Shows a group").formerly(old_group);
+  add(kPut, group, change_exception, "Gives a group its own limit or rate, or pauses it")
+      .strict_body(fields_of(kExceptionRows))
+      .audit(exception)
+      .formerly(old_group);
+  add(kDelete, group, change_exception, "Removes a group's exception")
+      .audit(exception)
+      .formerly(old_group);
+  add(kDelete, queue + "group/contents?key", purge_group, "Purges its ready and waiting messages",
+      "200")
+      .audit({"queue", "purge", "purged # of the group '{}'"})
+      .formerly(queue + "groups/{key}/contents");
 }
 
 }  // namespace tarry::http

@@ -2,7 +2,6 @@
 // redrive that copies a stretch of a stream.
 #include "http/api/common.h"
 #include "http/json/filter_json.h"
-#include "http/json/retry_json.h"
 #include "http/json/stream_json.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
@@ -14,10 +13,6 @@ namespace tarry::http {
 namespace {
 
 ReplayRange read_replay(BodyReader& reader) {
-  only_known(reader.body(),
-             {"from", "to", "target", "exchange", "routing_key", "limit", "rate", "filter",
-              "reset_budget", "dry_run"},
-             "the body", reader);
   ReplayRange range{read_point(reader, "from", StreamPoint::Kind::first),
                     read_point(reader, "to", StreamPoint::Kind::next),
                     reader.optional_text("exchange"), reader.optional_text("routing_key")};
@@ -36,12 +31,7 @@ ReplayRange read_replay(BodyReader& reader) {
 
 RedriveRequest read_redrive(Context& context, BodyReader& reader, bool is_replay) {
   RedriveRequest request;
-  if (is_replay) {
-    request.replay = read_replay(reader);
-  } else {
-    only_known(reader.body(), {"target", "limit", "rate", "filter", "reset_budget", "dry_run"},
-               "the body", reader);
-  }
+  if (is_replay) request.replay = read_replay(reader);
   request.target = reader.text("target", "origin");
   if (request.target.empty()) reader.fail("'target' must be \"origin\" or the name of a queue");
   if (request.target == "origin") request.target.clear();
@@ -72,11 +62,16 @@ void start_redrive(Context& context, std::shared_ptr<Request> request, Responder
   RedriveRequest redrive = read_redrive(context, reader, is_replay);
   redrive.dry_run = read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
-  const bool dry_run = redrive.dry_run;
+  request->audit.is_dry_run = redrive.dry_run;
+  request->audit.value = reader.body();
   context.broker.retries->start_redrive(
       login_of(*request), request->capture(0), request->capture(1), std::move(redrive),
-      answer_by(responder, [dry_run](const RedriveStarted& result) {
-        if (dry_run) return counted_response(result);
+      answer_by(responder, [&context, request](const RedriveStarted& result) {
+        if (request->audit.is_dry_run) return counted_response(result);
+        const auto info = context.broker.retries->redrive(result.id);
+        request->audit.count =
+            info ? std::min(info->matched, info->request.limit.value_or(UINT64_MAX)) : 0;
+        request->audit.value["id"] = result.id;
         return Response::json(Json{{"id", result.id}}, 202);
       }));
 }
@@ -150,17 +145,32 @@ void cancel_redrive(Context& context, std::shared_ptr<Request> request, Responde
   context.broker.retries->cancel_redrive(login_of(*request), info->id, no_content(responder));
 }
 
+void name_redriven_queue(AuditEvent& event, const Request&, const Json&, bool) {
+  event.vhost = audit_text(event.old_value, "vhost");
+  event.name = audit_text(event.old_value, "queue");
+}
+
 }  // namespace
 
 void add_redrive_routes(Router& router, Context& context) {
-  router.add(Method::post, "/api/queues/{vhost}/{name}/redrive", Access::management,
-             bound(context, start_redrive, false));
-  router.add(Method::post, "/api/queues/{vhost}/{name}/replay", Access::management,
-             bound(context, start_redrive, true));
-  router.add(Method::get, "/api/redrives", Access::management, Work::listing,
-             bound(context, list_redrives));
-  router.add(Method::get, "/api/redrives/{id}", Access::management, bound(context, get_redrive));
-  router.add(Method::del, "/api/redrives/{id}", Access::management, bound(context, cancel_redrive));
+  const Routes add{router, context, "Retries"}, streams{router, context, "Streams"};
+  const Field options[] = {"target", {"limit", Field::integer},     {"rate", Field::rate},
+                           kFilter,  {"reset_budget", Field::flag}, kDryRun};
+  add(kPost, "/api/queues/{vhost}/{queue}/redrive", bound(start_redrive, false),
+      "Moves dead letters back to their original queue, or to another queue", "200 202")
+      .strict_body(options)
+      .audit({"queue", "redrive", "started a redrive of #"});
+  streams(kPost, "/api/queues/{vhost}/{stream}/replay", bound(start_redrive, true),
+          "Copies a stretch of a stream to a queue or an exchange, as a redrive", "200 202 409")
+      .body({{"from to", Field::point}, "exchange", "routing_key"})
+      .strict_body(options)
+      .audit({"queue", "replay", "started a replay of #"});
+  add(kGet, "/api/redrives", list_redrives, "Lists redrives").on(Work::listing).query({kPaging});
+  const char* one = "/api/redrives/{id}";
+  add(kGet, one, get_redrive, "Shows a redrive");
+  add(kDelete, one, cancel_redrive, "Cancels a redrive")
+      .audit({"queue", "cancel_redrive", "cancelled a redrive", one, "",
+              "id vhost queue target state matched moved", name_redriven_queue});
 }
 
 }  // namespace tarry::http

@@ -4,6 +4,7 @@
 #include "http/json/retry_json.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry::http {
 namespace {
@@ -154,11 +155,16 @@ void put_schedule(Json& out, const RetrySettings& settings, std::optional<uint64
 }
 
 void add_retry_routes(Router& router, Context& context) {
-  constexpr const char* kPath = "/api/queues/{vhost}/{queue}/retry";
-  router.add_direct(Method::get, kPath, Access::management, bound(context, get_retry));
-  router.add(Method::put, kPath, Access::management, bound(context, put_retry));
-  router.add(Method::del, kPath, Access::management, bound(context, delete_retry));
-  router.add_direct(Method::get, "/api/retry-preview", Access::management, bound(context, preview));
+  const Routes add{router, context, "Retries"};
+  const char* path = "/api/queues/{vhost}/{queue}/retry";
+  const Audit audit{"queue", "change", "the retry override", path, "/override"};
+  add(kGet, path, get_retry, "Shows the retry settings, their sources and the schedule");
+  add(kPut, path, put_retry, "Sets or replaces the retry override, which can turn retries on")
+      .strict_body(fields_of(kRetryRows))
+      .audit(audit);
+  add(kDelete, path, delete_retry, "Removes the retry override").audit(audit);
+  add(kGet, "/api/retry-preview", preview, "Computes the retry schedule for the given settings")
+      .query(fields_of(kRetryRows));
 }
 
 }  // namespace tarry::http

@@ -2,30 +2,22 @@
 #include "tarrymq/broker/management/retry_rules.h"
 
 #include "http/api/common.h"
+#include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/vhosts.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry::http {
 namespace {
 
-/// The keys of a body that are not settings. A rule that was read can be sent back as it is.
-constexpr const char* kOtherRuleKeys[] = {"pattern",
-                                          "priority",
-                                          "apply-to",
-                                          "dry_run",
-                                          "vhost",
-                                          "name",
-                                          "queues",
-                                          "without_dead_letter_exchange",
-                                          "with_unroutable_dead_letters",
-                                          "asking_for_no_limit",
-                                          "queue_names_asking_for_no_limit",
-                                          "dead_lettering_to_themselves",
-                                          "queue_names_dead_lettering_to_themselves",
-                                          "with_own_dead_letter_exchange",
-                                          "queue_names_with_own_dead_letter_exchange",
-                                          "skipped"};
+/// What a rule shows beside its settings. A body may have these keys, so that a rule that was read
+/// can be sent back as it is, and the audit leaves them out.
+constexpr std::string_view kRuleFigures =
+    "- vhost name queues skipped without_dead_letter_exchange with_unroutable_dead_letters "
+    "asking_for_no_limit queue_names_asking_for_no_limit dead_lettering_to_themselves "
+    "queue_names_dead_lettering_to_themselves with_own_dead_letter_exchange "
+    "queue_names_with_own_dead_letter_exchange";
 
 Json notes_json(const std::vector<QueueNote>& notes, const char* text_key) {
   Json out = Json::array();
@@ -104,7 +96,8 @@ RetryOverride read_rule_settings(Json body, BodyReader& reader) {
   }
   if (body.contains(kRetryDelaysKey) && body[kRetryDelaysKey].is_null())
     body.erase(kRetryDelaysKey);
-  for (const char* key : kOtherRuleKeys) body.erase(key);
+  for (const char* key : {"pattern", "priority", "apply-to", "dry_run"}) body.erase(key);
+  for (const std::string_view key : words_of(kRuleFigures.substr(2))) body.erase(key);
   for (const FlowKey& key : flow_keys()) body.erase(key.name);
   auto settings = retry_override_from_json(body);
   if (settings) return *settings;
@@ -177,6 +170,7 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
   Login login = login_of(*request);
   login.unrestricted = request->caller.administrator();  // as for a policy
   if (in_body || in_query) {
+    request->audit.is_dry_run = true;
     const auto preview = context.broker.retry_rules->preview(login, rule);
     return responder.send(preview ? Response::json(preview_json(*preview))
                                   : error_response(preview.error()));
@@ -201,13 +195,25 @@ void delete_rule(Context& context, std::shared_ptr<Request> request, Responder r
 }  // namespace
 
 void add_retry_rule_routes(Router& router, Context& context) {
-  constexpr const char* kPath = "/api/retry-rules/{vhost}/{name}";
-  for (const char* path : {"/api/retry-rules", "/api/retry-rules/{vhost}"})
-    add_list(router, context, path, Access::management, list_rules);
-  router.add_direct(Method::get, kPath, Access::policymaker, Work::listing,
-                    bound(context, get_rule));
-  router.add(Method::put, kPath, Access::policymaker, Work::survey, bound(context, put_rule));
-  router.add(Method::del, kPath, Access::policymaker, bound(context, delete_rule));
+  const Routes add{router, context, "Retries", Access::policymaker};
+  const char* path = "/api/retry-rules/{vhost}/{name}";
+  const Audit audit{"retry_rule", nullptr, "the retry rule", path, "", kRuleFigures};
+  add.list("/api/retry-rules", list_rules, "Lists retry rules")
+      .needs(Access::management)
+      .also("/api/retry-rules/{vhost}");
+  add(kGet, path, get_rule, "Shows a retry rule, how many queues it covers and which it skips")
+      .on(Work::listing);
+  add(kPut, path, put_rule, "Creates or replaces a retry rule; a dry run only names its queues",
+      "200 201 204")
+      .on(Work::survey)
+      .query({kDryRun})
+      .body(
+          {{"pattern", Field::text, kRequired}, {"priority", Field::integer}, "apply-to", kDryRun})
+      .body(fields_of(kRetryRows))
+      .body(fields_of(kFlowRows))
+      .produces("application/json")
+      .audit(audit);
+  add(kDelete, path, delete_rule, "Deletes a retry rule").audit(audit);
 }
 
 }  // namespace tarry::http

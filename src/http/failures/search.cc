@@ -212,9 +212,14 @@ void search_messages(Context& context, std::shared_ptr<Request> request, Respond
 }  // namespace
 
 void add_search_routes(Router& router, Context& context) {
-  for (const char* path : {"/api/messages", "/api/messages/{vhost}"})
-    router.add(Method::get, path, Access::management, Work::searching,
-               bound(context, search_messages));
+  const Routes add{router, context, "Failures"};
+  add(kGet, "/api/messages", search_messages,
+      "Lists, counts or exports the messages that match a filter")
+      .on(Work::searching)
+      .query(kFilterFields)
+      .query({{"limit payload_bytes", Field::integer}, "cursor format"})
+      .produces("application/json application/jsonl text/csv")
+      .also("/api/messages/{vhost}");
 }
 
 }  // namespace tarry::http

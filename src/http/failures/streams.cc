@@ -2,7 +2,6 @@
 #include "tarrymq/broker/management/streams.h"
 
 #include "http/api/common.h"
-#include "http/json/retry_json.h"
 #include "http/json/stream_json.h"
 #include "tarrymq/broker/management/queues.h"
 
@@ -28,19 +27,18 @@ void change_stream(Context& context, std::shared_ptr<Request> request, Responder
                    StreamChange::Kind kind) {
   const bool trims = kind == StreamChange::Kind::trim;
   const bool forgets = kind == StreamChange::Kind::forget_reader;
-  const char* key = trims ? "before" : "offset";
   BodyReader reader(*request);
   StreamChange change{kind, trims ? "" : request->capture(2)};
   if (!trims && (change.name.empty() || change.name.size() > 255))
     reader.fail("the name of a reader or a queue must have 1 to 255 bytes");
   // None of these has a dry run, and they must not act on a request for one.
   if (request->query_value("dry_run") != nullptr) reader.fail("this action has no dry run");
-  if (only_known(reader.body(), {key}, "the body", reader) && !forgets)
-    change.to = read_point(reader, key);
+  if (!forgets) change.to = read_point(reader, trims ? "before" : "offset");
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.streams->change(
       login_of(*request), request->capture(0), request->capture(1), std::move(change),
-      answer_by(responder, [trims, forgets](const StreamOutcome& done) {
+      answer_by(responder, [request, trims, forgets](const StreamOutcome& done) {
+        if (trims) request->audit.count = done.messages;
         if (forgets) return Response::no_content();
         return Response::json(
             trims ? Json{{"first_offset", done.offset}, {"message_count", done.messages}}
@@ -51,19 +49,34 @@ void change_stream(Context& context, std::shared_ptr<Request> request, Responder
 }  // namespace
 
 void add_stream_routes(Router& router, Context& context) {
-  const std::string stream = "/api/queues/{vhost}/{name}/";
-  const auto add = [&](Method method, const char* rest, StreamChange::Kind kind) {
-    router.add(method, stream + rest, Access::management, bound(context, change_stream, kind));
-  };
-  router.add(Method::get, stream + "readers", Access::management, Work::listing,
-             bound(context, list_readers));
-  for (const char* path : {"reader?name", "readers/{reader}"}) {
-    add(Method::put, path, StreamChange::Kind::move_reader);
-    add(Method::del, path, StreamChange::Kind::forget_reader);
-  }
-  for (const char* path : {"feed?queue", "feeds/{queue}"})
-    add(Method::put, path, StreamChange::Kind::move_feed);
-  add(Method::post, "trim", StreamChange::Kind::trim);
+  using enum StreamChange::Kind;
+  const Routes add{router, context, "Streams"};
+  const std::string stream = "/api/queues/{vhost}/{stream}/";
+  const Field offset{"offset", Field::point, kRequired};
+  const Audit reader_place{"queue", "change", "the place of the reader '{}'"};
+  add(kGet, stream + "readers", list_readers,
+      "Lists the named readers and fed queues, with their lag")
+      .on(Work::listing)
+      .query({kPaging});
+  add(kPut, stream + "reader?name", bound(change_stream, move_reader), "Creates or moves a reader",
+      "200")
+      .strict_body({offset})
+      .audit(reader_place)
+      .formerly(stream + "readers/{name}");
+  add(kDelete, stream + "reader?name", bound(change_stream, forget_reader),
+      "Forgets a named reader that is not connected", "204 409")
+      .strict_body({offset})
+      .audit(reader_place)
+      .formerly(stream + "readers/{name}");
+  add(kPut, stream + "feed?queue", bound(change_stream, move_feed),
+      "Moves the place from which a queue is fed", "200")
+      .strict_body({offset})
+      .audit({"queue", "change", "the place of the fed queue '{}'"})
+      .formerly(stream + "feeds/{queue}");
+  add(kPost, stream + "trim", bound(change_stream, trim),
+      "Drops the whole segments before an offset or a time, but never the newest", "200")
+      .strict_body({{"before", Field::point, kRequired}})
+      .audit({"queue", "trim", "trimmed #"});
 }
 
 }  // namespace tarry::http

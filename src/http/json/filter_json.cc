@@ -1,5 +1,6 @@
 #include "http/json/filter_json.h"
 
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
 
 namespace tarry::http {
@@ -58,6 +59,19 @@ bool read_dry_run(const Request& request, BodyReader& reader) {
   if (reader.body().contains("dry_run") && !reader.has("dry_run"))
     reader.fail("'dry_run' must be true or false");
   return reader.flag("dry_run", false);
+}
+
+void word_action(AuditEvent& event, const Request& request, const Json&, bool) {
+  static constexpr const char* kWords[][3] = {{"retry", "retry", "retried #"},
+                                              {"redeliver", "retry", "retried #"},
+                                              {"postpone", "postpone", "postponed #"},
+                                              {"dead-letter", "dead_letter", "dead-lettered #"},
+                                              {"drop", "drop", "dropped #"}};
+  for (const auto& [segment, action, text] : kWords) {
+    if (request.segments.back() != segment) continue;
+    event.action = action;
+    event.text = text;
+  }
 }
 
 void note_unreadable(uint64_t queues, std::vector<std::string>& problems) {

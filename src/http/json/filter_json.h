@@ -11,6 +11,20 @@ inline constexpr const char* kNoCondition =
     "'filter' must be an object with at least one condition; to select all messages, use "
     "{\"all\": true}";
 
+inline constexpr Field kFilterFields[] = {
+    {"state cause id", Field::words},
+    "queue stored_in error reason message_id correlation_id header value body text",
+    "exchange routing_key group",
+    {"attempt_min attempt_max", Field::integer},
+    {"age_min age_max", Field::text, kOptional, "A duration such as 2h"},
+    {"failed_before failed_after due_before due_after", Field::instant},
+    {"halted", Field::flag}};
+inline constexpr Field kFilter{"filter", Field::object, kOptional, kFilterFields};
+inline constexpr Field kDryRun{"dry_run", Field::flag};
+
+/// Words the audit entry of an action on failed messages, which is the last segment of the path.
+void word_action(AuditEvent& event, const Request& request, const Json& body, bool is_shown);
+
 inline Json text_or_null(const std::string& text) { return text.empty() ? Json() : Json(text); }
 
 /// Fails the reader if the terms are no valid filter.

@@ -95,12 +95,17 @@ void detailed_metrics(Context& context, std::shared_ptr<Request> request, Respon
 }  // namespace
 
 void add_metrics_routes(Router& router, Context& context, Access access) {
-  router.add_direct(Method::get, "/metrics", access, Work::survey,
-                    bound(context, aggregated_metrics));
-  router.add(Method::get, "/metrics/per-object", access, Work::monitoring,
-             bound(context, per_object_metrics));
-  router.add(Method::get, "/metrics/detailed", access, Work::monitoring,
-             bound(context, detailed_metrics));
+  const Routes add{router, context, "Broker", access};
+  add(kGet, "/metrics", aggregated_metrics, "Returns aggregated metrics in Prometheus format")
+      .on(Work::survey)
+      .produces("text/plain");
+  add(kGet, "/metrics/per-object", per_object_metrics, "Returns the metrics of each object")
+      .on(Work::monitoring)
+      .produces("text/plain");
+  add(kGet, "/metrics/detailed", detailed_metrics, "Returns the selected families of metrics")
+      .on(Work::monitoring)
+      .query({{"family vhost", Field::texts}, "queue"})
+      .produces("text/plain");
 }
 
 }  // namespace tarry::http

@@ -40,8 +40,12 @@ Response list_audit(Context& context, const Request& request) {
 }  // namespace
 
 void add_audit_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/audit", Access::management, Work::listing,
-                    bound(context, list_audit));
+  const Routes add{router, context, "Broker"};
+  add(kGet, "/api/audit", list_audit, "Lists who changed what, the newest entry first")
+      .on(Work::listing)
+      .query({"vhost kind name user action",
+              {"since until", Field::instant},
+              {"limit before", Field::integer}});
 }
 
 }  // namespace tarry::http

@@ -52,24 +52,36 @@ void recover_cluster(ClusterControl& cluster, const Request& request, Responder 
 }  // namespace
 
 void add_cluster_routes(Router& router, ClusterControl* cluster) {
-  router.add_direct(Method::get, "/api/cluster", Access::monitoring, [cluster](const Request&) {
-    return Response::json(cluster == nullptr
-                              ? Json{{"clustered", false}, {"members", Json::array()}}
-                              : cluster_json(cluster->status()));
-  });
-  const auto add_command = [&router, cluster](Method method, const char* path, auto command) {
-    router.add(method, path, Access::administrator,
-               [cluster, command](const std::shared_ptr<Request>& request, Responder responder) {
-                 if (cluster != nullptr) return command(*cluster, *request, std::move(responder));
-                 responder.send(Response::error(
-                     409, "conflict",
-                     "this broker runs as a single node, because etcd_endpoints is not set"));
-               });
+  const auto show = [cluster](const std::shared_ptr<Request>&, const Responder& responder) {
+    responder.send(Response::json(cluster == nullptr
+                                      ? Json{{"clustered", false}, {"members", Json::array()}}
+                                      : cluster_json(cluster->status())));
   };
-  add_command(Method::post, "/api/cluster/hand-over", hand_over_lead);
-  add_command(Method::del, "/api/cluster/nodes/{name}", forget_member);
-  add_command(Method::post, "/api/cluster/finish-upgrade", finish_cluster_upgrade);
-  add_command(Method::post, "/api/cluster/recover", recover_cluster);
+  router.add(kGet, "/api/cluster", Access::monitoring, show, "Cluster",
+             "Shows the leader, the members, which of them are in sync, and the state of etcd");
+  const auto add = [&](Method method, const char* path, auto command, const char* summary) {
+    const auto serve = [=](const std::shared_ptr<Request>& request, Responder responder) {
+      if (cluster != nullptr) return command(*cluster, *request, std::move(responder));
+      responder.send(Response::error(
+          409, "conflict", "this broker runs as a single node, because etcd_endpoints is not set"));
+    };
+    return router.add(method, path, Access::administrator, serve, "Cluster", summary,
+                      "200 409 503");
+  };
+  add(kPost, "/api/cluster/hand-over", hand_over_lead,
+      "Gives the lead to the named node, or to any node that is in sync")
+      .body({"node"})
+      .audit({"cluster", "hand_over", "handed the lead over"});
+  add(kDelete, "/api/cluster/nodes/{name}", forget_member, "Removes a node that is not running")
+      .audit({"cluster", "delete", "removed the node"});
+  add(kPost, "/api/cluster/finish-upgrade", finish_cluster_upgrade,
+      "Raises the data format to the newest one that all members know")
+      .audit({"cluster", "finish_upgrade", "finished the upgrade"});
+  add(kPost, "/api/cluster/recover", recover_cluster,
+      "Makes the running node with the newest data the only one in sync; without accept_loss it "
+      "only says what may be lost")
+      .body({{"accept_loss", Field::flag}})
+      .audit({"cluster", "recover", "recovered the cluster"});
 }
 
 bool is_cluster_route(const Route& route) {

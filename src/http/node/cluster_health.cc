@@ -78,11 +78,19 @@ Response node_is_in_sync(const ClusterStatus& status, const Request& request) {
   return unhealthy(Json::object(), "node " + node + " is not in sync");
 }
 
-Response all_members_run(const ClusterStatus& status) {
+Response all_members_run(const ClusterStatus& status, const Request&) {
   const auto running = std::ranges::count_if(status.members, &ClusterMember::running);
   if (static_cast<size_t>(running) == status.members.size()) return healthy();
   return unhealthy(Json::object(), "not all members are running (" + std::to_string(running) +
                                        " of " + std::to_string(status.members.size()) + ")");
+}
+
+Response confirms_need_node(const ClusterStatus& status, const Request& request) {
+  return node_is_critical(status, request, status.min_in_sync);
+}
+
+Response failover_needs_node(const ClusterStatus& status, const Request& request) {
+  return node_is_critical(status, request, 1);
 }
 
 }  // namespace
@@ -114,24 +122,25 @@ std::optional<Response> named_follower_health(const Context& context, const std:
 }
 
 void add_cluster_health_routes(Router& router, Context& context) {
-  const auto add_check = [&router, &context](const std::string& name, Access access, auto check) {
-    router.add_direct(
-        Method::get, "/api/health/checks/" + name, access,
-        [&context, check](const Request& request) {
-          return context.cluster == nullptr ? healthy() : check(context.cluster->status(), request);
-        });
+  using Check = Response (*)(const ClusterStatus&, const Request&);
+  const Routes checks{router, context, "Health"};
+  const auto add = [&](const std::string& name, Check check, const char* summary) {
+    const auto serve = [check](Context& in, const Request& request) {
+      return in.cluster == nullptr ? healthy() : check(in.cluster->status(), request);
+    };
+    return checks(kGet, "/api/health/checks/" + name, serve, summary, "200 503");
   };
-  add_check("node-is-quorum-critical", Access::management,
-            [](const ClusterStatus& status, const Request& request) {
-              return node_is_critical(status, request, status.min_in_sync);
-            });
-  add_check("node-is-mirror-sync-critical", Access::management,
-            [](const ClusterStatus& status, const Request& request) {
-              return node_is_critical(status, request, 1);
-            });
-  add_check("node-is-in-sync", Access::anyone, node_is_in_sync);
-  add_check("reached-target-cluster-size", Access::anyone,
-            [](const ClusterStatus& status, const Request&) { return all_members_run(status); });
+  add("node-is-quorum-critical", confirms_need_node,
+      "Checks that enough nodes stay in sync for confirms if the node stops")
+      .query({"node"});
+  add("node-is-mirror-sync-critical", failover_needs_node,
+      "Checks that another node in sync can take over if the node stops")
+      .query({"node"});
+  add("node-is-in-sync", node_is_in_sync,
+      "Checks that the node to which the client has connected is in sync")
+      .needs(Access::anyone);
+  add("reached-target-cluster-size", all_members_run, "Checks that all members are running")
+      .needs(Access::anyone);
 }
 
 }  // namespace tarry::http

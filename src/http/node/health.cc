@@ -17,7 +17,7 @@ Response unhealthy(Json details, std::string_view reason) {
 
 namespace {
 
-Response alarms(Context& context) {
+Response alarms(Context& context, const Request&) {
   const OverviewInfo info = context.broker.node->status();
   Json list = Json::array();
   if (info.disk_alarm)
@@ -147,69 +147,82 @@ Response certificate_expiration(Context& context, const Request& request) {
   return unhealthy(Json{{"expired", std::move(expired)}}, "Certificates expiring");
 }
 
+Response local_alarms(Context& context, const Request& request) {
+  return follower_alarms(context, request).value_or(alarms(context, request));
+}
+
+/// RabbitMQ 3 has this one check for everything.
+Response node_health(Context& context, const Request& request) {
+  if (!request.captures.empty()) {
+    if (auto answer = named_follower_health(context, request.capture(0))) return std::move(*answer);
+  }
+  return cannot_confirm(context).value_or(alarms(context, request));
+}
+
+Response vhost_health(Context& context, const Request& request) {
+  return vhost_exists(context, request.capture(0)) ? healthy() : Response::not_found();
+}
+
+Response is_in_service(Context& context, const Request&) {
+  if (context.process != nullptr && context.process->drain().phase != DrainState::Phase::none)
+    return unhealthy(Json::object(), "the broker is being drained");
+  return cannot_confirm(context).value_or(healthy());
+}
+
+Response aliveness(Context& context, const Request& request) {
+  if (auto refusal = vhost_refusal(context, request, request.capture(0), false))
+    return std::move(*refusal);
+  return cannot_confirm(context).value_or(healthy());
+}
+
 }  // namespace
 
 void add_health_routes(Router& router, Context& context) {
-  const std::string base = "/api/health/checks/";
   add_cluster_health_routes(router, context);
-  router.add_direct(Method::get, base + "alarms", Access::management,
-                    [&context](const Request&) { return alarms(context); });
-  router.add_direct(Method::get, base + "local-alarms", Access::management,
-                    [&context](const Request& request) {
-                      return follower_alarms(context, request).value_or(alarms(context));
-                    });
-  // RabbitMQ 3 has this one check for everything.
-  const auto leader_health = [&context](const Request&) {
-    return cannot_confirm(context).value_or(alarms(context));
+  const std::string base = "/api/health/checks/";
+  const std::string leaderless = base + "quorum-queues-without-elected-leaders/";
+  const Routes checks{router, context, "Health"};
+  const auto add = [&](std::string_view path, const Serve& serve, const char* summary) {
+    return checks(kGet, path, serve, summary, "200 503");
   };
-  router.add_direct(Method::get, "/api/healthchecks/node", Access::management, leader_health);
-  router.add_direct(Method::get, "/api/healthchecks/node/{node}", Access::management,
-                    [&context, leader_health](const Request& request) {
-                      auto answer = named_follower_health(context, request.capture(0));
-                      return answer ? std::move(*answer) : leader_health(request);
-                    });
-  // These hold whenever a broker answers: its vhosts are up, and it leads all queues.
-  for (const char* name :
-       {"virtual-hosts", "metadata-store/initialized", "metadata-store/initialized/with-data",
-        "quorum-queues-without-elected-leaders/all-vhosts",
-        "quorum-queues-without-elected-leaders/all-vhosts/pattern/{pattern}"}) {
-    router.add_direct(Method::get, base + name, Access::management,
-                      [](const Request&) { return healthy(); });
-  }
-  for (const char* name :
-       {"quorum-queues-without-elected-leaders/vhost/{vhost}",
-        "quorum-queues-without-elected-leaders/vhost/{vhost}/pattern/{pattern}"}) {
-    router.add_direct(
-        Method::get, base + name, Access::any_tag, [&context](const Request& request) {
-          return vhost_exists(context, request.capture(0)) ? healthy() : Response::not_found();
-        });
-  }
-  router.add_direct(Method::get, base + "certificate-expiration/{within}/{unit}",
-                    Access::management, bound(context, certificate_expiration));
+  const auto passes = [](Context&, const Request&) { return healthy(); };
+  add(base + "alarms", alarms, "Checks that there is no memory, disk or read alarm");
+  add(base + "local-alarms", local_alarms,
+      "Checks that the node has no alarm, or that a follower runs and reports no trouble")
+      .query({"node"});
+  add("/api/healthchecks/node", node_health,
+      "Checks that the node runs and has no alarm, and that the cluster can confirm (RabbitMQ 3)")
+      .also("/api/healthchecks/node/{node}");
+  add(base + "virtual-hosts", passes, "Always passes, because vhosts are always running");
+  add(base + "metadata-store/initialized", passes,
+      "Always passes, because definitions are loaded at startup")
+      .also(base + "metadata-store/initialized/with-data");
+  add(leaderless + "all-vhosts", passes, "Always passes, because this node leads all queues")
+      .also(leaderless + "all-vhosts/pattern/{pattern}");
+  add(leaderless + "vhost/{vhost}", vhost_health, "Passes if the vhost exists")
+      .needs(Access::any_tag)
+      .also(leaderless + "vhost/{vhost}/pattern/{pattern}");
+  add(base + "certificate-expiration/{within}/{unit}", certificate_expiration,
+      "Checks that no certificate expires within the given time");
   // As on RabbitMQ, these three need no login, so that load balancers and Kubernetes can call them.
-  router.add_direct(Method::get, base + "below-node-connection-limit", Access::anyone,
-                    bound(context, below_connection_limit));
-  router.add_direct(
-      Method::get, base + "is-in-service", Access::anyone, [&context](const Request&) {
-        const bool draining =
-            context.process != nullptr && context.process->drain().phase != DrainState::Phase::none;
-        return draining ? unhealthy(Json::object(), "the broker is being drained")
-                        : cannot_confirm(context).value_or(healthy());
-      });
-  router.add_direct(Method::get, base + "ready-to-serve-clients", Access::anyone,
-                    bound(context, ready_to_serve));
-  router.add_direct(Method::get, base + "retries-on-time/{limit_ms}", Access::management,
-                    Work::survey, bound(context, retries_on_time));
-  router.add_direct(Method::get, base + "port-listener/{port}", Access::management,
-                    bound(context, port_listener));
-  router.add_direct(Method::get, base + "protocol-listener/{protocol}", Access::management,
-                    bound(context, protocol_listener));
-  router.add_direct(Method::get, "/api/aliveness-test/{vhost}", Access::management,
-                    [&context](const Request& request) {
-                      if (auto refusal = vhost_refusal(context, request, request.capture(0), false))
-                        return std::move(*refusal);
-                      return cannot_confirm(context).value_or(healthy());
-                    });
+  add(base + "below-node-connection-limit", below_connection_limit,
+      "Checks that fewer AMQP connections are open than connections_max allows")
+      .needs(Access::anyone);
+  add(base + "is-in-service", is_in_service,
+      "Checks that the broker is not being drained, and that its cluster can confirm")
+      .needs(Access::anyone);
+  add(base + "ready-to-serve-clients", ready_to_serve,
+      "Checks that there is an AMQP listener with room for a connection, that no alarm blocks "
+      "publishers, and that the cluster can confirm")
+      .needs(Access::anyone);
+  add(base + "retries-on-time/{limit_ms}", retries_on_time,
+      "Checks that no retry is overdue by more than the limit")
+      .on(Work::survey);
+  add(base + "port-listener/{port}", port_listener, "Checks that the broker listens on the port");
+  add(base + "protocol-listener/{protocol}", protocol_listener,
+      "Checks that the broker has a listener for the protocol");
+  add("/api/aliveness-test/{vhost}", aliveness,
+      "Checks that the vhost exists, that the broker responds, and that its cluster can confirm");
 }
 
 }  // namespace tarry::http

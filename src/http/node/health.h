@@ -2,7 +2,7 @@
 
 #include <optional>
 
-#include "http/api/api.h"
+#include "http/api/routes.h"
 
 // The answers of all health checks, and what they check in a cluster.
 namespace tarry::http {

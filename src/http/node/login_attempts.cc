@@ -34,12 +34,14 @@ Response forget(Context& context, const Request& request) {
 }  // namespace
 
 void add_login_attempt_routes(Router& router, Context& context) {
-  for (const bool by_source : {false, true}) {
-    const std::string path =
-        std::string("/api/auth/attempts/{node}") + (by_source ? "/source" : "");
-    router.add_direct(Method::get, path, Access::monitoring, bound(context, list, by_source));
-    router.add_direct(Method::del, path, Access::monitoring, bound(context, forget));
-  }
+  const Routes add{router, context, "Users", Access::monitoring};
+  const std::string path = "/api/auth/attempts/{node}";
+  add(kGet, path, bound(list, false), "Counts login attempts since startup, by protocol");
+  add(kGet, path + "/source", bound(list, true),
+      "Counts login attempts by address and user, for the 1,000 most recent sources");
+  add(kDelete, path, forget, "Resets the login attempt counters")
+      .audit({"node", "reset", "reset the counts of logins"})
+      .also(path + "/source");
 }
 
 }  // namespace tarry::http

@@ -10,7 +10,7 @@ namespace {
 constexpr uint64_t kLinesDefault = 200;
 constexpr uint64_t kLinesMax = 10'000;
 
-Response logs(const Request& request) {
+Response logs(Context&, const Request& request) {
   auto after = query_integer(request, "after", 0, 0, UINT64_MAX);
   auto count = query_integer(request, "count", kLinesDefault, 0, kLinesMax);
   if (!after || !count) return Response::bad_request(!after ? after.error() : count.error());
@@ -53,8 +53,12 @@ Response logs(const Request& request) {
 
 }  // namespace
 
-void add_log_routes(Router& router, Context&) {
-  router.add_direct(Method::get, "/api/logs", Access::monitoring, Work::monitoring, logs);
+void add_log_routes(Router& router, Context& context) {
+  const Routes add{router, context, "Broker", Access::monitoring};
+  add(kGet, "/api/logs", logs, "Lists the latest log lines, or those after line number `after`")
+      .on(Work::monitoring)
+      .query({{"after count", Field::integer}, "level", "category", "format"})
+      .produces("application/json text/plain");
 }
 
 }  // namespace tarry::http

@@ -206,12 +206,15 @@ bool is_known_node(const Context& context, const std::string& name) {
 }
 
 void add_node_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/nodes", Access::monitoring, Work::survey,
-                    bound(context, list_nodes));
-  router.add_direct(Method::get, "/api/nodes/{name}", Access::monitoring, Work::survey,
-                    bound(context, get_node));
-  router.add_direct(Method::get, "/api/nodes/{name}/memory", Access::monitoring, Work::survey,
-                    bound(context, get_node_memory));
+  const Routes add{router, context, "Broker", Access::monitoring};
+  add(kGet, "/api/nodes", list_nodes, "Lists the nodes, first the one that serves clients")
+      .on(Work::survey)
+      .query({kStats, "columns"});
+  add(kGet, "/api/nodes/{name}", get_node, "Shows a node")
+      .on(Work::survey)
+      .query({kStats, "columns"});
+  add(kGet, "/api/nodes/{name}/memory", get_node_memory, "Shows what uses the node's memory")
+      .on(Work::survey);
 }
 
 }  // namespace tarry::http

@@ -1,161 +1,158 @@
-#include "http/node/openapi.h"
-
+// The OpenAPI document, which is made from the rows of the routes.
+#include <array>
 #include <map>
 
 #include "http/api/common.h"
 #include "http/node/cluster.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/runtime/lower_case.h"
 
 namespace tarry::http {
 namespace {
 
-std::vector<std::string> words_of(std::string_view text) {
-  std::vector<std::string> out;
-  while (!text.empty()) {
-    const size_t space = text.find(' ');
-    if (space != 0) out.emplace_back(text.substr(0, space));
-    if (space == std::string_view::npos) break;
-    text = text.substr(space + 1);
+/// In the order of Field::Type.
+constexpr auto kTypeSchemas = std::to_array<const char*>({
+    R"({"type": "string"})",
+    R"({"type": "array", "items": {"type": "string"}})",
+    R"({"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}}]})",
+    R"({"type": "boolean"})",
+    R"({"type": "integer", "format": "int64"})",
+    R"({"anyOf": [{"type": "integer", "format": "int64"}, {"type": "string"}],
+        "description": "Milliseconds, or a duration such as 30s or 7d"})",
+    R"({"anyOf": [{"type": "integer", "format": "int64"}, {"type": "string"}],
+        "description": "Milliseconds since 1970, or a time such as 2026-11-30T12:00:00Z"})",
+    R"({"anyOf": [{"type": "number"}, {"type": "string"}],
+        "description": "Messages a second, or a rate such as 100/m"})",
+    R"({"anyOf": [{"type": "integer", "format": "int64"}, {"type": "string"}],
+        "description": "An offset, first, last, next, an age such as 2h, or a time with a zone"})",
+    R"({"type": "object", "additionalProperties": true})",
+    R"({"type": "array", "items": {"type": "object", "additionalProperties": true}})",
+    R"({"type": "string", "format": "binary"})",
+    "{}",
+});
+static_assert(kTypeSchemas.size() == Field::any + 1);
+
+Json object_schema(std::span<const Field> fields);
+
+Json field_schema(const Field& field) {
+  Json schema = Json::parse(kTypeSchemas.at(field.type));
+  if (!field.parts().empty())
+    (field.type == Field::objects ? schema["items"] : schema) = object_schema(field.parts());
+  if (*field.help != 0) schema["description"] = field.help;
+  return schema;
+}
+
+Json object_schema(std::span<const Field> fields) {
+  Json schema;
+  schema["type"] = "object";
+  for (const Field& field : single_fields(fields)) {
+    schema["properties"][field.name] = field_schema(field);
+    if (field.required) schema["required"].push_back(field.name);
   }
-  return out;
+  return schema;
 }
 
-Json query_parameter(const std::string& name, const char* type) {
-  return Json{{"name", name}, {"in", "query"}, {"required", false}, {"schema", {{"type", type}}}};
+void add_parameter(Json& operation, const Field& field, const char* place) {
+  // A query has only text, so it needs no choice of types. A list repeats its parameter.
+  Json schema = field_schema(field);
+  if (schema.erase("anyOf") > 0)
+    schema.update(field_schema({"", field.type == Field::words ? Field::texts : Field::text}));
+  operation["parameters"].push_back(
+      {{"name", field.name}, {"in", place}, {"required", field.required}, {"schema", schema}});
 }
 
-void add_query(Json& parameters, std::string_view names) {
-  for (const std::string& name : words_of(names)) {
-    if (name == "list") {
-      for (const char* number : {"page", "page_size"})
-        parameters.push_back(query_parameter(number, "integer"));
-      for (const char* text : {"name", "sort", "columns"})
-        parameters.push_back(query_parameter(text, "string"));
-      for (const char* flag : {"use_regex", "sort_reverse"})
-        parameters.push_back(query_parameter(flag, "boolean"));
-    } else if (name == "stats") {
-      for (const char* kind : {"lengths", "msg_rates", "data_rates", "node_stats"}) {
-        for (const char* suffix : {"_age", "_incr"}) {
-          parameters.push_back(query_parameter(std::string(kind) + suffix, "integer"));
-        }
-      }
-    } else {
-      parameters.push_back(query_parameter(name, "string"));
-    }
-  }
-}
-
-void add_path_parameters(Json& parameters, std::string_view path) {
-  for (size_t open = path.find('{'); open != std::string_view::npos;
-       open = path.find('{', open + 1)) {
-    const std::string name(path.substr(open + 1, path.find('}', open) - open - 1));
-    parameters.push_back(
-        Json{{"name", name}, {"in", "path"}, {"required", true}, {"schema", {{"type", "string"}}}});
-  }
-}
-
-Json response_of(const std::string& status) {
-  static const std::map<std::string, const char*> kTexts = {
+Json response_of(const Route& route, std::string_view status) {
+  static const std::map<std::string_view, const char*> kTexts = {
       {"200", "Success"},
       {"201", "Created"},
       {"202", "Started"},
       {"204", "Success, with no content"},
       {"409", "Already running, or not possible in the current state"},
       {"412", "Protected from deletion"},
+      {"422", "Already in that state"},
       {"503", "The check failed, an alarm is on, or the cluster is unavailable"}};
-  const auto text = kTexts.find(status);
-  Json out{{"description", text == kTexts.end() ? status : text->second}};
-  if (status == "200" || status == "202" || status == "503") {
-    out["content"] = {{"application/json", {{"schema", Json::object()}}}};
+  Json out{{"description", kTexts.at(status)}};
+  const char* usual = status == "201" ? "" : "application/json";
+  for (const std::string_view type :
+       words_of(*route.media_types != 0 ? route.media_types : usual)) {
+    if (status == "204") break;
+    out["content"][type]["schema"] =
+        field_schema({"", type == "application/json" ? Field::any : Field::text});
   }
   return out;
 }
 
-Json operation_json(const ApiOperation& operation) {
-  Json parameters = Json::array();
-  add_path_parameters(parameters, operation.path);
-  add_query(parameters, operation.query);
-  Json responses = Json::object();
-  for (const std::string& status : words_of(operation.answers))
-    responses[status] = response_of(status);
-  responses["default"] = {{"$ref", "#/components/responses/Error"}};
-  Json out{{"tags", {operation.tag}},
-           {"summary", operation.summary},
-           {"responses", std::move(responses)}};
-  if (!parameters.empty()) out["parameters"] = std::move(parameters);
-  if (operation.body[0] != 0) {
-    out["requestBody"] = {{"description", operation.body},
-                          {"content", {{"application/json", {{"schema", {{"type", "object"}}}}}}}};
+/// Returns a name such as put_queues_vhost_name. Without one, generators number their methods.
+std::string operation_id(const Route& route) {
+  std::string id = in_lower_case(method_name(route.method));
+  for (const char c :
+       std::string_view(route.text).substr(route.text.starts_with("/api/") ? 4 : 0)) {
+    if (c != '{' && c != '}') id += std::isalnum(c) ? c : '_';
   }
+  return id;
+}
+
+Json operation_json(const Route& route) {
+  Json out{
+      {"tags", {route.chapter}}, {"summary", route.summary}, {"operationId", operation_id(route)}};
+  const std::string& path = route.text;
+  for (size_t open = 0; (open = path.find('{', open + 1)) != std::string::npos;) {
+    const std::string name = path.substr(open + 1, path.find('}', open) - open - 1);
+    add_parameter(out, {name.c_str(), Field::text, kRequired}, "path");
+  }
+  for (const Field& field : route.query) add_parameter(out, field, "query");
+  if (!route.query_capture.empty())
+    add_parameter(out, {route.query_capture.c_str(), Field::text, kRequired}, "query");
+  if (!route.body.empty() && route.method != Method::del) {
+    const bool is_form = route.body.front().type == Field::file;
+    Json schema = object_schema(route.body);
+    if (route.is_strict) schema["additionalProperties"] = false;
+    out["requestBody"]["required"] = schema.contains("required");
+    out["requestBody"]["content"][is_form ? "multipart/form-data" : "application/json"]["schema"] =
+        std::move(schema);
+  }
+  for (const std::string_view status : words_of(route.statuses))
+    out["responses"][status] = response_of(route, status);
+  out["responses"]["default"]["$ref"] = "#/components/responses/Error";
+  if (route.is_deprecated) out["deprecated"] = true;
+  if (route.access == Access::anyone) out["security"] = Json::array();
+  if (is_cluster_route(route))
+    out["security"] = Json::parse(R"([{"basic": []}, {"cluster_secret": []}])");
   return out;
 }
 
-std::string lower_name(Method method) {
-  std::string name(method_name(method));
-  for (char& c : name) c = static_cast<char>(c + ('a' - 'A'));
-  return name;
+constexpr const char* kDocumentFrame = R"({
+  "openapi": "3.1.0",
+  "info": {"title": "TarryMQ HTTP API"},
+  "security": [{"basic": []}],
+  "components": {
+    "securitySchemes": {"basic": {"type": "http", "scheme": "basic"},
+                        "cluster_secret": {"type": "http", "scheme": "bearer"}},
+    "schemas": {"Problem": {"type": "object", "properties": {
+      "error": {"type": "string"}, "reason": {"type": "string"}}}},
+    "responses": {"Error": {"description": "An error and its reason", "content": {
+      "application/json": {"schema": {"$ref": "#/components/schemas/Problem"}}}}}}})";
+
+Response openapi_document(Context& context, const Request&, const Router* router) {
+  Json document = Json::parse(kDocumentFrame);
+  document["info"]["version"] = context.broker.node->status().version;
+  document["info"]["description"] =
+      "An API compatible with RabbitMQ's management API, with additional endpoints for retries and "
+      "clusters. Names in a path are percent-encoded, so the vhost / is written %2F.";
+  for (const Route& route : router->routes()) {
+    if (*route.chapter != 0)
+      document["paths"][route.text][in_lower_case(method_name(route.method))] =
+          operation_json(route);
+  }
+  return Response::json(document);
 }
 
 }  // namespace
 
-std::string operation_key(Method method, std::string_view path) {
-  std::string out = std::string(method_name(method)) + " ";
-  bool inside = false;
-  for (const char c : path) {
-    if (c == '}') inside = false;
-    if (!inside) out.push_back(c);
-    if (c == '{') inside = true;
-  }
-  return out;
-}
-
-Json openapi_document(std::string_view version, const Router& router) {
-  std::map<std::string, const Route*> there;
-  for (const Route& route : router.routes())
-    there.emplace(operation_key(route.method, route.text), &route);
-  Json paths = Json::object();
-  for (const ApiOperation& operation : api_operations()) {
-    const auto route = there.find(operation_key(operation.method, operation.path));
-    if (route == there.end()) continue;
-    Json described = operation_json(operation);
-    if (operation.deprecated) described["deprecated"] = true;
-    if (const std::string& name = route->second->query_capture; !name.empty())
-      described["parameters"].emplace_back(query_parameter(name, "string"))["required"] = true;
-    if (route->second->access == Access::anyone) described["security"] = Json::array();
-    if (is_cluster_route(*route->second)) {
-      described["security"] =
-          Json::array({{{"basic", Json::array()}}, {{"cluster_secret", Json::array()}}});
-    }
-    paths[operation.path][lower_name(operation.method)] = std::move(described);
-  }
-  const Json error{
-      {"type", "object"},
-      {"properties", {{"error", {{"type", "string"}}}, {"reason", {{"type", "string"}}}}}};
-  return Json{{"openapi", "3.1.0"},
-              {"info",
-               {{"title", "TarryMQ HTTP API"},
-                {"version", version},
-                {"description",
-                 "An API compatible with RabbitMQ's management API, with additional endpoints "
-                 "for retries and clusters. Names in a path are percent-encoded, so the vhost / is "
-                 "written %2F."}}},
-              {"paths", std::move(paths)},
-              {"security", Json::array({{{"basic", Json::array()}}})},
-              {"components",
-               {{"securitySchemes",
-                 {{"basic", {{"type", "http"}, {"scheme", "basic"}}},
-                  {"cluster_secret", {{"type", "http"}, {"scheme", "bearer"}}}}},
-                {"responses",
-                 {{"Error",
-                   {{"description", "An error and its reason"},
-                    {"content", {{"application/json", {{"schema", error}}}}}}}}}}}};
-}
-
 void add_openapi_routes(Router& router, Context& context) {
-  router.add_direct(
-      Method::get, "/api/openapi.json", Access::anyone, [&router, &context](const Request&) {
-        return Response::json(openapi_document(context.broker.node->status().version, router));
-      });
+  const Routes add{router, context, "Broker", Access::anyone};
+  add(kGet, "/api/openapi.json", bound(openapi_document, &std::as_const(router)),
+      "Returns this document");
 }
 
 }  // namespace tarry::http

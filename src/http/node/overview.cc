@@ -147,22 +147,28 @@ void put_cluster_name(Context& context, std::shared_ptr<Request> request, Respon
                                  no_content(responder));
 }
 
+Response get_cluster_name(Context& context, const Request&) {
+  return Response::json(Json{{"name", cluster_name(context, context.broker.node->status())}});
+}
+
+Response who_am_i(Context&, const Request& request) {
+  return Response::json(Json{{"name", request.caller.user}, {"tags", request.caller.tags}});
+}
+
 }  // namespace
 
 void add_overview_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/overview", Access::management, Work::survey,
-                    bound(context, get_overview));
-  router.add_direct(Method::get, "/api/whoami", Access::management, [](const Request& request) {
-    return Response::json(Json{{"name", request.caller.user}, {"tags", request.caller.tags}});
-  });
-  router.add_direct(
-      Method::get, "/api/cluster-name", Access::management, [&context](const Request&) {
-        return Response::json(Json{{"name", cluster_name(context, context.broker.node->status())}});
-      });
-  router.add(Method::put, "/api/cluster-name", Access::administrator,
-             bound(context, put_cluster_name));
-  router.add_direct(Method::get, "/api/extensions", Access::management,
-                    [](const Request&) { return Response::json(Json::array()); });
+  const Routes add{router, context, "Broker"};
+  const char* name = "/api/cluster-name";
+  add(kGet, "/api/overview", get_overview, "Shows versions, totals, rates and listeners")
+      .on(Work::survey)
+      .query({kStats, "columns"});
+  add(kGet, "/api/whoami", who_am_i, "Shows the current user's name and tags");
+  add(kGet, name, get_cluster_name, "Shows the broker's name");
+  add(kPut, name, put_cluster_name, "Sets the broker's name")
+      .needs(Access::administrator)
+      .body({{"name", Field::text, kRequired}})
+      .audit({"node", "change", "the broker's name", name, "/name"});
 }
 
 }  // namespace tarry::http

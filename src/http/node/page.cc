@@ -63,7 +63,8 @@ std::string document() {
 
 /// A browser may keep what has the version of this program in its path. With another version (a
 /// page that was open while the broker was replaced) it gets what there is now, and keeps it not.
-Response asset(const Request& request, const std::string& path) {
+Response asset(Context&, const Request& request) {
+  const std::string path = request.capture(1) + "/" + request.capture(2);
   const AssetBytes* found = find_asset(path);
   if (found == nullptr || path == "index.html") return Response::not_found();
   const bool current = request.capture(0) == page_assets_version();
@@ -71,17 +72,17 @@ Response asset(const Request& request, const std::string& path) {
                      current ? "public, max-age=31536000, immutable" : "no-store");
 }
 
+Response front_page(Context&, const Request&) {
+  static const std::string kDocument = document();
+  return page_answer("index.html", kDocument, "no-cache");
+}
+
 }  // namespace
 
-void add_page_routes(Router& router, Context&) {
-  router.add_direct(Method::get, "/", Access::anyone, [](const Request&) {
-    static const std::string kDocument = document();
-    return page_answer("index.html", kDocument, "no-cache");
-  });
-  router.add_direct(Method::get, "/assets/{version}/{folder}/{file}", Access::anyone,
-                    [](const Request& request) {
-                      return asset(request, request.capture(1) + "/" + request.capture(2));
-                    });
+void add_page_routes(Router& router, Context& context) {
+  const Routes add{router, context, "", Access::anyone};
+  add(kGet, "/", front_page, "");
+  add(kGet, "/assets/{version}/{folder}/{file}", asset, "");
 }
 
 }  // namespace tarry::http

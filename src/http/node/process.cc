@@ -51,27 +51,40 @@ Response start_drain(ProcessOperations& process, const Request& request) {
   return Response::json(drain_json(process.drain()), 202);
 }
 
+Response show_backup(ProcessOperations& process, const Request&) {
+  return Response::json(backup_json(process.backup()));
+}
+
+Response show_drain(ProcessOperations& process, const Request&) {
+  return Response::json(drain_json(process.drain()));
+}
+
 }  // namespace
 
 /// Without a process around the broker (in tests) these are 404.
 void add_process_routes(Router& router, Context& context) {
-  const auto with_process = [&router, &context](Method method, const char* path, Access access,
-                                                auto handler) {
-    router.add_direct(method, path, access, [&context, handler](const Request& request) {
-      return context.process == nullptr ? Response::not_found()
-                                        : handler(*context.process, request);
-    });
+  const Routes add{router, context, "Broker", Access::monitoring};
+  const auto with_process = [](Response (*handler)(ProcessOperations&, const Request&)) {
+    return [handler](Context& in, const Request& request) {
+      return in.process == nullptr ? Response::not_found() : handler(*in.process, request);
+    };
   };
-  with_process(Method::post, "/api/backup", Access::administrator, start_backup);
-  with_process(Method::get, "/api/backup", Access::monitoring,
-               [](ProcessOperations& process, const Request&) {
-                 return Response::json(backup_json(process.backup()));
-               });
-  with_process(Method::post, "/api/drain", Access::administrator, start_drain);
-  with_process(Method::get, "/api/drain", Access::monitoring,
-               [](ProcessOperations& process, const Request&) {
-                 return Response::json(drain_json(process.drain()));
-               });
+  // A backup is answered at once, and would contain its own intent.
+  add(kPost, "/api/backup", with_process(start_backup), "Starts a backup of the running broker",
+      "202 409")
+      .needs(Access::administrator)
+      .body({{"directory", Field::text, kRequired}})
+      .audit({.kind = "node",
+              .action = "backup",
+              .text = "started a backup",
+              .intent = Audit::Intent::none});
+  add(kGet, "/api/backup", with_process(show_backup), "Shows the progress of the latest backup");
+  add(kPost, "/api/drain", with_process(start_drain),
+      "Stops accepting clients, and closes the rest with code 320 after the timeout", "202")
+      .needs(Access::administrator)
+      .body({{"timeout_ms", Field::duration}})
+      .audit({"node", "drain", "started a drain"});
+  add(kGet, "/api/drain", with_process(show_drain), "Shows the progress of the drain");
 }
 
 }  // namespace tarry::http

@@ -161,49 +161,34 @@ void delete_binding(Context& context, std::shared_ptr<Request> request, Responde
                                    no_content(responder));
 }
 
-void add_pair_routes(Router& router, Context& context, bool to_queue) {
-  const std::string pattern =
-      std::string("/api/bindings/{vhost}/e/{source}/") + (to_queue ? "q" : "e") + "/{destination}";
-  add_list(router, context, pattern, Access::management,
-           [to_queue](Context& in, const Request& request) -> Result<Listing, Response> {
-             const Pair pair(request, to_queue);
-             if (auto refusal = pair_refusal(in, request, pair)) return std::move(*refusal);
-             BindingEnds ends = pair.ends();
-             if (const std::string* key = request.query_value("routing_key"))
-               ends.routing_key = *key;
-             return list_bindings(in, request, pair.vhost, ends);
-           });
-  router.add(Method::post, pattern, Access::management, bound(context, post_binding, to_queue));
-  router.add_direct(Method::get, pattern + "/{props}", Access::management, Work::listing,
-                    [&context, to_queue](const Request& request) {
-                      const Pair pair(request, to_queue);
-                      if (auto refusal = pair_refusal(context, request, pair))
-                        return std::move(*refusal);
-                      const auto binding = find_binding(context, request, pair);
-                      if (!binding) return Response::not_found();
-                      return object_response(request, [&](const Fields& fields) {
-                        return binding_json(*binding, fields);
-                      });
-                    });
-  router.add(Method::del, pattern + "/{props}", Access::management, Work::survey,
-             bound(context, delete_binding, to_queue));
+Result<Listing, Response> list_pair(Context& context, const Request& request, bool to_queue) {
+  const Pair pair(request, to_queue);
+  if (auto refusal = pair_refusal(context, request, pair)) return std::move(*refusal);
+  BindingEnds ends = pair.ends();
+  if (const std::string* key = request.query_value("routing_key")) ends.routing_key = *key;
+  return list_bindings(context, request, pair.vhost, ends);
 }
 
-void add_end_route(Router& router, Context& context, std::string_view pattern, bool queue,
-                   bool as_source) {
-  add_list(router, context, pattern, Access::management,
-           [queue, as_source](Context& in, const Request& request) -> Result<Listing, Response> {
-             const std::string& vhost = request.capture(0);
-             if (auto refusal = vhost_refusal(in, request, vhost)) return std::move(*refusal);
-             const std::string name =
-                 queue ? request.capture(1) : exchange_of_path(request.capture(1));
-             const bool exists = queue ? in.broker.queues->find(vhost, name).has_value()
-                                       : in.broker.exchanges->find(vhost, name).has_value();
-             if (!exists) return Response::not_found();
-             return list_bindings(
-                 in, request, vhost,
-                 as_source ? BindingEnds{name} : BindingEnds{std::nullopt, name, queue});
-           });
+Response get_binding(Context& context, const Request& request, bool to_queue) {
+  const Pair pair(request, to_queue);
+  if (auto refusal = pair_refusal(context, request, pair)) return std::move(*refusal);
+  const auto binding = find_binding(context, request, pair);
+  if (!binding) return Response::not_found();
+  return object_response(request,
+                         [&](const Fields& fields) { return binding_json(*binding, fields); });
+}
+
+/// Lists the bindings to a queue, to an exchange or from an exchange, as the path says.
+Result<Listing, Response> list_end(Context& context, const Request& request) {
+  const bool queue = request.segments.at(1) == "queues", from = request.segments.back() == "source";
+  const std::string& vhost = request.capture(0);
+  if (auto refusal = vhost_refusal(context, request, vhost)) return std::move(*refusal);
+  const std::string name = queue ? request.capture(1) : exchange_of_path(request.capture(1));
+  const bool exists = queue ? context.broker.queues->find(vhost, name).has_value()
+                            : context.broker.exchanges->find(vhost, name).has_value();
+  if (!exists) return Response::not_found();
+  return list_bindings(context, request, vhost,
+                       from ? BindingEnds{name} : BindingEnds{std::nullopt, name, queue});
 }
 
 Result<Listing, Response> list_all_bindings(Context& context, const Request& request) {
@@ -215,14 +200,26 @@ Result<Listing, Response> list_all_bindings(Context& context, const Request& req
 }  // namespace
 
 void add_binding_routes(Router& router, Context& context) {
-  for (const char* pattern : {"/api/bindings", "/api/bindings/{vhost}"})
-    add_list(router, context, pattern, Access::management, list_all_bindings);
-  add_pair_routes(router, context, true);
-  add_pair_routes(router, context, false);
-  add_end_route(router, context, "/api/queues/{vhost}/{name}/bindings", true, false);
-  add_end_route(router, context, "/api/exchanges/{vhost}/{name}/bindings/source", false, true);
-  add_end_route(router, context, "/api/exchanges/{vhost}/{name}/bindings/destination", false,
-                false);
+  const Routes add{router, context, "Exchanges and bindings"}, queues{router, context, "Queues"};
+  add.list("/api/bindings", list_all_bindings, "Lists bindings").also("/api/bindings/{vhost}");
+  for (const bool to_queue : {true, false}) {
+    const std::string pair = std::string("/api/bindings/{vhost}/e/{source}/") +
+                             (to_queue ? "q" : "e") + "/{destination}";
+    add.list(pair, bound(list_pair, to_queue), "Lists the bindings between the two")
+        .query({"routing_key"});
+    add(kPost, pair, bound(post_binding, to_queue),
+        "Binds a queue (q) or an exchange (e); the header Location has the relative path", "201")
+        .body({"routing_key", {"arguments", Field::object}})
+        .unaudited();
+    add(kGet, pair + "/{props}", bound(get_binding, to_queue), "Shows a binding").on(Work::listing);
+    add(kDelete, pair + "/{props}", bound(delete_binding, to_queue), "Deletes a binding")
+        .on(Work::survey)
+        .unaudited();
+  }
+  const std::string of_exchange = "/api/exchanges/{vhost}/{name}/bindings/";
+  queues.list("/api/queues/{vhost}/{name}/bindings", list_end, "Lists the bindings of a queue");
+  add.list(of_exchange + "source", list_end, "Lists the bindings from an exchange");
+  add.list(of_exchange + "destination", list_end, "Lists the bindings to an exchange");
 }
 
 }  // namespace tarry::http

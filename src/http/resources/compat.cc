@@ -23,7 +23,7 @@ constexpr const char* kFeatures[] = {"classic_mirrored_queue_version",
                                      "virtual_host_metadata",
                                      "tracking_records_in_ets"};
 
-Response feature_flags() {
+Response feature_flags(Context&, const Request&) {
   Json out = Json::array();
   for (const char* name : kFeatures) {
     out.push_back(Json{{"name", name},
@@ -47,30 +47,38 @@ Response queue_action(Context& context, const Request& request) {
   return Response::bad_request("unknown action '" + action + "': expected sync or cancel_sync");
 }
 
-Response empty_list(const Request&) { return Response::json(Json::array()); }
+Response empty_list(Context&, const Request&) { return Response::json(Json::array()); }
+
+Response do_nothing(Context&, const Request&) { return Response::no_content(); }
+
+Response get_version(Context& context, const Request&) {
+  return Response::json(Json(context.broker.node->status().version));
+}
+
+Response enable_feature(Context&, const Request& request) {
+  if (std::ranges::count(kFeatures, request.capture(0)) > 0) return Response::no_content();
+  return Response::bad_request("unknown feature flag '" + request.capture(0) + "'");
+}
 
 }  // namespace
 
 void add_compat_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/version", Access::anyone, [&context](const Request&) {
-    return Response::json(Json(context.broker.node->status().version));
-  });
-  router.add_direct(Method::get, "/api/feature-flags", Access::management,
-                    [](const Request&) { return feature_flags(); });
-  router.add_direct(
-      Method::put, "/api/feature-flags/{name}/enable", Access::administrator,
-      [](const Request& request) {
-        for (const char* name : kFeatures) {
-          if (request.capture(0) == name) return Response::no_content();
-        }
-        return Response::bad_request("unknown feature flag '" + request.capture(0) + "'");
-      });
-  router.add_direct(Method::get, "/api/deprecated-features", Access::management, empty_list);
-  router.add_direct(Method::get, "/api/deprecated-features/used", Access::management, empty_list);
-  router.add_direct(Method::post, "/api/rebalance/queues", Access::administrator,
-                    [](const Request&) { return Response::no_content(); });
-  router.add_direct(Method::post, "/api/queues/{vhost}/{name}/actions", Access::administrator,
-                    bound(context, queue_action));
+  const Routes add{router, context, "Broker"}, queues{router, context, "Queues"};
+  add(kGet, "/api/version", get_version, "Returns the version as a string").needs(Access::anyone);
+  add(kGet, "/api/feature-flags", feature_flags, "Lists the feature flags that clients look for");
+  add(kPut, "/api/feature-flags/{name}/enable", enable_feature, "Does nothing; all are enabled")
+      .needs(Access::administrator)
+      .unaudited();
+  add(kGet, "/api/extensions", empty_list, "Returns an empty list, because there are none")
+      .also("/api/deprecated-features")
+      .also("/api/deprecated-features/used");
+  add(kPost, "/api/rebalance/queues", do_nothing, "Does nothing; one node serves all queues")
+      .needs(Access::administrator)
+      .unaudited();
+  queues(kPost, "/api/queues/{vhost}/{name}/actions", queue_action, "Ignores sync and cancel_sync")
+      .needs(Access::administrator)
+      .body({{"action", Field::text, kRequired}})
+      .unaudited();
 }
 
 }  // namespace tarry::http

@@ -3,6 +3,7 @@
 
 #include "http/api/common.h"
 #include "http/json/consumer_json.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/connections.h"
 
 namespace tarry::http {
@@ -235,12 +236,11 @@ Response delete_connections_of_user(Context& context, const Request& request) {
 }
 
 /// Sends the response of `close` once the connections have returned their deliveries.
-auto closing(Context& context, Response (*close)(Context&, const Request&)) {
-  return [&context, close](const std::shared_ptr<Request>& request, const Responder& responder) {
-    const auto response = std::make_shared<Response>(close(context, *request));
-    context.broker.connections->when_shards_caught_up(
-        [responder, response] { responder.send(std::move(*response)); });
-  };
+void closing(Context& context, std::shared_ptr<Request> request, Responder responder,
+             Response (*close)(Context&, const Request&)) {
+  const auto response = std::make_shared<Response>(close(context, *request));
+  context.broker.connections->when_shards_caught_up(
+      [responder, response] { responder.send(std::move(*response)); });
 }
 
 // These two show only what may_see() allows, so the vhost of an X-Vhost header needs no
@@ -269,33 +269,48 @@ Result<Listing, Response> channels_of_connection(Context& context, const Request
   return list_channels(context, request, {*connection});
 }
 
+Response get_connection(Context& context, const Request& request) {
+  const auto connection = find_connection(context, request);
+  if (!connection) return connection.error();
+  return with_range(request, [&](const StatsRange& range) {
+    return object_response(request, [&](const Fields& fields) {
+      return connection_json(context, **connection, fields, range.data_rates);
+    });
+  });
+}
+
+void amend_closed_connection(AuditEvent& event, const Request&, const Json&, bool) {
+  event.vhost = audit_text(event.old_value, "vhost");
+  event.new_value = nullptr;  // The connection may still be saying goodbye.
+}
+
 }  // namespace
 
 void add_connection_routes(Router& router, Context& context) {
-  for (const char* pattern : {"/api/connections", "/api/vhosts/{vhost}/connections"})
-    add_list(router, context, pattern, Access::management, all_connections);
-  add_list(router, context, "/api/connections/username/{user}", Access::management,
-           connections_of_user);
-  router.add(Method::del, "/api/connections/username/{user}", Access::management, Work::survey,
-             closing(context, delete_connections_of_user));
-  router.add_direct(Method::get, "/api/connections/{name}", Access::management,
-                    [&context](const Request& request) {
-                      const auto connection = find_connection(context, request);
-                      if (!connection) return connection.error();
-                      return with_range(request, [&](const StatsRange& range) {
-                        return object_response(request, [&](const Fields& fields) {
-                          return connection_json(context, **connection, fields, range.data_rates);
-                        });
-                      });
-                    });
-  router.add(Method::del, "/api/connections/{name}", Access::management,
-             closing(context, delete_connection));
-  add_list(router, context, "/api/connections/{name}/channels", Access::management,
-           channels_of_connection);
-  for (const char* pattern : {"/api/channels", "/api/vhosts/{vhost}/channels"})
-    add_list(router, context, pattern, Access::management, all_channels);
-  router.add(Method::get, "/api/channels/{name}", Access::management, Work::listing,
-             bound(context, get_channel));
+  const Routes add{router, context, "Connections"};
+  const char *one = "/api/connections/{name}", *of_user = "/api/connections/username/{user}";
+  add.list("/api/connections", all_connections, "Lists connections")
+      .query({kStats})
+      .also("/api/vhosts/{vhost}/connections");
+  add.list(of_user, connections_of_user, "Lists a user's connections").query({kStats});
+  add(kDelete, of_user, bound(closing, delete_connections_of_user), "Closes a user's connections")
+      .on(Work::survey)
+      .query({"reason"})
+      .audit({"user", "close", "closed the user's connections"});
+  add(kGet, one, get_connection, "Shows a connection").query({kStats, "columns"});
+  add(kDelete, one, bound(closing, delete_connection),
+      "Closes a connection; the client receives the header X-Reason or `reason`")
+      .query({"reason"})
+      .audit({"connection", "close", "closed the connection", one, "",
+              "user vhost user_provided_name", amend_closed_connection});
+  add.list("/api/connections/{name}/channels", channels_of_connection, "Lists its channels")
+      .query({kStats});
+  add.list("/api/channels", all_channels, "Lists channels")
+      .query({kStats})
+      .also("/api/vhosts/{vhost}/channels");
+  add(kGet, "/api/channels/{name}", get_channel, "Shows a channel and its consumers")
+      .on(Work::listing)
+      .query({kStats, "columns"});
 }
 
 }  // namespace tarry::http

@@ -125,9 +125,11 @@ Json consumers_json(Context& context, const std::vector<ConsumerView>& consumers
 }
 
 void add_consumer_routes(Router& router, Context& context) {
-  for (const char* pattern : {"/api/consumers", "/api/consumers/{vhost}"})
-    router.add(Method::get, pattern, Access::any_tag, Work::listing,
-               bound(context, list_consumers));
+  const Routes add{router, context, "Connections", Access::any_tag};
+  add(kGet, "/api/consumers", list_consumers, "Lists consumers")
+      .on(Work::listing)
+      .query({kPaging})
+      .also("/api/consumers/{vhost}");
 }
 
 }  // namespace tarry::http

@@ -71,7 +71,7 @@ std::optional<Response> count_sections(Request& request) {
   if (!body) return body.error();
   for (const auto& section : body->items()) {
     if (section.value().is_array() && !section.value().empty())
-      request.summary[section.key()] = section.value().size();
+      request.audit.value[section.key()] = section.value().size();
   }
   return std::nullopt;
 }
@@ -93,13 +93,27 @@ void import_definitions(Context& context, std::shared_ptr<Request> request, Resp
 }  // namespace
 
 void add_definition_routes(Router& router, Context& context) {
-  for (const std::string path : {"/api/definitions", "/api/definitions/{vhost}"}) {
-    router.add_direct(Method::get, path, Access::administrator, Work::exporting,
-                      bound(context, export_definitions));
-    for (const std::string& pattern : {path, path + "/upload"})
-      router.add(Method::post, pattern, Access::administrator, Work::bulk,
-                 bound(context, import_definitions), Body::large);
-  }
+  const Routes add{router, context, "Definitions", Access::administrator};
+  const auto add_import = [&](const char* path, const char* summary) {
+    return add(kPost, path, import_definitions, summary, "200 204")
+        .on(Work::bulk)
+        .large()
+        .audit({"definitions", "import", "imported definitions"});
+  };
+  const Field sections{
+      "vhosts users permissions topic_permissions global_parameters parameters policies "
+      "operator_policies retry_rules exchanges queues bindings",
+      Field::objects};
+  add(kGet, "/api/definitions", export_definitions, "Exports definitions as one JSON object")
+      .on(Work::exporting)
+      .query({"download"})
+      .also("/api/definitions/{vhost}");
+  add_import("/api/definitions", "Imports definitions; a 200 lists what was left out or ignored")
+      .body({sections})
+      .also("/api/definitions/{vhost}");
+  add_import("/api/definitions/upload", "Imports definitions from an uploaded file")
+      .body({{"file", Field::file, kRequired}})
+      .also("/api/definitions/{vhost}/upload");
 }
 
 }  // namespace tarry::http

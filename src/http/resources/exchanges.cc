@@ -80,21 +80,30 @@ void put_exchange(Context& context, std::shared_ptr<Request> request, Responder 
                                     created_or_updated(responder));
 }
 
+void delete_exchange(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.exchanges->remove(login_of(*request), request->capture(0),
+                                   exchange_of_path(request->capture(1)),
+                                   request->query_flag("if-unused"), no_content(responder));
+}
+
 }  // namespace
 
 void add_exchange_routes(Router& router, Context& context) {
-  for (const char* pattern : {"/api/exchanges", "/api/exchanges/{vhost}"})
-    add_list(router, context, pattern, Access::management, list_exchanges);
-  router.add_direct(Method::get, "/api/exchanges/{vhost}/{name}", Access::management,
-                    bound(context, get_exchange));
-  router.add(Method::put, "/api/exchanges/{vhost}/{name}", Access::management,
-             bound(context, put_exchange));
-  router.add(Method::del, "/api/exchanges/{vhost}/{name}", Access::management,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               context.broker.exchanges->remove(
-                   login_of(*request), request->capture(0), exchange_of_path(request->capture(1)),
-                   request->query_flag("if-unused"), no_content(responder));
-             });
+  const Routes add{router, context, "Exchanges and bindings"};
+  const char* one = "/api/exchanges/{vhost}/{name}";
+  add.list("/api/exchanges", list_exchanges, "Lists exchanges")
+      .query({kStats})
+      .also("/api/exchanges/{vhost}");
+  add(kGet, one, get_exchange, "Shows an exchange; use amq.default for the default exchange")
+      .query({kStats, "columns"});
+  add(kPut, one, put_exchange, "Declares an exchange", "201 204")
+      .body({{"type", Field::text, kRequired},
+             {"durable auto_delete internal delayed", Field::flag},
+             {"arguments", Field::object}})
+      .unaudited();
+  add(kDelete, one, delete_exchange, "Deletes an exchange")
+      .query({{"if-unused", Field::flag}})
+      .unaudited();
 }
 
 }  // namespace tarry::http

@@ -29,39 +29,45 @@ Result<Listing, Response> list_user_limits(Context& context, const Request& requ
   return limits_listing("user", std::vector{std::move(*user)});
 }
 
-template <class Operations>
-void put_limit(Operations& owners, const std::shared_ptr<Request>& request,
-               const Responder& responder) {
-  BodyReader reader(*request);
-  if (!reader.has("value")) reader.fail("'value' is missing");
-  const int64_t value = reader.integer("value", -1, -1, INT32_MAX);
-  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
-  owners.put_limit(request->capture(0), request->capture(1), value, no_content(responder));
+void change_limit(Context& context, std::shared_ptr<Request> request, Responder responder,
+                  bool of_user) {
+  std::optional<int64_t> value;
+  if (request->method != Method::del) {
+    BodyReader reader(*request);
+    if (!reader.has("value")) reader.fail("'value' is missing");
+    value = reader.integer("value", -1, -1, INT32_MAX);
+    if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  }
+  const std::string &owner = request->capture(0), &limit = request->capture(1);
+  if (of_user) return context.broker.users->put_limit(owner, limit, value, no_content(responder));
+  context.broker.vhosts->put_limit(owner, limit, value, no_content(responder));
 }
 
-template <class Operations>
-void add_one(Router& router, const std::string& pattern, Operations& owners) {
-  const auto set = [&owners](std::shared_ptr<Request> request, Responder responder) {
-    put_limit(owners, request, responder);
-  };
-  router.add(Method::put, pattern, Access::administrator, set);
-  router.add(Method::post, pattern, Access::administrator, set);
-  router.add(Method::del, pattern, Access::administrator,
-             [&owners](std::shared_ptr<Request> request, Responder responder) {
-               owners.put_limit(request->capture(0), request->capture(1), std::nullopt,
-                                no_content(responder));
-             });
+void add_limit_changes(const Routes& add, const char* shown_by, bool of_user, const char* summary) {
+  const std::string path = shown_by + std::string("/{limit}");
+  const Audit audit{of_user ? "user" : "vhost", "change", "the limits", shown_by, "/0/value"};
+  for (const Method method : {Method::put, Method::post}) {
+    add(method, path, bound(change_limit, of_user), summary)
+        .body({{"value", Field::integer, kRequired}})
+        .audit(audit);
+  }
+  add(kDelete, path, bound(change_limit, of_user), "Removes a limit").audit(audit);
 }
 
 }  // namespace
 
 void add_limit_routes(Router& router, Context& context) {
-  for (const char* pattern : {"/api/vhost-limits", "/api/vhost-limits/{vhost}"})
-    add_list(router, context, pattern, Access::any_tag, list_vhost_limits);
-  add_one(router, "/api/vhost-limits/{vhost}/{limit}", *context.broker.vhosts);
-  for (const char* pattern : {"/api/user-limits", "/api/user-limits/{user}"})
-    add_list(router, context, pattern, Access::management, list_user_limits);
-  add_one(router, "/api/user-limits/{user}/{limit}", *context.broker.users);
+  const Routes vhosts{router, context, "Vhosts", Access::administrator};
+  const Routes users{router, context, "Users", Access::administrator};
+  const char *of_vhost = "/api/vhost-limits/{vhost}", *of_user = "/api/user-limits/{user}";
+  vhosts.list("/api/vhost-limits", list_vhost_limits, "Lists the limits of vhosts")
+      .needs(Access::any_tag)
+      .also(of_vhost);
+  add_limit_changes(vhosts, of_vhost, false, "Sets max-connections or max-queues");
+  users.list("/api/user-limits", list_user_limits, "Lists the limits of users")
+      .needs(Access::management)
+      .also(of_user);
+  add_limit_changes(users, of_user, true, "Sets max-connections or max-channels");
 }
 
 }  // namespace tarry::http

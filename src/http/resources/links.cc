@@ -6,6 +6,7 @@
 
 #include "http/api/common.h"
 #include "http/json/link_view.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/parameters.h"
 
 namespace tarry::http {
@@ -203,36 +204,55 @@ void restart_federation_link(Context& context, std::shared_ptr<Request> request,
   const auto link = std::ranges::find(*links, request->capture(1), &LinkStatus::id);
   if (link == links->end() || !context.broker.links->restart(link->kind, link->vhost, link->id))
     return responder.send(no_such_link("federation link", *request));
-  request->summary = {{"upstream", link->name}, {"queue", queue_of(*link)}};
+  request->audit.value = {{"upstream", link->name}, {"queue", queue_of(*link)}};
   responder.send(Response::no_content());
+}
+
+void name_upstream(AuditEvent& event, const Request& request, const Json&, bool) {
+  event.name = audit_text(request.audit.value, "upstream");
 }
 
 }  // namespace
 
 void add_link_routes(Router& router, Context& context) {
-  const Access sees = Access::monitoring_or_policymaker, changes = Access::policymaker;
-  for (const char* pattern : {"/api/shovels", "/api/shovels/{vhost}"})
-    add_list(router, context, pattern, sees, list_shovels);
-  const std::string status = "/api/shovels/{vhost}/{name}";
-  router.add_direct(Method::get, status, sees, Work::survey, bound(context, get_shovel_status));
-  router.add(Method::put, status + "/pause", changes, bound(context, set_shovel_paused, true));
-  router.add(Method::put, status + "/resume", changes, bound(context, set_shovel_paused, false));
-  router.add(Method::put, "/api/links/resume", Access::administrator, Work::survey,
-             bound(context, resume_links));
-  router.add(Method::put, "/api/links/{vhost}/resume", changes, Work::survey,
-             bound(context, resume_links));
-  const std::string definition = "/api/shovels/vhost/{vhost}/{name}";
-  router.add_direct(Method::get, definition, sees, bound(context, get_shovel_definition));
-  router.add(Method::del, definition, changes, bound(context, delete_shovel));
-  router.add_direct(Method::del, definition + "/restart", changes, Work::survey,
-                    bound(context, restart_shovel));
-  for (const char* pattern : {"/api/federation-links", "/api/federation-links/{vhost}"}) {
-    add_list(router, context, pattern, sees, list_federation_links, false);
-    add_list(router, context, pattern + std::string("/state/down"), sees, list_federation_links,
-             true);
-  }
-  router.add(Method::del, "/api/federation-links/vhost/{vhost}/{id}/{node}/restart", changes,
-             Work::survey, bound(context, restart_federation_link));
+  const Routes sees{router, context, "Links", Access::monitoring_or_policymaker};
+  const Routes changes{router, context, "Links", Access::policymaker};
+  const std::string status = "/api/shovels/{vhost}/{name}", links = "/api/federation-links";
+  const char* shovel = "/api/shovels/vhost/{vhost}/{name}";
+  sees.list("/api/shovels", list_shovels, "Lists the status of shovels and webhooks")
+      .also("/api/shovels/{vhost}");
+  sees(kGet, status, get_shovel_status, "Shows a shovel's status")
+      .on(Work::survey)
+      .query({"columns"});
+  changes(kPut, status + "/pause", bound(set_shovel_paused, true), "Pauses a shovel", "204 422")
+      .audit({"link", "pause", "paused the shovel"});
+  changes(kPut, status + "/resume", bound(set_shovel_paused, false), "Starts a paused shovel",
+          "204 422")
+      .audit({"link", "resume", "resumed the shovel"});
+  changes(kPut, "/api/links/{vhost}/resume", resume_links,
+          "Starts the links that are paused because the data is a copy", "200")
+      .on(Work::survey)
+      .audit({"link", "resume", "resumed the links of a copy"})
+      .also("/api/links/resume")
+      .needs(Access::administrator);
+  sees(kGet, shovel, get_shovel_definition, "Shows a shovel's parameter without its secrets");
+  changes(kDelete, shovel, delete_shovel, "Deletes a shovel, and also succeeds if there is none")
+      .audit({"link", nullptr, "the shovel", shovel, "/value"});
+  changes(kDelete, shovel + std::string("/restart"), restart_shovel,
+          "Makes it connect again at once")
+      .on(Work::survey)
+      .audit({"link", "restart", "restarted the shovel"});
+  sees.list(links, bound(list_federation_links, false), "Lists the links of federated queues")
+      .also(links + "/{vhost}");
+  sees.list(links + "/state/down", bound(list_federation_links, true), "Lists the failed links")
+      .also(links + "/{vhost}/state/down");
+  changes(kDelete, links + "/vhost/{vhost}/{id}/{node}/restart", restart_federation_link,
+          "Makes a federation link connect again at once")
+      .on(Work::survey)
+      .audit({.kind = "link",
+              .action = "restart",
+              .text = "restarted a link of the upstream",
+              .amend = name_upstream});
 }
 
 }  // namespace tarry::http

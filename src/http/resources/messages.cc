@@ -147,12 +147,30 @@ bool get_only_looks(const Request& request) {
 }
 
 void add_message_routes(Router& router, Context& context) {
-  router.add(Method::post, "/api/queues/{vhost}/{name}/get", Access::management, Work::taking,
-             bound(context, get_messages));
-  router.add(Method::post, "/api/queues/{vhost}/{name}/stream", Access::management, Work::listing,
-             bound(context, read_stream));
-  router.add(Method::post, "/api/exchanges/{vhost}/{name}/publish", Access::management,
-             bound(context, publish), Body::large);
+  const Routes queues{router, context, "Queues"}, streams{router, context, "Streams"};
+  const Routes exchanges{router, context, "Exchanges and bindings"};
+  const Field count{"count", Field::integer}, most_bytes{"truncate", Field::integer};
+  const Field encoding{"encoding", Field::text, kOptional, "auto or base64"};
+  const Field mode{
+      "ackmode", Field::text, kOptional,
+      "ack_requeue_true, reject_requeue_true, ack_requeue_false or reject_requeue_false"};
+  queues(kPost, "/api/queues/{vhost}/{name}/get", get_messages,
+         "Gets, and requeues or removes messages", "200")
+      .on(Work::taking)
+      .body({count, mode, encoding, most_bytes})
+      .unaudited();
+  streams(kPost, "/api/queues/{vhost}/{stream}/stream", read_stream,
+          "Lists messages of a stream; the next page begins at the header Tarry-Next-Offset", "200")
+      .on(Work::listing)
+      .body({{"offset", Field::point}, count, encoding, most_bytes, kFilter})
+      .unaudited();
+  exchanges(kPost, "/api/exchanges/{vhost}/{name}/publish", publish, "Publishes a message",
+            "200 503")
+      .body({{"properties", Field::object, kRequired},
+             {"routing_key payload", Field::text, kRequired},
+             {"payload_encoding", Field::text, kRequired, "string or base64"}})
+      .large()
+      .unaudited();
 }
 
 }  // namespace tarry::http

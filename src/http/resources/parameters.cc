@@ -2,7 +2,6 @@
 // What an older version kept for another component is still shown and may be deleted.
 #include "tarrymq/broker/management/parameters.h"
 #include "http/api/common.h"
-#include "http/json/retry_json.h"
 #include "http/resources/shovel_move.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
@@ -53,9 +52,12 @@ Result<Listing, Response> list_global_parameters(Context& context, const Request
                     });
 }
 
-Response get_parameter(Context& context, const Request& request, const ParameterInfo& wanted) {
-  const bool global = wanted.component.empty();
-  const auto found = context.broker.parameters->find(wanted.component, wanted.vhost, wanted.name);
+Response get_parameter(Context& context, const Request& request) {
+  const bool has_path = request.captures.size() > 1;
+  const std::string component = has_path ? request.capture(0) : "";
+  const bool global = component.empty();
+  const auto found = context.broker.parameters->find(component, has_path ? request.capture(1) : "",
+                                                     request.captures.back());
   if (!found || !(global || VhostFilter(context, request.caller)(found->vhost)))
     return Response::not_found();
   return Response::json(parameter_json(*found, request.caller));
@@ -92,7 +94,7 @@ bool move_by_redrive(Context& context, Request& request, const Json& value,
     return false;
   RedriveRequest redrive;
   redrive.target = move->target;
-  request.summary = {{"target", move->target}};
+  request.audit.value = {{"target", move->target}};
   context.broker.retries->start_redrive(
       login_of(request), vhost, move->source, std::move(redrive),
       [responder](const Result<RedriveStarted, PeerError>& started) {
@@ -132,28 +134,46 @@ void delete_parameter(Context& context, std::shared_ptr<Request> request, Respon
                                     no_content(responder));
 }
 
+void word_parameter(AuditEvent& event, const Request& request, const Json& body, bool) {
+  const std::string& component = request.capture(0);
+  const Json given = audit_field(body, "value");
+  if (!request.audit.value.is_null()) {  // The shovel has become a redrive.
+    event = {event.by,
+             "redrive",
+             "queue",
+             event.vhost,
+             audit_text(given, "src-queue"),
+             "started to move the messages to another queue"};
+    event.new_value = request.audit.value;
+    return;
+  }
+  // A shovel that ends by itself may be gone already.
+  if (request.method == Method::put) event.new_value = given;
+  event.name = request.capture(2);
+  if (defines_link(component)) event.kind = "link";
+  event.text += component == kShovel                 ? "shovel"
+                : component == "federation-upstream" ? "upstream"
+                                                     : "parameter";
+}
+
 }  // namespace
 
 void add_parameter_routes(Router& router, Context& context) {
-  const std::string one = "/api/parameters/{component}/{vhost}/{name}";
-  for (const char* pattern :
-       {"/api/parameters", "/api/parameters/{component}", "/api/parameters/{component}/{vhost}"})
-    add_list(router, context, pattern, Access::policymaker, list_parameters);
-  router.add_direct(Method::get, one, Access::policymaker, [&context](const Request& request) {
-    return get_parameter(context, request,
-                         {request.capture(0), request.capture(1), request.capture(2), ""});
-  });
-  router.add(Method::put, one, Access::policymaker, bound(context, put_parameter));
-  router.add(Method::del, one, Access::policymaker, bound(context, delete_parameter));
-  router.add(Method::put, "/api/global-parameters/{name}", Access::policymaker,
-             bound(context, put_parameter));
-  router.add(Method::del, "/api/global-parameters/{name}", Access::policymaker,
-             bound(context, delete_parameter));
-  add_list(router, context, "/api/global-parameters", Access::policymaker, list_global_parameters);
-  router.add_direct(Method::get, "/api/global-parameters/{name}", Access::policymaker,
-                    [&context](const Request& request) {
-                      return get_parameter(context, request, {"", "", request.capture(0), ""});
-                    });
+  const Routes add{router, context, "Policies and parameters", Access::policymaker};
+  const char* one = "/api/parameters/{component}/{vhost}/{name}";
+  const char* global = "/api/global-parameters/{name}";
+  add.list("/api/parameters", list_parameters, "Lists runtime parameters")
+      .also("/api/parameters/{component}")
+      .also("/api/parameters/{component}/{vhost}");
+  add.list("/api/global-parameters", list_global_parameters, "Lists global parameters");
+  for (const Audit& audit : {Audit{"parameter", nullptr, "the ", one, "/value", "", word_parameter},
+                             Audit{"parameter", nullptr, "the parameter", global}}) {
+    add(kGet, audit.shown_by, get_parameter, "Shows a parameter");
+    add(kPut, audit.shown_by, put_parameter, "Sets a parameter", "201 204")
+        .body({{"value", Field::any, kRequired}})
+        .audit(audit);
+    add(kDelete, audit.shown_by, delete_parameter, "Deletes a parameter").audit(audit);
+  }
 }
 
 }  // namespace tarry::http

@@ -65,37 +65,50 @@ void put_topic_permission(Context& context, std::shared_ptr<Request> request, Re
   context.broker.permissions->put_topic(std::move(info), created_or_updated(responder));
 }
 
+void delete_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.permissions->remove(request->capture(1), request->capture(0),
+                                     no_content(responder));
+}
+
+void delete_topic_permissions(Context& context, std::shared_ptr<Request> request,
+                              Responder responder) {
+  const std::string exchange = request->captures.size() > 2 ? request->capture(2) : std::string();
+  context.broker.permissions->remove_topic(request->capture(1), request->capture(0), exchange,
+                                           no_content(responder));
+}
+
 }  // namespace
 
 void add_permission_routes(Router& router, Context& context) {
-  const std::string one = "/api/permissions/{vhost}/{user}";
-  for (const char* pattern : {"/api/permissions", "/api/vhosts/{vhost}/permissions"})
-    add_list(router, context, pattern, Access::administrator, list_permissions, false);
-  add_list(router, context, "/api/users/{user}/permissions", Access::administrator,
-           permissions_of_user, false);
-  router.add_direct(Method::get, one, Access::administrator, bound(context, get_permission));
-  router.add(Method::put, one, Access::administrator, bound(context, put_permission));
-  router.add(Method::del, one, Access::administrator,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               context.broker.permissions->remove(request->capture(1), request->capture(0),
-                                                  no_content(responder));
-             });
+  const Routes add{router, context, "Users", Access::administrator};
+  const char* one = "/api/permissions/{vhost}/{user}";
+  const Audit audit{"permission", nullptr, "the permissions", one, "", "configure write read"};
+  add.list("/api/permissions", bound(list_permissions, false), "Lists permissions")
+      .also("/api/vhosts/{vhost}/permissions");
+  add.list("/api/users/{user}/permissions", bound(permissions_of_user, false),
+           "Lists a user's permissions");
+  add(kGet, one, get_permission, "Shows a user's permissions in a vhost");
+  add(kPut, one, put_permission, "Sets a user's permissions in a vhost, as regular expressions",
+      "201 204")
+      .body({{"configure write read", Field::text, kRequired}})
+      .audit(audit);
+  add(kDelete, one, delete_permission, "Revokes a user's permissions in a vhost").audit(audit);
 
-  const std::string topic = "/api/topic-permissions/{vhost}/{user}";
-  for (const char* pattern : {"/api/topic-permissions", "/api/topic-permissions/{vhost}",
-                              "/api/vhosts/{vhost}/topic-permissions"})
-    add_list(router, context, pattern, Access::administrator, list_permissions, true);
-  add_list(router, context, "/api/users/{user}/topic-permissions", Access::administrator,
-           permissions_of_user, true);
-  add_list(router, context, topic, Access::administrator, get_topic_permissions);
-  router.add(Method::put, topic, Access::administrator, bound(context, put_topic_permission));
-  const auto remove = [&context](std::shared_ptr<Request> request, Responder responder) {
-    const std::string exchange = request->captures.size() > 2 ? request->capture(2) : std::string();
-    context.broker.permissions->remove_topic(request->capture(1), request->capture(0), exchange,
-                                             no_content(responder));
-  };
-  router.add(Method::del, topic, Access::administrator, remove);
-  router.add(Method::del, topic + "/{exchange}", Access::administrator, remove);
+  const char* topic = "/api/topic-permissions/{vhost}/{user}";
+  const Audit topic_audit{"permission", "change", "the topic permissions", topic};
+  add.list("/api/topic-permissions", bound(list_permissions, true), "Lists topic permissions")
+      .also("/api/topic-permissions/{vhost}")
+      .also("/api/vhosts/{vhost}/topic-permissions");
+  add.list("/api/users/{user}/topic-permissions", bound(permissions_of_user, true),
+           "Lists a user's topic permissions");
+  add.list(topic, get_topic_permissions, "Lists a user's topic permissions in a vhost");
+  add(kPut, topic, put_topic_permission, "Sets a user's topic permissions for one exchange",
+      "201 204")
+      .body({{"exchange write read", Field::text, kRequired}})
+      .audit(topic_audit);
+  add(kDelete, topic, delete_topic_permissions, "Removes them for all exchanges, or for one")
+      .audit(topic_audit)
+      .also(topic + std::string("/{exchange}"));
 }
 
 }  // namespace tarry::http

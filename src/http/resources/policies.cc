@@ -8,14 +8,6 @@
 namespace tarry::http {
 namespace {
 
-struct Kind {
-  bool is_operator;
-  const char* path;
-  Access single;  // to read, set or delete one policy; any tag may list them
-};
-constexpr Kind kPolicies{false, "/api/policies", Access::policymaker};
-constexpr Kind kOperatorPolicies{true, "/api/operator-policies", Access::administrator};
-
 Json policy_json(const PolicyInfo& policy) {
   Json out{{"vhost", policy.vhost},       {"name", policy.name},
            {"pattern", policy.pattern},   {"apply-to", policy.apply_to},
@@ -82,35 +74,49 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
                                });
 }
 
-void add_routes(Router& router, Context& context, const Kind& kind) {
-  const bool is_operator = kind.is_operator;
-  const std::string base = kind.path;
-  for (const std::string& pattern : {base, base + "/{vhost}"})
-    add_list(router, context, pattern, Access::management, list_policies, is_operator);
-  router.add_direct(Method::get, base + "/{vhost}/{name}", kind.single,
-                    [&context, is_operator](const Request& request) {
-                      if (auto refusal = vhost_refusal(context, request, request.capture(0)))
-                        return std::move(*refusal);
-                      const auto policy = context.broker.policies->find(
-                          request.capture(0), request.capture(1), is_operator);
-                      return policy ? Response::json(policy_json(*policy)) : Response::not_found();
-                    });
-  router.add(Method::put, base + "/{vhost}/{name}", kind.single, Work::survey,
-             bound(context, put_policy, is_operator));
-  router.add(Method::del, base + "/{vhost}/{name}", kind.single,
-             [&context, is_operator](std::shared_ptr<Request> request, Responder responder) {
-               if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
-                 return responder.send(std::move(*refusal));
-               context.broker.policies->remove(request->capture(0), request->capture(1),
-                                               is_operator, no_content(responder));
-             });
+Response get_policy(Context& context, const Request& request, bool is_operator) {
+  if (auto refusal = vhost_refusal(context, request, request.capture(0)))
+    return std::move(*refusal);
+  const auto policy =
+      context.broker.policies->find(request.capture(0), request.capture(1), is_operator);
+  return policy ? Response::json(policy_json(*policy)) : Response::not_found();
+}
+
+void delete_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
+                   bool is_operator) {
+  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
+    return responder.send(std::move(*refusal));
+  context.broker.policies->remove(request->capture(0), request->capture(1), is_operator,
+                                  no_content(responder));
+}
+
+void add_policy_kind(const Routes& add, const std::string& all, const Audit& audit) {
+  const bool is_operator = all == "/api/operator-policies";
+  const std::string_view one = audit.shown_by;
+  add.list(all, bound(list_policies, is_operator), "Lists policies")
+      .needs(Access::management)
+      .also(all + "/{vhost}");
+  add(kGet, one, bound(get_policy, is_operator),
+      "Shows a policy; keys_without_effect lists the keys that this broker ignores");
+  add(kPut, one, bound(put_policy, is_operator), "Creates or updates a policy", "201 204")
+      .on(Work::survey)
+      .body({{"pattern", Field::text, kRequired},
+             {"definition", Field::object, kRequired},
+             {"priority", Field::integer},
+             "apply-to"})
+      .audit(audit);
+  add(kDelete, one, bound(delete_policy, is_operator), "Deletes a policy").audit(audit);
 }
 
 }  // namespace
 
 void add_policy_routes(Router& router, Context& context) {
-  add_routes(router, context, kPolicies);
-  add_routes(router, context, kOperatorPolicies);
+  const char *chapter = "Policies and parameters", *values = "- vhost name";
+  add_policy_kind({router, context, chapter, Access::policymaker}, "/api/policies",
+                  {"policy", nullptr, "the policy", "/api/policies/{vhost}/{name}", "", values});
+  add_policy_kind({router, context, chapter, Access::administrator}, "/api/operator-policies",
+                  {"operator_policy", nullptr, "the operator policy",
+                   "/api/operator-policies/{vhost}/{name}", "", values});
 }
 
 }  // namespace tarry::http

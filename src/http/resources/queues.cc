@@ -194,17 +194,26 @@ void purge_queue(Context& context, std::shared_ptr<Request> request, Responder r
 }  // namespace
 
 void add_queue_routes(Router& router, Context& context) {
-  for (const char* pattern : {"/api/queues", "/api/queues/detailed", "/api/queues/{vhost}"})
-    router.add(Method::get, pattern, Access::management, Work::listing,
-               bound(context, list_queues));
-  router.add(Method::get, "/api/queues/{vhost}/{name}", Access::management, Work::listing,
-             bound(context, get_queue));
-  router.add(Method::put, "/api/queues/{vhost}/{name}", Access::management,
-             bound(context, put_queue));
-  router.add(Method::del, "/api/queues/{vhost}/{name}", Access::management,
-             bound(context, delete_queue));
-  router.add(Method::del, "/api/queues/{vhost}/{name}/contents", Access::management,
-             bound(context, purge_queue));
+  const Routes add{router, context, "Queues"};
+  const std::string one = "/api/queues/{vhost}/{name}";
+  add(kGet, "/api/queues", list_queues, "Lists queues, including the internal retry queues")
+      .on(Work::listing)
+      .query({kPaging, kStats, {"disable_stats enable_queue_totals hide_companions", Field::flag}})
+      .also("/api/queues/detailed")
+      .also("/api/queues/{vhost}");
+  add(kGet, one, get_queue, "Shows a queue and its consumers")
+      .on(Work::listing)
+      .query({kStats, "columns", {"consumer_details_max", Field::integer}});
+  add(kPut, one, put_queue, "Declares a queue", "201 204")
+      .body({{"durable auto_delete", Field::flag}, {"arguments", Field::object}})
+      .unaudited();
+  add(kDelete, one, delete_queue, "Deletes a queue")
+      .query({{"if-unused if-empty", Field::flag}})
+      .unaudited();
+  add(kDelete, one + "/contents", purge_queue,
+      "Purges a queue; with `count`, it says how many went", "200 204")
+      .query({{"count", Field::flag}})
+      .unaudited();
 }
 
 }  // namespace tarry::http

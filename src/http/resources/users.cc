@@ -5,6 +5,7 @@
 #include <set>
 
 #include "http/api/common.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
 
@@ -124,6 +125,8 @@ void bulk_delete(Context& context, std::shared_ptr<Request> request, Responder r
   if (names == body->end() || !names->is_array() ||
       !std::all_of(names->begin(), names->end(), std::mem_fn(&Json::is_string)))
     return responder.send(Response::bad_request("'users' must be a list of names"));
+  auto& deleted = request->audit.objects.emplace();
+  for (const Json& name : *names) deleted.emplace_back(name.get<std::string>(), std::nullopt);
   auto change = [&context, all = names->get<std::vector<std::string>>()](size_t i,
                                                                          const Answer<void>& done) {
     // A user who is gone already is no error.
@@ -159,35 +162,61 @@ Result<Listing, Response> users_without_permissions(Context& context, const Requ
   return user_listing(context, std::move(users));
 }
 
+Response get_user(Context& context, const Request& request) {
+  const auto user = context.broker.users->find(request.capture(0));
+  return user ? Response::json(to_json(*user)) : Response::not_found();
+}
+
+void delete_user(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.users->remove(request->capture(0), no_content(responder));
+}
+
+void amend_user(AuditEvent& event, const Request&, const Json& body, bool is_shown) {
+  if (!is_shown || !event.new_value.is_object()) return;
+  if (event.action != "create" &&
+      audit_field(event.old_value, "password_hash") != event.new_value["password_hash"])
+    event.text += " and the password";
+  if (body.contains("permissions")) event.new_value["permissions"] = body["permissions"];
+}
+
+Response salted_hash(Context&, const Request& request) {
+  if (request.method == Method::get)
+    return Response::json(Json{{"ok", hash_password(request.capture(0))}});
+  BodyReader reader(request);
+  const std::string password = reader.required_text("password");
+  if (auto refusal = reader.refusal()) return std::move(*refusal);
+  return Response::json(Json{{"ok", hash_password(password)}});
+}
+
 }  // namespace
 
 void add_user_routes(Router& router, Context& context) {
-  add_list(router, context, "/api/users", Access::administrator, all_users);
-  add_list(router, context, "/api/users/without-permissions", Access::administrator,
-           users_without_permissions);
-  router.add(Method::post, "/api/users/bulk-delete", Access::administrator, Work::survey,
-             bound(context, bulk_delete));
-  router.add_direct(Method::get, "/api/users/{user}", Access::administrator,
-                    [&context](const Request& request) {
-                      const auto user = context.broker.users->find(request.capture(0));
-                      return user ? Response::json(to_json(*user)) : Response::not_found();
-                    });
-  router.add(Method::put, "/api/users/{user}", Access::administrator, bound(context, put_user));
-  router.add(Method::del, "/api/users/{user}", Access::administrator,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               context.broker.users->remove(request->capture(0), no_content(responder));
-             });
-  router.add_direct(Method::put, "/api/auth/hash_password", Access::management,
-                    [](const Request& request) {
-                      BodyReader reader(request);
-                      const std::string password = reader.required_text("password");
-                      if (auto refusal = reader.refusal()) return std::move(*refusal);
-                      return Response::json(Json{{"ok", hash_password(password)}});
-                    });
-  router.add_direct(Method::get, "/api/auth/hash_password/{password}", Access::administrator,
-                    [](const Request& request) {
-                      return Response::json(Json{{"ok", hash_password(request.capture(0))}});
-                    });
+  const Routes add{router, context, "Users", Access::administrator};
+  const char* one = "/api/users/{user}";
+  const Audit audit{"user", nullptr, "the user", one, "", "tags password_hash", amend_user};
+  const auto no_value = [](AuditEvent& event, const Request&, const Json&, bool) {
+    event.new_value = nullptr;
+  };
+  add.list("/api/users", all_users, "Lists users; columns may also name the field vhosts");
+  add.list("/api/users/without-permissions", users_without_permissions,
+           "Lists the users who have no permissions in any vhost");
+  add(kPost, "/api/users/bulk-delete", bulk_delete, "Deletes users")
+      .on(Work::survey)
+      .body({{"users", Field::texts, kRequired}})
+      .audit(
+          {"user", "delete", "deleted the user", "", "", "", no_value, Audit::Intent::with_body});
+  add(kGet, one, get_user, "Shows a user");
+  add(kPut, one, put_user, "Creates or updates a user", "201 204")
+      .body({"password password_hash hashing_algorithm",
+             {"tags", Field::words, kRequired},
+             {"permissions", Field::object}})
+      .audit(audit);
+  add(kDelete, one, delete_user, "Deletes a user and closes the user's connections").audit(audit);
+  add(kGet, "/api/auth/hash_password/{password}", salted_hash, "Computes a salted hash");
+  add(kPut, "/api/auth/hash_password", salted_hash, "Computes a salted hash of a password", "200")
+      .needs(Access::management)
+      .body({{"password", Field::text, kRequired}})
+      .unaudited();
 }
 
 }  // namespace tarry::http

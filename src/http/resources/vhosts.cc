@@ -110,28 +110,38 @@ Response get_vhost(Context& context, const Request& request) {
   });
 }
 
+void delete_vhost(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.vhosts->remove(request->capture(0), no_content(responder));
+}
+
+Response start_vhost(Context& context, const Request& request) {
+  const bool known =
+      vhost_exists(context, request.capture(0)) && is_known_node(context, request.capture(1));
+  return known ? Response::no_content() : Response::not_found();
+}
+
 }  // namespace
 
 void add_vhost_routes(Router& router, Context& context) {
-  add_list(router, context, "/api/vhosts", Access::management, list_vhosts);
-  router.add_direct(Method::get, "/api/vhosts/{vhost}", Access::administrator, Work::survey,
-                    bound(context, get_vhost));
-  router.add(Method::put, "/api/vhosts/{vhost}", Access::administrator, bound(context, put_vhost));
-  router.add(Method::del, "/api/vhosts/{vhost}", Access::administrator,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               context.broker.vhosts->remove(request->capture(0), no_content(responder));
-             });
-  for (const auto& [method, on] : {std::pair{Method::post, true}, std::pair{Method::del, false}}) {
-    router.add(method, "/api/vhosts/{vhost}/deletion/protection", Access::administrator,
-               bound(context, set_protection, on));
-  }
-  // Vhosts always run, so there is nothing to start.
-  router.add_direct(Method::post, "/api/vhosts/{vhost}/start/{node}", Access::administrator,
-                    [&context](const Request& request) {
-                      const bool known = vhost_exists(context, request.capture(0)) &&
-                                         is_known_node(context, request.capture(1));
-                      return known ? Response::no_content() : Response::not_found();
-                    });
+  const Routes add{router, context, "Vhosts", Access::administrator};
+  const char *one = "/api/vhosts/{vhost}", *protection = "/api/vhosts/{vhost}/deletion/protection";
+  const char* values = "description tags default_queue_type protected_from_deletion tracing";
+  const Audit audit{"vhost", nullptr, "the vhost", one, "", values};
+  const Audit protects{"vhost", "change", "the protection from deletion", one,
+                       "/protected_from_deletion"};
+  add.list("/api/vhosts", list_vhosts, "Lists vhosts").needs(Access::management).query({kStats});
+  add(kGet, one, get_vhost, "Shows a vhost").on(Work::survey).query({kStats, "columns"});
+  add(kPut, one, put_vhost, "Creates or updates a vhost; its creator gets full permissions",
+      "201 204")
+      .body({"description default_queue_type",
+             {"tags", Field::words},
+             {"protected_from_deletion tracing", Field::flag}})
+      .audit(audit);
+  add(kDelete, one, delete_vhost, "Deletes a vhost and all in it", "204 412").audit(audit);
+  add(kPost, protection, bound(set_protection, true), "Protects it from deletion").audit(protects);
+  add(kDelete, protection, bound(set_protection, false), "Ends the protection").audit(protects);
+  add(kPost, "/api/vhosts/{vhost}/start/{node}", start_vhost, "Does nothing; vhosts always run")
+      .unaudited();
 }
 
 }  // namespace tarry::http

@@ -30,6 +30,17 @@ struct Caller {
   bool any_tag() const { return monitoring() || policymaker() || has_tag("management"); }
 };
 
+/// What a handler tells the auditor before it answers.
+struct AuditNote {
+  bool is_dry_run = false;
+  std::optional<uint64_t> count;  // of messages
+  Json value;                     // It takes the place of the body.
+  /// The queues or users that each get an entry, with their counts.
+  std::optional<std::vector<std::pair<std::string, std::optional<uint64_t>>>> objects;
+};
+
+struct Route;
+
 /// A request, taken apart. Made by the server, filled further by the router; owned by whoever
 /// answers.
 struct Request {
@@ -47,7 +58,8 @@ struct Request {
   bool may_be_large = false;  // its route's word: the body may have body_bytes_max
   Caller caller;
   std::string body;
-  Json summary;  // A handler may describe a large body here, for the audit record.
+  const Route* route = nullptr;  // The management API sets it before it serves the request.
+  AuditNote audit;
   /// What the request uses up until it is answered, even if its client has left.
   std::vector<std::shared_ptr<void>> held;
 

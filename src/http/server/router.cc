@@ -33,6 +33,13 @@ std::optional<size_t> vhost_capture_of(std::string_view pattern) {
       std::count(pattern.begin(), pattern.begin() + static_cast<std::ptrdiff_t>(at), '{'));
 }
 
+void set_pattern(Route& route, std::string_view pattern) {
+  route.text = pattern.substr(0, pattern.find('?'));
+  route.pattern = split_pattern(route.text);
+  route.vhost_capture = vhost_capture_of(route.text);
+  route.query_capture = pattern.substr(std::min(route.text.size() + 1, pattern.size()));
+}
+
 /// Literal patterns shadow those with braces: "/api/queues/detailed" is no vhost of that name.
 size_t literal_count(const Route& route) {
   size_t n = 0;
@@ -58,30 +65,52 @@ std::string_view method_name(Method method) {
   return "";
 }
 
-void Router::add(Method method, std::string_view pattern, Access access, Handler handler,
-                 Body body) {
-  add(method, pattern, access, Work::quick, std::move(handler), body);
+std::vector<std::string_view> words_of(std::string_view text) {
+  std::vector<std::string_view> words;
+  for (; !text.empty(); text.remove_prefix(std::min(words.back().size() + 1, text.size())))
+    words.push_back(text.substr(0, text.find(' ')));
+  return words;
 }
 
-void Router::add(Method method, std::string_view pattern, Access access, Work work, Handler handler,
-                 Body body) {
-  const std::string_view path = pattern.substr(0, pattern.find('?'));
-  routes_.push_back({method, split_pattern(path), access, std::move(handler), std::string(path),
-                     vhost_capture_of(path), body, work});
-  if (path != pattern) routes_.back().query_capture = pattern.substr(path.size() + 1);
+std::vector<Field> single_fields(std::span<const Field> fields) {
+  std::vector<Field> all;
+  for (const Field& field : fields) {
+    if (field.name.empty())
+      std::ranges::copy(single_fields(field.parts()), std::back_inserter(all));
+    for (const std::string_view name : words_of(field.name)) all.emplace_back(field).name = name;
+  }
+  return all;
 }
 
-void Router::add_direct(Method method, std::string_view pattern, Access access,
-                        DirectHandler handler) {
-  add_direct(method, pattern, access, Work::quick, std::move(handler));
+Row Router::add(Method method, std::string_view pattern, Access access, Handler handler,
+                const char* chapter, const char* summary, const char* statuses) {
+  if (statuses == nullptr) statuses = method == kGet ? "200" : "204";
+  routes_.push_back({method, access, std::move(handler), chapter, summary, statuses});
+  set_pattern(routes_.back(), pattern);
+  return Row(routes_);
 }
 
-void Router::add_direct(Method method, std::string_view pattern, Access access, Work work,
-                        DirectHandler handler) {
-  add(method, pattern, access, work,
-      [handler = std::move(handler)](std::shared_ptr<Request> request, Responder responder) {
-        responder.send(handler(*request));
-      });
+Row Row::query(std::span<const Field> fields) {
+  std::ranges::copy(single_fields(fields), std::back_inserter(routes_.back().query));
+  return *this;
+}
+
+Row Row::body(std::span<const Field> fields) {
+  std::ranges::copy(single_fields(fields), std::back_inserter(routes_.back().body));
+  return *this;
+}
+
+Row Row::also(std::string_view pattern) {
+  routes_.push_back(routes_.back());
+  set_pattern(routes_.back(), pattern);
+  return *this;
+}
+
+Row Row::formerly(std::string_view pattern) {
+  const std::string better = routes_.back().text + '?' + routes_.back().query_capture + '=';
+  also(pattern).set(&Route::is_deprecated, true);
+  routes_.back().summary = "Use " + better + ", because clients remove . and .. from a path";
+  return *this;
 }
 
 Router::Match Router::match(Method method, const std::vector<std::string>& segments) const {

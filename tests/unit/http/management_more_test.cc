@@ -7,7 +7,6 @@
 #include "held_sink.h"
 #include "http/api/api.h"
 #include "http/metrics/metrics_series.h"
-#include "http/node/openapi.h"
 #include "http/resources/shovel_move.h"
 #include "management_world.h"
 #include "tarrymq/runtime/log.h"
@@ -393,18 +392,28 @@ TEST_F(ManagementMore, LogLinesAreReadFromWhereOneLeftOff) {
 TEST(OpenApi, DescribesEachRouteAndNoOther) {
   FakeManagement broker;
   const http::ManagementApi api(broker, HttpSettings{});
-  std::set<std::string> routes, described;
+  std::set<std::pair<http::Method, std::vector<std::string>>> seen;
   for (const http::Route& route : api.routes()) {
     const bool page = !route.text.starts_with("/api") && !route.text.starts_with("/metrics");
-    if (!page) routes.insert(http::operation_key(route.method, route.text));
+    EXPECT_EQ(*route.chapter == 0, page) << route.text;
+    EXPECT_EQ(route.summary.empty(), page) << route.text;
+    EXPECT_TRUE(seen.emplace(route.method, route.pattern).second)
+        << route.text << " is there twice";
   }
-  for (const http::ApiOperation& operation : http::api_operations()) {
-    const std::string key = http::operation_key(operation.method, operation.path);
-    EXPECT_TRUE(described.insert(key).second) << key << " is described twice";
-    EXPECT_TRUE(routes.contains(key)) << key << " is not there";
+}
+
+TEST(Routes, EachChangeSaysHowItIsAudited) {
+  FakeManagement broker;
+  const http::ManagementApi api(broker, HttpSettings{});
+  std::set<std::string_view> gets{""};
+  for (const http::Route& route : api.routes()) {
+    if (route.method == http::kGet) gets.insert(route.text);
   }
-  for (const std::string& route : routes)
-    EXPECT_TRUE(described.contains(route)) << route << " is not in openapi_operations.cc";
+  for (const http::Route& route : api.routes()) {
+    if (route.method == http::kGet || route.audit.kind == nullptr) continue;
+    EXPECT_STRNE(route.audit.kind, "") << route.text;
+    EXPECT_TRUE(gets.contains(route.audit.shown_by)) << route.text;
+  }
 }
 
 TEST_F(ManagementMore, TheDescriptionIsServedToAnyone) {
