@@ -22,7 +22,7 @@ SETS = {
         "libgcc-12-dev": GCC, "libstdc++-12-dev": GCC, "libcrypt-dev": "LGPL-2.1-or-later",
         "libboost1.81-dev": "BSL-1.0", "nlohmann-json3-dev": "MIT", "libtomlplusplus-dev": "MIT",
         "libcli11-dev": "BSD-3-Clause", "libssl-dev": "Apache-2.0", "libre2-dev": "BSD-3-Clause",
-        "libpcre2-dev": "BSD-3-Clause", "librabbitmq-dev": "MIT", "librocksdb-dev": "Apache-2.0 AND BSD-3-Clause",
+        "libpcre2-dev": "BSD-3-Clause", "librocksdb-dev": "Apache-2.0 AND BSD-3-Clause",
         "libsnappy-dev": "BSD-3-Clause", "liblz4-dev": "BSD-2-Clause", "libzstd-dev": "BSD-3-Clause",
         "libbz2-dev": "bzip2-1.0.6", "zlib1g-dev": "Zlib",
         # These have the copyright files of packages above.

@@ -1,13 +1,14 @@
 # Programs beside the daemon: a folder each. tarrymq-dump links the broker's storage, and tarrymqctl its settings.
 file(GLOB perf_sources CONFIGURE_DEPENDS perf/*.cc)
 add_executable(tarrymqperf ${perf_sources})
-target_link_libraries(tarrymqperf PRIVATE tarry_version CLI11::CLI11 Threads::Threads OpenSSL::SSL)
+target_link_libraries(tarrymqperf PRIVATE tarry_io CLI11::CLI11 Threads::Threads OpenSSL::SSL)
 target_include_directories(tarrymqperf PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 tarry_compile(tarrymqperf)
 # Operations over the HTTP API.
 file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS ctl/*.cc)
-add_executable(tarrymqctl ${ctl_sources})
-target_link_libraries(tarrymqctl PRIVATE tarry_settings CLI11::CLI11 CURL::libcurl nlohmann_json::nlohmann_json rabbitmq)
+# The AMQP client is compiled again, because the rest of its module needs the storage.
+add_executable(tarrymqctl ${ctl_sources} ../src/links/amqp_client.cc ../src/links/blocking_client.cc)
+target_link_libraries(tarrymqctl PRIVATE tarry_settings tarry_amqp CLI11::CLI11 CURL::libcurl nlohmann_json::nlohmann_json)
 target_include_directories(tarrymqctl PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 tarry_compile(tarrymqctl ONCE)
 

@@ -6,6 +6,7 @@
 #include <cstring>
 
 #include "tarrymq/io/networks.h"
+#include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/lower_case.h"
 
 namespace tarry {
@@ -44,9 +45,10 @@ std::string plain_name(std::string_view host) {
 }
 
 std::optional<HostPort> server_of(std::string_view url) {
-  const uint16_t usual = url.starts_with("https") ? 443 : 80;
-  if (const size_t at = url.find("://"); at != std::string_view::npos) url.remove_prefix(at + 3);
-  return HostPort::parse(url.substr(0, url.find('/')), usual);
+  UriForm form = kUrlForm;
+  form.usual_scheme = "http";
+  const auto parsed = Uri::parse(url, form);
+  return parsed ? std::optional(parsed->where) : std::nullopt;
 }
 
 bool is_web_port(uint16_t port) { return port == 80 || port == 443; }

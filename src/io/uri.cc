@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <utility>
 
 #include "tarrymq/io/percent.h"
 #include "tarrymq/io/texts.h"
@@ -13,6 +14,10 @@ namespace {
 
 constexpr char kBadPercent[] = "a percent sign must be followed by two hexadecimal digits";
 
+std::string with_example(const std::string& fault, const UriForm& form) {
+  return fault + "; it must have the form " + std::string(form.example);
+}
+
 /// Removes `mark` and what follows it from `text`, and returns the latter.
 std::optional<std::string_view> cut_off(std::string_view& text, char mark) {
   const size_t at = text.find(mark);
@@ -20,7 +25,65 @@ std::optional<std::string_view> cut_off(std::string_view& text, char mark) {
   return std::exchange(text, text.substr(0, at)).substr(at + 1);
 }
 
-/// Returns "" or what is wrong.
+std::optional<std::string> decode_part(std::string_view text, bool careless) {
+  std::string mended;
+  for (size_t i = 0; i < text.size(); ++i) {
+    mended += text[i];
+    if (careless && text[i] == '%' && !percent_decode(text.substr(i, 3), false)) mended += "25";
+  }
+  return percent_decode(mended, false);
+}
+
+std::optional<HostPort> read_server(std::string text, uint16_t port, const UriForm& form) {
+  if (form.usual_host.empty()) return HostPort::parse(text, port);
+  text = *decode_part(text, true);  // The zone of an IPv6 address follows %25.
+  const size_t colon = text.rfind(':');
+  if (text.empty() || colon == 0) {
+    const auto any = HostPort::parse("host" + text, port);
+    return any ? std::optional(HostPort{std::string(form.usual_host), any->port}) : std::nullopt;
+  }
+  if (form.careless && colon != text.find(':')) {
+    if (auto v6 = HostPort::parse("[" + text.substr(0, colon) + "]" + text.substr(colon)))
+      return v6;
+  }
+  return HostPort::parse(text, port);
+}
+
+/// This and the next two return "" or what is wrong.
+std::string read_parts(Uri& uri, std::string_view text, const UriForm& form) {
+  const UriParts parts = UriParts::split(text, form.careless);
+  const std::string scheme = parts.scheme.value_or(std::string(form.usual_scheme));
+  const bool amqp = form.scheme == "amqp";
+  uri.tls = scheme == std::string(form.scheme) + "s";
+  if (!uri.tls && scheme != form.scheme) return "the scheme is missing or wrong";
+  if (parts.login) {
+    std::string_view user = *parts.login;
+    const auto password = cut_off(user, ':');
+    uri.user = decode_part(user, form.careless);
+    if (password) uri.password = decode_part(*password, form.careless);
+    if (!uri.user || (password && !uri.password)) return kBadPercent;
+  } else if (amqp && !form.careless && text.find('@') != text.npos &&
+             parts.server.find(':') != text.npos) {
+    return "write / ? and @ in a password or a vhost as %2F %3F and %40";
+  }
+  if (!parts.server.empty() || scheme != "amqp" || !form.usual_host.empty()) {
+    const auto where =
+        read_server(std::string(parts.server), uri.tls ? form.tls_port : form.port, form);
+    if (!where || where->port == 0) return "the host or the port is not valid";
+    uri.where = *where;
+  }
+  uri.shown = scheme + "://" + std::string(parts.server);
+  if (parts.path) (amqp ? uri.shown : uri.path) += "/" + request_target(*parts.path);
+  if (parts.query) uri.query = "?" + request_target(*parts.query);
+  // People write amqp://host/ and amqp://host// for the default vhost.
+  if (!amqp || parts.path.value_or("").empty()) return {};
+  if (!form.careless && parts.path != "/" && parts.path->find('/') != text.npos)
+    return "a slash in the vhost must be written %2F";
+  uri.vhost = decode_part(*parts.path, form.careless);
+  if (!uri.vhost) return kBadPercent;
+  return uri.vhost->size() > 255 ? "the vhost is longer than 255 bytes" : "";
+}
+
 std::string read_option(LinkUri& uri, const std::string& name, const std::string& value) {
   using Text = std::pair<const char*, std::string*>;
   for (const auto& [known, text] :
@@ -54,14 +117,10 @@ std::string read_option(LinkUri& uri, const std::string& name, const std::string
   return {};
 }
 
-std::string read_amqp_parts(LinkUri& uri, std::string_view path, std::string_view query) {
-  // People write amqp://host/ and amqp://host// for the default vhost.
-  if (path != "/" && path.find('/') != std::string_view::npos)
-    return "a slash in the vhost must be written %2F";
-  if (!path.empty() && !(uri.vhost = percent_decode(path, false))) return kBadPercent;
-  if (uri.vhost && uri.vhost->size() > 255) return "the vhost is longer than 255 bytes";
+std::string read_options(LinkUri& uri) {
   QueryPairs options;
-  if (!parse_query(query, options)) return kBadPercent;
+  if (!uri.query.empty() && !parse_query(std::exchange(uri.query, {}).substr(1), options))
+    return kBadPercent;
   for (const auto& [name, value] : options) {
     if (std::string fault = read_option(uri, name, value); !fault.empty()) return fault;
   }
@@ -76,43 +135,43 @@ std::string request_target(std::string_view text) {
   return percent_encode(text, "!$%&'()*+,/:;=?@[]");
 }
 
+UriParts UriParts::split(std::string_view text, bool careless) {
+  UriParts parts;
+  if (const size_t end = text.find("://"); end != text.npos) {
+    parts.scheme = in_lower_case(text.substr(0, end));
+    text.remove_prefix(end + 3);
+  }
+  const bool amqp = parts.scheme.value_or("").starts_with("amqp");  // It has no fragments.
+  const size_t server_end = text.find_first_of(careless ? "/" : amqp ? "/?" : "/?#");
+  if (const size_t at = text.substr(0, server_end).rfind('@'); at != text.npos)
+    parts.login = std::exchange(text, text.substr(at + 1)).substr(0, at);
+  if (!amqp) cut_off(text, '#');
+  parts.query = cut_off(text, '?');
+  parts.path = cut_off(text, '/');
+  parts.server = text;
+  return parts;
+}
+
+Result<Uri, std::string> Uri::parse(std::string_view text, const UriForm& form) {
+  Uri uri;
+  const std::string fault = read_parts(uri, without_white_space(text), form);
+  if (!fault.empty()) return with_example(fault, form);
+  return uri;
+}
+
 Result<LinkUri, std::string> LinkUri::parse(std::string_view text) {
-  text = without_white_space(text);
-  const std::string name = in_lower_case(text.substr(0, text.find("://")));
-  const bool http = name == "http" || name == "https";
-  if (name.size() == text.size() || (!http && name != "amqp" && name != "amqps"))
-    return std::string("a URI must begin with amqp://, amqps://, http:// or https://");
+  const bool is_url = in_lower_case(without_white_space(text)).starts_with("http");
+  UriForm form = is_url ? kUrlForm : kBrokerForm;
+  form.usual_host = {};
+  return parse(text, form);
+}
+
+Result<LinkUri, std::string> LinkUri::parse(std::string_view text, const UriForm& form) {
   LinkUri uri;
-  uri.tls = name.ends_with('s');
-  std::string_view host = text.substr(name.size() + 3);
-  const bool has_at = host.find('@') != std::string_view::npos;
-  if (http) cut_off(host, '#');
-  const auto query = cut_off(host, '?');
-  const auto path = cut_off(host, '/');
-  if (const size_t at = host.rfind('@'); at != std::string_view::npos) {
-    std::string_view user = std::exchange(host, host.substr(at + 1)).substr(0, at);
-    const auto password = cut_off(user, ':');
-    uri.user = percent_decode(user, false);
-    if (password) uri.password = percent_decode(*password, false);
-    if (!uri.user || (password && !uri.password)) return std::string(kBadPercent);
-  } else if (has_at && !http && host.find(':') != std::string_view::npos) {
-    return std::string("write / ? and @ in a password or a vhost as %2F %3F and %40");
-  }
-  uri.shown = name + "://" + std::string(host) + (path && !http ? "/" + request_target(*path) : "");
-  if (!host.empty() || name != "amqp") {
-    uri.scheme = http ? Scheme::http : Scheme::amqp;
-    const auto where = HostPort::parse(host, http ? (uri.tls ? 443 : 80) : (uri.tls ? 5671 : 5672));
-    if (!where || where->port == 0) return std::string("the host or the port is not valid");
-    uri.where = *where;
-  }
-  if (http) {
-    if (path) uri.path = "/" + request_target(*path);
-    if (query) uri.query = "?" + request_target(*query);
-    return uri;
-  }
-  if (std::string fault = read_amqp_parts(uri, path.value_or(""), query.value_or(""));
-      !fault.empty())
-    return fault;
+  std::string fault = read_parts(uri, without_white_space(text), form);
+  if (fault.empty() && form.scheme == "amqp") fault = read_options(uri);
+  if (!fault.empty()) return with_example(fault, form);
+  if (!uri.where.host.empty()) uri.scheme = form.scheme == "amqp" ? Scheme::amqp : Scheme::http;
   return uri;
 }
 

@@ -58,13 +58,20 @@ bool AmqpClient::begin_delivery(ByteSpan payload) {
   const ByteSpan route = payload.subspan(std::min(tag_at + kTagAndFlagBytes, payload.size()));
   const RouteParts names = split_route(route);
   if (route.size() != 2 + names.exchange.size() + names.routing_key.size()) return false;
-  arriving_ = std::make_shared<Message>();
-  arriving_->tag = load_be<uint64_t>(payload.data() + tag_at);
-  arriving_->redelivered = (payload[tag_at + 8] & std::byte{1}) != std::byte{0};
-  arriving_->exchange = names.exchange;
-  arriving_->key = names.routing_key;
-  is_return_ = false;
+  expect_message(load_be<uint64_t>(payload.data() + tag_at),
+                 (payload[tag_at + 8] & std::byte{1}) != std::byte{0}, names.exchange,
+                 names.routing_key);
   return true;
+}
+
+void AmqpClient::expect_message(uint64_t tag, bool redelivered, std::string_view exchange,
+                                std::string_view key) {
+  arriving_ = std::make_shared<Message>();
+  arriving_->tag = tag;
+  arriving_->redelivered = redelivered;
+  arriving_->exchange = exchange;
+  arriving_->key = key;
+  is_return_ = false;
 }
 
 void AmqpClient::log_in(const method::ConnectionStart& start) {
@@ -92,6 +99,7 @@ void AmqpClient::log_in(const method::ConnectionStart& start) {
 void AmqpClient::on_connection_method(const Method& method, uint32_t id) {
   if (const auto* closed = std::get_if<method::ConnectionClose>(&method)) {
     append_method(out_, 0, method::ConnectionCloseOk{});
+    close_code_ = closed->reply_code;
     fail("the server closed the connection: " + said(closed->reply_code, closed->reply_text));
   } else if (const auto* alarm = std::get_if<method::ConnectionBlocked>(&method)) {
     blocked_ = printable(alarm->reason);
@@ -108,7 +116,7 @@ void AmqpClient::on_connection_method(const Method& method, uint32_t id) {
     append_method(out_, 0,
                   method::ConnectionTuneOk{offer.channel_max, frame_max_,
                                            static_cast<uint16_t>(heartbeat_s_)});
-    append_method(out_, 0, method::ConnectionOpen{*uri_.vhost});
+    append_method(out_, 0, method::ConnectionOpen{uri_.vhost.value_or("/")});
     state_ = State::opening;
   } else if (state_ == State::opening && id == method_id::connection_open_ok) {
     state_ = State::open;
@@ -122,14 +130,13 @@ void AmqpClient::on_connection_method(const Method& method, uint32_t id) {
 void AmqpClient::on_channel_method(const Method& method, uint32_t id) {
   if (!open() || (arriving_ && id != method_id::channel_close))
     return fail("the server sent an unexpected " + method_name(id));
+  const uint32_t reply_id = id == method_id::basic_get_empty ? method_id::basic_get_ok : id;
   if (const auto* ack = std::get_if<method::BasicAck>(&method)) {
     events_.on_confirm(ack->delivery_tag, ack->multiple, true);
   } else if (const auto* nack = std::get_if<method::BasicNack>(&method)) {
     events_.on_confirm(nack->delivery_tag, nack->multiple, false);
   } else if (const auto* back = std::get_if<method::BasicReturn>(&method)) {
-    arriving_ = std::make_shared<Message>();
-    arriving_->exchange = back->exchange;
-    arriving_->key = back->routing_key;
+    expect_message(0, false, back->exchange, back->routing_key);
     is_return_ = true;
   } else if (id == method_id::basic_cancel) {
     events_.on_cancelled();
@@ -142,12 +149,14 @@ void AmqpClient::on_channel_method(const Method& method, uint32_t id) {
     send(method::ChannelCloseOk{});
     call(method::ChannelOpen{});
     events_.on_channel_error(closed->reply_code, said(closed->reply_code, closed->reply_text));
-  } else if (const auto asked = std::ranges::find(calls_, id, &Call::reply_id);
+  } else if (const auto asked = std::ranges::find(calls_, reply_id, &Call::reply_id);
              asked != calls_.end()) {
     // It need not be the oldest call, because RabbitMQ answers a cancel when its queue has.
     const Reply reply = std::move(asked->reply);
     calls_.erase(asked);
     ++replies_;
+    if (const auto* got = std::get_if<method::BasicGetOk>(&method))
+      expect_message(got->delivery_tag, got->redelivered, got->exchange, got->routing_key);
     if (reply) reply(method);
   } else {
     fail("the server sent an unexpected " + method_name(id));

@@ -69,10 +69,7 @@ void Peer::read() {
   const Transfer got = stream_.read(room);
   if (got.end) {
     const bool may_want_tls = !was_open_ && uri_->scheme == LinkUri::Scheme::amqp && !uri_->tls;
-    return drop(got.end->text +
-                (may_want_tls
-                     ? "; check the port and the login, and write amqps:// if the port has TLS"
-                     : ""));
+    return drop(got.end->text + (may_want_tls ? kMayWantTls : ""));
   }
   if (got.bytes > 0) heard_ms_ = monotonic_ms();
   // The kernel does not know of the bytes that TLS has decrypted ahead.

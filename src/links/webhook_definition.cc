@@ -92,11 +92,9 @@ void collect_hidden_texts(LinkDefinition& out) {
 }  // namespace
 
 Result<LinkUri, std::string> parse_proxy(std::string_view text) {
-  const std::string uri(without_white_space(text));
-  const bool has_scheme = uri.find("://") != std::string::npos;
-  if (has_scheme && !in_lower_case(uri).starts_with("http://"))
+  if (UriParts::split(without_white_space(text)).scheme.value_or("http") != "http")
     return std::string("the address of a proxy must begin with http://, also for https receivers");
-  auto proxy = LinkUri::parse(has_scheme ? uri : "http://" + uri);
+  auto proxy = LinkUri::parse(text, {"http", "http://user:password@proxy:3128", 80, 0, "http"});
   if (proxy && (proxy->path.size() > 1 || !proxy->query.empty()))
     return std::string("a proxy has no path; write / and ? in a password as %2F and %3F");
   return proxy;

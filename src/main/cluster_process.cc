@@ -171,8 +171,7 @@ std::string ClusterProcess::check_broker_settings() {
 
 std::string ClusterProcess::open_transport(const DescriptorBudget& budget) {
   EtcdOptions etcd;
-  for (const std::string& url : cluster_.etcd_endpoints)
-    etcd.endpoints += (etcd.endpoints.empty() ? "" : ",") + url;
+  etcd.endpoints = cluster_.etcd_endpoints;
   etcd.cluster_name = settings_.cluster_name;
   etcd.access = etcd_access(settings_, cluster_.secrets);
   auto coordinator = open_etcd(etcd);

@@ -7,8 +7,8 @@
 #include <optional>
 
 #include "settings/addresses.h"
+#include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/secret_file.h"
 
 namespace tarry {
@@ -24,25 +24,13 @@ bool is_cluster_name(std::string_view name) {
   return is_plain_name(name) && name.size() <= kClusterNameBytesMax;
 }
 
-struct EtcdUrl {
-  std::string scheme;
-  HostAndPort address;
-};
-
-/// `scheme` applies if the text has none.
-std::optional<EtcdUrl> parse_etcd_url(std::string_view text, std::string scheme) {
-  if (const size_t end = text.find("://"); end != std::string_view::npos) {
-    scheme = in_lower_case(text.substr(0, end));
-    text.remove_prefix(end + 3);
-  }
-  if (text.ends_with('/')) text.remove_suffix(1);
-  const auto address = parse_host_and_port(text, {"", kDefaultEtcdPort});
-  if ((scheme != "http" && scheme != "https") || !address || address->host.empty())
-    return std::nullopt;
-  return EtcdUrl{scheme, *address};
+bool is_etcd_url(const Uri& url) {
+  const std::string& host = url.where.host;
+  const bool is_port = host.find_first_not_of("0123456789") == host.npos;
+  return !is_port && url.path.size() <= 1 && url.query.empty();
 }
 
-Result<std::vector<EtcdUrl>, SettingError> parse_etcd_endpoints(const Settings& s) {
+Result<std::vector<Uri>, SettingError> parse_etcd_endpoints(const Settings& s) {
   const std::string& list = s.etcd_endpoints;
   if (list.find('@') != std::string::npos) {
     return setting_error("etcd_endpoints", "...",
@@ -50,11 +38,12 @@ Result<std::vector<EtcdUrl>, SettingError> parse_etcd_endpoints(const Settings& 
   }
   constexpr const char* kExpected =
       "expected a comma-separated list of URLs, such as http://10.0.0.1:2379,http://10.0.0.2:2379";
-  std::vector<EtcdUrl> urls;
+  const bool tls = !s.etcd_ca_file.empty() || !s.etcd_cert_file.empty();
+  const UriForm form{"http", "", kDefaultEtcdPort, kDefaultEtcdPort, tls ? "https" : "http"};
+  std::vector<Uri> urls;
   for (const std::string_view part : list_items(list)) {
-    const auto url =
-        parse_etcd_url(part, s.etcd_ca_file.empty() && s.etcd_cert_file.empty() ? "http" : "https");
-    if (!url) {
+    const auto url = Uri::parse(part, form);
+    if (!url || !is_etcd_url(*url)) {
       return setting_error(
           "etcd_endpoints", list,
           "'" + std::string(part) + "' is not the URL of an etcd member; " + kExpected);
@@ -69,7 +58,7 @@ struct ClusterAddresses {
   std::vector<std::string> bind_hosts;
   uint16_t bind_port = 0;
   HostAndPort advertise;  // Its host is a wildcard if it must be the host name.
-  std::vector<EtcdUrl> etcd;
+  std::vector<Uri> etcd;
 };
 
 Result<ClusterAddresses, SettingError> parse_cluster_addresses(const Settings& s) {
@@ -170,7 +159,7 @@ std::optional<SettingError> wrong_cluster_setting(const Settings& s) {
     return setting_error("cluster_bind", host_and_port(addresses->bind_hosts.front(), port),
                          "its port must differ from " + std::string(name));
   }
-  const auto has_tls = [](const EtcdUrl& url) { return url.scheme == "https"; };
+  const auto has_tls = [](const Uri& url) { return url.tls; };
   for (const auto& [name, file] :
        {std::pair{"etcd_ca_file", s.etcd_ca_file}, {"etcd_cert_file", s.etcd_cert_file}}) {
     if (!file.empty() && std::ranges::none_of(addresses->etcd, has_tls))
@@ -185,7 +174,7 @@ std::string own_host_name() {
 }
 
 void warn_of_likely_mistakes(const ClusterSettings& read, const ClusterAddresses& addresses) {
-  const auto is_local = [](const EtcdUrl& url) { return is_loopback_host(url.address.host); };
+  const auto is_local = [](const Uri& url) { return is_loopback_host(url.where.host); };
   if (std::ranges::all_of(addresses.etcd, is_local)) return;
   if (is_loopback_host(addresses.advertise.host)) {
     log_for("cluster")->warn(
@@ -244,8 +233,10 @@ Result<ClusterSettings, SettingError> read_cluster_settings(const Settings& sett
   read.bind_port = addresses->bind_port;
   if (is_wildcard_host(addresses->advertise.host)) addresses->advertise.host = own_host_name();
   read.advertise = addresses->advertise.text();
-  for (const EtcdUrl& url : addresses->etcd)
-    read.etcd_endpoints.push_back(url.scheme + "://" + url.address.text());
+  for (const Uri& url : addresses->etcd) {
+    const std::string whole = (url.tls ? "https://" : "http://") + url.where.text();
+    if (std::ranges::count(read.etcd_endpoints, whole) == 0) read.etcd_endpoints.push_back(whole);
+  }
   auto secrets = read_cluster_secrets(settings);
   if (!secrets) return secrets.error();
   read.secrets = std::move(*secrets);

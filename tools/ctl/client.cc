@@ -2,7 +2,8 @@
 
 #include <curl/curl.h>
 
-#include <charconv>
+#include "tarrymq/io/percent.h"
+#include "tarrymq/io/uri.h"
 
 #include "tarrymq/runtime/version.h"
 
@@ -37,14 +38,6 @@ int report(void* progress, curl_off_t down_total, curl_off_t down, curl_off_t up
   return 0;
 }
 
-std::string decode(const std::string& text) {
-  int size = 0;
-  char* plain = curl_easy_unescape(nullptr, text.c_str(), static_cast<int>(text.size()), &size);
-  std::string out(plain, static_cast<size_t>(size));
-  curl_free(plain);
-  return out;
-}
-
 /// The broker's own words, or what there is of them.
 std::string reason_in(const Answer& answer) {
   const Json body = Json::parse(answer.body, nullptr, false);
@@ -76,7 +69,7 @@ std::string missing_thing(const std::string& path) {
   std::vector<std::string> parts;  // of the path behind /api/, decoded
   for (size_t at = 0; at < path.size() && path[at] == '/';) {
     const size_t end = std::min(path.find_first_of("/?", at + 1), path.size());
-    parts.push_back(decode(path.substr(at + 1, end - at - 1)));
+    parts.push_back(tarry::percent_decode(path.substr(at + 1, end - at - 1), false).value_or(""));
     at = end;
   }
   if (parts.size() < 3 || parts[0] != "api") return "not found: " + path;
@@ -109,40 +102,21 @@ Json Answer::json() const {
   return value;
 }
 
-void Target::read_uri(const std::string& uri) {
-  const auto bad = [&] {
-    return Failure{kExitUsage, option + " '" + without_password(uri) +
-                                   "': expected http://user:password@host:port"};
-  };
-  std::string rest = uri;
-  if (const size_t at = rest.find("://"); at != std::string::npos) {
-    scheme = rest.substr(0, at);
-    rest = rest.substr(at + 3);
-  }
-  if (scheme != "http" && scheme != "https") throw bad();
-  const size_t slash = std::min(rest.size(), rest.find('/'));
-  prefix = rest.substr(slash, rest.find_first_of("?#", slash) - slash);
-  rest.resize(slash);
-  if (prefix.find_first_of("@ ") != std::string::npos)
-    throw bad();  // It may be part of a password.
-  while (prefix.ends_with('/')) prefix.pop_back();
+void Target::read_uri(const std::string& text) {
+  constexpr const char* kExample = "http://user:password@host:15672";
+  const auto usual = static_cast<uint16_t>(port);
+  const auto uri = tarry::Uri::parse(text, {"http", kExample, usual, usual, scheme, host, true});
+  if (!uri) throw Failure{kExitUsage, option + ": " + uri.error()};
+  if (uri->path.find('@') != std::string::npos)
+    throw Failure{kExitUsage,
+                  option + ": write / in a password as %2F; it must have the form " + kExample};
+  scheme = uri->tls ? "https" : "http";
+  host = uri->where.host;
+  port = uri->where.port;
+  user = uri->user.value_or(user);
+  password = uri->password.value_or(password);
+  prefix = uri->path.substr(0, uri->path.find_last_not_of('/') + 1);
   if (prefix.ends_with("/api")) prefix.resize(prefix.rfind('/'));
-  if (const size_t at = rest.rfind('@'); at != std::string::npos) {
-    const std::string who = rest.substr(0, at);
-    rest = rest.substr(at + 1);
-    const size_t colon = who.find(':');
-    user = decode(who.substr(0, colon));
-    if (colon != std::string::npos) password = decode(who.substr(colon + 1));
-  }
-  const size_t colon = rest.rfind(':');
-  if (colon != std::string::npos && rest.find(']', colon) == std::string::npos) {
-    const auto [end, error] =
-        std::from_chars(rest.data() + colon + 1, rest.data() + rest.size(), port);
-    if (error != std::errc{} || end != rest.data() + rest.size() || port < 1 || port > 65535)
-      throw bad();
-    rest.resize(colon);
-  }
-  if (!rest.empty()) host = rest;
 }
 
 Client::Client(Target target) : target_(std::move(target)) {
@@ -302,22 +276,8 @@ std::string without_password(const std::string& uri) {
 }
 
 std::string encode(std::string_view part) {
-  static constexpr char kHex[] = "0123456789ABCDEF";
-  std::string out;
-  for (const char c : part) {
-    const auto byte = static_cast<unsigned char>(c);
-    const bool plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-                       c == '-' || c == '_' || (c == '.' && part != "." && part != "..") ||
-                       c == '~';
-    if (plain) {
-      out.push_back(c);
-    } else {
-      out.push_back('%');
-      out.push_back(kHex[byte >> 4]);
-      out.push_back(kHex[byte & 15]);
-    }
-  }
-  return out;
+  // A proxy would take these two for steps in the path.
+  return part == "." ? "%2E" : part == ".." ? "%2E%2E" : tarry::percent_encode(part);
 }
 
 std::string with_query(std::string path, const Query& query) {

@@ -5,52 +5,26 @@
 
 #include "perf/link.h"
 #include "perf/options.h"
+#include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/version.h"
 
 namespace {
 
 using tarry::perf::Options;
 
-std::string percent_decoded(const std::string& text) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '%' && i + 2 < text.size()) {
-      out += static_cast<char>(std::stoi(text.substr(i + 1, 2), nullptr, 16));
-      i += 2;
-    } else {
-      out += text[i];
-    }
-  }
-  return out;
-}
-
-// amqp://user:password@host:port/vhost, or amqps:, everything behind the scheme optional.
-void read_uri(std::string uri, Options& options) {
-  constexpr std::string_view kPlain = "amqp://", kSecured = "amqps://";
-  options.tls = uri.starts_with(kSecured);
-  if (!options.tls && !uri.starts_with(kPlain))
-    tarry::perf::die("--uri must begin with amqp:// or amqps://");
-  if (options.tls) options.port = 5671;
-  uri.erase(0, (options.tls ? kSecured : kPlain).size());
-  size_t slash = uri.find('/');
-  if (slash != std::string::npos) {
-    if (slash + 1 < uri.size()) options.vhost = percent_decoded(uri.substr(slash + 1));
-    uri.resize(slash);
-  }
-  size_t at = uri.rfind('@');
-  if (at != std::string::npos) {
-    std::string login = uri.substr(0, at);
-    size_t colon = login.find(':');
-    options.user = percent_decoded(login.substr(0, colon));
-    if (colon != std::string::npos) options.password = percent_decoded(login.substr(colon + 1));
-    uri.erase(0, at + 1);
-  }
-  size_t colon = uri.rfind(':');
-  if (colon != std::string::npos) {
-    options.port = static_cast<uint16_t>(std::stoul(uri.substr(colon + 1)));
-    uri.resize(colon);
-  }
-  if (!uri.empty()) options.host = uri;
+void read_uri(const std::string& text, Options& options) {
+  tarry::UriForm form = tarry::kBrokerForm;
+  form.usual_host = options.host;
+  form.careless = true;
+  const auto uri = tarry::Uri::parse(text, form);
+  if (!uri) tarry::perf::die("--uri: " + uri.error());
+  if (!uri->query.empty()) std::cerr << "tarrymqperf: the query of --uri is ignored\n";
+  options.tls = uri->tls;
+  options.host = uri->where.host;
+  options.port = uri->where.port;
+  options.user = uri->user.value_or(options.user);
+  options.password = uri->password.value_or(options.password);
+  options.vhost = uri->vhost.value_or(options.vhost);
 }
 
 void add_delay(CLI::App* scenario, Options& options) {

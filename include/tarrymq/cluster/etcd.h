@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "tarrymq/cluster/coordinator.h"
 #include "tarrymq/runtime/result.h"
@@ -17,9 +18,7 @@ struct EtcdAccess {
 };
 
 struct EtcdOptions {
-  /// URLs with commas between them. The default port is 2379. The default scheme is https if
-  /// `access.ca_file` is set, and otherwise http.
-  std::string endpoints;
+  std::vector<std::string> endpoints;  // whole URLs, at least one
   std::string cluster_name;    // The keys are below /tarrymq/<cluster_name>/.
   EtcdAccess access;
   /// After this time without an answer, a call also asks the next endpoint. A transaction that has

@@ -10,27 +10,58 @@
 
 namespace tarry {
 
-/// The address of one end of a link.
-struct LinkUri {
+/// The parts of scheme://login@server/path?query as they are written. They borrow the text.
+struct UriParts {
+  /// The login ends at its last @. If it is `careless`, it may have ? and # too.
+  static UriParts split(std::string_view text, bool careless = false);
+
+  std::optional<std::string> scheme;  // in lower case
+  std::string_view server;
+  std::optional<std::string_view> login, path, query;
+};
+
+/// What one option, setting or key takes as a URI.
+struct UriForm {
+  std::string_view scheme;  // "amqp" or "http", to which TLS adds an s
+  std::string_view example;
+  uint16_t port = 0, tls_port = 0;
+  std::string_view usual_scheme{}, usual_host{};  // If one is given, the text may leave it out.
+  /// It also takes a percent sign that encodes nothing, ? and # in a login, / and @ in a vhost, and
+  /// an IPv6 address without brackets before a port.
+  bool careless = false;
+};
+
+/// A broker as a command takes it. Without a host, it is on the command's machine.
+inline constexpr UriForm kBrokerForm{
+    "amqp", "amqp://user:password@host:5672/vhost", 5672, 5671, "", "localhost"};
+inline constexpr UriForm kUrlForm{"http", "https://host:8443/path", 80, 443};
+
+struct Uri {
+  /// The error ends with the form's example. It does not quote the text, which may hold a password.
+  static Result<Uri, std::string> parse(std::string_view text, const UriForm& form);
+
+  bool tls = false;
+  HostPort where;  // It is empty for amqp:// without a server, unless the form has a usual host.
+  std::optional<std::string> user, password, vhost;
+  std::string path, query;  // ready to be sent; the query begins with "?", and AMQP has no path
+  std::string shown;        // without the login, the query and the path of a URL
+};
+
+/// The address of one end of a link. The query of an AMQP URI has become the options.
+struct LinkUri : Uri {
   /// `local` is amqp:// without a host, which stands for this broker.
   enum class Scheme : uint8_t { local, amqp, http };
 
-  /// The error does not quote the text, which may hold a password.
+  /// Takes a broker or a URL. Links are stored, so an older release must take the same texts.
   static Result<LinkUri, std::string> parse(std::string_view text);
+  static Result<LinkUri, std::string> parse(std::string_view text, const UriForm& form);
   /// Reports whether it certainly leads to this broker, which listens on `ports`.
   bool is_here(const std::vector<uint16_t>& ports) const;
 
   Scheme scheme = Scheme::local;
-  bool tls = false;
-  HostPort where;
-  std::optional<std::string> user, password, vhost;
-  std::string path, query;  // of a URL, ready to be sent; the query begins with "?"
-  std::string shown;        // without the login, the query and the path of a URL
-
   int64_t heartbeat_s = 30, connection_timeout_ms = 10'000;
-  std::vector<std::string>
-      mechanisms;       // PLAIN or EXTERNAL; the first that the server offers counts
-  std::string ignored;  // the quoted names of the parameters that are unknown
+  std::vector<std::string> mechanisms;  // PLAIN or EXTERNAL; the first that is offered counts
+  std::string ignored;                  // the quoted names of the parameters that are unknown
   bool verify = true;
   std::string ca_file, cert_file, key_file, key_password, tls_name;
 };

@@ -11,6 +11,10 @@
 
 namespace tarry::links {
 
+/// Advice for a connection without TLS that ends before it is open.
+inline constexpr char kMayWantTls[] =
+    "; check the port and the login, and write amqps:// if the port has TLS";
+
 /// The client's side of an AMQP connection with one channel. It does no I/O and reads no clock.
 class AmqpClient {
  public:
@@ -40,7 +44,8 @@ class AmqpClient {
   ByteSpan output();
   void sent(size_t bytes) { sent_ += bytes; }
 
-  /// These three use the channel. They require has_room() if anything has been published.
+  /// These three use the channel. They require has_room() if anything has been published. The
+  /// message of a basic.get arrives as a delivery, after the reply.
   void send(const auto& method) { append_method(out_, 1, method); }
   template <class M>
   void call(const M& method, Reply reply = {}) {
@@ -60,6 +65,8 @@ class AmqpClient {
   bool ended() const { return state_ == State::ended; }
   /// Says why it has ended, or is "" if close() was the cause.
   const std::string& failure() const { return failure_; }
+  /// The reply code with which the server has closed the connection, or 0.
+  uint16_t close_code() const { return close_code_; }
   bool has_room() const { return !large_ && out_.bytes.size() < kOutputBytes; }
   bool has_output() const { return large_ || sent_ < out_.bytes.size(); }
   bool awaits_reply() const { return !calls_.empty(); }
@@ -80,6 +87,8 @@ class AmqpClient {
   };
 
   bool begin_delivery(ByteSpan payload);
+  void expect_message(uint64_t tag, bool redelivered, std::string_view exchange,
+                      std::string_view key);
   void on_connection_method(const Method& method, uint32_t id);
   void on_channel_method(const Method& method, uint32_t id);
   void on_header(ByteSpan payload);
@@ -92,6 +101,7 @@ class AmqpClient {
   Events& events_;
   State state_ = State::start;
   std::string failure_;
+  uint16_t close_code_ = 0;
   bool external_ = false;
   uint32_t frame_max_ = kUsualFrameBytes;
   int64_t heartbeat_s_ = 0;

@@ -6,6 +6,7 @@
 #include "cluster/etcd/etcd_call.h"
 #include "cluster/etcd/etcd_inspector.h"
 #include "cluster/etcd/etcd_watch.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry::transport {
 namespace {
@@ -135,13 +136,16 @@ class EtcdCoordinator final : public Etcd {
 namespace tarry {
 
 Result<std::unique_ptr<Etcd>, std::string> open_etcd(const EtcdOptions& options) {
-  const auto endpoints =
-      transport::parse_etcd_endpoints(options.endpoints, !options.access.ca_file.empty());
-  if (!endpoints) return endpoints.error();
+  std::vector<transport::EtcdEndpoint> endpoints;
+  for (const std::string& text : options.endpoints) {
+    const auto url = Uri::parse(text, kUrlForm);
+    if (!url) return "etcd_endpoints: " + url.error();
+    endpoints.push_back({url->tls, url->where});
+  }
   auto loop = EventLoop::start("tarry-etcd");
   if (!loop) return loop.error();
   std::unique_ptr<Etcd> etcd =
-      std::make_unique<transport::EtcdCoordinator>(std::move(*loop), options, *endpoints);
+      std::make_unique<transport::EtcdCoordinator>(std::move(*loop), options, endpoints);
   if (const auto loaded = etcd->reload(options.access); !loaded) return loaded.error();
   return etcd;
 }

@@ -4,12 +4,18 @@
 #include <memory>
 #include <vector>
 
-#include "cluster/etcd/etcd_endpoint.h"
 #include "cluster/etcd/etcd_login.h"
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/io/http_client.h"
 
 namespace tarry::transport {
+
+struct EtcdEndpoint {
+  bool https = false;
+  HostPort where;
+
+  std::string url() const { return (https ? "https://" : "http://") + where.text(); }
+};
 
 /// What the requests to etcd share: which member to ask first, idle connections, logins, and which
 /// etcd is meant if the URLs name several. It belongs to its loop.

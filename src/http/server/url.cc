@@ -1,38 +1,21 @@
 #include "http/server/url.h"
 
-#include <algorithm>
-#include <cctype>
+#include "tarrymq/io/uri.h"
 
 namespace tarry::http {
-namespace {
-
-/// Removes "http://host:port" from the front of an absolute URI, and returns the host and port.
-std::optional<std::string_view> take_authority(std::string_view& uri) {
-  for (const std::string_view scheme : {"http://", "https://"}) {
-    const auto lower = [](unsigned char c) { return std::tolower(c); };
-    if (!std::ranges::equal(uri.substr(0, scheme.size()), scheme, {}, lower)) continue;
-    uri.remove_prefix(scheme.size());
-    const std::string_view authority = uri.substr(0, uri.find_first_of("/?#"));
-    uri.remove_prefix(authority.size());
-    // RFC 9110, 4.2: the host must not be empty, and credentials do not belong in the URI.
-    if (authority.empty() || authority.find('@') != std::string_view::npos) return std::nullopt;
-    return authority;
-  }
-  return std::nullopt;
-}
-
-}  // namespace
 
 std::optional<Target> Target::parse(std::string_view target) {
   Target out;
-  if (target.starts_with('/')) {
-    target.remove_prefix(1);
-  } else {
-    const auto authority = take_authority(target);
-    if (!authority) return std::nullopt;
-    out.authority = *authority;
-    if (target.starts_with('/')) target.remove_prefix(1);
+  if (!target.starts_with('/')) {
+    const UriParts uri = UriParts::split(target);
+    // RFC 9110, 4.2: the host must not be empty, and credentials do not belong in the URI.
+    if ((uri.scheme != "http" && uri.scheme != "https") || uri.server.empty() || uri.login)
+      return std::nullopt;
+    out.authority = uri.server;
+    target.remove_prefix(static_cast<size_t>(uri.server.data() - target.data()) +
+                         uri.server.size());
   }
+  if (target.starts_with('/')) target.remove_prefix(1);
   target = target.substr(0, target.find('#'));
   const size_t question = target.find('?');
   std::string_view path = target.substr(0, question);

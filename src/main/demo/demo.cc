@@ -31,7 +31,7 @@ void open_demo_queue(DemoClient& client, std::string_view queue, FieldTable argu
   arguments.set("x-dead-letter-exchange", FieldValue::text(""));
   arguments.set("x-dead-letter-routing-key", FieldValue::text(kDemoDeadLetters));
   client.declare(queue, arguments);
-  client.consume(queue);
+  client.call(method::BasicConsume{.queue = queue});
 }
 
 void conclude_scene(DemoClient& client, bool right, const std::string& results) {
@@ -40,10 +40,11 @@ void conclude_scene(DemoClient& client, bool right, const std::string& results) 
 }
 
 /// Prints the letter, and returns the reason of its death.
-std::string show_dead_letter(DemoClient& client, const DemoClient::Delivery& letter) {
-  client.say(fmt::format("\nThe message is now in '{}':\n  body     {}", letter.queue,
+std::string show_dead_letter(DemoClient& client, const links::Message& letter) {
+  client.say(fmt::format("\nThe message is now in '{}':\n  body     {}", letter.key,
                          printable(letter.body)));
-  const FieldValue* deaths = letter.headers.find("x-death");
+  const FieldTable headers = links::headers_of(letter);
+  const FieldValue* deaths = headers.find("x-death");
   const FieldArray* list = deaths ? deaths->array() : nullptr;
   const FieldTable* death = list && !list->empty() ? list->front().table() : nullptr;
   std::string text;
@@ -76,11 +77,12 @@ void show_retries(DemoClient& client) {
   std::string reason = "-";
   while (const auto delivery = client.receive()) {
     const double real_ms = demo_clock_ms() - rejected_at_ms;
-    if (delivery->queue == kDemoDeadLetters) {
+    if (delivery->key == kDemoDeadLetters) {
       reason = show_dead_letter(client, *delivery);
       break;
     }
-    const FieldValue* header = delivery->headers.find("x-delivery-count");
+    const FieldTable headers = links::headers_of(*delivery);
+    const FieldValue* header = headers.find("x-delivery-count");
     const int64_t count = header ? header->integer().value_or(-1) : 0;
     if (count != deliveries) ++miscounted;
     if (++deliveries == 1) {
@@ -123,7 +125,7 @@ void show_outage(DemoClient& client) {
     const auto tell = [&](const std::string& event) {
       client.say(fmt::format("{:5.1f} s  {}", seconds, event));
     };
-    if (delivery->queue == kDemoDeadLetters) {
+    if (delivery->key == kDemoDeadLetters) {
       ++dead;
     } else if (seconds >= kOutageS && failed > kDemoBreakerFailures) {  // Always show a probe.
       if (paid.empty()) tell("a probe succeeds, so the breaker closes");
@@ -148,10 +150,9 @@ int show_scenes(const Settings& settings) {
   if (!daemon) return fail(kExitRefused, daemon.error());
   DemoClient client(settings);
   client.say("The demo runs a temporary broker: " + printable((*daemon)->where()) + "\n");
-  client.send(method::BasicQos{.prefetch_count = kDemoBreakerFailures});
+  client.call(method::BasicQos{.prefetch_count = kDemoBreakerFailures});
   client.declare(kDemoDeadLetters, {});
-  client.send(method::BasicConsume{
-      .queue = kDemoDeadLetters, .consumer_tag = kDemoDeadLetters, .no_ack = true});
+  client.call(method::BasicConsume{.queue = kDemoDeadLetters, .no_ack = true});
   show_retries(client);
   show_outage(client);
   client.close();

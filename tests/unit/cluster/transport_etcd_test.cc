@@ -3,8 +3,8 @@
 #include <sys/wait.h>
 
 #include <fstream>
+#include <sstream>
 
-#include "cluster/etcd/etcd_endpoint.h"
 #include "tarrymq/cluster/etcd.h"
 #include "unit/cluster/transport_support.h"
 
@@ -106,7 +106,11 @@ class EtcdClient : public ::testing::Test {
     options.patience_ms = 2 * kEventDeadlineMs;
   }
   void open(const std::string& endpoints) {
-    options.endpoints = endpoints;
+    const std::string usual = options.access.ca_file.empty() ? "http://" : "https://";
+    options.endpoints.clear();
+    std::istringstream list(endpoints);
+    for (std::string url; std::getline(list, url, ',');)
+      options.endpoints.push_back(url.starts_with("http") ? url : usual + url);
     etcd = value_of(open_etcd(options));
   }
   Answer<Coordinator::Snapshot> read() {
@@ -169,7 +173,7 @@ TEST_F(EtcdClient, TransactionsAndLeasesWorkOnARealEtcd) {
   open(server.plain.address());
   must(put("of a neighbour"));
   options.cluster_name = "orders";
-  open(down.address() + " , http://" + server.plain.address() + "/");
+  open(down.address() + ",http://" + server.plain.address() + "/");
   const std::string value = varied_bytes(100'001);
   const auto first =
       must(transact({{{"state", 0}}, {{"state", value, 0}, {"nodes/a", "", 0}}, {}}));
@@ -471,25 +475,10 @@ TEST_F(EtcdClient, ASilentWatchIsReplaced) {
   }
 }
 
-TEST_F(EtcdClient, EndpointsAreReadAsPeopleWriteThem) {
-  const auto urls = [](std::string_view text, bool https = false) {
-    const auto parsed = parse_etcd_endpoints(text, https);
-    std::string all = parsed ? "" : parsed.error();
-    for (size_t i = 0; parsed && i < parsed->size(); ++i) all += (*parsed)[i].url() + " ";
-    return all;
-  };
-  EXPECT_EQ(urls(" a, HTTPS://b:1/ ,,10.0.0.1:2\ta:2379\r\n"),
-            "http://a:2379 https://b:1 http://10.0.0.1:2 ");
-  EXPECT_EQ(urls("::1,[::2],http://[::3]:4", true),
-            "https://[::1]:2379 https://[::2]:2379 http://[::3]:4 ");
-  EXPECT_THAT(urls(" , "), HasSubstr("has no URL"));
-  EXPECT_THAT(urls("grpc://a"), HasSubstr("must begin with http://"));
-  EXPECT_THAT(urls("http://a/v3"), HasSubstr("must not have a path"));
-  EXPECT_THAT(urls("http://me:hidden@a"),
-              ::testing::AllOf(HasSubstr("etcd_user"), ::testing::Not(HasSubstr("hidden"))));
-  for (const char* bad : {"a:", "a:0", "a:65536", "a:1x", "http://", "[::1", "a;b", "http:a:1"})
-    EXPECT_THAT(urls(bad), HasSubstr("is not a URL")) << bad;
-  options.endpoints = "a";
+TEST_F(EtcdClient, ABadUrlOrAMissingFileIsNamed) {
+  options.endpoints = {"grpc://a"};
+  EXPECT_THAT(open_etcd(options).error(), HasSubstr("etcd_endpoints"));
+  options.endpoints = {"https://a:2379"};
   options.access.ca_file = "/nonexistent/ca.pem";
   EXPECT_THAT(open_etcd(options).error(), HasSubstr("etcd_ca_file"));
 }

@@ -133,6 +133,16 @@ TEST_F(ClusterSettingsTest, TheUrlsOfEtcdAreCompleted) {
   EXPECT_THAT(with_login, Not(HasSubstr("hunter2")));
 }
 
+TEST_F(ClusterSettingsTest, EndpointsAreReadAsPeopleWriteThem) {
+  EXPECT_THAT(good({{"etcd_endpoints", " a, HTTPS://b:1/ ,,10.0.0.1:2,\ta:2379"}}).etcd_endpoints,
+              ElementsAre("http://a:2379", "https://b:1", "http://10.0.0.1:2"));
+  EXPECT_THAT(good({{"etcd_endpoints", "::1,[::2],fd00::1:2,http://[::3]:4"}}).etcd_endpoints,
+              ElementsAre("http://[::1]:2379", "http://[::2]:2379", "http://[fd00::1:2]:2379",
+                          "http://[::3]:4"));
+  for (const char* bad : {"a:", "a:0", "a:65536", "a:1x", "[::1", "a;b", "http:a:1", "a?b", ":1"})
+    EXPECT_THAT(error({{"etcd_endpoints", bad}}), HasSubstr("such as http://10.0.0.1:2379")) << bad;
+}
+
 TEST_F(ClusterSettingsTest, NamesAreFitForKeysAndPaths) {
   EXPECT_EQ(good({{"cluster_node", "mq-1.example_org"}}).node, "mq-1.example_org");
   for (const std::string name : {"cluster_name", "cluster_node"}) {

@@ -1,6 +1,4 @@
 // `tarrymqctl move_from`: sets a move up, and watches the old broker until nothing is left there.
-#include <amqp.h>
-
 #include <algorithm>
 #include <chrono>
 #include <iostream>
@@ -9,7 +7,9 @@
 #include "ctl/display_text.h"
 #include "ctl/move/move.h"
 #include "ctl/terminal.h"
+#include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/spaces.h"
 
 namespace ctl {
 namespace {
@@ -37,36 +37,33 @@ struct MoveOptions {
 };
 
 /// Splits the old broker's URI into its address, its vhost and the defaults for its HTTP API.
-OldAddress read_old_uri(const std::string& uri, VhostFilter& vhosts, Target& api) {
-  const auto bad = [] {  // It leaves the URI out, because any part could be the password.
-    return Failure{kExitUsage,
-                   "the old broker must have the form amqp://user:password@host:5672, with "
-                   "characters such as / and ? in the password percent-encoded"};
-  };
-  if (!uri.starts_with("amqp://") && !uri.starts_with("amqps://")) throw bad();
-  const size_t query = std::min(uri.find('?'), uri.size());
-  std::string parts = uri.substr(0, query);
-  const size_t host = uri.find("://") + 3, slash = std::min(parts.find('/', host), query);
-  OldAddress old{uri.substr(0, slash), uri.substr(query)};
-  amqp_connection_info info;
-  if (slash == host || uri.find('@', slash) != std::string::npos ||
-      amqp_parse_url(parts.data(), &info) != AMQP_STATUS_OK)
-    throw bad();
-  if (uri.starts_with("amqps://")) {
+OldAddress read_old_uri(std::string_view text, VhostFilter& vhosts, Target& api) {
+  text = tarry::without_white_space(text);
+  const tarry::UriParts parts = tarry::UriParts::split(text);
+  const auto end = static_cast<size_t>(parts.server.data() - text.data()) + parts.server.size();
+  const auto uri = tarry::Uri::parse(text, tarry::kBrokerForm);
+  if (text.find('@', end) != text.npos || (parts.server.empty() && !parts.login)) {
+    throw Failure{kExitUsage,
+                  "the old broker must have the form amqp://user:password@host:5672, with "
+                  "characters such as / and ? in the password percent-encoded"};
+  }
+  if (!uri) throw Failure{kExitUsage, "the old broker's URI: " + uri.error()};
+  OldAddress old{std::string(text.substr(0, end)), uri->query};
+  if (uri->tls) {
     api.scheme = "https";
     api.port = 15671;
   }
-  api.host = info.host;
-  api.user = info.user;
-  api.password = info.password;
-  if (const size_t at = old.server.find('@'); at < slash && old.server.find(':', host) > at) {
+  api.host = uri->where.host;
+  api.user = uri->user.value_or(api.user);
+  api.password = uri->password.value_or(api.password);
+  if (uri->user && !uri->password) {
     api.password = password_or_stdin("");
-    old.server.insert(at, ":" + encode(api.password));
+    old.server.insert(old.server.rfind('@'), ":" + encode(api.password));
   }
-  if (slash + 1 >= query) return old;
-  if (!vhosts.admits(info.vhost))
+  if (!uri->vhost) return old;
+  if (!vhosts.admits(*uri->vhost))
     throw Failure{kExitUsage, "the old broker's URI names another vhost than --vhost"};
-  vhosts.name = info.vhost;
+  vhosts.name = uri->vhost;
   return old;
 }
 
@@ -540,7 +537,7 @@ void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options)
     remove_links(session.client(), vhosts);
     return session.say("the links of the move are removed");
   }
-  if (options.management.starts_with("http://")) api.port = Target().port;
+  if (tarry::UriParts::split(options.management).scheme == "http") api.port = Target().port;
   if (!options.management.empty()) api.read_uri(options.management);
   Move(session, options, old, vhosts, api).run();
 }
