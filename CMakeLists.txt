@@ -38,6 +38,7 @@ tarry_module(links COLD MODULES runtime io amqp queue)
 tarry_module(cluster COLD MODULES runtime io storage LINK nlohmann_json::nlohmann_json isal::isal)
 tarry_module(broker COLD MODULES runtime io amqp storage routing retry queue session net links
            LINK nlohmann_json::nlohmann_json OpenSSL::Crypto re2::re2 pcre2::pcre2 crypt)
+target_compile_definitions(tarry_broker PUBLIC $<$<NOT:$<CONFIG:Release>>:TARRY_CHECKED_LOCKS>)
 tarry_module(http COLD MODULES runtime io amqp broker LINK nlohmann_json::nlohmann_json prometheus::core)
 target_link_libraries(tarry_http INTERFACE tarry_pages)
 tarry_module(settings ONCE MODULES runtime io)

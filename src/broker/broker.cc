@@ -60,9 +60,10 @@ class BrokerImpl final : public Broker {
   Result<void, std::string> start() override {
     auto recovered = recover_broker(core_);
     if (!recovered) return recovered;
+    core_.registry.mutex.set_required(true);
     {
       std::shared_lock lock(core_.registry.mutex);
-      for (const auto& [name, user] : core_.registry.users) core_.open_logins.note(core_, user);
+      for (const auto& [name, user] : *core_.registry.users) core_.open_logins.note(core_, user);
     }
     core_.audit->flush();
     if (is_copy(core_.store)) links_->hold_all();

@@ -59,13 +59,14 @@ Core::~Core() {
   }
   desks.clear();
   queue_shards.clear();  // from here on an actor ends where its last handle does
+  registry.mutex.set_required(false);
   if (options.process_ends_with_broker) {
     // Freeing 100,000 queues takes longer than the rest of the stop. They stay reachable, so that a
     // leak checker does not report them.
-    static auto* const kept = new std::vector<decltype(registry.vhosts)>;
-    kept->push_back(std::move(registry.vhosts));
+    static auto* const kept = new std::vector<Registry::Vhosts>;
+    kept->push_back(std::move(registry.vhosts.changed()));
   }
-  registry.vhosts.clear();
+  registry.vhosts.changed().clear();
 }
 
 ShardDesk* Core::desk() const {
@@ -77,6 +78,7 @@ ShardDesk* Core::desk() const {
 }
 
 std::shared_ptr<QueueHandle> Core::open_by_id(const Vhost& vhost, QueueId id) const {
+  registry.mutex.check_held();
   const auto found = vhost.by_id.find(owner_id(id));
   if (found == vhost.by_id.end()) return nullptr;
   return is_trash_id(id) ? trashes->open(found->second) : found->second;
@@ -87,12 +89,14 @@ bool Core::wait_for_writes(std::chrono::steady_clock::time_point deadline) {
       deadline, [this] { return writes_under_way_.load(std::memory_order_acquire) == 0; });
 }
 
-void Core::commit(std::unique_lock<std::shared_mutex>& lock, DefinitionBatch batch) {
+void Core::commit(Registry::Lock& lock, DefinitionBatch batch) {
+  registry.mutex.check_exclusive();
   if (!batch.empty()) write(std::move(batch), {});
   lock.unlock();
 }
 
-void Core::commit(std::unique_lock<std::shared_mutex>& lock, DefinitionBatch batch, Task then) {
+void Core::commit(Registry::Lock& lock, DefinitionBatch batch, Task then) {
+  registry.mutex.check_exclusive();
   // Under the lock, so that the order on disk is the order in memory; but what runs at once may
   // take the lock.
   if (!batch.empty()) {

@@ -100,11 +100,11 @@ struct Core {
 
   /// Hands `batch` over, if there is something in it, and unlocks. What it says has taken effect;
   /// when_durable() tells when it is durable.
-  void commit(std::unique_lock<std::shared_mutex>& lock, DefinitionBatch batch);
+  void commit(Registry::Lock& lock, DefinitionBatch batch);
   /// Hands `batch` over and unlocks; `then` runs on the calling shard (or on some other thread when
   /// there is none) once it and all that was handed over before is durable. With an empty batch and
   /// nothing under way `then` runs at once.
-  void commit(std::unique_lock<std::shared_mutex>& lock, DefinitionBatch batch, Task then);
+  void commit(Registry::Lock& lock, DefinitionBatch batch, Task then);
   /// Does the same for definitions that are not in the registry, and so need no lock.
   void write(DefinitionBatch batch, Task then);
   /// `then` as above, once all that was handed over before is durable.

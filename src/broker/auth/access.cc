@@ -28,8 +28,8 @@ bool may_come_from(const Core& core, const std::string& user, const LoginOrigin&
 /// For the log alone: a client gets the same words in all cases.
 std::string why_refused(const Core& core, const std::string& user, const LoginOrigin& from) {
   std::shared_lock lock(core.registry.mutex);
-  const auto found = core.registry.users.find(user);
-  if (found == core.registry.users.end()) return "there is no such user";
+  const auto found = core.registry.users->find(user);
+  if (found == core.registry.users->end()) return "there is no such user";
   if (may_come_from(core, user, from))
     return found->second.password_hash.empty() ? "the user has no password" : "wrong password";
   const std::string rule = "the user may log in only from this machine";
@@ -53,9 +53,9 @@ int64_t refusal_ms(const Core& core) {
 /// because the old hash accepts the same password if the new one is lost in a crash.
 void replace_weak_hash(Core& core, const UserInfo& checked, const std::string& password) {
   std::unique_lock lock(core.registry.mutex);
-  const auto found = core.registry.users.find(checked.name);
+  const auto found = core.registry.users.changed().find(checked.name);
   // Another login or an administrator may have changed the hash since the check.
-  if (found == core.registry.users.end() || found->second.password_hash != checked.password_hash)
+  if (found == core.registry.users->end() || found->second.password_hash != checked.password_hash)
     return;
   UserInfo& user = found->second;
   user.hashing_algorithm = UserInfo{}.hashing_algorithm;
@@ -76,6 +76,7 @@ bool is_loopback_user(const BrokerOptions& options, const std::string& user) {
 
 Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Right right,
                                     std::string_view kind, std::string_view name) {
+  vhost.mutex.check_held();
   if (!login || login->unrestricted) return {};
   // RabbitMQ's name for the default exchange in permissions.
   std::string_view matched =
@@ -98,6 +99,7 @@ Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Righ
 
 Result<void, PeerError> check_topic_right(const Vhost& vhost, const Login* login, Right right,
                                           std::string_view exchange, std::string_view routing_key) {
+  vhost.mutex.check_held();
   if (!login || vhost.topic_rights.empty()) return {};
   auto user = vhost.topic_rights.find(login->user);
   if (user == vhost.topic_rights.end()) return {};
@@ -153,8 +155,8 @@ void Access::check_password(Core& core, const std::string& user, const std::stri
   bool known = false;
   {
     std::shared_lock lock(core.registry.mutex);
-    auto it = core.registry.users.find(user);
-    known = it != core.registry.users.end();
+    auto it = core.registry.users->find(user);
+    known = it != core.registry.users->end();
     if (known) found = it->second;
   }
   const bool may_come = known && may_come_from(core, user, from);
@@ -208,8 +210,8 @@ void Access::log_in_verified(std::string user, LoginOrigin from,
   std::unique_ptr<Login> login;
   {
     std::shared_lock lock(core_.registry.mutex);
-    const auto it = core_.registry.users.find(user);
-    const bool known = it != core_.registry.users.end();
+    const auto it = core_.registry.users->find(user);
+    const bool known = it != core_.registry.users->end();
     if (known && may_come_from(core_, user, from)) login = std::make_unique<Login>(Login{user});
   }
   core_.login_book.note("amqp091", from, user, login != nullptr);
@@ -231,8 +233,8 @@ Result<std::shared_ptr<VhostPort>, PeerError> Access::open_vhost(const Login& lo
           530, "access to vhost '" + std::string(name) + "' refused for user '" + login.user + "'");
     }
     of_vhost = vhost->limit("max-connections");
-    auto user = core_.registry.users.find(login.user);
-    if (user != core_.registry.users.end())
+    auto user = core_.registry.users->find(login.user);
+    if (user != core_.registry.users->end())
       of_user = limit_in(user->second.limits, "max-connections");
   }
   if (is_reached(of_vhost, core_.connections.count_of_vhost(name))) {

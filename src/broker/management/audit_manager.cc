@@ -362,7 +362,7 @@ void AuditManager::trim() {
 Stored AuditManager::write() {
   // A purge has to work on a full disk, so nothing must wait for its entry then.
   if (core_.store.disk_alarm()) return Stored::yes;
-  std::unique_lock lock(mutex_);
+  const std::unique_lock lock(mutex_);
   trim();
   write_is_due_ = writes_ >= kAuditWritesMax;
   if (write_is_due_) return Stored::yes;
@@ -378,7 +378,7 @@ Stored AuditManager::write() {
   // Another thread may just have handed the caller's entry over.
   if (batch.empty()) return writes_ > 0 ? Stored::not_yet : Stored::yes;
   ++writes_;
-  core_.commit(lock, std::move(batch), [this] {
+  core_.write(std::move(batch), [this] {
     std::unique_lock again(mutex_);
     --writes_;
     if (!write_is_due_) return;

@@ -130,7 +130,7 @@ class FlowManager final : public FlowOperations {
   }
 
  private:
-  using Lock = std::shared_lock<std::shared_mutex>;
+  using Lock = std::shared_lock<RegistryMutex>;
 
   /// Answers with an error, or calls `work`, which must unlock before it calls the queue.
   template <class T>

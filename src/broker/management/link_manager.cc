@@ -19,7 +19,7 @@ void LinkManager::start(LinkOptions options) {
     options_ = std::move(options);
   }
   std::shared_lock lock(core_.registry.mutex);
-  const bool any = std::ranges::any_of(core_.registry.parameters, [](const auto& one) {
+  const bool any = std::ranges::any_of(*core_.registry.parameters, [](const auto& one) {
     return defines_link(one.second.component);
   });
   lock.unlock();
@@ -30,7 +30,7 @@ void LinkManager::start(LinkOptions options) {
 
 uint64_t LinkManager::set_held(const std::string& vhost, bool held, DefinitionBatch& batch) {
   uint64_t count = 0;
-  for (auto& [key, one] : core_.registry.parameters) {
+  for (auto& [key, one] : core_.registry.parameters.changed()) {
     if (!one.link || one.component == kUpstreamSet || (!vhost.empty() && one.vhost != vhost) ||
         std::exchange(one.link->held, held) == held)
       continue;
@@ -63,7 +63,7 @@ void LinkManager::resume_held(std::string vhost, Answer<uint64_t> answer) {
 
 std::string LinkManager::held_warning(const Scope& scope) {
   std::map<std::string, size_t> held;  // by vhost
-  RegistryReader(core_).each(core_.registry.parameters, [&](const auto& keyed) {
+  RegistryReader(core_).each(*core_.registry.parameters, [&](const auto& keyed) {
     if (keyed.second.link && keyed.second.link->held) ++held[keyed.second.vhost];
   });
   if (held.empty()) return "";
@@ -124,7 +124,7 @@ bool LinkManager::restart(LinkStatus::Kind kind, const std::string& vhost,
 }
 
 ParameterInfo* LinkManager::shovel_parameter(const std::string& vhost, const std::string& name) {
-  auto& all = core_.registry.parameters;
+  auto& all = core_.registry.parameters.changed();
   const auto found = all.find(ParameterKey{kShovel, vhost, name});
   return found == all.end() || !core_.registry.find_vhost(vhost) ? nullptr : &found->second;
 }
@@ -153,8 +153,9 @@ std::optional<ParameterInfo> LinkManager::find_shovel(const std::string& vhost,
                                                       const std::string& name,
                                                       const std::optional<std::string>& reader) {
   std::shared_lock lock(core_.registry.mutex);
-  const ParameterInfo* found = shovel_parameter(vhost, name);
-  if (!found) return std::nullopt;
+  const ParameterInfo* found =
+      find_in(*core_.registry.parameters, ParameterKey{kShovel, vhost, name});
+  if (!found || !core_.registry.find_vhost(vhost)) return std::nullopt;
   ParameterInfo shown = *found;
   lock.unlock();
   nlohmann::json value = nlohmann::json::parse(shown.value_json, nullptr, false);
@@ -198,7 +199,7 @@ void LinkManager::remove_shovel(const WantedLink& shovel) {
   std::unique_lock lock(core_.registry.mutex);
   const ParameterInfo* parameter = shovel_parameter(shovel.vhost, shovel.name);
   if (!parameter || parameter->link->revision != shovel.record.revision) return;
-  core_.registry.parameters.erase(ParameterKey{kShovel, shovel.vhost, shovel.name});
+  core_.registry.parameters.changed().erase(ParameterKey{kShovel, shovel.vhost, shovel.name});
   ++link_change_count;
   core_.commit(lock, {{}, {definition::parameter_key(kShovel, shovel.vhost, shovel.name)}});
 }

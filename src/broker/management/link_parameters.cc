@@ -253,7 +253,7 @@ std::vector<WantedLink> list_wanted_links(const Core& core) {
   };
   std::map<std::string, std::vector<ParameterInfo>> upstreams;  // and sets, by vhost
   for (ParameterInfo& one : gather<ParameterInfo>(core, [&](RegistryReader&reader, auto&out) {
-         reader.each(registry.parameters, [&](const auto& keyed) {
+         reader.each(*registry.parameters, [&](const auto& keyed) {
            if (defines_link(keyed.second.component) && registry.find_vhost(keyed.second.vhost))
              out.push_back(keyed.second);
          });

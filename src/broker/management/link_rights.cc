@@ -33,7 +33,7 @@ Result<void, PeerError> check_place(const Vhost& vhost, const Login& owner, cons
 }  // namespace
 
 bool is_trusted_owner(const Registry& registry, const std::string& owner) {
-  const UserInfo* user = find_in(registry.users, owner);
+  const UserInfo* user = find_in(*registry.users, owner);
   return owner.empty() || (user && user->has_tag("administrator"));
 }
 
@@ -41,7 +41,7 @@ Result<void, PeerError> check_link_owner(const Registry& registry, const std::st
                                          const std::string& vhost, const LinkDefinition& link,
                                          const std::string* federated) {
   if (owner.empty()) return {};
-  const UserInfo* user = find_in(registry.users, owner);
+  const UserInfo* user = find_in(*registry.users, owner);
   if (!user) return PeerError::access_refused("there is no user '" + owner + "'");
   const bool trusted = is_trusted_owner(registry, owner);
   if (!trusted && !user->has_tag("policymaker"))
@@ -113,13 +113,13 @@ void apply_owners_rights(const Registry& registry, WantedLink& link) {
                                           link.queue ? &link.queue->identity.name : nullptr);
     if (allowed) continue;
     link.fault = "its owner lacks a right: " + allowed.error().text +
-                 (registry.users.contains(owner) ? "; grant it, or declare" : "; declare") +
+                 (registry.users->contains(owner) ? "; grant it, or declare" : "; declare") +
                  " the link again as another user";
   }
 }
 
 void disown_links(Registry& registry, const std::string& user, DefinitionBatch& batch) {
-  for (auto& [key, one] : registry.parameters) {
+  for (auto& [key, one] : registry.parameters.changed()) {
     if (!one.link || one.link->owner != user) continue;
     one.link->owner += " (deleted)";
     batch.puts.emplace_back(definition::parameter_key(one.component, one.vhost, one.name),

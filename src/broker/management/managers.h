@@ -106,7 +106,7 @@ class RegistryChange {
  private:
   Core& core_;
   const Answer<T>& answer_;
-  std::unique_lock<std::shared_mutex> lock_{core_.registry.mutex};
+  Registry::Lock lock_{core_.registry.mutex};
   DefinitionBatch batch_;
 };
 

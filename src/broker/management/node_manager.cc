@@ -23,10 +23,10 @@ QueueNumbers totals_of_broker(const Core& core) {
   const Registry& registry = core.registry;
   std::vector<std::shared_ptr<const Vhost>> vhosts;
   RegistryReader reader(core);
-  QueueNumbers totals = registry.past;
-  vhosts.reserve(registry.vhosts.size() + registry.leaving_vhosts.size());
-  for (const auto& [name, vhost] : registry.vhosts) vhosts.push_back(vhost);
-  for (const auto& [name, vhost] : registry.leaving_vhosts) vhosts.push_back(vhost);
+  QueueNumbers totals = *registry.past;
+  vhosts.reserve(registry.vhosts->size() + registry.leaving_vhosts->size());
+  for (const auto& [name, vhost] : *registry.vhosts) vhosts.push_back(vhost);
+  for (const auto& [name, vhost] : *registry.leaving_vhosts) vhosts.push_back(vhost);
   for (const auto& vhost : vhosts) {
     reader.add_totals(*vhost, totals);
     reader.count();

@@ -19,8 +19,8 @@ class ParameterManager final : public ParameterOperations {
   std::vector<ParameterInfo> list() override {
     const Registry& registry = core_.registry;
     return gather<ParameterInfo>(core_, [&](RegistryReader& reader, auto& out) {
-      reader.each(registry.parameters, [&](const auto& keyed) {
-        if (!registry.leaving_vhosts.contains(keyed.second.vhost)) out.push_back(keyed.second);
+      reader.each(*registry.parameters, [&](const auto& keyed) {
+        if (!registry.leaving_vhosts->contains(keyed.second.vhost)) out.push_back(keyed.second);
       });
     });
   }
@@ -29,8 +29,9 @@ class ParameterManager final : public ParameterOperations {
                                     const std::string& name) override {
     const Registry& registry = core_.registry;
     const std::shared_lock lock(registry.mutex);
-    const ParameterInfo* found = find_in(registry.parameters, ParameterKey{component, vhost, name});
-    if (found == nullptr || registry.leaving_vhosts.contains(vhost)) return std::nullopt;
+    const ParameterInfo* found =
+        find_in(*registry.parameters, ParameterKey{component, vhost, name});
+    if (found == nullptr || registry.leaving_vhosts->contains(vhost)) return std::nullopt;
     return *found;
   }
 
@@ -45,7 +46,7 @@ class ParameterManager final : public ParameterOperations {
       return change.refuse(no_vhost(parameter.vhost));
     ParameterKey key{parameter.component, parameter.vhost, parameter.name};
     if (parameter.link) {
-      const ParameterInfo* old = find_in(core_.registry.parameters, key);
+      const ParameterInfo* old = find_in(*core_.registry.parameters, key);
       // load_definitions imports at every start, which must not reset a count or a lifetime.
       const std::string& owner = parameter.link->owner;
       if (old && old->link && old->value_json == parameter.value_json &&
@@ -57,8 +58,9 @@ class ParameterManager final : public ParameterOperations {
     }
     change.put(definition::parameter_key(parameter.component, parameter.vhost, parameter.name),
                definition::parameter_value(parameter));
-    const bool is_new =
-        core_.registry.parameters.insert_or_assign(std::move(key), std::move(parameter)).second;
+    const bool is_new = core_.registry.parameters.changed()
+                            .insert_or_assign(std::move(key), std::move(parameter))
+                            .second;
     change.commit(success(is_new));
   }
 
@@ -66,7 +68,7 @@ class ParameterManager final : public ParameterOperations {
               Answer<void> answer) override {
     RegistryChange change(core_, answer);
     const std::string key = definition::parameter_key(component, vhost, name);
-    if (core_.registry.parameters.erase(ParameterKey{component, vhost, name}) == 0)
+    if (core_.registry.parameters.changed().erase(ParameterKey{component, vhost, name}) == 0)
       return change.refuse_as_deleted(key, "no parameter '" + name + "'");
     if (defines_link(component)) {
       ++link_change_count;
@@ -79,7 +81,7 @@ class ParameterManager final : public ParameterOperations {
  private:
   /// Completes the record of a link that is being put. The registry's lock is held.
   Result<void, PeerError> begin_link(LinkRecord& record, const ParameterInfo* old) {
-    if (!old && core_.registry.parameters.size() >= core_.options.links_max) {
+    if (!old && core_.registry.parameters->size() >= core_.options.links_max) {
       return bad_request("there are " + std::to_string(core_.options.links_max) +
                          " parameters, which is the most that memory_limit_bytes allows");
     }

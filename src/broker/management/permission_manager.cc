@@ -61,7 +61,7 @@ class PermissionManager final : public PermissionOperations {
     RegistryChange change(core_, answer);
     auto vhost = core_.registry.find_vhost(info.vhost);
     if (!vhost) return change.refuse(bad_request(no_vhost(info.vhost).text));
-    if (!core_.registry.users.contains(info.user))
+    if (!core_.registry.users->contains(info.user))
       return change.refuse(bad_request("no user '" + info.user + "'"));
     change.put(definition::permission_key(info.vhost, info.user),
                definition::permission_value(info));
@@ -98,7 +98,7 @@ class PermissionManager final : public PermissionOperations {
       if (!scope.user || !scope.vhost.empty())
         return reader.each_vhost({scope.vhost}, add_of_vhost);
       // A user may have topic permissions in a vhost without having permissions there.
-      reader.each_found([&] { return find_in(core_.registry.vhosts_of_user, *scope.user); },
+      reader.each_found([&] { return find_in(*core_.registry.vhosts_of_user, *scope.user); },
                         [&](const std::string& name) { reader.each_vhost({name}, add_of_vhost); });
     });
   }
@@ -113,7 +113,7 @@ class PermissionManager final : public PermissionOperations {
     RegistryChange change(core_, answer);
     auto vhost = core_.registry.find_vhost(info.vhost);
     if (!vhost) return change.refuse(bad_request(no_vhost(info.vhost).text));
-    if (!core_.registry.users.contains(info.user))
+    if (!core_.registry.users->contains(info.user))
       return change.refuse(bad_request("no user '" + info.user + "'"));
     change.put(definition::topic_permission_key(info.vhost, info.user, info.exchange),
                definition::topic_permission_value(info));

@@ -50,7 +50,7 @@ class PolicyManager final : public PolicyOperations {
     const std::shared_lock lock(core_.registry.mutex);
     for (const auto& [key, value] : policy.definition.entries) {
       if (!defines_link(key) || (key == kUpstreamSet && *value.text() == "all") ||
-          core_.registry.parameters.contains({key, policy.vhost, *value.text()}))
+          core_.registry.parameters->contains({key, policy.vhost, *value.text()}))
         continue;
       log_for("links")->warn("{} federates nothing until there is a {} '{}'",
                              named("policy", policy.name, policy.vhost), key, *value.text());

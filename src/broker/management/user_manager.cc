@@ -48,13 +48,13 @@ class UserManager final : public UserOperations {
 
   std::vector<UserInfo> list() override {
     return gather<UserInfo>(core_, [&](RegistryReader& reader, std::vector<UserInfo>& out) {
-      reader.each(core_.registry.users, [&](const auto& named) { out.push_back(named.second); });
+      reader.each(*core_.registry.users, [&](const auto& named) { out.push_back(named.second); });
     });
   }
 
   std::optional<UserInfo> find(std::string_view name) override {
     const std::shared_lock lock(core_.registry.mutex);
-    const UserInfo* found = find_in(core_.registry.users, name);
+    const UserInfo* found = find_in(*core_.registry.users, name);
     return found != nullptr ? std::optional(*found) : std::nullopt;
   }
 
@@ -65,8 +65,8 @@ class UserManager final : public UserOperations {
 
   void remove(std::string name, Answer<void> answer) override {
     std::unique_lock lock(core_.registry.mutex);
-    const auto user = core_.registry.users.find(name);
-    if (user == core_.registry.users.end()) {
+    const auto user = core_.registry.users.changed().find(name);
+    if (user == core_.registry.users->end()) {
       lock.unlock();
       return answer_already_deleted(core_, definition::user_key(name), answer,
                                     PeerError::not_found("no user '" + name + "'"));
@@ -77,7 +77,7 @@ class UserManager final : public UserOperations {
     }
     user->second.password_hash.clear();
     core_.open_logins.note(core_, user->second);
-    core_.registry.users.erase(user);
+    core_.registry.users.changed().erase(user);
     DefinitionBatch batch;
     batch.erases.push_back(definition::user_key(name));
     disown_links(core_.registry, name, batch);
@@ -85,7 +85,7 @@ class UserManager final : public UserOperations {
     // Freeing compiled patterns is slow, so that happens after the lock is released.
     std::vector<Rights> old_rights;
     std::vector<TopicRights> old_topic_rights;
-    const auto vhosts = core_.registry.vhosts_of_user.extract(name);
+    const auto vhosts = core_.registry.vhosts_of_user.changed().extract(name);
     for (const std::string& vhost_name : vhosts ? vhosts.mapped() : std::set<std::string>()) {
       Vhost& vhost = *core_.registry.find_present_or_leaving_vhost(vhost_name);
       ++vhost.version;
@@ -111,8 +111,8 @@ class UserManager final : public UserOperations {
       return answer(unknown_limit(limit, "max-connections or max-channels"));
     }
     RegistryChange change(core_, answer);
-    auto found = core_.registry.users.find(user);
-    if (found == core_.registry.users.end())
+    auto found = core_.registry.users.changed().find(user);
+    if (found == core_.registry.users->end())
       return change.refuse(PeerError::not_found("no user '" + user + "'"));
     set_limit(found->second.limits, limit, value);
     change.put(definition::user_key(user), definition::user_value(found->second));
@@ -144,7 +144,7 @@ void store_user(Core& core, UserInfo info, const std::optional<std::string>& pas
                               kKnownAlgorithms));
   }
   RegistryChange change(core, answer);
-  if (auto known = core.registry.users.find(info.name); known != core.registry.users.end()) {
+  if (auto known = core.registry.users->find(info.name); known != core.registry.users->end()) {
     if (known->second.has_tag(kProtectedTag) && !even_if_protected)
       return change.refuse(protected_user(info.name));
     info.limits = known->second.limits;
@@ -153,7 +153,7 @@ void store_user(Core& core, UserInfo info, const std::optional<std::string>& pas
   core.slow_hashes.note_user(info.hashing_algorithm, info.password_hash);
   core.open_logins.note(core, info);
   ++link_change_count;  // The user's links depend on the tags.
-  bool is_new = core.registry.users.insert_or_assign(info.name, info).second;
+  bool is_new = core.registry.users.changed().insert_or_assign(info.name, info).second;
   change.commit(success(is_new));
 }
 

@@ -41,9 +41,9 @@ class VhostDeletion {
     Registry& registry = core.registry;
     vhost->deleted = true;
     ++vhost->version;
-    registry.vhosts.erase(vhost->name);
-    registry.leaving_vhosts[vhost->name] = vhost;
-    registry.reserved_vhost_names.reserve(vhost->name);
+    registry.vhosts.changed().erase(vhost->name);
+    registry.leaving_vhosts.changed()[vhost->name] = vhost;
+    registry.reserved_vhost_names.changed().reserve(vhost->name);
     erase(definition::vhost_key(vhost->name));
   }
 
@@ -59,9 +59,9 @@ class VhostDeletion {
         emptied && vhost_->reserved_queue_names.empty() && vhost_->reserved_exchange_names.empty();
     if (done) {
       Registry& registry = core_.registry;
-      registry.past.add(vhost_->past);
-      registry.leaving_vhosts.erase(vhost_->name);
-      registry.reserved_vhost_names.release(vhost_->name);
+      registry.past.changed().add(vhost_->past);
+      registry.leaving_vhosts.changed().erase(vhost_->name);
+      registry.reserved_vhost_names.changed().release(vhost_->name);
     }
     removal_.commit(lock);
     ShardDesk& desk = *core_.desks[0];
@@ -123,7 +123,7 @@ class VhostDeletion {
 
   /// The parameters are ordered by component first. Global parameters have none.
   bool remove_a_parameter() {
-    auto& parameters = core_.registry.parameters;
+    auto& parameters = core_.registry.parameters.changed();
     const auto next = parameters.lower_bound({component_, vhost_->name, ""});
     if (next == parameters.end()) return false;
     const auto& [component, vhost, name] = next->first;
@@ -171,8 +171,8 @@ class VhostManager final : public VhostOperations {
       if (auto allowed = check_stream_format(core_); !allowed) return answer(allowed.error());
     }
     RegistryChange change(core_, answer);
-    if (core_.registry.reserved_vhost_names.contains(name)) {
-      return core_.registry.reserved_vhost_names.wait_for(name, [this, info, answer] {
+    if (core_.registry.reserved_vhost_names->contains(name)) {
+      return core_.registry.reserved_vhost_names.changed().wait_for(name, [this, info, answer] {
         core_.shards[0]->post([this, info, answer] { put(info, answer); });
       });
     }

@@ -82,11 +82,13 @@ QueueFlow& QueueEntry::changed_flow() {
 }
 
 Exchange* Vhost::find_exchange(std::string_view name_) const {
+  mutex.check_held();
   auto it = exchanges.find(name_);
   return it == exchanges.end() || deleted ? nullptr : it->second.get();
 }
 
 std::shared_ptr<QueueEntry> Vhost::find_queue(std::string_view name_) const {
+  mutex.check_held();
   auto it = queues.find(name_);
   return it == queues.end() || deleted || is_abandoned(*it->second) ? nullptr : it->second;
 }
@@ -97,11 +99,13 @@ std::shared_ptr<QueueHandle> Vhost::find_stream(std::string_view name_) const {
 }
 
 bool Vhost::is_abandoned(const QueueEntry& entry) const {
+  mutex.check_held();
   return abandoned_queues > 0 && entry.exclusive_owner != ConnectionId{} &&
          exclusive.at(entry.exclusive_owner).abandoned;
 }
 
 void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
+  mutex.check_exclusive();
   entry->claim.set(kQueueClaimBytes + claim_of_arguments(entry->arguments));
   by_id[entry->handle->id] = entry->handle;
   if (entry->exclusive_owner != ConnectionId{}) {
@@ -122,12 +126,14 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
 }
 
 void Vhost::set_override(QueueEntry& entry, RetryOverride changes) {
+  mutex.check_exclusive();
   drop_override_source(*this, entry);
   entry.retry_override = SharedValue(std::move(changes));
   add_override_source(*this, entry);
 }
 
 void Vhost::drop_queue(const QueueEntry& entry) {
+  mutex.check_exclusive();
   // A walk must not get later figures than `past`, or the next totals could be lower than its own.
   QueueEntry* const dropped = queue_index.at(entry.position).entry;
   queue_index.remove(entry.position).position = entry.position;
@@ -155,6 +161,7 @@ void Vhost::drop_queue(const QueueEntry& entry) {
 }
 
 void Vhost::abandon_queues_of(ConnectionId owner) {
+  mutex.check_exclusive();
   const auto owned = exclusive.find(owner);
   if (owned == exclusive.end() || std::exchange(owned->second.abandoned, true)) return;
   abandoned_queues += owned->second.queues.size();
@@ -162,6 +169,7 @@ void Vhost::abandon_queues_of(ConnectionId owner) {
 }
 
 void Vhost::add_exchange(std::unique_ptr<Exchange> exchange) {
+  mutex.check_exclusive();
   const std::string& own_name = exchange->name();
   exchanges_by_name.emplace(own_name, exchange.get());
   exchanges.emplace(own_name, std::move(exchange));
@@ -169,6 +177,7 @@ void Vhost::add_exchange(std::unique_ptr<Exchange> exchange) {
 }
 
 std::unique_ptr<Exchange> Vhost::take_exchange(std::string_view name_) {
+  mutex.check_exclusive();
   const auto found = exchanges.find(name_);
   if (found == exchanges.end()) return nullptr;
   std::unique_ptr<Exchange> taken = std::move(found->second);
@@ -179,6 +188,7 @@ std::unique_ptr<Exchange> Vhost::take_exchange(std::string_view name_) {
 }
 
 void Vhost::forget_source(const Destination& destination, const std::string& source) {
+  mutex.check_exclusive();
   if (destination.is_queue()) {
     const auto queue = queues.find(destination.name);
     if (queue != queues.end()) queue->second->sources.get().erase(source);
@@ -196,20 +206,23 @@ int64_t limit_in(const std::map<std::string, int64_t>& limits, std::string_view 
   return -1;
 }
 
-int64_t Vhost::limit(std::string_view what) const { return limit_in(about.limits, what); }
+int64_t Vhost::limit(std::string_view what) const {
+  mutex.check_held();
+  return limit_in(about.limits, what);
+}
 
 std::shared_ptr<Vhost> Registry::find_vhost(std::string_view name) const {
-  auto it = vhosts.find(name);
-  return it == vhosts.end() ? nullptr : it->second;
+  auto it = vhosts->find(name);
+  return it == vhosts->end() ? nullptr : it->second;
 }
 
 std::shared_ptr<Vhost> Registry::find_present_or_leaving_vhost(std::string_view name) const {
-  const auto leaving = leaving_vhosts.find(name);
-  return leaving == leaving_vhosts.end() ? find_vhost(name) : leaving->second;
+  const auto leaving = leaving_vhosts->find(name);
+  return leaving == leaving_vhosts->end() ? find_vhost(name) : leaving->second;
 }
 
 std::shared_ptr<Vhost> Registry::add_vhost(const std::string& name) {
-  auto vhost = std::make_shared<Vhost>(name);
+  auto vhost = std::make_shared<Vhost>(name, mutex);
   for (const SystemExchange& system : kSystemExchanges) {
     ExchangeSpec spec;
     spec.name = system.name;
@@ -219,18 +232,18 @@ std::shared_ptr<Vhost> Registry::add_vhost(const std::string& name) {
     TARRY_INVARIANT(exchange.has_value());
     vhost->add_exchange(std::move(*exchange));
   }
-  vhosts[name] = vhost;
+  vhosts.changed()[name] = vhost;
   return vhost;
 }
 
 void Registry::rights_changed(Vhost& vhost, const std::string& user) {
   ++vhost.version;
-  std::set<std::string>& names = vhosts_of_user[user];
+  std::set<std::string>& names = vhosts_of_user.changed()[user];
   if (vhost.rights.contains(user) || vhost.topic_rights.contains(user))
     names.insert(vhost.name);
   else
     names.erase(vhost.name);
-  if (names.empty()) vhosts_of_user.erase(user);
+  if (names.empty()) vhosts_of_user.changed().erase(user);
 }
 
 std::optional<Destination> Registry::destination_of(const Vhost& vhost, const BindingSpec& spec,
@@ -249,6 +262,7 @@ std::optional<Destination> Registry::destination_of(const Vhost& vhost, const Bi
 
 Result<bool, PeerError> Registry::bind(Vhost& vhost, const BindingSpec& spec,
                                        DefinitionBatch& batch) {
+  mutex.check_exclusive();
   Exchange* exchange = vhost.find_exchange(spec.source);
   if (!exchange) return no_exchange(spec.source, vhost.name);
   bool stored = false;
@@ -273,6 +287,7 @@ Result<bool, PeerError> Registry::bind(Vhost& vhost, const BindingSpec& spec,
 }
 
 bool Registry::unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& batch) {
+  mutex.check_exclusive();
   Exchange* exchange = vhost.find_exchange(spec.source);
   bool stored = false;
   auto destination = destination_of(vhost, spec, stored);
@@ -292,6 +307,7 @@ bool Registry::unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& ba
 
 bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
                               QueueEntry& entry) {
+  vhost.mutex.check_exclusive();
   if (identity.type == QueueType::holding) return false;
   const PolicyTarget target = policy_target(identity.type);
   const Policy* policy = ruling_policy(vhost.policies, identity.name, target);
@@ -316,6 +332,7 @@ bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
 
 bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
                                   QueueEntry& entry) {
+  vhost.mutex.check_exclusive();
   if (identity.type == QueueType::holding || identity.type == QueueType::stream) return false;
   const auto winner = [&](bool (*is_of_kind)(const RetryRule&)) {
     return vhost.retry_rules.winner(identity.name, [&](const RetryRule& one) {
@@ -336,6 +353,7 @@ bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& ident
 }
 
 void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {
+  vhost.mutex.check_exclusive();
   const Policy* policy = ruling_policy(vhost.policies, exchange.name(), PolicyTarget::exchange);
   const FieldValue* alternate =
       policy ? policy->info.definition.find("alternate-exchange") : nullptr;
@@ -344,6 +362,7 @@ void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {
 }
 
 QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntry& entry) const {
+  mutex.check_held();
   QueueSettings own = *entry.declared;
   own.revision = entry.revision;
   if (identity.type == QueueType::stream) return stream_settings(std::move(own), entry.definition);

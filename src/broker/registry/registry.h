@@ -7,7 +7,6 @@
 #include <memory>
 #include <optional>
 #include <set>
-#include <shared_mutex>
 #include <string>
 #include <string_view>
 #include <tuple>
@@ -18,6 +17,7 @@
 #include "broker/policy/policies.h"
 #include "broker/policy/retry_rule.h"
 #include "broker/registry/queue_index.h"
+#include "broker/registry/registry_mutex.h"
 #include "broker/registry/reservations.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_handle.h"
@@ -111,8 +111,9 @@ struct ExclusiveQueues {
 };
 
 struct Vhost {
-  explicit Vhost(std::string n) : name(std::move(n)) {}
+  Vhost(std::string n, const RegistryMutex& m) : name(std::move(n)), mutex(m) {}
   const std::string name;
+  const RegistryMutex& mutex;  // It guards all that follows, except for `version`.
   VhostInfo about;  // what is set by hand; the numbers in it are not kept up
   bool deleted = false;  // Its content may still await removal, but no lookup finds it.
   QueueNumbers past;  // counters of queues that are gone
@@ -170,23 +171,26 @@ int64_t limit_in(const std::map<std::string, int64_t>& limits, std::string_view 
 using ParameterKey = std::tuple<std::string, std::string, std::string>;
 
 /// All names of the broker. Everything in it is guarded by `mutex`: shared to look, exclusive to
-/// change. Declarations are rare, routes are cached by the sessions, so one lock is enough. The
-/// functions below need it held exclusively; what they change durably they add to `batch`, which is
-/// to be handed to the DefinitionStore under the same hold of the lock, so that the order on disk
-/// is the order in memory.
+/// change. Declarations are rare, routes are cached by the sessions, so one lock is enough. What
+/// the functions below change durably they add to `batch`, which is to be handed to the
+/// DefinitionStore under the same hold of the lock, so that the order on disk is the order in
+/// memory.
 class Registry {
  public:
-  mutable std::shared_mutex mutex;
-  std::map<std::string, std::shared_ptr<Vhost>, std::less<>> vhosts;
+  using Lock = std::unique_lock<RegistryMutex>;
+  using Vhosts = std::map<std::string, std::shared_ptr<Vhost>, std::less<>>;
+
+  mutable RegistryMutex mutex;
+  Guarded<Vhosts> vhosts{mutex};
   /// Deleted vhosts whose content is still being removed. Their names are reserved.
-  std::map<std::string, std::shared_ptr<Vhost>, std::less<>> leaving_vhosts;
-  Reservations reserved_vhost_names;
-  std::map<std::string, UserInfo, std::less<>> users;
+  Guarded<Vhosts> leaving_vhosts{mutex};
+  Guarded<Reservations> reserved_vhost_names{mutex};
+  Guarded<std::map<std::string, UserInfo, std::less<>>> users{mutex};
   /// For each user, the vhosts in which it has permissions or topic permissions. Leaving vhosts may
   /// be among them.
-  ByName<std::set<std::string>> vhosts_of_user;
-  std::map<ParameterKey, ParameterInfo> parameters;
-  QueueNumbers past;  // counters of vhosts that are gone
+  Guarded<ByName<std::set<std::string>>> vhosts_of_user{mutex};
+  Guarded<std::map<ParameterKey, ParameterInfo>> parameters{mutex};
+  Guarded<QueueNumbers> past{mutex};  // counters of vhosts that are gone
 
   std::shared_ptr<Vhost> find_vhost(std::string_view name) const;
   std::shared_ptr<Vhost> find_present_or_leaving_vhost(std::string_view name) const;

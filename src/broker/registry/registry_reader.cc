@@ -3,7 +3,6 @@
 #include <chrono>
 #include <condition_variable>
 #include <mutex>
-#include <shared_mutex>
 
 namespace tarry {
 namespace {
@@ -63,7 +62,7 @@ RegistryReader::~RegistryReader() {
 
 void RegistryReader::begin_slice() {
   reading_turns().begin();
-  std::shared_mutex& mutex = core_.registry.mutex;
+  RegistryMutex& mutex = core_.registry.mutex;
   if (!mutex.try_lock_shared()) {
     if (slice_ > 0) reading_turns().leave_room_for_writers();
     mutex.lock_shared();
@@ -103,8 +102,8 @@ void RegistryReader::each_vhost(const Scope& scope,
   };
   if (!scope.vhost.empty()) return visit_held(registry.find_vhost(scope.vhost));
   if (!scope.user)
-    return each(registry.vhosts, [&](const auto& named) { visit_held(named.second); });
-  each_found([&] { return find_in(registry.vhosts_of_user, *scope.user); },
+    return each(*registry.vhosts, [&](const auto& named) { visit_held(named.second); });
+  each_found([&] { return find_in(*registry.vhosts_of_user, *scope.user); },
              [&](const std::string& name) { visit_held(registry.find_vhost(name)); });
 }
 

@@ -2,9 +2,7 @@
 
 #include <cstddef>
 #include <memory>
-#include <mutex>
 #include <set>
-#include <shared_mutex>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -24,7 +22,7 @@ namespace tarry {
 /// Every call needs the registry's exclusive lock.
 class Removal {
  public:
-  using Lock = std::unique_lock<std::shared_mutex>;
+  using Lock = Registry::Lock;
 
   Removal(Core& core, std::shared_ptr<Vhost> vhost) : core_(&core), vhost_(std::move(vhost)) {}
 

@@ -27,7 +27,7 @@ void make_first_definitions(Core& core) {
                             definition::permission_value(all));
     vhost->rights.emplace(user.name, std::move(rights));
     registry.rights_changed(*vhost, user.name);
-    registry.users.emplace(user.name, std::move(user));
+    registry.users.changed().emplace(user.name, std::move(user));
   }
   core.definitions.write_and_wait(std::move(batch));
 }

@@ -205,11 +205,11 @@ Result<void, std::string> Recovery::make_names() {
     registry.add_vhost(s.parts[0])->about = definition::vhost_from(s.parts[0], s.table);
   }
   for (const StoredDefinition& s : stored_[Kind::user])
-    registry.users[s.parts[0]] = definition::user_from(s.parts[0], s.table);
-  for (const auto& [name, user] : registry.users)
+    registry.users.changed()[s.parts[0]] = definition::user_from(s.parts[0], s.table);
+  for (const auto& [name, user] : *registry.users)
     core_.slow_hashes.note_user(user.hashing_algorithm, user.password_hash);
   for (const StoredDefinition& s : stored_[Kind::parameter]) {
-    registry.parameters[{s.parts[0], s.parts[1], s.parts[2]}] =
+    registry.parameters.changed()[{s.parts[0], s.parts[1], s.parts[2]}] =
         definition::parameter_from(s.parts, s.table);
   }
   for (const StoredDefinition& s : stored_[Kind::permission]) {
@@ -359,9 +359,10 @@ void Recovery::find_rest_of_deleted_vhosts() {
     for (const StoredDefinition& s : definitions) {
       const bool is_parameter = kind == Kind::parameter;
       if (is_parameter && s.parts[0].empty()) continue;  // It is global.
-      if (core_.registry.vhosts.contains(s.parts[is_parameter ? 1 : 0])) continue;
+      if (core_.registry.vhosts->contains(s.parts[is_parameter ? 1 : 0])) continue;
       cleanup_.erases.push_back(s.key);
-      if (is_parameter) core_.registry.parameters.erase({s.parts[0], s.parts[1], s.parts[2]});
+      if (is_parameter)
+        core_.registry.parameters.changed().erase({s.parts[0], s.parts[1], s.parts[2]});
       if (kind != Kind::queue) continue;
       const QueueId id = definition::queue_from(s.parts[1], s.table).id;
       for (const QueueId gone : {id, trash_id(id)}) {
@@ -456,7 +457,7 @@ void Recovery::make_queues_known(
   add_queues();
   make_bindings();
   if (!cleanup_.empty()) core_.definitions.write(std::move(cleanup_), [] {});
-  for (auto& [name, vhost] : core_.registry.vhosts) {
+  for (auto& [name, vhost] : *core_.registry.vhosts) {
     link_holding_queues(*vhost);
     // make_queue() has applied the policies to the queues.
     for (auto& named : vhost->exchanges) Registry::refresh_policy(*vhost, *named.second);
@@ -522,7 +523,7 @@ void Recovery::remove_unused_exchanges() {
 void Recovery::feed_queues() {
   std::vector<Feed> feeds;
   std::unique_lock lock(core_.registry.mutex);
-  for (const auto& [name, vhost] : core_.registry.vhosts) {
+  for (const auto& [name, vhost] : *core_.registry.vhosts) {
     for (const auto& named : vhost->fed_queues) {
       if (const auto stream = vhost->find_stream(named.first))
         std::ranges::move(feeds_of(*vhost, *stream, false), std::back_inserter(feeds));

@@ -220,8 +220,8 @@ Result<void, PeerError> VhostFace::may_open_channel(const Login& login) {
   int64_t limit = -1;
   {
     std::shared_lock lock(core_.registry.mutex);
-    auto user = core_.registry.users.find(login.user);
-    if (user != core_.registry.users.end()) limit = limit_in(user->second.limits, "max-channels");
+    auto user = core_.registry.users->find(login.user);
+    if (user != core_.registry.users->end()) limit = limit_in(user->second.limits, "max-channels");
   }
   if (limit < 0) return {};
   if (core_.connections.channel_count_of_user(login.user) < static_cast<size_t>(limit)) return {};
@@ -239,8 +239,8 @@ Result<void, PeerError> VhostFace::may_publish(const Login& login, std::string_v
 
 bool VhostFace::may_impersonate(const Login& login) {
   std::shared_lock lock(core_.registry.mutex);
-  const auto user = core_.registry.users.find(login.user);
-  if (user == core_.registry.users.end()) return login.unrestricted;
+  const auto user = core_.registry.users->find(login.user);
+  if (user == core_.registry.users->end()) return login.unrestricted;
   return user->second.has_tag("impersonator") ||
          (login.of_link && user->second.has_tag("administrator"));
 }

@@ -55,7 +55,7 @@ class VhostFace final : public VhostPort {
   void declare_queue_unchecked(const Actor&, QueueDeclare, VhostAnswer<QueueDeclared>);
 
  private:
-  using Lock = std::unique_lock<std::shared_mutex>;
+  using Lock = Registry::Lock;
 
   /// What has taken effect in memory; `stored`: whether it owes the disk nothing. Not under the
   /// lock.

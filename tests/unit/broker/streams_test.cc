@@ -76,7 +76,8 @@ TEST_F(Streams, ST91_TheOptionsOfAFeedCountOnlyBesideItsSource) {
 }
 
 TEST_F(Streams, ST65_APolicyRulesOverTheArgumentAndAnOperatorOnlyLowersIt) {
-  Vhost own("/");
+  const Registry registry;
+  Vhost own("/", registry.mutex);
   QueueEntry entry;
   const auto checked =
       check_queue("/", stream("s", arguments({{"x-max-length-bytes", FieldValue::int32(100)}})));
@@ -86,7 +87,7 @@ TEST_F(Streams, ST65_APolicyRulesOverTheArgumentAndAnOperatorOnlyLowersIt) {
                           "queues", value, arguments({{key, FieldValue::int32(value)}})};
     (operators ? own.operator_policies : own.policies).put(*check_policy(info, operators));
     Registry::refresh_policy(own, checked->identity, entry);
-    return Registry().effective(checked->identity, entry).max_length_bytes;
+    return registry.effective(checked->identity, entry).max_length_bytes;
   };
   EXPECT_EQ(size_with(true, "max-length-bytes", 500), 100u);
   EXPECT_EQ(size_with(false, "max-length-bytes", 300), 300u);
