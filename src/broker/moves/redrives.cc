@@ -161,15 +161,20 @@ RedriveInfo Redrives::shown(const Entry& entry) {
 void Redrives::store(const Entry& entry, Task then) {
   DefinitionBatch batch;
   batch.puts.emplace_back(definition::redrive_key(entry.info.id),
-                          definition::redrive_value(to_table(entry.info, entry.queue, entry.plan)));
+                          definition::redrive_value({entry.info, entry.queue, entry.plan}));
   std::unique_lock lock(core_.registry.mutex);
   core_.commit(lock, std::move(batch), std::move(then));
 }
 
 // -- The start
 
-Result<void, std::string> Redrives::restore(const std::string& id_text, const FieldTable& table) {
-  Entry entry;
+std::string definition::redrive_value(const StoredRedrive& redrive) {
+  return redrive_value(to_table(redrive.info, redrive.queue, redrive.plan));
+}
+
+Result<definition::StoredRedrive, std::string> definition::redrive_from(const std::string& id_text,
+                                                                        const FieldTable& table) {
+  StoredRedrive entry;
   RedriveInfo& info = entry.info;
   if (id_text.empty() || id_text.find_first_not_of("0123456789") != std::string::npos ||
       id_text.size() > 18) {
@@ -203,13 +208,20 @@ Result<void, std::string> Redrives::restore(const std::string& id_text, const Fi
   info.moved = stored_number(table, "moved");
   info.skipped = stored_number(table, "skipped");
   info.failed = stored_number(table, "failed");
+  return entry;
+}
+
+Result<void, std::string> Redrives::restore(const std::string& id_text, const FieldTable& table) {
+  const auto stored = definition::redrive_from(id_text, table);
+  if (!stored) return stored.error();
+  const RedriveInfo& info = stored->info;
   std::lock_guard lock(mutex_);
   last_id_ = std::max(last_id_, info.id);
   if (info.state == kRunning)
-    running_[entry.queue] = info.id;
+    running_[stored->queue] = info.id;
   else
     ended_.insert(info.id);
-  entries_[info.id] = std::move(entry);
+  entries_[info.id] = {info, stored->queue, stored->plan, {}};
   return {};
 }
 

@@ -81,6 +81,15 @@ std::string place_value(const StreamPlace& place);
 std::string redrive_key(uint64_t id);
 std::string redrive_value(const FieldTable& table);
 
+struct StoredRedrive {
+  RedriveInfo info;
+  QueueId queue;
+  std::optional<RedrivePlan> plan;
+};
+std::string redrive_value(const StoredRedrive& redrive);
+/// The error says what is wrong with it.
+Result<StoredRedrive, std::string> redrive_from(const std::string& id, const FieldTable& table);
+
 struct StoredQueue {
   QueueId id;
   QueueDeclare declare;

@@ -1,0 +1,380 @@
+// The bytes of each kind of definition, with all optional fields and with none. stored_bytes.txt has
+// what released versions write, so add lines to it but change none.
+#include <fmt/format.h>
+
+#include <fstream>
+#include <functional>
+#include <map>
+
+#include "broker/stored/definition_schema.h"
+#include "support/source_tree.h"
+#include "unit/broker/broker_fixture.h"
+
+namespace tarry::definition {
+namespace {
+
+/// Writes a space, a percent sign and all that is not printable as %XX.
+std::string printable_bytes(std::string_view bytes) {
+  std::string text;
+  for (const char c : bytes) {
+    const bool is_plain = c > ' ' && c <= '~' && c != '%';
+    text += is_plain ? std::string(1, c) : fmt::format("%{:02X}", static_cast<unsigned char>(c));
+  }
+  return text;
+}
+
+RetryOverride all_retry_settings() {
+  RetryOverride settings;
+  settings.min_ms = 11;
+  settings.multiplier = 12;
+  settings.max_ms = 13;
+  settings.limit = 0;
+  settings.jitter_percent = 200;  // A start does not check ranges.
+  settings.max_age_ms = INT64_MAX;
+  settings.delays = *RetryDelays::parse("1s,90s,1h");
+  settings.dead_letter_queue = "dead";
+  settings.type = "returned";
+  return settings;
+}
+
+FlowValues some_flow_values() {
+  return arguments({{"group_by", FieldValue::text("header:tenant")},
+                    {"rate", FieldValue::text("10/s")},
+                    {"breaker_failures", FieldValue::int64(3)},
+                    {"isolate_suspects", FieldValue::boolean(true)}});
+}
+
+/// A client's table keeps its order, its types and its repeated names.
+FieldTable client_table() {
+  return arguments({{"z", FieldValue::int32(1)}, {"a", {}}, {"z", FieldValue::text("again")}});
+}
+
+class StoredBytes : public BrokerTest {
+ protected:
+  struct Sample {
+    std::string name, key, value;
+  };
+  using Change = std::function<void(FieldTable& table, size_t entry, const std::string& path)>;
+
+  void SetUp() override {
+    BrokerTest::SetUp();
+    add_access();
+    add_topology();
+    add_queues();
+    add_rules();
+    add_parameters();
+    add_redrives();
+  }
+
+  void add(std::string name, std::string key, std::string value) {
+    samples_.push_back({std::move(name), std::move(key), std::move(value)});
+  }
+
+  void add_access() {
+    Vhost& plain = *registry_.add_vhost("v");
+    add("vhost-none", vhost_key("v"), vhost_value(plain));
+    plain.about = {"v", "about", {"a", "b"}, "quorum", true, true};
+    plain.about.limits = {{"max-queues", 2}, {"max-connections", -1}};
+    add("vhost-all", vhost_key("v"), vhost_value(plain));
+    add("user-none", user_key("u"), user_value({"u", "", "", {}}));
+    const UserInfo user{
+        "u", "hash", "bcrypt", {"monitoring"}, {{"max-connections", 1}, {"max-channels", 2}}};
+    add("user-all", user_key("u"), user_value(user));
+    add("permission", permission_key("v", "u"), permission_value({"u", "v", "^c", "^w", ""}));
+    add("topic_permission", topic_permission_key("v", "u", "x"),
+        topic_permission_value({"u", "v", "x", "^w", "^r"}));
+  }
+
+  void add_topology() {
+    add("exchange-none", exchange_key("v", "x"), exchange_value({}));
+    add("exchange-all", exchange_key("v", std::string("x\0\xff", 3)),
+        exchange_value({"x", ExchangeType::topic, true, true, false, client_table()}));
+    add("binding-none", binding_key("v", "x", Destination::to_exchange("y"), "", {}),
+        binding_value({"x", "y", "", false, {}}));
+    add("binding-all",
+        binding_key("v", "x", Destination::to_queue(QueueId{1}, "q"), "k", client_table()),
+        binding_value({"x", "q", "k", true, client_table()}));
+    add("tombstone", tombstone_key(QueueId{77}), tombstone_value());
+    add("group_exception-none", exception_key("v", "q", "g"), exception_value({}));
+    add("group_exception-all", exception_key("v", "q", "g"),
+        exception_value({4, Rate{300, 900'000, 50}, true}));
+    using Place = StreamPlace::Kind;
+    for (const auto& [name, kind] : std::map<std::string, Place>{{"end", Place::end},
+                                                                 {"reader", Place::reader},
+                                                                 {"feed", Place::feed},
+                                                                 {"replay", Place::replay}}) {
+      const StreamPlace place{kind, kind == Place::end ? "" : "8", UINT64_MAX, 6};
+      add("stream_place-" + name, place_key(QueueId{7}, place), place_value(place));
+    }
+  }
+
+  void add_queues() {
+    QueueDeclare short_lived = queue("second");
+    short_lived.auto_delete = true;
+    ASSERT_TRUE(declare(queue("first")) && declare(short_lived));
+    QueueEntry entry;
+    entry.handle = vhost().find_queue("first");
+    add("queue-none", queue_key("v", "q"), queue_value(entry));
+    entry.handle = vhost().find_queue("second");
+    entry.arguments = arguments(
+        {{"x-group-by", FieldValue::text("queue")}, {"x-stream-source", FieldValue::text("s")}});
+    entry.retry_override = SharedValue(all_retry_settings());
+    entry.ignores_flow_arguments = entry.ignores_stream_source = true;
+    entry.changed_flow().pause = Pause{"", 21};
+    add("queue-added_retries", queue_key("v", "q"), queue_value(entry));
+    QueueSettings declared;
+    declared.retry_enabled = true;
+    entry.declared = SharedValue(declared);
+    entry.ignores_flow_arguments = entry.ignores_stream_source = false;
+    entry.changed_flow().changes = some_flow_values();
+    entry.changed_flow().pause = Pause{"note", 21, 22};
+    add("queue-all", queue_key("v", "q"), queue_value(entry));
+  }
+
+  void add_rules() {
+    add("policy", policy_key("v", "p", false),
+        policy_value({"v", "p", "^a", "streams", -3, client_table()}));
+    add("operator_policy", policy_key("v", "p", true), policy_value({}));
+    add("retry_rule-none", retry_rule_key("v", "r"), retry_rule_value({}));
+    add("retry_rule-all", retry_rule_key("v", "r"),
+        retry_rule_value(
+            {"v", "r", "^a", -3, all_retry_settings(), some_flow_values(), "quorum_queues"}));
+  }
+
+  void add_parameters() {
+    const std::string key = parameter_key("shovel", "v", "s");
+    ParameterInfo parameter{"shovel", "v", "s", "{}"};
+    add("parameter-none", key, parameter_value(parameter));
+    LinkRecord& link = parameter.link.emplace();
+    add("parameter-link", key, parameter_value(parameter));
+    link = {"owner", "id", true, 31, 0, true};
+    link.bookmark = {32, 33, 34};
+    link.old_bindings = {{{}, "x", "k"}, {{}, "y", ""}};
+    add("parameter-all", key, parameter_value(parameter));
+    link.stores_place = false;
+    add("parameter-without_place", key, parameter_value(parameter));
+  }
+
+  void add_redrives() {
+    StoredRedrive redrive;
+    RedriveInfo& info = redrive.info;
+    info.state = "running";
+    add("redrive-none", redrive_key(9), redrive_value(redrive));
+    info = {9, "v", "q", {"target", 41, 0.5, {}, false}, "running", 42, 43, 44, 45, 46, 47, "why"};
+    redrive.queue = QueueId{48};
+    redrive.plan = RedrivePlan::parse("2a;0-1-2;");
+    FilterTerms terms{{"value", ""}, {"header", "h"}, {"reason", "expired"}, {"queue", "from"}};
+    info.request.filter = *MessageFilter::parse(terms);
+    info.state = "stopped";
+    add("redrive-first_filter", redrive_key(9), redrive_value(redrive));
+    terms.insert(terms.end(), {{"state", "dead"}, {"state", "ready"}, {"attempt_min", "2"}});
+    info.request.filter = *MessageFilter::parse(terms);
+    info.state = "cancelled";
+    add("redrive-ended_filter", redrive_key(9), redrive_value(redrive));
+    info.state = "running";
+    info.request.replay.emplace();
+    add("redrive-replay", redrive_key(9), redrive_value(redrive));
+    info.request.replay = {{StreamPoint::Kind::time, 49}, {StreamPoint::Kind::back, 5}, "x", ""};
+    add("redrive-all", redrive_key(9), redrive_value(redrive));
+    info.state = "completed";
+    add("redrive-ended_replay", redrive_key(9), redrive_value(redrive));
+  }
+
+  /// Reads an object and writes it again. The key comes from the object if that has its parts.
+  std::pair<std::string, std::string> written_again(const Sample& sample) {
+    const auto [key, table] = *decode(sample.key, sample.value);
+    const std::vector<std::string>& parts = key.parts;
+    switch (key.kind) {
+      case Kind::vhost: {
+        Vhost& read = *registry_.add_vhost(parts[0]);
+        read.about = vhost_from(parts[0], table);
+        return {vhost_key(read.about.name), vhost_value(read)};
+      }
+      case Kind::user: {
+        const UserInfo read = user_from(parts[0], table);
+        return {user_key(read.name), user_value(read)};
+      }
+      case Kind::permission: {
+        const PermissionInfo read = permission_from(parts[0], parts[1], table);
+        return {permission_key(read.vhost, read.user), permission_value(read)};
+      }
+      case Kind::topic_permission: {
+        const TopicPermissionInfo read = topic_permission_from(parts, table);
+        return {topic_permission_key(read.vhost, read.user, read.exchange),
+                topic_permission_value(read)};
+      }
+      case Kind::exchange: {
+        const ExchangeDeclare read = exchange_from(parts[1], table);
+        return {exchange_key(parts[0], read.name),
+                exchange_value({read.name, *exchange_type_of(read.type), read.durable,
+                                read.auto_delete, read.internal, read.arguments})};
+      }
+      case Kind::queue: {
+        const StoredQueue read = queue_from(parts[1], table);
+        return {queue_key(parts[0], read.declare.name),
+                queue_value(entry_of(read, table.find("retry_override") != nullptr))};
+      }
+      case Kind::binding:
+        return {sample.key, binding_value(binding_from(table))};
+      case Kind::policy:
+      case Kind::operator_policy: {
+        const PolicyInfo read = policy_from(parts[0], parts[1], table);
+        return {policy_key(read.vhost, read.name, key.kind != Kind::policy), policy_value(read)};
+      }
+      case Kind::parameter: {
+        const ParameterInfo read = parameter_from(parts, table);
+        return {parameter_key(read.component, read.vhost, read.name), parameter_value(read)};
+      }
+      case Kind::tombstone:
+        return {sample.key, tombstone_value()};
+      case Kind::redrive: {
+        const StoredRedrive read = *redrive_from(parts[0], table);
+        return {redrive_key(read.info.id), redrive_value(read)};
+      }
+      case Kind::retry_rule: {
+        const RetryRuleInfo read = retry_rule_from(parts[0], parts[1], table);
+        return {retry_rule_key(read.vhost, read.name), retry_rule_value(read)};
+      }
+      case Kind::group_exception:
+        return {sample.key, exception_value(exception_from(table))};
+      case Kind::stream_place: {
+        const StreamPlace read = *place_from(parts, table);
+        return {place_key(QueueId{7}, read), place_value(read)};
+      }
+    }
+    return {};
+  }
+
+  QueueEntry entry_of(const StoredQueue& read, bool has_retries) {
+    QueueEntry entry;
+    entry.handle = vhost().find_queue(read.declare.auto_delete ? "second" : "first");
+    EXPECT_EQ(read.id, entry.handle->id);
+    EXPECT_TRUE(read.declare.durable);
+    entry.arguments = read.declare.arguments;
+    QueueSettings declared;
+    declared.retry_enabled = has_retries;
+    entry.declared = SharedValue(declared);
+    entry.retry_override = SharedValue(read.retry_override);
+    entry.ignores_flow_arguments = !read.heeds_flow_arguments;
+    entry.ignores_stream_source = !read.heeds_stream_source;
+    entry.changed_flow().changes = read.flow_override;
+    entry.changed_flow().pause = read.pause;
+    return entry;
+  }
+
+  /// Calls `change` for each field, and for each field of a nested table that is the broker's own.
+  static void each_field(FieldTable& table, const std::string& prefix, const Change& change) {
+    static const std::set<std::string> kWhole{"arguments", "definition", "filter", "flow",
+                                              "flow_override"};
+    for (size_t i = 0; i < table.entries.size(); ++i) {
+      const std::string name = table.entries[i].first;
+      const FieldTable before = table;
+      change(table, i, prefix + name);
+      table = before;
+      auto* nested = std::get_if<FieldTable>(&table.entries[i].second.value);
+      if (nested && !kWhole.contains(name)) each_field(*nested, prefix + name + ".", change);
+    }
+  }
+
+  static std::string refusal(const Sample& sample, const FieldTable& table) {
+    const auto decoded = decode(sample.key, kVersion + table.encode());
+    return decoded ? "" : decoded.error();
+  }
+
+  Registry registry_;
+  std::vector<Sample> samples_;
+};
+
+TEST_F(StoredBytes, AreThoseOfTheReleases) {
+  std::map<std::string, std::string> released;
+  std::ifstream file(test::source_path("tests/unit/broker/stored_bytes.txt"));
+  for (std::string line; std::getline(file, line);) released[line.substr(0, line.find(' '))] = line;
+  EXPECT_EQ(released.size(), samples_.size());
+  for (const auto& [name, key, value] : samples_)
+    EXPECT_EQ(name + " " + printable_bytes(key) + " " + printable_bytes(value), released[name]);
+}
+
+TEST_F(StoredBytes, AreReadWithoutLoss) {
+  for (const Sample& sample : samples_) {
+    ASSERT_EQ(refusal(sample, *open_value(sample.value)), "");
+    const auto [key, value] = written_again(sample);
+    EXPECT_EQ(printable_bytes(key), printable_bytes(sample.key));
+    EXPECT_EQ(printable_bytes(value), printable_bytes(sample.value)) << sample.name;
+  }
+}
+
+TEST_F(StoredBytes, EachFieldIsRefusedWithAnotherNameOrTypeOrTwice) {
+  for (const Sample& sample : samples_) {
+    FieldTable whole = *open_value(sample.value);
+    each_field(whole, "", [&](FieldTable& table, size_t i, const std::string& path) {
+      const auto original = table.entries[i];
+      table.entries[i].first += "2";
+      EXPECT_PRED_FORMAT2(testing::IsSubstring, "the unknown field '" + path + "2'",
+                          refusal(sample, whole));
+      table.entries[i] = {original.first, FieldValue::int32(1)};
+      EXPECT_PRED_FORMAT2(testing::IsSubstring, "unknown type of value in the field '" + path + "'",
+                          refusal(sample, whole));
+      table.entries[i] = original;
+      table.entries.push_back(original);
+      EXPECT_PRED_FORMAT2(testing::IsSubstring, "the field '" + path + "' twice",
+                          refusal(sample, whole));
+    });
+  }
+}
+
+TEST_F(StoredBytes, OnlySomeFieldsRefuseAnUnknownValue) {
+  std::set<std::string> refused;
+  for (const Sample& sample : samples_) {
+    FieldTable whole = *open_value(sample.value);
+    each_field(whole, "", [&](FieldTable& table, size_t i, const std::string& path) {
+      FieldValue& value = table.entries[i].second;
+      if (value.text()) value = FieldValue::text("new");
+      if (value.array()) value = FieldValue::array({FieldValue::int64(1)});
+      if (path.starts_with("flow") && value.table())
+        value = FieldValue::table(arguments({{"rate", FieldValue::text("new")}}));
+      if (!refusal(sample, whole).empty()) refused.insert(path);
+    });
+  }
+  EXPECT_EQ(refused,
+            (std::set<std::string>{"added_retries.type", "flow", "flow_override",
+                                   "link.old_bindings", "rate", "replay.from", "replay.to",
+                                   "retry_override.type", "settings.type", "state", "tags"}));
+}
+
+TEST_F(StoredBytes, AKeyWithMoreOrFewerPartsIsRefused) {
+  for (const auto& [name, key, value] : samples_) {
+    EXPECT_FALSE(decode(key + std::string(4, '\0'), value)) << name;
+    const size_t last_bytes = 4 + parse_key(key)->parts.back().size();
+    EXPECT_FALSE(decode(key.substr(0, key.size() - last_bytes), value)) << name;
+  }
+}
+
+TEST(StoredFields, AMissingOneIsEmptyUnlessReleasesLeftItOut) {
+  EXPECT_EQ(user_from("u", {}).hashing_algorithm, "");
+  EXPECT_EQ(policy_from("v", "p", {}).apply_to, "");
+  EXPECT_FALSE(binding_from({}).destination_is_queue);
+  EXPECT_FALSE(parameter_from({"", "", ""}, arguments({{"link", FieldValue::table({})}})).link);
+  EXPECT_EQ(retry_rule_from("v", "r", {}).apply_to, "queues");
+  EXPECT_TRUE(redrive_from("1", {})->info.request.reset_budget);
+}
+
+TEST(StoredFields, ARedriveOfAnEarlyReleaseIsReadAndADamagedOneIsRefused) {
+  const auto read = [](const char* id, const char* name, FieldValue value) {
+    return redrive_from(id, arguments({{name, std::move(value)}}));
+  };
+  EXPECT_FALSE(read("1", "reason_filter", FieldValue::text(""))->info.request.filter.reason);
+  const std::string long_name(5000, 'h');
+  EXPECT_EQ(read("1", "header_filter", FieldValue::text(long_name))->info.request.filter.header,
+            long_name);
+  EXPECT_EQ(read("1", "limit", FieldValue::int64(-1))->info.request.limit, 0u);
+  EXPECT_EQ(read("x", "plan", FieldValue::text("0;")).error(),
+            "the redrive 'x' has an id that is not a number");
+  EXPECT_EQ(read("1", "plan", FieldValue::text("")).error(),
+            "the redrive 1 has a plan that cannot be read");
+  const FieldValue filter = FieldValue::table(arguments({{"new", FieldValue::text("1")}}));
+  EXPECT_PRED_FORMAT2(testing::IsSubstring, "the redrive 1 has a filter that cannot be read: 'new'",
+                      read("1", "filter", filter).error());
+}
+
+}  // namespace
+}  // namespace tarry::definition
