@@ -61,7 +61,7 @@ void replace_weak_hash(Core& core, const UserInfo& checked, const std::string& p
   user.hashing_algorithm = UserInfo{}.hashing_algorithm;
   user.password_hash = hash_password(password, user.hashing_algorithm);
   DefinitionBatch batch;
-  batch.puts.emplace_back(definition::user_key(user.name), definition::user_value(user));
+  batch.puts.emplace_back(definition::user_key(user.name), definition::value_of(user));
   core.commit(lock, std::move(batch));
   log_for("broker")->info("replaced the MD5 password hash of user '{}' with a SHA-256 hash",
                           checked.name);

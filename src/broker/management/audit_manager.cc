@@ -368,12 +368,13 @@ Stored AuditManager::write() {
   if (write_is_due_) return Stored::yes;
   DefinitionBatch batch{{}, std::exchange(erases_, {})};
   for (const auto& [id, item] : std::exchange(unstored_, {})) {
-    batch.puts.emplace_back(item->key, definition::parameter_value({"", "", "", item->text}));
+    batch.puts.emplace_back(item->key, definition::value_of(ParameterInfo{"", "", "", item->text}));
     item->is_stored = true;
   }
   for (auto& [number, intent] : intents_) {
     if (core_.options.audit_entries_max > 0 && !std::exchange(intent.is_stored, true))
-      batch.puts.emplace_back(intent.key, definition::parameter_value({"", "", "", intent.text}));
+      batch.puts.emplace_back(intent.key,
+                              definition::value_of(ParameterInfo{"", "", "", intent.text}));
   }
   // Another thread may just have handed the caller's entry over.
   if (batch.empty()) return writes_ > 0 ? Stored::not_yet : Stored::yes;

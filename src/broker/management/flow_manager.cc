@@ -200,7 +200,7 @@ Result<void, PeerError> set_exceptions(const Core& core, QueueEntry& entry,
     if (removes)
       batch.erases.push_back(std::move(name));
     else
-      batch.puts.emplace_back(std::move(name), definition::exception_value(exception));
+      batch.puts.emplace_back(std::move(name), definition::value_of(exception));
   }
   if (all.size() > kGroupExceptionsMax)
     return bad_request(queue_of(entry) + " may have at most 10000 exceptions: remove one first");

@@ -35,7 +35,7 @@ uint64_t LinkManager::set_held(const std::string& vhost, bool held, DefinitionBa
         std::exchange(one.link->held, held) == held)
       continue;
     batch.puts.emplace_back(definition::parameter_key(one.component, one.vhost, one.name),
-                            definition::parameter_value(one));
+                            definition::value_of(one));
     if (!one.link->paused) ++count;
   }
   ++link_change_count;
@@ -144,8 +144,7 @@ void LinkManager::set_paused(std::string vhost, std::string shovel, bool paused,
   parameter->link->paused = paused;
   ++link_change_count;
   wake();
-  change.put(definition::parameter_key(kShovel, vhost, shovel),
-             definition::parameter_value(*parameter));
+  change.put(definition::parameter_key(kShovel, vhost, shovel), definition::value_of(*parameter));
   change.commit();
 }
 
@@ -190,7 +189,7 @@ void LinkManager::save_shovel(const WantedLink& shovel, Task stored) {
   parameter->link->stores_place = may_store_place(core_);
   core_.commit(lock,
                {{{definition::parameter_key(kShovel, shovel.vhost, shovel.name),
-                  definition::parameter_value(*parameter)}},
+                  definition::value_of(*parameter)}},
                 {}},
                std::move(stored));
 }

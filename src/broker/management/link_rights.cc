@@ -123,7 +123,7 @@ void disown_links(Registry& registry, const std::string& user, DefinitionBatch& 
     if (!one.link || one.link->owner != user) continue;
     one.link->owner += " (deleted)";
     batch.puts.emplace_back(definition::parameter_key(one.component, one.vhost, one.name),
-                            definition::parameter_value(one));
+                            definition::value_of(one));
   }
 }
 

@@ -57,7 +57,7 @@ class ParameterManager final : public ParameterOperations {
       if (old) inherit_place(core_, parameter, *old);
     }
     change.put(definition::parameter_key(parameter.component, parameter.vhost, parameter.name),
-               definition::parameter_value(parameter));
+               definition::value_of(parameter));
     const bool is_new = core_.registry.parameters.changed()
                             .insert_or_assign(std::move(key), std::move(parameter))
                             .second;

@@ -63,8 +63,7 @@ class PermissionManager final : public PermissionOperations {
     if (!vhost) return change.refuse(bad_request(no_vhost(info.vhost).text));
     if (!core_.registry.users->contains(info.user))
       return change.refuse(bad_request("no user '" + info.user + "'"));
-    change.put(definition::permission_key(info.vhost, info.user),
-               definition::permission_value(info));
+    change.put(definition::permission_key(info.vhost, info.user), definition::value_of(info));
     bool is_new = vhost->rights.insert_or_assign(info.user, std::move(rights)).second;
     rights_changed(*vhost, info.user);
     change.commit(success(is_new));
@@ -116,7 +115,7 @@ class PermissionManager final : public PermissionOperations {
     if (!core_.registry.users->contains(info.user))
       return change.refuse(bad_request("no user '" + info.user + "'"));
     change.put(definition::topic_permission_key(info.vhost, info.user, info.exchange),
-               definition::topic_permission_value(info));
+               definition::value_of(info));
     const bool is_new =
         vhost->topic_rights[info.user].insert_or_assign(info.exchange, std::move(rights)).second;
     rights_changed(*vhost, info.user);

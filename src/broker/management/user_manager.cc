@@ -115,7 +115,7 @@ class UserManager final : public UserOperations {
     if (found == core_.registry.users->end())
       return change.refuse(PeerError::not_found("no user '" + user + "'"));
     set_limit(found->second.limits, limit, value);
-    change.put(definition::user_key(user), definition::user_value(found->second));
+    change.put(definition::user_key(user), definition::value_of(found->second));
     change.commit();
   }
 
@@ -149,7 +149,7 @@ void store_user(Core& core, UserInfo info, const std::optional<std::string>& pas
       return change.refuse(protected_user(info.name));
     info.limits = known->second.limits;
   }
-  change.put(definition::user_key(info.name), definition::user_value(info));
+  change.put(definition::user_key(info.name), definition::value_of(info));
   core.slow_hashes.note_user(info.hashing_algorithm, info.password_hash);
   core.open_logins.note(core, info);
   ++link_change_count;  // The user's links depend on the tags.

@@ -183,7 +183,7 @@ class VhostManager final : public VhostOperations {
     if (is_new) vhost = core_.registry.add_vhost(name);
     info.limits = vhost->about.limits;
     vhost->about = std::move(info);
-    change.put(definition::vhost_key(name), definition::vhost_value(*vhost));
+    change.put(definition::vhost_key(name), definition::value_of(vhost->about));
     change.commit(success(is_new));
   }
 
@@ -218,7 +218,7 @@ class VhostManager final : public VhostOperations {
     auto vhost = core_.registry.find_vhost(name);
     if (!vhost) return change.refuse(no_vhost(name));
     set_limit(vhost->about.limits, limit, value);
-    change.put(definition::vhost_key(name), definition::vhost_value(*vhost));
+    change.put(definition::vhost_key(name), definition::value_of(vhost->about));
     change.commit();
   }
 

@@ -266,7 +266,7 @@ void ShardDesk::store_places(QueueId stream, std::vector<StreamPlace> changed,
                              std::vector<StreamPlace> erased, Task then) {
   DefinitionBatch batch;
   for (const StreamPlace& place : changed)
-    batch.puts.emplace_back(definition::place_key(stream, place), definition::place_value(place));
+    batch.puts.emplace_back(definition::place_key(stream, place), definition::value_of(place));
   for (const StreamPlace& place : erased)
     batch.erases.push_back(definition::place_key(stream, place));
   core_.write(std::move(batch), std::move(then));

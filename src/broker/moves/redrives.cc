@@ -1,7 +1,6 @@
 #include "broker/moves/redrives.h"
 
 #include <algorithm>
-#include <array>
 #include <shared_mutex>
 
 #include "broker/core.h"
@@ -16,7 +15,6 @@ namespace {
 
 constexpr size_t kEndedMax = 100;  // that are still shown
 constexpr const char* kRunning = "running";
-constexpr std::array<std::string_view, 4> kFirstFilterKeys{"reason", "queue", "header", "value"};
 
 const char* state_name(RedriveEnd end) {
   switch (end) {
@@ -28,105 +26,6 @@ const char* state_name(RedriveEnd end) {
       return "cancelled";
   }
   return "";
-}
-
-std::string stored_text(const FieldTable& table, std::string_view name) {
-  const FieldValue* value = table.find(name);
-  return value && value->text() ? *value->text() : std::string();
-}
-
-uint64_t stored_number(const FieldTable& table, std::string_view name) {
-  const FieldValue* value = table.find(name);
-  return value ? static_cast<uint64_t>(std::max<int64_t>(value->integer().value_or(0), 0)) : 0;
-}
-
-/// The other keys of a filter came with storage format 7, and are in the table "filter".
-bool has_own_field(std::string_view key) { return std::ranges::count(kFirstFilterKeys, key) > 0; }
-
-Result<MessageFilter, std::string> stored_filter(const FieldTable& table) {
-  FilterTerms terms;
-  if (const FieldValue* more = table.find("filter"); more && more->table()) {
-    for (const auto& [key, value] : more->table()->entries)
-      terms.emplace_back(key, value.text() ? *value.text() : std::string());
-  }
-  auto filter = MessageFilter::parse(terms);
-  if (!filter) return filter;
-  // Earlier releases stored "" for a condition that was not set, and had no limit of length.
-  const auto read = [&](const char* name, std::optional<std::string>& out) {
-    if (std::string text = stored_text(table, name); !text.empty()) out = std::move(text);
-  };
-  read("reason_filter", filter->reason);
-  read("queue_filter", filter->queue);
-  read("header_filter", filter->header);
-  if (table.find("value_filter")) filter->value = stored_text(table, "value_filter");
-  return filter;
-}
-
-FieldValue replay_value(const ReplayRange& replay) {
-  FieldTable t;
-  t.set("from", FieldValue::text(replay.from.text()));
-  t.set("to", FieldValue::text(replay.to.text()));
-  if (replay.exchange) t.set("exchange", FieldValue::text(*replay.exchange));
-  if (replay.routing_key) t.set("routing_key", FieldValue::text(*replay.routing_key));
-  return FieldValue::table(std::move(t));
-}
-
-ReplayRange stored_replay(const FieldTable& table) {
-  ReplayRange replay;
-  replay.from = StreamPoint::parse(stored_text(table, "from")).value_or(replay.from);
-  replay.to = StreamPoint::parse(stored_text(table, "to")).value_or(replay.to);
-  if (table.find("exchange")) replay.exchange = stored_text(table, "exchange");
-  if (table.find("routing_key")) replay.routing_key = stored_text(table, "routing_key");
-  return replay;
-}
-
-FieldTable to_table(const RedriveInfo& info, QueueId queue,
-                    const std::optional<RedrivePlan>& plan) {
-  FieldTable t;
-  const auto number = [&](const char* name, uint64_t value) {
-    t.set(name, FieldValue::int64(static_cast<int64_t>(value)));
-  };
-  const RedriveRequest& request = info.request;
-  t.set("vhost", FieldValue::text(info.vhost));
-  t.set("queue", FieldValue::text(info.queue));
-  number("queue_id", queue.value);
-  t.set("target", FieldValue::text(request.target));
-  if (request.limit) number("limit", *request.limit);
-  if (request.rate) t.set("rate", FieldValue{'d', *request.rate});
-  FieldTable more;
-  for (auto& [key, value] : request.filter.terms()) {
-    if (has_own_field(key)) {
-      t.set(key + "_filter", FieldValue::text(std::move(value)));
-    } else {
-      more.entries.emplace_back(key, FieldValue::text(std::move(value)));
-    }
-  }
-  std::string reason = info.reason;
-  if (!more.entries.empty() && info.state == kRunning) {
-    t.set("filter", FieldValue::table(std::move(more)));
-  } else if (!more.entries.empty()) {
-    // An older release would refuse to start for as long as the redrive is listed.
-    reason += "; the filter had more conditions, which are in the audit record";
-  }
-  const bool is_ended_replay = request.replay && info.state != kRunning;
-  if (is_ended_replay) {
-    const auto& exchange = request.replay->exchange;
-    reason += "; it was a replay" + (exchange ? " to exchange '" + *exchange + "'" : "") +
-              ", whose range is in the audit record";
-  } else if (request.replay) {
-    t.set("replay", replay_value(*request.replay));
-  }
-  t.set("reset_budget", FieldValue::boolean(request.reset_budget));
-  if (plan && !is_ended_replay) t.set("plan", FieldValue::text(plan->text()));
-  t.set("state", FieldValue::text(info.state));
-  t.set("reason", FieldValue::text(std::move(reason)));
-  number("started_ms", info.started_ms);
-  number("finished_ms", info.finished_ms);
-  number("matched", info.matched);
-  number("moved", info.moved);
-  number("skipped", info.skipped);
-  number("failed", info.failed);
-  return t;
 }
 
 RedriveOrder order_of(uint64_t id, const RedriveRequest& request) {
@@ -167,49 +66,6 @@ void Redrives::store(const Entry& entry, Task then) {
 }
 
 // -- The start
-
-std::string definition::redrive_value(const StoredRedrive& redrive) {
-  return redrive_value(to_table(redrive.info, redrive.queue, redrive.plan));
-}
-
-Result<definition::StoredRedrive, std::string> definition::redrive_from(const std::string& id_text,
-                                                                        const FieldTable& table) {
-  StoredRedrive entry;
-  RedriveInfo& info = entry.info;
-  if (id_text.empty() || id_text.find_first_not_of("0123456789") != std::string::npos ||
-      id_text.size() > 18) {
-    return "the redrive '" + id_text + "' has an id that is not a number";
-  }
-  info.id = std::stoull(id_text);
-  info.vhost = stored_text(table, "vhost");
-  info.queue = stored_text(table, "queue");
-  entry.queue = QueueId{stored_number(table, "queue_id")};
-  info.request.target = stored_text(table, "target");
-  if (table.find("limit")) info.request.limit = stored_number(table, "limit");
-  if (const FieldValue* rate = table.find("rate"); rate && rate->type == 'd')
-    info.request.rate = std::get<double>(rate->value);
-  auto filter = stored_filter(table);
-  if (!filter)
-    return "the redrive " + id_text + " has a filter that cannot be read: " + filter.error();
-  info.request.filter = std::move(*filter);
-  if (const FieldValue* reset = table.find("reset_budget"))
-    info.request.reset_budget = reset->boolean().value_or(true);
-  if (const FieldValue* replay = table.find("replay"))
-    info.request.replay = stored_replay(*replay->table());
-  if (table.find("plan")) {
-    entry.plan = RedrivePlan::parse(stored_text(table, "plan"));
-    if (!entry.plan) return "the redrive " + id_text + " has a plan that cannot be read";
-  }
-  info.state = stored_text(table, "state");
-  info.reason = stored_text(table, "reason");
-  info.started_ms = stored_number(table, "started_ms");
-  info.finished_ms = stored_number(table, "finished_ms");
-  info.matched = stored_number(table, "matched");
-  info.moved = stored_number(table, "moved");
-  info.skipped = stored_number(table, "skipped");
-  info.failed = stored_number(table, "failed");
-  return entry;
-}
 
 Result<void, std::string> Redrives::restore(const std::string& id_text, const FieldTable& table) {
   const auto stored = definition::redrive_from(id_text, table);
@@ -260,8 +116,7 @@ void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
   }
   if (request.dry_run || request.discard)
     return count(std::move(queue), std::move(request), std::move(answer));
-  const auto is_first = [](const auto& term) { return has_own_field(term.first); };
-  if (!std::ranges::all_of(request.filter.terms(), is_first)) {
+  if (!definition::later_terms(request.filter).empty()) {
     if (auto allowed = check_format(core_, kRedriveFilterFormat, "redrives with such a filter");
         !allowed)
       return answer(allowed.error());

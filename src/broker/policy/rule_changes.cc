@@ -25,14 +25,12 @@ struct PolicyKind {
   std::string key(std::string_view vhost, std::string_view name) const {
     return definition::policy_key(vhost, name, for_operators);
   }
-  static std::string value(const PolicyInfo& info) { return definition::policy_value(info); }
 };
 struct RetryRuleKind {
   static RetryRuleSet& set(Vhost& vhost) { return vhost.retry_rules; }
   static std::string key(std::string_view vhost, std::string_view name) {
     return definition::retry_rule_key(vhost, name);
   }
-  static std::string value(const RetryRuleInfo& info) { return definition::retry_rule_value(info); }
 };
 
 template <class RuleKind>
@@ -59,7 +57,8 @@ void put_in_vhost(RuleKind kind, const Rules& rules, ChangedRules& changed,
     const auto replaced = kind.set(vhost).find(rule->info.name);
     if (replaced == rule) continue;
     kind.set(vhost).put(rule);
-    batch.puts.emplace_back(kind.key(vhost.name, rule->info.name), kind.value(rule->info));
+    batch.puts.emplace_back(kind.key(vhost.name, rule->info.name),
+                            definition::value_of(rule->info));
     changed.patterns.push_back(rule->pattern);
     if (replaced) changed.patterns.push_back(replaced->pattern);
     changed.has_new_name = changed.has_new_name || !replaced;
@@ -130,7 +129,7 @@ bool too_slow_on_names(const Registry& registry, std::string_view vhost_name,
 Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info,
                                                bool for_operators) {
   const auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
-  if (present && PolicyKind::value(present->info) == PolicyKind::value(info)) return present;
+  if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
   if (federates(info.definition)) {
     if (auto allowed = check_format(core, kLinkFormat, "federated queues"); !allowed)
       return allowed.error();
@@ -140,7 +139,7 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
 
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {
   const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
-  if (present && RetryRuleKind::value(present->info) == RetryRuleKind::value(info)) return present;
+  if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
   if (auto allowed = check_settings_format(core, info.settings); !allowed) return allowed.error();
   if (auto allowed = check_format(core, kMoveFormat, "rules for one type of queue");
       !allowed && info.apply_to != "queues")

@@ -280,7 +280,7 @@ Result<bool, PeerError> Registry::bind(Vhost& vhost, const BindingSpec& spec,
   if (stored && exchange->spec().durable) {
     batch.puts.emplace_back(definition::binding_key(vhost.name, spec.source, *destination,
                                                     spec.routing_key, spec.arguments),
-                            definition::binding_value(spec));
+                            definition::value_of(spec));
   }
   ++vhost.version;
   return success(true);

@@ -1,34 +1,322 @@
 #include "broker/stored/definition_codec.h"
 
+#include <algorithm>
 #include <array>
+#include <charconv>
 #include <initializer_list>
 
 #include "broker/stored/flow_format.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry::definition {
 namespace {
 
-constexpr std::array<std::string_view, 15> kKindNames = {"vhost",
-                                                         "user",
-                                                         "permission",
-                                                         "exchange",
-                                                         "queue",
-                                                         "binding",
-                                                         "policy",
-                                                         "operator_policy",
-                                                         "parameter",
-                                                         "tombstone",
-                                                         "topic_permission",
-                                                         "redrive",
-                                                         "retry_rule",
-                                                         "group_exception",
-                                                         "stream_place"};
-// in the order of StreamPlace::Kind
-constexpr std::array<std::string_view, 4> kPlaceKindNames = {"end", "reader", "feed", "replay"};
+bool is_stored_rate(const FieldValue& value) { return parse_rate(*value.text()).has_value(); }
+
+bool is_stored_point(const FieldValue& value) {
+  return StreamPoint::parse(*value.text()).has_value();
+}
+
+bool are_flow_values(const FieldValue& value) {
+  FlowValues checked;
+  for (const auto& [name, setting] : value.table()->entries) {
+    const FlowKey* key = find_flow_key(name);
+    if (!key || !key->set(checked, setting)) return false;
+  }
+  return checked == *value.table();
+}
+
+/// `names` are in alphabetical order.
+void visit_limits(std::map<std::string, int64_t>& limits, std::initializer_list<const char*> names,
+                  Visitor& outer) {
+  outer.table("limits", [&](Visitor& visit) {
+    for (const char* name : names) {
+      int64_t limit = limit_in(limits, name);
+      if (visit({name, limits.contains(name)}, limit)) limits[name] = limit;
+    }
+  });
+}
+
+void visit_retry_settings(const Field& field, RetryOverride& settings, Visitor& outer) {
+  outer.table(field, [&](Visitor& visit) {
+    for (const SettingKey& key : kRetryRows) {
+      if (const auto* number = std::get_if<std::optional<uint64_t> RetryOverride::*>(&key.member)) {
+        visit(key.name, settings.**number);
+      } else if (const auto* text =
+                     std::get_if<std::optional<std::string> RetryOverride::*>(&key.member)) {
+        visit({key.name, key.values.words}, settings.**text);
+      } else {
+        RetryDelays& delays = settings.*std::get<RetryDelays RetryOverride::*>(key.member);
+        std::string list = delays ? delays.text() : "";
+        if (!visit({key.name, !list.empty()}, list)) continue;
+        if (const auto parsed = RetryDelays::parse(list)) delays = *parsed;
+      }
+    }
+  });
+}
+
+template <class T>
+void visit_nested(Field field, std::optional<T>& member, void (*its_fields)(T&, Visitor&),
+                  Visitor& visit) {
+  T value = member.value_or(T());
+  field.is_written = field.is_written && member;
+  if (visit.table(field, [&](Visitor& inner) { its_fields(value, inner); }))
+    member = std::move(value);
+}
+
+using PlaceName = std::pair<StreamPlace::Kind, std::string_view>;
+constexpr PlaceName kPlaceNames[] = {{StreamPlace::Kind::end, "end"},
+                                     {StreamPlace::Kind::reader, "reader"},
+                                     {StreamPlace::Kind::feed, "feed"},
+                                     {StreamPlace::Kind::replay, "replay"}};
+
+/// Returns the row whose `column` has this value, or null.
+template <class Row, size_t kRows, class Value>
+const Row* row_with(const Row (&rows)[kRows], Value Row::*column,
+                    std::type_identity_t<Value> value) {
+  const Row* row = std::ranges::find(rows, value, column);
+  return row == std::end(rows) ? nullptr : row;
+}
+
+}  // namespace
+
+// -- The fields of each kind
+
+void fields(VhostInfo& vhost, Visitor& visit) {
+  // `tracing` is stored among the tags, because older releases refuse an unknown field.
+  constexpr std::string_view kTracingTag = "tarry-tracing";
+  visit.key({&vhost.name});
+  visit("description", vhost.description);
+  if (vhost.tracing) vhost.tags.emplace_back(kTracingTag);
+  if (visit("tags", vhost.tags)) vhost.tracing = std::erase(vhost.tags, kTracingTag) > 0;
+  visit("default_queue_type", vhost.default_queue_type);
+  visit("protected", vhost.protected_from_deletion);
+  visit_limits(vhost.limits, {"max-connections", "max-queues"}, visit);
+}
+
+void fields(UserInfo& user, Visitor& visit) {
+  visit.key({&user.name});
+  visit("password_hash", user.password_hash);
+  visit("hashing_algorithm", user.hashing_algorithm);
+  visit("tags", user.tags);
+  visit_limits(user.limits, {"max-channels", "max-connections"}, visit);
+}
+
+void fields(PermissionInfo& permission, Visitor& visit) {
+  visit.key({&permission.vhost, &permission.user});
+  visit("configure", permission.configure);
+  visit("write", permission.write);
+  visit("read", permission.read);
+}
+
+void fields(TopicPermissionInfo& permission, Visitor& visit) {
+  visit.key({&permission.vhost, &permission.user, &permission.exchange});
+  visit("write", permission.write);
+  visit("read", permission.read);
+}
+
+void fields(ExchangeDeclare& exchange, Visitor& visit) {
+  visit.key({nullptr, &exchange.name});
+  visit("type", exchange.type);
+  visit("auto_delete", exchange.auto_delete);
+  visit("internal", exchange.internal);
+  visit("arguments", exchange.arguments);
+}
+
+void fields(StoredQueue& queue, Visitor& visit) {
+  visit.key({nullptr, &queue.declare.name});
+  visit("id", queue.id.value);
+  visit("auto_delete", queue.declare.auto_delete);
+  visit("arguments", queue.declare.arguments);
+  // A release of format 3 would apply only the limit of an override on a queue that was declared
+  // without retries. It refuses a field that it does not know instead.
+  RetryOverride& changes = queue.retry_override;
+  visit_retry_settings({"retry_override", !changes.empty() && !queue.adds_retries}, changes, visit);
+  visit_retry_settings({"added_retries", !changes.empty() && queue.adds_retries}, changes, visit);
+  // These two fields make an older release refuse the queue, whose arguments it would ignore.
+  visit({"flow_arguments", queue.heeds_flow_arguments}, queue.heeds_flow_arguments);
+  visit({"stream_source", queue.heeds_stream_source}, queue.heeds_stream_source);
+  visit({"flow_override", !queue.flow_override.empty(), are_flow_values}, queue.flow_override);
+  Pause pause = queue.pause.value_or(Pause());
+  visit({"pause_note", queue.pause.has_value()}, pause.note);
+  const bool has_read_pause = visit({"paused_since_ms", queue.pause.has_value()}, pause.since_ms);
+  visit("paused_until_ms", pause.until_ms);
+  if (has_read_pause) queue.pause = std::move(pause);
+}
+
+void fields(GroupException& exception, Visitor& visit) {
+  visit("limit", exception.limit);
+  std::string rate = exception.rate ? rate_text(*exception.rate) : "";
+  if (visit({"rate", !rate.empty(), is_stored_rate}, rate)) exception.rate = parse_rate(rate);
+  visit("paused", exception.paused);
+}
+
+void fields(BindingSpec& binding, Visitor& visit) {
+  visit("source", binding.source);
+  visit("destination", binding.destination);
+  visit("destination_is_queue", binding.destination_is_queue);
+  visit("routing_key", binding.routing_key);
+  visit("arguments", binding.arguments);
+}
+
+void fields(PolicyInfo& policy, Visitor& visit) {
+  visit.key({&policy.vhost, &policy.name});
+  visit("pattern", policy.pattern);
+  visit("apply_to", policy.apply_to);
+  visit("priority", policy.priority);
+  visit("definition", policy.definition);
+}
+
+void fields(RetryRuleInfo& rule, Visitor& visit) {
+  visit.key({&rule.vhost, &rule.name});
+  visit("pattern", rule.pattern);
+  visit("priority", rule.priority);
+  visit_retry_settings("settings", rule.settings, visit);
+  visit({"apply_to", rule.apply_to != "queues"}, rule.apply_to);
+  visit({"flow", !rule.flow.empty(), are_flow_values}, rule.flow);
+}
+
+void fields(StreamBookmark& bookmark, Visitor& visit) {
+  visit("offset", bookmark.offset);
+  visit("time_ms", bookmark.time_ms);
+  visit("stream_id", bookmark.stream_id);
+}
+
+void fields(LinkRecord& link, Visitor& visit) {
+  visit("owner", link.owner);
+  visit("id", link.id);
+  visit("paused", link.paused);
+  visit("started_ms", link.started_ms);
+  visit("remaining", link.remaining);
+  visit({"held", link.held}, link.held);
+  visit_nested({"bookmark", link.stores_place}, link.bookmark, fields, visit);
+  std::vector<std::string> names;
+  for (const LinkPlace& old : link.old_bindings)
+    names.insert(names.end(), {*old.exchange, *old.key});
+  if (!visit({"old_bindings", link.stores_place && !names.empty()}, names)) return;
+  for (size_t i = 0; i + 1 < names.size(); i += 2)
+    link.old_bindings.push_back({{}, names[i], names[i + 1]});
+}
+
+void fields(ParameterInfo& parameter, Visitor& visit) {
+  visit.key({&parameter.component, &parameter.vhost, &parameter.name});
+  visit("value", parameter.value_json);
+  visit_nested("link", parameter.link, fields, visit);
+}
+
+void fields(StreamPlace& place, Visitor& visit) {
+  std::string kind;
+  visit.key({nullptr, &kind, &place.name});
+  if (const PlaceName* named = row_with(kPlaceNames, &PlaceName::second, kind))
+    place.kind = named->first;
+  visit("offset", place.offset);
+  visit("count", place.count);
+}
+
+void fields(ReplayRange& replay, Visitor& visit) {
+  for (const auto& [name, point] : {std::pair("from", &replay.from), std::pair("to", &replay.to)}) {
+    if (std::string text = point->text(); visit({name, true, is_stored_point}, text))
+      *point = StreamPoint::parse(text).value_or(*point);
+  }
+  visit("exchange", replay.exchange);
+  visit("routing_key", replay.routing_key);
+}
+
+/// A redrive whose plan and later conditions are not parsed.
+struct RedriveRecord {
+  RedriveInfo info{};
+  QueueId queue{};
+  std::optional<std::string> plan{};
+  FieldTable more_terms{};  // of the filter, if they have no field of their own
+};
+
+void fields(RedriveRecord& redrive, Visitor& visit) {
+  static constexpr std::string_view kStates[] = {"running", "completed", "stopped", "cancelled"};
+  RedriveInfo& info = redrive.info;
+  RedriveRequest& request = info.request;
+  visit("vhost", info.vhost);
+  visit("queue", info.queue);
+  visit("queue_id", redrive.queue.value);
+  visit("target", request.target);
+  visit("limit", request.limit);
+  visit("rate", request.rate);
+  visit("queue_filter", request.filter.queue);
+  visit("reason_filter", request.filter.reason);
+  visit("header_filter", request.filter.header);
+  visit("value_filter", request.filter.value);
+  visit({"filter", !redrive.more_terms.empty()}, redrive.more_terms);
+  visit_nested("replay", request.replay, fields, visit);
+  visit("reset_budget", request.reset_budget);
+  visit("plan", redrive.plan);
+  visit({"state", std::span(kStates)}, info.state);
+  visit("reason", info.reason);
+  visit("started_ms", info.started_ms);
+  visit("finished_ms", info.finished_ms);
+  visit("matched", info.matched);
+  visit("moved", info.moved);
+  visit("skipped", info.skipped);
+  visit("failed", info.failed);
+}
+
+// -- The kinds
+
+namespace {
+
+template <class T>
+void fields_of(Visitor& visit) {
+  T empty{};
+  fields(empty, visit);
+}
+
+/// A definition ends with the vhost in this part of its key.
+constexpr std::string_view kVhostPart = "vhost";
+/// A start refuses a key if one of these parts is not what its name says.
+constexpr std::string_view kQueueIdPart = "queue id", kPlacePart = "kind of place";
+
+struct KindRow {
+  Kind kind;
+  std::string_view name;
+  void (*fields)(Visitor&);
+  std::array<std::string_view, 6> parts;  // of its key
+
+  size_t position_of(std::string_view part) const {
+    return static_cast<size_t>(std::ranges::find(parts, part) - parts.begin());
+  }
+};
+
+// clang-format off
+constexpr KindRow kKindRows[] = {
+    {Kind::vhost, "vhost", fields_of<VhostInfo>, {kVhostPart}},
+    {Kind::user, "user", fields_of<UserInfo>, {"name"}},
+    {Kind::permission, "permission", fields_of<PermissionInfo>, {kVhostPart, "user"}},
+    {Kind::topic_permission, "topic_permission", fields_of<TopicPermissionInfo>,
+     {kVhostPart, "user", "exchange"}},
+    {Kind::exchange, "exchange", fields_of<ExchangeDeclare>, {kVhostPart, "name"}},
+    {Kind::queue, "queue", fields_of<StoredQueue>, {kVhostPart, "name"}},
+    {Kind::binding, "binding", fields_of<BindingSpec>,
+     {kVhostPart, "source", "q or e", "destination", "key", "arguments"}},
+    {Kind::policy, "policy", fields_of<PolicyInfo>, {kVhostPart, "name"}},
+    {Kind::operator_policy, "operator_policy", fields_of<PolicyInfo>, {kVhostPart, "name"}},
+    {Kind::parameter, "parameter", fields_of<ParameterInfo>, {"component", kVhostPart, "name"}},
+    {Kind::tombstone, "tombstone", [](Visitor&) {}, {kQueueIdPart}},
+    {Kind::redrive, "redrive", fields_of<RedriveRecord>, {"id"}},
+    {Kind::retry_rule, "retry_rule", fields_of<RetryRuleInfo>, {kVhostPart, "name"}},
+    {Kind::group_exception, "group_exception", fields_of<GroupException>,
+     {kVhostPart, "queue", "key"}},
+    {Kind::stream_place, "stream_place", fields_of<StreamPlace>,
+     {kQueueIdPart, kPlacePart, "name"}},
+};
+// clang-format on
+
+const KindRow& row_of(Kind kind) {
+  const KindRow* row = row_with(kKindRows, &KindRow::kind, kind);
+  TARRY_INVARIANT(row);
+  return *row;
+}
 
 std::string make_key(Kind kind, std::initializer_list<std::string_view> parts) {
-  std::string key(kKindNames[static_cast<size_t>(kind)]);
+  std::string key(row_of(kind).name);
   key.push_back('\0');
   for (std::string_view part : parts) {
     std::byte size[4];
@@ -39,109 +327,15 @@ std::string make_key(Kind kind, std::initializer_list<std::string_view> parts) {
   return key;
 }
 
-/// A vhost's `tracing` is stored among its tags, because older releases refuse an unknown field.
-constexpr std::string_view kTracingTag = "tarry-tracing";
-
-std::string make_value(const FieldTable& table) {
-  std::string out(1, kVersion);
-  table.encode(out);
-  return out;
-}
-
-std::string text_of(const FieldTable& table, std::string_view name) {
-  const FieldValue* value = table.find(name);
-  return value && value->text() ? *value->text() : std::string();
-}
-
-bool flag_of(const FieldTable& table, std::string_view name) {
-  const FieldValue* value = table.find(name);
-  return value && value->boolean().value_or(false);
-}
-
-int64_t number_of(const FieldTable& table, std::string_view name) {
-  const FieldValue* value = table.find(name);
-  return value ? value->integer().value_or(0) : 0;
-}
-
-std::optional<uint64_t> amount_of(const FieldTable& table, std::string_view name) {
-  if (!table.find(name)) return std::nullopt;
-  return static_cast<uint64_t>(number_of(table, name));
-}
-
-FieldValue texts_value(const std::vector<std::string>& texts) {
-  FieldArray array;
-  for (const std::string& text : texts) array.push_back(FieldValue::text(text));
-  return FieldValue::array(std::move(array));
-}
-
-std::vector<std::string> texts_of(const FieldTable& table, std::string_view name) {
-  std::vector<std::string> out;
-  const FieldValue* value = table.find(name);
-  if (!value || !value->array()) return out;
-  for (const FieldValue& text : *value->array()) {
-    if (text.text()) out.push_back(*text.text());
-  }
-  return out;
-}
-
-FieldValue limits_value(const std::map<std::string, int64_t>& limits) {
-  FieldTable t;
-  for (const auto& [name, limit] : limits) t.set(name, FieldValue::int64(limit));
-  return FieldValue::table(std::move(t));
-}
-
-FieldValue retry_settings_value(const RetryOverride& settings) {
-  FieldTable t;
-  for (const RetryKey& key : kRetryKeys) {
-    if (const auto& value = settings.*key.value)
-      t.set(key.name, FieldValue::int64(static_cast<int64_t>(*value)));
-  }
-  if (settings.delays) t.set(kRetryDelaysKey, FieldValue::text(settings.delays.text()));
-  if (settings.type) t.set(kRetryTypeKey, FieldValue::text(*settings.type));
-  if (const auto& queue = settings.dead_letter_queue)
-    t.set(kDeadLetterQueueKey, FieldValue::text(*queue));
-  return FieldValue::table(std::move(t));
-}
-
-FieldTable table_of(const FieldTable& table, std::string_view name) {
-  const FieldValue* value = table.find(name);
-  return value && value->table() ? *value->table() : FieldTable();
-}
-
-RetryOverride retry_settings_of(const FieldTable& table, std::string_view name) {
-  const FieldTable values = table_of(table, name);
-  RetryOverride out;
-  for (const RetryKey& key : kRetryKeys) {
-    if (values.find(key.name)) out.*key.value = static_cast<uint64_t>(number_of(values, key.name));
-  }
-  if (auto delays = RetryDelays::parse(text_of(values, kRetryDelaysKey))) out.delays = *delays;
-  if (values.find(kRetryTypeKey)) out.type = text_of(values, kRetryTypeKey);
-  if (values.find(kDeadLetterQueueKey))
-    out.dead_letter_queue = text_of(values, kDeadLetterQueueKey);
-  return out;
-}
-
-std::map<std::string, int64_t> limits_of(const FieldTable& table) {
-  std::map<std::string, int64_t> out;
-  for (const auto& [name, value] : table_of(table, "limits").entries)
-    out[name] = value.integer().value_or(-1);
-  return out;
-}
-
-void put_link_place(const LinkRecord& record, FieldTable& link) {
-  const auto number = [](uint64_t value) { return FieldValue::int64(static_cast<int64_t>(value)); };
-  if (const auto& bookmark = record.bookmark) {
-    link.set("bookmark", FieldValue::table({{{"offset", number(bookmark->offset)},
-                                             {"time_ms", number(bookmark->time_ms)},
-                                             {"stream_id", number(bookmark->stream_id)}}}));
-  }
-  FieldArray names;
-  for (const LinkPlace& place : record.old_bindings)
-    names.insert(names.end(), {FieldValue::text(*place.exchange), FieldValue::text(*place.key)});
-  if (!names.empty()) link.set("old_bindings", FieldValue::array(std::move(names)));
+bool is_stored_id(const std::string& text) {
+  uint64_t id = 0;
+  return std::from_chars(text.data(), text.data() + text.size(), id).ec == std::errc() &&
+         std::to_string(id) == text;
 }
 
 }  // namespace
+
+// -- Keys
 
 std::string vhost_key(std::string_view vhost) { return make_key(Kind::vhost, {vhost}); }
 std::string user_key(std::string_view user) { return make_key(Kind::user, {user}); }
@@ -179,20 +373,18 @@ std::string parameter_key(std::string_view component, std::string_view vhost,
 std::string tombstone_key(QueueId id) {
   return make_key(Kind::tombstone, {std::to_string(id.value)});
 }
+std::string redrive_key(uint64_t id) { return make_key(Kind::redrive, {std::to_string(id)}); }
 std::string place_key(QueueId stream, const StreamPlace& place) {
-  return make_key(Kind::stream_place,
-                  {std::to_string(stream.value),
-                   kPlaceKindNames.at(static_cast<size_t>(place.kind)), place.name});
+  const PlaceName* kind = row_with(kPlaceNames, &PlaceName::first, place.kind);
+  TARRY_INVARIANT(kind);
+  return make_key(Kind::stream_place, {std::to_string(stream.value), kind->second, place.name});
 }
 
 std::optional<Parsed> parse_key(std::string_view key) {
-  size_t zero = key.find('\0');
-  if (zero == std::string_view::npos) return std::nullopt;
-  Parsed parsed{};
-  size_t kind = 0;
-  while (kind < kKindNames.size() && kKindNames[kind] != key.substr(0, zero)) ++kind;
-  if (kind == kKindNames.size()) return std::nullopt;
-  parsed.kind = static_cast<Kind>(kind);
+  const size_t zero = key.find('\0');
+  const KindRow* row = row_with(kKindRows, &KindRow::name, key.substr(0, zero));
+  if (zero == std::string_view::npos || !row) return std::nullopt;
+  Parsed parsed{row->kind, {}};
   std::string_view rest = key.substr(zero + 1);
   while (!rest.empty()) {
     if (rest.size() < 4) return std::nullopt;
@@ -201,79 +393,36 @@ std::optional<Parsed> parse_key(std::string_view key) {
     parsed.parts.emplace_back(rest.substr(4, size));
     rest.remove_prefix(4 + size);
   }
-  static constexpr std::array<size_t, 15> kParts = {1, 1, 2, 2, 2, 6, 2, 2, 3, 1, 3, 1, 2, 3, 3};
-  if (parsed.parts.size() != kParts[kind]) return std::nullopt;
+  if (parsed.parts.size() != row->position_of("")) return std::nullopt;
   return parsed;
 }
 
-std::string vhost_value(const Vhost& vhost) {
-  FieldTable t;
-  const VhostInfo& about = vhost.about;
-  t.set("description", FieldValue::text(about.description));
-  std::vector<std::string> tags = about.tags;
-  if (about.tracing) tags.emplace_back(kTracingTag);
-  t.set("tags", texts_value(tags));
-  t.set("default_queue_type", FieldValue::text(about.default_queue_type));
-  t.set("protected", FieldValue::boolean(about.protected_from_deletion));
-  t.set("limits", limits_value(about.limits));
-  return make_value(t);
+const std::string* vhost_in(Kind kind, const std::vector<std::string>& parts) {
+  const size_t position = row_of(kind).position_of(kVhostPart);
+  return position < parts.size() ? &parts[position] : nullptr;
 }
 
-std::string user_value(const UserInfo& user) {
-  FieldTable t;
-  t.set("password_hash", FieldValue::text(user.password_hash));
-  t.set("hashing_algorithm", FieldValue::text(user.hashing_algorithm));
-  t.set("tags", texts_value(user.tags));
-  t.set("limits", limits_value(user.limits));
-  return make_value(t);
-}
+// -- Writing
 
-std::string permission_value(const PermissionInfo& permission) {
-  FieldTable t;
-  t.set("configure", FieldValue::text(permission.configure));
-  t.set("write", FieldValue::text(permission.write));
-  t.set("read", FieldValue::text(permission.read));
-  return make_value(t);
-}
-
-std::string topic_permission_value(const TopicPermissionInfo& permission) {
-  FieldTable t;
-  t.set("write", FieldValue::text(permission.write));
-  t.set("read", FieldValue::text(permission.read));
-  return make_value(t);
-}
+std::string tombstone_value() { return kVersion + FieldTable().encode(); }
 
 std::string exchange_value(const ExchangeSpec& spec) {
-  FieldTable t;
-  t.set("type", FieldValue::text(std::string(exchange_type_name(spec.type))));
-  t.set("auto_delete", FieldValue::boolean(spec.auto_delete));
-  t.set("internal", FieldValue::boolean(spec.internal));
-  t.set("arguments", FieldValue::table(spec.arguments));
-  return make_value(t);
+  return value_of(ExchangeDeclare{spec.name, std::string(exchange_type_name(spec.type)), false,
+                                  true, spec.auto_delete, spec.internal, spec.arguments});
 }
 
 std::string queue_value(const QueueEntry& entry) {
-  FieldTable t;
-  t.set("id", FieldValue::int64(static_cast<int64_t>(entry.handle->id.value)));
-  t.set("auto_delete", FieldValue::boolean(entry.identity().auto_delete));
-  t.set("arguments", FieldValue::table(entry.arguments));
-  // A release of format 3 would apply only the limit of an override on a queue that was declared
-  // without retries. It refuses a field that it does not know instead.
-  const char* field = entry.declared->retry_enabled ? "retry_override" : "added_retries";
-  if (!entry.retry_override->empty()) t.set(field, retry_settings_value(*entry.retry_override));
-  // These two fields make an older release refuse the queue, whose arguments it would ignore.
-  if (!entry.ignores_flow_arguments && needs_flow_format(entry.arguments))
-    t.set("flow_arguments", FieldValue::boolean(true));
-  if (entry.stream_source()) t.set("stream_source", FieldValue::boolean(true));
-  const QueueFlow& flow = entry.flow();
-  if (!flow.changes.empty()) t.set("flow_override", FieldValue::table(flow.changes));
-  if (const auto& pause = flow.pause) {
-    t.set("pause_note", FieldValue::text(pause->note));
-    t.set("paused_since_ms", FieldValue::int64(static_cast<int64_t>(pause->since_ms)));
-    if (pause->until_ms)
-      t.set("paused_until_ms", FieldValue::int64(static_cast<int64_t>(*pause->until_ms)));
-  }
-  return make_value(t);
+  StoredQueue queue;
+  queue.id = entry.handle->id;
+  queue.declare.auto_delete = entry.identity().auto_delete;
+  queue.declare.arguments = entry.arguments;
+  queue.retry_override = *entry.retry_override;
+  queue.adds_retries = !entry.declared->retry_enabled;
+  queue.heeds_flow_arguments = !entry.ignores_flow_arguments && needs_flow_format(entry.arguments);
+  queue.heeds_stream_source = entry.stream_source() != nullptr;
+  queue.flow_override = entry.flow().changes;
+  queue.pause = entry.flow().pause;
+  return value_of(std::move(queue));
 }
 
 void put_queue(const QueueEntry& entry, DefinitionBatch& batch) {
@@ -282,72 +431,33 @@ void put_queue(const QueueEntry& entry, DefinitionBatch& batch) {
                           queue_value(entry));
 }
 
-std::string exception_value(const GroupException& exception) {
-  FieldTable t;
-  if (exception.limit) t.set("limit", FieldValue::int64(static_cast<int64_t>(*exception.limit)));
-  if (exception.rate) t.set("rate", FieldValue::text(rate_text(*exception.rate)));
-  t.set("paused", FieldValue::boolean(exception.paused));
-  return make_value(t);
-}
-
-std::string binding_value(const BindingSpec& binding) {
-  FieldTable t;
-  t.set("source", FieldValue::text(binding.source));
-  t.set("destination", FieldValue::text(binding.destination));
-  t.set("destination_is_queue", FieldValue::boolean(binding.destination_is_queue));
-  t.set("routing_key", FieldValue::text(binding.routing_key));
-  t.set("arguments", FieldValue::table(binding.arguments));
-  return make_value(t);
-}
-
-std::string policy_value(const PolicyInfo& policy) {
-  FieldTable t;
-  t.set("pattern", FieldValue::text(policy.pattern));
-  t.set("apply_to", FieldValue::text(policy.apply_to));
-  t.set("priority", FieldValue::int64(policy.priority));
-  t.set("definition", FieldValue::table(policy.definition));
-  return make_value(t);
-}
-
-std::string retry_rule_value(const RetryRuleInfo& rule) {
-  FieldTable t;
-  t.set("pattern", FieldValue::text(rule.pattern));
-  t.set("priority", FieldValue::int64(rule.priority));
-  t.set("settings", retry_settings_value(rule.settings));
-  if (rule.apply_to != "queues") t.set("apply_to", FieldValue::text(rule.apply_to));
-  if (!rule.flow.empty()) t.set("flow", FieldValue::table(rule.flow));
-  return make_value(t);
-}
-
-std::string parameter_value(const ParameterInfo& parameter) {
-  FieldTable t;
-  t.set("value", FieldValue::text(parameter.value_json));
-  if (const auto& record = parameter.link) {
-    FieldTable link;
-    link.set("owner", FieldValue::text(record->owner));
-    link.set("id", FieldValue::text(record->id));
-    link.set("paused", FieldValue::boolean(record->paused));
-    link.set("started_ms", FieldValue::int64(static_cast<int64_t>(record->started_ms)));
-    if (record->remaining)
-      link.set("remaining", FieldValue::int64(static_cast<int64_t>(*record->remaining)));
-    if (record->held) link.set("held", FieldValue::boolean(true));
-    if (record->stores_place) put_link_place(*record, link);
-    t.set("link", FieldValue::table(std::move(link)));
+FieldTable later_terms(const MessageFilter& filter) {
+  FieldTable later;
+  for (auto& [key, value] : filter.terms()) {
+    if (key != "queue" && key != "reason" && key != "header" && key != "value")
+      later.entries.emplace_back(key, FieldValue::text(std::move(value)));
   }
-  return make_value(t);
+  return later;
 }
 
-std::string tombstone_value() { return make_value({}); }
-
-std::string place_value(const StreamPlace& place) {
-  FieldTable t;
-  t.set("offset", FieldValue::int64(static_cast<int64_t>(place.offset)));
-  t.set("count", FieldValue::int64(static_cast<int64_t>(place.count)));
-  return make_value(t);
+std::string redrive_value(const StoredRedrive& redrive) {
+  RedriveRecord record{redrive.info, redrive.queue, {}, later_terms(redrive.info.request.filter)};
+  RedriveInfo& info = record.info;
+  if (redrive.plan) record.plan = redrive.plan->text();
+  // An older release would refuse to start for as long as an ended redrive is listed with these.
+  if (info.state != "running" && !std::exchange(record.more_terms, {}).empty())
+    info.reason += "; the filter had more conditions, which are in the audit record";
+  if (info.state != "running" && info.request.replay) {
+    const auto& exchange = info.request.replay->exchange;
+    info.reason += "; it was a replay" + (exchange ? " to exchange '" + *exchange + "'" : "") +
+                   ", whose range is in the audit record";
+    info.request.replay.reset();
+    record.plan.reset();
+  }
+  return value_of(std::move(record));
 }
 
-std::string redrive_key(uint64_t id) { return make_key(Kind::redrive, {std::to_string(id)}); }
-std::string redrive_value(const FieldTable& table) { return make_value(table); }
+// -- Reading
 
 Result<FieldTable, std::string> open_value(std::string_view value) {
   if (value.empty() || value[0] != kVersion)
@@ -355,127 +465,60 @@ Result<FieldTable, std::string> open_value(std::string_view value) {
   return decode_enclosing_table(as_bytes(value.substr(1)));
 }
 
-VhostInfo vhost_from(const std::string& name, const FieldTable& table) {
-  VhostInfo info;
-  info.name = name;
-  info.description = text_of(table, "description");
-  info.tags = texts_of(table, "tags");
-  info.tracing = std::erase(info.tags, kTracingTag) > 0;
-  info.default_queue_type = text_of(table, "default_queue_type");
-  info.protected_from_deletion = flag_of(table, "protected");
-  info.limits = limits_of(table);
-  return info;
-}
-
-TopicPermissionInfo topic_permission_from(const std::vector<std::string>& parts,
-                                          const FieldTable& table) {
-  return {parts[1], parts[0], parts[2], text_of(table, "write"), text_of(table, "read")};
-}
-
-UserInfo user_from(const std::string& name, const FieldTable& table) {
-  UserInfo user;
-  user.name = name;
-  user.password_hash = text_of(table, "password_hash");
-  user.hashing_algorithm = text_of(table, "hashing_algorithm");
-  user.tags = texts_of(table, "tags");
-  user.limits = limits_of(table);
-  return user;
-}
-
-PermissionInfo permission_from(const std::string& vhost, const std::string& user,
-                               const FieldTable& table) {
-  return {user, vhost, text_of(table, "configure"), text_of(table, "write"),
-          text_of(table, "read")};
-}
-
-ExchangeDeclare exchange_from(const std::string& name, const FieldTable& table) {
-  ExchangeDeclare declare;
-  declare.name = name;
-  declare.type = text_of(table, "type");
-  declare.durable = true;
-  declare.auto_delete = flag_of(table, "auto_delete");
-  declare.internal = flag_of(table, "internal");
-  declare.arguments = table_of(table, "arguments");
-  return declare;
-}
-
-StoredQueue queue_from(const std::string& name, const FieldTable& table) {
-  StoredQueue stored;
-  stored.id = QueueId{static_cast<uint64_t>(number_of(table, "id"))};
-  stored.declare.name = name;
-  stored.declare.durable = true;
-  stored.declare.auto_delete = flag_of(table, "auto_delete");
-  stored.declare.arguments = table_of(table, "arguments");
-  stored.retry_override =
-      retry_settings_of(table, table.find("added_retries") ? "added_retries" : "retry_override");
-  stored.heeds_flow_arguments = flag_of(table, "flow_arguments");
-  stored.heeds_stream_source = flag_of(table, "stream_source");
-  stored.flow_override = table_of(table, "flow_override");
-  if (const auto since_ms = amount_of(table, "paused_since_ms"))
-    stored.pause = {text_of(table, "pause_note"), *since_ms, amount_of(table, "paused_until_ms")};
-  return stored;
-}
-
-GroupException exception_from(const FieldTable& table) {
-  return {amount_of(table, "limit"), parse_rate(text_of(table, "rate")), flag_of(table, "paused")};
-}
-
-std::optional<StreamPlace> place_from(const std::vector<std::string>& parts,
-                                      const FieldTable& table) {
-  const auto* kind = std::ranges::find(kPlaceKindNames, parts[1]);
-  if (kind == kPlaceKindNames.end()) return std::nullopt;
-  return StreamPlace{static_cast<StreamPlace::Kind>(kind - kPlaceKindNames.begin()), parts[2],
-                     amount_of(table, "offset").value_or(0), amount_of(table, "count").value_or(0)};
-}
-
-BindingSpec binding_from(const FieldTable& table) {
-  BindingSpec binding;
-  binding.source = text_of(table, "source");
-  binding.destination = text_of(table, "destination");
-  binding.destination_is_queue = flag_of(table, "destination_is_queue");
-  binding.routing_key = text_of(table, "routing_key");
-  binding.arguments = table_of(table, "arguments");
-  return binding;
-}
-
-PolicyInfo policy_from(const std::string& vhost, const std::string& name, const FieldTable& table) {
-  PolicyInfo policy;
-  policy.vhost = vhost;
-  policy.name = name;
-  policy.pattern = text_of(table, "pattern");
-  policy.apply_to = text_of(table, "apply_to");
-  policy.priority = number_of(table, "priority");
-  policy.definition = table_of(table, "definition");
-  return policy;
-}
-
-RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,
-                              const FieldTable& table) {
-  return {vhost,
-          name,
-          text_of(table, "pattern"),
-          number_of(table, "priority"),
-          retry_settings_of(table, "settings"),
-          table_of(table, "flow"),
-          table.find("apply_to") ? text_of(table, "apply_to") : "queues"};
-}
-
-ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldTable& table) {
-  ParameterInfo parameter{parts[0], parts[1], parts[2], text_of(table, "value")};
-  if (const FieldTable link = table_of(table, "link"); !link.empty()) {
-    parameter.link = {text_of(link, "owner"),       text_of(link, "id"),
-                      flag_of(link, "paused"),      amount_of(link, "started_ms").value_or(0),
-                      amount_of(link, "remaining"), flag_of(link, "held")};
-    if (const FieldTable bookmark = table_of(link, "bookmark"); !bookmark.empty()) {
-      const auto number = [&](const char* name) { return amount_of(bookmark, name).value_or(0); };
-      parameter.link->bookmark = {number("offset"), number("time_ms"), number("stream_id")};
+Result<Decoded, std::string> decode(std::string_view key, std::string_view value) {
+  auto parsed = parse_key(key);
+  const auto refusal = [&](const std::string& what) {
+    std::string object = "definition " + quote_stored(key);
+    if (parsed) {
+      object = key.substr(0, key.find('\0'));
+      for (const std::string& part : parsed->parts) object += " " + quote_stored(part);
     }
-    const FieldValue* old = link.find("old_bindings");
-    const FieldArray names = old && old->array() ? *old->array() : FieldArray();
-    for (size_t i = 0; i + 1 < names.size(); i += 2)
-      parameter.link->old_bindings.push_back({{}, *names[i].text(), *names[i + 1].text()});
+    return "the " + object + " has " + what +
+           "; it was probably written by another version of TarryMQ, and this one reads format "
+           "version " +
+           std::to_string(kVersion);
+  };
+  if (!parsed) return refusal("an unknown kind or an unknown form of key");
+  const KindRow& row = row_of(parsed->kind);
+  for (size_t i = 0; i < parsed->parts.size(); ++i) {
+    if (row.parts[i] == kQueueIdPart && !is_stored_id(parsed->parts[i]))
+      return refusal("a key that is not a queue id");
+    if (row.parts[i] == kPlacePart && !row_with(kPlaceNames, &PlaceName::second, parsed->parts[i]))
+      return refusal("an unknown kind of place");
   }
-  return parameter;
+  if (!value.empty() && value[0] != kVersion)
+    return refusal("format version " + std::to_string(static_cast<unsigned char>(value[0])));
+  auto table = open_value(value);
+  if (!table) return refusal("a value that cannot be decoded (" + table.error() + ")");
+  if (const std::string unknown = check_fields(*table, row.fields); !unknown.empty())
+    return refusal(unknown);
+  return Decoded{std::move(*parsed), std::move(*table)};
+}
+
+Result<StoredRedrive, std::string> redrive_from(const std::string& id, FieldTable table) {
+  if (id.empty() || id.find_first_not_of("0123456789") != std::string::npos || id.size() > 18)
+    return "the redrive '" + id + "' has an id that is not a number";
+  for (auto& [name, value] : table.entries) {
+    if (value.integer().value_or(0) < 0) value = FieldValue::int64(0);
+  }
+  if (!table.find("reset_budget")) table.set("reset_budget", FieldValue::boolean(true));
+  auto record = object_from<RedriveRecord>({}, table);
+  record.info.id = std::stoull(id);
+  FilterTerms terms;
+  for (const auto& [key, value] : record.more_terms.entries)
+    terms.emplace_back(key, value.text() ? *value.text() : std::string());
+  const auto later = MessageFilter::parse(terms);
+  if (!later) return "the redrive " + id + " has a filter that cannot be read: " + later.error();
+  MessageFilter& filter = record.info.request.filter;
+  const MessageFilter first = std::exchange(filter, *later);
+  // Earlier releases stored "" for a condition that was not set, and had no limit of length.
+  for (const auto text : {&MessageFilter::queue, &MessageFilter::reason, &MessageFilter::header}) {
+    if (!(first.*text).value_or("").empty()) filter.*text = first.*text;
+  }
+  if (first.value) filter.value = first.value;
+  auto plan = record.plan ? RedrivePlan::parse(*record.plan) : std::nullopt;
+  if (record.plan && !plan) return "the redrive " + id + " has a plan that cannot be read";
+  return StoredRedrive{std::move(record.info), record.queue, std::move(plan)};
 }
 
 }  // namespace tarry::definition

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "broker/registry/registry.h"
+#include "broker/stored/field_visitor.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -13,8 +14,8 @@ namespace tarry {
 
 /// The definitions as DefinitionStore keeps them. Key: the kind, a zero byte, then each part of the
 /// name with its length (4 bytes, big-endian) in front, so that any byte may be in a name. Value:
-/// one version byte (1), then an AMQP field table. definition_schema.cc lists the fields of each
-/// kind; a field that is not listed there makes the next start fail.
+/// one version byte (1), then an AMQP field table. Each kind has a row in definition_codec.cc, and
+/// one function there from which its fields are written, read and checked.
 namespace definition {
 
 inline constexpr char kVersion = 1;
@@ -53,6 +54,7 @@ std::string parameter_key(std::string_view component, std::string_view vhost,
                           std::string_view name);
 /// The queue with this id was deleted; its directory may still be there.
 std::string tombstone_key(QueueId id);
+std::string redrive_key(uint64_t id);
 std::string place_key(QueueId stream, const StreamPlace& place);
 
 struct Parsed {
@@ -61,62 +63,71 @@ struct Parsed {
 };
 /// None: no key of ours.
 std::optional<Parsed> parse_key(std::string_view key);
+/// Returns the part that names a vhost, or null if this kind has none.
+const std::string* vhost_in(Kind kind, const std::vector<std::string>& parts);
 
-std::string vhost_value(const Vhost& vhost);
-std::string user_value(const UserInfo& user);
-std::string permission_value(const PermissionInfo& permission);
-std::string topic_permission_value(const TopicPermissionInfo& permission);
-std::string exchange_value(const ExchangeSpec& spec);
-std::string queue_value(const QueueEntry& entry);
-/// Adds the queue's definition to the batch, if it has one.
-void put_queue(const QueueEntry& entry, DefinitionBatch& batch);
-std::string exception_value(const GroupException& exception);
-std::string binding_value(const BindingSpec& binding);
-std::string policy_value(const PolicyInfo& policy);
-std::string retry_rule_value(const RetryRuleInfo& rule);
-std::string parameter_value(const ParameterInfo& parameter);
-std::string tombstone_value();
-std::string place_value(const StreamPlace& place);
-/// What is in it is redrives.cc's.
-std::string redrive_key(uint64_t id);
-std::string redrive_value(const FieldTable& table);
+struct Decoded {
+  Parsed key;
+  FieldTable table;
+};
+/// The table of a value. The error says what is wrong with it.
+Result<FieldTable, std::string> open_value(std::string_view value);
+/// Decodes a stored definition if this version understands all of it. A field that the broker
+/// ignored would be lost at the next write, so it is an error. The error names the object, what is
+/// unknown about it, and the format version.
+Result<Decoded, std::string> decode(std::string_view key, std::string_view value);
 
+struct StoredQueue {
+  QueueId id;
+  QueueDeclare declare{.name = "", .durable = true, .arguments = {}};
+  RetryOverride retry_override;
+  bool adds_retries = false;  // It was declared without them. Only the writing needs this.
+  bool heeds_flow_arguments = false, heeds_stream_source = false;
+  FlowValues flow_override;
+  std::optional<Pause> pause;
+};
 struct StoredRedrive {
   RedriveInfo info;
   QueueId queue;
   std::optional<RedrivePlan> plan;
 };
+
+void fields(VhostInfo& vhost, Visitor& visit);
+void fields(UserInfo& user, Visitor& visit);
+void fields(PermissionInfo& permission, Visitor& visit);
+void fields(TopicPermissionInfo& permission, Visitor& visit);
+void fields(ExchangeDeclare& exchange, Visitor& visit);
+void fields(StoredQueue& queue, Visitor& visit);
+void fields(GroupException& exception, Visitor& visit);
+void fields(BindingSpec& binding, Visitor& visit);
+void fields(PolicyInfo& policy, Visitor& visit);
+void fields(RetryRuleInfo& rule, Visitor& visit);
+void fields(ParameterInfo& parameter, Visitor& visit);
+void fields(StreamPlace& place, Visitor& visit);
+
+template <class T>
+std::string value_of(T object) {
+  return kVersion + write_fields([&](Visitor& visit) { fields(object, visit); }).encode();
+}
+/// Takes what decode() has returned.
+template <class T>
+T object_from(std::span<const std::string> key_parts, const FieldTable& table) {
+  T object{};
+  read_fields(key_parts, table, [&](Visitor& visit) { fields(object, visit); });
+  return object;
+}
+
+// These are kept in another form than they are stored in.
+std::string tombstone_value();
+std::string exchange_value(const ExchangeSpec& spec);
+std::string queue_value(const QueueEntry& entry);
+/// Adds the queue's definition to the batch, if it has one.
+void put_queue(const QueueEntry& entry, DefinitionBatch& batch);
 std::string redrive_value(const StoredRedrive& redrive);
 /// The error says what is wrong with it.
-Result<StoredRedrive, std::string> redrive_from(const std::string& id, const FieldTable& table);
-
-struct StoredQueue {
-  QueueId id;
-  QueueDeclare declare;
-  RetryOverride retry_override;
-  bool heeds_flow_arguments = false, heeds_stream_source = false;
-  FlowValues flow_override;
-  std::optional<Pause> pause;
-};
-/// The table of a value. The error says what is wrong with it.
-Result<FieldTable, std::string> open_value(std::string_view value);
-VhostInfo vhost_from(const std::string& name, const FieldTable& table);
-TopicPermissionInfo topic_permission_from(const std::vector<std::string>& parts,
-                                          const FieldTable& table);
-UserInfo user_from(const std::string& name, const FieldTable& table);
-PermissionInfo permission_from(const std::string& vhost, const std::string& user,
-                               const FieldTable& table);
-ExchangeDeclare exchange_from(const std::string& name, const FieldTable& table);
-StoredQueue queue_from(const std::string& name, const FieldTable& table);
-GroupException exception_from(const FieldTable& table);
-/// Returns nothing for an unknown kind of place.
-std::optional<StreamPlace> place_from(const std::vector<std::string>& parts,
-                                      const FieldTable& table);
-BindingSpec binding_from(const FieldTable& table);
-PolicyInfo policy_from(const std::string& vhost, const std::string& name, const FieldTable& table);
-RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,
-                              const FieldTable& table);
-ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldTable& table);
+Result<StoredRedrive, std::string> redrive_from(const std::string& id, FieldTable table);
+/// Returns the conditions that came with storage format 7, which have no fields of their own.
+FieldTable later_terms(const MessageFilter& filter);
 
 }  // namespace definition
 }  // namespace tarry

@@ -14,7 +14,7 @@ void make_first_definitions(Core& core) {
   auto vhost = registry.add_vhost(options.default_vhost);
   vhost->about.description = "Default virtual host";
   DefinitionBatch batch;
-  batch.puts.emplace_back(definition::vhost_key(vhost->name), definition::vhost_value(*vhost));
+  batch.puts.emplace_back(definition::vhost_key(vhost->name), definition::value_of(vhost->about));
   if (!options.default_user.empty()) {
     UserInfo user;
     user.name = options.default_user;
@@ -22,9 +22,9 @@ void make_first_definitions(Core& core) {
     user.tags = {"administrator"};
     PermissionInfo all{user.name, vhost->name, ".*", ".*", ".*"};
     Rights rights{all, *Pattern::compile(".*"), *Pattern::compile(".*"), *Pattern::compile(".*")};
-    batch.puts.emplace_back(definition::user_key(user.name), definition::user_value(user));
+    batch.puts.emplace_back(definition::user_key(user.name), definition::value_of(user));
     batch.puts.emplace_back(definition::permission_key(vhost->name, user.name),
-                            definition::permission_value(all));
+                            definition::value_of(all));
     vhost->rights.emplace(user.name, std::move(rights));
     registry.rights_changed(*vhost, user.name);
     registry.users.changed().emplace(user.name, std::move(user));

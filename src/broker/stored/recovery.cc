@@ -13,7 +13,6 @@
 #include "broker/moves/trashes.h"
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/definition_schema.h"
 #include "broker/stored/first_definitions.h"
 #include "broker/stored/flow_format.h"
 #include "broker/stored/stored_arguments.h"
@@ -34,6 +33,8 @@ namespace tarry {
 namespace {
 
 using definition::Kind;
+using definition::object_from;
+using definition::StoredQueue;
 
 constexpr std::string_view kQueueKeyPrefix("queue\0", 6);
 
@@ -188,11 +189,11 @@ Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
   }
   if (parsed.kind == Kind::stream_place) {
     places_.add(QueueId{std::stoull(parsed.parts[0])},
-                *definition::place_from(parsed.parts, table));
+                object_from<StreamPlace>(parsed.parts, table));
     return {};
   }
   if (parsed.kind == Kind::parameter && parsed.parts[0] == AuditPort::kComponent) {
-    core_.audit->restore(key, definition::parameter_from(parsed.parts, table).value_json);
+    core_.audit->restore(key, object_from<ParameterInfo>(parsed.parts, table).value_json);
     return {};
   }
   stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table), key});
@@ -202,20 +203,20 @@ Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
 Result<void, std::string> Recovery::make_names() {
   Registry& registry = core_.registry;
   for (const StoredDefinition& s : stored_[Kind::vhost]) {
-    registry.add_vhost(s.parts[0])->about = definition::vhost_from(s.parts[0], s.table);
+    registry.add_vhost(s.parts[0])->about = object_from<VhostInfo>(s.parts, s.table);
   }
   for (const StoredDefinition& s : stored_[Kind::user])
-    registry.users.changed()[s.parts[0]] = definition::user_from(s.parts[0], s.table);
+    registry.users.changed()[s.parts[0]] = object_from<UserInfo>(s.parts, s.table);
   for (const auto& [name, user] : *registry.users)
     core_.slow_hashes.note_user(user.hashing_algorithm, user.password_hash);
   for (const StoredDefinition& s : stored_[Kind::parameter]) {
     registry.parameters.changed()[{s.parts[0], s.parts[1], s.parts[2]}] =
-        definition::parameter_from(s.parts, s.table);
+        object_from<ParameterInfo>(s.parts, s.table);
   }
   for (const StoredDefinition& s : stored_[Kind::permission]) {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
-    PermissionInfo info = definition::permission_from(s.parts[0], s.parts[1], s.table);
+    auto info = object_from<PermissionInfo>(s.parts, s.table);
     const auto compile = [&](const std::string& right, const std::string& text) {
       return or_nothing(Pattern::compile_permission(text),
                         named("the " + right + " permission of user", info.user, info.vhost));
@@ -227,7 +228,7 @@ Result<void, std::string> Recovery::make_names() {
   for (const StoredDefinition& s : stored_[Kind::topic_permission]) {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
-    const TopicPermissionInfo info = definition::topic_permission_from(s.parts, s.table);
+    const auto info = object_from<TopicPermissionInfo>(s.parts, s.table);
     const auto compile = [&](const std::string& right, const std::string& text) {
       return or_nothing(Pattern::compile_permission(topic_expression(text, info)),
                         "the topic " + right + " permission of user '" + info.user + "' for " +
@@ -243,7 +244,7 @@ Result<void, std::string> Recovery::make_names() {
     for (const StoredDefinition& s : stored_[operators ? Kind::operator_policy : Kind::policy]) {
       auto vhost = registry.find_vhost(s.parts[0]);
       if (!vhost) continue;
-      const PolicyInfo info = definition::policy_from(s.parts[0], s.parts[1], s.table);
+      const auto info = object_from<PolicyInfo>(s.parts, s.table);
       auto policy = check_policy(info, operators, true);
       keep_if_invalid_pattern(policy, info, operators ? "operator policy" : "policy");
       if (!policy)
@@ -262,7 +263,7 @@ Result<void, std::string> Recovery::make_names() {
   for (const StoredDefinition& s : stored_[Kind::exchange]) {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
-    ExchangeDeclare d = definition::exchange_from(s.parts[1], s.table);
+    auto d = object_from<ExchangeDeclare>(s.parts, s.table);
     saturate_amounts(d.arguments);
     auto type = exchange_type_of(d.type);
     if (!type) return "exchange '" + d.name + "' has the unknown type '" + d.type + "'";
@@ -281,7 +282,7 @@ Result<void, std::string> Recovery::make_retry_rules() {
   for (const StoredDefinition& s : stored_[Kind::retry_rule]) {
     auto vhost = core_.registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
-    const RetryRuleInfo info = definition::retry_rule_from(s.parts[0], s.parts[1], s.table);
+    const auto info = object_from<RetryRuleInfo>(s.parts, s.table);
     auto rule = check_retry_rule(info);
     keep_if_invalid_pattern(rule, info, "retry rule");
     if (!rule) return named("retry rule", s.parts[1], s.parts[0]) + ": " + rule.error().text;
@@ -295,7 +296,8 @@ Result<void, std::string> Recovery::make_queues(const std::vector<const RawDefin
   constexpr size_t kEntriesPerHeapStep = 512;
   const size_t count = core_.shards.size();
   for (const StoredDefinition& s : stored_[Kind::group_exception])
-    exceptions_[{s.parts[0], s.parts[1]}][s.parts[2]] = definition::exception_from(s.table);
+    exceptions_[{s.parts[0], s.parts[1]}][s.parts[2]] =
+        object_from<GroupException>(s.parts, s.table);
   returning_.resize(queues.size());
   std::vector<std::string> errors(count);
   on_each_shard([&](size_t shard) {
@@ -321,7 +323,7 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   Vhost* vhost = decoded ? core_.registry.find_vhost(decoded->key.parts[0]).get() : nullptr;
   if (vhost == nullptr) return {};
   const std::string& name = decoded->key.parts[1];
-  definition::StoredQueue stored = definition::queue_from(name, decoded->table);
+  auto stored = object_from<StoredQueue>(decoded->key.parts, decoded->table);
   if (is_trash_id(stored.id)) {
     return queue_named(name, vhost->name) +
            " has the id of a trash, because an older version made a cluster from the data of a "
@@ -355,16 +357,16 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
 /// The definition of a vhost is the first that its deletion erases (vhost_manager.cc).
 void Recovery::find_rest_of_deleted_vhosts() {
   for (const auto& [kind, definitions] : stored_) {
-    if (kind == Kind::user || kind == Kind::redrive) continue;
     for (const StoredDefinition& s : definitions) {
       const bool is_parameter = kind == Kind::parameter;
       if (is_parameter && s.parts[0].empty()) continue;  // It is global.
-      if (core_.registry.vhosts->contains(s.parts[is_parameter ? 1 : 0])) continue;
+      const std::string* vhost = definition::vhost_in(kind, s.parts);
+      if (!vhost || core_.registry.vhosts->contains(*vhost)) continue;
       cleanup_.erases.push_back(s.key);
       if (is_parameter)
         core_.registry.parameters.changed().erase({s.parts[0], s.parts[1], s.parts[2]});
       if (kind != Kind::queue) continue;
-      const QueueId id = definition::queue_from(s.parts[1], s.table).id;
+      const QueueId id = object_from<StoredQueue>(s.parts, s.table).id;
       for (const QueueId gone : {id, trash_id(id)}) {
         cleanup_.puts.emplace_back(definition::tombstone_key(gone), definition::tombstone_value());
         tombstones_.insert(gone.value);
@@ -489,7 +491,7 @@ void Recovery::make_bindings() {
     auto vhost = core_.registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     DefinitionBatch nothing_new;
-    BindingSpec spec = definition::binding_from(s.table);
+    auto spec = object_from<BindingSpec>(s.parts, s.table);
     auto bound = core_.registry.bind(*vhost, spec, nothing_new);
     if (!bound && bound.error().code == 404) {
       // One of its ends was deleted, and the removal of the bindings was interrupted (removal.h).

@@ -42,7 +42,7 @@ void StoredPlaces::leave_out_lost_offsets(WallTime now, DefinitionBatch& batch) 
     const auto found = std::ranges::find(places, StreamPlace::Kind::end, &StreamPlace::kind);
     StreamPlace& end = found == places.end() ? places.emplace_back() : *found;
     end.offset = by_clock > end.offset ? by_clock : end.offset + kJumpWithoutClock;
-    batch.puts.emplace_back(definition::place_key(stream, end), definition::place_value(end));
+    batch.puts.emplace_back(definition::place_key(stream, end), definition::value_of(end));
   }
   log_for("broker")->warn(
       "this data may lack later messages, so the offsets of all streams continue at {} or above",

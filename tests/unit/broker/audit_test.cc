@@ -1,7 +1,7 @@
 // What the audit record hides, and what it stores when.
 #include "tarrymq/broker/management/audit.h"
 
-#include "broker/stored/definition_schema.h"
+#include "broker/stored/definition_codec.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {

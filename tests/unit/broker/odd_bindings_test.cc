@@ -103,7 +103,7 @@ TEST_F(OddBindings, ABindingThatWasStoredTwiceStaysUnbound) {
   second.puts.emplace_back(
       definition::binding_key("/", spec.source, Destination::to_queue(QueueId{1}, "q"), "",
                               spec.arguments),
-      definition::binding_value(spec));
+      definition::value_of(spec));
   store_->definitions().write_and_wait(std::move(second));
   restart();
   EXPECT_EQ(listed().size(), 1u);

@@ -1,12 +1,12 @@
-// The bytes of each kind of definition, with all optional fields and with none. stored_bytes.txt has
-// what released versions write, so add lines to it but change none.
+// The bytes of each kind of definition, with all optional fields and with none. stored_bytes.txt
+// has what released versions write, so add lines to it but change none.
 #include <fmt/format.h>
 
 #include <fstream>
 #include <functional>
 #include <map>
 
-#include "broker/stored/definition_schema.h"
+#include "broker/stored/definition_codec.h"
 #include "support/source_tree.h"
 #include "unit/broker/broker_fixture.h"
 
@@ -71,18 +71,18 @@ class StoredBytes : public BrokerTest {
   }
 
   void add_access() {
-    Vhost& plain = *registry_.add_vhost("v");
-    add("vhost-none", vhost_key("v"), vhost_value(plain));
-    plain.about = {"v", "about", {"a", "b"}, "quorum", true, true};
-    plain.about.limits = {{"max-queues", 2}, {"max-connections", -1}};
-    add("vhost-all", vhost_key("v"), vhost_value(plain));
-    add("user-none", user_key("u"), user_value({"u", "", "", {}}));
+    VhostInfo plain{"v"};
+    add("vhost-none", vhost_key("v"), value_of(plain));
+    plain = {"v", "about", {"a", "b"}, "quorum", true, true};
+    plain.limits = {{"max-queues", 2}, {"max-connections", -1}};
+    add("vhost-all", vhost_key("v"), value_of(plain));
+    add("user-none", user_key("u"), value_of(UserInfo{"u", "", "", {}}));
     const UserInfo user{
         "u", "hash", "bcrypt", {"monitoring"}, {{"max-connections", 1}, {"max-channels", 2}}};
-    add("user-all", user_key("u"), user_value(user));
-    add("permission", permission_key("v", "u"), permission_value({"u", "v", "^c", "^w", ""}));
+    add("user-all", user_key("u"), value_of(user));
+    add("permission", permission_key("v", "u"), value_of(PermissionInfo{"u", "v", "^c", "^w", ""}));
     add("topic_permission", topic_permission_key("v", "u", "x"),
-        topic_permission_value({"u", "v", "x", "^w", "^r"}));
+        value_of(TopicPermissionInfo{"u", "v", "x", "^w", "^r"}));
   }
 
   void add_topology() {
@@ -90,21 +90,21 @@ class StoredBytes : public BrokerTest {
     add("exchange-all", exchange_key("v", std::string("x\0\xff", 3)),
         exchange_value({"x", ExchangeType::topic, true, true, false, client_table()}));
     add("binding-none", binding_key("v", "x", Destination::to_exchange("y"), "", {}),
-        binding_value({"x", "y", "", false, {}}));
+        value_of(BindingSpec{"x", "y", "", false, {}}));
     add("binding-all",
         binding_key("v", "x", Destination::to_queue(QueueId{1}, "q"), "k", client_table()),
-        binding_value({"x", "q", "k", true, client_table()}));
+        value_of(BindingSpec{"x", "q", "k", true, client_table()}));
     add("tombstone", tombstone_key(QueueId{77}), tombstone_value());
-    add("group_exception-none", exception_key("v", "q", "g"), exception_value({}));
+    add("group_exception-none", exception_key("v", "q", "g"), value_of(GroupException{}));
     add("group_exception-all", exception_key("v", "q", "g"),
-        exception_value({4, Rate{300, 900'000, 50}, true}));
+        value_of(GroupException{4, Rate{300, 900'000, 50}, true}));
     using Place = StreamPlace::Kind;
     for (const auto& [name, kind] : std::map<std::string, Place>{{"end", Place::end},
                                                                  {"reader", Place::reader},
                                                                  {"feed", Place::feed},
                                                                  {"replay", Place::replay}}) {
       const StreamPlace place{kind, kind == Place::end ? "" : "8", UINT64_MAX, 6};
-      add("stream_place-" + name, place_key(QueueId{7}, place), place_value(place));
+      add("stream_place-" + name, place_key(QueueId{7}, place), value_of(place));
     }
   }
 
@@ -133,26 +133,26 @@ class StoredBytes : public BrokerTest {
 
   void add_rules() {
     add("policy", policy_key("v", "p", false),
-        policy_value({"v", "p", "^a", "streams", -3, client_table()}));
-    add("operator_policy", policy_key("v", "p", true), policy_value({}));
-    add("retry_rule-none", retry_rule_key("v", "r"), retry_rule_value({}));
+        value_of(PolicyInfo{"v", "p", "^a", "streams", -3, client_table()}));
+    add("operator_policy", policy_key("v", "p", true), value_of(PolicyInfo{}));
+    add("retry_rule-none", retry_rule_key("v", "r"), value_of(RetryRuleInfo{}));
     add("retry_rule-all", retry_rule_key("v", "r"),
-        retry_rule_value(
-            {"v", "r", "^a", -3, all_retry_settings(), some_flow_values(), "quorum_queues"}));
+        value_of(RetryRuleInfo{"v", "r", "^a", -3, all_retry_settings(), some_flow_values(),
+                               "quorum_queues"}));
   }
 
   void add_parameters() {
     const std::string key = parameter_key("shovel", "v", "s");
     ParameterInfo parameter{"shovel", "v", "s", "{}"};
-    add("parameter-none", key, parameter_value(parameter));
+    add("parameter-none", key, value_of(parameter));
     LinkRecord& link = parameter.link.emplace();
-    add("parameter-link", key, parameter_value(parameter));
+    add("parameter-link", key, value_of(parameter));
     link = {"owner", "id", true, 31, 0, true};
     link.bookmark = {32, 33, 34};
     link.old_bindings = {{{}, "x", "k"}, {{}, "y", ""}};
-    add("parameter-all", key, parameter_value(parameter));
+    add("parameter-all", key, value_of(parameter));
     link.stores_place = false;
-    add("parameter-without_place", key, parameter_value(parameter));
+    add("parameter-without_place", key, value_of(parameter));
   }
 
   void add_redrives() {
@@ -186,44 +186,42 @@ class StoredBytes : public BrokerTest {
     const std::vector<std::string>& parts = key.parts;
     switch (key.kind) {
       case Kind::vhost: {
-        Vhost& read = *registry_.add_vhost(parts[0]);
-        read.about = vhost_from(parts[0], table);
-        return {vhost_key(read.about.name), vhost_value(read)};
+        const auto read = object_from<VhostInfo>(parts, table);
+        return {vhost_key(read.name), value_of(read)};
       }
       case Kind::user: {
-        const UserInfo read = user_from(parts[0], table);
-        return {user_key(read.name), user_value(read)};
+        const auto read = object_from<UserInfo>(parts, table);
+        return {user_key(read.name), value_of(read)};
       }
       case Kind::permission: {
-        const PermissionInfo read = permission_from(parts[0], parts[1], table);
-        return {permission_key(read.vhost, read.user), permission_value(read)};
+        const auto read = object_from<PermissionInfo>(parts, table);
+        return {permission_key(read.vhost, read.user), value_of(read)};
       }
       case Kind::topic_permission: {
-        const TopicPermissionInfo read = topic_permission_from(parts, table);
-        return {topic_permission_key(read.vhost, read.user, read.exchange),
-                topic_permission_value(read)};
+        const auto read = object_from<TopicPermissionInfo>(parts, table);
+        return {topic_permission_key(read.vhost, read.user, read.exchange), value_of(read)};
       }
       case Kind::exchange: {
-        const ExchangeDeclare read = exchange_from(parts[1], table);
+        const auto read = object_from<ExchangeDeclare>(parts, table);
         return {exchange_key(parts[0], read.name),
-                exchange_value({read.name, *exchange_type_of(read.type), read.durable,
-                                read.auto_delete, read.internal, read.arguments})};
+                exchange_value({read.name, *exchange_type_of(read.type), true, read.auto_delete,
+                                read.internal, read.arguments})};
       }
       case Kind::queue: {
-        const StoredQueue read = queue_from(parts[1], table);
+        const auto read = object_from<StoredQueue>(parts, table);
         return {queue_key(parts[0], read.declare.name),
                 queue_value(entry_of(read, table.find("retry_override") != nullptr))};
       }
       case Kind::binding:
-        return {sample.key, binding_value(binding_from(table))};
+        return {sample.key, value_of(object_from<BindingSpec>(parts, table))};
       case Kind::policy:
       case Kind::operator_policy: {
-        const PolicyInfo read = policy_from(parts[0], parts[1], table);
-        return {policy_key(read.vhost, read.name, key.kind != Kind::policy), policy_value(read)};
+        const auto read = object_from<PolicyInfo>(parts, table);
+        return {policy_key(read.vhost, read.name, key.kind != Kind::policy), value_of(read)};
       }
       case Kind::parameter: {
-        const ParameterInfo read = parameter_from(parts, table);
-        return {parameter_key(read.component, read.vhost, read.name), parameter_value(read)};
+        const auto read = object_from<ParameterInfo>(parts, table);
+        return {parameter_key(read.component, read.vhost, read.name), value_of(read)};
       }
       case Kind::tombstone:
         return {sample.key, tombstone_value()};
@@ -232,14 +230,14 @@ class StoredBytes : public BrokerTest {
         return {redrive_key(read.info.id), redrive_value(read)};
       }
       case Kind::retry_rule: {
-        const RetryRuleInfo read = retry_rule_from(parts[0], parts[1], table);
-        return {retry_rule_key(read.vhost, read.name), retry_rule_value(read)};
+        const auto read = object_from<RetryRuleInfo>(parts, table);
+        return {retry_rule_key(read.vhost, read.name), value_of(read)};
       }
       case Kind::group_exception:
-        return {sample.key, exception_value(exception_from(table))};
+        return {sample.key, value_of(object_from<GroupException>(parts, table))};
       case Kind::stream_place: {
-        const StreamPlace read = *place_from(parts, table);
-        return {place_key(QueueId{7}, read), place_value(read)};
+        const auto read = object_from<StreamPlace>(parts, table);
+        return {place_key(QueueId{7}, read), value_of(read)};
       }
     }
     return {};
@@ -281,7 +279,6 @@ class StoredBytes : public BrokerTest {
     return decoded ? "" : decoded.error();
   }
 
-  Registry registry_;
   std::vector<Sample> samples_;
 };
 
@@ -350,11 +347,11 @@ TEST_F(StoredBytes, AKeyWithMoreOrFewerPartsIsRefused) {
 }
 
 TEST(StoredFields, AMissingOneIsEmptyUnlessReleasesLeftItOut) {
-  EXPECT_EQ(user_from("u", {}).hashing_algorithm, "");
-  EXPECT_EQ(policy_from("v", "p", {}).apply_to, "");
-  EXPECT_FALSE(binding_from({}).destination_is_queue);
-  EXPECT_FALSE(parameter_from({"", "", ""}, arguments({{"link", FieldValue::table({})}})).link);
-  EXPECT_EQ(retry_rule_from("v", "r", {}).apply_to, "queues");
+  EXPECT_EQ(object_from<UserInfo>({}, {}).hashing_algorithm, "");
+  EXPECT_EQ(object_from<PolicyInfo>({}, {}).apply_to, "");
+  EXPECT_FALSE(object_from<BindingSpec>({}, {}).destination_is_queue);
+  EXPECT_FALSE(object_from<ParameterInfo>({}, arguments({{"link", FieldValue::table({})}})).link);
+  EXPECT_EQ(object_from<RetryRuleInfo>({}, {}).apply_to, "queues");
   EXPECT_TRUE(redrive_from("1", {})->info.request.reset_budget);
 }
 

@@ -1,7 +1,7 @@
 // What the broker adds to streams: their declarations, policies, stored places and feeds.
 #include <gmock/gmock.h>
 
-#include "broker/stored/definition_schema.h"
+#include "broker/stored/definition_codec.h"
 #include "broker/vhost/declare.h"
 #include "tarrymq/broker/management/definitions.h"
 #include "tarrymq/broker/management/streams.h"
@@ -99,7 +99,7 @@ TEST_F(Streams, ST65_APolicyRulesOverTheArgumentAndAnOperatorOnlyLowersIt) {
 TEST_F(Streams, AStoredPolicyWithAnAgeThatIsNowRefusedStillRulesOverQueues) {
   const PolicyInfo old{"/", "old", ".*", "all", 0, arguments({{"max-age", text("a week")}})};
   EXPECT_FALSE(check_policy(old, false));
-  store(definition::policy_key("/", "old", false), definition::policy_value(old));
+  store(definition::policy_key("/", "old", false), definition::value_of(old));
   restart();
   ASSERT_TRUE(declare(queue("q")));
   EXPECT_EQ(management().queues->find("/", "q")->policy, "old");
@@ -129,7 +129,7 @@ TEST_F(Streams, AnExportKeepsATimestampAsTheStartOfAFeed) {
 
 TEST_F(Streams, APlaceOfAnUnknownKindIsNotDecoded) {
   std::string key = definition::place_key(QueueId{7}, {StreamPlace::Kind::feed, "8"});
-  const std::string value = definition::place_value({});
+  const std::string value = definition::value_of(StreamPlace{});
   EXPECT_TRUE(definition::decode(key, value));
   EXPECT_FALSE(definition::decode(key.replace(key.find("feed"), 4, "food"), value));
 }
@@ -144,8 +144,9 @@ TEST_F(Streams, AStartErasesThePlacesThatNobodyNeeds) {
   }));
   const QueueId id = vhost().find_queue("s")->id;
   for (const StreamPlace& place : {StreamPlace{Kind::feed, "999"}, {Kind::replay, "5"}})
-    store(definition::place_key(id, place), definition::place_value(place));
-  store(definition::place_key(QueueId{998}, {Kind::reader, "lost"}), definition::place_value({}));
+    store(definition::place_key(id, place), definition::value_of(place));
+  store(definition::place_key(QueueId{998}, {Kind::reader, "lost"}),
+        definition::value_of(StreamPlace{}));
   restart();
   EXPECT_THAT(places(),
               testing::UnorderedElementsAre(

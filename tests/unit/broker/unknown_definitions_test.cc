@@ -1,5 +1,5 @@
 // Definitions that a later version might write.
-#include "broker/stored/definition_schema.h"
+#include "broker/stored/definition_codec.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
