@@ -329,7 +329,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void watch_blocked_peer();
   void check_blocked_peer();
 
-  // connection_memory.cc
+  // memory_share.cc
   void charge_channels();
   /// While memory is tight, a body frame is handed on in pieces. Both return the bytes they used.
   size_t take_incomplete_frame(ByteSpan bytes);
