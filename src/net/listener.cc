@@ -40,7 +40,6 @@ Connection::Peer peer_of_passed(const PassedClient& client) {
 
 struct AmqpListener::Impl {
   SessionSettings settings;
-  StoppedPublishers stopped;
   std::optional<ShardLoads> loads;
   LinkShards links;
   std::vector<std::shared_ptr<Acceptor>> acceptors;
@@ -111,7 +110,7 @@ struct AmqpListener::Impl {
 
   void admit_passed() {
     for (; !passed.empty(); passed.pop_front()) {
-      if (full() && stopped.close_one())
+      if (full() && links.all.front()->list().close_a_stopped_publisher())
         return first().timers().schedule(room_made, first().steady_now().plus_ms(1));
       Passed& next = passed.front();
       hand_out(next.socket.release(), next.kind, std::move(next.peer));
@@ -141,16 +140,14 @@ Result<std::unique_ptr<AmqpListener>, std::string> AmqpListener::open(
   TARRY_INVARIANT(!homes.empty());
   auto impl = std::make_unique<Impl>();
   impl->settings = settings;
-  impl->settings.stopped_publishers = &impl->stopped;
   if (homes.size() > 1) impl->settings.shard_loads = &impl->loads.emplace(homes);
   for (ConnectionHome* home : homes) {
     impl->links.all.push_back(
         std::make_unique<LinkShard>(*home, access, list, impl->settings, impl->links));
   }
   Shard& first = impl->first();
-  const Acceptor::Places places{
-      .full = [raw = impl.get()] { return raw->full(); },
-      .make_room = [raw = impl.get()] { return raw->stopped.close_one(); }};
+  const Acceptor::Places places{.full = [raw = impl.get()] { return raw->full(); },
+                                .make_room = [&list] { return list.close_a_stopped_publisher(); }};
   for (const auto& address : addresses) {
     auto port = open_port(address.hosts, address.port, address.tls ? "amqps_port" : "amqp_port");
     if (!port) return port.error();

@@ -36,7 +36,7 @@ void TcpLink::start(Connection::Peer peer) {
   (void)::setsockopt(socket_.get(), SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
   via_node_ = peer.via_node;
   connection_ = Connection::create(links_->home(), links_->access(), links_->settings(),
-                                   std::move(peer), *this, &links_->list());
+                                   std::move(peer), *this, links_->list());
   more_there_ = tls_ != nullptr;  // came with the end of the handshake, perhaps
   read_on();
 }

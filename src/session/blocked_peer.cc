@@ -1,5 +1,3 @@
-// A publisher that an alarm has stopped is not read, so reading cannot show that it is gone. This
-// file finds that out in other ways (docs/troubleshooting.md).
 #include <utility>
 
 #include "session/connection_impl.h"
@@ -8,65 +6,69 @@
 
 namespace tarry {
 
-void StoppedPublishers::add(ConnectionId id, ConnectionHome& home) {
-  const std::lock_guard lock(mutex_);
-  homes_.emplace(id, &home);
+void BlockedPeer::set_stopped(bool stopped) {
+  if (std::exchange(stopped_, stopped) == stopped) return;
+  connection_.list().note_stopped(connection_.id(), stopped ? &connection_.home() : nullptr);
 }
 
-void StoppedPublishers::remove(ConnectionId id) {
-  const std::lock_guard lock(mutex_);
-  homes_.erase(id);
+void BlockedPeer::set_alarm(bool on, std::string reason) {
+  if (!connection_.running() || on == alarm_.has_value()) return;
+  if (on) {
+    alarm_ = std::move(reason);
+    if (publisher_) tell();
+    return;
+  }
+  alarm_.reset();
+  set_stopped(false);
+  if (std::exchange(told_, false)) {
+    connection_.figures().state.store(ConnectionState::running, std::memory_order_relaxed);
+    if (connection_.client_takes_blocked()) connection_.send(0, method::ConnectionUnblocked{});
+  }
+  connection_.update_reading();
 }
 
-bool StoppedPublishers::close_one() {
-  const std::lock_guard lock(mutex_);
-  if (homes_.empty()) return false;
-  const auto newest = homes_.rbegin();
-  newest->second->shard().post([id = newest->first, home = newest->second] {
-    if (auto* connection = ConnectionImpl::find(*home, id)) connection->give_up_place();
-  });
-  return true;
+void BlockedPeer::tell() {
+  if (std::exchange(told_, true)) return;
+  connection_.figures().state.store(ConnectionState::blocked, std::memory_order_relaxed);
+  if (connection_.client_takes_blocked()) connection_.send(0, method::ConnectionBlocked{*alarm_});
+  timer_.schedule_in(kCheckMs);
 }
 
-void ConnectionImpl::set_stopped(bool stopped) {
-  StoppedPublishers* all = settings_.stopped_publishers;
-  if (std::exchange(stopped_, stopped) == stopped || !all) return;
-  stopped ? all->add(id_, *home_) : all->remove(id_);
-}
-
-void ConnectionImpl::watch_blocked_peer() {
-  constexpr int64_t kCheckMs = 1'000;
-  shard().timers().schedule(blocked_timer_, shard().steady_now().plus_ms(kCheckMs));
-}
-
-void ConnectionImpl::check_blocked_peer() {
+/// A publisher that an alarm has stopped is not read, so reading cannot show that it is gone. This
+/// finds that out in other ways (docs/troubleshooting.md).
+void BlockedPeer::check() {
   constexpr int64_t kProbeMs = 3'000, kRareProbeMs = 65'000, kSilenceMs = 20'000;
-  if (state_ != State::running || !told_blocked_) return;
+  if (!connection_.running() || !told_) return;
+  OutboundPort& port = connection_.port();
+  const int64_t heartbeat_s = connection_.figures().info.heartbeat_s;
   // A connection that is still read reaches its end by itself and loses nothing.
-  const bool closed = stopped_ && port_.closed_by_peer();
-  if (closed || port_.unanswered_ms() >= (heartbeat_s_ ? heartbeat_s_ * 2'000 : kSilenceMs)) {
+  const bool closed = stopped_ && port.closed_by_peer();
+  if (closed || port.unanswered_ms() >= (heartbeat_s ? heartbeat_s * 2'000 : kSilenceMs)) {
     log_for("session")->warn("{}: the client {} during an alarm; its unread publishes are dropped",
-                             name_, closed ? "closed the connection" : "became unreachable");
-    return port_.abort();
+                             connection_.name(),
+                             closed ? "closed the connection" : "became unreachable");
+    return port.abort();
   }
   // A FIN cannot pass a full window, but a closed socket answers any data with a reset. Clients
   // that did not ask for heartbeats must ignore them (AMQP 0-9-1, 4.2.7).
-  const SteadyTime now = shard().steady_now();
-  if (now >= next_probe_ && port_.outbound().unsent_bytes() == 0) {
+  const SteadyTime now = connection_.shard().steady_now();
+  if (now >= next_probe_ && connection_.outbound().unsent_bytes() == 0) {
     // A client that is told nothing has only its read timeout, which each probe starts anew.
-    next_probe_ = now.plus_ms(heartbeat_s_ || capability_blocked_ ? kProbeMs : kRareProbeMs);
-    append_heartbeat(port_.outbound());
-    flush_later();
+    next_probe_ =
+        now.plus_ms(heartbeat_s || connection_.client_takes_blocked() ? kProbeMs : kRareProbeMs);
+    append_heartbeat(connection_.outbound());
+    connection_.flush_later();
   }
-  watch_blocked_peer();
+  timer_.schedule_in(kCheckMs);
 }
 
-void ConnectionImpl::give_up_place() {
-  if (state_ != State::running || !stopped_) return;
+void BlockedPeer::give_up_place() {
+  if (!connection_.running() || !stopped_) return;
   count_limit_hit(Limit::connections);
-  close_now(reply::connection_forced,
-            "connections_max was reached during an alarm, so this blocked publisher was closed to "
-            "admit a new client");
+  connection_.close_now(
+      reply::connection_forced,
+      "connections_max was reached during an alarm, so this blocked publisher was closed to "
+      "admit a new client");
 }
 
 }  // namespace tarry

@@ -58,8 +58,7 @@ void Channel::stop() {
   closing_ = true;
   (void)std::exchange(content_, {});  // an assignment would keep the buffers
   if (std::exchange(waits_for_writes_, false)) connection_.end_wait();
-  connection_.forget_owed(*this, owed_.count());
-  owed_.drop();
+  connection_.owed().forget(owed_);
   replies_.reset();
   if (unproven_) stop_input_for_returns(false);
   unproven_.reset();

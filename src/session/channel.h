@@ -8,6 +8,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "session/connection_timers.h"
 #include "session/consume/consumer.h"
 #include "session/consume/direct_reply.h"
 #include "session/consume/pause_sweep.h"
@@ -19,13 +20,10 @@
 #include "session/publish/unproven.h"
 #include "tarrymq/amqp/methods.h"
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/runtime/timer_wheel.h"
 #include "tarrymq/session/connection_list.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
-
-class ConnectionImpl;
 
 /// One channel: content assembly, publishes and their confirms, consumers, unacknowledged
 /// deliveries, transaction. Owned by its connection; everything on its shard. A method that fails
@@ -93,7 +91,6 @@ class Channel {
  private:
   friend class ConnectionImpl;
   friend class ChannelEnding;
-  friend class Placement;
 
   struct Content {
     enum class State : uint8_t { none, header, body } state = State::none;
@@ -287,7 +284,7 @@ class Channel {
   bool waits_for_writes_ = false;
   bool progressed_ = false;      // since the stall timer last fired
   bool already_routed_ = false;  // the next publish goes to asked_targets_
-  std::unique_ptr<Timer> stall_timer_;
+  std::unique_ptr<ConnectionTimer> stall_timer_;
   RouteCache routes_;
   RouteTargets asked_targets_;  // scratch: of a route that is not in the cache
   /// The figures of the exchange that gave asked_targets_, if its message may be unroutable.

@@ -2,6 +2,7 @@
 
 #include "session/channel_ending.h"
 #include "session/connection_impl.h"
+#include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -48,31 +49,35 @@ std::string reply_text(const PeerError& error) {
 
 void ConnectionImpl::fail(Channel* c, const PeerError& error, uint32_t method) {
   if (state_ == State::closing || state_ == State::ended) return;
+  const uint32_t at = error.class_id != 0 ? method_id::of(error.class_id, error.method_id) : method;
+  const std::string text = reply_text(error);
   if (!c || error.hard || c->number == 0) {
-    if (owed_count_ > 0) return fail_later(nullptr, error, method);
-    return fail_connection(error, method);
+    if (owed_.any()) return owed_.fail_later(nullptr, error, method);
+    log_for("session")->warn("{}: connection closed with an error: {} {}", name_, error.code, text);
+    return begin_close(error.code, text, at);
   }
   if (!c->open()) return;
-  if (c->owes()) return fail_later(c, error, method);
-  fail_channel(*c, error, method);
+  if (c->owes()) return owed_.fail_later(c, error, method);
+  log_for("session")->info("{}: channel {} closed: {} {}", name_, c->number, error.code, text);
+  c->flush_confirms();
+  c->stop();
+  start_job(ChannelEnding(*this, {c}, nullptr));
+  send(c->number,
+       method::ChannelClose{error.code, text, method_id::klass(at), method_id::method(at)});
 }
 
-void ConnectionImpl::fail_channel(Channel& c, const PeerError& error, uint32_t method) {
-  const uint32_t at = error.class_id != 0 ? method_id::of(error.class_id, error.method_id) : method;
-  log_for("session")->info("{}: channel {} closed: {} {}", name_, c.number, error.code,
-                           reply_text(error));
-  c.flush_confirms();
-  c.stop();
-  start_job(ChannelEnding(*this, {&c}, nullptr));
-  send(c.number, method::ChannelClose{error.code, reply_text(error), method_id::klass(at),
-                                      method_id::method(at)});
+void ConnectionImpl::fail_with(uint16_t code, std::string text, std::optional<uint32_t> method) {
+  fail(nullptr, PeerError::connection(code, std::move(text)), method.value_or(method_));
 }
 
-void ConnectionImpl::fail_connection(const PeerError& error, uint32_t method) {
-  const uint32_t at = error.class_id != 0 ? method_id::of(error.class_id, error.method_id) : method;
-  log_for("session")->warn("{}: connection closed with an error: {} {}", name_, error.code,
-                           reply_text(error));
-  begin_close(error.code, reply_text(error), at);
+void ConnectionImpl::on_deadline() {
+  if (state_ != State::closing) {
+    count_limit_hit(Limit::handshake_timeout);
+    log_for("session")->warn(
+        "{}: connection closed: the handshake did not finish within handshake_timeout_ms ({})",
+        name_, settings_.handshake_timeout_ms);
+  }
+  port_.abort();
 }
 
 void ConnectionImpl::begin_close(uint16_t code, std::string_view text, uint32_t method) {
@@ -83,9 +88,8 @@ void ConnectionImpl::begin_close(uint16_t code, std::string_view text, uint32_t 
   state_ = State::closing;
   if (figures_) figures_->state.store(ConnectionState::closing, std::memory_order_relaxed);
   release_all();
-  heartbeat_.cancel();
   send(0, method::ConnectionClose{code, text, method_id::klass(method), method_id::method(method)});
-  shard().timers().schedule(deadline_, shard().steady_now().plus_ms(kCloseTimeoutMs));
+  deadline_.schedule_in(kCloseTimeoutMs);
   update_reading();
 }
 
@@ -115,12 +119,10 @@ void ConnectionImpl::on(const method::ConnectionClose&) {
     end(true);
   };
   state_ = State::closing;
-  heartbeat_.cancel();
   release_all(farewell);
   update_reading();
   after_jobs([this, farewell] {
-    if (state_ == State::closing)
-      shard().timers().schedule(deadline_, shard().steady_now().plus_ms(kCloseTimeoutMs));
+    if (state_ == State::closing) deadline_.schedule_in(kCloseTimeoutMs);
     farewell->one_left();
   });
 }
@@ -143,7 +145,6 @@ void ConnectionImpl::close_channel(Channel& c) {
 void ConnectionImpl::end(bool peer_said_goodbye) {
   state_ = State::ended;
   if (figures_) figures_->state.store(ConnectionState::closed, std::memory_order_relaxed);
-  heartbeat_.cancel();
   deadline_.cancel();  // from here on the port has its own
   release_all();
   after_jobs([this, peer_said_goodbye] {
@@ -155,9 +156,9 @@ void ConnectionImpl::end(bool peer_said_goodbye) {
 /// All that others hold for us: consumers, unacknowledged deliveries, exclusive queues.
 void ConnectionImpl::release_all(const std::shared_ptr<Farewell>& farewell) {
   if (std::exchange(released_, true)) return;
+  heartbeat_.stop();
   if (committer_) committer_->stop();
-  for (Channel* c : std::exchange(owing_, {})) c->owed_.drop();
-  owed_count_ = 0;
+  owed_.forget_all();
   const auto owned = std::make_shared<std::vector<std::unique_ptr<Channel>>>(channels_.take_all());
   std::vector<Channel*> all;
   all.reserve(owned->size());
@@ -171,7 +172,7 @@ void ConnectionImpl::release_all(const std::shared_ptr<Farewell>& farewell) {
       figures_->remove_channel(owned->back()->number);
       removed_.push_back(std::move(owned->back()));
     }
-    charge_channels();
+    memory_.charge_channels();
     if (vhost_) vhost_->connection_closed(id_);
     return true;
   });
@@ -194,7 +195,6 @@ void ConnectionImpl::continue_ending() {
     if (committer_ || in_line_) return;
     if (!served_ && !shard().has_room()) return join_line();
     state_ = State::ended;
-    heartbeat_.cancel();
     deadline_.cancel();
     spend(kEndSteps);
     release_all();
@@ -206,33 +206,22 @@ void ConnectionImpl::on_closed() {
   if (gone_) return;
   affine_.check();
   gone_ = true;
-  state_ = State::ended;
-  heartbeat_.cancel();
-  deadline_.cancel();
-  release_all();
+  end();
   if (has_jobs()) run_jobs(Slice(INT32_MAX));
   // What the socket never took was never delivered.
-  while (!auto_acks_.empty()) {
-    AutoAck& first = auto_acks_.front();
-    queues_.settle(*first.queue, Outcome::not_delivered, first.run);
-    queues_.release(*first.queue);
-    auto_acks_.pop_front();
-  }
-  queues_.flush();
+  settle_auto_acks(UINT64_MAX, Outcome::not_delivered);
   *self_ = nullptr;
   home_->remove_sink(id_);
   home_->forget(id_);
-  set_stopped(false);
-  if (!announced_) return;
-  figures_->state.store(ConnectionState::closed, std::memory_order_relaxed);
-  if (list_) list_->remove(id_);
+  if (!figures_) return;
+  list_.remove(id_);
   access_.connection_closed(id_);
 }
 
 void ConnectionImpl::remove_channel(uint16_t number) {
   if (figures_) figures_->remove_channel(number);
   removed_.push_back(channels_.remove(number));
-  charge_channels();
+  memory_.charge_channels();
   flush_later();
 }
 

@@ -5,60 +5,39 @@
 #include <utility>
 
 #include "session/connection_impl.h"
-#include "tarrymq/runtime/limit_hits.h"
-#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
 
-ConnectionId next_connection_id() {
+template <class Id>
+Id next_id() {
   static std::atomic<uint64_t> last{0};
-  return ConnectionId(last.fetch_add(1, std::memory_order_relaxed) + 1);
-}
-
-ConsumerId next_consumer_id() {
-  static std::atomic<uint64_t> last{0};
-  return ConsumerId(last.fetch_add(1, std::memory_order_relaxed) + 1);
+  return Id(last.fetch_add(1, std::memory_order_relaxed) + 1);
 }
 
 }  // namespace
 
 std::unique_ptr<Connection> Connection::create(ConnectionHome& home, AccessPort& access,
                                                const SessionSettings& settings, Peer peer,
-                                               OutboundPort& port, ConnectionList* list) {
+                                               OutboundPort& port, ConnectionList& list) {
   return std::make_unique<ConnectionImpl>(home, access, settings, std::move(peer), port, list);
 }
 
 ConnectionImpl::ConnectionImpl(ConnectionHome& home, AccessPort& access,
                                const SessionSettings& settings, Peer peer, OutboundPort& port,
-                               ConnectionList* list)
+                               ConnectionList& list)
     : home_(&home),
       access_(access),
       settings_(settings),
       peer_(std::move(peer)),
       port_(port),
       list_(list),
-      id_(next_connection_id()),
-      affine_(home.shard()),
-      frame_max_(kFrameMaxLowest),
-      last_heard_(home.shard().steady_now()),
-      deadline_([this] {
-        if (state_ != State::closing) {
-          count_limit_hit(Limit::handshake_timeout);
-          log_for("session")->warn(
-              "{}: connection closed: the handshake did not finish within handshake_timeout_ms "
-              "({})",
-              name_, settings_.handshake_timeout_ms);
-        }
-        port_.abort();
-      }),
-      heartbeat_([this] { on_heartbeat_timer(); }),
-      timeouts_([this] { check_timeouts(); }) {
+      id_(next_id<ConnectionId>()),
+      affine_(home.shard()) {
   name_ = peer_.host + ":" + std::to_string(peer_.port) + " -> " + peer_.local_host + ":" +
           std::to_string(peer_.local_port);
   home_->add_sink(id_, *this);
-  shard().timers().schedule(deadline_,
-                            shard().steady_now().plus_ms(settings_.handshake_timeout_ms));
+  deadline_.schedule_in(settings_.handshake_timeout_ms);
 }
 
 ConnectionImpl::~ConnectionImpl() { on_closed(); }
@@ -75,14 +54,14 @@ void ConnectionImpl::update_reading() {
   const bool wanted = takes_input();
   if (wanted == reading_ || state_ == State::ended) return;
   reading_ = wanted;
-  if (wanted) last_heard_ = shard().steady_now();  // silence while nobody listened does not count
+  if (wanted) heartbeat_.note_heard(shard().steady_now());  // earlier silence does not count
   port_.set_reading(wanted);
 }
 
 void ConnectionImpl::end_wait() {
   TARRY_INVARIANT(waits_ > 0);
   --waits_;
-  get_charge_.set(0);
+  memory_.end_get();
   update_reading();
 }
 
@@ -116,7 +95,7 @@ void ConnectionImpl::wait_if_held_up(uint64_t bytes) {
 size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
   affine_.check();
   if (state_ == State::ended) return bytes.size();
-  last_heard_ = shard().steady_now();
+  heartbeat_.note_heard(shard().steady_now());
   in_on_bytes_ = true;
   size_t used = 0;
   if (figures_ && (figures_->close_ordered || figures_->alarms_changed)) [[unlikely]]
@@ -136,6 +115,12 @@ size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
   return state_ == State::ended ? bytes.size() : used;
 }
 
+void ConnectionImpl::read_alarms() {
+  figures_->alarms_changed = false;
+  const std::vector<std::string> alarms = list_.alarms();
+  set_blocked(!alarms.empty(), alarms.empty() ? std::string() : alarms.front());
+}
+
 /// The list has news for a crowd of connections, and has not reached this one yet.
 void ConnectionImpl::follow_orders() {
   if (figures_->alarms_changed) read_alarms();
@@ -145,11 +130,11 @@ void ConnectionImpl::follow_orders() {
 }
 
 size_t ConnectionImpl::take_frames(ByteSpan bytes) {
-  size_t used = split_bytes_left_ > 0 ? take_split_body(bytes) : 0;
-  if (split_bytes_left_ > 0) return used;
+  size_t used = memory_.in_split_body() ? memory_.take_split_body(bytes) : 0;
+  if (memory_.in_split_body()) return used;
   const OutboundBuffer& out = port_.outbound();
   const bool gets_wait = connection_memory.gets.full() || connection_memory.output.full();
-  const uint64_t answers_up_to = unread_from() + unread_bytes_max();
+  const uint64_t answers_up_to = unread_from() + memory_.unread_bytes_max();
   while (takes_input()) {
     if (out.appended() > answers_up_to && state_ != State::closing) [[unlikely]] {
       unread_ = true;
@@ -157,17 +142,15 @@ size_t ConnectionImpl::take_frames(ByteSpan bytes) {
     }
     const ByteSpan rest = bytes.subspan(used);
     const DecodedFrame frame = decode_frame(rest, frame_max_);
-    if (frame.status == FrameStatus::need_more) return used + take_incomplete_frame(rest);
+    if (frame.status == FrameStatus::need_more) return used + memory_.take_incomplete_frame(rest);
     if (frame.status != FrameStatus::frame) {
       // Nobody knows where the next frame begins: what is here is thrown away.
       if (state_ != State::closing) fail(nullptr, frame_error(frame.status, rest, frame_max_), 0);
       return bytes.size();
     }
-    if (is_held(frame)) [[unlikely]] {
-      held_by_owed_ = true;
+    if (owed_.holds(frame)) [[unlikely]]
       break;
-    }
-    if (gets_wait && postpone_get(frame)) [[unlikely]]
+    if (gets_wait && memory_.postpone_get(frame)) [[unlikely]]
       break;
     used += frame.total_bytes;
     method_ = 0;
@@ -186,13 +169,10 @@ size_t ConnectionImpl::take_frames(ByteSpan bytes) {
       case FrameType::heartbeat:
         if (state_ == State::closing) break;
         if (frame.channel != 0) {
-          fail(nullptr,
-               PeerError::connection(reply::unexpected_frame,
-                                     "heartbeat frame on channel " + std::to_string(frame.channel)),
-               0);
+          fail_with(reply::unexpected_frame,
+                    "heartbeat frame on channel " + std::to_string(frame.channel), 0);
         } else if (!frame.payload.empty()) {
-          fail(nullptr, PeerError::connection(reply::frame_error, "heartbeat frame with a payload"),
-               0);
+          fail_with(reply::frame_error, "heartbeat frame with a payload", 0);
         }
         break;
     }
@@ -214,8 +194,7 @@ size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest)
   }
   if (state_ == State::closing) return 0;
   if (state_ != State::running) {
-    fail(nullptr, PeerError::connection(reply::channel_error,
-                                        "expected 'connection.open' before any channel"));
+    fail_with(reply::channel_error, "expected 'connection.open' before any channel");
     return 0;
   }
   Channel* c = channel(frame.channel);
@@ -225,11 +204,10 @@ size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest)
     return 0;
   }
   if (c->expects_content()) {
-    fail(nullptr,
-         PeerError::connection(reply::unexpected_frame,
-                               "expected content " + std::string(c->expected_content()) +
-                                   ", got method frame " + method_name(method_) + " instead"),
-         method_id::basic_publish);
+    fail_with(reply::unexpected_frame,
+              "expected content " + std::string(c->expected_content()) + ", got method frame " +
+                  method_name(method_) + " instead",
+              method_id::basic_publish);
     return 0;
   }
   switch (method_) {  // the hot ones first
@@ -272,18 +250,14 @@ void ConnectionImpl::on_channel_method(uint16_t number, const DecodedFrame& fram
   auto m = parse_method(frame.payload);
   if (!m) return fail(nullptr, m.error());
   if (method_ == method_id::channel_open) return open_channel_method(number);
-  if (!c) {
-    return fail(nullptr, PeerError::connection(reply::channel_error, "expected 'channel.open'"));
-  }
+  if (!c) return fail_with(reply::channel_error, "expected 'channel.open'");
   if (method_ == method_id::channel_close) {
     c->flush_confirms();
     return close_channel(*c);
   }
   if (method_id::klass(method_) == class_id::connection) {
-    return fail(nullptr,
-                PeerError::connection(reply::command_invalid,
-                                      "method " + method_name(method_) + " on channel " +
-                                          std::to_string(number) + ", expected channel 0"));
+    return fail_with(reply::command_invalid, "method " + method_name(method_) + " on channel " +
+                                                 std::to_string(number) + ", expected channel 0");
   }
   c->on_method(*m);
 }
@@ -293,15 +267,12 @@ void ConnectionImpl::on_content_frame(const DecodedFrame& frame) {
   Channel* c = channel(frame.channel);
   if (c && !c->open()) return;
   if (frame.channel == 0 || state_ != State::running) {
-    return fail(nullptr,
-                PeerError::connection(reply::unexpected_frame, "content frame on channel " +
-                                                                   std::to_string(frame.channel) +
-                                                                   ", expected a method frame"),
-                0);
+    return fail_with(
+        reply::unexpected_frame,
+        "content frame on channel " + std::to_string(frame.channel) + ", expected a method frame",
+        0);
   }
-  if (!c) {
-    return fail(nullptr, PeerError::connection(reply::channel_error, "expected 'channel.open'"), 0);
-  }
+  if (!c) return fail_with(reply::channel_error, "expected 'channel.open'", 0);
   method_ = method_id::basic_publish;
   if (frame.type == FrameType::header) {
     c->on_header(frame.payload);
@@ -321,19 +292,14 @@ void ConnectionImpl::on_connection_method(const Method& m) {
     return on(*ok);
   if (auto* open = std::get_if<method::ConnectionOpen>(&m); open && state_ == State::opening)
     return on(*open);
-  if (auto* secret = std::get_if<method::ConnectionUpdateSecret>(&m);
-      secret && state_ == State::running) {
+  if (auto* secret = std::get_if<method::ConnectionUpdateSecret>(&m); secret && running())
     return on(*secret);
-  }
-  if (state_ == State::running) {
-    return fail(nullptr, PeerError::connection(reply::channel_error,
-                                               "unexpected method in connection state running"));
-  }
+  if (state_ == State::running)
+    return fail_with(reply::channel_error, "unexpected method in connection state running");
   static constexpr const char* kNames[] = {"header", "starting", "logging in", "tuning", "opening"};
-  fail(nullptr,
-       PeerError::connection(reply::command_invalid, "unexpected method " + method_name(method_) +
-                                                         " in connection state " +
-                                                         kNames[static_cast<size_t>(state_)]));
+  fail_with(reply::command_invalid, "unexpected method " + method_name(method_) +
+                                        " in connection state " +
+                                        kNames[static_cast<size_t>(state_)]);
 }
 
 // -- Answers from queues
@@ -346,13 +312,13 @@ Channel* ConnectionImpl::open_channel(uint16_t number, uint32_t serial) {
 uint64_t ConnectionImpl::expect_reply(Channel& c, bool waits,
                                       std::function<void(Channel*, const QueueReply&)> then) {
   if (waits) begin_wait();
-  pending_replies_[next_token_] = {c.number, c.serial, method_, waits, std::move(then)};
+  pending_replies_[next_token_] = {c.number, c.serial, waits, std::move(then)};
   return next_token_++;
 }
 
 uint64_t ConnectionImpl::expect_reply(std::function<void(const QueueReply&)> then) {
   pending_replies_[next_token_] = {
-      0, 0, 0, false, [then = std::move(then)](Channel*, const QueueReply& reply) { then(reply); }};
+      0, 0, false, [then = std::move(then)](Channel*, const QueueReply& reply) { then(reply); }};
   return next_token_++;
 }
 
@@ -391,13 +357,13 @@ void ConnectionImpl::on_credit_returned(ConsumerId id, uint32_t count) {
 
 ChannelConsumer& ConnectionImpl::add_consumer(Channel& c, std::string tag,
                                               const std::shared_ptr<QueueHandle>& queue) {
-  const ConsumerId consumer_id = next_consumer_id();
+  const auto consumer_id = next_id<ConsumerId>();
   auto consumer =
       std::make_unique<Consumer>(consumer_id, std::move(tag), c.number, queues_.hold(queue));
   consumer->channel = &c;
   auto& slot = consumers_[consumer_id];
   slot = std::move(consumer);
-  charge_channels();
+  memory_.charge_channels();
   return *slot;
 }
 
@@ -412,7 +378,7 @@ void ConnectionImpl::drop_consumer(ConsumerId consumer_id) {
   queues_.release(it->second->queue);
   const std::shared_ptr<Farewell> farewell = std::move(it->second->farewell);
   consumers_.erase(it);
-  charge_channels();
+  memory_.charge_channels();
   if (farewell) farewell->one_left();
   flush_later();
 }
@@ -428,7 +394,7 @@ void ConnectionImpl::touch(Channel& c) {
 
 void ConnectionImpl::on_turn_end() {
   affine_.check();
-  ask_for_disk();
+  owed_.ask_for_disk();
   check_outbound();
   for (size_t i = 0; i < touched_.size(); ++i) touched_[i]->end_turn();
   touched_.clear();
@@ -448,7 +414,7 @@ void ConnectionImpl::on_turn_end() {
   }
   if (unsent == 0) return;
   port_.request_flush();
-  if (!reader_timer_.scheduled()) watch_reader();
+  memory_.watch_reader();
 }
 
 }  // namespace tarry

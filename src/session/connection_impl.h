@@ -9,11 +9,14 @@
 #include <unordered_map>
 #include <vector>
 
+#include "session/blocked_peer.h"
 #include "session/channel.h"
 #include "session/channel_table.h"
 #include "session/consume/body_sender.h"
 #include "session/consume/consumer.h"
 #include "session/consume/queue_refs.h"
+#include "session/heartbeat.h"
+#include "session/memory_share.h"
 #include "session/placement.h"
 #include "session/publish/queue_spread.h"
 #include "tarrymq/amqp/frame_decoder.h"
@@ -33,13 +36,20 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
  public:
   using Consumer = ChannelConsumer;
   ConnectionImpl(ConnectionHome& home, AccessPort& access, const SessionSettings& settings,
-                 Peer peer, OutboundPort& port, ConnectionList* list);
+                 Peer peer, OutboundPort& port, ConnectionList& list);
   ~ConnectionImpl() override;
 
   /// For a callback that is to run on this shard. The connection does not move while a copy
   /// exists, and the pointer inside becomes null when it has closed.
   using Pin = std::shared_ptr<ConnectionImpl*>;
   Pin pin() const { return self_; }
+  /// Wraps such a callback, so that it holds a Pin and does not run once the connection has closed.
+  template <class F>
+  auto while_alive(F then) {
+    return [pin = self_, then = std::move(then)](auto&&... result) {
+      if (*pin) then(std::forward<decltype(result)>(result)...);
+    };
+  }
   /// Null when it is gone or has moved. On the home shard; `id` must be a connection's.
   static ConnectionImpl* find(ConnectionHome& home, ConnectionId id);
 
@@ -51,7 +61,10 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool ready_to_end() override;
   void on_closed() override;
   void close(uint16_t code, std::string text) override;
-  void set_blocked(bool blocked, std::string reason) override;
+  void set_blocked(bool blocked, std::string reason) override {
+    affine_.check();
+    blocked_.set_alarm(blocked, std::move(reason));
+  }
   void move_to(ConnectionHome& home) override { placement_.move_to(home); }
 
   // -- DeliverySink
@@ -66,25 +79,32 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // -- TurnHook
   void on_turn_end() override;
 
-  /// Closes the connection if an alarm has stopped it, because a new client needs its place.
-  void give_up_place();
   /// Takes the state of the alarms from the list.
   void read_alarms();
 
-  // -- For channels
+  // -- For channels and the other parts
 
+  ConnectionHome& home() { return *home_; }
   Shard& shard() { return home_->shard(); }
   Placement& placement() { return placement_; }
+  ConnectionTimers& timer_set() { return timers_; }
+  BlockedPeer& blocked() { return blocked_; }
+  MemoryShare& memory() { return memory_; }
+  OwedChanges& owed() { return owed_; }
+  OutboundPort& port() { return port_; }
+  ConnectionFigures& figures() { return *figures_; }  // once it has been opened
+  bool running() const { return state_ == State::running; }
   VhostPort& vhost() { return *vhost_; }
   const Login& login() const { return *login_; }
   const SessionSettings& settings() const { return settings_; }
   Requester requester() { return {home_, id_}; }
   Actor actor() { return {login_.get(), id_, requester()}; }
   QueueRefs& queues() { return queues_; }
-  ConnectionList* list() { return list_; }  // may be null
+  ConnectionList& list() { return list_; }
   uint32_t frame_max() const { return frame_max_; }
   uint32_t method() const { return method_; }
   bool client_takes_cancel() const { return capability_cancel_; }
+  bool client_takes_blocked() const { return capability_blocked_; }
   /// True: basic.qos without `global` limits the channel, live, as the specification has it, and
   /// not each new consumer.
   bool qos_is_of_the_channel() const { return qos_is_of_the_channel_; }
@@ -106,19 +126,28 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void flush_later() { shard().at_turn_end(TurnStage::connections, *this); }
   void touch(Channel& channel);
   BodySender& body_sender();
-  void cut() { port_.abort(); }
 
   /// What a peer did wrong becomes channel.close or connection.close. `method`: the offending one.
   /// After the replies that are owed before it.
   void fail(Channel* channel, const PeerError& error, uint32_t method);
   void fail(Channel* channel, const PeerError& error) { fail(channel, error, method_); }
+  /// The same for an error that closes the connection.
+  void fail_with(uint16_t code, std::string text, std::optional<uint32_t> method = {});
+  /// Closes without waiting for the client, which may therefore miss the reason.
+  void close_now(uint16_t code, const std::string& text);
 
   /// No input is taken until as many end_wait() have come.
   void begin_wait() { ++waits_; }
   void end_wait();
+  bool waits() const { return waits_ > 0; }
+  bool reading() const { return reading_; }
+  /// Call it when the result of takes_input() may have changed.
+  void update_reading();
+  void on_content_frame(const DecodedFrame& frame);
   /// For answers: the channel if it is still that one and open.
   Channel* open_channel(uint16_t number, uint32_t serial);
-  const Channel* find_channel(uint16_t number) { return channels_.find(number); }
+  Channel* channel(uint16_t number) { return channels_.find(number); }  // may be null or closing
+  size_t channel_count() const { return channels_.size(); }
   void set_next_serial_for_test(uint32_t serial) { next_serial_ = serial; }
 
   /// Returns true once the connection has begun to give up its channels.
@@ -148,15 +177,11 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// True if the connection only waits for its commit to end.
   bool ending() const { return peer_lost_ || postponed_close_; }
 
-  // -- Replies that wait for the disk (owed.cc, owed_replies.h)
+  // -- The steps of a move that change the connection itself (placement.cc)
 
-  /// Returns the number of a change that has taken effect, or 0 if its reply need not wait. It has
-  /// a mark if the reply needs the LeadCheck.
-  uint64_t number_change(Stored stored, std::optional<LeadCheck::Mark> mark);
-  /// The channel owes one more reply; `first`: it owed none.
-  void note_owed(Channel& channel, bool first);
-  /// The channel ends, and owed so many.
-  void forget_owed(Channel& channel, size_t count);
+  /// Returns false, and stays, if it waits for anything besides the move.
+  bool leave_shard();
+  void join_shard(ConnectionHome& home);
 
   // -- The LeadCheck, which a single node always passes (unproven.cc)
 
@@ -171,6 +196,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void begin_deletion(const std::string& queue);
   /// Call it after each answer of the vhost, with the channel that asked, or null if it is gone.
   void note_vhost_answer(const Channel* channel);
+  void release_cancels();
 
   /// A token for a command to a queue; `then` runs with its reply, and with a null channel when the
   /// channel that asked is gone. `waits`: no input is taken until then.
@@ -178,12 +204,6 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
                         std::function<void(Channel*, const QueueReply&)> then);
   /// For a reply that no one waits for; runs whatever became of the channel.
   uint64_t expect_reply(std::function<void(const QueueReply&)> then);
-
-  /// Closes the connection and returns false if there is no memory for one more channel or
-  /// consumer.
-  bool admit_another(const char* what, size_t present);
-  /// Reserves memory for the answer to a basic.get, until the wait for it ends.
-  void reserve_for_get();
 
   Consumer& add_consumer(Channel& channel, std::string tag,
                          const std::shared_ptr<QueueHandle>& queue);
@@ -200,8 +220,10 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// Returns true if so much is unsent that the consumers have to pause.
   bool outbound_full() const { return outbound_full_; }
   void note_pause_told(Consumer& consumer) { pause_sweep_.note_told(consumer); }
-  /// Returns false during an alarm. The publish then stays unread until the alarm is over.
-  bool admit_publish();
+  bool admit_publish() {
+    published_in_read_ = true;
+    return blocked_.admit_publish();
+  }
   static constexpr size_t kPostponed = SIZE_MAX;  // in place of a number of bytes used
   void note_published() { published_in_read_ = true; }
   QueueSpread& spread() { return spread_; }
@@ -210,19 +232,16 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void note_copies(uint64_t bytes);
   bool takes_input() const {
     if (state_ == State::closing) return !in_line_;
-    return state_ != State::ended && waits_ == 0 && !held_up_ && !stopped_ && !held_by_owed_ &&
-           !unread_ && failures_.empty();
+    return state_ != State::ended && waits_ == 0 && !held_up_ && !blocked_.stopped() &&
+           !owed_.stops_input() && !unread_;
   }
+  void resume_if_read();
 
  private:
-  friend class Placement;
-
   /// What is unsent behind the last delivery are answers and returned messages: of a peer that does
   /// not read them, no more is asked for. Deliveries do not count: a client may well send something
   /// large while something large is on its way to it, and read only then.
   uint64_t unread_from() const { return std::max(port_.outbound().sent(), delivered_up_to_); }
-  uint64_t unread_bytes_max() const;
-  void resume_if_read();
 
   enum class State : uint8_t {
     header,      // waits for the protocol header
@@ -237,16 +256,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   struct PendingReply {
     uint16_t channel;
     uint32_t serial;  // 0: no channel
-    uint32_t method;
     bool waits;
     std::function<void(Channel*, const QueueReply&)> then;
-  };
-  /// An error that waits until the replies before it are out.
-  struct LaterFailure {
-    uint16_t channel;
-    uint32_t serial;  // 0: of the connection
-    PeerError error;
-    uint32_t method;
   };
   /// A queue.delete of this connection whose reply has not been sent yet.
   struct Deletion {
@@ -266,19 +277,13 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// Returns how many bytes of `rest` it used, or kPostponed if the frame has to be offered again.
   size_t on_method_frame(const DecodedFrame& frame, ByteSpan rest);
   void follow_orders();
-  void on_content_frame(const DecodedFrame& frame);
   void on_connection_method(const Method& m);
   void on_channel_method(uint16_t number, const DecodedFrame& frame, Channel* channel);
-  void update_reading();
   void wait_for_room();
-  Channel* channel(uint16_t number) { return channels_.find(number); }
 
   // closing.cc
-  void fail_connection(const PeerError& error, uint32_t method);
-  void fail_channel(Channel& channel, const PeerError& error, uint32_t method);
+  void on_deadline();
   void begin_close(uint16_t code, std::string_view text, uint32_t method);
-  /// Closes without waiting for the client, which may therefore miss the reason.
-  void close_now(uint16_t code, const std::string& text);
   void end(bool peer_said_goodbye = false);
   void release_all(const std::shared_ptr<Farewell>& farewell = nullptr);
   void continue_ending();
@@ -289,6 +294,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // deliver.cc
   ByteSpan shorten(ByteSpan header);
   void check_outbound();
+  void settle_auto_acks(uint64_t up_to, Outcome outcome);
   void refuse_deliveries(Consumer& consumer, std::span<const Delivery> batch);
 
   // pacing.cc
@@ -298,16 +304,6 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void join_line();
   void leave_line();
   void run_jobs(Slice slice = Slice());
-
-  // cancel_order.cc
-  void release_cancels();
-
-  // owed.cc
-  bool is_held(const DecodedFrame& frame);
-  void ask_for_disk();
-  void changes_stored(uint64_t change);
-  void fail_later(Channel* channel, const PeerError& error, uint32_t method);
-  void release_hold();
 
   // handshake.cc
   size_t on_protocol_header(ByteSpan bytes);
@@ -322,31 +318,6 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // direct_reply.cc
   bool take_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header, Body body);
 
-  void tell_blocked();
-
-  // blocked_peer.cc
-  void set_stopped(bool stopped);
-  void watch_blocked_peer();
-  void check_blocked_peer();
-
-  // memory_share.cc
-  void charge_channels();
-  /// While memory is tight, a body frame is handed on in pieces. Both return the bytes they used.
-  size_t take_incomplete_frame(ByteSpan bytes);
-  size_t take_split_body(ByteSpan bytes);
-  /// If the frame is a basic.get, stops the input for a moment and returns true.
-  bool postpone_get(const DecodedFrame& frame);
-  void on_get_timer();
-  size_t unsent_bytes_max() const;
-  /// Direct replies have no queue to wait in. False means that this one must be dropped.
-  bool admit_reply(Body body);
-  void watch_reader();
-  void check_reader();
-
-  // heartbeat.cc
-  void start_heartbeat();
-  void on_heartbeat_timer();
-
   // timeouts.cc
   void check_timeouts();
   void check_timeouts_by(SteadyTime at);
@@ -356,16 +327,20 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   const SessionSettings& settings_;
   const Peer peer_;
   OutboundPort& port_;
-  ConnectionList* const list_;
+  ConnectionList& list_;
   const ConnectionId id_;
   ShardAffine affine_;
   const Pin self_ = std::make_shared<ConnectionImpl*>(this);
+  ConnectionTimers timers_;
   Placement placement_{*this};
+  Heartbeat heartbeat_{*this};
+  BlockedPeer blocked_{*this};
+  MemoryShare memory_{*this};
+  OwedChanges owed_{*this};
 
   State state_ = State::header;
-  uint32_t frame_max_;  // before tune: 4096
+  uint32_t frame_max_ = kFrameMaxLowest;  // until tune
   uint16_t channel_max_ = 0;
-  uint16_t heartbeat_s_ = 0;
   uint32_t method_ = 0;  // the one being worked on (class and method id)
   std::string name_, mechanism_;
   FieldTable client_properties_;
@@ -373,12 +348,10 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool capability_cancel_ = false, capability_blocked_ = false, capability_auth_close_ = false;
   std::unique_ptr<Login> login_;
   std::shared_ptr<VhostPort> vhost_;
-  std::shared_ptr<ConnectionFigures> figures_;
-  bool announced_ = false;  // to access_ and list_
+  std::shared_ptr<ConnectionFigures> figures_;  // null until access_ and list_ hear of it
 
   ChannelTable channels_;
-  std::vector<std::unique_ptr<Channel>>
-      removed_;  // may still be on the stack: freed at the turn's end
+  std::vector<std::unique_ptr<Channel>> removed_;  // may be on the stack until the turn's end
   std::vector<Channel*> touched_;
   uint32_t next_serial_ = 1;
 
@@ -390,21 +363,12 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   uint64_t next_token_ = 1;
   std::deque<AutoAck> auto_acks_;
   bool auto_ack_open_ = false;  // the last entry may grow
-
-  // Changes of the topology, by number: given out, those whose durability was asked for, durable.
-  uint64_t last_change_ = 0, asked_change_ = 0, stored_change_ = 0;
-  uint64_t last_unstored_change_ = 0;   // The later ones wait only for the LeadCheck.
-  LeadCheck::Mark change_mark_ = 0;     // the newest of all changes
-  size_t owed_count_ = 0;               // replies, of all channels
-  std::vector<Channel*> owing_;         // channels that owe some
-  std::vector<LaterFailure> failures_;  // no input is taken while there are any
-  std::vector<Deletion> deletions_;     // oldest first
-  bool held_by_owed_ = false;           // the next frame waits for replies that are owed
+  std::vector<Deletion> deletions_;  // oldest first
 
   std::unique_ptr<BodySender> body_sender_;  // null until a body is sent from a file
   Channel* committer_ = nullptr;
   std::unique_ptr<PeerError> postponed_close_;
-  bool peer_lost_ = false, dropped_a_reply_ = false, shortened_a_header_ = false;
+  bool peer_lost_ = false, shortened_a_header_ = false;
 
   std::list<SlicedJob> jobs_;
   uint64_t turn_number_ = 0;
@@ -418,10 +382,6 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   int waits_ = 0;
   bool in_on_bytes_ = false;
   bool reading_ = true;
-  // An alarm is on (its reason). Who has published is told so; who publishes while it is on is read
-  // from no longer, so that one who only consumes, or has done with publishing, is not held up.
-  std::optional<std::string> alarm_;
-  bool publisher_ = false, told_blocked_ = false, stopped_ = false;
   bool held_up_ = false;  // it waits for on_room() (docs/internals/scheduling.md)
   bool resumed_ = false;  // it has waited, and has not published since
   bool published_in_read_ = false;
@@ -435,26 +395,19 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool released_ = false;
   bool gone_ = false;  // on_closed was called
 
-  MemoryClaim channels_charge_{connection_memory.channels}, get_charge_{connection_memory.gets};
-  size_t split_bytes_left_ = 0;  // of the payload of a body frame that is taken in pieces
-  uint16_t split_channel_ = 0;
-  bool get_postponed_ = false;
-  uint32_t idle_checks_ = 0,
-           full_checks_ = 0;  // how often in a row check_reader() found that nothing was read
-  uint64_t sent_at_last_check_ = 0;
-  SteadyTime next_probe_;
-  Timer get_timer_{[this] { on_get_timer(); }};
-  Timer reader_timer_{[this] { check_reader(); }};
-  Timer blocked_timer_{[this] { check_blocked_peer(); }};
-
-  SteadyTime last_beat_, last_heard_;
-  uint64_t sent_at_last_beat_ = 0;
   uint64_t bytes_in_ = 0, receives_ = 0, sends_ = 0;
-  Timer deadline_;  // handshake, later the close
-  Timer heartbeat_;
-  Timer timeouts_;  // the next look at what is out for too long
-  SteadyTime timeouts_at_;
+  ConnectionTimer deadline_{*this, [this] { on_deadline(); }};  // of the handshake or the close
+  ConnectionTimer timeouts_{*this, [this] { check_timeouts(); }};
 };
+
+inline void ConnectionTimer::schedule_at(SteadyTime due) {
+  if (!is_linked()) connection_.timer_set().push_back(*this);
+  connection_.shard().timers().schedule(timer_, due);
+}
+
+inline void ConnectionTimer::schedule_in(int64_t ms) {
+  schedule_at(connection_.shard().steady_now().plus_ms(ms));
+}
 
 template <class F>
 auto Channel::while_open(F then) {

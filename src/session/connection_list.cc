@@ -7,7 +7,6 @@
 #include "session/connection_impl.h"
 #include "session/connection_index.h"
 #include "tarrymq/runtime/slices.h"
-#include "tarrymq/session/connection.h"
 
 namespace tarry {
 namespace {
@@ -44,13 +43,12 @@ struct ConnectionList::State {
   ConnectionIndex by_user{&ListedConnection::in_user}, by_vhost{&ListedConnection::in_vhost},
       by_name{&ListedConnection::in_name};
   std::vector<std::string> alarms;
+  std::map<ConnectionId, ConnectionHome*> stopped;  // by an alarm, on these shards
   ConnectionTotals past;  // of connections that are gone
   std::unordered_set<uint64_t> reply_consumers;
   size_t closes_under_way = 0;
   std::vector<Task> after_closes;
 
-  /// The caller holds the mutex, so that the connection hears of changes in their order.
-  void tell_alarms(ConnectionId id, ConnectionHome& home) const;
   void end_close();
 };
 
@@ -235,7 +233,7 @@ void ConnectionList::consumed_queues(
   if (home == nullptr) return done({});
   post_to_connection(*home, id, [channel, done = std::move(done)](ConnectionImpl* connection) {
     std::vector<std::shared_ptr<QueueHandle>> queues;
-    if (const Channel* found = connection ? connection->find_channel(channel) : nullptr) {
+    if (const Channel* found = connection ? connection->channel(channel) : nullptr) {
       for (const auto& [tag, consumer] : found->consumers())
         queues.push_back(consumer->queue.handle);
     }
@@ -283,13 +281,6 @@ std::vector<std::string> ConnectionList::alarms() const {
   return state_->alarms;
 }
 
-void ConnectionList::State::tell_alarms(ConnectionId id, ConnectionHome& home) const {
-  std::string reason = alarms.empty() ? std::string() : alarms.front();
-  post_to_connection(home, id, [blocked = !alarms.empty(), reason](ConnectionImpl* connection) {
-    if (connection) connection->set_blocked(blocked, reason);
-  });
-}
-
 void ConnectionList::set_blocked(bool blocked, const std::string& reason) {
   std::unique_lock lock(state_->mutex);
   std::vector<std::string>& reasons = state_->alarms;
@@ -298,7 +289,11 @@ void ConnectionList::set_blocked(bool blocked, const std::string& reason) {
   if (blocked) reasons.push_back(reason);
   if (before == !reasons.empty()) return;
   if (state_->entries.size() <= kFewConnections) {
-    for (const auto& [id, entry] : state_->entries) state_->tell_alarms(id, *entry.home);
+    // The mutex is held, so that a connection hears of changes in their order.
+    const auto tell = [blocked, reason](ConnectionImpl* connection) {
+      if (connection) connection->set_blocked(blocked, reason);
+    };
+    for (const auto& [id, entry] : state_->entries) post_to_connection(*entry.home, id, tell);
     return;
   }
   std::map<ConnectionHome*, std::vector<ConnectionId>> crowds;
@@ -321,7 +316,23 @@ void ConnectionList::set_blocked(bool blocked, const std::string& reason) {
   }
 }
 
+bool ConnectionList::close_a_stopped_publisher() {
+  std::lock_guard lock(state_->mutex);
+  if (state_->stopped.empty()) return false;
+  const auto newest = state_->stopped.rbegin();
+  newest->second->shard().post([id = newest->first, home = newest->second] {
+    if (auto* connection = ConnectionImpl::find(*home, id)) connection->blocked().give_up_place();
+  });
+  return true;
+}
+
 // -- For sessions
+
+void ConnectionList::note_stopped(ConnectionId id, ConnectionHome* home) {
+  std::lock_guard lock(state_->mutex);
+  state_->stopped.erase(id);
+  if (home) state_->stopped.emplace(id, home);
+}
 
 void ConnectionList::add(std::shared_ptr<ConnectionFigures> figures, ConnectionHome& home) {
   std::lock_guard lock(state_->mutex);
@@ -359,6 +370,7 @@ void ConnectionList::remove(ConnectionId id) {
   state_->by_user.remove(figures.info.user, entry);
   state_->by_vhost.remove(figures.info.vhost, entry);
   state_->by_name.remove(figures.info.name, entry);
+  state_->stopped.erase(id);
   state_->entries.erase(found);
 }
 

@@ -55,9 +55,9 @@ VhostAnswer<T> Channel::answer(bool lasting, F then) {
       if (!result) {
         connection->fail(c, result.error(), method);
       } else if constexpr (std::is_void_v<T>) {
-        then(*c, connection->number_change(stored, mark));
+        then(*c, connection->owed().number_change(stored, mark));
       } else {
-        then(*c, connection->number_change(stored, mark), *result);
+        then(*c, connection->owed().number_change(stored, mark), *result);
       }
     }
     connection->note_vhost_answer(connection->open_channel(channel, serial_then));
@@ -75,9 +75,8 @@ template <class Ok>
 void Channel::reply(uint64_t change, bool no_wait, const Ok& ok) {
   if (no_wait) return owe_silently(change);
   if (change == 0 && owed_.empty()) return connection_.send(number, ok);
-  const bool first = owed_.empty();
   owed_.add(change, number, ok);
-  connection_.note_owed(*this, first);
+  connection_.owed().note_added(owed_);
 }
 
 bool Channel::resolve_queue(std::string_view name, std::string& out) {

@@ -55,10 +55,6 @@ bool parse_amqplain(std::string_view response, Credentials& out) {
   return true;
 }
 
-std::unique_lock<std::mutex> lock_admission(ConnectionList* list) {
-  return list ? std::unique_lock(list->admission) : std::unique_lock<std::mutex>();
-}
-
 PeerError out_of_range(const char* what, uint64_t got, const char* side, uint64_t allowed) {
   return PeerError::connection(
       reply::not_allowed, std::string("negotiated ") + what + " = " + std::to_string(got) + " is " +
@@ -107,9 +103,8 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
     capability_blocked_ = announced("connection.blocked");
     capability_auth_close_ = announced("authentication_failure_close");
   }
-  auto answered = [pin = pin()](std::unique_ptr<Login> login) {
-    if (auto* connection = *pin) connection->log_in_answered(std::move(login));
-  };
+  auto answered =
+      while_alive([this](std::unique_ptr<Login> login) { log_in_answered(std::move(login)); });
   LoginOrigin from{peer_.host, peer_.loopback};
   if (peer_.link_owner || (m.mechanism == "EXTERNAL" && peer_.tls && peer_.tls->user)) {
     state_ = State::logging_in;
@@ -126,9 +121,8 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
   } else if (m.mechanism == "AMQPLAIN") {
     parsed = parse_amqplain(m.response, credentials);
   } else {
-    return fail(nullptr,
-                PeerError::connection(reply::command_invalid,
-                                      "unknown authentication mechanism '" + mechanism_ + "'"));
+    return fail_with(reply::command_invalid,
+                     "unknown authentication mechanism '" + mechanism_ + "'");
   }
   if (!parsed) {
     log_for("session")->warn("{}: login refused: the {} response holds no user name and password",
@@ -160,31 +154,27 @@ void ConnectionImpl::log_in_answered(std::unique_ptr<Login> login) {
 
 void ConnectionImpl::refuse_log_in() {
   if (!capability_auth_close_) return end();
-  fail(nullptr, PeerError::connection(reply::access_refused,
-                                      "Login was refused using authentication mechanism " +
-                                          mechanism_ + ". For details see the broker logfile."));
+  fail_with(reply::access_refused, "Login was refused using authentication mechanism " +
+                                       mechanism_ + ". For details see the broker logfile.");
 }
 
 void ConnectionImpl::on(const method::ConnectionTuneOk& m) {
   const uint32_t offered = settings_.frame_max;
-  if (m.frame_max != 0 && m.frame_max < kFrameMaxLowest) {
+  if (m.frame_max != 0 && m.frame_max < kFrameMaxLowest)
     return fail(nullptr, out_of_range("frame_max", m.frame_max, "minimum", kFrameMaxLowest));
-  }
   if (m.frame_max > offered)
     return fail(nullptr, out_of_range("frame_max", m.frame_max, "maximum", offered));
   const uint16_t channels = settings_.channel_max;
-  if (channels != 0 && m.channel_max > channels) {
+  if (channels != 0 && m.channel_max > channels)
     return fail(nullptr, out_of_range("channel_max", m.channel_max, "maximum", channels));
-  }
   frame_max_ = m.frame_max == 0 ? offered : m.frame_max;
   channel_max_ = m.channel_max != 0 ? m.channel_max : channels != 0 ? channels : UINT16_MAX;
-  heartbeat_s_ = m.heartbeat;
   state_ = State::opening;
-  start_heartbeat();
+  heartbeat_.start(m.heartbeat);
 }
 
 void ConnectionImpl::on(const method::ConnectionOpen& m) {
-  std::unique_lock admission = lock_admission(list_);
+  std::unique_lock admission(list_.admission);
   auto vhost = access_.open_vhost(*login_, m.vhost);
   if (!vhost) {
     admission = {};
@@ -205,7 +195,7 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   info.mechanism = mechanism_;
   info.connected_at_ms = shard().clock().system_now().floor_ms();
   info.channel_max = channel_max_;
-  info.heartbeat_s = heartbeat_s_;
+  info.heartbeat_s = heartbeat_.interval_s();
   info.frame_max = frame_max_;
   info.client_properties = client_properties_;
   info.tls = peer_.tls;
@@ -213,10 +203,9 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   if (const FieldValue* own = client_properties_.find("connection_name"); own && own->text())
     login_->client = *own->text();
   figures_ = std::make_shared<ConnectionFigures>(info);
-  announced_ = true;
-  if (list_) list_->add(figures_, *home_);
+  list_.add(figures_, *home_);
   admission = {};
-  if (list_) read_alarms();  // A publish may follow in the same read.
+  read_alarms();  // A publish may follow in the same read.
   send(0, method::ConnectionOpenOk{});
   access_.connection_opened(info);
 }
@@ -228,69 +217,27 @@ void ConnectionImpl::on(const method::ConnectionUpdateSecret&) {
 }
 
 void ConnectionImpl::open_channel_method(uint16_t number) {
-  if (channel(number)) {
-    return fail(nullptr, PeerError::connection(reply::channel_error, "second 'channel.open' seen"));
-  }
+  if (channel(number)) return fail_with(reply::channel_error, "second 'channel.open' seen");
   // channel_max is about how many there are; their numbers are the client's own affair (as with
   // RabbitMQ).
   if (channels_.size() >= channel_max_) {
     count_limit_hit(Limit::channel_max);
-    return fail(nullptr, PeerError::connection(reply::not_allowed,
-                                               "number of channels opened (" +
-                                                   std::to_string(channels_.size()) +
-                                                   ") has reached the negotiated channel_max (" +
-                                                   std::to_string(channel_max_) + ")"));
+    return fail_with(reply::not_allowed, "number of channels opened (" +
+                                             std::to_string(channels_.size()) +
+                                             ") has reached the negotiated channel_max (" +
+                                             std::to_string(channel_max_) + ")");
   }
-  if (!admit_another("channel", channels_.size())) return;
+  if (!memory_.admit_another("channel", channels_.size())) return;
   if (next_serial_ == 0) ++next_serial_;  // It has wrapped, and 0 stands for the connection.
   auto opened = std::make_unique<Channel>(*this, number, next_serial_++);
-  std::unique_lock admission = lock_admission(list_);
+  std::unique_lock admission(list_.admission);
   const auto allowed = vhost_->may_open_channel(*login_);
   if (allowed) figures_->add_channel(opened->figures());
   admission = {};
   if (!allowed) return fail(nullptr, allowed.error());
   channels_.add(std::move(opened));
-  charge_channels();
+  memory_.charge_channels();
   send(number, method::ChannelOpenOk{});
-}
-
-void ConnectionImpl::set_blocked(bool blocked, std::string reason) {
-  affine_.check();
-  if (state_ != State::running || blocked == alarm_.has_value()) return;
-  if (blocked) {
-    alarm_ = std::move(reason);
-    if (publisher_) tell_blocked();
-    return;
-  }
-  alarm_.reset();
-  set_stopped(false);
-  if (std::exchange(told_blocked_, false)) {
-    figures_->state.store(ConnectionState::running, std::memory_order_relaxed);
-    if (capability_blocked_) send(0, method::ConnectionUnblocked{});
-  }
-  update_reading();
-}
-
-void ConnectionImpl::read_alarms() {
-  figures_->alarms_changed = false;
-  const std::vector<std::string> alarms = list_->alarms();
-  set_blocked(!alarms.empty(), alarms.empty() ? std::string() : alarms.front());
-}
-
-void ConnectionImpl::tell_blocked() {
-  if (std::exchange(told_blocked_, true)) return;
-  figures_->state.store(ConnectionState::blocked, std::memory_order_relaxed);
-  if (capability_blocked_) send(0, method::ConnectionBlocked{*alarm_});
-  watch_blocked_peer();
-}
-
-bool ConnectionImpl::admit_publish() {
-  publisher_ = published_in_read_ = true;
-  if (!alarm_) [[likely]]
-    return true;
-  set_stopped(true);
-  tell_blocked();
-  return false;
 }
 
 }  // namespace tarry

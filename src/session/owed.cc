@@ -17,86 +17,82 @@ bool is_change(uint32_t method) {
 
 void Channel::owe_silently(uint64_t change) {
   if (change == 0 && owed_.empty()) return;
-  const bool first = owed_.empty();
   owed_.add_silent(change);
-  connection_.note_owed(*this, first);
+  connection_.owed().note_added(owed_);
 }
 
-bool ConnectionImpl::is_held(const DecodedFrame& frame) {
-  if (owed_count_ == 0 || state_ != State::running || frame.type != FrameType::method) return false;
-  const Channel* c = frame.channel == 0 ? nullptr : channel(frame.channel);
+bool OwedChanges::must_wait(const DecodedFrame& frame) const {
+  if (!connection_.running() || frame.type != FrameType::method) return false;
+  const Channel* c = frame.channel == 0 ? nullptr : connection_.channel(frame.channel);
   if (c && !c->open()) return false;  // is thrown away
   if (frame.channel != 0 && is_change(peek_method_id(frame.payload)))
-    return owed_count_ >= kOwedMax || last_change_ - asked_change_ >= kChangesInARow;
+    return count_ >= kOwedMax || last_change_ - asked_change_ >= kChangesInARow;
   return frame.channel == 0 || (c && c->owes());
 }
 
-uint64_t ConnectionImpl::number_change(Stored stored, std::optional<LeadCheck::Mark> mark) {
-  if (stored == Stored::yes && (!mark || led_after(*mark))) return 0;
-  flush_later();
+uint64_t OwedChanges::number_change(Stored stored, std::optional<LeadCheck::Mark> mark) {
+  if (stored == Stored::yes && (!mark || connection_.led_after(*mark))) return 0;
+  connection_.flush_later();
   ++last_change_;
   if (stored == Stored::not_yet) last_unstored_change_ = last_change_;
   change_mark_ = mark.value_or(change_mark_);
   return last_change_;
 }
 
-void ConnectionImpl::note_owed(Channel& c, bool first) {
-  ++owed_count_;
-  if (first) owing_.push_back(&c);
+void OwedChanges::note_added(OwedReplies& replies) {
+  ++count_;
+  if (replies.count() == 1) owing_.push_back(&replies);
 }
 
-void ConnectionImpl::forget_owed(Channel& c, size_t count) {
-  if (count == 0) return;
-  owed_count_ -= count;
-  std::erase(owing_, &c);
+void OwedChanges::forget(OwedReplies& replies) {
+  if (replies.empty()) return;
+  count_ -= replies.count();
+  replies.drop();
+  std::erase(owing_, &replies);
 }
 
-/// At the turn's end: one question for all that has changed since the one before.
-void ConnectionImpl::ask_for_disk() {
+void OwedChanges::forget_all() {
+  for (OwedReplies* replies : std::exchange(owing_, {})) replies->drop();
+  count_ = 0;
+}
+
+void OwedChanges::ask_for_disk() {
   if (asked_change_ == last_change_) return;
   asked_change_ = last_change_;
   release_hold();
-  const auto proven = [pin = pin(), change = last_change_] {
-    if (ConnectionImpl* connection = *pin) connection->changes_stored(change);
-  };
-  const auto stored = [pin = pin(), mark = change_mark_, proven] {
-    if (ConnectionImpl* connection = *pin) connection->when_led_after(mark, proven);
-  };
+  const auto proven =
+      connection_.while_alive([this, change = last_change_] { changes_stored(change); });
+  const auto stored = connection_.while_alive(
+      [this, mark = change_mark_, proven] { connection_.when_led_after(mark, proven); });
   // A repeated declaration must not wait for what others write to a full disk.
   if (last_unstored_change_ <= stored_change_) return stored();
-  vhost_->when_stored(stored);
+  connection_.vhost().when_stored(stored);
 }
 
-void ConnectionImpl::changes_stored(uint64_t change) {
+void OwedChanges::changes_stored(uint64_t change) {
   stored_change_ = std::max(stored_change_, change);
-  for (size_t i = 0; i < owing_.size();) {
-    Channel& c = *owing_[i];
-    owed_count_ -= c.owed_.release(stored_change_, port_.outbound());
-    if (c.owes()) {
-      ++i;
-    } else {
-      owing_.erase(owing_.begin() + static_cast<ptrdiff_t>(i));
-    }
-  }
-  release_cancels();
-  flush_later();
-  std::vector<LaterFailure> failures;
-  failures.swap(failures_);
-  for (const LaterFailure& failure : failures) {
-    Channel* c = failure.serial == 0 ? nullptr : open_channel(failure.channel, failure.serial);
-    if (c || failure.serial == 0) fail(c, failure.error, failure.method);
-  }
+  for (OwedReplies* replies : owing_)
+    count_ -= replies->release(stored_change_, connection_.outbound());
+  std::erase_if(owing_, [](const OwedReplies* replies) { return replies->empty(); });
+  connection_.release_cancels();
+  connection_.flush_later();
+  for (Task& fail : std::exchange(failures_, {})) fail();
   release_hold();
 }
 
-void ConnectionImpl::fail_later(Channel* c, const PeerError& error, uint32_t method) {
-  failures_.push_back({c ? c->number : uint16_t{0}, c ? c->serial : uint32_t{0}, error, method});
-  update_reading();
+void OwedChanges::fail_later(Channel* c, const PeerError& error, uint32_t method) {
+  const uint16_t number = c ? c->number : uint16_t{0};
+  failures_.emplace_back([this, number, serial = c ? c->serial : 0, error, method] {
+    Channel* open = connection_.open_channel(number, serial);
+    if (open || number == 0) connection_.fail(open, error, method);
+  });
+  stops_input_ = true;
+  connection_.update_reading();
 }
 
-void ConnectionImpl::release_hold() {
-  held_by_owed_ = false;
-  update_reading();
+void OwedChanges::release_hold() {
+  stops_input_ = !failures_.empty();
+  connection_.update_reading();
 }
 
 }  // namespace tarry

@@ -4,10 +4,16 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
+#include "tarrymq/runtime/lead_check.h"
 #include "tarrymq/session/outbound_port.h"
+#include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
+
+class Channel;
+class ConnectionImpl;
 
 /// The replies that one channel owes for changes of the topology (queues, exchanges, bindings) that
 /// have taken effect and are not durable yet, encoded, in the order of their methods.
@@ -18,7 +24,7 @@ namespace tarry {
 /// durable (one sync of the disk for many changes). Then replies leave in order: a reply that owes
 /// nothing waits for those before it. While a channel owes replies
 ///   - a method of it that is no change of the topology, and any method on channel 0, is not taken,
-///     so that what confirms, deliveries and commits rest on is durable (ConnectionImpl::is_held),
+///     so that what confirms, deliveries and commits rest on is durable (OwedChanges::holds),
 ///   - an error of it waits until the replies before it are out, and so does one that ends the
 ///     connection while any channel owes one; no input is taken meanwhile (fail_later),
 ///   - a change with no-wait has its place in the order, without a reply,
@@ -66,6 +72,46 @@ class OwedReplies {
   };
   std::vector<Reply> replies_;
   FrameString frames_;
+};
+
+/// A connection's side of that: it numbers the changes, and asks the vhost when they are durable.
+class OwedChanges {
+ public:
+  explicit OwedChanges(ConnectionImpl& connection) : connection_(connection) {}
+
+  /// Returns the number of a change that has taken effect, or 0 if its reply need not wait. It has
+  /// a mark if the reply needs the LeadCheck.
+  uint64_t number_change(Stored stored, std::optional<LeadCheck::Mark> mark);
+  /// A channel owes one more reply.
+  void note_added(OwedReplies& replies);
+  /// Drops the replies of a channel that ends.
+  void forget(OwedReplies& replies);
+  void forget_all();
+  void fail_later(Channel* channel, const PeerError& error, uint32_t method);
+  /// Returns true, and stops the input, if the frame has to wait for replies that are owed.
+  bool holds(const DecodedFrame& frame) { return any() && (stops_input_ = must_wait(frame)); }
+  /// At the turn's end: one question for all that has changed since the one before.
+  void ask_for_disk();
+
+  bool any() const { return count_ > 0; }
+  bool stops_input() const { return stops_input_; }
+  uint64_t last_change() const { return last_change_; }
+  uint64_t stored_change() const { return stored_change_; }
+
+ private:
+  bool must_wait(const DecodedFrame& frame) const;
+  void changes_stored(uint64_t change);
+  void release_hold();
+
+  ConnectionImpl& connection_;
+  // Changes of the topology, by number: given out, those whose durability was asked for, durable.
+  uint64_t last_change_ = 0, asked_change_ = 0, stored_change_ = 0;
+  uint64_t last_unstored_change_ = 0;  // The later ones wait only for the LeadCheck.
+  LeadCheck::Mark change_mark_ = 0;    // the newest of all changes
+  size_t count_ = 0;                   // replies, of all channels
+  std::vector<OwedReplies*> owing_;    // of the channels that owe some
+  std::vector<Task> failures_;         // each reports an error that waits for the replies before it
+  bool stops_input_ = false;  // while there are failures, or the next frame waits for replies
 };
 
 /// Changes of one connection whose replies are owed. Above it nothing more is taken from it.

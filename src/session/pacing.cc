@@ -32,7 +32,7 @@ void ConnectionImpl::spend(int64_t steps) {
 
 bool ConnectionImpl::admit_method() {
   if (std::exchange(turn_number_, shard().turn_number()) != shard().turn_number()) turn_steps_ = 0;
-  const bool newcomer = methods_taken_ < kNewcomerMethods && !publisher_;
+  const bool newcomer = methods_taken_ < kNewcomerMethods && !blocked_.has_published();
   int64_t most = Slice::kSteps;
   if (!served_ && !shard().has_room()) most = newcomer || is_goodbye(method_) ? 0 : kLightSteps;
   if (turn_steps_ >= most) {
@@ -50,9 +50,7 @@ void ConnectionImpl::join_line() {
   if (std::exchange(in_line_, true)) return;
   begin_wait();
   shard().note_postponed();
-  shard().post_slice([pin = pin()] {
-    if (ConnectionImpl* connection = *pin) connection->leave_line();
-  });
+  shard().post_slice(while_alive([this] { leave_line(); }));
 }
 
 void ConnectionImpl::leave_line() {
@@ -94,9 +92,7 @@ void ConnectionImpl::run_jobs(Slice slice) {
     begin_wait();
     update_reading();
   }
-  shard().post_slice([pin = pin()] {
-    if (ConnectionImpl* connection = *pin) connection->run_jobs();
-  });
+  shard().post_slice(while_alive([this] { run_jobs(); }));
 }
 
 }  // namespace tarry

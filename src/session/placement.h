@@ -1,8 +1,6 @@
 #pragma once
 
 #include <cstdint>
-#include <utility>
-#include <vector>
 
 #include "tarrymq/queue/connection_home.h"
 #include "tarrymq/runtime/shard.h"
@@ -32,12 +30,9 @@ class Placement {
 
  private:
   static constexpr int64_t kMessagesPerReview = 32;
-  using Timers = std::vector<std::pair<Timer*, SteadyTime>>;
 
   void decide();
   void leave(ConnectionHome& to);
-  Timers take_timers();
-  void arrive(ConnectionHome& at, const Timers& timers);
   void resume();
 
   ConnectionImpl& connection_;

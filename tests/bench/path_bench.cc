@@ -51,7 +51,7 @@ class Wire final : public OutboundPort, public TurnHook {
   Wire(Broker& broker, Shard& shard, const SessionSettings& settings) : shard_(shard) {
     Connection::Peer peer{"127.0.0.1", 40000, 5672, true, nullptr};
     connection_ = Connection::create(broker.queue_shard(shard.id().value), broker.access(),
-                                     settings, peer, *this, &broker.connections());
+                                     settings, peer, *this, broker.connections());
   }
   void offer(ByteSpan bytes) {
     if (connection_->on_bytes(bytes) != bytes.size()) std::abort();

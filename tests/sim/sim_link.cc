@@ -47,7 +47,7 @@ void SimLink::start() {
   post([this] {
     Connection::Peer peer{"127.0.0.1", 40000, 5672, true, nullptr};
     connection_ = Connection::create(broker_.queue_shard(home_), broker_.access(), settings_, peer,
-                                     *this, &broker_.connections());
+                                     *this, broker_.connections());
   });
 }
 

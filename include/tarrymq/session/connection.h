@@ -8,7 +8,6 @@
 #include "tarrymq/queue/connection_home.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/session/outbound_port.h"
-#include "tarrymq/session/stopped_publishers.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -24,8 +23,7 @@ struct SessionSettings {
   uint16_t channel_max = 2047;
   uint16_t heartbeat_s = 60;  // offered; 0: none
   uint64_t max_message_bytes = 128ull << 20;
-  StoppedPublishers* stopped_publishers = nullptr;  // set by the listener; may be null
-  ShardLoads* shard_loads = nullptr;  // the same; without it, connections do not move by themselves
+  ShardLoads* shard_loads = nullptr;  // set by the listener; without it, connections stay put
   uint32_t handshake_timeout_ms = 10'000;
   uint32_t outbound_high_bytes = 1 << 20;  // above it consumers pause
   /// Takes large bodies and long transactions. It may be null while nothing limits their memory.
@@ -50,10 +48,10 @@ class Connection {
     std::optional<std::string> link_owner{};
   };
 
-  /// All references outlive the connection. `list`: where it is listed while open; may be null.
+  /// All references outlive the connection. `list`: where it is listed while open.
   static std::unique_ptr<Connection> create(ConnectionHome& home, AccessPort& access,
                                             const SessionSettings& settings, Peer peer,
-                                            OutboundPort& port, ConnectionList* list = nullptr);
+                                            OutboundPort& port, ConnectionList& list);
   virtual ~Connection() = default;  // gives everything unacknowledged back
 
   virtual ConnectionId id() const = 0;

@@ -130,6 +130,9 @@ class ConnectionList {
   /// Alarms, told apart by their reason: Connection::set_blocked on every connection, those to come
   /// included, while any is on.
   void set_blocked(bool blocked, const std::string& reason);
+  /// Closes the newest connection that an alarm has stopped, so that a client can take its place.
+  /// It is asynchronous, and repeating it meanwhile closes no other. False if there is none.
+  bool close_a_stopped_publisher();
 
   /// How many commits are giving their publishes to the queues. A stop waits for them.
   std::atomic<uint32_t> commits{0};
@@ -142,6 +145,7 @@ class ConnectionList {
   std::mutex admission;
   void add(std::shared_ptr<ConnectionFigures> figures, ConnectionHome& home);
   void remove(ConnectionId id);
+  void note_stopped(ConnectionId id, ConnectionHome* home);  // null: it is read again
   /// Who hears replies (direct reply-to), by the secret of the address. Any thread.
   void add_reply_consumer(uint64_t secret);
   void remove_reply_consumer(uint64_t secret);

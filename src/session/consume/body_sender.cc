@@ -23,9 +23,6 @@ BodySender& ConnectionImpl::body_sender() {
   return *body_sender_;
 }
 
-BodySender::BodySender(ConnectionImpl& connection)
-    : connection_(connection), retry_([this] { read_piece(); }) {}
-
 uint32_t BodySender::piece_bytes() {
   return connection_memory.output.tight() ? kTightPieceBytes : kSentPieceBytes;
 }
@@ -52,13 +49,11 @@ bool BodySender::spill_tail(size_t kept) {
 
   spilling_ = true;
   const auto file = disk->create(static_cast<uint32_t>(bytes.size()), {.uncommitted = true});
-  const auto done = [pin = connection_.pin(), file,
-                     end = out.appended()](const std::string& failure) {
-    if (ConnectionImpl* connection = *pin)
-      connection->body_sender().tail_spilled(file, end, failure.empty());
+  const auto done = [this, file, end = out.appended()](const std::string& failure) {
+    tail_spilled(file, end, failure.empty());
   };
   spilled_at_ = out.sent();
-  file->write(connection_.shard(), std::string(as_text(bytes)), done);
+  file->write(connection_.shard(), std::string(as_text(bytes)), connection_.while_alive(done));
   return !spill_failed_;
 }
 
@@ -89,17 +84,13 @@ void BodySender::read_piece() {
       std::max<size_t>(piece_bytes() / stream.frame_bytes, 1) * stream.frame_bytes;
   charge_.set_whole_kib(whole_frames);
   stream.file->read(connection_.shard(), stream.offset, whole_frames,
-                    [pin = connection_.pin()](const BodyFile::Read& read) {
-                      if (ConnectionImpl* connection = *pin)
-                        connection->body_sender().take_piece(read);
-                    });
+                    connection_.while_alive([this](const auto& read) { take_piece(read); }));
 }
 
 void BodySender::take_piece(const BodyFile::Read& read) {
   if (!read.failure.empty()) {
     if (read.damaged || ++failures_ == kPieceAttemptsMax) return give_up(read.failure);
-    Shard& shard = connection_.shard();
-    return shard.timers().schedule(retry_, shard.steady_now().plus_ms(kPieceRetryMs));
+    return retry_.schedule_in(kPieceRetryMs);
   }
   reading_ = false;
   failures_ = 0;
@@ -126,7 +117,7 @@ void BodySender::give_up(const std::string& failure) {
     if (Channel* channel = connection_.open_channel(to.channel, to.channel_serial))
       channel->take_back_unsent(to.delivery_tag);
   }
-  connection_.cut();
+  connection_.port().abort();
 }
 
 }  // namespace tarry

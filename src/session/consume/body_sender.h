@@ -3,13 +3,11 @@
 #include <deque>
 #include <memory>
 
+#include "session/connection_timers.h"
 #include "tarrymq/runtime/body.h"
 #include "tarrymq/runtime/connection_memory.h"
-#include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
-
-class ConnectionImpl;
 
 /// Sends bodies from their files. Each body is a gap in the connection's outbound buffer, which is
 /// filled piece by piece as the socket takes it.
@@ -20,7 +18,7 @@ class BodySender {
     uint32_t channel_serial;
     uint64_t delivery_tag;  // 0 if the client does not acknowledge it
   };
-  explicit BodySender(ConnectionImpl& connection);
+  explicit BodySender(ConnectionImpl& connection) : connection_(connection) {}
 
   /// The body follows what the outbound buffer holds now.
   void add(const Recipient& recipient, BodyFile& file);
@@ -29,7 +27,6 @@ class BodySender {
   /// Moves the tail of the outbound buffer to a file, except for its first `kept` bytes, because
   /// the client does not read. Returns false if the last attempt has failed or too much is there.
   bool spill_tail(size_t kept);
-  bool is_reading() const { return reading_; }
 
  private:
   struct Stream {
@@ -51,7 +48,7 @@ class BodySender {
   bool reading_ = false, spilling_ = false, spill_failed_ = false;
   uint64_t spilled_at_ = 0;  // what the socket had taken when the last spill began
   uint32_t failures_ = 0;    // in a row
-  Timer retry_;
+  ConnectionTimer retry_{connection_, [this] { read_piece(); }};
 };
 
 }  // namespace tarry

@@ -13,7 +13,7 @@ void ConnectionImpl::begin_deletion(const std::string& queue) {
 void ConnectionImpl::note_vhost_answer(const Channel* c) {
   // No input is taken while the vhost works, so this answer belongs to an unanswered deletion.
   if (deletions_.empty() || deletions_.back().change != Deletion::kUnanswered) return;
-  deletions_.back().change = c && c->owes() ? last_change_ : 0;
+  deletions_.back().change = c && c->owes() ? owed_.last_change() : 0;
   release_cancels();
 }
 
@@ -31,7 +31,7 @@ void ConnectionImpl::on_cancelled(ConsumerId id) {
 }
 
 void ConnectionImpl::release_cancels() {
-  const auto answered = [this](const Deletion& one) { return one.change <= stored_change_; };
+  const auto answered = [this](const Deletion& one) { return one.change <= owed_.stored_change(); };
   std::vector<ConsumerId> ids;
   for (const Deletion& deletion : deletions_) {
     if (answered(deletion))

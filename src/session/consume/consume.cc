@@ -58,7 +58,7 @@ void Channel::on(const method::BasicConsume& m) {
   auto queue = connection_.vhost().open_queue(connection_.actor(), name);
   if (!queue) return connection_.fail(this, queue.error());
 
-  if (!connection_.admit_another("consumer", connection_.consumer_count())) return;
+  if (!connection_.memory().admit_another("consumer", connection_.consumer_count())) return;
   Consumer& consumer = connection_.add_consumer(*this, tag, *queue);
   consumers_.emplace(tag, &consumer);
   consumer.no_ack = m.no_ack;
@@ -177,7 +177,7 @@ void Channel::on(const method::BasicGet& m) {
                                  connection->queues().release(ref);
                                  connection->flush_later();
                                });
-  connection_.reserve_for_get();
+  connection_.memory().reserve_for_get();
   (*queue)->get(m.no_ack, connection_.requester(), token);
 }
 

@@ -136,17 +136,21 @@ void ConnectionImpl::settle_when_sent(QueueRef& queue, const SettleRun& one) {
   auto_ack_open_ = true;
 }
 
-void ConnectionImpl::on_sent() {
-  affine_.check();
-  const uint64_t sent = port_.outbound().sent();
-  auto_ack_open_ = false;  // what is partly out must not grow
-  while (!auto_acks_.empty() && auto_acks_.front().end <= sent) {
+void ConnectionImpl::settle_auto_acks(uint64_t up_to, Outcome outcome) {
+  while (!auto_acks_.empty() && auto_acks_.front().end <= up_to) {
     AutoAck& first = auto_acks_.front();
-    queues_.settle(*first.queue, Outcome::auto_ack, first.run);
+    queues_.settle(*first.queue, outcome, first.run);
     queues_.release(*first.queue);
     auto_acks_.pop_front();
   }
   queues_.flush();
+}
+
+void ConnectionImpl::on_sent() {
+  affine_.check();
+  const uint64_t sent = port_.outbound().sent();
+  auto_ack_open_ = false;  // what is partly out must not grow
+  settle_auto_acks(sent, Outcome::auto_ack);
   ++sends_;
   if (figures_) {
     figures_->bytes_out.store(sent, std::memory_order_relaxed);
@@ -160,7 +164,7 @@ void ConnectionImpl::on_sent() {
 }
 
 void ConnectionImpl::resume_if_read() {
-  if (unread_ && port_.outbound().appended() <= unread_from() + unread_bytes_max() / 2) {
+  if (unread_ && port_.outbound().appended() <= unread_from() + memory_.unread_bytes_max() / 2) {
     unread_ = false;
     update_reading();
   }
@@ -169,19 +173,17 @@ void ConnectionImpl::resume_if_read() {
 /// Pauses the consumers while too much is unsent.
 void ConnectionImpl::check_outbound() {
   const size_t unsent = port_.outbound().unsent_bytes();
-  const size_t most = unsent_bytes_max();
+  const size_t most = memory_.unsent_bytes_max();
   const bool full = outbound_full_ ? unsent >= most / 2 : unsent > most;
   if (std::exchange(outbound_full_, full) != full) pause_sweep_.turn_around();
   if (pause_sweep_.finished() || released_) return;
   pause_sweep_.advance([](Consumer& consumer) { consumer.channel->pause_consumer(consumer); });
   if (pause_sweep_.finished() || std::exchange(sweep_in_line_, true)) return;
-  shard().post_slice([pin = pin()] {
-    ConnectionImpl* connection = *pin;
-    if (!connection) return;
-    connection->sweep_in_line_ = false;
-    connection->spend(kStepsOfSweep);
-    connection->flush_later();
-  });
+  shard().post_slice(while_alive([this] {
+    sweep_in_line_ = false;
+    spend(kStepsOfSweep);
+    flush_later();
+  }));
 }
 
 }  // namespace tarry

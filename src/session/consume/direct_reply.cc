@@ -53,14 +53,12 @@ bool ReplyAddress::parse(std::string_view name, ReplyAddress& out) {
 }
 
 ReplyConsumer::ReplyConsumer(std::string consumer_tag, uint16_t channel, const ReplyAddress& a,
-                             ConnectionList* l)
+                             ConnectionList& l)
     : list(l), tag(std::move(consumer_tag)), frames(channel, tag), address(a) {
-  if (list) list->add_reply_consumer(address.key());
+  list.add_reply_consumer(address.key());
 }
 
-ReplyConsumer::~ReplyConsumer() {
-  if (list) list->remove_reply_consumer(address.key());
-}
+ReplyConsumer::~ReplyConsumer() { list.remove_reply_consumer(address.key()); }
 
 void Channel::consume_replies(const method::BasicConsume& m, std::string_view name,
                               std::string tag) {
@@ -121,8 +119,8 @@ bool ConnectionImpl::send_reply(ByteSpan route, ByteSpan header, Body body) {
   if (!ReplyAddress::parse(split_route(route).routing_key, address)) return false;
   if (ConnectionImpl* near = find(*home_, address.connection))
     return near->take_reply(address, route, header, body);
-  ConnectionHome* far = list_ ? list_->home_of(address.connection) : nullptr;
-  if (!far || !list_->has_reply_consumer(address.key())) return false;
+  ConnectionHome* far = list_.home_of(address.connection);
+  if (!far || !list_.has_reply_consumer(address.key())) return false;
   struct Mail {
     ReplyAddress address;
     std::string route, header, body;
@@ -145,7 +143,7 @@ bool ConnectionImpl::send_reply(ByteSpan route, ByteSpan header, Body body) {
 bool ConnectionImpl::take_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header,
                                 Body body) {
   Channel* c = open_channel(address.channel, address.serial);
-  return c && admit_reply(body) && c->deliver_reply(address, route, header, body);
+  return c && memory_.admit_reply(body) && c->deliver_reply(address, route, header, body);
 }
 
 /// For queue.declare of a reply name, by which clients ask whether the other side is still there.
@@ -157,7 +155,7 @@ bool ConnectionImpl::reply_name_known(std::string_view name) {
     Channel* c = near->open_channel(address.channel, address.serial);
     return c && c->hears(address);
   }
-  return list_ && list_->has_reply_consumer(address.key());
+  return list_.has_reply_consumer(address.key());
 }
 
 }  // namespace tarry

@@ -55,15 +55,15 @@ inline bool is_reply_route(ByteSpan route) { return is_reply_address(default_exc
 
 class ConnectionList;
 
-/// The consumer of a channel's replies. While it is there, `list` (may be null) knows it.
+/// The consumer of a channel's replies. While it is there, `list` knows it.
 struct ReplyConsumer {
   ReplyConsumer(std::string tag, uint16_t channel, const ReplyAddress& address,
-                ConnectionList* list);
+                ConnectionList& list);
   ~ReplyConsumer();
   ReplyConsumer(const ReplyConsumer&) = delete;
   ReplyConsumer& operator=(const ReplyConsumer&) = delete;
 
-  ConnectionList* const list;
+  ConnectionList& list;
   std::string tag;
   DeliverTemplate frames;
   ReplyAddress address;

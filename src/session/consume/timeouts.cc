@@ -51,9 +51,7 @@ void ConnectionImpl::watch_timeouts(const Channel& c, const UnackedRun& run) {
 }
 
 void ConnectionImpl::check_timeouts_by(SteadyTime at) {
-  if (timeouts_.scheduled() && timeouts_at_ <= at) return;
-  timeouts_at_ = at;
-  shard().timers().schedule(timeouts_, at);
+  if (!timeouts_.scheduled() || at < timeouts_.due()) timeouts_.schedule_at(at);
 }
 
 /// Looks at what is out, closes what is due, and comes back for the next; at most once a second.

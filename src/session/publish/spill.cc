@@ -16,7 +16,8 @@ std::function<void(const std::string&)> Channel::begin_spill(bool wait) {
   ++writes_out_;
   if (wait && !std::exchange(waits_for_writes_, true)) connection_.begin_wait();
   progressed_ = true;
-  if (!stall_timer_) stall_timer_ = std::make_unique<Timer>([this] { watch_for_stall(); });
+  if (!stall_timer_)
+    stall_timer_ = std::make_unique<ConnectionTimer>(connection_, [this] { watch_for_stall(); });
   if (!stall_timer_->scheduled()) watch_for_stall();
   return while_open([this](const std::string& failure) { spilled(failure); });
 }
@@ -42,8 +43,7 @@ void Channel::watch_for_stall() {
         "it holds disk space during the disk alarm (disk_free_min_bytes) and has made no progress "
         "for 5 s");
   }
-  Shard& shard = connection_.shard();
-  shard.timers().schedule(*stall_timer_, shard.steady_now().plus_ms(kStallMs));
+  stall_timer_->schedule_in(kStallMs);
 }
 
 void Channel::refuse_for_memory() {

@@ -137,9 +137,9 @@ void Channel::read_held_piece(uint32_t attempt) {
       return resume_commit();
     }
     if (read.damaged || attempt == kAttemptsMax) return refuse_unfinished(read.failure);
-    Shard& shard = connection_.shard();
-    tx_->read_again = std::make_unique<Timer>([this, attempt] { read_held_piece(attempt + 1); });
-    shard.timers().schedule(*tx_->read_again, shard.steady_now().plus_ms(kPauseMs));
+    tx_->read_again = std::make_unique<ConnectionTimer>(
+        connection_, [this, attempt] { read_held_piece(attempt + 1); });
+    tx_->read_again->schedule_in(kPauseMs);
   };
   tx_->publishes.read_more(connection_.shard(), while_open(take));
 }
@@ -151,17 +151,13 @@ void Channel::resume_commit() {
 
 void ConnectionImpl::set_committer(Channel* c) {
   committer_ = c;
-  if (!list_) return;
-  if (c)
-    ++list_->commits;
-  else
-    --list_->commits;
+  c ? ++list_.commits : --list_.commits;
 }
 
 bool ConnectionImpl::may_commit_more() const {
   // Returned messages must not pile up for a client that does not read them.
   return !held_up_ && !has_jobs() &&
-         (ending() || port_.outbound().appended() <= unread_from() + unread_bytes_max());
+         (ending() || port_.outbound().appended() <= unread_from() + memory_.unread_bytes_max());
 }
 
 void Channel::continue_commit() {

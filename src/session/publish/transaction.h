@@ -6,11 +6,11 @@
 #include <utility>
 #include <vector>
 
+#include "session/connection_timers.h"
 #include "session/consume/unacked.h"
 #include "session/publish/held_publishes.h"
 #include "session/publish/unfinished_memory.h"
 #include "tarrymq/runtime/lead_check.h"
-#include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
 
@@ -47,7 +47,7 @@ struct Transaction {
   uint64_t refused = 0;
   LeadCheck::Mark mark = 0;
   uint64_t syncs_left = 0;
-  std::unique_ptr<Timer> read_again;
+  std::unique_ptr<ConnectionTimer> read_again;
 };
 
 }  // namespace tarry

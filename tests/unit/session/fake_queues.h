@@ -95,9 +95,12 @@ class FakeHome final : public ConnectionHome {
     if (to.home == this) return visit(find_sink(to.connection));
     to.home->shard().post([to, visit] { to.home->reach(to, visit); });
   }
-  // Fake queues cannot follow a connection to another shard, so a move only begins.
-  void hold_answers(ConnectionId, Task) override { move_begun_ = true; }
-  void follow_commands(ConnectionHome&, Task) override {}
+  // Fake queues hold nothing back, and go on answering a consumer at the home that it began on.
+  void hold_answers(ConnectionId, Task then) override {
+    move_begun_ = true;
+    shard().post(std::move(then));
+  }
+  void follow_commands(ConnectionHome& to, Task then) override { to.shard().post(std::move(then)); }
   void claim_answers(ConnectionId) override {}
   void forget(ConnectionId) override {}
 

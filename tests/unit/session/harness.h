@@ -8,6 +8,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -176,12 +177,13 @@ struct FakeAccess : AccessPort {
 
 struct Pipe : OutboundPort {
   OutboundBuffer buffer;
-  bool reading = true, flush_wanted = false, closing = false, aborted = false;
+  bool reading = true, flush_wanted = false, closing = false, aborted = false, may_move = false;
   OutboundBuffer& outbound() override { return buffer; }
   void request_flush() override { flush_wanted = true; }
   void set_reading(bool on) override { reading = on; }
   void close_after_flush() override { closing = true; }
   void abort() override { aborted = true; }
+  bool leave_shard() override { return may_move; }
 };
 
 /// A frame as the client got it.
@@ -201,18 +203,32 @@ class SessionTest : public ::testing::Test {
 
   void on_shard(std::function<void()> call) {
     bool done = false;
-    shard.post([&] {
+    present_->post([&] {
       call();
       done = true;
     });
-    while (!done) shard.run_turn_for_test();
-    for (int i = 0; i < 20 && shard.run_turn_for_test(); ++i) {
+    while (!done) present_->run_turn_for_test();
+    for (int i = 0; i < 20 && present_->run_turn_for_test(); ++i) {
     }
+  }
+  /// Moves the connection to a second shard, the only one that runs from then on. `meanwhile` is
+  /// called in the same turn, just before the connection leaves.
+  void move_away(const std::function<void()>& meanwhile = [] {}) {
+    other_home_.emplace(other_shard_.emplace(ShardId(1), clock));
+    pipe.may_move = true;
+    on_shard([&] {
+      meanwhile();
+      connection->move_to(*other_home_);
+    });
+    present_ = &*other_shard_;
+    on_shard([] {});
+    ASSERT_EQ(list.moves, 1U);
+    ASSERT_FALSE(shard.timers().next_due()) << "a timer has stayed behind";
   }
   void connect() {
     on_shard([&] {
       connection = Connection::create(home, access, settings,
-                                      {"127.0.0.1", 40000, 5672, true, nullptr}, pipe, &list);
+                                      {"127.0.0.1", 40000, 5672, true, nullptr}, pipe, list);
     });
   }
   /// Feeds what the client has written, as the link would, and takes what came out.
@@ -391,6 +407,9 @@ class SessionTest : public ::testing::Test {
 
  private:
   size_t offered_ = 0;
+  std::optional<Shard> other_shard_;
+  std::optional<FakeHome> other_home_;
+  Shard* present_ = &shard;
 };
 
 }  // namespace tarry::testing

@@ -138,6 +138,49 @@ TEST_F(Spill, AStalledMessageIsRefusedOnlyDuringTheDiskAlarm) {
   EXPECT_EQ(disk_.files, 0u);
 }
 
+TEST_F(Spill, AStalledMessageIsRefusedInTimeAfterAMove) {
+  begin_message(1, "q", 60'000);
+  send_body(1, "x");
+  pump();
+  advance_ms(5'000);  // The first check finds that the message has made progress.
+  disk_.alarm = true;
+  advance_ms(2'000);
+  move_away();
+  advance_ms(2'999);
+  expect_nothing();
+  advance_ms(1);
+  expect_channel_close(1, 406, "disk_free_min_bytes", method_id::basic_publish);
+}
+
+// Such a channel has left the connection's table, and is freed only on the new shard.
+TEST_F(Spill, AChannelThatClosesInTheTurnOfAMoveLeavesNoTimerBehind) {
+  begin_message(1, "q", 60'000);
+  send_body(1, std::string(59'999, 'x'));
+  pump();
+  send_body(1, "x");
+  pump();
+  ASSERT_TRUE(shard.timers().next_due());
+  say(1, method::ChannelClose{200, "", 0, 0});
+  move_away([&] { input.erase(0, connection->on_bytes(as_bytes(input))); });
+  expect(1, method_id::channel_close_ok);
+}
+
+TEST_F(Spill, AFailedReadOfABodyIsRepeatedInTimeAfterAMove) {
+  disk_.read_failure = "cannot read";
+  begin_message(1, "nowhere", 60'000);
+  send_body(1, std::string(60'000, 'x'));
+  ASSERT_EQ(take().size(), 2U);  // basic.return and the header
+  disk_.read_failure.clear();
+  advance_ms(40);
+  move_away();
+  advance_ms(59);
+  expect_nothing();
+  advance_ms(1);
+  size_t returned = 0;
+  for (const Got& one : take()) returned += one.payload.size();
+  EXPECT_EQ(returned, 60'000U);
+}
+
 TEST_F(Spill, AWideFanOutSharesOneFile) {
   access.vhost->exchanges["wide"].assign(20, "q");
   publish(1, "wide", "", "small");
