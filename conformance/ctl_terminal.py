@@ -94,7 +94,7 @@ def actions_on_many_things_count_and_ask(rig: Rig) -> None:
         f"migrate_waiting -p v jobs --wait-queue jobs --limit 2 --from {source}":
             "move 2 messages from 1 wait queue to queue 'jobs' in vhost 'v'",
         f"import_definitions -p v {file}": "import 2 definitions (queues: 2) into vhost 'v'",
-        "drain": "refuse new clients until the broker restarts, and close 2 connections after at most 30 s",
+        "drain": "refuse new clients until the broker restarts, and close 2 connections after at most 30s",
     }.items():
         with Terminal(rig, *command.split()) as terminal:
             terminal.expect(f"This will {plan}.{QUESTION}")

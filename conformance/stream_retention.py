@@ -165,7 +165,7 @@ def test_apply_to_tells_streams_from_queues(broker: Broker, writer: Writer) -> N
 
 
 def test_wrong_ages_in_policies_are_refused(broker: Broker, writer: Writer) -> None:
-    for wrong in "", "-1s", " 1s", "0s", "7d", "1h30m", 5:
+    for wrong in "", "-1s", " 1s", "0s", "0d", "1h30m", 5:
         assert put_policy(broker, "p", {"max-age": wrong}) == 400, wrong
     assert put_policy(broker, "p", {"max-age": "1h"}, "operator-policies") == 400
 

@@ -95,9 +95,9 @@ def test_unknown_and_idle_arguments_are_taken(broker: Broker, writer: Writer) ->
 
 
 def test_an_age_is_a_whole_number_and_one_unit(broker: Broker, writer: Writer) -> None:
-    for age in "1Y", "2M", "14D", "3h", "90m", "1s", "100000Y":
+    for age in "1Y", "2M", "14D", "7d", "3h", "90m", "1s", "100000Y":
         writer.stream(age, max_age=age)
-    for wrong in "0s", "7d", "1H", "1h30m", "1.5h", "5", "5x", "1h ", "", "-1s", " 1s", "s", 5, 1.5, True, ["1s"]:
+    for wrong in "0s", "0d", "1H", "1h30m", "1.5h", "5", "5x", "1h ", "", "-1s", " 1s", "s", 5, 1.5, True, ["1s"]:
         refuses_stream(broker, "x-max-age", max_age=wrong)
 
 
@@ -265,7 +265,7 @@ def test_an_age_that_no_message_has_gives_the_new_ones(broker: Broker, writer: W
 
 def test_other_offsets_are_refused(broker: Broker, writer: Writer) -> None:
     writer.stream()
-    for wrong in "0s", "5", "5x", "7d", "1h30m", "-1s", "First", "foo", "", True, b"V", 1.5, [1], {"a": 1}:
+    for wrong in "0s", "5", "5x", "0d", "1h30m", "-1s", "First", "foo", "", True, b"V", 1.5, [1], {"a": 1}:
         refuses_reader(broker, 406, "x-stream-offset", stream_offset=wrong)
 
 

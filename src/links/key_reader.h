@@ -51,7 +51,8 @@ class KeyReader {
     const double seconds =
         fraction ? *fraction : static_cast<double>(value->integer().value_or(-1));
     if (seconds >= min_s && seconds <= 1e9) return static_cast<int64_t>(std::ceil(seconds * 1000));
-    fault(key, min_s == 0 ? "must be 0 or more seconds" : "must be more than 0 seconds");
+    fault(key, std::string(min_s == 0 ? "must be 0 or more" : "must be more than 0") +
+                   " seconds, or a duration such as 1m30s");
     return std::nullopt;
   }
   FieldTable table(const std::string& key, const std::string& old_key = {}) {

@@ -25,7 +25,7 @@ Result<RetryDelays, std::string> RetryDelays::parse(std::string_view text) {
     const auto ms = parse_duration_ms(entry);
     if (!ms) {
       return "entry " + std::to_string(list.size() + 1) + " is '" +
-             std::string(entry.substr(0, 30)) + "', expected " + std::string(kDurationForm);
+             std::string(entry.substr(0, 30)) + "', expected " + duration_form();
     }
     list.push_back(*ms);
     begin += entry.size() + 1;
@@ -37,7 +37,7 @@ Result<RetryDelays, std::string> RetryDelays::parse(std::string_view text) {
 
 std::string RetryDelays::text() const {
   std::string out;
-  for (const uint64_t one : ms()) out += (out.empty() ? "" : ",") + duration_text(one);
+  for (const uint64_t one : ms()) out += (out.empty() ? "" : ",") + stored_duration_text(one);
   return out;
 }
 

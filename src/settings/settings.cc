@@ -6,6 +6,7 @@
 #include "settings/addresses.h"
 #include "tarrymq/io/allowed_hosts.h"
 #include "tarrymq/io/networks.h"
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/lower_case.h"
@@ -30,11 +31,21 @@ std::vector<std::string_view> split_choices(std::string_view choices) {
   return words;
 }
 
+/// Returns 0 unless the setting is a duration.
+uint64_t unit_ms_of_setting(const SettingRow& row) {
+  return row.unit == "s" ? 1000 : row.unit == "ms" ? 1 : 0;
+}
+
 bool apply(const SettingRow& row, std::string_view value, Settings& settings) {
   if (auto* number = std::get_if<uint64_t Settings::*>(&row.field)) {
     uint64_t parsed = 0;
     auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), parsed);
-    if (error != std::errc() || end != value.data() + value.size()) return false;
+    if (error != std::errc() || end != value.data() + value.size()) {
+      const uint64_t unit_ms = unit_ms_of_setting(row);
+      const auto ms = parse_duration_ms(value, {0, 0, kAgeMsMax});
+      if (unit_ms == 0 || !ms || *ms % unit_ms != 0) return false;
+      parsed = *ms / unit_ms;
+    }
     if (parsed < row.min || parsed > row.max) return false;
     settings.*(*number) = parsed;
     return true;
@@ -55,7 +66,10 @@ bool apply(const SettingRow& row, std::string_view value, Settings& settings) {
 
 std::string bad_value(const SettingRow& row, std::string_view value, std::string_view source) {
   return "bad setting " + std::string(row.name) + " = \"" + printable(value) + "\" (from " +
-         std::string(source) + "): must be " + setting_allowed(row);
+         std::string(source) + "): must be " + setting_allowed(row) +
+         (unit_ms_of_setting(row) == 0
+              ? ""
+              : " (" + std::string(row.unit) + "), or as much with a unit, such as 30s");
 }
 
 std::string unknown_name(std::string_view name, std::string_view source) {

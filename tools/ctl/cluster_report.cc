@@ -4,6 +4,7 @@
 #include <iostream>
 
 #include "ctl/display_text.h"
+#include "tarrymq/runtime/duration.h"
 
 namespace ctl {
 namespace {
@@ -32,7 +33,7 @@ Json member_row(const Json& status, const Json& member) {
   row["state"] = member_state(status, member);
   const bool lags = member.value("connected", false) && member.value("role", "") != "leader";
   row["lag"] = lags ? in_units(number_at(member, "lag_bytes")) + ", " +
-                          std::to_string(number_at(member, "lag_ms")) + " ms"
+                          tarry::rough_duration_text(number_at(member, "lag_ms"))
                     : "-";
   const uint64_t data_ms = number_at(member, "data_time_ms");
   row["data_at"] = data_ms == 0 ? Json("-") : Json(data_ms);

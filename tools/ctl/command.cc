@@ -10,7 +10,6 @@
 #include "ctl/spelling.h"
 #include "ctl/terminal.h"
 #include "tarrymq/broker/json_syntax.h"
-#include "tarrymq/runtime/duration.h"
 
 namespace ctl {
 namespace {
@@ -45,6 +44,18 @@ CLI::App* add_subcommand(CLI::App& app, const std::string& group, const std::str
       about_vhost +
       "\nSee tarrymqctl --help for the global options, such as --uri, --user and --format.");
   return command;
+}
+
+std::string refusal(const std::string& value, std::string_view form) {
+  return "got '" + value + "', expected " + std::string(form);
+}
+
+/// Replaces a duration with a number of the rule's bare unit, or returns what is wrong with it.
+std::string to_units(std::string& value, const tarry::DurationRule& rule) {
+  const auto ms = tarry::parse_duration_ms(value, rule);
+  if (!ms) return refusal(value, tarry::duration_form(rule));
+  value = std::to_string((*ms + rule.bare_unit_ms - 1) / rule.bare_unit_ms);
+  return "";
 }
 
 }  // namespace
@@ -147,10 +158,10 @@ CLI::Validator not_empty() {
           ""};
 }
 
-CLI::Validator with_unit() {
-  return {[](const std::string& value) {
-            if (tarry::parse_duration_ms(value)) return std::string();
-            return "got '" + value + "', expected " + std::string(tarry::kDurationForm);
+CLI::Validator with_unit(const tarry::DurationRule& rule) {
+  return {[rule](const std::string& value) {
+            if (tarry::parse_duration_ms(value, rule)) return std::string();
+            return refusal(value, tarry::duration_form(rule));
           },
           ""};
 }
@@ -158,12 +169,58 @@ CLI::Validator with_unit() {
 CLI::Validator duration_in(uint64_t unit_ms) {
   return {[unit_ms](std::string& value) {
             if (value.find_first_not_of("+-0123456789") == std::string::npos) return std::string();
-            const auto ms = tarry::parse_duration_ms(value);
-            if (!ms) return with_unit()(value);
-            value = std::to_string((*ms + unit_ms - 1) / unit_ms);
+            return to_units(value, {unit_ms, 0, tarry::kAgeMsMax});
+          },
+          ""};
+}
+
+CLI::Validator duration_in(uint64_t unit_ms, uint64_t min, uint64_t max) {
+  const tarry::DurationRule rule{unit_ms, min * unit_ms, max * unit_ms};
+  return {[rule](std::string& value) { return to_units(value, rule); },
+          "INT in [" + std::to_string(min) + " - " + std::to_string(max) + "]"};
+}
+
+CLI::Validator instant() {
+  return {[](std::string& value) {
+            const auto ms = tarry::parse_instant_ms(value, static_cast<uint64_t>(now_ms()));
+            if (!ms) return refusal(value, tarry::kInstantForm);
+            if (value.find(':') != std::string::npos) value = std::to_string(*ms);
             return std::string();
           },
           ""};
+}
+
+CLI::Validator per_second() {
+  return {[](std::string& value) {
+            const auto rate = tarry::parse_pace(value);
+            if (!rate) return refusal(value, tarry::kPaceForm);
+            value = Json(*rate).dump();
+            return std::string();
+          },
+          ""};
+}
+
+std::string refusal_as_typed(const CLI::App& app, std::string text,
+                             const std::vector<std::string>& words) {
+  constexpr std::string_view kUnconverted = "Could not convert: ";
+  if (!app.get_subcommands().empty())
+    text = refusal_as_typed(*app.get_subcommands().front(), std::move(text), words);
+  for (const CLI::Option* option : app.get_options()) {
+    const std::string name = option->get_name(), start = std::string(kUnconverted) + name + " = ";
+    if (text.starts_with(start)) {
+      const bool is_flag = option->get_items_expected_max() == 0;
+      text = name + ": " +
+             refusal(text.substr(start.size()),
+                     is_flag ? "true or false" : "a whole number such as 10");
+    }
+    if (!text.starts_with(name + ": ")) continue;
+    for (const std::string& word : words) {
+      const std::string typed = word.substr(0, word.find('='));
+      if (typed.starts_with('-') && option->check_name(typed))
+        return typed + text.substr(name.size());
+    }
+  }
+  return text;
 }
 
 CLI::Validator one_of(const std::vector<std::string>& words) {

@@ -9,6 +9,7 @@
 
 #include "ctl/client.h"
 #include "ctl/output.h"
+#include "tarrymq/runtime/duration.h"
 
 namespace ctl {
 
@@ -75,8 +76,19 @@ CLI::Validator not_empty();
 /// Converts a duration such as 30s to a number of units of `unit_ms`, rounding up. It leaves a
 /// plain number as it is. Pass it to Option::transform.
 CLI::Validator duration_in(uint64_t unit_ms);
+/// Does the same with bounds, which count in those units.
+CLI::Validator duration_in(uint64_t unit_ms, uint64_t min, uint64_t max);
 /// Accepts only a duration with a unit, for options where a plain number would be ambiguous.
-CLI::Validator with_unit();
+CLI::Validator with_unit(const tarry::DurationRule& rule = {});
+/// Accepts an instant. It converts a date to ms since 1970, which older brokers read too, and
+/// leaves a duration to the broker's clock. Pass it to Option::transform.
+CLI::Validator instant();
+/// Converts a rate such as 100/m to a number per second. Pass it to Option::transform.
+CLI::Validator per_second();
+/// Rewords CLI11's refusal of a value. CLI11 calls an option by its first name, whichever of the
+/// `words` was typed, and does not say what it expected of a number.
+std::string refusal_as_typed(const CLI::App& app, std::string text,
+                             const std::vector<std::string>& words);
 /// Accepts only these words, and suggests the nearest one for any other.
 CLI::Validator one_of(const std::vector<std::string>& words);
 /// Runs one look. It returns why the broker could not answer, or "", so that a restart or a

@@ -62,8 +62,7 @@ void add_options(CLI::App& app, ctl::Session& session) {
   app.add_option("--timeout", session.target.timeout_s,
                  "How long to wait for each response, or for a cluster to reach the requested "
                  "state, in seconds or such as 5m")
-      ->transform(ctl::duration_in(1000))
-      ->check(CLI::Range(1, 86400))
+      ->transform(ctl::duration_in(1000, 1, 86400))
       ->capture_default_str();
 }
 
@@ -247,7 +246,8 @@ int main(int argc, char** argv) {
     if (asked)
       (void)app.exit(error);
     else
-      (void)app.exit(CLI::Error(error.get_name(), ctl::printable(error.what())));
+      (void)app.exit(CLI::Error(error.get_name(), ctl::printable(ctl::refusal_as_typed(
+                                                      app, error.what(), {argv, argv + argc}))));
     return asked ? ctl::kExitWell : ctl::kExitUsage;
   } catch (ctl::Failure& failure) {
     if (failure.line.ends_with("no vhost '/'") && app.count("--vhost") == 0)

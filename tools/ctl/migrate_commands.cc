@@ -85,16 +85,10 @@ std::vector<Hop> hops_of(const FieldTable& headers) {
 int64_t delay_in_name(const std::string& name) {
   size_t end = name.size();
   while (end > 0 && std::isalpha(static_cast<unsigned char>(name[end - 1]))) --end;
-  const std::string unit = name.substr(end);
   size_t begin = end;
   while (begin > 0 && std::isdigit(static_cast<unsigned char>(name[begin - 1]))) --begin;
-  if (begin == end || end - begin > 12) return kUnknown;
-  const int64_t number = std::stoll(name.substr(begin, end - begin));
-  if (unit.empty() || unit == "ms") return number;
-  if (unit == "s") return number * 1000;
-  if (unit == "m" || unit == "min") return number * 60'000;
-  if (unit == "h") return number * 3'600'000;
-  return kUnknown;
+  const auto ms = tarry::parse_duration_ms(name.substr(begin), {1, 0, 999'999'999'999});
+  return ms ? static_cast<int64_t>(*ms) : kUnknown;
 }
 
 /// A connection to where the wait queues are. What it has not acknowledged goes back at its end.
@@ -345,7 +339,8 @@ void add_migrate_commands(CLI::App& app, Session& session) {
                       "Header that holds the retry count; by default the count comes from x-death");
   command->add_option("--counter-base", o->counter_base,
                       "Value of that header before the first failed delivery (0 or 1)");
-  command->add_option("--limit", o->limit, "Maximum number of messages to move; 0 means no limit");
+  command->add_option("--max-messages,--limit", o->limit,
+                      "Maximum number of messages to move; 0 means no limit");
   command->add_flag("--dry-run", o->dry_run, "Count the messages without moving them");
 }
 

@@ -112,26 +112,14 @@ std::string in_units(uint64_t bytes) {
   return text;
 }
 
-std::string in_utc(int64_t ms) {
-  const auto seconds = static_cast<std::time_t>(ms / 1000);
-  std::tm parts{};
-  char text[40];
-  if (gmtime_r(&seconds, &parts) == nullptr) return std::to_string(ms);
-  return {text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts)};
-}
-
 int64_t now_ms() { return int64_t{std::time(nullptr)} * 1000; }
 
 std::string time_text(const Json& past_ms) {
   if (!past_ms.is_number()) return "";
-  if (!output_columns()) return in_utc(past_ms);
+  if (!output_columns()) return tarry::instant_text(past_ms);
   const auto age_ms =
       static_cast<uint64_t>(std::max<int64_t>(0, now_ms() - past_ms.get<int64_t>()));
-  for (const auto& [unit, unit_ms] : tarry::kDurationUnits) {
-    if (age_ms >= 2 * unit_ms || unit == "s")
-      return std::to_string(age_ms / unit_ms).append(unit) + " ago";
-  }
-  return "";
+  return tarry::rough_duration_text(age_ms - age_ms % 1000) + " ago";
 }
 
 std::string json_line(const Json& value) {
@@ -142,7 +130,7 @@ void spell_out_times(Json& object) {
   if (!object.is_object()) return;
   for (auto field = object.begin(); field != object.end(); ++field) {
     if (field.key().ends_with("_at") && field->is_number_integer())
-      *field = in_utc(field->get<int64_t>());
+      *field = tarry::instant_text(field->get<int64_t>());
   }
 }
 

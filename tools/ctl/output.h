@@ -26,10 +26,9 @@ std::string text_at(const Json& object, const std::string& path);
 std::string counted(uint64_t count, const std::string& noun);
 /// Returns a size such as "1.5 MB".
 std::string in_units(uint64_t bytes);
-/// Returns a time such as 2026-01-31T12:00:00Z for milliseconds since 1970.
-std::string in_utc(int64_t ms);
 int64_t now_ms();
-/// Returns a past time for a list: "5m ago" on a terminal, as in_utc() does elsewhere, "" for null.
+/// Returns a past time for a list: "5m3s ago" on a terminal, the time in UTC elsewhere, "" for
+/// null.
 std::string time_text(const Json& past_ms);
 /// Returns JSON in one line that is safe on a terminal.
 std::string json_line(const Json& value);

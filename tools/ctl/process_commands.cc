@@ -40,7 +40,7 @@ void drain(Session& session, uint64_t timeout_s, bool wait) {
   session.confirm([&] {
     const uint64_t open = number_at(session.client().try_get("/api/drain"), "connections");
     return "refuse new clients until the broker restarts, and close " +
-           counted(open, "connection") + " after at most " + std::to_string(timeout_s) + " s";
+           counted(open, "connection") + " after at most " + tarry::duration_text(timeout_s * 1000);
   });
   Json now = session.client().send("POST", "/api/drain", Json{{"timeout_ms", timeout_s * 1000}});
   if (wait) {
@@ -105,9 +105,8 @@ void add_process_commands(CLI::App& app, Session& session) {
       ->add_option("--timeout", o->timeout_s,
                    "How long to wait for clients to disconnect before they are closed, in seconds "
                    "or such as 5m")
-      ->transform(duration_in(1000))
-      ->capture_default_str()
-      ->check(CLI::Range(0, 86400));
+      ->transform(duration_in(1000, 0, 86400))
+      ->capture_default_str();
   leave->add_flag("--no-wait", o->no_wait,
                   "Start the drain and return; drain_status shows its progress");
   add_command(app, kProcessGroup, "drain_status", "Shows the progress of the drain",

@@ -14,16 +14,6 @@ namespace {
 
 constexpr const char* kStatusGroup = "Status";
 
-std::string in_days(uint64_t ms) {
-  const uint64_t s = ms / 1000;
-  char text[64];
-  std::snprintf(
-      text, sizeof text, "%llu d %02llu:%02llu:%02llu", static_cast<unsigned long long>(s / 86400),
-      static_cast<unsigned long long>(s / 3600 % 24), static_cast<unsigned long long>(s / 60 % 60),
-      static_cast<unsigned long long>(s % 60));
-  return text;
-}
-
 void status(Session& session) {
   const Json overview = session.client().get("/api/overview");
   const Answer nodes = session.client().try_call("GET", "/api/nodes");
@@ -48,7 +38,7 @@ void status(Session& session) {
         cluster.status == 200 ? cluster.json().value("waiting_for", "") : "";
     if (!problem.empty()) line("Problem", cell(problem));
   }
-  line("Up for", in_days(number_at(overview, "uptime")));
+  line("Up for", tarry::rough_duration_text(number_at(overview, "uptime")));
   for (const Json& listener : overview.value("listeners", Json::array())) {
     std::string address = listener.value("ip_address", "");
     if (address.find(':') != std::string::npos) address = "[" + address + "]";

@@ -9,6 +9,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/queue/flow.h"
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/result.h"
 
 // Flow settings as users give them (flow-spec 1 and 2).
@@ -36,10 +37,6 @@ std::span<const FlowKey> flow_keys();
 const FlowKey* find_flow_key(std::string_view name);
 /// Lists the names for an error text.
 std::string flow_key_names();
-
-/// Reads a text such as "10/s" or "300/15m burst 50".
-std::optional<Rate> parse_rate(std::string_view text);
-std::string rate_text(const Rate& rate);
 
 /// A setting that lacks a prerequisite (flow-spec 2). The reason continues its name to a sentence.
 struct SkippedSetting {

@@ -1,45 +1,62 @@
 #pragma once
 
-#include <array>
-#include <charconv>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <utility>
 
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/rate.h"
 
-// Durations as users write them, such as "250ms" and "15m" (flow-spec 1).
+// Durations, instants and rates as users write them (flow-spec 1). Every command, route, form and
+// setting reads them with these functions. Each parser has a form, which continues the words "must
+// be" or "expected" in a refusal.
 namespace tarry {
 
-inline constexpr uint64_t kDurationMsMax = 4'294'967'295;
+/// The longest delay, 49 days, and a bound for ages, 1,000 years.
+inline constexpr uint64_t kDurationMsMax = 4'294'967'295, kAgeMsMax = 31'536'000'000'000;
 
-/// Says in an error text what parse_duration_ms() accepts.
-inline constexpr std::string_view kDurationForm =
-    "a whole number with ms, s, m, h or d, from 1ms to 4294967295ms (49 days)";
+struct DurationRule {
+  /// What a number without a unit counts, such as 1000 for seconds. With 0, it needs a unit.
+  uint64_t bare_unit_ms = 0;
+  uint64_t min_ms = 1, max_ms = kDurationMsMax;
+  /// Allows M for 30 days, as RabbitMQ's streams do. Elsewhere it would be taken for minutes.
+  bool months = false;
+};
+inline constexpr DurationRule kAgeRule{.max_ms = kAgeMsMax};
+inline constexpr DurationRule kStreamAgeRule{.max_ms = kAgeMsMax, .months = true};
 
-inline constexpr std::array<std::pair<std::string_view, uint64_t>, 5> kDurationUnits{
-    {{"d", 86'400'000}, {"h", 3'600'000}, {"m", 60'000}, {"s", 1000}, {"ms", 1}}};
+/// Reads a text such as "250ms", "1.5s", "1h30m" or "2 min 5 s", and rounds it to milliseconds.
+std::optional<uint64_t> parse_duration_ms(std::string_view text, const DurationRule& rule = {});
+std::string duration_form(const DurationRule& rule = {});
+/// Writes a duration exactly, such as "250ms", "1.5s" or "1h30m".
+std::string duration_text(uint64_t ms);
+/// Writes a measured duration in the same way, but only its two largest units.
+std::string rough_duration_text(uint64_t ms);
+/// Writes a whole number with one unit, such as "90m". Stored texts need this form, because older
+/// releases read no other.
+std::string stored_duration_text(uint64_t ms);
 
-/// Returns nothing unless `text` has the form kDurationForm. Spaces around it are ignored.
-inline std::optional<uint64_t> parse_duration_ms(std::string_view text) {
-  text = without_spaces(text);
-  uint64_t count = 0;  // It stays 0 if there is no number or if that is too large.
-  const char* end = std::from_chars(text.data(), text.data() + text.size(), count).ptr;
-  text.remove_prefix(static_cast<size_t>(end - text.data()));
-  for (const auto& [unit, unit_ms] : kDurationUnits) {
-    if (text == unit && count >= 1 && count <= kDurationMsMax / unit_ms) return count * unit_ms;
-  }
-  return std::nullopt;
-}
+/// Says whether a duration that stands for an instant lies before now or after it.
+enum class Towards : uint8_t { past, future };
+inline constexpr std::string_view kInstantForm =
+    "a time with its zone such as 2026-01-31T12:00:00Z or 2026-01-31T13:00+01:00, a duration from "
+    "now such as 5h, or milliseconds (not seconds) since 1970";
 
-/// Uses the largest unit that is exact, so 120000 gives "2m" and 90000 gives "90s".
-inline std::string duration_text(uint64_t ms) {
-  for (const auto& [unit, unit_ms] : kDurationUnits) {
-    if (ms >= unit_ms && ms % unit_ms == 0) return std::to_string(ms / unit_ms).append(unit);
-  }
-  return "0ms";
-}
+/// Returns milliseconds since 1970. Besides kInstantForm, it reads "now", "5h ago" and "in 5h".
+std::optional<uint64_t> parse_instant_ms(std::string_view text, uint64_t now_ms,
+                                         Towards towards = Towards::past);
+/// Writes whole seconds in UTC, such as "2026-01-31T12:00:00Z".
+std::string instant_text(int64_t ms);
+
+inline constexpr std::string_view kRateForm =
+    "a rate such as 10/s, 300/15m or 1000/h burst 50, with a count and a burst from 1 to 1000000";
+inline constexpr std::string_view kPaceForm = "a rate such as 100/s, 10/m or 0.5/s";
+
+/// Reads kRateForm. A bare number counts per second, and "0.5/s" becomes 1 in 2 seconds.
+std::optional<Rate> parse_rate(std::string_view text);
+/// Reads the same texts as a number per second, which may be 0. A pace has no burst and no bound.
+std::optional<double> parse_pace(std::string_view text);
+/// Writes the form that is stored, and that older releases read.
+std::string rate_text(const Rate& rate);
 
 }  // namespace tarry

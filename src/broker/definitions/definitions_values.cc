@@ -149,7 +149,7 @@ Result<RetryOverride, std::string> retry_override_from_json(const json& object) 
         set_retry_value(changes, key, argument_from_json(with_units_resolved(key, value)));
     if (set) continue;
     const bool lacks_unit = value.is_string() && set.error().ends_with("(milliseconds)");
-    return set.error() + (lacks_unit ? ", or " + std::string(kDurationForm) : "");
+    return set.error() + (lacks_unit ? ", or " + duration_form() : "");
   }
   if (const auto list = object.find(kRetryDelaysKey); list != object.end()) {
     if (!list->is_string()) {

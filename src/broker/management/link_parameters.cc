@@ -10,6 +10,7 @@
 #include "broker/wording.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/audit.h"
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -201,6 +202,22 @@ std::vector<WantedLink> upstreams_of(const Core& core, const std::vector<Paramet
 }
 
 }  // namespace
+
+void resolve_link_times(ParameterInfo& parameter) {
+  auto value = nlohmann::json::parse(parameter.value_json, nullptr, false);
+  const auto resolve_in = [&](nlohmann::json& link) {
+    for (const char* key : {"reconnect-delay", "src-delete-after-duration", "dest-timeout"}) {
+      if (!link.contains(key) || !link[key].is_string()) continue;
+      const auto ms = parse_duration_ms(link[key].get<std::string>(), {1000, 0, kAgeMsMax});
+      if (!ms) continue;
+      link[key] = *ms / 1000;
+      if (*ms % 1000 != 0) link[key] = static_cast<double>(*ms) / 1000;
+      parameter.value_json = value.dump();
+    }
+  };
+  resolve_in(value);
+  if (value.is_array()) std::for_each(value.begin(), value.end(), resolve_in);
+}
 
 Result<void, PeerError> check_link_parameter(const Core& core, const ParameterInfo& parameter) {
   constexpr size_t kValueBytesMax = 16 << 10;

@@ -38,6 +38,7 @@ class ParameterManager final : public ParameterOperations {
   void put(ParameterInfo parameter, Answer<bool> answer) override {
     if (parameter.name.empty()) return answer(bad_request("the parameter name must not be empty"));
     if (parameter.link) {
+      resolve_link_times(parameter);
       if (auto checked = check_link_parameter(core_, parameter); !checked)
         return answer(checked.error());
     }

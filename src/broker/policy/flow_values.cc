@@ -1,7 +1,6 @@
 #include "tarrymq/broker/flow_values.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include "broker/wording.h"
 #include "tarrymq/runtime/duration.h"
@@ -12,7 +11,6 @@ namespace flow_table {
 
 using Type = FlowKey::Type;
 
-constexpr uint32_t kRateCountMax = 1'000'000;
 /// These two are in the order of their enums.
 constexpr std::string_view kOrders[] = {"none", "keep", "strict"};
 constexpr std::string_view kSources[] = {"header:", "routing-key", "correlation-id", "user-id",
@@ -26,14 +24,6 @@ std::optional<GroupBy> parse_group_by(std::string_view text) {
   const auto* source = std::find(kSources + 1, std::end(kSources), text);
   if (source == std::end(kSources)) return std::nullopt;
   return GroupBy{static_cast<GroupBy::Source>(source - kSources)};
-}
-
-/// Returns 0 unless the text is a number from 1 to kRateCountMax. Spaces around it are ignored.
-uint32_t parse_count(std::string_view text) {
-  text = without_spaces(text);
-  uint32_t count = 0;
-  const char* end = text.data() + text.size();
-  return std::from_chars(text.data(), end, count).ptr == end && count <= kRateCountMax ? count : 0;
 }
 
 template <auto Setting>
@@ -85,9 +75,7 @@ std::string expected_instead(const FlowKey& key, const FieldValue& value) {
     case Type::order:
       return std::ranges::count(kOrders, text) > 0 ? "" : "none, keep or strict";
     case Type::rate:
-      return parse_rate(text) ? ""
-                              : "a rate such as 10/s, 300/15m or 1000/h burst 50, with a count and "
-                                "a burst from 1 to 1000000";
+      return parse_rate(text) ? "" : std::string(kRateForm);
     case Type::boolean:
       return value.boolean().has_value() ? "" : "a boolean";
     case Type::integer:
@@ -132,31 +120,6 @@ Result<void, std::string> FlowKey::set(FlowValues& out, const FieldValue& given)
   }
   out.set(name, std::move(value));
   return {};
-}
-
-std::optional<Rate> parse_rate(std::string_view text) {
-  constexpr size_t kTextBytesMax = 64;  // The text is stored as it was given.
-  constexpr std::string_view kBurst = " burst ";
-  const size_t slash = text.find('/');
-  if (slash == text.npos || text.size() > kTextBytesMax) return std::nullopt;
-  Rate rate{.count = flow_table::parse_count(text.substr(0, slash))};
-  text.remove_prefix(slash + 1);
-  if (const size_t burst = text.find(kBurst); burst != text.npos) {
-    rate.burst = flow_table::parse_count(text.substr(burst + kBurst.size()));
-    text = text.substr(0, burst);
-  }
-  text = without_spaces(text);
-  const auto period_ms = parse_duration_ms((text >= "a" ? "1" : "") + std::string(text));
-  if (!period_ms || rate.count == 0 || rate.burst == 0) return std::nullopt;
-  rate.period_ms = static_cast<uint32_t>(*period_ms);
-  return rate;
-}
-
-std::string rate_text(const Rate& rate) {
-  std::string period = duration_text(rate.period_ms);
-  if (period[0] == '1' && period[1] >= 'a') period.erase(0, 1);
-  return std::to_string(rate.count) + "/" + period +
-         (rate.burst == 1 ? "" : " burst " + std::to_string(rate.burst));
 }
 
 std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, bool has_priorities,

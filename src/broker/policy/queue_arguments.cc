@@ -172,4 +172,14 @@ const QueueArgument* find_policy_key(std::string_view key, bool of_operator) {
   return nullptr;
 }
 
+void respell_stream_ages(FieldTable& table) {
+  for (const char* key : {"x-max-age", "max-age", "x-stream-offset"}) {
+    const FieldValue* value = table.find(key);
+    std::string age = value && value->text() ? *value->text() : "";
+    if (!age.ends_with('d') || !parse_stream_age(age)) continue;
+    age.back() = 'D';
+    table.set(key, FieldValue::text(age));
+  }
+}
+
 }  // namespace tarry

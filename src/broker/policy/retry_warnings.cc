@@ -9,14 +9,6 @@ namespace {
 
 bool is_operators(std::string_view source) { return source == "override" || source == "rule"; }
 
-/// Rounds a long time down to a unit that is easy to read.
-std::string rounded_duration(uint64_t ms) {
-  for (const auto& [unit, unit_ms] : kDurationUnits) {
-    if (ms % unit_ms == 0 || ms / unit_ms >= 10) return duration_text(ms / unit_ms * unit_ms);
-  }
-  return duration_text(ms);
-}
-
 class RetryWarnings {
  public:
   RetryWarnings(const RetryInfo& info, const QueueEntry& entry) : info_(info), entry_(entry) {}
@@ -141,7 +133,7 @@ class RetryWarnings {
 
   std::string schedule_in_words() const {
     return (limit_ == 1 ? "the one retry takes " : std::to_string(limit_) + " retries take ") +
-           rounded_duration(total_ms(limit_));
+           rough_duration_text(total_ms(limit_));
   }
 
   const RetryInfo& info_;

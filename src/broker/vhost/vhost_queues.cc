@@ -109,6 +109,7 @@ void VhostFace::declare_queue(const Actor& actor, QueueDeclare declare,
 
 void VhostFace::declare_queue_unchecked(const Actor& actor, QueueDeclare declare,
                                         VhostAnswer<QueueDeclared> answer) {
+  respell_stream_ages(declare.arguments);
   std::shared_lock lock(core_.registry.mutex);
   if (auto right = check(actor, Right::configure, "queue", declare.name); !right) {
     lock.unlock();

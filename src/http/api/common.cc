@@ -1,12 +1,11 @@
 #include "http/api/common.h"
 
-#include <ctime>
-
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/vhosts.h"
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/utf16.h"
 
@@ -62,13 +61,8 @@ bool query_number(const Request& request, const char* key, uint64_t min, uint64_
 }
 
 std::string utc_text(int64_t ms) {
-  const auto seconds = static_cast<time_t>(ms / 1000);
-  tm parts{};
-  gmtime_r(&seconds, &parts);
-  char text[40];
-  const size_t size = strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &parts);
-  const std::string fraction = std::to_string(1000 + ms % 1000);
-  return std::string(text, size) + "." + fraction.substr(1);
+  std::string text = instant_text(ms);
+  return text.replace(text.size() - 1, 1, "." + std::to_string(1000 + ms % 1000).substr(1));
 }
 
 void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns) {

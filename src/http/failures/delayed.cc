@@ -89,7 +89,7 @@ void list_delayed(Context& context, std::shared_ptr<Request> request, Responder 
   if (!query_number(*request, "page", 1, INT64_MAX / kWaitingPageMax, page, error) ||
       !query_number(*request, "page_size", 1, kWaitingPageMax, size, error) ||
       !query_number(*request, "payload_bytes", 0, kWaitingPayloadBytesMax, payload, error) ||
-      !query_number(*request, "due_before", 0, INT64_MAX, due_before, error)) {
+      !query_instant(context, *request, "due_before", Towards::future, due_before, error)) {
     return responder.send(Response::bad_request(error));
   }
   WaitingQuery query;
@@ -202,7 +202,7 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
 constexpr Field kGivenFields[] = {"exchange routing_key payload_encoding headers_table last_error",
                                   {"payload", Field::text, kRequired},
                                   {"properties", Field::object},
-                                  {"delay_ms", Field::integer, kRequired},
+                                  {"delay_ms", Field::duration, kRequired},
                                   {"delivery_count", Field::integer}};
 
 GivenMessage read_given(const Json& object, BodyReader& outer) {
@@ -217,10 +217,7 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
   message.exchange = reader.text("exchange");
   message.routing_key = reader.text("routing_key");
   message.body = reader.required_text("payload");
-  if (reader.has("delay_ms"))
-    message.delay_ms = static_cast<uint64_t>(reader.integer("delay_ms", 0, 0, INT64_MAX));
-  else
-    reader.fail("'delay_ms' is missing");
+  message.delay_ms = read_duration_ms(reader, "delay_ms", {1, 0, INT64_MAX});
   message.delivery_count =
       static_cast<uint32_t>(reader.integer("delivery_count", 0, 0, UINT32_MAX));
   message.last_error = reader.text("last_error");

@@ -115,13 +115,8 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
   }
   if (!order.rate) return text;
   const double seconds = static_cast<double>(matched.failed()) / *order.rate;
-  const auto rounded = [](double value) {
-    return static_cast<uint64_t>(std::clamp(value + 0.5, 1.0, 1e15));
-  };
-  return text + " At this rate it takes about " +
-         (seconds < 120    ? counted(rounded(seconds), "second.", "seconds.")
-          : seconds < 7200 ? counted(rounded(seconds / 60), "minute.", "minutes.")
-                           : counted(rounded(seconds / 3600), "hour.", "hours."));
+  const auto whole = static_cast<uint64_t>(std::clamp(seconds + 0.5, 1.0, 1e15));
+  return text + " At this rate it takes about " + rough_duration_text(whole * 1000) + ".";
 }
 
 std::string why_no_match(const MessageFilter& filter, uint64_t unreadable) {
@@ -162,15 +157,6 @@ std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome)
   return text + " Each goes to the dead-letter exchange of its queue, without another attempt.";
 }
 
-uint32_t read_delay(BodyReader& reader) {
-  const Json& delay = reader.has("delay") ? reader.body()["delay"] : reader.body();
-  const auto ms = parse_duration_ms(delay.is_string()   ? delay.get<std::string>()
-                                    : delay.is_number() ? delay.dump() + "ms"
-                                                        : "");
-  if (!ms) reader.fail("'delay' must be " + std::string(kDurationForm));
-  return static_cast<uint32_t>(ms.value_or(0));
-}
-
 constexpr Field kActionFields[] = {kFilter,
                                    {"all", Field::flag},
                                    kDryRun,
@@ -191,7 +177,7 @@ FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& re
     order.rate = read_rate(reader);
     if (reader.has("reset_budget")) order.reset_budget = reader.flag("reset_budget", false);
   } else if (act == WaitingAct::postpone) {
-    order.delay_ms = read_delay(reader);
+    order.delay_ms = static_cast<uint32_t>(read_duration_ms(reader, "delay", {.bare_unit_ms = 1}));
   }
   const FilterTerms terms = filter_terms(reader, false);
   if (reader.flag("all", false) && body.contains("filter"))

@@ -1,10 +1,10 @@
 // A queue's flow settings, pause, breakers and groups.
 #include "http/api/common.h"
+#include "http/json/filter_json.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/base64.h"
-#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/utf8.h"
 
@@ -156,22 +156,16 @@ void change_exception(Context& context, std::shared_ptr<Request> request, Respon
 
 void pause_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
   constexpr size_t kNoteBytesMax = 1024;
-  NodeOperations& node = *context.broker.node;
   BodyReader reader(*request);
-  Pause pause{reader.text("note"), node.time_of_day().from_broker_ms(node.now().ceil_ms())};
+  Pause pause{reader.text("note"), present_ms(context)};
   if (pause.note.size() > kNoteBytesMax) reader.fail("'note' must have at most 1024 bytes");
   if (reader.has("duration")) {
-    const Json& given = reader.body()["duration"];
-    const auto number = integer_from_json(given);
-    const auto ms = parse_duration_ms(number ? std::to_string(*number) + "ms"
-                                             : text_from_json(given).value_or(""));
-    if (!ms) reader.fail("'duration' must be milliseconds, or " + std::string(kDurationForm));
+    pause.until_ms = pause.since_ms + read_duration_ms(reader, "duration", {.bare_unit_ms = 1});
     if (reader.has("until")) reader.fail("give either 'duration' or 'until'");
-    pause.until_ms = pause.since_ms + ms.value_or(0);
   } else if (reader.has("until")) {
-    pause.until_ms = static_cast<uint64_t>(reader.integer("until", 0, 0, INT64_MAX));
-    if (*pause.until_ms < pause.since_ms || *pause.until_ms > pause.since_ms + kDurationMsMax)
-      reader.fail("'until' must be an instant in the next 49 days, in milliseconds since 1970");
+    pause.until_ms = parse_instant_ms(typed_text(reader, "until"), pause.since_ms, Towards::future);
+    if (pause.until_ms < pause.since_ms || pause.until_ms > pause.since_ms + kDurationMsMax)
+      reader.fail("'until' must be in the next 49 days: " + std::string(kInstantForm));
   }
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.flows->put_pause(queue_request(*request), std::move(pause),

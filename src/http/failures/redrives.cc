@@ -12,9 +12,9 @@ namespace tarry::http {
 
 namespace {
 
-ReplayRange read_replay(BodyReader& reader) {
-  ReplayRange range{read_point(reader, "from", StreamPoint::Kind::first),
-                    read_point(reader, "to", StreamPoint::Kind::next),
+ReplayRange read_replay(Context& context, BodyReader& reader) {
+  ReplayRange range{read_point(context, reader, "from", StreamPoint::Kind::first),
+                    read_point(context, reader, "to", StreamPoint::Kind::next),
                     reader.optional_text("exchange"), reader.optional_text("routing_key")};
   const bool counts_back =
       range.to.kind == StreamPoint::Kind::age || range.to.kind == StreamPoint::Kind::back;
@@ -31,7 +31,7 @@ ReplayRange read_replay(BodyReader& reader) {
 
 RedriveRequest read_redrive(Context& context, BodyReader& reader, bool is_replay) {
   RedriveRequest request;
-  if (is_replay) request.replay = read_replay(reader);
+  if (is_replay) request.replay = read_replay(context, reader);
   request.target = reader.text("target", "origin");
   if (request.target.empty()) reader.fail("'target' must be \"origin\" or the name of a queue");
   if (request.target == "origin") request.target.clear();

@@ -33,7 +33,7 @@ void change_stream(Context& context, std::shared_ptr<Request> request, Responder
     reader.fail("the name of a reader or a queue must have 1 to 255 bytes");
   // None of these has a dry run, and they must not act on a request for one.
   if (request->query_value("dry_run") != nullptr) reader.fail("this action has no dry run");
-  if (!forgets) change.to = read_point(reader, trims ? "before" : "offset");
+  if (!forgets) change.to = read_point(context, reader, trims ? "before" : "offset");
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.streams->change(
       login_of(*request), request->capture(0), request->capture(1), std::move(change),

@@ -6,9 +6,8 @@
 namespace tarry::http {
 
 MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader) {
-  const TimeOfDay day = context.broker.node->time_of_day();
   auto filter =
-      MessageFilter::parse(terms, day, day.from_broker_ms(context.broker.node->now().ceil_ms()));
+      MessageFilter::parse(terms, context.broker.node->time_of_day(), present_ms(context));
   if (filter) return std::move(*filter);
   reader.fail("filter: " + filter.error());
   return {};
@@ -83,11 +82,36 @@ void note_unreadable(uint64_t queues, std::vector<std::string>& problems) {
 std::optional<double> read_rate(BodyReader& reader) {
   constexpr double kRateMax = 1'000'000;
   if (!reader.has("rate")) return std::nullopt;
-  const Json& rate = reader.body()["rate"];
-  if (rate.is_number() && rate.get<double>() > 0 && rate.get<double>() <= kRateMax)
-    return rate.get<double>();
-  reader.fail("'rate' must be a number of messages per second, greater than 0 and at most 1000000");
+  const auto rate = parse_pace(typed_text(reader, "rate"));
+  if (rate > 0 && rate <= kRateMax) return rate;
+  reader.fail("'rate' must be " + std::string(kPaceForm) + ", above 0 and at most 1000000/s");
   return std::nullopt;
+}
+
+uint64_t present_ms(Context& context) {
+  return context.broker.node->time_of_day().from_broker_ms(context.broker.node->now().ceil_ms());
+}
+
+std::string typed_text(const BodyReader& reader, const char* key) {
+  const Json value = reader.body().value(key, Json());
+  if (value.is_string()) return value.get<std::string>();
+  const auto whole = integer_from_json(value);
+  return whole ? std::to_string(*whole) : json_text(value);
+}
+
+uint64_t read_duration_ms(BodyReader& reader, const char* key, const DurationRule& rule) {
+  const auto ms = parse_duration_ms(typed_text(reader, key), rule);
+  if (!ms) reader.fail("'" + std::string(key) + "' must be " + duration_form(rule));
+  return ms.value_or(0);
+}
+
+bool query_instant(Context& context, const Request& request, const char* key, Towards towards,
+                   std::optional<uint64_t>& out, std::string& error) {
+  const std::string* text = request.query_value(key);
+  if (text == nullptr) return true;
+  out = parse_instant_ms(*text, present_ms(context), towards);
+  if (!out) error = "'" + std::string(key) + "' must be " + std::string(kInstantForm);
+  return out.has_value();
 }
 
 }  // namespace tarry::http

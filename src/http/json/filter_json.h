@@ -4,6 +4,7 @@
 
 #include "http/api/common.h"
 #include "tarrymq/queue/message_filter.h"
+#include "tarrymq/runtime/duration.h"
 
 namespace tarry::http {
 
@@ -38,7 +39,16 @@ Json filter_json(const MessageFilter& filter, TimeOfDay day);
 bool read_dry_run(const Request& request, BodyReader& reader);
 /// Adds a sentence about the queues that a list leaves out, so that "none" is not taken for a fact.
 void note_unreadable(uint64_t queues, std::vector<std::string>& problems);
-/// Reads `rate`, a number of messages a second.
+/// Reads `rate` as a number of messages a second.
 std::optional<double> read_rate(BodyReader& reader);
+/// Returns the time of day in milliseconds.
+uint64_t present_ms(Context& context);
+/// Returns a field as the parsers of times take it, whether it is a number or a string.
+std::string typed_text(const BodyReader& reader, const char* key);
+/// Reads a number or a text. It fails the reader if the field is missing or wrong.
+uint64_t read_duration_ms(BodyReader& reader, const char* key, const DurationRule& rule);
+/// Does for an instant what query_number() does for a number.
+bool query_instant(Context& context, const Request& request, const char* key, Towards towards,
+                   std::optional<uint64_t>& out, std::string& error);
 
 }  // namespace tarry::http

@@ -9,7 +9,7 @@ namespace tarry::http {
 
 /// Reads a place in a stream from the field `key`. It fails the reader if the field is wrong, or if
 /// it is missing and there is no fallback.
-StreamPoint read_point(BodyReader& reader, const char* key,
+StreamPoint read_point(Context& context, BodyReader& reader, const char* key,
                        std::optional<StreamPoint::Kind> fallback = {});
 /// Returns what read_point() reads as the same point.
 Json point_json(const StreamPoint& point);

@@ -4,6 +4,7 @@
 #include "http/api/common.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
+#include "tarrymq/runtime/duration.h"
 
 namespace tarry::http {
 
@@ -87,8 +88,9 @@ Response ready_to_serve(Context& context, const Request& request) {
 /// its queue, since nobody consumes what came back before, is not late.
 Response retries_on_time(Context& context, const Request& request) {
   const std::string& text = request.capture(0);
-  const auto limit_ms = whole_number<uint64_t>(text);
-  if (!limit_ms) return Response::bad_request("'" + text + "' is not a number of milliseconds");
+  constexpr DurationRule kRule{1, 0, INT64_MAX};
+  const auto limit_ms = parse_duration_ms(text, kRule);
+  if (!limit_ms) return Response::bad_request("'" + text + "' is not " + duration_form(kRule));
   const uint64_t now_ms = context.broker.node->now().floor_ms();
   struct LateQueue {
     std::string vhost, name;
@@ -114,8 +116,8 @@ Response retries_on_time(Context& context, const Request& request) {
   }
   if (worst_ms == 0) return healthy();
   return unhealthy(Json{{"late", std::move(late)}, {"limit_ms", *limit_ms}},
-                   "retries are late by up to " + std::to_string(worst_ms) + " ms; the limit is " +
-                       text + " ms");
+                   "retries are late by up to " + duration_text(worst_ms) + "; the limit is " +
+                       duration_text(*limit_ms));
 }
 
 /// Fails when a certificate of a listener expires within so many days, weeks, months or years.

@@ -1,12 +1,13 @@
 // What belongs to the process: backup of the live store, and taking leave of the clients before a
 // stop.
 #include "http/api/common.h"
+#include "http/json/filter_json.h"
 #include "tarrymq/broker/process_operations.h"
 
 namespace tarry::http {
 namespace {
 
-constexpr int64_t kDrainTimeoutMs = 30'000;
+constexpr uint64_t kDrainTimeoutMs = 30'000;
 
 Json backup_json(const BackupState& state) {
   static constexpr const char* kPhases[] = {"none", "running", "done", "failed"};
@@ -45,9 +46,11 @@ Response start_backup(ProcessOperations& process, const Request& request) {
 
 Response start_drain(ProcessOperations& process, const Request& request) {
   BodyReader reader(request);
-  const int64_t timeout_ms = reader.integer("timeout_ms", kDrainTimeoutMs, 0, 86'400'000);
+  const uint64_t timeout_ms = reader.has("timeout_ms")
+                                  ? read_duration_ms(reader, "timeout_ms", {1, 0, 86'400'000})
+                                  : kDrainTimeoutMs;
   if (auto refusal = reader.refusal()) return std::move(*refusal);
-  process.start_drain(static_cast<uint64_t>(timeout_ms));
+  process.start_drain(timeout_ms);
   return Response::json(drain_json(process.drain()), 202);
 }
 

@@ -97,7 +97,7 @@ void send_stream_page(const Responder& responder, StreamPage page, const GetOpti
 void read_stream(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
   const GetOptions options = get_options(reader);
-  StreamQuery query{read_point(reader, "offset", StreamPoint::Kind::first),
+  StreamQuery query{read_point(context, reader, "offset", StreamPoint::Kind::first),
                     filter_of_terms(context, filter_terms(reader, true), reader), options.count,
                     options.truncate.value_or(UINT64_MAX)};
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));

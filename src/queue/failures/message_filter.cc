@@ -8,6 +8,7 @@
 #include "tarrymq/retry/cause.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/spaces.h"
 
 namespace tarry {
 namespace {
@@ -62,17 +63,16 @@ std::string set_number(MessageFilter& filter, const NumberKey& key, const std::s
   const bool is_number = error == std::errc{} && end == text.data() + text.size();
   if (key.kind == NumberKey::Kind::age) {
     // A bare number could mean seconds or milliseconds, and the wrong guess would match more.
-    const auto age_ms = parse_duration_ms(text);
-    if (!age_ms) return "must be " + std::string(kDurationForm);
+    const auto age_ms = parse_duration_ms(text, kAgeRule);
+    if (!age_ms) return "must be " + duration_form(kAgeRule);
     number = day.to_broker_ms(now_ms - std::min(now_ms, *age_ms));
-  } else if (!is_number || number > INT64_MAX) {
-    return key.kind == NumberKey::Kind::instant ? "must be a time in milliseconds since 1970"
-                                                : "must be an integer that is not negative";
   } else if (key.kind == NumberKey::Kind::instant) {
-    // Seconds would pass for a day in January 1970, and every message is later than that.
-    if (now_ms > 0 && number > now_ms / 2000 && number < now_ms / 500)
-      return "seems to be in seconds, but must be in milliseconds since 1970";
-    number = day.to_broker_ms(number);
+    const bool is_due = key.name.starts_with("due_");
+    const auto ms = parse_instant_ms(text, now_ms, is_due ? Towards::future : Towards::past);
+    if (!ms) return "must be " + std::string(kInstantForm);
+    number = day.to_broker_ms(*ms);
+  } else if (!is_number || number > INT64_MAX) {
+    return "must be an integer that is not negative";
   }
   // Two keys may set the same bound, and both must hold.
   std::optional<uint64_t>& bound = filter.*key.field;

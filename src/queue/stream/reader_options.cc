@@ -1,11 +1,11 @@
 // Parses and applies the values of stream.h.
 #include <algorithm>
-#include <array>
 #include <charconv>
 
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/stream.h"
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/spaces.h"
 
 namespace tarry {
@@ -13,7 +13,6 @@ namespace {
 
 using PointKind = StreamPoint::Kind;
 
-constexpr uint64_t kDayMs = 86'400'000, kStreamAgeMsMax = uint64_t{1000} * 365 * kDayMs;
 constexpr size_t kFilterBytesMax = 16 << 10;
 
 std::optional<uint64_t> whole_number(std::string_view text) {
@@ -93,14 +92,10 @@ ArgumentComplaint unexpected(const FieldView& field, std::string_view expected) 
 }  // namespace
 
 std::optional<uint64_t> parse_stream_age(std::string_view text) {
-  constexpr std::string_view kUnits = "YMDhms";
-  constexpr std::array<uint64_t, 6> kUnitMs{365 * kDayMs, 30 * kDayMs, kDayMs,
-                                            3'600'000,    60'000,      1000};
-  const size_t unit = text.empty() ? kUnits.npos : kUnits.find(text.back());
-  if (unit == kUnits.npos) return {};
-  const auto count = whole_number(text.substr(0, text.size() - 1));
-  if (count.value_or(0) == 0) return {};
-  return std::min(*count, kStreamAgeMsMax / kUnitMs.at(unit)) * kUnitMs.at(unit);
+  // An argument has RabbitMQ's form, which is one count and one unit.
+  const size_t unit = text.find_first_of("YMDdhms");
+  if (unit + 1 != text.size() || whole_number(text.substr(0, unit)).value_or(0) == 0) return {};
+  return parse_duration_ms(text, kStreamAgeRule).value_or(kAgeMsMax);
 }
 
 std::optional<StreamPoint> StreamPoint::parse(std::string_view text) {

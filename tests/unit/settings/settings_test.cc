@@ -101,6 +101,18 @@ TEST(Settings, ABadValueIsOneLineWithNameValueAndAllowedRange) {
   EXPECT_EQ(error_of({layer("t", {{"default_password", ""}})}), "no error");
 }
 
+TEST(Settings, ADurationMayHaveAUnit) {
+  const auto settings =
+      resolve({layer("t", {{"trash_max_age_ms", "90d"}, {"heartbeat_s", "1.5m"}})});
+  ASSERT_TRUE(settings.has_value());
+  EXPECT_EQ(settings->trash_max_age_ms, uint64_t{90} * 86'400'000);
+  EXPECT_EQ(settings->heartbeat_s, 90u);
+  for (const char* bad : {"1.5s", "1.5", "1d", "soon"})
+    EXPECT_NE(error_of({layer("t", {{"heartbeat_s", bad}})}).find("such as 30s"),
+              std::string::npos);
+  EXPECT_NE(error_of({layer("t", {{"workers", "2s"}})}), "no error");
+}
+
 TEST(Settings, TwoListenersOnOnePortAreRefusedButTwoThatAreOffAreNot) {
   EXPECT_NE(error_of({layer("t", {{"amqp_port", "15672"}})}), "no error");
   EXPECT_EQ(error_of({layer("t", {{"amqps_port", "0"}, {"http_port", "0"}})}), "no error");

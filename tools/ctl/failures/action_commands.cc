@@ -20,7 +20,7 @@ constexpr Action kRetryAction{
     "  tarrymqctl retry_messages --queue payments --state dropped",
     true};
 constexpr Action kPostponeAction{"postpone_messages", "postpone", "postponed",
-                                 "Makes waiting messages wait longer", "--queue mail --delay 2h"};
+                                 "Makes waiting messages wait longer", "--queue mail --for 2h"};
 constexpr Action kDeadLetterAction{"dead_letter_messages", "dead-letter", "dead-lettered",
                                    "Dead-letters waiting messages now",
                                    "--queue payments --error CardDeclined"};
@@ -107,20 +107,17 @@ void act(Session& session, const std::string& vhost, const Action& action, const
     if (o.wait) require_completed(end);
   }
   if (!problems.empty()) throw Failure{kExitRefused, problems};
-  if (!o.ids.empty() && matched_in(answer) == 0) {
-    throw Failure{kExitNotFound, "no such message in vhost '" + vhost +
-                                     "'; an id changes when its message moves, so find it again"};
-  }
+  if (!o.ids.empty() && matched_in(answer) == 0)
+    throw no_such_message(o.ids.front(),
+                          "the delayed_* commands, or take the id from list_messages");
 }
 
 void add_retry_options(CLI::App& command, ActionOptions& o) {
   command
       .add_option_function<double>(
           "--rate", [&o](const double& rate) { o.body["rate"] = rate; },
-          "Maximum number of messages per second")
-      ->transform([](const std::string& rate) {
-        return rate.ends_with("/s") ? rate.substr(0, rate.size() - 2) : rate;
-      });
+          "Maximum rate of messages, per second or such as 100/m")
+      ->transform(per_second());
   const auto add_budget = [&](const char* name, bool reset, const char* help) {
     return command.add_flag_function(
         name, [&o, reset](int64_t count) { o.body["reset_budget"] = (count > 0) == reset; }, help);
@@ -152,7 +149,7 @@ void add_action_commands(CLI::App& app, Session& session) {
   add_retry_options(*add(kRetryAction), *o);
   add(kPostponeAction)
       ->add_option_function<std::string>(
-          "--delay", [o](const std::string& delay) { o->body["delay"] = delay; },
+          "--for,--delay", [o](const std::string& delay) { o->body["delay"] = delay; },
           "No retry comes before this time has passed, such as 30m")
       ->required()
       ->check(with_unit());

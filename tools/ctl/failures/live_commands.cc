@@ -161,7 +161,7 @@ void top(Session& session, const VhostFilter& vhosts, const TopOptions& o) {
   const FullScreen screen;
   for (std::string trouble;;) {
     std::vector<std::string> lines{
-        printable(session.target.host) + " at " + in_utc(now_ms()) + ", q quits", ""};
+        printable(session.target.host) + " at " + tarry::instant_text(now_ms()) + ", q quits", ""};
     if (trouble.empty())
       std::ranges::move(top_lines(seen, output_columns(), output_rows()),
                         std::back_inserter(lines));
@@ -291,7 +291,7 @@ class Tail {
     const std::string error = cell(at_path(failure, "error"));
     const std::string name =
         cell(failure.at(failure.at("message_id").is_null() ? "payload" : "message_id"));
-    std::cout << in_utc(failure.at("time")).substr(output_columns() ? 11 : 0) << "  "
+    std::cout << tarry::instant_text(failure.at("time")).substr(output_columns() ? 11 : 0) << "  "
               << cell(failure.at("id")) << "  "
               << (failure.at("queue") == options_.queue ? "" : cell(failure.at("queue")) + "  ")
               << cut_to_width(name, 40) << "  attempt " << cell(failure.at("attempt")) << " "
@@ -343,8 +343,7 @@ void add_live_commands(CLI::App& app, Session& session) {
       ->capture_default_str()
       ->check(CLI::Range(1, 1000));
   view->add_option("--interval", t->interval_ms, "Time between refreshes, such as 5s (default 2s)")
-      ->transform(duration_in(1))
-      ->check(CLI::Range(200, 3'600'000).description(""));
+      ->transform(duration_in(1, 200, 3'600'000).description(""));
 
   auto o = std::make_shared<TailOptions>();
   CLI::App* follow = add_command_in_vhost(

@@ -146,7 +146,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   if (shown == 0 && !names_state(o.filter, "any")) point_to_trash(session, vhosts, o.filter);
   if (shown == limit && limit != 0 && matched > shown) {
     session.say("these are " + std::to_string(shown) + " of " + std::to_string(matched) +
-                " matches; narrow the filter, or list all with --limit 0");
+                " matches; narrow the filter, or list all with --count 0");
   }
 }
 
@@ -166,10 +166,7 @@ void show_message(Session& session, const VhostFilter& vhosts, const ReadOptions
   Json message;
   for_each_page(session, vhosts, {{"id", o.word}, {"state", "any"}}, 1, kBodyBytes,
                 [&](Json& found) { message = found.empty() ? Json() : found.front(); });
-  if (message.is_null()) {
-    throw Failure{kExitNotFound, "no message has the id '" + o.word +
-                                     "'; an id changes when its message moves, so find it again"};
-  }
+  if (message.is_null()) throw no_such_message(o.word, "delayed_show QUEUE " + o.word);
   if (session.format() == Format::json) return print_object(message, Format::json);
   message["state"] = state_text(message) +
                      (at_path(message, "last_attempt") == true ? ", with one attempt left" : "");
@@ -264,7 +261,7 @@ void add_message_commands(CLI::App& app, Session& session) {
   find->get_option("--state")->description("Repeat it for several; the default is any");
   for (CLI::App* command : {list, find}) {
     command
-        ->add_option("-n,--limit", o->limit,
+        ->add_option("-n,--count,--limit", o->limit,
                      "Maximum number of messages, or 0 for all; by default a terminal gets 50, "
                      "and a script all")
         ->check(not_empty());

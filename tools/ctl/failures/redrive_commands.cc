@@ -14,7 +14,8 @@ constexpr const char* kRedriveGroup = "Redrive";
 struct RedriveOptions {
   std::string queue, target = "origin", id;
   Json filter = Json::object(), replay = Json::object();
-  uint64_t limit = 0, rate = 0;
+  uint64_t limit = 0;
+  double rate = 0;
   bool keep_budget = false, dry_run = false, wait = false;
 };
 
@@ -83,9 +84,13 @@ void add_redrive_options(CLI::App* command, RedriveOptions& o) {
           "--target", o.target,
           "Target queue, or origin to return each message to the queue that dead-lettered it")
       ->capture_default_str();
-  command->add_option("--limit", o.limit, "Maximum number of messages to move; 0 means no limit");
-  command->add_option("--rate", o.rate,
-                      "Maximum number of messages to move per second; 0 means no limit");
+  command->add_option("--max-messages,--limit", o.limit,
+                      "Maximum number of messages to move; 0 means no limit");
+  command
+      ->add_option("--rate", o.rate,
+                   "Maximum rate of messages, per second or such as 100/m; 0 means no limit")
+      ->transform(per_second())
+      ->type_name("UINT|RATE");
   add_stored_filter_options(*command, o.filter);
   command->add_flag("--keep-budget", o.keep_budget,
                     "Keep the delivery counts of the messages instead of resetting them");

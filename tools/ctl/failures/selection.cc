@@ -1,7 +1,6 @@
 #include "ctl/failures/selection.h"
 
 #include <algorithm>
-#include <ctime>
 #include <iostream>
 #include <set>
 
@@ -32,9 +31,10 @@ constexpr FilterOption kFilterOptions[] = {
     {"age_min", FilterValue::duration, "It last failed at least this long ago, such as 30m"},
     {"age_max", FilterValue::duration, "It last failed at most this long ago"},
     {"failed_before", FilterValue::instant,
-     "It last failed before this time, such as 2026-01-31T12:00:00Z, or in ms since 1970"},
+     "It last failed before this time, such as 2026-01-31T12:00:00Z, or 5h for five hours ago"},
     {"failed_after", FilterValue::instant, "It last failed after this time"},
-    {"due_before", FilterValue::instant, "Its retry is due before this time"},
+    {"due_before", FilterValue::instant,
+     "Its retry is due before this time, where 5h is five hours from now"},
     {"due_after", FilterValue::instant, "Its retry is due after this time"},
     {"message_id", FilterValue::text, "The message id that the publisher gave it"},
     {"correlation_id", FilterValue::text, "Its correlation id"},
@@ -46,17 +46,6 @@ constexpr FilterOption kFilterOptions[] = {
     {"routing_key", FilterValue::text, "The routing key with which it was published"},
     {"group", FilterValue::text, "The key of its group"},
     {"halted", FilterValue::flag, "It has halted its group, or with =false it has not"}};
-
-/// Converts a time in the form that the commands print to ms since 1970.
-std::string instant_to_ms(std::string& value) {
-  if (value.find_first_not_of("0123456789") == std::string::npos) return "";
-  std::tm parts{};
-  const char* end = strptime(value.c_str(), "%Y-%m-%dT%H:%M:%SZ", &parts);
-  if (end == nullptr || *end != '\0' || parts.tm_year < 70)
-    return "got '" + value + "', expected a time such as 2026-01-31T12:00:00Z";
-  value = std::to_string(int64_t{timegm(&parts)} * 1000);
-  return "";
-}
 
 template <class Value>
 CLI::Option* add_stored(CLI::App& command, const std::string& name, Json& filter,
@@ -81,11 +70,9 @@ CLI::Option* add_filter_option(CLI::App& command, Json& filter, const FilterOpti
     case FilterValue::number:
       return add_stored<int64_t>(command, name, filter, row);
     case FilterValue::duration:
-      return add_stored<std::string>(command, name, filter, row)->check(with_unit());
+      return add_stored<std::string>(command, name, filter, row)->check(with_unit(tarry::kAgeRule));
     case FilterValue::instant:
-      return add_stored<int64_t>(command, name, filter, row)
-          ->transform(CLI::Validator(instant_to_ms, ""))
-          ->type_name("TEXT");
+      return add_stored<std::string>(command, name, filter, row)->transform(instant());
     case FilterValue::flag:
       add_switch_option(command, name, filter, row.key, row.help);
       return command.get_option(name);
@@ -103,6 +90,17 @@ void add_filter_options(CLI::App& command, Json& filter,
     if (std::ranges::find(without, std::string_view(row.key)) == without.end())
       add_filter_option(command, filter, row)->group("Filter (all that you give must hold)");
   }
+}
+
+Failure no_such_message(const std::string& id, const std::string& instead) {
+  // An id of list_delayed begins with a time. A queue's number is far smaller or larger.
+  const size_t digits = id.find('-');
+  if (digits >= 10 && digits <= 13) {
+    return {kExitNotFound,
+            "'" + id + "' is an id from list_delayed, which needs its queue; use " + instead};
+  }
+  return {kExitNotFound, "no message has the id '" + id +
+                             "'; an id changes when its message moves, so find it again"};
 }
 
 Query query_of(const Json& filter) {

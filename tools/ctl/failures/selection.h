@@ -16,6 +16,10 @@ constexpr const char* kStreamGroup = "Streams";
 constexpr const char* kPointHelp =
     "An offset, first, last, next, an age such as 2h, or a time such as 2026-01-31T12:00:00Z";
 
+/// Returns the failure of a command of this family whose id matched nothing. `instead` is the
+/// command that takes an id from list_delayed.
+Failure no_such_message(const std::string& id, const std::string& instead);
+
 /// Adds the options of the one filter, except those whose keys are in `without`. They put their
 /// values into `filter`, which must outlive the command.
 void add_filter_options(CLI::App& command, Json& filter,

@@ -458,7 +458,7 @@ class Move {
       std::cout << json_line(state) << std::endl;
       return;
     }
-    std::cout << "\nLeft on the old broker at " << in_utc(now_ms()) << ":\n";
+    std::cout << "\nLeft on the old broker at " << tarry::instant_text(now_ms()) << ":\n";
     const size_t all = rows.size();
     rows.resize(std::min(all, kRowsShownMax));
     // A note may be a link's error, so the lines are not cut.

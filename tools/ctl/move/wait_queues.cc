@@ -172,7 +172,7 @@ std::vector<std::string> WaitQueues::retry_proposals() const {
     const auto& [vhost, name] = place;
     std::string steps;
     for (const uint64_t ms : steps_ms)
-      steps += (steps.empty() ? "" : ",") + tarry::duration_text(ms);
+      steps += (steps.empty() ? "" : ",") + tarry::stored_duration_text(ms);
     std::string command = "tarrymqctl retry_rule_set " + shell_word("retry." + name) + " " +
                           shell_word("^" + literal_pattern(name) + "$");
     command += steps_ms.size() > 1 ? " --delays " + steps : " --min " + steps + " --multiplier 1";
