@@ -6,6 +6,7 @@
 #include "perf/link.h"
 #include "perf/options.h"
 #include "tarrymq/io/uri.h"
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/version.h"
 
 namespace {
@@ -27,10 +28,30 @@ void read_uri(const std::string& text, Options& options) {
   options.vhost = uri->vhost.value_or(options.vhost);
 }
 
+/// Converts a duration such as 1m30s to a number of units of `unit_ms`.
+CLI::Validator duration_in(uint64_t unit_ms) {
+  return {[unit_ms](std::string& value) {
+            const tarry::DurationRule rule{unit_ms, 0, tarry::kAgeMsMax};
+            const auto ms = tarry::parse_duration_ms(value, rule);
+            if (!ms) return "got '" + value + "', expected " + tarry::duration_form(rule);
+            value = std::to_string(*ms) + (unit_ms == 1 ? "" : "e-3");
+            return std::string();
+          },
+          ""};
+}
+
+std::string to_per_second(std::string& value) {
+  const auto rate = tarry::parse_pace(value);
+  if (!rate) return "got '" + value + "', expected " + std::string(tarry::kPaceForm);
+  value = std::to_string(*rate);
+  return "";
+}
+
 void add_delay(CLI::App* scenario, Options& options) {
   scenario
       ->add_option("--retry-min", options.retry_min_ms,
                    "Value of x-delayed-retry-min in ms (default 100)")
+      ->transform(duration_in(1))
       ->check(CLI::PositiveNumber);
 }
 
@@ -86,8 +107,10 @@ void add_scenarios(CLI::App& app, Options& options) {
   for (auto* scenario : {retry, dead, park}) add_delay(scenario, options);
   retry->add_option("--retry-multiplier", options.retry_multiplier,
                     "Value of x-delayed-retry-multiplier; 0 leaves it unset");
-  retry->add_option("--retry-max", options.retry_max_ms,
-                    "Value of x-delayed-retry-max in ms; 0 leaves it unset");
+  retry
+      ->add_option("--retry-max", options.retry_max_ms,
+                   "Value of x-delayed-retry-max in ms; 0 leaves it unset")
+      ->transform(duration_in(1));
   retry->add_flag(
       "--wait-queue", options.wait_queue,
       "Delay the messages in a wait queue with a TTL instead, which works on any broker");
@@ -174,7 +197,8 @@ int main(int argc, char** argv) {
       "--size", options.size_bytes,
       "Body size in bytes (default 16); bodies of 8 bytes or more are numbered and checked");
   app.add_option("--seconds", options.seconds,
-                 "Seconds to publish for (default 5, unless --count is given)");
+                 "Seconds to publish for (default 5, unless --count is given)")
+      ->transform(duration_in(1000));
   app.add_option("--count", options.count, "Total number of messages from all publishers");
   app.add_flag("--persistent", options.persistent, "Publish persistent messages (delivery mode 2)");
   app.add_flag("--bare", options.bare,
@@ -193,7 +217,8 @@ int main(int argc, char** argv) {
                  "Prefetch count of each consumer; 0 means no limit")
       ->check(CLI::Range(0, 65535));
   app.add_option("--rate", options.rate,
-                 "Messages per second for each publisher; 0 means as fast as possible");
+                 "Messages per second for each publisher; 0 means as fast as possible")
+      ->transform(CLI::Validator(to_per_second, ""));
   app.add_option("--max-behind", options.max_behind,
                  "Pause publishing while the consumers are more than this many messages behind, "
                  "on average; 0 never pauses");
@@ -207,8 +232,9 @@ int main(int argc, char** argv) {
   app.add_flag("--keep-queues", options.keep_queues,
                "Use existing queues; do not declare or delete them");
   app.add_option(
-      "--drain-seconds", options.drain_seconds,
-      "Seconds without progress after which the run stops waiting for messages (default 30)");
+         "--drain-seconds", options.drain_seconds,
+         "Seconds without progress after which the run stops waiting for messages (default 30)")
+      ->transform(duration_in(1000));
   app.add_option("--broker-pid", options.broker_pid,
                  "Process id of the broker, to report its CPU time and memory");
   app.add_flag("--json-only", options.json_only,

@@ -19,7 +19,8 @@ struct Options {
   uint64_t count = 0;
   bool persistent = false, durable = false, bare = false;
   uint32_t confirm_window = 0, ack_batch = 0, prefetch = 0;
-  uint64_t rate = 0, max_behind = 0;
+  double rate = 0;
+  uint64_t max_behind = 0;
   uint32_t keys = 0;
   bool keys_in_turn = false;
   std::vector<std::pair<std::string, std::string>> queue_arguments;

@@ -61,9 +61,7 @@ bool Publisher::begin_batch(int64_t now) {
   uint64_t n = std::min(batch_messages_, count_ - sequence_);
   if (window_ > 0) n = std::min(n, window_ - std::min<uint64_t>(window_, in_flight()));
   if (rate_ > 0) {
-    auto allowed = static_cast<uint64_t>(static_cast<double>(now - began_) * 1e-9 *
-                                         static_cast<double>(rate_)) +
-                   1;
+    auto allowed = static_cast<uint64_t>(static_cast<double>(now - began_) * 1e-9 * rate_) + 1;
     n = std::min(n, allowed - std::min(allowed, sequence_));
   }
   if (n == 0) return false;

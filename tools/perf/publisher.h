@@ -37,8 +37,7 @@ class Publisher {
   bool sent_all() const { return sequence_ >= count_ && batch_at_ == batch_end_; }
   /// When the rate allows the next message, ns; 0 before the first.
   int64_t next_due() const {
-    return began_ +
-           static_cast<int64_t>(static_cast<double>(sequence_) * 1e9 / static_cast<double>(rate_));
+    return began_ + static_cast<int64_t>(static_cast<double>(sequence_) * 1e9 / rate_);
   }
   bool between_batches() const { return batch_at_ == batch_end_; }
   bool all_confirmed() const { return window_ == 0 || in_flight() == 0; }
@@ -57,7 +56,8 @@ class Publisher {
   const uint32_t index_, window_, keys_;
   const uint32_t topics_;  // the queues that the routing keys name in turn; 0 if the key is fixed
   const bool keys_in_turn_, bare_;
-  const uint64_t count_, rate_;
+  const uint64_t count_;
+  const double rate_;
   std::string batch_;  // of kept messages, each `stride_` long
   size_t stride_ = 0;
   Blanks blanks_;
