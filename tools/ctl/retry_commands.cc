@@ -257,6 +257,10 @@ void act_on_delayed(Session& session, const std::string& vhost, const DelayedOpt
     std::cout << counted(number_at(answer, "affected"), "message") << "\n";
   // The broker gives a reason only if it could not finish.
   if (answer.contains("reason")) throw Failure{kExitRefused, cell(answer["reason"])};
+  if (!o.ids.empty() && number_at(answer, "affected") == 0) {
+    throw Failure{kExitNotFound, "no such message is waiting in queue '" + o.queue +
+                                     "'; list_delayed shows those that are"};
+  }
 }
 
 void add_delayed(CLI::App& app, Session& session) {
@@ -274,7 +278,9 @@ void add_delayed(CLI::App& app, Session& session) {
       "Shows one waiting message with its payload and last error",
       [=, &session](const std::string& vhost) { show_delayed(session, vhost, *o); });
   show->add_option("queue", o->queue)->required();
-  show->add_option("id", o->ids, "Message id, as list_delayed shows it")->required()->expected(1);
+  show->add_option("id", o->ids, "An id from list_delayed or list_messages")
+      ->required()
+      ->expected(1);
   for (const auto& [name, action, help] :
        {std::tuple{"delayed_redeliver", "redeliver",
                    "Makes waiting messages ready for delivery now"},
@@ -287,7 +293,7 @@ void add_delayed(CLI::App& app, Session& session) {
                                act_on_delayed(session, vhost, *o);
                              });
     act->add_option("queue", o->queue)->required();
-    act->add_option("ids", o->ids, "Message ids, as list_delayed shows them")->check(not_empty());
+    act->add_option("ids", o->ids, "Ids from list_delayed or list_messages")->check(not_empty());
     act->add_option("--filter", o->filter,
                     "The filter as a JSON object with the keys of the HTTP API, such as error or "
                     "delivery_count_min")

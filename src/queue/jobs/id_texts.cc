@@ -3,6 +3,7 @@
 #include <charconv>
 
 #include "tarrymq/queue/failures.h"
+#include "tarrymq/runtime/spaces.h"
 
 namespace tarry {
 namespace {
@@ -37,7 +38,7 @@ std::string WaitingId::text() const {
 }
 
 std::optional<WaitingId> WaitingId::parse(const std::string& text) {
-  std::string_view rest = text;
+  std::string_view rest = without_white_space(text);
   WaitingId id;
   if (!take_hex(rest, '-', id.due_ms) || !take_hex(rest, '-', id.lane) ||
       !take_hex(rest, '-', id.segment) || !take_hex(rest, '\0', id.ordinal)) {

@@ -44,7 +44,8 @@ WaitingAction::WaitingAction(const QueueParts& parts, WaitingOrder order,
   asked_ms_ = queue_.now_ceil_ms();
   for (const std::string& text : order_.ids) {
     // A malformed id matches no message.
-    if (auto id = WaitingId::parse(text)) ids_.insert(*id);
+    if (auto id = WaitingId::parse(text))
+      (id->due_ms == queue_.id.value ? message_ids_ : ids_).insert(*id);
   }
   if (order_.filter && !matcher_.emplace(parts_, *order_.filter).entry_decides())
     sieve_.emplace(parts_, *matcher_);
@@ -161,8 +162,8 @@ bool WaitingAction::start() {
 /// Starts the next scan. Returns false if nothing is left to look for.
 bool WaitingAction::scan() {
   if (!companion() || !whole_ || (sieve_ && sieve_->left() == 0)) return false;
-  size_t count = order_.filter ? kFilteredScanCount : kScanCount;
-  if (!order_.ids.empty()) {
+  size_t count = order_.filter || !message_ids_.empty() ? kFilteredScanCount : kScanCount;
+  if (!order_.ids.empty() && message_ids_.empty()) {
     if (ids_.empty()) return false;
     // The scan jumps to the next id. Few entries share its millisecond.
     const uint64_t due_ms = ids_.begin()->due_ms;
@@ -196,7 +197,9 @@ bool WaitingAction::wanted(const DueFound& found) const {
     const Lane* lane = lanes_.find(entry.lane);
     return kind_of(entry) == DueKind::expire_waiting || (lane && parts_.expiry.applies_to(*lane));
   }
-  if (!order_.ids.empty()) return ids_.contains(waiting_id_of(entry));
+  if (!order_.ids.empty())
+    return ids_.contains(waiting_id_of(entry)) ||
+           message_ids_.contains(message_id_of(entry, queue_.id));
   return (!sieve_ || sieve_->has(entry)) &&
          (!order_.filter || entry_matches(*order_.filter, entry));
 }

@@ -83,6 +83,7 @@ class WaitingAction final : public QueueJob {
   bool early_pass_ = false;      // the first pass did not wait for the first barrier
   bool second_pass_ = false;
   std::set<WaitingId> ids_;     // not found yet
+  std::set<WaitingId> message_ids_;  // These tell no due time, so the scan cannot jump to them.
   uint64_t last_sequence_ = 0;  // later entries are not part of the action
   DueKey from_;
   std::vector<DueFound> found_;

@@ -11,6 +11,7 @@ constexpr size_t kListedPerTurn = 256;
 constexpr uint64_t kListedBytesPerTurn = 1 << 20;
 constexpr uint64_t kListedPerPart = 1000;
 constexpr size_t kHistogramRows = 60;
+constexpr size_t kSearchedAtOnce = 8192;
 constexpr size_t kPickedFrom = 256;  // Few entries share a millisecond.
 
 }  // namespace
@@ -92,7 +93,7 @@ bool WaitingListing::advance() {
         page_.matching = query_.due_before_ms ? std::min(page_.matching, total) : total;
         if (query_.id && total > 0) {
           after_scan_ = State::pick;
-          scan({query_.id->due_ms, 0}, 0, kPickedFrom);
+          scan({asks_by_message_id() ? 0 : query_.id->due_ms, 0}, 0, kPickedFrom);
           break;
         }
         after_scan_ = state_ = State::read;
@@ -133,17 +134,22 @@ void WaitingListing::scan(DueKey from, uint64_t skip, uint64_t count) {
       });
 }
 
-/// Finds the requested message among those that are due in its millisecond.
+/// Finds the requested message among those that are due in its millisecond, or among all if its id
+/// does not tell that.
 void WaitingListing::pick() {
-  const auto is_it = [&](const DueFound& one) { return waiting_id_of(one.entry) == *query_.id; };
+  const auto is_it = [&](const DueFound& one) {
+    return waiting_id_of(one.entry) == *query_.id ||
+           message_id_of(one.entry, queue_.id) == *query_.id;
+  };
   const auto it = std::find_if(found_.begin(), found_.end(), is_it);
   if (it != found_.end()) {
     found_ = {*it};
     state_ = State::read;
-  } else if (found_.size() == kPickedFrom && found_.back().entry.due_ms == query_.id->due_ms) {
+  } else if (found_.size() >= kPickedFrom &&
+             (asks_by_message_id() || found_.back().entry.due_ms == query_.id->due_ms)) {
     DueKey next = found_.back().key();
     ++next.sequence;
-    scan(next, 0, kPickedFrom);
+    scan(next, 0, asks_by_message_id() ? kSearchedAtOnce : kPickedFrom);
   } else {
     found_.clear();
     state_ = State::read;

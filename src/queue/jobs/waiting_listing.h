@@ -14,6 +14,11 @@ inline WaitingId waiting_id_of(const DueEntry& entry) {
   return {entry.due_ms, entry.lane, entry.position.segment, entry.position.ordinal};
 }
 
+/// Returns the entry's MessageId, which has the queue where a WaitingId has the due time.
+inline WaitingId message_id_of(const DueEntry& entry, QueueId queue) {
+  return {queue.value, entry.lane, entry.position.segment, entry.position.ordinal};
+}
+
 void copy_wait(const DueEntry& entry, WaitingMessage& message);
 /// Copies the route, the header and the first `payload_bytes` of the body.
 void copy_content(const RecordView& record, uint64_t payload_bytes, WaitingMessage& message);
@@ -36,6 +41,7 @@ class WaitingListing final : public QueueJob {
   void scan(DueKey from, uint64_t skip, uint64_t count);
   void scan_part(DueKey from, uint64_t skip, uint64_t count);
   void pick();
+  bool asks_by_message_id() const { return query_.id->due_ms == queue_.id.value; }
   bool read_some();
   void show(const DueFound& found, const Fetched& fetched, Lane& lane);
   void finish();

@@ -1,6 +1,8 @@
 // One waiting message, looked at by its id, and one part of a page (retry-spec 37).
 #include <gtest/gtest.h>
 
+#include <random>
+
 #include "support/queue_world.h"
 #include "tarrymq/queue/waiting.h"
 #include "tarrymq/storage/due_index.h"
@@ -49,6 +51,9 @@ TEST_F(WaitingOne, Rule37_OneIsShownByItsId) {
     ASSERT_EQ(one.messages.size(), 1u) << n;
     EXPECT_EQ(one.messages[0].id, wanted.id);
     EXPECT_EQ(one.messages[0].body, wanted.body);
+    WaitingId by_queue = *WaitingId::parse(wanted.id);
+    by_queue.due_ms = queue_->id.value;  // This is its MessageId.
+    EXPECT_EQ(list({.id = by_queue}).messages.at(0).id, wanted.id);
   }
   auto other = *WaitingId::parse(all.messages[3].id);
   other.ordinal += 10'000;
@@ -75,6 +80,22 @@ TEST_F(WaitingOne, Rule37_ThePartsOfAPageAreBoundedAndMakeUpThePage) {
       query = part.rest;
     }
     EXPECT_EQ(joined, whole);
+  }
+}
+
+TEST(WaitingId, BothKindsOfIdHaveOneText) {
+  std::mt19937_64 random(1);
+  const auto number = [&] { return random() >> random() % 64; };
+  for (int round = 0; round < 2000; ++round) {
+    const MessageId id{number(), static_cast<uint8_t>(number()), static_cast<uint32_t>(number()),
+                       static_cast<uint32_t>(number())};
+    std::string text = id.text();
+    ASSERT_EQ(MessageId::parse(text + "\r\n"), id);
+    ASSERT_EQ(WaitingId::parse(text), (WaitingId{id.queue, id.lane, id.segment, id.ordinal}));
+    text[random() % text.size()] = static_cast<char>(random());
+    if (const auto other = WaitingId::parse(text)) {
+      ASSERT_EQ(WaitingId::parse(other->text()), other);
+    }
   }
 }
 
