@@ -29,16 +29,12 @@ void show_audit(Session& session, const AuditOptions& options, const VhostFilter
   } while (!next.is_null() && rows.size() < options.limit);
   if (session.format() == Format::json) return print_object(rows, Format::json);
   if (rows.empty()) return session.say("The audit record has no such entries.");
-  for (Json& row : rows) {
-    Json time{{"done_at", row["time"]}};
-    spell_out_times(time);
-    row["time"] = time["done_at"];
-  }
+  for (Json& row : rows) row["time"] = tarry::instant_text(row["time"]);
   std::vector<std::string> columns{"time",  "user", "address", "client",
                                    "vhost", "kind", "name",    "text"};
   if (options.values) columns.insert(columns.end(), {"old", "new"});
   session.print_list(std::move(rows), columns);
-  if (!next.is_null()) session.say("There are older entries; raise --limit to see them.");
+  if (!next.is_null()) session.say("There are older entries; raise --count to see them.");
 }
 
 }  // namespace
@@ -50,16 +46,20 @@ void add_audit_command(CLI::App& app, Session& session) {
       "Shows who purged, deleted, redrove, paused or changed what, the newest first",
       [options, &session](const VhostFilter& vhosts) { show_audit(session, *options, vhosts); });
   const auto add_filter = [&](const char* flag, const char* key, const char* help) {
-    audit->add_option(flag, options->filter[key], help)->check(not_empty());
+    return audit->add_option(flag, options->filter[key], help)->check(not_empty());
   };
   add_filter("name", "name", "Name of a queue or another object, which need not exist any more");
   add_filter("--kind", "kind", "Only this kind of object, such as queue, policy or user");
   add_filter("--by", "user", "Only what this user did");
   add_filter("--action", "action", "Only this action, such as purge, delete, redrive or pause");
-  audit->add_option("--limit", options->limit, "Maximum number of entries (default 50)")
+  add_filter("--since", "since",
+             "Only from this time on, such as 5h for five hours ago, or 2026-01-31T12:00:00Z")
+      ->transform(instant());
+  add_filter("--until", "until", "Only up to this time")->transform(instant());
+  audit->add_option("-n,--count,--limit", options->limit, "Maximum number of entries (default 50)")
       ->check(CLI::Range(1, 1'000'000));
   audit->add_flag("--values", options->values, "Also show the old and new values");
-  add_example(*audit, "tarrymqctl audit orders --action purge");
+  add_example(*audit, "tarrymqctl audit orders --action purge --since 12h");
 }
 
 }  // namespace ctl

@@ -130,6 +130,7 @@ struct AuditItem {
       return found != object.end() && found->is_string() ? found->get<std::string>() : "";
     };
     id = entry["id"];
+    if (const json time = entry.value("time", json()); time.is_number()) time_ms = time;
     vhost = text_at(entry, "vhost"), kind = text_at(entry, "kind"), name = text_at(entry, "name");
     user = text_at(entry, "user"), action = text_at(entry, "action");
     lane = entry.contains("routine") ? 0 : text_at(entry, "via") == "http" ? 2 : 1;
@@ -148,6 +149,7 @@ struct AuditItem {
   }
 
   uint64_t id = 0, intent = 0;  // the intent of this run that it was made of
+  uint64_t time_ms = 0;
   size_t lane = 0;
   bool is_stored = false;
   std::string key, text, vhost, kind, name, user, action, source, destination_kind;
@@ -423,6 +425,8 @@ std::vector<json> AuditManager::list(const AuditQuery& query) {
   for (const Item& item : all) {
     if (found.size() == query.limit) break;
     if ((query.reader && !may_see(*item)) || item->id >= query.before) continue;
+    if (item->time_ms < query.since_ms || item->time_ms > query.until_ms.value_or(UINT64_MAX))
+      continue;
     if (!fits(query.vhost, item->vhost) || !fits(query.user, item->user) ||
         !fits(query.action, item->action) || !item->is_about(query.kind, query.name))
       continue;

@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/audit.h"
 
 #include "http/api/common.h"
+#include "http/json/filter_json.h"
 
 namespace tarry::http {
 namespace {
@@ -16,14 +17,21 @@ Response list_audit(Context& context, const Request& request) {
   for (const auto& [key, value] : request.query) {
     if (const auto known = texts.find(key); known != texts.end()) {
       *known->second = value;
-    } else if (key != "limit" && key != "before") {
-      return Response::bad_request("unknown query parameter '" + key +
-                                   "': expected vhost, kind, name, user, action, limit or before");
+    } else if (key != "limit" && key != "before" && key != "since" && key != "until") {
+      return Response::bad_request(
+          "unknown query parameter '" + key +
+          "': expected vhost, kind, name, user, action, since, until, limit or before");
     }
   }
   const auto limit = query_integer(request, "limit", query.limit, 1, 500);
   const auto before = query_integer(request, "before", query.before, 0, UINT64_MAX);
   if (!limit || !before) return Response::bad_request(!limit ? limit.error() : before.error());
+  std::string error;
+  if (!query_instant(context, request, "since", Towards::past, query.since_ms, error) ||
+      !query_instant(context, request, "until", Towards::past, query.until_ms, error))
+    return Response::bad_request(error);
+  if (query.until_ms && query.since_ms > query.until_ms)
+    return Response::bad_request("'since' must not be later than 'until'");
   query.limit = *limit + 1;  // The extra entry shows whether there is another page.
   query.before = *before;
   if (!request.caller.administrator()) query.reader = request.caller.user;

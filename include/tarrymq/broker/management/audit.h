@@ -24,6 +24,7 @@ struct AuditEvent {
 struct AuditQuery {
   std::string vhost, kind, name, user, action;
   uint64_t before = UINT64_MAX;  // an id
+  std::optional<uint64_t> since_ms{}, until_ms{};  // times of day, which both count as inside
   size_t limit = 100;
   std::optional<std::string> reader{};  // Only what this user may see without a tag is listed.
 };
