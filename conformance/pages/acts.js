@@ -240,7 +240,7 @@ check('the schedule of a live queue is overridden and given back', async (world)
   await button(page, 'Override').click();
   const dialog = page.locator('dialog');
   await dialog.getByLabel('First delay').fill('2m');
-  await dialog.locator('.schedule').getByText('2 min', { exact: true }).first().waitFor();
+  await dialog.locator('.schedule').getByText('2m', { exact: true }).first().waitFor();
   await in_dialog(page, 'Apply').click();
   await page.getByText('Override applied').waitFor();
   equal((await world.api.call('GET', 'queues/%2F/orders/retry')).effective.min, 120000, 'first delay');

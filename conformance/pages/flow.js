@@ -187,7 +187,7 @@ check('a retry rule has only flow settings, and names what it skips', {}, [], as
   await dialog(page).getByLabel('Max probe pause').fill('1m');
   await button(dialog(page), 'Review').click();
   await button(page, 'Save the rule').click();
-  await page.locator('tr', { hasText: 'paced' }).getByText('Max probe pause 1 min').waitFor();
+  await page.locator('tr', { hasText: 'paced' }).getByText('Max probe pause 1m').waitFor();
   const { min, rate, breaker_failures } = await api.call('GET', 'retry-rules/%2F/paced');
   equal([min, rate, breaker_failures], [undefined, '10/s', 5], 'the rule');
   await show(`${HERE}?tab=flow`);

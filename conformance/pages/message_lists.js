@@ -72,8 +72,8 @@ check('every dead letter is reached, newest first, and a slow redrive is cancell
   await page.getByRole('link', { name: first[0] }).waitFor();
 
   await button(page, 'Retry …').click();
-  await dialog(page).getByLabel('Messages per second').fill('0.01');
-  await dialog(page).getByText('At this rate it takes about 2 hours').waitFor();
+  await dialog(page).getByLabel('Rate').fill('36/h');
+  await dialog(page).getByText('At this rate it takes about 2h1m').waitFor();
   await button(dialog(page), 'Retry 73 messages').click();
   await button(page.locator('.progress'), 'Cancel').click();
   await button(dialog(page), 'Cancel the redrive').click();
@@ -116,7 +116,7 @@ check('one message, a selection and all vhosts are acted on', async ({ page, api
   await dialog(page).getByLabel('Postpone for').fill('5h');
   await dialog(page).getByText('No retry comes for at least 5').waitFor();
   await button(dialog(page), 'Postpone 1 message').click();
-  await page.locator('.timeline').getByText(/in (4 h 5\d min|5 h)/).waitFor();
+  await page.locator('.timeline').getByText(/in (4h5\dm|5h)/).waitFor();
   await act(page, 'Drop', 'cannot be brought back', 1);
   await page.getByText('This message is no longer here').waitFor();
   equal(await matched(api, 'queue=mails'), { dead: 2, ready: 0, waiting: 3 }, 'what is left of mails');
@@ -226,9 +226,11 @@ check('the audit is filtered, shows old and new values, and remembers a deleted 
   await looks_right(page, 'shop-audit');
   await page.getByLabel('Action').selectOption('purge');
   await until('only the purge', async () => await page.locator('.audit > li').count() === 1);
-  await page.getByLabel('User').fill('guest');
-  await page.keyboard.press('Enter');
-  await page.getByText('No entry matches').waitFor();
+  for (const [label, text, entries] of [['Since', '5h', 1], ['Until', '1h', 0], ['Until', '2999-01-01 12:00', 1], ['User', 'guest', 0]]) {
+    await page.getByLabel(label).fill(text);
+    await page.keyboard.press('Enter');
+    await page.locator(entries ? '.audit > li' : 'text=No entry matches').waitFor();
+  }
 }, { expect_status: (answer) => answer.status() === 404 && answer.url().includes('/search') });
 
 const ODD_TEXTS = ['<script>globalThis.hit=1</script><img src=x onerror=globalThis.hit=1>', "=cmd|' /C calc'!A0", '\x1b[31mred\x1b[0m\x07\u009b', 'abc\u202egnp.exe'];

@@ -34,7 +34,7 @@ check('a retry rule is reviewed in a dry run, saved, changed and removed', async
   await page.waitForFunction(() => document.querySelector('dialog .problem').getBoundingClientRect().bottom < innerHeight);
   await form.getByLabel('Pattern').fill('^old\\.');
   await form.getByLabel('First delay').fill('7s');
-  await form.locator('.schedule').getByText('14 s', { exact: true }).waitFor();
+  await form.locator('.schedule').getByText('14s', { exact: true }).waitFor();
   await button(form, 'Review').click();
   await top_dialog(page).getByText('The rule will cover 2 queues').waitFor();
   equal(await listed(page, 'Covered queues'), [`old.${MARKUP}`, 'old.lost'], 'covered queues');
@@ -58,7 +58,7 @@ check('a retry rule is reviewed in a dry run, saved, changed and removed', async
   equal([pattern, min, multiplier, max, limit], ['^old\\.', 7000, 2, 300000, 0], 'the saved rule');
 
   await visit(page, base, 'queues/%2F/old.lost?tab=retry');
-  await page.getByRole('row', { name: 'First delay 7 s rule 7 s' }).waitFor();
+  await page.getByRole('row', { name: 'First delay 7s rule 7s' }).waitFor();
   await page.getByRole('link', { name: MARKUP }).click();
   await button(page, `Remove ${MARKUP}`).click();
   await button(top_dialog(page), 'Remove').click();
@@ -142,7 +142,7 @@ check('a list of delays replaces the first delay, and a cap that defeats it is n
   await button(page, 'Override').click();
   await top_dialog(page).getByLabel('First delay').fill('1h');
   await top_dialog(page).getByLabel('List of delays').fill('1s, 1m');
-  await top_dialog(page).getByText('At most 3 deliveries, the last one at least 4 s after the first').waitFor();
+  await top_dialog(page).getByText('At most 3 deliveries, the last one at least 4s after the first').waitFor();
   await button(top_dialog(page), 'Apply').click();
   await page.getByText("The cap of 3s from the queue's arguments cuts the delay of 1m").waitFor();
   await page.getByRole('row', { name: 'List of delays 1s,1m override' }).waitFor();
@@ -161,9 +161,9 @@ check('retries are turned on and off for a queue, and what waits stays visible',
   await top_dialog(page).getByText('has no dead-letter exchange').waitFor();
   await top_dialog(page).getByLabel('First delay').fill('1h');
   await top_dialog(page).getByLabel('Max delay').fill('');
-  await top_dialog(page).getByText('At most 4 deliveries, the last one at least 7 h after the first; then the message is dropped').waitFor();
+  await top_dialog(page).getByText('At most 4 deliveries, the last one at least 7h after the first; then the message is dropped').waitFor();
   await button(top_dialog(page), 'Turn on').click();
-  await page.getByRole('row', { name: 'First delay 1 h override' }).waitFor();
+  await page.getByRole('row', { name: 'First delay 1h override' }).waitFor();
   await page.getByRole('row', { name: 'Max redeliveries 3 policy' }).waitFor();
   await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'as-it-is', payload: 'm', payload_encoding: 'string', properties: {} });
   await api.call('POST', `${here}/get`, { count: 1, ackmode: 'reject_requeue_true', encoding: 'auto' });

@@ -27,14 +27,14 @@ check('figures are written as people read them', async () => {
   all(f.rate, [[0, '0'], [0.001, '0'], [0.42, '0.42'], [9.999, '10'], [10, '10.0'], [1234.4, '1,234'], [undefined, '–'], [-0.5, '-0.5']]);
   all(f.bytes, [[0, '0 B'], [1023, '1023 B'], [1536, '1.5 KiB'], [20 * 1024 * 1024, '20.0 MiB'], [undefined, '–']]);
   all(f.short_count, [[0, '0'], [950, '950'], [1200, '1.2k'], [3400000, '3.4M'], [0.25, '0.25']]);
-  all(f.duration, [[0, '0 ms'], [250, '250 ms'], [1000, '1 s'], [1500, '1.5 s'], [59999, '1 min'], [125000, '2 min 5 s'], [3600000, '1 h'],
-    [12000000, '3 h 20 min'], [352800000, '4 d 2 h'], [undefined, '–']]);
-  equal(f.from_now(10000, 6000), 'in 4 s', 'soon');
-  equal(f.from_now(6000, 126000), '2 min ago', 'past');
+  all(f.duration, [[0, '0s'], [250, '250ms'], [1000, '1s'], [1500, '1.5s'], [59999, '1m'], [125000, '2m5s'], [3600000, '1h'],
+    [12000000, '3h20m'], [352800000, '4d2h'], [undefined, '–']]);
+  equal(f.from_now(10000, 6000), 'in 4s', 'soon');
+  equal(f.from_now(6000, 126000), '2m ago', 'past');
   equal(f.from_now(6000, 6100), 'now', 'now');
   equal(f.from_now(null), '–', 'never');
-  for (const [text, ms] of [['500', 500], ['1.5s', 1500], ['2m', 120000], [' 1 h ', 3600000], ['3 d', 259200000]]) equal(f.parse_duration(text), ms, text);
-  for (const text of ['', 'soon', '-5', '5 parsecs', '1e3']) equal(Number.isNaN(f.parse_duration(text)), true, `"${text}"`);
+  equal(f.local_ms(' 2026-11-30 14:00 '), new Date(2026, 10, 30, 14).getTime(), 'a local time');
+  for (const text of ['', '5h', '2026-02-30 14:00', '2026-11-30T14:00Z']) equal(Number.isNaN(f.local_ms(text)), true, `"${text}"`);
 });
 
 check('characters that hide or turn a text are spelt out', async () => {

@@ -39,23 +39,20 @@ export function bytes(n) {
   return `${size.toFixed(digits)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][unit]}`;
 }
 
-/** Of ms, two units at most: 250 ms, 1.5 s, 2 min 5 s, 3 h 20 min, 4 d 2 h */
+/** Of ms, two units at most, as the broker and tarrymqctl write them: 250ms, 1.5s, 2m5s, 3h20m, 4d2h */
 export function duration(ms) {
   if (!known(ms)) return DASH;
   if (ms < 0) return '-' + duration(-ms);
-  if (ms < 1000) return `${Math.round(ms)} ms`;
-  if (ms < 59950 && ms % 1000 !== 0) return `${Number((ms / 1000).toFixed(1))} s`;
+  if (ms > 0 && ms < 1000) return `${Math.round(ms)}ms`;
+  if (ms < 59950) return `${Number((ms / 1000).toFixed(1))}s`;
   const seconds = Math.round(ms / 1000);
-  const units = [[86400, 'd'], [3600, 'h'], [60, 'min'], [1, 's']];
-  const first = units.findIndex(([size]) => seconds >= size);
-  const [size, name] = units[first];
-  const main = Math.floor(seconds / size);
-  const rest = units[first + 1];
-  const more = rest ? Math.floor((seconds - main * size) / rest[0]) : 0;
-  return `${main} ${name}` + (more > 0 ? ` ${more} ${rest[1]}` : '');
+  const units = [[86400, 'd'], [3600, 'h'], [60, 'm'], [1, 's']];
+  const [[size, name], [small, small_name]] = units.filter(([unit]) => seconds >= unit);
+  const more = Math.floor(seconds % size / small);
+  return Math.floor(seconds / size) + name + (more > 0 ? more + small_name : '');
 }
 
-/** How far away an instant (ms) is: "in 4 s", "2 min ago", "now". */
+/** How far away an instant (ms) is: "in 4s", "2m ago", "now". */
 export function from_now(at, now = Date.now()) {
   if (!known(at) || at === 0) return DASH;
   const left = at - now;
@@ -73,6 +70,12 @@ export function clock(at) {
   const time = `${two(d.getHours())}:${two(d.getMinutes())}:${two(d.getSeconds())}`;
   return d.toDateString() === new Date().toDateString()
     ? time : `${d.getFullYear()}-${two(d.getMonth() + 1)}-${two(d.getDate())} ${time}`;
+}
+
+/** Returns the ms of a date or a time without a zone, which is local on these pages, and else NaN. The API reads all other forms. */
+export function local_ms(typed) {
+  const [, day, time = '00:00'] = /^(\d{4}-\d\d-\d\d)(?:[ T]([\d:.]+))?$/.exec(typed.trim()) ?? [];
+  return day && new Date(`${day}T12:00Z`).toJSON()?.startsWith(day) ? Date.parse(`${day}T${time}`) : NaN;
 }
 
 /** For a tooltip: the whole instant, in UTC. */

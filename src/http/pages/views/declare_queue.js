@@ -42,7 +42,7 @@ export function DeclareQueue({ close, vhost }) {
   const send = async () => {
     const args = object_of(v.rows);
     if (v.type) args['x-queue-type'] = v.type;
-    if (stream && v.age.trim()) args['x-max-age'] = v.age.trim().replace(/d$/, 'D');
+    if (stream && v.age.trim()) args['x-max-age'] = v.age.trim();
     if (stream && v.mib) args['x-max-length-bytes'] = Number(v.mib) * 2 ** 20;
     if (!stream && v.dead.trim() !== '') {
       args['x-dead-letter-exchange'] = '';
@@ -60,7 +60,7 @@ export function DeclareQueue({ close, vhost }) {
       </div>
       <${Choice} label="Queue type" value=${v.type} onChange=${(type) => change({ type })} options=${TYPES} />
       ${stream ? html`<div class="row two">
-        <${Text} label="Keep for" placeholder="no limit" hint="such as 12h, 7D, 3M or 1Y" value=${v.age} onChange=${(age) => change({ age })} />
+        <${Text} label="Keep for" placeholder="no limit" hint="such as 12h, 7d, 3M (months) or 1Y" value=${v.age} onChange=${(age) => change({ age })} />
         <${Text} label="Keep at most, in MiB" placeholder="no limit" type="number" min="1" value=${v.mib} onChange=${(mib) => change({ mib })} />
       </div>` : html`
       <${Check} label="durable" hint="the queue and its persistent messages survive a restart" value=${v.durable} onChange=${(durable) => change({ durable })} />

@@ -14,7 +14,7 @@ import { RecentChanges } from './audit.js';
 import { useVhosts } from './exchanges.js';
 
 const ACK_MODE = ['ack-mode', 'Acknowledge', { options: [['', 'when the target has confirmed'], ['on-publish', 'when sent (may lose messages)'], ['no-ack', 'at once (may lose messages)']] }];
-const RECONNECT = { 'reconnect-delay': 'seconds between attempts to connect; 0 gives up' };
+const RECONNECT = { 'reconnect-delay': 'time between attempts to connect, such as 5s; 0 gives up' };
 const HERE = { placeholder: 'amqp://', hint: 'empty for this vhost, or amqp://user:password@host/vhost' };
 
 /** The fields of a form are rows of [key of the parameter, label, properties of the input]. An empty field keeps the default. */
@@ -29,7 +29,7 @@ const FORMS = {
     fields: [[['src-queue', 'Queue', { required: true, hint: 'It needs retries, whose schedule repeats the requests that fail.' }]],
       [['dest-uri', 'URL', { required: true, type: 'url', pattern: 'https?://.*', placeholder: 'https://example.org/orders', hint: 'Each message is the body of a POST.' }]],
       [['dest-http-secret', 'Secret', { type: 'password', autocomplete: 'new-password', hint: 'optional; requests are then signed as Standard Webhooks describes' }],
-        ['src-prefetch-count', 'Requests at once', { type: 'number', min: 1, placeholder: '10' }], ['dest-timeout', 'Timeout in seconds', { type: 'number', min: 1, placeholder: '30' }]]],
+        ['src-prefetch-count', 'Requests at once', { type: 'number', min: 1, placeholder: '10' }], ['dest-timeout', 'Timeout', { placeholder: '30s' }]]],
     known: { 'dest-http-headers': 'fixed headers, such as {"Authorization": "Bearer abc"}', 'dest-http-proxy': 'such as http://proxy:3128' } },
   upstream: { title: 'Add an upstream', component: 'federation-upstream', tab: 'upstreams',
     fields: [[['uri', 'Broker', { required: true, placeholder: 'amqp://user:password@host/vhost',

@@ -36,7 +36,7 @@ function Action({ close, action, vhost, filter, matched }) {
   // The dry run and the action name the same states, and the trash only if the list has shown that it matches.
   const taken = { ...filter, state: failed_states(filter).filter((state) => state !== 'dropped' || matched.dropped > 0) };
   const options = action === 'postpone' ? { delay: v.delay } : action !== 'retry' ? {}
-    : { rate: v.rate === '' ? undefined : Number(v.rate), reset_budget: is_mixed && !v.fresh ? undefined : v.fresh };
+    : { rate: v.rate.trim() || undefined, reset_budget: is_mixed && !v.fresh ? undefined : v.fresh };
   const route_in = (name) => path`messages/${name}/${action}`;
   const dry = useDryRun(options, async (signal) => {
     const answers = [];
@@ -61,8 +61,8 @@ function Action({ close, action, vhost, filter, matched }) {
         ${a.problems.map((text) => html`<p key=${text} class="caution">${visible(text)}</p>`)}`))}<//>
       ${ACTIONS[action].only_waiting && is_mixed && html`<p class="quiet">This takes only waiting messages. The others stay as they are.</p>`}
       ${action === 'retry' && html`
-        <${Text} label="Messages per second" type="number" min="0.001" step="any" placeholder="no limit" value=${v.rate} onChange=${(rate) => change({ rate })}
-          hint="A limit spares a service that has only just recovered.${dry.data?.length > 1 ? ' It applies to each vhost.' : ''}" />
+        <${Text} label="Rate" placeholder="no limit" value=${v.rate} onChange=${(rate) => change({ rate })}
+          hint="Messages per second, or such as 100/m. A limit spares a service that has only just recovered.${dry.data?.length > 1 ? ' It applies to each vhost.' : ''}" />
         <${Check} label=${is_mixed ? 'Give the waiting messages a fresh budget too' : 'Give a fresh budget of attempts'}
           value=${v.fresh} onChange=${(fresh) => change({ fresh })} />`}
       ${action === 'postpone' && html`<${Text} label="Postpone for" hint="A duration such as 30m or 2h." required value=${v.delay} onChange=${(delay) => change({ delay })} />`}

@@ -1,5 +1,5 @@
 // The one filter of messages. Its keys are the API's, and so are those in the address.
-import { clock, visible } from '../js/format.js';
+import { clock, local_ms, visible } from '../js/format.js';
 import { Choice, Text } from '../js/form.js';
 import { html, useEffect, useState } from '../js/lib.js';
 import { useNarrow } from '../js/use.js';
@@ -44,7 +44,7 @@ const FIELDS = {
   routing_key: { label: 'Routing key' },
   group: { label: 'Group' },
   halted: { label: 'Halted', options: [['', 'either'], ['true', 'yes'], ['false', 'no']] },
-  due_before: { label: 'Due before', type: 'datetime-local' },
+  due_before: { label: 'Due before', is_time: true, placeholder: '2h or 2026-11-30 14:00' },
 };
 const USUAL = ['text', 'queue', 'state', 'age_max'];
 /** These make no sense for the stored messages of one queue or stream. */
@@ -52,19 +52,20 @@ export const STORED_HIDDEN = ['state', 'stored_in'];
 const USELESS = { waiting: ['reason', 'stored_in'], dead: ['halted', 'due_before'], dropped: ['stored_in', 'halted', 'due_before'],
   ready: ['reason', 'stored_in', 'halted', 'due_before'] };
 
-const local_time = (ms) => (Number.isNaN(new Date(ms).getTime()) ? '' : new Date(ms - new Date(ms).getTimezoneOffset() * 60000).toISOString().slice(0, 16));
+/** The address has a local time in ms, and any other text as it was typed. */
+const local_time = (value) => (/^\d{12,14}$/.test(value) ? new Date(value - new Date(Number(value)).getTimezoneOffset() * 60000).toISOString().slice(0, 16).replace('T', ' ') : value);
+const time_of = (typed) => String(local_ms(typed) || typed.trim());
 
 /** A field that applies its text on Enter or when one leaves it, because each change starts a search. */
-export function Condition({ value = '', options, onChange, ...more }) {
-  const is_time = more.type === 'datetime-local';
-  const given = is_time && value ? local_time(Number(value)) : String(value);
+export function Condition({ value = '', options, onChange, is_time, ...more }) {
+  const given = is_time ? local_time(String(value)) : String(value);
   const [text, set_text] = useState(given);
   useEffect(() => set_text(given), [given]);
   if (options) {
     const all = options.some(([key]) => key === given) ? options : [...options, [given, visible(given)]];
     return html`<${Choice} ...${more} value=${given} options=${all} onChange=${onChange} />`;
   }
-  const apply = ({ target }) => { if (target.value !== given) onChange(is_time ? Date.parse(target.value) || '' : target.value); };
+  const apply = ({ target }) => { if (target.value !== given) onChange(is_time ? time_of(target.value) : target.value); };
   const pressed = (event) => {
     if (event.key !== 'Enter') return;
     event.preventDefault();   // It must not send a form whose dry run had another filter.
@@ -87,7 +88,7 @@ export function Filter({ values, change, hidden = [], state, brief = false, name
   const keys = Object.keys(FIELDS).filter((key) => !hidden.includes(key) && !USELESS[state]?.includes?.(key));
   const in_sight = keys.filter((key) => open || usual.includes(key));
   const field = (key) => html`<${Condition} key=${key} ...${FIELDS[key]} value=${values[key]} onChange=${(value) => change({ [key]: value })} />`;
-  const text_of = (key, value) => (/^(due|failed)_/.test(key) ? clock(Number(value))
+  const text_of = (key, value) => (/^(due|failed)_/.test(key) && Number(value) ? clock(Number(value))
     : (key === 'cause' ? names[value] : FIELDS[key]?.options?.find(([option]) => option === value)?.[1]) ?? String(value));
   const chips = Object.entries(values).filter(([key, value]) => value && !in_sight.includes(key) && !hidden.includes(key))
     .map(([key, value]) => [key, FIELDS[key]?.label ?? (key === 'cause' ? 'Cause' : visible(key)), [value].flat().map((one) => text_of(key, one)).join(', or ')]);

@@ -83,7 +83,7 @@ function Now({ q, live, range, vhost, name }) {
           ['On disk', q.disk_bytes !== undefined && `${bytes(q.disk_bytes)} in ${many(q.segments, 'segment')}`],
           ['In memory', bytes(q.memory)],
           ['Retry lateness', q.retry_stats?.lag?.count > 0 && `on average ${duration(q.retry_stats.lag.mean_ms)}, 99th percentile ${q.retry_stats.lag.p99_ms === null
-            ? 'over 5 min' : duration(q.retry_stats.lag.p99_ms)} (${many(q.retry_stats.lag.count, 'retry', 'retries')})`],
+            ? 'over 5m' : duration(q.retry_stats.lag.p99_ms)} (${many(q.retry_stats.lag.count, 'retry', 'retries')})`],
           ['Retries postponed (queue full)', q.retry_stats?.postponed || undefined],
           ['Dropped', dropped.length > 0 && html`<${Table} of=${Object.fromEntries(dropped)} />`],
         ]} />

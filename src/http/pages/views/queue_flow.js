@@ -8,20 +8,19 @@ import { Badge, Countdown, Facts, Loaded, Panel, Time } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { FLOW_KEYS, FlowFields, flow_text, flow_texts, flow_values } from './flow_fields.js';
 import { RuleLink, Settings, has_values } from './queue_retry.js';
-import { field_number } from './schedule.js';
 
 const queue_path = (q) => path`queues/${q.vhost}/${q.name}`;
 const tab_link = (q, search) => link(['queues', q.vhost, q.name], search);
 
 function Pause({ close, q }) {
   const [v, change] = useForm({ note: '', length: '' });
-  const send = () => put(`${queue_path(q)}/pause`, { note: v.note.trim(), duration: field_number('Duration', v.length, true) });
+  const send = () => put(`${queue_path(q)}/pause`, { note: v.note.trim(), duration: v.length.trim() || undefined });
   return html`
     <${Form} close=${close} action="Pause" send=${send}>
       <p>The queue stops delivering, also after a restart. Publishes, acknowledgements, delays and TTLs go on.</p>
       <${Text} label="Note" hint="optional; tells others why" value=${v.note} onChange=${(note) => change({ note })} />
       <${Text} label="Duration" hint="such as 30m or 2h; empty: until somebody resumes it" value=${v.length} onChange=${(length) => change({ length })}
-        pattern=".*[a-z].*" title="A number with a unit, such as 30m" />
+        pattern=".*[a-zA-Z].*" title="A number with a unit, such as 30m" />
     <//>`;
 }
 

@@ -49,7 +49,7 @@ export function RedriveFrom({ close, vhost, queue, filter, replay, children }) {
   const dry = useDryRun([here, body], async (signal) => (body.target || body.exchange ? post(here, { ...body, dry_run: true }, { signal }) : {}));
   const n = Math.min(dry.data?.matched ?? 0, limit ?? Infinity);
   // The oldest go first, so this limit keeps out what has arrived since the dry run.
-  const send = async () => (await post(here, { ...body, limit: n, rate: Number(v.rate) || undefined, reset_budget: v.reset })).id;
+  const send = async () => (await post(here, { ...body, limit: n, rate: v.rate.trim() || undefined, reset_budget: v.reset })).id;
   return html`
     <${Form} close=${close} action=${n > 0 ? `${verb} ${many(n, 'message')}` : verb} send=${send} ready=${dry.ready && n > 0}>
       <${DryRun} dry=${dry}>${({ matched, reason }) => (matched === undefined ? html`<p>Choose a target to see how many messages would ${effect} ${source}.</p>` : html`
@@ -68,7 +68,7 @@ export function RedriveFrom({ close, vhost, queue, filter, replay, children }) {
       </div>
       <div class="row two">
         <${Text} label="Message limit" type="number" min="1" value=${v.limit} onChange=${(most) => change({ limit: most })} placeholder="all" />
-        <${Text} label="Messages per second" type="number" min="1" value=${v.rate} onChange=${(r) => change({ rate: r })} placeholder="no limit" />
+        <${Text} label="Rate" hint="messages per second, or such as 100/m" value=${v.rate} onChange=${(r) => change({ rate: r })} placeholder="no limit" />
       </div>
       <${Check} label="Give a fresh budget of attempts" value=${v.reset} onChange=${(reset) => change({ reset })} />
       ${!filter && html`<${Filter} values=${own} change=${change_own} brief hidden=${STORED_HIDDEN} state="dead" />`}
