@@ -62,10 +62,13 @@ std::string read_parts(Uri& uri, std::string_view text, const UriForm& form) {
     uri.user = decode_part(user, form.careless);
     if (password) uri.password = decode_part(*password, form.careless);
     if (!uri.user || (password && !uri.password)) return kBadPercent;
-  } else if (amqp && !form.careless && text.find('@') != text.npos &&
-             parts.server.find(':') != text.npos) {
-    return "write / ? and @ in a password or a vhost as %2F %3F and %40";
   }
+  // What looks like the host may then be a part of the password. Links have always taken some.
+  const bool late_at = parts.path.value_or("").find('@') != text.npos ||
+                       parts.query.value_or("").find('@') != text.npos;
+  const bool cuts_login = !parts.login && parts.server.find(':') != text.npos;
+  if (amqp && !form.careless && late_at && (cuts_login || !form.usual_host.empty()))
+    return "write / ? and @ in a password or a vhost as %2F %3F and %40";
   if (!parts.server.empty() || scheme != "amqp" || !form.usual_host.empty()) {
     const auto where =
         read_server(std::string(parts.server), uri.tls ? form.tls_port : form.port, form);

@@ -42,7 +42,10 @@ Result<std::vector<Uri>, SettingError> parse_etcd_endpoints(const Settings& s) {
   const UriForm form{"http", "", kDefaultEtcdPort, kDefaultEtcdPort, tls ? "https" : "http"};
   std::vector<Uri> urls;
   for (const std::string_view part : list_items(list)) {
-    const auto url = Uri::parse(part, form);
+    std::string text(part);
+    for (size_t at; (at = text.find("// ")) != text.npos;)
+      text.erase(at + 2, 1);  // a harmless slip
+    const auto url = Uri::parse(text, form);
     if (!url || !is_etcd_url(*url)) {
       return setting_error(
           "etcd_endpoints", list,

@@ -91,8 +91,9 @@ TEST(Uri, ACommandFillsInWhatIsMissing) {
   EXPECT_EQ(parts_of("amqps://h%6fst/", kBrokerForm), "- - host:5671 tls ");
   EXPECT_EQ(parts_of("kim:@", kTypedUrl), "kim  usual:15672 ");
   EXPECT_EQ(parts_of("https://host/mq/#/queues/a@b", kTypedUrl), "- - host:15672 tls /mq/");
-  for (const char* bad : {"host", "http://host", "amqp://host:", "amqp://:0", "amqp://h:65536",
-                          "amqp://h:x", "amqp://h/a/b", "amqp://u:1/2@h", "amqp://u:50%@h"})
+  for (const char* bad :
+       {"host", "http://host", "amqp://host:", "amqp://:0", "amqp://h:65536", "amqp://h:x",
+        "amqp://h/a/b", "amqp://u:1/2@h", "amqp://u:50%@h", "amqp://u:p@s/s@h", "amqp://u:p@s?s@h"})
     EXPECT_EQ(parts_of(bad, kBrokerForm), "refused") << bad;
 }
 
@@ -106,6 +107,7 @@ TEST(Uri, ACarelessFormTakesWhatOthersReadDifferently) {
 TEST(Uri, ALinkTakesNothingThatAnOlderReleaseRefuses) {
   EXPECT_EQ(LinkUri::parse("amqp://kim@/a#b")->scheme, LinkUri::Scheme::local);
   EXPECT_EQ(LinkUri::parse("amqp://kim@/a#b")->vhost, "a#b");
+  EXPECT_EQ(LinkUri::parse("amqp://u:p@h/a@b")->vhost, "a@b");
   for (const char* bad : {"amqp://:5672", "amqps://", "http://", "host", "://host", "httpx://h",
                           "amqp://u:p?@h", "http://u:%@h", "amqp://h?heartbeat=x", "amqp://h?%"})
     EXPECT_FALSE(LinkUri::parse(bad)) << bad;

@@ -134,7 +134,7 @@ TEST_F(ClusterSettingsTest, TheUrlsOfEtcdAreCompleted) {
 }
 
 TEST_F(ClusterSettingsTest, EndpointsAreReadAsPeopleWriteThem) {
-  EXPECT_THAT(good({{"etcd_endpoints", " a, HTTPS://b:1/ ,,10.0.0.1:2,\ta:2379"}}).etcd_endpoints,
+  EXPECT_THAT(good({{"etcd_endpoints", " a, HTTPS:// b:1/ ,,10.0.0.1:2,\ta:2379"}}).etcd_endpoints,
               ElementsAre("http://a:2379", "https://b:1", "http://10.0.0.1:2"));
   EXPECT_THAT(good({{"etcd_endpoints", "::1,[::2],fd00::1:2,http://[::3]:4"}}).etcd_endpoints,
               ElementsAre("http://[::1]:2379", "http://[::2]:2379", "http://[fd00::1:2]:2379",
