@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-# Raise the minor number with each storage format or upgrade step, and add a row to docs/upgrading.md.
+# Raise the minor number with each storage format or upgrade step, and add a row to the table in docs/operations.md.
 project(tarrymq VERSION 0.11.0 LANGUAGES CXX)
 
 set(CMAKE_CXX_STANDARD 20)

@@ -92,7 +92,7 @@ def status_shows_each_member(rig: Rig) -> None:
         for line in ("Leader a", "Confirming yes", "In sync 2 of 3 nodes, 2 needed", "etcd reachable",
                      "a leader yes a:25672 1.0 - in sync"):
             check(line in lines, f"{line!r} is not in {out}")
-        check("2.0 KB, 7 ms copying, 1.0 GB of 4.0 GB (slow" in lines[-1] and "\x1b" not in out, out)
+        check("2.0 KB, 7ms copying, 1.0 GB of 4.0 GB (slow" in lines[-1] and "\x1b" not in out, out)
         check(rig.run(*played.options, "cluster_status")[0] == out, "cluster_status differs")
         check(rig.json(*played.options, "cluster", "status") == answer[1], "the JSON differs")
 

@@ -199,6 +199,8 @@ def tarrymqctl_shows_and_changes_the_cluster(cluster: Cluster) -> None:
     leader, second, third = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
     table = cluster.ctl_ok(second, "cluster", "status")
     check(all(word in table for word in (leader.name, second.name, third.name, "leader", "follower")), table)
+    overview = leader.get("overview")
+    check(table.count(f" {overview['product_version']}+{overview['product_commit']} ") == 3, table)
     status = json.loads(cluster.ctl_ok(third, "--format", "json", "cluster", "status"))
     check(status["leader"] == leader.name and len(in_sync(status)) == 3, status)
     for words in ("hand-over", "nobody"), ("forget", "nobody"), ("forget", third.name), ("recover", "--accept-loss"):

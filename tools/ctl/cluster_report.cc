@@ -30,6 +30,8 @@ Json member_row(const Json& status, const Json& member) {
   Json row = member;
   if (!member.value("running", false)) row["role"] = "-";
   row["in_sync"] = member.value("in_sync", false) ? "yes" : "no";
+  if (const std::string commit = member.value("commit", ""); !commit.empty())
+    row["version"] = member.value("version", "") + "+" + commit;
   row["state"] = member_state(status, member);
   const bool lags = member.value("connected", false) && member.value("role", "") != "leader";
   row["lag"] = lags ? in_units(number_at(member, "lag_bytes")) + ", " +

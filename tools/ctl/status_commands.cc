@@ -24,8 +24,10 @@ void status(Session& session) {
     std::cout << name << std::string(name.size() < 22 ? 22 - name.size() : 1, ' ')
               << printable(value) << "\n";
   };
+  const std::string commit = overview.value("product_commit", "");
   line("Broker", overview.value("product_name", "") + " " + overview.value("product_version", "") +
-                     ", " + overview.value("node", ""));
+                     (commit.empty() ? "" : " (commit " + commit + ")") + ", " +
+                     overview.value("node", ""));
   if (node.contains("role")) {
     const Json members = nodes.json();
     const auto in_sync = std::count_if(members.begin(), members.end(), [](const Json& member) {
