@@ -71,7 +71,7 @@ def misspellings_name_the_nearest(world):
                            (("LIST_USERS",), "list_users"), (("list_queues", "--vhots", "v"), "--vhost"),
                            (("delete_queue", "q", "--if-emtpy"), "--if-empty"), (("check", "alarm"), "alarms")):
         check("did you mean '%s'?" % nearest in world.run(*words, status=USAGE)[1], words)
-    check("--help lists all" in world.run("xyzzy", status=USAGE)[1], "a word that resembles no command")
+    check("tarrymqctl help lists all" in world.run("xyzzy", status=USAGE)[1], "a word that resembles no command")
     # There are exchanges, but no queues or connections.
     for words, nearest in ((("list_exchanges", "nmae"), "name"), (("list_exchanges", "--sort", "tpye"), "type"),
                            (("list_nodes", "mem_limt"), "mem_limit"), (("list_nodes", "mem_used_details.rat"), "mem_used_details.rate"),
@@ -299,7 +299,17 @@ def usage_and_errors(world):
     check("no vhost 'nowhere'" in err, err)
     out, _ = world.run("delayed_drop", "--help")
     check("delivery_count_min" in out and "For example" in out, out)
-    out, _ = world.run("--help")
+    first = world.run("--help")[0]
+    check(len(first.splitlines()) <= 23 and max(map(len, first.splitlines())) <= 80, "--help does not fit a screen")
+    check(world.run(status=USAGE)[1] == first, "without a command, the first help is not shown")
+    out, _ = world.run("help")
+    for name in re.findall(r"^  (\w+)  ", first, re.M):
+        check(f"\n  {name}" in out, "--help names no command: " + name)
+    for word, has, lacks in (("Policies", "set_policy", "add_user"), ("user", "add_user", "set_policy"),
+                             ("list_queues", "messages_ready", "add_user"), ("retry", "retry_set", "add_user")):
+        found = world.run("help", word)[0]
+        check(has in found and lacks not in found, found)
+    check("tarrymqctl help lists" in world.run("help", "xyzzy", status=USAGE)[1], "a word that concerns nothing")
     for word in ("list_queues", "Exit status", "TARRYMQCTL_URI", "Retries"):
         check(word in out, "help does not say " + word)
     check("messages_ready" in world.run("list_queues", "--help")[0], "help of a command")

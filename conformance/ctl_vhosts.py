@@ -1,6 +1,6 @@
 """Checks that every command of tarrymqctl either acts on the vhost that -p names or refuses the option.
 
-The commands come from `tarrymqctl --help`, so a new command fails here until one of the tables lists it.
+The commands come from `tarrymqctl help`, so a new command fails here until one of the tables lists it.
 
 Run it with `tools/test conformance/ctl_vhosts.py`.
 """
@@ -17,7 +17,7 @@ REFUSING = """status; ping; check alive; log_tail; list_users; list_global_param
 retry_preview --min 1; backup relative; backup_status; drain --no-wait; drain_status; add_user new new; delete_user kim
 change_password kim new; clear_password kim; set_user_tags kim; authenticate_user kim kim; hash_password word
 set_user_limits kim {}; clear_user_limits kim max-channels; set_cluster_name name; set_global_parameter g 1
-clear_global_parameter g; completion bash; convert_config -; cluster hand-over; cluster_status"""
+clear_global_parameter g; completion bash; help; convert_config -; cluster hand-over; cluster_status"""
 NAMING = "add_vhost; enable_vhost_deletion_protection; disable_vhost_deletion_protection; delete_vhost"
 # The output of each shows the word "chosen" and not the word "other".
 LISTING = """list_queues vhost; list_exchanges vhost; list_bindings vhost; list_consumers queue.vhost; list_connections
@@ -104,7 +104,7 @@ class Site(Rig):
 
 
 def the_tables_list_every_command(site: Site) -> None:
-    commands = set(re.findall(r"^  ([a-z_]+)(?:, [a-z_]+)*(?:  |$)", site.run("--help")[0], re.M))
+    commands = set(re.findall(r"^  ([a-z_]+)(?:, [a-z_]+)*(?:  |$)", site.run("help")[0], re.M))
     listed = {words[0] for table in (REFUSING, NAMING, LISTING, ACTING, FAILING) for words in calls(table)}
     check(commands == listed, f"the tables and the help differ in {commands ^ listed}")
     for command in commands:   # With Debian 13's CLI11, such a pair would abort every command.

@@ -260,7 +260,7 @@ def require_known(what: str, named: set[str], known: set[str]) -> None:
 
 def commands_of(site: Site) -> set[str]:
     """The commands of tarrymqctl, without their aliases."""
-    return set(re.findall(r"^  ([a-z_]+)(?:, [a-z_]+)*(?:  |$)", site.shell("tarrymqctl --help"), re.M))
+    return set(re.findall(r"^  ([a-z_]+)(?:, [a-z_]+)*(?:  |$)", site.shell("tarrymqctl help"), re.M))
 
 
 def commands_exist(site: Site) -> None:
@@ -272,10 +272,10 @@ def commands_exist(site: Site) -> None:
 
 
 def flags_exist(site: Site) -> None:
-    calls = ["tarrymq", "tarrymq-dump", "tarrymqperf", "tarrymqperf retry", "tarrymqperf backlog", "tarrymqctl"]
+    calls = ["tarrymq", "tarrymq-dump", "tarrymqperf", "tarrymqperf retry", "tarrymqperf backlog"]
     calls += ["tarrymqctl " + command for command in commands_of(site) if any(command in piece for piece in CODE)]
     calls += ["tarrymqctl cluster await-in-sync", "tarrymqctl cluster recover"]
-    helps = site.shell("\n".join(call + " --help" for call in calls))
+    helps = site.shell("\n".join(call + " --help" for call in calls) + "\ntarrymqctl help")
     ours = "\n".join(piece for piece in CODE if piece.startswith(("--", "tarrymq")))
     flag = r"(?<![\w-])--[a-z][a-z-]*"
     require_known("unknown flags", set(re.findall(flag, ours)), set(re.findall(flag, helps)))
@@ -287,7 +287,7 @@ def settings_and_fields_exist(site: Site) -> None:
     site.broker.api("queues/%2F/grouped", {}, "PUT")
     site.broker.api("queues/%2F/grouped/flow", {"group_by": "routing-key"}, "PUT")
     site.broker.api("queues/%2F/grouped/groups/a", {"limit": 1}, "PUT")
-    output = site.shell("tarrymq --print-config; tarrymqctl --help; tarrymqctl list_channels --help")
+    output = site.shell("tarrymq --print-config; tarrymqctl help; tarrymqctl list_channels --help")
     output += site.shell(f"cat '{ROOT}'/docker/{{entrypoint,healthcheck}}")
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
     site.shell(ADD_LINKS)

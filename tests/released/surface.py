@@ -158,6 +158,8 @@ def ask_all(broker: Broker, place: Places, steps: str) -> Object:
             path = re.sub(r"\{\w+\}", lambda _: quote(place(value)), path, count=1)
         for name, constant in ("ALL", ALL), ("RETRY", RETRY), ("PARKED", PARKED), ("MESSAGE", MESSAGE):
             body = body.replace(name, json.dumps(constant))
+        if operation == "PUT /api/shovels/{vhost}/{name}/pause":   # The releases had failed once by then.
+            holds_within(lambda: broker.request("GET", path.removesuffix("/pause")).body.get("last_error", True))
         status, answer = broker.request(method, path, json.loads(place(body)) if body else None)
         shape = fields(answer, {}) if not isinstance(answer, str) else {}
         if "openapi" in operation:
@@ -230,7 +232,7 @@ def retry_headers(broker: Broker) -> Object:
 
 
 def exit_statuses(bin_dir: str, broker: Broker, data: str) -> Object:
-    """Provokes the exit statuses that --help documents, using only this test's broker and directories."""
+    """Provokes the exit statuses that the help documents, using only this test's broker and directories."""
 
     def own(login: str) -> str:
         return f"http://{login}@127.0.0.1:{broker.http}"
@@ -261,7 +263,7 @@ def exit_statuses(bin_dir: str, broker: Broker, data: str) -> Object:
 
 def commands(broker: Broker) -> Object:
     """Returns the options of each command. The key "" holds the global options."""
-    general = ctl(broker, "--help").stdout
+    general = ctl(broker, "help").stdout or ctl(broker, "--help").stdout   # Before 0.11, --help listed everything.
     out = {"": options(general.split("Status:")[0])}
     for names in re.findall(
         r"^  ([a-z_]{2,}(?:, [a-z_]+)*)(?:  |$)", general.split("\nStatus:")[1].split("\nExamples:")[0], re.M

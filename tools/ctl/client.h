@@ -11,7 +11,7 @@ namespace ctl {
 
 using Json = nlohmann::json;
 
-/// What a run ends with; `tarrymqctl --help` lists them.
+/// What a run ends with; `tarrymqctl help` lists them.
 enum ExitCode : int {
   kExitWell = 0,
   kExitRefused = 1,      // the broker said no: the text says why

@@ -269,7 +269,7 @@ void add_cluster_commands(CLI::App& app, Session& session) {
     command->callback([o, work = std::move(run)] { o->chosen = work; });
     command->footer(
         "--timeout limits the wait, and --secret-file reaches a node that has no leader.\n"
-        "See tarrymqctl --help for these and the other global options.");
+        "See tarrymqctl help for these and the other global options.");
     std::replace(name.begin(), name.end(), '-', '_');
     return name == command->get_name() ? command : command->alias(name);
   };

@@ -42,7 +42,7 @@ CLI::App* add_subcommand(CLI::App& app, const std::string& group, const std::str
   command->callback(std::move(run));
   command->footer(
       about_vhost +
-      "\nSee tarrymqctl --help for the global options, such as --uri, --user and --format.");
+      "\nSee tarrymqctl help for the global options, such as --uri, --user and --format.");
   return command;
 }
 

@@ -138,5 +138,8 @@ void add_move_command(CLI::App& app, Session& session);
 void add_process_commands(CLI::App& app, Session& session);
 void add_cluster_commands(CLI::App& app, Session& session);
 void add_completion_command(CLI::App& app);
+void add_help_command(CLI::App& app);
+/// What --help prints. It fits a screen of 80 by 24.
+extern const char* const kFirstHelp;
 
 }  // namespace ctl

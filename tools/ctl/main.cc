@@ -13,8 +13,6 @@ namespace {
 
 constexpr const char* kFooter =
     "Examples:\n"
-    "  $ tarrymqctl status\n"
-    "  $ tarrymqctl top\n"
     "  $ tarrymqctl find 4711\n"
     "  $ tarrymqctl list_queues name messages consumers\n"
     "  $ tarrymqctl list_queues --help\n"
@@ -159,9 +157,11 @@ std::string unknown_command(const CLI::App& app, const std::string& word) {
   }
   const std::string nearest = ctl::nearest_name(word, names);
   return "unknown command '" + word + "'; " +
-         (nearest.empty() ? (app.get_parent() == nullptr ? "" : "tarrymqctl ") + app.get_name() +
-                                " --help lists all commands"
-                          : "did you mean '" + nearest + "'?");
+         (nearest.empty()
+              ? (app.get_parent() == nullptr ? "tarrymqctl help"
+                                             : "tarrymqctl " + app.get_name() + " --help") +
+                    " lists all commands"
+              : "did you mean '" + nearest + "'?");
 }
 
 /// Names the unknown command, or an unknown option that resembles a known one. Otherwise it returns
@@ -236,6 +236,7 @@ int main(int argc, char** argv) {
   ctl::add_move_command(app, session);
   ctl::add_config_commands(app, session);
   ctl::add_completion_command(app);
+  ctl::add_help_command(app);
   refuse_empty_numbers(app);
   try {
     app.parse(arguments_to_parse(app, argc, argv));
@@ -243,7 +244,10 @@ int main(int argc, char** argv) {
     const bool asked = error.get_exit_code() == static_cast<int>(CLI::ExitCodes::Success);
     const std::string misspelt = asked ? "" : misspelling(app);
     if (!misspelt.empty()) return report_failure({ctl::kExitUsage, misspelt});
-    if (asked)
+    const bool lacks_command = app.get_subcommands().empty();
+    if (lacks_command && (error.get_name() == "CallForHelp" || argc == 1))
+      std::fputs(ctl::kFirstHelp, asked ? stdout : stderr);
+    else if (asked)
       (void)app.exit(error);
     else
       (void)app.exit(CLI::Error(error.get_name(), ctl::printable(ctl::refusal_as_typed(
