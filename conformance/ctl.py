@@ -229,7 +229,7 @@ def connections(world):
 
 def retries(world):
     out, _ = world.run("retry_preview", "--min", "500", "--multiplier", "2", "--limit", "5")
-    check("retry 5: 8.0 s later" in out, out)
+    check("retry 5: 8s later" in out, out)
     world.run("declare_queue", "r", "--arguments", '{"x-delayed-retry-min": 500, "x-delivery-limit": 2}')
     check(world.json("retry", "r")["effective"]["min"] == 500, "retry")
     world.run("retry_set", "r", status=USAGE)

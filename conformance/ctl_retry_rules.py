@@ -24,7 +24,7 @@ SHOP = ("retry_rule_set", "shop", r"^shop\.", "--min", "600000", "--limit", "2")
 def a_dry_run_names_the_queues_and_changes_nothing(rig: Rig) -> None:
     rig.run("set_retry_rule", "vip", "vip$", "--min", "5", "--priority", "1")
     out, _ = rig.run(*SHOP, "--dry-run")
-    contains(out, "retry 2: 0:20:00 later", "covered queues (3):\n  shop.bare\n  shop.lost\n  shop.safe\n",
+    contains(out, "retry 2: 20m later", "covered queues (3):\n  shop.bare\n  shop.lost\n  shop.safe\n",
              "another rule wins (1):\n  shop.vip: vip\n", "skipped queues (1):\n  shop.unique: ", "deduplication",
              "\n  shop.lost: its dead-letter exchange 'absent' does not exist\n",
              "without a dead-letter exchange (1):\n  shop.bare\n", "get one with retries (1):\n  shop.lost\n",
@@ -36,7 +36,7 @@ def a_dry_run_names_the_queues_and_changes_nothing(rig: Rig) -> None:
 def a_rule_is_set_replaced_shown_and_listed(rig: Rig) -> None:
     totals = ("skipped queues (1):\n  shop.unique: ", "the rule covers 3 queues and skips 1\n",
               "without a dead-letter exchange: 1; their messages are dropped at the limit\n")
-    contains(rig.run(*SHOP)[0], "created retry rule 'shop' in vhost '/'\nretry 1: 0:10:00 later", *totals)
+    contains(rig.run(*SHOP)[0], "created retry rule 'shop' in vhost '/'\nretry 1: 10m later", *totals)
     contains(rig.run(*SHOP, "--jitter", "0")[0], "replaced retry rule 'shop' in vhost '/'\n", *totals)
     contains(rig.run("retry_rule", "shop")[0], "pattern: ^shop\\.\n", "jitter=0 limit=2 min=600000\n", *totals)
     check(rig.json(*SHOP) == rig.json("retry_rule_show", "shop") == rig.api("GET", "retry-rules/%2F/shop"), "JSON")
@@ -50,9 +50,9 @@ def a_rule_is_set_replaced_shown_and_listed(rig: Rig) -> None:
 
 def retry_shows_where_each_value_comes_from(rig: Rig) -> None:
     check(rig.run("retry_set", "shop.safe", "--max", "700s") == ((
-        "retry 1: 0:10:00 later, 0:10:00 after the first rejection\n"
-        "retries 2 to 7: each 0:11:40 later, until 1:20:00 after the first rejection\n"
-        "maximum deliveries: 8, total delay: 1:20:00\n"), (
+        "retry 1: 10m later, 10m after the first rejection\n"
+        "retries 2 to 7: each 11m40s later, until 1h20m after the first rejection\n"
+        "maximum deliveries: 8, total delay: 1h20m\n"), (
         "tarrymqctl: warning: The queue's arguments take precedence over these settings of retry rule 'shop': limit.\n"
     )), "another remark although retries were on")
     out, _ = rig.run("retry", "shop.safe")
@@ -70,7 +70,7 @@ def a_defeated_override_is_reported(rig: Rig) -> None:
     warning = "tarrymqctl: warning: The delivery limit of 2 from retry rule 'shop' ends the retries before the last"
     contains(rig.run("retry_set", "shop.bare", "--delays", "1s, 1m,1h")[1], warning)
     out, err = rig.run("retry", "shop.bare")
-    contains(out, "override: delays=1s,1m,1h\n", "retry 2: 60.0 s later")
+    contains(out, "override: delays=1s,1m,1h\n", "retry 2: 1m later")
     contains(err, warning)
     rig.run("retry_clear", "shop.bare")
     check(rig.json("retry_preview", "--delays", "1s,1m")["schedule"] == [1000, 60000], "the preview")

@@ -86,9 +86,9 @@ def test_f1_a_wrong_argument_is_named_and_creates_nothing(api: Api) -> None:
     for name, value, words in [
             ("x-group-by", "tenant", "header:NAME"), ("x-group-by", "header:", "header:NAME"),
             ("x-group-by", "header:" + "h" * 256, "header:NAME"), ("x-group-order", True, "keep or strict"),
-            ("x-group-limit", 0, ">= 1, got 0"), ("x-group-limit", "2", "an integer"),
-            ("x-rate-limit", 1_000_001, "10/s"), ("x-group-rate", "5/week", "10/s"),
-            ("x-breaker-failures", 101, "1 to 100"), ("x-isolate-suspects", 1, "boolean")]:
+            ("x-group-limit", 0, "got 0, expected an integer >= 1"), ("x-group-limit", "2s", "an integer"),
+            ("x-rate-limit", 1_000_001, "10/s"), ("x-group-rate", "5/lunch", "10/s"),
+            ("x-breaker-failures", 101, "1 to 100"), ("x-isolate-suspects", 1, "true or false")]:
         text = refusal(api, {**BY, **RETRY, name: value})
         assert f"'{name}'" in text and words in text
     assert api("GET", "/queues") == []

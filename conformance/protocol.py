@@ -81,7 +81,7 @@ def queue_errors(c):
     for args in ({"x-message-ttl": -1}, {"x-message-ttl": "5"}, {"x-expires": 0}, {"x-max-length": -1}, {"x-max-length": 1.5},
                  {"x-max-length-bytes": "a"}, {"x-overflow": "drop-tail"}, {"x-overflow": 5}, {"x-max-priority": 256},
                  {"x-max-priority": -1}, {"x-dead-letter-exchange": 5}, {"x-dead-letter-routing-key": "k"},
-                 {"x-delivery-limit": "5"}, {"x-single-active-consumer": "yes"}, {"x-consumer-timeout": -1},
+                 {"x-delivery-limit": "five"}, {"x-single-active-consumer": "yes"}, {"x-consumer-timeout": -1},
                  {"x-queue-type": "memory"}, {"x-queue-type": 5}, {"x-message-deduplication": "yes"},
                  {"x-dead-letter-strategy": "never"}):
         name = next(iter(args))

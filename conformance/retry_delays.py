@@ -60,9 +60,9 @@ def f31_the_first_source_decides_between_a_list_and_a_minimum(w: World) -> None:
 def f31_an_invalid_list_is_refused_with_the_cause(w: World) -> None:
     w.declare("q")
     wrong: list[tuple[Any, dict[str, int], str]] = [
-        ("", {}, "empty"), ("1s,", {}, "entry 2 is ''"), ("1s,10", {}, "entry 2 is '10'"), ("0s", {}, "entry 1"),
-        ("50d", {}, "49 days"), (",".join(["1s"] * 101), {}, "too many"), (5, {}, "1 to 100"),
-        (["1s"], {}, "1 to 100"), ("1s", {"min": 1}, "leave out min"), ("1s", {"multiplier": 2}, "out multiplier")]
+        ("", {}, "empty"), ("1s,", {}, "entry 2 is ''"), ("1s,10x", {}, "entry 2 is '10x'"), ("0s", {}, "entry 1"),
+        ("50d", {}, "49 days"), (",".join(["1s"] * 101), {}, "too many"), ({"s": 5}, {}, "1 to 100"),
+        ([], {}, "1 to 100"), ("1s", {"min": 1}, "leave out min"), ("1s", {"multiplier": 2}, "out multiplier")]
     for delays, more, cause in wrong:
         arguments = {DELAYS: delays, **{"x-delayed-retry-" + key: value for key, value in more.items()}}
         for answer in (w.override("q", 400, delays=delays, **more), w.rule("r", "q", 400, delays=delays, **more),

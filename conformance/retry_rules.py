@@ -163,7 +163,7 @@ def rule43_an_invalid_rule_is_refused_with_the_cause(w: World) -> None:
     for body, cause in (({"pattern": "q"}, "min is missing"), ({"min": 1}, "'pattern'"),
                         ({"pattern": "(", "min": 1}, "pattern:"), ({"pattern": "q", "min": 0}, "min: got 0"),
                         ({"pattern": "q", "min": 1, "jitter": 101}, "jitter"),
-                        ({"pattern": "q", "min": 1, "type": "some"}, "type: expected all, failed"),
+                        ({"pattern": "q", "min": 1, "type": "some"}, "type: got 'some', expected all, failed"),
                         ({"pattern": "q", "min": 1, "dryrun": True}, "'dryrun'"),
                         ({"pattern": "q", "min": 1, "priority": "high"}, "priority")):
         reason = w.call("PUT", "retry-rules/%2F/r", body, 400)["reason"]

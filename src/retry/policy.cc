@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "tarrymq/runtime/duration.h"
+#include "tarrymq/retry/retry_override.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -14,31 +14,24 @@ uint64_t times_capped(uint64_t a, uint64_t b, uint64_t cap) {
   return std::min(a * b, cap);
 }
 
-}  // namespace
-
-Result<RetryDelays, std::string> RetryDelays::parse(std::string_view text) {
-  if (text.empty()) return "got an empty text, " + std::string(kExpected);
-  std::vector<uint64_t> list;
-  for (size_t begin = 0; begin <= text.size();) {
-    if (list.size() == kEntriesMax) return "got too many entries, " + std::string(kExpected);
-    const std::string_view entry = text.substr(begin, text.find(',', begin) - begin);
-    const auto ms = parse_duration_ms(entry);
-    if (!ms) {
-      return "entry " + std::to_string(list.size() + 1) + " is '" +
-             std::string(entry.substr(0, 30)) + "', expected " + duration_form();
-    }
-    list.push_back(*ms);
-    begin += entry.size() + 1;
-  }
-  RetryDelays delays;
-  delays.ms_ = std::make_shared<const std::vector<uint64_t>>(std::move(list));
-  return delays;
+RetryType retry_type_named(std::string_view word) {
+  if (word == "all") return RetryType::all;
+  if (word == "failed") return RetryType::failed;
+  return word == "returned" ? RetryType::returned : RetryType::rejections;
 }
 
-std::string RetryDelays::text() const {
-  std::string out;
-  for (const uint64_t one : ms()) out += (out.empty() ? "" : ",") + stored_duration_text(one);
-  return out;
+}  // namespace
+
+RetrySettings with_override(RetrySettings declared, const RetryOverride& changes) {
+  if (changes.has_first_delay()) declared.delays = changes.delays;
+  if (changes.min_ms) declared.min_ms = *changes.min_ms;
+  if (changes.multiplier) declared.multiplier = changes.multiplier;
+  if (changes.max_ms) declared.max_ms = changes.max_ms;
+  if (changes.jitter_percent)
+    declared.jitter_percent = static_cast<uint8_t>(*changes.jitter_percent);
+  if (changes.max_age_ms) declared.max_age_ms = changes.max_age_ms;
+  if (changes.type) declared.type = retry_type_named(*changes.type);
+  return declared;
 }
 
 uint64_t retry_delay_ms(const RetrySettings& settings, uint64_t n) {

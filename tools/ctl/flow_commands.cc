@@ -46,21 +46,34 @@ void show_flow(Session& session, const FlowCall& call) {
   say_skipped_settings(session, flow);
 }
 
-/// Replaces what is at `route`, and names the values of its field `field` that this has removed.
-void replace(Session& session, const std::string& route, const char* field, const Json& body) {
+/// Replaces the settings at `route`, names those that this has removed from its field `field`, and
+/// prints the result. Returns what is at `route` now, or null if the user may not see it.
+Json replace(Session& session, const std::string& route, const char* field, const Json& body,
+             tarry::SettingKeys keys) {
   const Json before = at_path(session.client().try_get(route), field);
-  session.client().send("PUT", route, body);
+  put_settings(session, route, body, {keys});
   for (const auto& [name, value] : before.items()) {
     if (body.contains(name) || value.is_null() || value == false) continue;
     session.say("tarrymqctl: warning: " + name + "=" + cell(value) + " is no longer set");
   }
+  Json now = session.client().try_get(route);
+  if (now.is_null()) return now;
+  if (session.format() == Format::json) {
+    print_object(now, Format::json);
+  } else if (!session.quiet) {
+    for (const char* key : {field, "effective"}) {
+      if (now.contains(key)) std::cout << key << ": " << settings_text(now[key]) << "\n";
+    }
+  }
+  std::cout.flush();
+  return now;
 }
 
 void set_flow(Session& session, const FlowCall& call) {
   if (call.body.empty())
     throw Failure{kExitUsage, "flow_set needs at least one setting; flow_clear removes them all"};
-  replace(session, call.at("/flow"), "override", call.body);
-  say_skipped_settings(session, session.client().try_get(call.at("/flow")));
+  say_skipped_settings(session,
+                       replace(session, call.at("/flow"), "override", call.body, tarry::kFlowRows));
 }
 
 void list_groups(Session& session, const FlowCall& call) {
@@ -72,8 +85,9 @@ void list_groups(Session& session, const FlowCall& call) {
 
 void set_group(Session& session, const FlowCall& call) {
   if (call.body.empty())
-    throw Failure{kExitUsage, "group_set needs at least one of --limit, --rate, --paused"};
-  replace(session, call.group_at(), "exception", call.body);
+    throw Failure{kExitUsage,
+                  "group_set needs at least one of " + setting_flags(tarry::kExceptionRows)};
+  replace(session, call.group_at(), "exception", call.body, tarry::kExceptionRows);
 }
 
 void purge_group(Session& session, const FlowCall& call) {
@@ -110,7 +124,7 @@ void add_flow_commands(CLI::App& app, Session& session) {
   add("flow", "Shows the flow settings of a queue with their sources, and why it holds messages",
       show_flow);
   CLI::App* set = add("flow_set", "Replaces the flow override of a queue", set_flow);
-  add_flow_options(*set, o->body);
+  add_setting_options(*set, tarry::kFlowRows, o->body);
   add_example(*set, "  tarrymqctl flow_set orders --group-by header:tenant --group-rate 10/s");
   add("flow_clear", "Removes the flow override, so that the arguments and the retry rule apply",
       [](Session& s, const FlowCall& call) { s.client().remove(call.at("/flow")); });
@@ -145,9 +159,7 @@ void add_flow_commands(CLI::App& app, Session& session) {
   });
   CLI::App* group = add_for_group(
       "group_set", "Replaces the exception of one group: its own limit, rate or pause", set_group);
-  add_value_option(*group, "--limit", o->body, "limit", "Maximum of unacknowledged deliveries");
-  add_value_option(*group, "--rate", o->body, "rate", "Rate of deliveries, such as 10/s");
-  add_switch_option(*group, "--paused", o->body, "paused", "Deliver nothing from this group");
+  add_setting_options(*group, tarry::kExceptionRows, o->body);
   add_for_group("group_clear", "Removes the exception of one group, which also ends its pause",
                 [](Session& s, const FlowCall& call) { s.client().remove(call.group_at()); });
   add_for_group("purge_group", "Removes the ready and waiting messages of one group", purge_group);

@@ -210,8 +210,8 @@ void remark_on_unknown(Session& session, const List& what, const std::string& at
 /// Gathers the flow settings of a retry rule in one column, because nine would be too wide.
 void add_flow_column(Json& rule, Format format) {
   Json flow = Json::object();
-  for (const std::string& key : flow_keys()) {
-    if (rule.contains(key)) flow[key] = rule[key];
+  for (const tarry::SettingKey& key : tarry::kFlowRows) {
+    if (rule.contains(key.name)) flow[key.name] = rule[key.name];
   }
   rule["flow"] = format == Format::json ? flow : Json(flow.empty() ? "" : settings_text(flow));
 }
@@ -235,7 +235,7 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   if (vhosts.name) wanted += std::string(",") + what.vhost_field;
   const bool of_rules = std::string_view(what.base) == "retry-rules";
   if (of_rules) {
-    for (const std::string& key : flow_keys()) wanted += "," + key;
+    for (const tarry::SettingKey& key : tarry::kFlowRows) wanted.append(",").append(key.name);
   }
   Query query;
   if (!options.sort.empty()) {

@@ -96,14 +96,13 @@ void set_override(Session& session, const std::string& vhost, const std::string&
                   Json settings, const DeadLetterOptions& dead_letters) {
   if (settings.empty() && dead_letters.queue.empty()) {
     throw Failure{kExitUsage,
-                  "retry_set needs at least one of --min, --multiplier, --delays, --max, --limit, "
-                  "--jitter, --max-age, --type, --dead-letter-queue"};
+                  "retry_set needs at least one of " + setting_flags(tarry::kRetryRows)};
   }
   const std::string at = path("queues", vhost, queue) + "/retry";
   const Json before = session.client().get(at);
   const bool had_retries = has_retries(before);
   dead_letters.put(settings, text_at(before, "override.dead_letter_queue"));
-  session.client().send("PUT", at, settings);
+  put_settings(session, at, settings, {tarry::kRetryRows});
   if (const Json removed = removed_settings(at_path(before, "override"), settings);
       !removed.empty())
     session.say("this has removed from the override: " + settings_text(removed));
@@ -146,7 +145,7 @@ void clear_override(Session& session, const std::string& vhost, const std::strin
 void add_schedules(CLI::App& app, Session& session) {
   struct Options {
     std::string queue;
-    RetryOptions settings;
+    Json settings = Json::object();
     DeadLetterOptions dead_letters;
   };
   auto o = std::make_shared<Options>();
@@ -161,10 +160,10 @@ void add_schedules(CLI::App& app, Session& session) {
       "Overrides the retry settings of a queue for future rejections; --min or --delays turns "
       "retries on",
       [=, &session](const std::string& vhost) {
-        set_override(session, vhost, o->queue, o->settings.given(), o->dead_letters);
+        set_override(session, vhost, o->queue, o->settings, o->dead_letters);
       });
   set->add_option("queue", o->queue)->required();
-  o->settings.add_to(*set);
+  add_setting_options(*set, tarry::kRetryRows, o->settings);
   o->dead_letters.add_to(*set);
   add_command_in_vhost(
       app, session, kRetryGroup, "retry_clear",
@@ -175,13 +174,13 @@ void add_schedules(CLI::App& app, Session& session) {
   CLI::App* preview =
       add_command(app, kRetryGroup, "retry_preview",
                   "Shows the schedule that the given retry settings would produce", [=, &session] {
-                    const Json answer = preview_schedule(session, o->settings.given());
+                    const Json answer = preview_schedule(session, o->settings);
                     if (session.format() == Format::json)
                       print_object(answer, Format::json);
                     else
                       print_schedule(answer);
                   });
-  o->settings.add_to(*preview);
+  add_setting_options(*preview, tarry::kRetryRows, o->settings);
 }
 
 struct DelayedOptions {

@@ -14,8 +14,7 @@ struct RuleOptions {
   std::string name, pattern, apply_to = "queues";
   DeadLetterOptions dead_letters;
   int64_t priority = 0;
-  RetryOptions settings;
-  Json flow = Json::object();
+  Json settings = Json::object();
   bool dry_run = false;
 };
 
@@ -115,8 +114,7 @@ void add_dead_letter_fields(Json& rule, const DeadLetterSetup& setup, const std:
 }
 
 void set_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
-  Json body = o.settings.given();
-  body.update(o.flow);
+  Json body = o.settings;
   if (body.empty() && o.dead_letters.queue.empty())
     throw Failure{kExitUsage,
                   "retry_rule_set needs --min, --delays or a flow setting, or --dead-letter-queue"};
@@ -141,7 +139,7 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
   // Only a dry run tells which queues lose the rule that this one replaces.
   Json trial = body;
   trial["dry_run"] = true;
-  const Json preview = session.client().send("PUT", at, trial);
+  const Json preview = put_settings(session, at, trial, {tarry::kRetryRows, tarry::kFlowRows});
   Json rule = o.dry_run ? preview : session.client().send("PUT", at, body);
   if (!o.dry_run && !by_policy && !of_policy.empty()) {
     session.client().remove(path("policies", vhost, setup.policy()));
@@ -160,7 +158,7 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
             << "' in vhost '" << printable(vhost) << "'\n";
   if (body["pattern"] != o.pattern)
     std::cout << "the pattern leaves out the dead-letter queue: " << cell(body["pattern"]) << "\n";
-  if (gives_retries(rule)) print_schedule(preview_schedule(session, o.settings.given()));
+  if (gives_retries(rule)) print_schedule(preview_schedule(session, o.settings));
   print_notable_queues(rule);
   print_queue_section(preview, "queue_names_no_longer_covered",
                       "queues that the rule no longer covers");
@@ -224,8 +222,8 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
       ->required();
   set->add_option("--apply-to", o->apply_to,
                   "queues (the default), classic_queues or quorum_queues");
-  o->settings.add_to(*set);
-  add_flow_options(*set, o->flow);
+  add_setting_options(*set, tarry::kRetryRows, o->settings);
+  add_setting_options(*set, tarry::kFlowRows, o->settings);
   set->add_option("--priority", o->priority,
                   "If several rules match, the one with the highest priority applies")
       ->capture_default_str();

@@ -1,86 +1,77 @@
 #include "ctl/retry_settings.h"
+#include "tarrymq/runtime/duration.h"
 
 #include <algorithm>
-#include <cstdio>
 #include <iostream>
 
 namespace ctl {
 namespace {
 
-constexpr std::pair<const char*, const char*> kFlowOptions[] = {
-    {"group_by",
-     "Where the key of a group comes from: header:NAME, routing-key, correlation-id, user-id, or "
-     "queue for a single group"},
-    {"group_order",
-     "none, keep (one message of a group at a time, in order) or strict (a group also halts "
-     "instead of dead-lettering)"},
-    {"group_limit", "Maximum of unacknowledged deliveries of one group"},
-    {"group_rate", "Rate of each group, such as 10/s, 300/15m or '1000/h burst 50'"},
-    {"rate", "Rate of the whole queue, in the same form"},
-    {"breaker_failures", "Open the breaker when this many different messages fail in a row"},
-    {"breaker_probe_max", "Longest pause between probes, in ms or such as 10s"},
-    {"breaker_hold_max", "How long an open breaker spares the messages, in ms or such as 1d"},
-    {"isolate_suspects", "Deliver a message alone after it was lost with its consumer"}};
+using tarry::kFlowRows, tarry::kRetryRows, tarry::SettingKey, tarry::SettingKeys;
+using ValueType = tarry::ValueRange::Type;
 
-std::string in_seconds(int64_t ms) {
-  char text[48];
-  if (ms < 1000)
-    std::snprintf(text, sizeof text, "%lld ms", static_cast<long long>(ms));
-  else if (ms < 120'000)
-    std::snprintf(text, sizeof text, "%.1f s", static_cast<double>(ms) / 1000);
-  else
-    std::snprintf(text, sizeof text, "%lld:%02lld:%02lld", static_cast<long long>(ms / 3'600'000),
-                  static_cast<long long>(ms / 60'000 % 60), static_cast<long long>(ms / 1000 % 60));
-  return text;
+std::string short_flag(const SettingKey& key) {
+  std::string flag = std::string("--") + key.name;
+  std::ranges::replace(flag, '_', '-');
+  return flag;
+}
+
+/// A setting's flag is named after its queue argument, and its key is an alias.
+std::string flags_of(const SettingKey& key, const char* separator) {
+  const std::string alias = short_flag(key);
+  const std::string flag = *key.argument ? "-" + std::string(key.argument + 1) : alias;
+  return flag == alias ? flag : flag + separator + alias;
+}
+
+/// Calls the setting that the broker's reason is about by its flags, and also one that it requires.
+Failure with_flags(Failure failure, std::initializer_list<SettingKeys> tables) {
+  std::string& line = failure.line;
+  for (const SettingKeys keys : tables) {
+    for (const SettingKey& key : keys) {
+      const std::string name = key.name;
+      if (line.ends_with(" requires " + name))
+        line.replace(line.size() - name.size(), name.size(), flags_of(key, "/"));
+      size_t at = line.starts_with(name + ":") || line.starts_with(name + " is ") ? 0 : line.npos;
+      for (const char* verb : {" requires ", " cannot "}) {
+        if (const size_t comma = line.rfind(", " + name + verb); comma != line.npos) at = comma + 2;
+      }
+      if (at != line.npos) line.replace(at, name.size(), flags_of(key, "/"));
+    }
+  }
+  return failure;
+}
+
+/// A value that cannot be read is left for the broker to refuse, unless it should be a number of a
+/// schedule and is none.
+Json value_of_option(const SettingKey& key, const std::string& text, bool is_of_schedule) {
+  const auto value = key.values.read(text);
+  if (value) return std::visit([](const auto& one) { return Json(one); }, *value);
+  const Json given = json_or_text(text);
+  if (!is_of_schedule || given.is_number_integer()) return given.is_number() ? given : Json(text);
+  throw Failure{kExitUsage,
+                flags_of(key, "/") + ": " + value.error() +
+                    (key.advice && given.is_number() ? "; " + std::string(key.advice) : "")};
 }
 
 std::vector<std::string> setting_keys() {
-  std::vector<std::string> keys = flow_keys();
-  keys.insert(keys.begin(), {"delays", "jitter", "limit", "max", "max_age", "min", "multiplier",
-                             "type", "dead_letter_queue", "apply-to"});
+  std::vector<std::string> keys;
+  for (const SettingKey& key : kRetryRows) {
+    if (*key.argument) keys.emplace_back(key.name);
+  }
+  std::ranges::sort(keys);
+  keys.insert(keys.end(), {tarry::kDeadLetterQueueKey, "apply-to"});
+  for (const SettingKey& key : kFlowRows) keys.emplace_back(key.name);
+  keys.emplace_back("paused");  // of a group
   return keys;
 }
 
 }  // namespace
 
-void RetryOptions::add_to(CLI::App& command) {
-  const auto add = [&command](const char* name, auto& value, const char* help) {
-    return command.add_option(name, value, help)->check(not_empty());
-  };
-  add("--min", min, "First delay, in ms or such as 30s")->transform(duration_in(1));
-  add("--multiplier", multiplier,
-      "Growth of the delay: 1 is constant, 2 or more is exponential; without a multiplier it is "
-      "linear");
-  add("--delays", delays,
-      "The delay of each retry, such as 1s,10s,1m,1h, instead of --min and --multiplier");
-  add("--max", max, "Maximum length of one delay, in ms or such as 1h")->transform(duration_in(1));
-  add("--limit", limit, "Maximum number of redeliveries");
-  add("--jitter", jitter, "Random variation of each delay, in percent (0 to 100)");
-  add("--max-age", max_age,
-      "Dead-letter a rejected message that is older than this, in ms or such as 1d")
-      ->transform(duration_in(1));
-  add("--type", type,
-      "Which returns are delayed: failed, returned or all; disabled gives no retries, and without "
-      "a type rejections are delayed");
-}
-
-Json RetryOptions::given() const {
-  Json settings = Json::object();
-  for (const auto& [key, value] :
-       {std::pair{"min", min}, std::pair{"multiplier", multiplier}, std::pair{"max", max},
-        std::pair{"limit", limit}, std::pair{"jitter", jitter}, std::pair{"max_age", max_age}}) {
-    if (value) settings[key] = *value;
-  }
-  if (delays) settings["delays"] = *delays;
-  if (type) settings["type"] = *type;
-  return settings;
-}
-
 void DeadLetterOptions::add_to(CLI::App& command) {
   command
       .add_option("--dead-letter-queue", queue,
-                  "Keep dead letters in this durable queue, which is declared if it is missing. "
-                  "It stays when you change other settings")
+                  find_setting(kRetryRows, tarry::kDeadLetterQueueKey)->help +
+                      std::string(". It stays when you change other settings"))
       ->check(not_empty());
   command.add_flag("--no-dead-letter-queue", none, "Stop using the present dead-letter queue");
 }
@@ -92,34 +83,43 @@ void DeadLetterOptions::put(Json& body, const std::string& present) const {
   if (!none && !name.empty()) body["dead_letter_queue"] = name;
 }
 
-void add_value_option(CLI::App& command, const std::string& name, Json& body, const char* key,
-                      const char* help) {
-  const auto store = [&body, key](const std::string& text) {
-    const Json value = json_or_text(text);
-    body[key] = value.is_number() ? value : Json(text);
-  };
-  command.add_option_function<std::string>(name, store, help)->check(not_empty());
-}
-
 void add_switch_option(CLI::App& command, const std::string& name, Json& body, const char* key,
                        const char* help) {
   command.add_flag_function(
       name, [&body, key](int64_t count) { body[key] = count > 0; }, help);
 }
 
-void add_flow_options(CLI::App& command, Json& body) {
-  for (const auto& [key, help] : kFlowOptions) {
-    std::string name = std::string("--") + key;
-    std::ranges::replace(name, '_', '-');
-    (name == "--isolate-suspects" ? add_switch_option : add_value_option)(command, name, body, key,
-                                                                          help);
+void add_setting_options(CLI::App& command, SettingKeys keys, Json& body) {
+  for (const SettingKey& key : keys) {
+    const ValueType type = key.values.type;
+    if (type == ValueType::boolean)
+      add_switch_option(command, flags_of(key, ","), body, key.name, key.help);
+    if (type == ValueType::boolean || type == ValueType::queue_name) continue;
+    const bool is_of_schedule = key.values.is_number() && keys.data() == kRetryRows.data();
+    const auto store = [&body, &key, is_of_schedule](const std::string& text) {
+      body[key.name] = value_of_option(key, text, is_of_schedule);
+    };
+    command.add_option_function<std::string>(flags_of(key, ","), store, key.help)
+        ->check(not_empty())
+        ->type_name(!is_of_schedule              ? "TEXT"
+                    : type == ValueType::integer ? "INT"
+                                                 : "INT|TEXT");
   }
 }
 
-std::vector<std::string> flow_keys() {
-  std::vector<std::string> keys;
-  for (const auto& option : kFlowOptions) keys.emplace_back(option.first);
-  return keys;
+std::string setting_flags(SettingKeys keys) {
+  std::string flags;
+  for (const SettingKey& key : keys) flags += (flags.empty() ? "" : ", ") + short_flag(key);
+  return flags;
+}
+
+Json put_settings(Session& session, const std::string& at, const Json& body,
+                  std::initializer_list<SettingKeys> tables) {
+  try {
+    return session.client().send("PUT", at, body);
+  } catch (const Failure& failure) {
+    throw with_flags(failure, tables);
+  }
 }
 
 std::string settings_text(const Json& settings) {
@@ -141,28 +141,35 @@ Json removed_settings(const Json& before, const Json& after) {
 
 Json preview_schedule(Session& session, const Json& settings) {
   Query query;
-  for (const auto& [name, value] : settings.items()) query.emplace_back(name, cell(value));
-  return session.client().get("/api/retry-preview", query);
+  for (const SettingKey& key : kRetryRows) {
+    if (settings.contains(key.name)) query.emplace_back(key.name, cell(settings.at(key.name)));
+  }
+  try {
+    return session.client().get("/api/retry-preview", query);
+  } catch (const Failure& failure) {
+    throw with_flags(failure, {kRetryRows});
+  }
 }
 
 void print_schedule(const Json& answer) {
-  const std::vector<int64_t> delays = answer.value("schedule", Json::array());
-  int64_t after = 0;
+  const std::vector<uint64_t> delays = answer.value("schedule", Json::array());
+  uint64_t after = 0;
   for (size_t done = 0, equal = 0; done < delays.size(); done += equal) {
-    const int64_t delay = delays[done];
+    const uint64_t delay = delays[done];
     for (equal = 1; done + equal < delays.size() && delays[done + equal] == delay;) ++equal;
-    after += delay * static_cast<int64_t>(equal);
+    after += delay * equal;
     if (equal == 1)
-      std::cout << "retry " << done + 1 << ": " << in_seconds(delay) << " later, ";
+      std::cout << "retry " << done + 1 << ": " << tarry::duration_text(delay) << " later, ";
     else
       std::cout << "retries " << done + 1 << " to " << done + equal << ": each "
-                << in_seconds(delay) << " later, until ";
-    std::cout << in_seconds(after) << " after the first rejection\n";
+                << tarry::duration_text(delay) << " later, until ";
+    std::cout << tarry::duration_text(after) << " after the first rejection\n";
   }
   if (answer.value("schedule_truncated", false)) std::cout << "... and so on\n";
   const Json most = answer.value("deliveries_max", Json());
   std::cout << "maximum deliveries: " << (most.is_null() ? "no limit" : cell(most))
-            << ", total delay: " << in_seconds(answer.value("total_ms", int64_t{0})) << "\n";
+            << ", total delay: " << tarry::duration_text(answer.value("total_ms", uint64_t{0}))
+            << "\n";
 }
 
 }  // namespace ctl

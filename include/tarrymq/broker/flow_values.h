@@ -1,52 +1,63 @@
 #pragma once
 
-#include <cstdint>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "tarrymq/amqp/deduplication.h"
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/queue/flow.h"
+#include "tarrymq/retry/retry_override.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/result.h"
 
-// Flow settings as users give them (flow-spec 1 and 2).
+// Reads the values of the settings in queue/setting_table.h, and moves them to and from their
+// structs (flow-spec 1 and 2).
 namespace tarry {
 
-/// The flow settings of one source, by their names. FlowKey::set() has checked each value.
+struct SettingKey;
+
+/// The flow settings of one source, by their names. read_setting() has checked each value.
 using FlowValues = FieldTable;
 
-/// A setting with its name in JSON and in stored definitions, and its queue argument.
-struct FlowKey {
-  enum class Type : uint8_t { group_by, order, integer, rate, boolean };
-  const char* name;
-  const char* argument;
-  Type type;
-  void (*store)(const FieldValue& checked, FlowSettings& out);
-  const char* needs = nullptr;  // the name of an earlier setting, without which it has no effect
-  int64_t max = INT64_MAX;
+/// Returns the value in its stored form. The error says what it was and what is allowed.
+Result<FieldValue, std::string> read_setting(const SettingKey& key, const FieldValue& given);
+/// Reads the entries that one of `keys` calls by its `naming`, and ignores all others. The result
+/// has the settings by their names.
+Result<FieldTable, ArgumentComplaint> read_settings(std::span<const SettingKey> keys,
+                                                    const FieldTable& given,
+                                                    const char* SettingKey::*naming);
 
-  /// A rate that is given as an integer becomes a text. The error says what the value was and what
-  /// is allowed.
-  Result<void, std::string> set(FlowValues& out, const FieldValue& given) const;
-};
-std::span<const FlowKey> flow_keys();
-/// Returns null if no setting has this name.
-const FlowKey* find_flow_key(std::string_view name);
-/// Lists the names for an error text.
-std::string flow_key_names();
+/// Returns the retry or flow setting of a queue argument, or null.
+const SettingKey* setting_of_argument(std::string_view argument);
+/// Turns a value of this queue argument into one that earlier releases read, such as "30s" into
+/// 30000. Returns false if it was one already, or is not valid.
+bool respell_argument(std::string_view argument, FieldValue& value);
+bool respell_arguments(FieldTable& arguments);
+/// Returns true if the argument is a retry or flow setting, and both values mean the same for it.
+bool is_same_setting(std::string_view argument, FieldValue a, FieldValue b);
+
+/// Returns what is set, by name and in the stored form.
+FieldTable retry_values_of(const RetryOverride& settings);
+/// These take values in the stored form and check no range. They skip what they cannot read.
+RetryOverride retry_override_of(const FieldTable& values);
+RetryOverride retry_override_of(const FieldTable& values, const char* SettingKey::*naming);
+FlowSettings flow_settings_of(const FlowValues& values);
+
+/// Returns `settings` with each unset value taken from `fallback`, except the dead-letter queue.
+/// The first of the two that has a minimum or a list of delays decides between them (flow-spec 31).
+RetryOverride with_fallback(RetryOverride settings, RetryOverride fallback);
 
 /// A setting that lacks a prerequisite (flow-spec 2). The reason continues its name to a sentence.
 struct SkippedSetting {
-  const FlowKey* key;
+  const SettingKey* key;
   std::string reason;
 };
 /// Removes the settings that have no effect on such a queue, and turns `strict` into `keep` if it
 /// has no retries. The reasons name other settings by their `naming`.
 std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, bool has_priorities,
-                                         const char* FlowKey::*naming = &FlowKey::name);
-FlowSettings flow_settings_of(const FlowValues& values);
+                                         const char* SettingKey::*naming);
 
 }  // namespace tarry

@@ -24,10 +24,15 @@ Result<FieldValue, std::string> value_from_json(const nlohmann::json& value);
 
 /// What is set, by its key in the HTTP API (retry-spec section 8); an empty object: nothing is.
 nlohmann::json to_json(const RetryOverride& changes);
-/// The whole of an object. The error names the key, what the value was and what is allowed.
-Result<RetryOverride, std::string> retry_override_from_json(const nlohmann::json& object);
 
-/// These read the whole of an object, in which null counts as missing. The error names the key.
+/// Reads the retry and flow settings among the keys of a rule. The error is as below.
+Result<void, std::string> read_rule_settings(const nlohmann::json& object, RetryRuleInfo& rule);
+/// Returns a text such as "limit, rate or paused".
+std::string setting_names(std::span<const SettingKey> keys);
+
+/// These read the whole of an object, in which null counts as missing. The error names the key,
+/// what the value was and what is allowed.
+Result<RetryOverride, std::string> retry_override_from_json(const nlohmann::json& object);
 Result<FlowValues, std::string> flow_values_from_json(const nlohmann::json& object);
 Result<GroupException, std::string> exception_from_json(const nlohmann::json& object);
 nlohmann::json to_json(const GroupException& exception);

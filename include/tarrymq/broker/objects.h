@@ -102,23 +102,11 @@ struct RetryInfo {
   std::string dead_letter_queue, dead_letter_source, dead_letter_rule;
   bool holds_dead_letters = false;  // while no queue takes them
 
-  /// An override can turn retries on where the declared type is `disabled`.
-  std::optional<std::string> effective_type() const {
-    if (enabled) return with_fallback(with_fallback(changes, declared), rule_settings).type;
-    const bool is_disabled = changes.disables() || declared.disables() || rule_settings.disables();
-    return is_disabled ? std::optional<std::string>("disabled") : std::nullopt;
-  }
+  /// Returns the settings in effect, without the dead-letter queue.
+  RetryOverride effective_values() const;
 
-  /// Names where the effective value of a member of RetryOverride comes from.
-  template <class Value>
-  std::string_view source_of(Value RetryOverride::*setting) const {
-    if constexpr (std::is_same_v<Value, std::optional<uint64_t>>) {
-      if (setting == &RetryOverride::limit && limit_from_policy) return "policy";
-    }
-    if (enabled && changes.*setting) return "override";
-    if (declared.*setting) return "declared";
-    return rule_settings.*setting ? "rule" : "default";
-  }
+  /// Names where the effective value of the setting with this name comes from.
+  std::string_view source_of(std::string_view setting) const;
 };
 struct RedriveRequest {
   std::string target;             // queue; "": the one that each died in last

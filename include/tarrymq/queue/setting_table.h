@@ -94,12 +94,11 @@ inline constexpr SettingKey kFlow[] = {
      "Deliver a message alone after it was lost with its consumer"},
 };
 
-/// What an operator may set for one group. The members only carry the values.
+/// What an operator may set for one group. It goes into a GroupException, so the rows name no member.
 inline constexpr SettingKey kException[] = {
-    {"limit", "x-group-limit", {integer}, &FlowSettings::group_limit,
-     "Maximum of unacknowledged deliveries"},
-    {"rate", "x-group-rate", {rate}, &FlowSettings::group_rate, "Rate of deliveries, such as 10/s"},
-    {"paused", "", {boolean}, &FlowSettings::isolate_suspects, "Deliver nothing from this group"},
+    {"limit", "x-group-limit", {integer}, {}, "Maximum of unacknowledged deliveries"},
+    {"rate", "x-group-rate", {rate}, {}, "Rate of deliveries, such as 10/s"},
+    {"paused", "", {boolean}, {}, "Deliver nothing from this group"},
 };
 // clang-format on
 

@@ -3,11 +3,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
-#include <string>
-#include <string_view>
 #include <vector>
-
-#include "tarrymq/runtime/result.h"
 
 namespace tarry {
 
@@ -29,13 +25,9 @@ enum class RetryType : uint8_t {
 /// A list of delays (flow-spec 30), or none. Copies share the list, and any thread may use them.
 class RetryDelays {
  public:
-  static constexpr size_t kEntriesMax = 100;
-  static constexpr std::string_view kExpected =
-      "expected 1 to 100 durations with commas between them, such as \"1s,10s,1m\"";
-
-  /// The error says what is wrong and what is allowed.
-  static Result<RetryDelays, std::string> parse(std::string_view text);
-  std::string text() const;
+  RetryDelays() = default;
+  explicit RetryDelays(std::vector<uint64_t> ms)
+      : ms_(std::make_shared<const std::vector<uint64_t>>(std::move(ms))) {}
 
   explicit operator bool() const { return ms_ != nullptr; }
   /// Requires that there is a list.

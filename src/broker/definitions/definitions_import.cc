@@ -27,6 +27,7 @@
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {

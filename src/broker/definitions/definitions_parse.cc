@@ -15,6 +15,7 @@
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/links/definition.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/utf16.h"
@@ -383,29 +384,13 @@ class DefinitionsParser {
                        in.required_text("pattern"),
                        in.integer("priority").value_or(0),
                        {}};
-    for (const RetryKey& key : kRetryKeys) {
-      const auto number = in.integer(key.name);
-      if (!number) continue;
-      if (auto set = set_retry_value(rule.settings, key.name, *number); !set) in.fail(set.error());
+    json settings = json::object();
+    for (const SettingKeys keys : {kRetryRows, kFlowRows}) {
+      for (const SettingKey& key : keys) {
+        if (const json* value = in.find(key.name)) settings[key.name] = *value;
+      }
     }
-    if (const auto list = in.text(kRetryDelaysKey)) {
-      if (auto set = set_retry_delays(rule.settings, *list); !set)
-        in.fail("delays: " + set.error());
-    }
-    if (const auto name = in.text(kDeadLetterQueueKey)) {
-      if (auto set = set_dead_letter_queue(rule.settings, *name); !set) in.fail(set.error());
-    }
-    json flow = json::object();
-    for (const FlowKey& key : flow_keys()) {
-      if (const json* value = in.find(key.name)) flow[key.name] = *value;
-    }
-    if (auto values = flow_values_from_json(flow))
-      rule.flow = std::move(*values);
-    else
-      in.fail(values.error());
-    if (const auto type = in.text(kRetryTypeKey)) {
-      if (auto set = set_retry_type(rule.settings, *type); !set) in.fail("type: " + set.error());
-    }
+    if (auto read = read_rule_settings(settings, rule); !read) in.fail(read.error());
     rule.apply_to = in.text("apply-to").value_or(rule.apply_to);
     add(in, out_.retry_rules, std::move(rule));
   }
@@ -477,12 +462,8 @@ class DefinitionsParser {
     return all;
   }
 
-  std::optional<RetryOverride> read_retry_override(json values) {
+  std::optional<RetryOverride> read_retry_override(const json& values) {
     if (is_blank_json(values)) return RetryOverride();
-    for (const auto& item : values.items()) {
-      if (item.key() == kDeadLetterQueueKey) continue;
-      if (const auto number = integer_from_json(item.value())) item.value() = *number;
-    }
     auto changes = retry_override_from_json(values);
     if (changes) return *changes;
     note("retry_override left out: " + changes.error());

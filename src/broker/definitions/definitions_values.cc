@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "tarrymq/broker/json_values.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/duration.h"
 
 namespace tarry {
@@ -16,34 +17,27 @@ json decimal_json(const FieldDecimal& d) {
   return static_cast<double>(d.unscaled) / std::pow(10.0, d.scale);
 }
 
-RetryValue argument_from_json(const json& value) {
-  if (value.is_number_unsigned() && value.get<uint64_t>() > INT64_MAX) return INT64_MAX;
-  if (value.is_number_integer()) return value.get<int64_t>();
-  if (value.is_null()) return "null";
-  return std::string(value.type_name()) + " " +
-         value.dump(-1, ' ', false, json::error_handler_t::replace);
+/// Ignores the names that none of `keys` has.
+Result<FieldTable, std::string> settings_among(SettingKeys keys, const json& object) {
+  FieldTable given;
+  for (const auto& [name, value] : object.items()) {
+    if (value.is_null() || !find_setting(keys, name)) continue;
+    auto field = value_from_json(value);
+    if (!field) return name + ": " + field.error();
+    given.set(name, field->type == 'L' ? FieldValue::int64(INT64_MAX) : std::move(*field));
+  }
+  auto values = read_settings(keys, given, &SettingKey::name);
+  if (!values) return values.error().argument + ": " + values.error().text;
+  return std::move(*values);
 }
 
-/// Turns a text such as "30s" into milliseconds if the setting is a duration.
-json with_units_resolved(std::string_view key, const json& value) {
-  const bool is_duration =
-      key == "min" || key == "max" || key == "max_age" || key.ends_with("_max");
-  if (!is_duration || !value.is_string()) return value;
-  const auto ms = parse_duration_ms(value.get_ref<const std::string&>());
-  return ms ? json(*ms) : value;
-}
-
-/// `name` is what the error calls the setting.
-Result<void, std::string> set_from_json(const FlowKey& key, const std::string& name, json value,
-                                        FlowValues& out) {
-  if (value.is_null()) return {};
-  value = with_units_resolved(key.name, value);
-  if (const auto flag = flag_from_json(value)) value = *flag;
-  if (const auto number = integer_from_json(value)) value = *number;
-  const auto field = value_from_json(value);
-  const auto set = field ? key.set(out, *field) : field.error();
-  if (!set) return name + ": " + set.error();
-  return {};
+Result<FieldTable, std::string> settings_from_json(SettingKeys keys, const json& object) {
+  if (!object.is_object()) return std::string("expected an object");
+  for (const auto& item : object.items()) {
+    if (!find_setting(keys, item.key()))
+      return "unknown key '" + item.key() + "': expected " + setting_names(keys);
+  }
+  return settings_among(keys, object);
 }
 
 }  // namespace
@@ -129,72 +123,42 @@ Result<FieldTable, std::string> table_from_json(const json& object) {
   return out;
 }
 
-json to_json(const RetryOverride& changes) {
-  json out = json::object();
-  for (const RetryKey& key : kRetryKeys) {
-    if (const auto& value = changes.*key.value) out[key.name] = *value;
-  }
-  if (changes.delays) out[kRetryDelaysKey] = changes.delays.text();
-  if (changes.type) out[kRetryTypeKey] = *changes.type;
-  if (changes.dead_letter_queue) out[kDeadLetterQueueKey] = *changes.dead_letter_queue;
-  return out;
+json to_json(const RetryOverride& changes) { return to_json(retry_values_of(changes)); }
+
+Result<void, std::string> read_rule_settings(const json& object, RetryRuleInfo& rule) {
+  const auto retry = settings_among(kRetryRows, object), flow = settings_among(kFlowRows, object);
+  if (!retry || !flow) return (retry ? flow : retry).error();
+  rule.settings = retry_override_of(*retry);
+  rule.flow = *flow;
+  return {};
+}
+
+std::string setting_names(SettingKeys keys) {
+  std::string names = keys[0].name;
+  for (const SettingKey& key : keys.subspan(1))
+    names.append(&key == &keys.back() ? " or " : ", ").append(key.name);
+  return names;
 }
 
 Result<RetryOverride, std::string> retry_override_from_json(const json& object) {
-  if (!object.is_object()) return std::string("expected an object");
-  RetryOverride changes;
-  for (const auto& [key, value] : object.items()) {
-    if (key == kRetryDelaysKey || key == kDeadLetterQueueKey || key == kRetryTypeKey) continue;
-    const auto set =
-        set_retry_value(changes, key, argument_from_json(with_units_resolved(key, value)));
-    if (set) continue;
-    const bool lacks_unit = value.is_string() && set.error().ends_with("(milliseconds)");
-    return set.error() + (lacks_unit ? ", or " + duration_form() : "");
-  }
-  if (const auto list = object.find(kRetryDelaysKey); list != object.end()) {
-    if (!list->is_string()) {
-      return "delays: got " + std::string(list->type_name()) + ", " +
-             std::string(RetryDelays::kExpected);
-    }
-    if (auto set = set_retry_delays(changes, list->get_ref<const std::string&>()); !set)
-      return "delays: " + set.error();
-  }
-  if (const auto type = object.find(kRetryTypeKey); type != object.end() && !type->is_null()) {
-    if (auto set = set_retry_type(changes, text_from_json(*type).value_or("")); !set)
-      return "type: " + set.error();
-  }
-  if (const auto name = object.find(kDeadLetterQueueKey);
-      name != object.end() && !name->is_null()) {
-    const auto set =
-        set_dead_letter_queue(changes, name->is_string() ? name->get<std::string>() : "");
-    if (!set) return set.error();
-  }
-  return changes;
+  const auto values = settings_from_json(kRetryRows, object);
+  if (!values) return values.error();
+  return retry_override_of(*values);
 }
 
 Result<FlowValues, std::string> flow_values_from_json(const json& object) {
-  if (!object.is_object()) return std::string("expected an object");
-  FlowValues values;
-  for (const auto& [name, value] : object.items()) {
-    const FlowKey* key = find_flow_key(name);
-    if (!key) return "unknown key '" + name + "': expected " + flow_key_names();
-    if (auto set = set_from_json(*key, name, value, values); !set) return set.error();
-  }
-  return values;
+  return settings_from_json(kFlowRows, object);
 }
 
-/// Each key of an exception has the values of a flow setting.
 Result<GroupException, std::string> exception_from_json(const json& object) {
-  if (!object.is_object()) return std::string("expected an object");
-  FlowValues values;
-  for (const auto& [name, value] : object.items()) {
-    if (name != "limit" && name != "rate" && name != "paused")
-      return "unknown key '" + name + "': expected limit, rate or paused";
-    const FlowKey* like = find_flow_key(name == "paused" ? "isolate_suspects" : "group_" + name);
-    if (auto set = set_from_json(*like, name, value, values); !set) return set.error();
-  }
-  const FlowSettings read = flow_settings_of(values);
-  return GroupException{read.group_limit, read.group_rate, read.isolate_suspects};
+  const auto values = settings_from_json(kExceptionRows, object);
+  if (!values) return values.error();
+  GroupException out;
+  if (const FieldValue* limit = values->find("limit"))
+    out.limit = static_cast<uint64_t>(*limit->integer());
+  if (const FieldValue* rate = values->find("rate")) out.rate = parse_rate(*rate->text());
+  if (const FieldValue* paused = values->find("paused")) out.paused = *paused->boolean();
+  return out;
 }
 
 json to_json(const GroupException& exception) {

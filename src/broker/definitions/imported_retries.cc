@@ -5,6 +5,7 @@
 #include "broker/core.h"
 #include "broker/definitions/imported_policies.h"
 #include "broker/wording.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
 namespace {
@@ -16,14 +17,14 @@ constexpr uint64_t kEndlessLimit = 1'000'000'000;
 /// `name` is that of the queue argument.
 Result<void, std::string> set_by_argument(RetryOverride& out, const std::string& name,
                                           const FieldValue& value) {
-  const std::string text = value.text() ? *value.text() : "";
-  if (name == kRetryTypeArgument) return set_retry_type(out, text);
-  if (name == kRetryDelaysArgument) return set_retry_delays(out, text);
-  const auto* key = std::ranges::find_if(
-      kRetryKeys, [&](const RetryKey& known) { return name == known.argument; });
-  if (key == kRetryKeys.end()) return std::string("there is no such retry setting");
-  if (const auto number = value.integer()) return key->set(out, *number);
-  return key->set(out, value.to_text());
+  const SettingKey* key = find_setting(kRetryRows, name, &SettingKey::argument);
+  if (!key) return std::string("there is no such retry setting");
+  FieldTable values = retry_values_of(out);
+  values.set(key->name, value);
+  const auto read = read_settings(kRetryRows, values, &SettingKey::name);
+  if (!read) return read.error().text;
+  out = retry_override_of(*read);
+  return {};
 }
 
 /// RabbitMQ has no multiplier, and has no retries without a type. Other keys are LavinMQ's or ours.
@@ -219,7 +220,7 @@ class RetryConverter {
 
   /// A number from any source takes precedence over -1.
   static bool has_no_limit(const FileQueue& queue) {
-    auto limit = limit_in(queue.definition->declare.arguments, kRetryLimitKey.argument);
+    auto limit = limit_in(queue.definition->declare.arguments, "x-delivery-limit");
     for (const SharedFilePolicy& policy : queue.policies) {
       if (policy) limit = std::max(limit, limit_in(policy->kept, "delivery-limit"));
     }

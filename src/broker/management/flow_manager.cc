@@ -7,6 +7,7 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/flow_format.h"
 #include "tarrymq/broker/management/flows.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
 namespace {

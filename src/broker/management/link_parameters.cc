@@ -216,6 +216,12 @@ void resolve_link_times(ParameterInfo& parameter) {
     }
   };
   resolve_in(value);
+  for (const char* key : {"src-queue-args", "dest-queue-args"}) {
+    auto arguments = table_from_json(value.contains(key) ? value[key] : nlohmann::json());
+    if (!arguments || !respell_arguments(*arguments)) continue;
+    value[key] = to_json(*arguments);
+    parameter.value_json = value.dump();
+  }
   if (value.is_array()) std::for_each(value.begin(), value.end(), resolve_in);
 }
 

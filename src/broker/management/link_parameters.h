@@ -11,7 +11,8 @@ namespace tarry {
 /// Returns 400 with all faults of a parameter that defines_link(), or 403 if its owner lacks a
 /// right. It takes the registry's lock.
 Result<void, PeerError> check_link_parameter(const Core& core, const ParameterInfo& parameter);
-/// Turns a link's durations such as "1m30s" into seconds, which is all that older releases read.
+/// Turns a link's durations such as "1m30s" into seconds, and respells its queue arguments, because
+/// older releases read no other form.
 void resolve_link_times(ParameterInfo& parameter);
 /// Returns "" or the right that the owner of an imported link lacks. It takes the registry's lock.
 std::string why_link_waits(const Core& core, const ParameterInfo& parameter);

@@ -14,6 +14,7 @@
 #include "broker/stored/formats.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
 namespace {

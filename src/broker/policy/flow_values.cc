@@ -2,155 +2,224 @@
 
 #include <algorithm>
 
-#include "broker/wording.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/spaces.h"
 
 namespace tarry {
-namespace flow_table {
+namespace setting_values {
 
-using Type = FlowKey::Type;
+using Type = ValueRange::Type;
 
-/// These two are in the order of their enums.
-constexpr std::string_view kOrders[] = {"none", "keep", "strict"};
-constexpr std::string_view kSources[] = {"header:", "routing-key", "correlation-id", "user-id",
-                                         "queue"};
-
-std::optional<GroupBy> parse_group_by(std::string_view text) {
-  const std::string_view header =
-      text.starts_with(kSources[0]) ? without_spaces(text.substr(kSources[0].size())) : "";
-  if (!header.empty() && header.size() <= kNameBytesMax)
-    return GroupBy{GroupBy::Source::header, std::string(header)};
-  const auto* source = std::find(kSources + 1, std::end(kSources), text);
-  if (source == std::end(kSources)) return std::nullopt;
-  return GroupBy{static_cast<GroupBy::Source>(source - kSources)};
+/// Calls `use` with the row's member if that is one of `Struct`.
+template <class Struct, class Use>
+void with_member(const SettingKey& key, Use use) {
+  const auto if_of_struct = [&use]<class Value, class Owner>(Value Owner::*member) {
+    if constexpr (std::is_same_v<Owner, Struct>) use(member);
+  };
+  std::visit(if_of_struct, key.member);
 }
 
-template <auto Setting>
-void store_rate(const FieldValue& value, FlowSettings& out) {
-  out.*Setting = parse_rate(*value.text());
+// Each type of member has one of these. The value has the stored type.
+void store(const FieldValue& value, std::optional<uint64_t>& out) {
+  out = static_cast<uint64_t>(*value.integer());
 }
-template <auto Setting>
-void store_time(const FieldValue& value, FlowSettings& out) {
+void store(const FieldValue& value, uint64_t& out) {
   constexpr int64_t kLongestMs = int64_t{1} << 42;  // 139 years keep the clock from overflowing.
-  out.*Setting = static_cast<uint64_t>(std::min(*value.integer(), kLongestMs));
+  out = static_cast<uint64_t>(std::min(*value.integer(), kLongestMs));
 }
-void store_group_by(const FieldValue& value, FlowSettings& out) {
-  out.group_by = parse_group_by(*value.text());
+void store(const FieldValue& value, uint32_t& out) {
+  out = static_cast<uint32_t>(*value.integer());
 }
-void store_order(const FieldValue& value, FlowSettings& out) {
-  out.group_order = static_cast<GroupOrder>(std::ranges::find(kOrders, *value.text()) - kOrders);
+void store(const FieldValue& value, bool& out) { out = *value.boolean(); }
+void store(const FieldValue& value, std::optional<std::string>& out) { out = *value.text(); }
+void store(const FieldValue& value, std::optional<Rate>& out) { out = parse_rate(*value.text()); }
+void store(const FieldValue& value, RetryDelays& out) {
+  if (auto list = parse_delays(*value.text())) out = RetryDelays(std::move(*list));
 }
-void store_limit(const FieldValue& value, FlowSettings& out) {
-  out.group_limit = static_cast<uint64_t>(*value.integer());
+void store(const FieldValue& value, GroupOrder& out) {
+  using setting_table::kOrders;
+  out = static_cast<GroupOrder>(std::ranges::find(kOrders, *value.text()) - kOrders);
 }
-void store_failures(const FieldValue& value, FlowSettings& out) {
-  out.breaker_failures = static_cast<uint32_t>(*value.integer());
-}
-void store_isolation(const FieldValue& value, FlowSettings& out) {
-  out.isolate_suspects = *value.boolean();
+void store(const FieldValue& value, std::optional<GroupBy>& out) {
+  using setting_table::kSources;
+  const std::string_view text = *value.text();
+  if (const size_t colon = text.find(':'); colon != text.npos)
+    out = GroupBy{GroupBy::Source::header, std::string(without_spaces(text.substr(colon + 1)))};
+  else
+    out = GroupBy{static_cast<GroupBy::Source>(std::ranges::find(kSources, text) - kSources)};
 }
 
-constexpr FlowKey kKeys[] = {
-    {"group_by", "x-group-by", Type::group_by, store_group_by},
-    {"group_order", "x-group-order", Type::order, store_order, "group_by"},
-    {"group_limit", "x-group-limit", Type::integer, store_limit, "group_by"},
-    {"group_rate", "x-group-rate", Type::rate, store_rate<&FlowSettings::group_rate>, "group_by"},
-    {"rate", "x-rate-limit", Type::rate, store_rate<&FlowSettings::rate>},
-    {"breaker_failures", "x-breaker-failures", Type::integer, store_failures, nullptr, 100},
-    {"breaker_probe_max", "x-breaker-probe-max", Type::integer,
-     store_time<&FlowSettings::breaker_probe_max_ms>, "breaker_failures"},
-    {"breaker_hold_max", "x-breaker-hold-max", Type::integer,
-     store_time<&FlowSettings::breaker_hold_max_ms>, "breaker_failures"},
-    {"isolate_suspects", "x-isolate-suspects", Type::boolean, store_isolation},
-};
+FieldValue stored(const std::optional<uint64_t>& number) {
+  return FieldValue::int64(static_cast<int64_t>(*number));
+}
+FieldValue stored(const std::optional<std::string>& text) { return FieldValue::text(*text); }
+FieldValue stored(const RetryDelays& list) { return FieldValue::text(delays_text(list.ms())); }
 
-/// Returns what is allowed, or "" if that includes the value.
-std::string expected_instead(const FlowKey& key, const FieldValue& value) {
-  const std::string_view text = value.text() ? std::string_view(*value.text()) : "";
-  switch (key.type) {
-    case Type::group_by:
-      return parse_group_by(text) ? ""
-                                  : "header:NAME, routing-key, correlation-id, user-id or queue";
-    case Type::order:
-      return std::ranges::count(kOrders, text) > 0 ? "" : "none, keep or strict";
-    case Type::rate:
-      return parse_rate(text) ? "" : std::string(kRateForm);
-    case Type::boolean:
-      return value.boolean().has_value() ? "" : "a boolean";
-    case Type::integer:
-      break;
+bool has_stored_type(const SettingKey& key, const FieldValue& value) {
+  if (key.values.is_number()) return value.is_integer();
+  return value.type == (key.values.type == Type::boolean ? 't' : 'S');
+}
+
+template <class Struct>
+Struct struct_of(SettingKeys keys, const FieldTable& values, const char* SettingKey::*naming) {
+  Struct out;
+  for (const auto& [name, value] : values.entries) {
+    const SettingKey* key = find_setting(keys, name, naming);
+    if (!key || !has_stored_type(*key, value)) continue;
+    // If a name repeats, the first entry counts.
+    const FieldValue& first = *values.find(name);
+    if (&first == &value)
+      with_member<Struct>(*key, [&](auto member) { store(first, out.*member); });
   }
-  if (value.integer() >= 1 && value.integer() <= key.max) return "";
-  return key.max == INT64_MAX
-             ? (std::string_view(key.name).ends_with("_max") ? "an integer >= 1 (milliseconds)"
-                                                             : "an integer >= 1")
-             : "an integer from 1 to " + std::to_string(key.max);
+  return out;
 }
 
-}  // namespace flow_table
-
-std::span<const FlowKey> flow_keys() { return flow_table::kKeys; }
-
-const FlowKey* find_flow_key(std::string_view name) {
-  for (const FlowKey& key : flow_keys()) {
-    if (key.name == name) return &key;
+/// Returns the text that a user would type for the value, if it can be one of this type.
+std::optional<std::string> typed_text(const FieldValue& value, Type type) {
+  if (value.array() && type == Type::delays) {
+    std::string list;
+    for (const FieldValue& entry : *value.array()) list += "," + entry.to_text();
+    return list.erase(0, 1);
   }
-  return nullptr;
+  const bool is_other_scalar = value.boolean() || value.type == 'f' || value.type == 'd';
+  if (value.text() || value.is_integer() || (is_other_scalar && type != Type::queue_name))
+    return value.to_text();
+  return std::nullopt;
 }
 
-std::string flow_key_names() {
-  std::string names;
-  for (const FlowKey& key : flow_keys()) {
-    if (!names.empty()) names += &key == &flow_keys().back() ? " or " : ", ";
-    names += key.name;
+}  // namespace setting_values
+
+Result<FieldValue, std::string> read_setting(const SettingKey& key, const FieldValue& given) {
+  const auto text = setting_values::typed_text(given, key.values.type);
+  if (!text)
+    return "got a value of type " + std::string(given.type_name()) + ", " + key.values.expected();
+  const auto value = key.values.read(*text);
+  if (!value) {
+    const bool is_number = given.is_integer() || given.type == 'd';
+    return value.error() + (key.advice && is_number ? "; " + std::string(key.advice) : "");
   }
-  return names;
+  if (const auto* number = std::get_if<int64_t>(&*value)) return FieldValue::int64(*number);
+  if (const auto* flag = std::get_if<bool>(&*value)) return FieldValue::boolean(*flag);
+  return FieldValue::text(std::get<std::string>(*value));
 }
 
-Result<void, std::string> FlowKey::set(FlowValues& out, const FieldValue& given) const {
-  FieldValue value = given;
-  if (const auto number = given.integer()) {
-    value = type == Type::rate ? FieldValue::text(std::to_string(*number) + "/s")
-                               : FieldValue::int64(*number);
+Result<FieldTable, ArgumentComplaint> read_settings(SettingKeys keys, const FieldTable& given,
+                                                    const char* SettingKey::*naming) {
+  FieldTable values;
+  for (const auto& [name, value] : given.entries) {
+    const SettingKey* key = find_setting(keys, name, naming);
+    if (!key || values.find(key->name)) continue;
+    auto read = read_setting(*key, value);
+    if (!read) return ArgumentComplaint{name, read.error()};
+    values.set(key->name, std::move(*read));
   }
-  if (const std::string expected = flow_table::expected_instead(*this, value); !expected.empty()) {
-    return "expected " + expected + ", got " +
-           (given.is_integer() ? given.to_text() : value_in_words(&given));
+  for (const char* replaced : {"min", "multiplier"}) {  // flow-spec 31
+    if (!values.find("delays") || !values.find(replaced)) continue;
+    return ArgumentComplaint{find_setting(keys, "delays")->*naming,
+                             "a list of delays takes the place of min and multiplier, so leave "
+                             "out " +
+                                 std::string(replaced) + " or the list"};
   }
-  out.set(name, std::move(value));
-  return {};
+  return values;
+}
+
+const SettingKey* setting_of_argument(std::string_view argument) {
+  const SettingKey* key = find_setting(kRetryRows, argument, &SettingKey::argument);
+  return key ? key : find_setting(kFlowRows, argument, &SettingKey::argument);
+}
+
+bool respell_argument(std::string_view argument, FieldValue& value) {
+  const SettingKey* row = setting_of_argument(argument);
+  if (!row || (value.is_integer() && row->values.type != ValueRange::Type::delays)) return false;
+  SettingKey key = *row;
+  if (argument == "x-delivery-limit") key.values.min = -1;  // RabbitMQ's value for no limit
+  auto read = read_setting(key, value);
+  if (!read || *read == value) return false;
+  value = std::move(*read);
+  return true;
+}
+
+bool respell_arguments(FieldTable& arguments) {
+  bool changed = false;
+  for (auto& [name, value] : arguments.entries) changed |= respell_argument(name, value);
+  return changed;
+}
+
+bool is_same_setting(std::string_view argument, FieldValue a, FieldValue b) {
+  const SettingKey* key = setting_of_argument(argument);
+  if (!key) return false;
+  for (FieldValue* value : {&a, &b}) {
+    respell_argument(argument, *value);
+    const std::string text = value->to_text();
+    if (key->values.type == ValueRange::Type::rate) {
+      if (const auto rate = parse_rate(text)) *value = FieldValue::text(rate_text(*rate));
+    } else if (key->values.type == ValueRange::Type::delays) {
+      if (const auto list = parse_delays(text)) *value = FieldValue::text(delays_text(*list));
+    }
+  }
+  return a.equivalent(b);
+}
+
+FieldTable retry_values_of(const RetryOverride& settings) {
+  FieldTable values;
+  for (const SettingKey& key : kRetryRows) {
+    setting_values::with_member<RetryOverride>(key, [&](auto member) {
+      if (settings.*member) values.set(key.name, setting_values::stored(settings.*member));
+    });
+  }
+  return values;
+}
+
+RetryOverride retry_override_of(const FieldTable& values) {
+  return retry_override_of(values, &SettingKey::name);
+}
+
+RetryOverride retry_override_of(const FieldTable& values, const char* SettingKey::*naming) {
+  return setting_values::struct_of<RetryOverride>(kRetryRows, values, naming);
+}
+
+FlowSettings flow_settings_of(const FlowValues& values) {
+  return setting_values::struct_of<FlowSettings>(kFlowRows, values, &SettingKey::name);
+}
+
+RetryOverride with_fallback(RetryOverride settings, RetryOverride fallback) {
+  if (settings.has_first_delay()) fallback.delays = {};
+  if (fallback.disables()) fallback.type.reset();
+  fallback.dead_letter_queue.reset();
+  for (const SettingKey& key : kRetryRows) {
+    setting_values::with_member<RetryOverride>(key, [&](auto member) {
+      if (!(settings.*member)) settings.*member = fallback.*member;
+    });
+  }
+  if (settings.delays) settings.min_ms = settings.multiplier = std::nullopt;
+  return settings;
 }
 
 std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, bool has_priorities,
-                                         const char* FlowKey::*naming) {
+                                         const char* SettingKey::*naming) {
   std::vector<SkippedSetting> skipped;
-  for (const FlowKey& key : flow_keys()) {
-    FieldValue* value = values.find(key.name);
+  for (const SettingKey& key : kFlowRows) {
+    const std::string_view name = key.name;
+    FieldValue* value = values.find(name);
     if (!value) continue;
     const auto drop = [&](std::string reason) {
       skipped.push_back({&key, std::move(reason)});
-      values.erase(key.name);
+      values.erase(name);
     };
-    const bool is_order = key.type == FlowKey::Type::order && *value->text() != "none";
+    const bool is_order = name == "group_order" && *value->text() != "none";
     if (key.needs && !values.find(key.needs)) {
-      drop("requires " + std::string(find_flow_key(key.needs)->*naming));
+      drop("requires " + std::string(find_setting(kFlowRows, key.needs)->*naming));
     } else if (is_order && has_priorities) {
       drop("cannot be combined with x-max-priority");
     } else if (is_order && *value->text() == "strict" && !has_retries) {
       skipped.push_back({&key, "requires retries for the value strict"});
       *value = FieldValue::text("keep");
-    } else if (key.store == flow_table::store_failures && !has_retries) {
+    } else if (name == "breaker_failures" && !has_retries) {
       drop("requires retries");
     }
   }
   return skipped;
-}
-
-FlowSettings flow_settings_of(const FlowValues& values) {
-  FlowSettings settings;
-  for (const auto& [name, value] : values.entries) find_flow_key(name)->store(value, settings);
-  return settings;
 }
 
 }  // namespace tarry

@@ -116,7 +116,8 @@ Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_poli
   }
   if (info.definition.empty())
     return bad_request("definition: expected at least one setting, got none");
-  for (const auto& [key, value] : info.definition.entries) {
+  for (auto& [key, value] : info.definition.entries) {
+    respell_argument("x-" + key, value);
     const auto complaint = complaint_about(key, value, operator_policy);
     if (!complaint) continue;
     const QueueArgument* row = find_policy_key(key, operator_policy);

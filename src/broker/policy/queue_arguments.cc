@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/queue/stream.h"
 
 namespace tarry {
@@ -81,16 +82,9 @@ constexpr QueueArgument kRows[] = {
     {"x-stream-filter", kAny, kAllTypes | kFeed},
     {"x-stream-match-unfiltered", kAny, kAllTypes | kFeed},
     {"x-filter-match-type", kAny, kAllTypes | kFeed},
-    // The retry arguments have the ranges of kRetryKeys, as overrides and retry rules do.
-    {"x-delivery-limit", integer(-1), kQueues | kPolicies | kRetry,
+    // all_rows() adds the other retry and flow settings, which policies do not have.
+    {"x-delivery-limit", integer(-1), kQueues | kPolicies | kSetting,
      lower<&QueueSettings::delivery_limit>},
-    {"x-delayed-retry-min", integer(), kQueues | kRetry},
-    {"x-delayed-retry-multiplier", integer(), kQueues | kRetry},
-    {"x-delayed-retry-delays", kText, kQueues | kRetry},
-    {"x-delayed-retry-max", integer(), kQueues | kRetry},
-    {"x-delayed-retry-jitter", integer(), kQueues | kRetry},
-    {"x-delayed-retry-max-age", integer(), kQueues | kRetry},
-    {"x-delayed-retry-type", kText, kQueues | kRetry},
     // Exchanges have these too, or alone. deduplication_of() and the routing module check them.
     {"x-cache-size", integer(), 0},
     {"x-cache-ttl", integer(), 0},
@@ -121,11 +115,11 @@ constexpr QueueArgument kRows[] = {
 
 std::vector<QueueArgument> all_rows() {
   std::vector<QueueArgument> rows(std::begin(kRows), std::end(kRows));
-  for (const FlowKey& key : flow_keys()) {
-    const bool may_be_integer =
-        key.type == FlowKey::Type::integer || key.type == FlowKey::Type::rate;
-    const ArgumentValues other = key.type == FlowKey::Type::boolean ? kBoolean : kText;
-    rows.push_back({key.argument, may_be_integer ? integer() : other, kQueues | kFlow});
+  for (const SettingKeys keys : {kRetryRows, kFlowRows}) {
+    for (const SettingKey& key : keys) {
+      if (*key.argument && std::ranges::count(kRows, key.argument, &QueueArgument::name) == 0)
+        rows.push_back({key.argument, kAny, kQueues | kSetting});
+    }
   }
   return rows;
 }

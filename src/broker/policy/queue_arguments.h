@@ -44,9 +44,8 @@ struct QueueArgument {
     kAllTypes = kQueues | kStream,
     kPolicy = 8,
     kPolicies = kPolicy | 16,  // Operator policies may have it too.
-    kRetry = 32,               // check_retry_arguments() checks the argument.
+    kSetting = 32,             // A row of queue/setting_table.h checks the argument.
     kNoEffect = 64,            // It is accepted only because RabbitMQ accepts it.
-    kFlow = 128,               // The row is made from a FlowKey, which checks the argument.
     kFeed = 256,               // It counts only beside x-stream-source. ReaderOptions checks it.
     kStreamPolicy = kPolicy | 512,  // A policy with any other key does not apply to streams.
   };

@@ -1,6 +1,7 @@
 #include "broker/policy/queue_flow.h"
 
 #include "broker/policy/queue_retry.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
 
@@ -10,7 +11,7 @@ MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bo
   for (const FlowValues* stronger : {&entry.flow().declared, &changes}) {
     for (const auto& [name, value] : stronger->entries) out.values.set(name, value);
   }
-  out.skipped = drop_skipped(out.values, has_retries, identity.max_priority > 0);
+  out.skipped = drop_skipped(out.values, has_retries, identity.max_priority > 0, &SettingKey::name);
   return out;
 }
 

@@ -2,6 +2,7 @@
 
 #include "broker/policy/dead_letter_way.h"
 #include "broker/wording.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -13,16 +14,10 @@ std::string_view declared_retry_type(const QueueEntry& entry) {
 }
 
 RetryOverride declared_retry_settings(const QueueEntry& entry) {
-  const RetrySettings& retry = entry.declared->retry;
-  RetryOverride out;
-  if (entry.arguments.find("x-delayed-retry-min")) out.min_ms = retry.min_ms;
-  if (entry.arguments.find("x-delayed-retry-jitter")) out.jitter_percent = retry.jitter_percent;
-  out.multiplier = retry.multiplier;
-  out.delays = retry.delays;
-  out.max_ms = retry.max_ms;
-  out.max_age_ms = retry.max_age_ms;
+  RetryOverride out = retry_override_of(entry.arguments, &SettingKey::argument);
+  // The queue may ignore a list that an older release stored, and a limit of -1 sets nothing.
+  out.delays = entry.declared->retry.delays;
   out.limit = entry.declared->delivery_limit;
-  if (const std::string_view type = declared_retry_type(entry); !type.empty()) out.type = type;
   return out;
 }
 
@@ -103,6 +98,27 @@ void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry
     merged = with_fallback(merged, rule->info.settings);
   settings.retry = with_override(settings.retry, merged);
   settings.delivery_limit = merged.limit;
+}
+
+RetryOverride RetryInfo::effective_values() const {
+  RetryOverride out;
+  // An override can turn retries on where the declared type is `disabled`.
+  if (enabled) {
+    out = with_fallback(with_fallback(changes, declared), rule_settings);
+    out.jitter_percent = effective.jitter_percent;
+    out.dead_letter_queue.reset();
+  } else if (changes.disables() || declared.disables() || rule_settings.disables()) {
+    out.type = "disabled";
+  }
+  out.limit = effective_limit;
+  return out;
+}
+
+std::string_view RetryInfo::source_of(std::string_view setting) const {
+  if (setting == "limit" && limit_from_policy) return "policy";
+  if (enabled && retry_values_of(changes).find(setting)) return "override";
+  if (retry_values_of(declared).find(setting)) return "declared";
+  return retry_values_of(rule_settings).find(setting) ? "rule" : "default";
 }
 
 RetryInfo retry_info(const Registry& registry, const Vhost& vhost, const QueueEntry& entry) {

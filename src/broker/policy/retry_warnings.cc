@@ -35,7 +35,7 @@ class RetryWarnings {
   void check_cap() {
     const uint64_t cap_ms = std::min(retry_.max_ms.value_or(kDelayMsMax), kDelayMsMax);
     const uint64_t asked_ms = retry_.delays ? std::ranges::max(retry_.delays.ms()) : retry_.min_ms;
-    const std::string_view source = info_.source_of(&RetryOverride::max_ms);
+    const std::string_view source = info_.source_of("max");
     const bool stops_all_growth =
         cap_ms == asked_ms && !retry_.delays && info_.changes.multiplier > 1u;
     if (cap_ms >= asked_ms && !stops_all_growth) return;
@@ -83,7 +83,7 @@ class RetryWarnings {
                          info_.changes.multiplier || info_.changes.max_ms))
       return;
     const std::string ending = " ends the retries early, because " + schedule_in_words() + ".";
-    const std::string_view source = info_.source_of(&RetryOverride::max_age_ms);
+    const std::string_view source = info_.source_of("max_age");
     const bool is_meant =
         source == "override" || (source == "rule" && !info_.changes.needs_retries());
     // The age is checked before the last delay, and the TTL also during it.
@@ -104,21 +104,17 @@ class RetryWarnings {
                        in_words(delay_source_) +
                        " applies. Set min in the override to replace the list.");
     }
-    const RetryOverride& rule = info_.rule_settings;
+    const FieldTable declared = retry_values_of(info_.declared);
     std::string beaten;
-    const auto compare = [&](const char* name, const auto& ours, const auto& theirs,
-                             std::string_view source) {
-      if (ours && ours != theirs && source == "declared")
+    for (const auto& [name, of_rule] : retry_values_of(info_.rule_settings).entries) {
+      const bool is_type = name == "type";
+      if (is_type && info_.declared.disables()) continue;
+      const bool decides_delay =
+          name == "min" || name == "delays" || (is_type && info_.rule_settings.disables());
+      const FieldValue* own = declared.find(name);
+      if ((decides_delay ? delay_source_ : info_.source_of(name)) == "declared" &&
+          (!own || *own != of_rule))
         beaten.append(beaten.empty() ? "" : ", ").append(name);
-    };
-    compare(kRetryDelaysKey, rule.delays, info_.declared.delays, delay_source_);
-    for (const RetryKey& key : kRetryKeys) {
-      compare(key.name, rule.*key.value, info_.declared.*key.value,
-              key.value == &RetryOverride::min_ms ? delay_source_ : info_.source_of(key.value));
-    }
-    if (!info_.declared.disables()) {
-      compare(kRetryTypeKey, rule.type, info_.declared.type,
-              rule.disables() ? delay_source_ : info_.source_of(&RetryOverride::type));
     }
     if (beaten.empty()) return;
     found_.push_back("The queue's arguments take precedence over these settings of " +
@@ -140,9 +136,8 @@ class RetryWarnings {
   const QueueEntry& entry_;
   const RetrySettings& retry_ = info_.effective;
   const uint64_t limit_ = info_.effective_limit.value_or(0);
-  const std::string_view limit_source_ = info_.source_of(&RetryOverride::limit);
-  const std::string_view delay_source_ = retry_.delays ? info_.source_of(&RetryOverride::delays)
-                                                       : info_.source_of(&RetryOverride::min_ms);
+  const std::string_view limit_source_ = info_.source_of("limit");
+  const std::string_view delay_source_ = info_.source_of(retry_.delays ? "delays" : "min");
   std::vector<std::string> found_;
 };
 

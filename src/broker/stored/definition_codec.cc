@@ -19,12 +19,8 @@ bool is_stored_point(const FieldValue& value) {
 }
 
 bool are_flow_values(const FieldValue& value) {
-  FlowValues checked;
-  for (const auto& [name, setting] : value.table()->entries) {
-    const FlowKey* key = find_flow_key(name);
-    if (!key || !key->set(checked, setting)) return false;
-  }
-  return checked == *value.table();
+  const auto checked = read_settings(kFlowRows, *value.table(), &SettingKey::name);
+  return checked && *checked == *value.table();
 }
 
 /// `names` are in alphabetical order.
@@ -48,9 +44,9 @@ void visit_retry_settings(const Field& field, RetryOverride& settings, Visitor& 
         visit({key.name, key.values.words}, settings.**text);
       } else {
         RetryDelays& delays = settings.*std::get<RetryDelays RetryOverride::*>(key.member);
-        std::string list = delays ? delays.text() : "";
+        std::string list = delays ? delays_text(delays.ms()) : "";
         if (!visit({key.name, !list.empty()}, list)) continue;
-        if (const auto parsed = RetryDelays::parse(list)) delays = *parsed;
+        if (auto parsed = parse_delays(list)) delays = RetryDelays(std::move(*parsed));
       }
     }
   });

@@ -4,6 +4,7 @@
 
 #include "broker/policy/queue_arguments.h"
 #include "broker/stored/formats.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
 
@@ -13,7 +14,7 @@ Result<void, PeerError> check_flow_format(const Core& core) {
 
 bool needs_flow_format(std::string_view argument) {
   return argument == kRetryDelaysArgument ||
-         std::ranges::count(flow_keys(), argument, &FlowKey::argument) > 0;
+         find_setting(kFlowRows, argument, &SettingKey::argument);
 }
 
 bool needs_flow_format(const FieldTable& arguments) {

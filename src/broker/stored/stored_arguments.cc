@@ -16,7 +16,9 @@ bool must_ignore_flow_arguments(const Core& core, const std::string& vhost, Queu
   std::erase_if(declare.arguments.entries,
                 [](const auto& given) { return given.first == kStreamSource; });
   const auto checked = check_queue(vhost, declare);
-  const auto usable = checked ? check_flow_format(core) : checked.error();
+  auto usable = checked ? check_flow_format(core) : checked.error();
+  if (usable && respell_arguments(declare.arguments))
+    usable = PeerError::precondition_failed("a value has a spelling that was not valid then");
   log_for("broker")->warn("the flow arguments that an older release stored for {} {}",
                           queue_named(declare.name, vhost),
                           usable ? "now take effect" : "have no effect: " + usable.error().text);

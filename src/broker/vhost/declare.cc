@@ -6,6 +6,7 @@
 #include "broker/vhost/retry_arguments.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
+#include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
 namespace {
@@ -76,13 +77,11 @@ std::optional<std::string> argument_complaint(const QueueArgument& row, const Fi
 /// Needs the queue's retry settings and priorities in `queue` (flow-spec 1 and 2).
 std::optional<ArgumentComplaint> check_flow_arguments(const FieldTable& arguments,
                                                       CheckedQueue& queue) {
-  for (const FlowKey& key : flow_keys()) {
-    const FieldValue* value = arguments.find(key.argument);
-    if (!value) continue;
-    if (auto set = key.set(queue.flow, *value); !set) return {{key.argument, set.error()}};
-  }
+  auto values = read_settings(kFlowRows, arguments, &SettingKey::argument);
+  if (!values) return values.error();
+  queue.flow = std::move(*values);
   const auto skipped = drop_skipped(queue.flow, queue.settings.retry_enabled,
-                                    queue.identity.max_priority > 0, &FlowKey::argument);
+                                    queue.identity.max_priority > 0, &SettingKey::argument);
   if (skipped.empty()) return std::nullopt;
   return {{skipped[0].key->argument, skipped[0].reason}};
 }
@@ -130,9 +129,7 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
       out.identity.initial_offset = static_cast<uint64_t>(*offset->integer());
   }
   for (const QueueArgument& row : queue_arguments()) {
-    if (!has_effect_on_queue(row, out.identity.type) || row.has(QueueArgument::kRetry) ||
-        row.has(QueueArgument::kFlow))
-      continue;
+    if (!has_effect_on_queue(row, out.identity.type) || row.has(QueueArgument::kSetting)) continue;
     const FieldValue* value = declare.arguments.find(row.name);
     if (!value) continue;
     if (auto complaint = argument_complaint(row, *value, declare))
@@ -213,6 +210,7 @@ Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
     if (received && current && is_integer_as_float(*received, *current)) continue;
     bool same = row.name == "x-queue-type" ? same_queue_type(received, current)
                                            : received && current && received->equivalent(*current);
+    if (!same && received && current) same = is_same_setting(row.name, *received, *current);
     if (!same) return inequivalent_argument(row.name, whose, received, current);
   }
   return {};

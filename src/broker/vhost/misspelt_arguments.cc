@@ -4,22 +4,16 @@
 #include <array>
 #include <cctype>
 #include <set>
-#include <span>
 #include <utility>
 
 #include "broker/policy/queue_arguments.h"
 #include "broker/wording.h"
 #include "tarrymq/io/throttled_log.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/edit_distance.h"
 
 namespace tarry {
 namespace {
-
-/// Of two names that are equally near, the hint gives the earlier one.
-constexpr std::array<std::string_view, 7> kSuggestedNames{
-    "x-delayed-retry-min",    "x-delayed-retry-max",  "x-delayed-retry-multiplier",
-    "x-delayed-retry-jitter", "x-delayed-retry-type", "x-delayed-retry-max-age",
-    "x-delayed-retry-delays"};
 
 /// Removes the differences of case, of separators and of a missing "x-".
 std::string in_usual_spelling(std::string_view argument) {
@@ -39,13 +33,12 @@ bool looks_like_retry_argument(std::string_view name) {
   constexpr size_t kMistakesMax = 3;
   if (name.starts_with("x-delayed-retry") || name.starts_with("x-delay-retry")) return true;
   // Releases have accepted the names near any later argument, so those must not be refused.
-  constexpr size_t kGuardedNames = 6;
-  return std::ranges::any_of(std::span(kSuggestedNames).first(kGuardedNames),
-                             [name](std::string_view known) {
-                               return name.size() <= known.size() + kMistakesMax &&
-                                      known.size() <= name.size() + kMistakesMax &&
-                                      edit_distance(name, known) <= kMistakesMax;
-                             });
+  constexpr std::string_view kGuarded[] = {"min", "max", "multiplier", "jitter", "type", "max_age"};
+  return std::ranges::any_of(kGuarded, [name](std::string_view setting) {
+    const std::string_view known = find_setting(kRetryRows, setting)->argument;
+    return name.size() <= known.size() + kMistakesMax &&
+           known.size() <= name.size() + kMistakesMax && edit_distance(name, known) <= kMistakesMax;
+  });
 }
 
 std::string_view nearest_retry_argument(std::string_view name) {
@@ -60,11 +53,13 @@ std::string_view nearest_retry_argument(std::string_view name) {
   for (const auto& [ending, meant] : kSynonyms) {
     if (name.ends_with(ending)) return meant;
   }
-  return std::ranges::min(kSuggestedNames, {}, [name](std::string_view known) {
+  const auto mistakes = [name](const SettingKey& key) {
+    const std::string_view known = key.argument;
+    if (!known.starts_with("x-delayed-retry")) return SIZE_MAX;
     // An abbreviation such as "mult" counts as a single mistake.
-    if (name != known && known.starts_with(name)) return size_t{1};
-    return edit_distance(name, known);
-  });
+    return name != known && known.starts_with(name) ? 1 : edit_distance(name, known);
+  };
+  return std::ranges::min(kRetryRows, {}, mistakes).argument;
 }
 
 bool asks_for_attempts(std::string_view name) {
@@ -75,12 +70,11 @@ bool asks_for_attempts(std::string_view name) {
 /// `name` is the usual spelling of `argument` (flow-spec 1).
 std::optional<std::string> flow_hint(std::string_view argument, std::string_view name) {
   if (!argument.starts_with('x') && !argument.starts_with('X')) return std::nullopt;
-  const auto keys = flow_keys();
   const bool has_prefix = argument.starts_with("x-group-") || argument.starts_with("x-breaker-");
   constexpr size_t kNearBytesMax = 24;  // A longer name is far from all, and costly to compare.
   if (!has_prefix && name.size() > kNearBytesMax) return std::nullopt;
-  const FlowKey nearest = std::ranges::min(
-      keys, {}, [name](const FlowKey& key) { return edit_distance(name, key.argument); });
+  const SettingKey nearest = std::ranges::min(
+      kFlowRows, {}, [name](const SettingKey& key) { return edit_distance(name, key.argument); });
   if (!has_prefix && edit_distance(name, nearest.argument) > 1) return std::nullopt;
   return "did you mean " + std::string(nearest.argument) + "?";
 }

@@ -3,20 +3,17 @@
 #include <string>
 
 #include "broker/wording.h"
-#include "tarrymq/retry/retry_override.h"
+#include "tarrymq/broker/flow_values.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/retry_names.h"
 
 namespace tarry {
 namespace {
 
+constexpr const SettingKey& kLimitKey = *find_setting(kRetryRows, "limit");
 constexpr const char* kRetryMin = "x-delayed-retry-min";
 constexpr const char* kNeedsRetryMin =
     "requires x-delayed-retry-min or x-delayed-retry-delays, and both are missing";
-
-RetryValue as_retry_value(const FieldValue& value) {
-  if (const auto number = value.integer()) return *number;
-  return value_in_words(&value);
-}
 
 /// Returns what keeps this queue from having retries (retry-spec 5).
 std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& declare,
@@ -37,44 +34,31 @@ std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& decla
 
 std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& declare,
                                                        QueueSettings& settings) {
-  RetryOverride given;
-  const FieldValue* type = declare.arguments.find(kRetryTypeArgument);
-  if (auto set = set_retry_type(given, type && type->text() ? *type->text() : ""); type && !set) {
-    return {{kRetryTypeArgument, "got " +
-                                     (type->is_integer() ? type->to_text() : value_in_words(type)) +
-                                     ", " + set.error()}};
+  FieldTable arguments = declare.arguments;
+  arguments.erase(kLimitKey.argument);
+  const auto values = read_settings(kRetryRows, arguments, &SettingKey::argument);
+  if (!values) return values.error();
+  const RetryOverride given = retry_override_of(*values);
+  if (given.needs_retries() && !given.has_first_delay() && !given.disables()) {
+    const std::string& name = values->entries[0].first;
+    return {
+        {find_setting(kRetryRows, name)->argument,
+         (name == "type" ? "any type other than disabled " : "") + std::string(kNeedsRetryMin)}};
   }
-  const bool disabled = given.disables();
-  const FieldValue* list = declare.arguments.find(kRetryDelaysArgument);
-  for (const RetryKey& key : kRetryKeys) {
-    const FieldValue* value = declare.arguments.find(key.argument);
-    if (!value || &key == &kRetryLimitKey) continue;
-    if (auto set = key.set(given, as_retry_value(*value)); !set)
-      return {{key.argument, set.error()}};
-    if (!given.min_ms && !list && !disabled) return {{key.argument, kNeedsRetryMin}};
-  }
-  if (list && !list->text()) {
-    return {{kRetryDelaysArgument,
-             "got " + value_in_words(list) + ", " + std::string(RetryDelays::kExpected)}};
-  }
-  if (list) {
-    if (auto set = set_retry_delays(given, *list->text()); !set)
-      return {{kRetryDelaysArgument, set.error()}};
-  }
-  if (type && !given.has_first_delay() && !disabled)
-    return {{kRetryTypeArgument, std::string("any type other than disabled ") + kNeedsRetryMin}};
-  const bool enabled = settings.retry_enabled = given.has_first_delay() && !disabled;
+  const bool enabled = settings.retry_enabled = given.has_first_delay() && !given.disables();
   settings.retry = with_override({}, given);
 
   // Clients that were written for RabbitMQ send -1 for "no limit" (retry-spec 3).
-  const FieldValue* limit = declare.arguments.find(kRetryLimitKey.argument);
-  if (limit && (enabled || limit->integer() != -1)) {
-    if (auto set = kRetryLimitKey.set(given, as_retry_value(*limit)); !set)
-      return {{kRetryLimitKey.argument, set.error() + (enabled ? "" : ", or -1 for no limit")}};
-    settings.delivery_limit = given.limit;
+  const FieldValue* limit = declare.arguments.find(kLimitKey.argument);
+  if (limit && (enabled || !is_same_setting(kLimitKey.argument, *limit, FieldValue::int64(-1)))) {
+    SettingKey key = kLimitKey;
+    if (!enabled) key.advice = "give -1 for no limit";
+    const auto read = read_setting(key, *limit);
+    if (!read) return {{kLimitKey.argument, read.error()}};
+    settings.delivery_limit = static_cast<uint64_t>(*read->integer());
   }
   if (!enabled) return std::nullopt;
-  return conflict_with_retries(declare, list ? kRetryDelaysArgument : kRetryMin);
+  return conflict_with_retries(declare, given.delays ? kRetryDelaysArgument : kRetryMin);
 }
 
 }  // namespace tarry

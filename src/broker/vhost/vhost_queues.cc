@@ -273,6 +273,7 @@ Result<void, PeerError> VhostFace::check_stream_source(const Actor& actor,
 void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
                              VhostAnswer<QueueDeclared> answer) {
   if (auto spelt = check_spelling(name(), declare, {}); !spelt) return answer(spelt.error());
+  respell_arguments(declare.arguments);
   auto checked = check_queue(name(), declare);
   if (!checked) {
     answer(checked.error());

@@ -88,7 +88,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
            {"held", held_json(info, day)}};
   if (!info.rule.empty()) out["rule"]["name"] = info.rule;
   out["effective"].update(to_json(info.effective));
-  for (const FlowKey& key : flow_keys()) {
+  for (const SettingKey& key : kFlowRows) {
     // As for retries, these two have every key, and a setting without a value has no source.
     out["declared"].emplace(key.name, nullptr);
     if (out["effective"][key.name].is_null()) continue;

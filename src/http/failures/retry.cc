@@ -14,27 +14,12 @@ Json or_null(const std::optional<Value>& value) {
   return value ? Json(*value) : Json();
 }
 
-/// Unlike to_json(), this writes every key.
+/// Unlike to_json(), this has a key for every queue argument.
 Json settings_json(const RetryOverride& settings) {
-  Json out{{kRetryTypeKey, or_null(settings.type)}};
-  for (const RetryKey& key : kRetryKeys) out[key.name] = or_null(settings.*key.value);
-  out[kRetryDelaysKey] = settings.delays ? Json(settings.delays.text()) : Json();
-  return out;
-}
-
-RetryOverride effective_values(const RetryInfo& info) {
-  RetryOverride out;
-  out.limit = info.effective_limit;
-  out.type = info.effective_type();
-  if (!info.enabled) return out;
-  out.delays = info.effective.delays;
-  if (!out.delays) {
-    out.min_ms = info.effective.min_ms;
-    out.multiplier = info.effective.multiplier;
+  Json out = to_json(settings);
+  for (const SettingKey& key : kRetryRows) {
+    if (*key.argument) out.emplace(key.name, nullptr);
   }
-  out.max_ms = info.effective.max_ms;
-  out.jitter_percent = info.effective.jitter_percent;
-  out.max_age_ms = info.effective.max_age_ms;
   return out;
 }
 
@@ -43,7 +28,7 @@ Json retry_json(const RetryInfo& info) {
   // A declaration with retries shows the default jitter, unless a rule replaces it.
   if (declared.has_first_delay() && !declared.jitter_percent && !info.rule_settings.jitter_percent)
     declared.jitter_percent = 0;
-  const RetryOverride effective = effective_values(info);
+  const RetryOverride effective = info.effective_values();
   Json out{{"enabled", info.enabled},
            {"unavailable", info.obstacle.empty() ? Json() : Json(info.obstacle)},
            {"declared", settings_json(declared)},
@@ -59,14 +44,12 @@ Json retry_json(const RetryInfo& info) {
     out["rule"] = to_json(info.rule_settings);
     out["rule"]["name"] = info.rule;
   }
-  for (const RetryKey& key : kRetryKeys) {
-    if (effective.*key.value) out["sources"][key.name] = info.source_of(key.value);
-  }
-  if (effective.delays) out["sources"][kRetryDelaysKey] = info.source_of(&RetryOverride::delays);
+  for (const auto& entry : retry_values_of(effective).entries)
+    out["sources"][entry.first] = info.source_of(entry.first);
   if (effective.type) {
-    out["sources"][kRetryTypeKey] = effective.type == info.changes.type    ? "override"
-                                    : effective.type == info.declared.type ? "declared"
-                                                                           : "rule";
+    out["sources"]["type"] = effective.type == info.changes.type    ? "override"
+                             : effective.type == info.declared.type ? "declared"
+                                                                    : "rule";
   }
   if (!info.dead_letter_queue.empty()) {
     out["effective"][kDeadLetterQueueKey] = info.dead_letter_queue;
@@ -119,13 +102,6 @@ void delete_retry(Context& context, std::shared_ptr<Request> request, Responder 
                                        std::nullopt, no_content(responder));
 }
 
-/// A query's value: an integer if it is one.
-Json value_of(const std::string& text) {
-  if (const auto number = whole_number<int64_t>(text)) return *number;
-  if (const auto above_63_bits = whole_number<uint64_t>(text)) return *above_63_bits;
-  return text;
-}
-
 Response preview(Context&, const Request& request) {
   Json values = Json::object();
   for (const auto& [key, value] : request.query) {
@@ -134,7 +110,7 @@ Response preview(Context&, const Request& request) {
       if (value == "all" || value == "failed" || value == "returned") continue;
       return Response::bad_request("type: got '" + value + "', expected all, failed or returned");
     }
-    values[key] = key == kRetryDelaysKey ? Json(value) : value_of(value);
+    values[key] = value;
   }
   auto asked = retry_override_from_json(values);
   if (!asked) return Response::bad_request(asked.error());

@@ -90,36 +90,20 @@ Response get_rule(Context& context, const Request& request) {
   return state ? Response::json(rule_json(*state)) : Response::not_found();
 }
 
-RetryOverride read_rule_settings(Json body, BodyReader& reader) {
-  for (const RetryKey& key : kRetryKeys) {
-    if (body.contains(key.name) && body[key.name].is_null()) body.erase(key.name);
+void read_settings_of_rule(BodyReader& reader, RetryRuleInfo& rule) {
+  auto others = words_of(kRuleFigures.substr(2));
+  others.insert(others.end(), {"pattern", "priority", "apply-to", "dry_run"});
+  for (const auto& item : reader.body().items()) {
+    const std::string& key = item.key();
+    if (find_setting(kRetryRows, key) || find_setting(kFlowRows, key) ||
+        std::ranges::count(others, key) > 0)
+      continue;
+    reader.fail("unknown key '" + key + "': expected " + setting_names(kRetryRows) +
+                "; a rule also takes pattern, priority, apply-to and dry_run, and the flow "
+                "settings " +
+                setting_names(kFlowRows));
   }
-  if (body.contains(kRetryDelaysKey) && body[kRetryDelaysKey].is_null())
-    body.erase(kRetryDelaysKey);
-  for (const char* key : {"pattern", "priority", "apply-to", "dry_run"}) body.erase(key);
-  for (const std::string_view key : words_of(kRuleFigures.substr(2))) body.erase(key);
-  for (const FlowKey& key : flow_keys()) body.erase(key.name);
-  auto settings = retry_override_from_json(body);
-  if (settings) return *settings;
-  const bool is_unknown = settings.error().starts_with("unknown key");
-  reader.fail(
-      settings.error() +
-      (is_unknown
-           ? "; a rule also takes pattern, priority, apply-to and dry_run, and the flow settings " +
-                 flow_key_names()
-           : ""));
-  return {};
-}
-
-FlowValues read_rule_flow(BodyReader& reader) {
-  Json given = Json::object();
-  for (const FlowKey& key : flow_keys()) {
-    if (reader.has(key.name)) given[key.name] = reader.body()[key.name];
-  }
-  auto values = flow_values_from_json(given);
-  if (values) return std::move(*values);
-  reader.fail(values.error());
-  return {};
+  if (auto read = read_rule_settings(reader.body(), rule); !read) reader.fail(read.error());
 }
 
 /// A misspelt dry run must not change anything, so every other parameter is refused.
@@ -157,13 +141,13 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
   if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
     return responder.send(std::move(*refusal));
   BodyReader reader(*request);
-  const RetryRuleInfo rule{request->capture(0),
-                           request->capture(1),
-                           reader.required_text("pattern"),
-                           reader.integer("priority", 0, INT32_MIN, INT32_MAX),
-                           read_rule_settings(reader.body(), reader),
-                           read_rule_flow(reader),
-                           reader.text("apply-to", "queues")};
+  RetryRuleInfo rule{request->capture(0),
+                     request->capture(1),
+                     reader.required_text("pattern"),
+                     reader.integer("priority", 0, INT32_MIN, INT32_MAX),
+                     {}};
+  read_settings_of_rule(reader, rule);
+  rule.apply_to = reader.text("apply-to", "queues");
   const bool in_body = reader.flag("dry_run", false);
   const bool in_query = query_asks_for_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));

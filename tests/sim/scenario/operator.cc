@@ -9,6 +9,7 @@
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/clock.h"
 
 namespace tarry::scenario {
@@ -129,13 +130,9 @@ class Operation {
   }
 
   FlowValues flow_values() const {
-    const FieldTable arguments = queue_arguments(step_);
-    FlowValues values;
-    for (const FlowKey& key : flow_keys()) {
-      const FieldValue* given = arguments.find(key.argument);
-      if (given && !key.set(values, *given)) throw std::runtime_error("a flow setting is refused");
-    }
-    return values;
+    const auto values = read_settings(kFlowRows, queue_arguments(step_), &SettingKey::argument);
+    if (!values) throw std::runtime_error("a flow setting is refused");
+    return *values;
   }
 
   Pause pause() const {
@@ -218,7 +215,8 @@ class Operation {
                            value(Option::max), value(Option::limit),
                            std::nullopt,       value(Option::max_age)};
     if (step_.has(Option::delays))
-      settings.delays = *RetryDelays::parse(value_name(Option::delays, step_[Option::delays]));
+      settings.delays =
+          RetryDelays(*parse_delays(value_name(Option::delays, step_[Option::delays])));
     return settings;
   }
 

@@ -211,8 +211,7 @@ TEST_F(Dumps, ARetryOverrideThatCannotBeHonouredIsNamed) {
   other["queues"][0]["name"] = "bad";
   other["queues"][0]["retry_override"] = {{"limit", "many"}};
   EXPECT_TRUE(
-      names(import(other),
-            "queue 'bad' in vhost '/': retry_override left out: limit: got string \"many\""));
+      names(import(other), "queue 'bad' in vhost '/': retry_override left out: limit: got 'many'"));
   other["queues"][0]["name"] = "plain";
   other["queues"][0]["arguments"] = {{"x-message-deduplication", true}};
   other["queues"][0]["retry_override"] = {{"min", 3}};

@@ -14,7 +14,7 @@ class FlowFormat : public BrokerTest {
   int change_all(bool set) {
     const FlowValues rate = set ? arguments({{"rate", FieldValue::text("1/s")}}) : FlowValues();
     RetryOverride list;
-    if (set) list.delays = *RetryDelays::parse("1s");
+    if (set) list.delays = RetryDelays({1000});
     const QueueRequest q{guest, "/", "q"};
     const auto pause = set ? std::optional(Pause()) : std::nullopt;
     int accepted = 0;

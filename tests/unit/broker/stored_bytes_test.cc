@@ -31,7 +31,7 @@ RetryOverride all_retry_settings() {
   settings.limit = 0;
   settings.jitter_percent = 200;  // A start does not check ranges.
   settings.max_age_ms = INT64_MAX;
-  settings.delays = *RetryDelays::parse("1s,90s,1h");
+  settings.delays = RetryDelays({1000, 90'000, 3'600'000});
   settings.dead_letter_queue = "dead";
   settings.type = "returned";
   return settings;

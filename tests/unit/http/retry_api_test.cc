@@ -57,13 +57,26 @@ TEST_F(RetryApi, Rule36_DeleteTakesItAway) {
 TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
   const RetryOverride before = broker.retry_info.changes;
   const std::pair<const char*, const char*> cases[] = {
-      {R"({"min": 0})", "min: got 0, expected an integer >= 1 (milliseconds)"},
-      {R"({"min": "500"})",
-       "min: got string \"500\", expected an integer >= 1 (milliseconds), or a whole number with "
-       "ms, s, m, h or d, from 1ms to 4294967295ms (49 days)"},
-      {R"({"multiplier": 1.5})", "multiplier: got number 1.5, expected an integer >= 1"},
-      {R"({"limit": null})", "limit: got null, expected an integer >= 0"},
-      {R"({"type": "some"})", "type: expected all, failed, returned or disabled"}};
+      {R"({"min": 0})",
+       "min: got 0, expected an integer >= 1 (milliseconds) or a duration such as 30s or 1h30m"},
+      {R"({"max": -5})",
+       "max: got -5, expected an integer >= 1 (milliseconds) or a duration such as 30s or 1h30m"},
+      {R"({"max_age": "1x"})",
+       "max_age: got '1x', expected an integer >= 1 (milliseconds) or a duration such as 30s or "
+       "1h30m"},
+      {R"({"multiplier": 1.5})",
+       "multiplier: got 1.5, expected an integer >= 1, such as 2; a list of delays such as "
+       "10s,15s,22s gives any other growth"},
+      {R"({"limit": -1})",
+       "limit: got -1, expected an integer >= 0, such as 1; retries need a limit, so give a large "
+       "number instead of -1"},
+      {R"({"limit": []})", "limit: got a value of type array, expected an integer >= 0, such as 1"},
+      {R"({"jitter": 101})",
+       "jitter: got 101, expected an integer from 0 to 100 (percent), such as 20 or 20%"},
+      {R"({"kind": 1})",
+       "unknown key 'kind': expected min, multiplier, max, limit, jitter, max_age, delays, type or "
+       "dead_letter_queue"},
+      {R"({"type": "some"})", "type: got 'some', expected all, failed, returned or disabled"}};
   for (const auto& [body, reason] : cases) {
     const auto reply = client->call("PUT", kRetryPath, body);
     EXPECT_EQ(reply.status, 400) << body;
@@ -106,8 +119,9 @@ TEST_F(RetryApi, Rule36_ABadPreviewSaysWhatIsAllowed) {
   const std::pair<const char*, const char*> cases[] = {
       {"?limit=5",
        "min is missing: it sets the first delay in milliseconds, unless delays lists them all"},
-      {"?min=0", "min: got 0, expected an integer >= 1 (milliseconds)"},
-      {"?min=5&limit=5s", "limit: got string \"5s\", expected an integer >= 0"},
+      {"?min=0",
+       "min: got 0, expected an integer >= 1 (milliseconds) or a duration such as 30s or 1h30m"},
+      {"?min=5&limit=5s", "limit: got '5s', expected an integer >= 0, such as 1"},
       {"?min=5&type=never", "type: got 'never', expected all, failed or returned"}};
   for (const auto& [query, reason] : cases) {
     const auto reply = client->call("GET", std::string("/api/retry-preview") + query);

@@ -5,30 +5,6 @@
 namespace tarry {
 namespace {
 
-std::string complaint(std::string_view key, const RetryValue& value) {
-  RetryOverride out;
-  auto set = set_retry_value(out, key, value);
-  return set ? "" : set.error();
-}
-
-TEST(RetryOverride, Rule36_EachKeyHasTheRangeOfItsArgument) {
-  EXPECT_EQ(complaint("min", int64_t{1}), "");
-  EXPECT_EQ(complaint("min", int64_t{0}), "min: got 0, expected an integer >= 1 (milliseconds)");
-  EXPECT_EQ(complaint("multiplier", int64_t{0}), "multiplier: got 0, expected an integer >= 1");
-  EXPECT_EQ(complaint("max", int64_t{-5}), "max: got -5, expected an integer >= 1 (milliseconds)");
-  EXPECT_EQ(complaint("limit", int64_t{0}), "");
-  EXPECT_EQ(complaint("limit", int64_t{-1}),
-            "limit: got -1, expected an integer >= 0; retries need a limit, so give a large number "
-            "instead of -1");
-  EXPECT_EQ(complaint("jitter", int64_t{101}),
-            "jitter: got 101, expected an integer from 0 to 100 (percent)");
-  EXPECT_EQ(complaint("max_age", "string \"1h\""),
-            "max_age: got string \"1h\", expected an integer >= 1 (milliseconds)");
-  EXPECT_EQ(complaint("kind", int64_t{1}),
-            "unknown key 'kind': expected min, multiplier, delays, max, limit, jitter, max_age, "
-            "type or dead_letter_queue");
-}
-
 TEST(RetryOverride, Rule36_WhatIsNotChangedStaysAsDeclared) {
   RetrySettings declared;
   declared.min_ms = 500;
@@ -36,8 +12,8 @@ TEST(RetryOverride, Rule36_WhatIsNotChangedStaysAsDeclared) {
   declared.type = RetryType::failed;
   RetryOverride changes;
   EXPECT_TRUE(changes.empty());
-  ASSERT_TRUE(set_retry_value(changes, "max", int64_t{3000}));
-  ASSERT_TRUE(set_retry_value(changes, "jitter", int64_t{10}));
+  changes.max_ms = 3000;
+  changes.jitter_percent = 10;
   EXPECT_FALSE(changes.empty());
   const RetrySettings now = with_override(declared, changes);
   EXPECT_EQ(now.min_ms, 500u);

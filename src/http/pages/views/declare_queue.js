@@ -4,7 +4,7 @@ import { Form } from '../js/dialog.js';
 import { Check, Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
 import { html, useState } from '../js/lib.js';
 import { useVhosts } from './exchanges.js';
-import { Preview, RetryFields, SUGGESTED_RETRY, retry_values } from './schedule.js';
+import { Preview, RetryFields, SUGGESTED_RETRY, argument_of, retry_values } from './schedule.js';
 
 export const QUEUE_ARGUMENTS = {
   'x-dead-letter-exchange': 'exchange that receives dead letters; "" is the default exchange',
@@ -27,8 +27,6 @@ export const QUEUE_ARGUMENTS = {
   'x-breaker-failures': 'number of different messages that must fail in a row to open the breaker',
   'x-isolate-suspects': 'if true, messages that were lost with a worker go out alone',
 };
-const ARGUMENT_OF = { min: 'x-delayed-retry-min', multiplier: 'x-delayed-retry-multiplier', max: 'x-delayed-retry-max',
-  delays: 'x-delayed-retry-delays', limit: 'x-delivery-limit', jitter: 'x-delayed-retry-jitter', max_age: 'x-delayed-retry-max-age' };
 
 const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quorum', 'quorum: stores every message'], ['stream', 'stream: keeps messages for many readers']];
 const STREAM_ARGUMENTS = { 'x-max-length': 'number of messages to keep', 'x-stream-max-segment-size-bytes': 'size of the segments, which retention drops whole' };
@@ -48,7 +46,7 @@ export function DeclareQueue({ close, vhost }) {
       args['x-dead-letter-exchange'] = '';
       args['x-dead-letter-routing-key'] = v.dead.trim();
     }
-    if (!stream && retries) for (const [key, value] of Object.entries(retry_values(retry))) args[ARGUMENT_OF[key]] = value;
+    if (!stream && retries) for (const [key, value] of Object.entries(retry_values(retry))) args[argument_of(key)] = value;
     await put(path`queues/${v.vhost}/${v.name}`, { durable: stream || v.durable, auto_delete: !stream && v.auto_delete, arguments: args });
     return v;
   };

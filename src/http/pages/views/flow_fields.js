@@ -2,7 +2,7 @@
 import { Choice, Text } from '../js/form.js';
 import { count, duration } from '../js/format.js';
 import { html } from '../js/lib.js';
-import { exact_duration, field_number } from './schedule.js';
+import { exact_duration } from './schedule.js';
 
 /** @type {[key: string, label: string, hint: string, kind?: 'number' | 'duration' | string[]][]} A list is a choice. */
 export const FLOW_KEYS = [
@@ -25,17 +25,6 @@ export const flow_text = (key, value) => (kind_of(key) === 'duration' ? duration
 /** Returns the texts of a form for the settings that an object of the API has. */
 export const flow_texts = (values) => Object.fromEntries(FLOW_KEYS.filter(([key]) => (values?.[key] ?? null) !== null)
   .map(([key, , , kind]) => [key, kind === 'duration' ? exact_duration(values[key]) : String(values[key])]));
-
-/** Returns what the API takes for a field of text. A number is a rate of so many a second. */
-export const text_or_rate = (typed = '') => (/^\s*\d+\s*$/.test(typed) ? Number(typed) : typed.trim() || undefined);
-
-function value_of(label, text, kind) {
-  if (typeof kind === 'string') return field_number(label, text, kind === 'duration');
-  return kind && ['true', 'false'].includes(text) ? text === 'true' : text_or_rate(text);
-}
-
-/** Turns the texts of a form into what the API takes. Throws an Error that names the field. */
-export const flow_values = (texts) => Object.fromEntries(FLOW_KEYS.map(([key, label, , kind]) => [key, value_of(label, texts[key], kind)]));
 
 /** `inherited` holds the texts that apply where a field is left empty. */
 export const FlowFields = ({ values, change, inherited = {} }) => html`

@@ -6,15 +6,16 @@ import { count } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { Badge, Countdown, Facts, Loaded, Panel, Time } from '../js/parts.js';
 import { link } from '../js/route.js';
-import { FLOW_KEYS, FlowFields, flow_text, flow_texts, flow_values } from './flow_fields.js';
+import { FLOW_KEYS, FlowFields, flow_text, flow_texts } from './flow_fields.js';
 import { RuleLink, Settings, has_values } from './queue_retry.js';
+import { filled_in } from './schedule.js';
 
 const queue_path = (q) => path`queues/${q.vhost}/${q.name}`;
 const tab_link = (q, search) => link(['queues', q.vhost, q.name], search);
 
 function Pause({ close, q }) {
   const [v, change] = useForm({ note: '', length: '' });
-  const send = () => put(`${queue_path(q)}/pause`, { note: v.note.trim(), duration: v.length.trim() || undefined });
+  const send = () => put(`${queue_path(q)}/pause`, filled_in({ note: v.note, duration: v.length }));
   return html`
     <${Form} close=${close} action="Pause" send=${send}>
       <p>The queue stops delivering, also after a restart. Publishes, acknowledgements, delays and TTLs go on.</p>
@@ -57,7 +58,7 @@ export const Held = ({ q, flow, changed }) => html`
 function Override({ close, q, data }) {
   const [texts, change] = useForm(flow_texts(data.override));
   return html`
-    <${Form} close=${close} action="Apply" send=${() => put(`${queue_path(q)}/flow`, flow_values(texts))}>
+    <${Form} close=${close} action="Apply" send=${() => put(`${queue_path(q)}/flow`, filled_in(texts))}>
       <p>These values apply at once, also to the backlog. An empty field keeps the value of the queue's arguments or its retry rule.</p>
       <${FlowFields} values=${texts} change=${change} inherited=${{ ...flow_texts(data.rule), ...flow_texts(data.declared) }} />
     <//>`;

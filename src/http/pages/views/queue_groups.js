@@ -9,8 +9,7 @@ import { Badge, Count, Empty, Loaded } from '../js/parts.js';
 import { route, search_for } from '../js/route.js';
 import { Rows } from '../js/table.js';
 import { useSettled, useStore } from '../js/use.js';
-import { text_or_rate } from './flow_fields.js';
-import { field_number } from './schedule.js';
+import { filled_in } from './schedule.js';
 
 const LISTED = 100;
 
@@ -35,8 +34,8 @@ const exception_text = (e) => [e?.paused && 'paused', e?.limit && `limit ${count
 function Exception({ close, at, exception, effective }) {
   const [v, change] = useForm({ paused: exception?.paused ?? false, limit: String(exception?.limit ?? ''), rate: exception?.rate ?? '' });
   const send = () => {
-    const wanted = { paused: v.paused, limit: field_number('Limit', v.limit), rate: text_or_rate(v.rate) };
-    return wanted.paused || wanted.limit !== undefined || wanted.rate !== undefined ? put(at, wanted) : del(at);
+    const wanted = { paused: v.paused, ...filled_in({ limit: v.limit, rate: v.rate }) };
+    return wanted.paused || 'limit' in wanted || 'rate' in wanted ? put(at, wanted) : del(at);
   };
   return html`
     <${Form} close=${close} action="Apply" send=${send}>

@@ -8,7 +8,7 @@ import { useLive } from '../js/live.js';
 import { Loaded, Name, Panel } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { DEAD_LETTER_KEY, DeadLetterField, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, Schedule,
-  has_first_delay, laid_over, retry_texts, retry_values, setting_text } from './schedule.js';
+  filled_in, has_first_delay, laid_over, retry_texts, retry_values, setting_text } from './schedule.js';
 
 export const RuleLink = ({ name }) => html`<${Name} to=${link(['retries'], { tab: 'rules', name })}>${name}<//>`;
 
@@ -35,7 +35,6 @@ function Override({ close, here, data, policy_limit }) {
   const [texts, change] = useForm({ ...(data.enabled ? {} : SUGGESTED_RETRY), ...retry_texts(data.override) });
   const [dead, set_dead] = useState(data.override.dead_letter_queue ?? '');
   const dead_letter_queue = dead.trim() || undefined;
-  const given = Object.fromEntries(Object.entries(texts).filter(([, text]) => text.trim() !== ''));
   return html`
     <${Form} close=${close} action=${data.enabled ? 'Apply' : 'Turn on'} send=${() => put(here, { ...retry_values(texts), dead_letter_queue })}>
       <p>${data.enabled ? 'These values apply to future rejections. Messages that are already waiting keep their due times.'
@@ -46,7 +45,7 @@ function Override({ close, here, data, policy_limit }) {
       ${!dead_letter_queue && data.override.dead_letter_queue && html`<p class="caution">${losing_queue(data)}</p>`}
       <${RetryFields} values=${texts} inherited=${base} change=${change} needs_min=${!has_first_delay(base)} />
       ${policy_limit >= 0 && html`<p>A policy allows at most ${many(policy_limit, 'redelivery', 'redeliveries')}.</p>`}
-      <${Preview} texts=${laid_over(base, given)} policy_limit=${policy_limit} drops=${!dead_letter_queue && data.dead_letter_exchange === null} />
+      <${Preview} texts=${laid_over(base, filled_in(texts))} policy_limit=${policy_limit} drops=${!dead_letter_queue && data.dead_letter_exchange === null} />
     <//>`;
 }
 

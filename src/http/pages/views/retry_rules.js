@@ -8,9 +8,9 @@ import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { RecentChanges } from './audit.js';
 import { useVhosts } from './exchanges.js';
-import { FLOW_KEYS, FlowFields, flow_text, flow_texts, flow_values } from './flow_fields.js';
+import { FLOW_KEYS, FlowFields, flow_text, flow_texts } from './flow_fields.js';
 import { Coverage, Skipped } from './rule_coverage.js';
-import { DEAD_LETTER_KEY, DeadLetterField, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, retry_texts, retry_values, setting_text } from './schedule.js';
+import { DEAD_LETTER_KEY, DeadLetterField, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, filled_in, retry_texts, retry_values, setting_text } from './schedule.js';
 
 const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
 
@@ -50,7 +50,7 @@ function Edit({ close, vhost, rule }) {
   const [dead, set_dead] = useState(rule?.dead_letter_queue ?? '');
   const review = async () => {
     const wanted = { ...v, priority: Number(v.priority), dead_letter_queue: dead.trim() || undefined,
-      ...(has.retries && retry_values(texts)), ...(has.flow && flow_values(flow)) };
+      ...(has.retries && retry_values(texts)), ...(has.flow && filled_in(flow)) };
     const [coverage, rules] = await Promise.all([dry_run(wanted), get(path`retry-rules/${v.vhost}`)]);
     const replaced = rules.find((other) => other.name === v.name);
     const saved = await ask(`Dry run of retry rule ${v.name}`, (back) => html`<${Review} close=${back} rule=${wanted} coverage=${coverage} replaced=${replaced} />`);

@@ -1,6 +1,6 @@
 // The delays of a retry schedule: shown, and asked from the broker while one types.
 import { query } from '../js/api.js';
-import { count, duration, parse_duration, visible } from '../js/format.js';
+import { count, duration, visible } from '../js/format.js';
 import { Choice, Text } from '../js/form.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -81,24 +81,13 @@ const is_replaced = (texts, key) => ['min', 'multiplier'].includes(key) && Boole
 /** Lays one source of texts over another. The upper one decides between a first delay and a list. */
 export const laid_over = (lower, upper) => ({ ...lower, ...(upper.min === undefined ? {} : { delays: undefined }), ...upper });
 
-/** Turns the text of a field into what the API takes, or undefined if it is empty. Throws an Error that names the field. */
-export function field_number(label, typed, is_time = false) {
-  const text = (typed ?? '').trim();
-  if (text === '') return undefined;
-  const value = is_time ? parse_duration(text) : Number(text);
-  if (!Number.isInteger(value)) throw new Error(`${label}: "${text}" is not a ${is_time ? 'duration (500, 30s, 5m, 2h)' : 'whole number'}.`);
-  return value;
-}
+/** Returns the fields that are filled in. The broker reads their texts, so a form takes what the API takes. */
+export const filled_in = (texts) => Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, (text ?? '').trim()]).filter(([, text]) => text !== ''));
 
-/** Texts of a form to what the API takes. Throws an Error that names the field. */
-export function retry_values(texts) {
-  const out = {};
-  for (const [key, label, , is_time] of RETRY_KEYS) {
-    const text = is_replaced(texts, key) ? '' : (texts[key] ?? '').trim();
-    if (text !== '') out[key] = ['delays', 'type'].includes(key) ? text : field_number(label, text, is_time);
-  }
-  return out;
-}
+export const retry_values = (texts) => Object.fromEntries(Object.entries(filled_in(texts)).filter(([key]) => !is_replaced(texts, key)));
+
+/** Returns the name of the queue argument for a retry setting. */
+export const argument_of = (key) => (key === 'limit' ? 'x-delivery-limit' : `x-delayed-retry-${key.replaceAll('_', '-')}`);
 
 /** `inherited` holds the texts that apply where a field is left empty. They are shown as placeholders. */
 export const RetryFields = ({ values, change, inherited = {}, needs_min = false }) => html`
@@ -111,15 +100,13 @@ export const RetryFields = ({ values, change, inherited = {}, needs_min = false 
 
 /** What the schedule of these texts would be. `policy_limit` replaces the default limit and any higher one. */
 export function Preview({ texts, policy_limit, drops }) {
-  let values = {};
-  let wrong = '';
-  try { values = retry_values(texts); } catch (error) { wrong = error.message; }
-  if (policy_limit >= 0) values.limit = Math.min(values.limit ?? Infinity, policy_limit);
+  const values = retry_values(texts);
+  if (policy_limit >= 0 && Number(values.limit ?? Infinity) > policy_limit) values.limit = policy_limit;
   const asked = useSettled(JSON.stringify(values), 300);
   const usable = JSON.parse(asked);
   const live = useLive(has_first_delay(usable) && usable.type !== 'disabled' ? query('retry-preview', usable) : null, { every: false });
-  if (wrong) return html`<p class="problem">${wrong}</p>`;
   if (usable.type === 'disabled') return html`<p class="quiet">With the type disabled, a rejected message is delivered again at once.</p>`;
   if (!has_first_delay(usable)) return html`<p class="quiet">Enter a first delay or a list of delays to see the schedule.</p>`;
+  if (live.error?.status === 400) return html`<p class="problem">${live.error.message}</p>`;
   return html`<${Loaded} live=${live} missing="This broker cannot preview schedules.">${(data) => html`<${Schedule} of=${data} drops=${drops} />`}<//>`;
 }

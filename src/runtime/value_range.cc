@@ -1,0 +1,173 @@
+#include "tarrymq/runtime/value_range.h"
+
+#include <algorithm>
+#include <charconv>
+#include <cmath>
+#include <optional>
+
+#include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/spaces.h"
+
+namespace tarry {
+namespace value_range {
+
+using Type = ValueRange::Type;
+
+constexpr std::string_view kDigits = "0123456789";
+constexpr size_t kDelaysMax = 100;
+constexpr DurationRule kDelayRule{.bare_unit_ms = 1};
+
+/// Also takes a number such as 5.0 or 1e3. One that is too large for 63 bits gives the largest.
+std::optional<int64_t> integer_in(std::string_view text) {
+  text = without_spaces(text);
+  if (text.starts_with('+')) text.remove_prefix(1);
+  const char* end = text.data() + text.size();
+  int64_t whole = text.starts_with('-') ? INT64_MIN : INT64_MAX;
+  if (!text.empty() && std::from_chars(text.data(), end, whole).ptr == end) return whole;
+  constexpr double kExactBelow = 0x1p53;
+  double number = kExactBelow;
+  if (std::from_chars(text.data(), end, number).ptr != end) return std::nullopt;
+  if (std::trunc(number) != number || std::abs(number) >= kExactBelow) return std::nullopt;
+  return static_cast<int64_t>(number);
+}
+
+std::optional<int64_t> number_in(std::string_view text, Type type) {
+  if (type == Type::percent && without_spaces(text).ends_with('%'))
+    text = text.substr(0, text.rfind('%'));
+  if (const auto number = integer_in(text); number || type != Type::duration) return number;
+  const auto ms = parse_duration_ms(text, kAgeRule);
+  return ms ? std::optional(static_cast<int64_t>(*ms)) : std::nullopt;
+}
+
+// A list or a rate that earlier releases read is stored as it was given, because they compare the
+// texts when a queue is declared again.
+
+bool is_old_period(std::string_view text) {
+  text = without_spaces(text);
+  const std::string_view unit = text.substr(std::min(text.find_first_not_of(kDigits), text.size()));
+  return unit == "ms" || unit == "s" || unit == "m" || unit == "h" || unit == "d";
+}
+
+bool is_old_list(std::string_view text) {
+  const size_t comma = text.find(',');
+  return is_old_period(text.substr(0, comma)) &&
+         (comma == text.npos || is_old_list(text.substr(comma + 1)));
+}
+
+bool is_old_rate(std::string_view text, const Rate& rate) {
+  constexpr size_t kTextBytesMax = 64;
+  constexpr std::string_view kBurst = " burst ";
+  const auto spells = [](std::string_view part, uint32_t number) {
+    return without_spaces(part).find_first_not_of(kDigits) == part.npos &&
+           integer_in(part) == number;
+  };
+  const size_t slash = text.find('/'), burst = text.find(kBurst, slash);
+  return slash != text.npos && text.size() <= kTextBytesMax &&
+         spells(text.substr(0, slash), rate.count) &&
+         is_old_period(text.substr(0, burst).substr(slash + 1)) &&
+         (burst == text.npos || spells(text.substr(burst + kBurst.size()), rate.burst));
+}
+
+bool matches_word(std::string_view text, std::string_view word) {
+  if (!word.ends_with(":NAME")) return text == word;
+  word = word.substr(0, word.find(':') + 1);
+  const size_t bytes = text.starts_with(word) ? without_spaces(text.substr(word.size())).size() : 0;
+  return bytes >= 1 && bytes <= UINT8_MAX;
+}
+
+bool is_allowed_text(std::string_view text, const ValueRange& range) {
+  if (range.type == Type::word)
+    return std::ranges::any_of(range.words, [text](auto word) { return matches_word(text, word); });
+  return range.type == Type::queue_name && !text.empty() && text.size() <= UINT8_MAX &&
+         !text.starts_with("amq.") && text.find_first_of("\r\n") == text.npos;
+}
+
+/// A long text is left out, so that what is allowed still fits in the reply text of AMQP.
+std::string shown(std::string_view text) {
+  constexpr size_t kShownBytesMax = 40;
+  if (text.size() > kShownBytesMax) return "a text of " + std::to_string(text.size()) + " bytes";
+  const bool is_number = !text.empty() && text.find_first_not_of("-.0123456789") == text.npos;
+  return is_number ? std::string(text) : "'" + std::string(text) + "'";
+}
+
+}  // namespace value_range
+
+Result<SettingValue, std::string> ValueRange::read(std::string_view text) const {
+  using namespace value_range;
+  if (is_number()) {
+    const auto number = number_in(text, type);
+    if (number && *number >= min && *number <= max) return SettingValue(*number);
+  } else if (type == Type::boolean) {
+    const std::string word = in_lower_case(text);
+    if (word == "true" || word == "false") return SettingValue(word == "true");
+  } else if (type == Type::delays) {
+    const auto list = parse_delays(text);
+    if (!list) return {kAsError, list.error()};
+    return SettingValue(is_old_list(text) ? std::string(text) : delays_text(*list));
+  } else if (type == Type::rate) {
+    if (const auto rate = parse_rate(text))
+      return SettingValue(is_old_rate(text, *rate) ? std::string(text) : rate_text(*rate));
+  } else if (is_allowed_text(text, *this)) {
+    return SettingValue(std::string(text));
+  }
+  return {kAsError, "got " + shown(text) + ", " + expected()};
+}
+
+std::string ValueRange::expected() const {
+  const std::string integer =
+      "expected an integer " + (max == INT64_MAX
+                                    ? ">= " + std::to_string(min)
+                                    : "from " + std::to_string(min) + " to " + std::to_string(max));
+  switch (type) {
+    case Type::integer:
+      return integer + ", such as " + std::to_string(std::min(min + 1, max));
+    case Type::duration:
+      return integer + " (milliseconds) or a duration such as 30s or 1h30m";
+    case Type::percent:
+      return integer + " (percent), such as 20 or 20%";
+    case Type::boolean:
+      return "expected true or false";
+    case Type::delays:
+      return "expected 1 to 100 durations with commas between them, such as \"1s,10s,1m\"";
+    case Type::rate:
+      return "expected " + std::string(kRateForm);
+    case Type::queue_name:
+      return "expected a name of 1 to 255 bytes that has no line ends and does not begin with "
+             "'amq.'";
+    case Type::word:
+      break;
+  }
+  std::string text = "expected " + std::string(words[0]);
+  for (size_t i = 1; i < words.size(); ++i)
+    text.append(i + 1 == words.size() ? " or " : ", ").append(words[i]);
+  return text;
+}
+
+Result<std::vector<uint64_t>, std::string> parse_delays(std::string_view text) {
+  using namespace value_range;
+  constexpr ValueRange kList{Type::delays};
+  if (text.empty()) return "got an empty text, " + kList.expected();
+  std::vector<uint64_t> list;
+  for (size_t begin = 0; begin <= text.size();) {
+    if (list.size() == kDelaysMax) return "got too many entries, " + kList.expected();
+    const std::string_view entry = text.substr(begin, text.find(',', begin) - begin);
+    const auto number = integer_in(entry);
+    const auto ms = parse_duration_ms(number ? std::to_string(*number) : entry, kDelayRule);
+    if (!ms) {
+      return "entry " + std::to_string(list.size() + 1) + " is " + shown(entry) + ", expected " +
+             duration_form(kDelayRule);
+    }
+    list.push_back(*ms);
+    begin += entry.size() + 1;
+  }
+  return list;
+}
+
+std::string delays_text(const std::vector<uint64_t>& delays_ms) {
+  std::string out;
+  for (const uint64_t one : delays_ms) out += (out.empty() ? "" : ",") + stored_duration_text(one);
+  return out;
+}
+
+}  // namespace tarry
