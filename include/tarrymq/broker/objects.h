@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "tarrymq/amqp/field_table.h"
-#include "tarrymq/broker/flow_values.h"
+#include "tarrymq/broker/setting_values.h"
 #include "tarrymq/links/record.h"
 #include "tarrymq/queue/queue_figures.h"
 #include "tarrymq/queue/redrive.h"

@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "tarrymq/amqp/field_table.h"
-#include "tarrymq/broker/flow_values.h"
+#include "tarrymq/broker/setting_values.h"
 #include "tarrymq/queue/queue_settings.h"
 
 namespace tarry {

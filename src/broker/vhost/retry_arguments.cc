@@ -3,7 +3,7 @@
 #include <string>
 
 #include "broker/wording.h"
-#include "tarrymq/broker/flow_values.h"
+#include "tarrymq/broker/setting_values.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/retry_names.h"
 

@@ -1,4 +1,4 @@
-#include "tarrymq/broker/flow_values.h"
+#include "tarrymq/broker/setting_values.h"
 
 #include <gtest/gtest.h>
 
