@@ -45,7 +45,7 @@ def f3_an_override_is_set_shown_and_cleared(rig: Rig) -> None:
     declare(rig, "over", [], delayed_retry_min=1, isolate_suspects=True)
     check(rig.run("flow_set", "over", "--rate", "7", "--group-rate", "300/15m burst 5", "--group-limit", "2",
                   "--breaker-failures", "1", "--breaker-probe-max", "3s", "--breaker-hold-max", "5000",
-                  "--isolate-suspects=false") == ("", ""), "a remark")
+                  "--isolate-suspects=false")[1] == "", "a remark")
     check(rig.json("flow", "over")["override"] == {
         "rate": "7/s", "group_rate": "300/15m burst 5", "group_limit": 2, "breaker_failures": 1,
         "breaker_probe_max": 3000, "breaker_hold_max": 5000, "isolate_suspects": False}, "the override")
@@ -121,10 +121,10 @@ def mistakes_are_named(rig: Rig) -> None:
     rig.run("declare_queue", "plain")
     for status, line, word in (
             (USAGE, "flow_set plain", "flow_clear"), (USAGE, "flow_set plain --rate=", "empty"),
-            (REFUSED, "flow_set plain --rate fast", "fast"), (REFUSED, "flow_set plain --group-limit 1", "group_by"),
-            (NOT_FOUND, "flow absent", "absent"), (REFUSED, "pause_queue plain --for soon", "duration"),
+            (REFUSED, "flow_set plain --rate fast", "fast"), (REFUSED, "flow_set plain --group-limit 1", "group-by"),
+            (NOT_FOUND, "flow absent", "absent"), (USAGE, "pause_queue plain --for soon", "duration"),
             (REFUSED, "list_groups plain", "group"), (USAGE, "list_groups plain --state haltd", "'halted'"),
-            (USAGE, "pause_queue plain --for 30", "unit"),
+            (USAGE, "pause_queue plain --for 30", "30s"),
             (USAGE, "group_set plain k", "--paused"), (USAGE, "purge_group plain ''", "empty"),
             (USAGE, "delayed_drop plain --all --halted", "exactly one"),
             (USAGE, "delayed_drop plain --group=", "empty")):

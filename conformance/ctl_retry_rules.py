@@ -144,7 +144,7 @@ def durations_take_units(rig: Rig) -> None:
     check(wanted.items() <= rule.items(), rule)
     check(rig.api("GET", "retry-preview?min=2s&limit=2")["schedule"] == [2000, 4000], "the preview over HTTP")
     rig.run("--timeout", "2m", "check", "retries", "30s")
-    for wrong in "1.5s", "30sec", "0s", "50d", "s":
+    for wrong in "1.5", "30x", "0s", "3M", "s":
         contains(rig.run("retry_set", "plain", "--min", wrong, status=USAGE)[1], "--min", "ms, s, m, h or d")
 
 

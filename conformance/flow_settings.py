@@ -138,7 +138,7 @@ def test_f2_an_override_without_effect_is_refused_and_changes_nothing(api: Api) 
     assert "requires retries" in api.refused("q/flow", breaker_failures=1)
     assert "x-max-priority" in api.refused("q/flow", group_by="queue", group_order="keep")
     assert "unknown key 'min'" in api.refused("q/flow", min=1)
-    assert "rate: expected" in api.refused("q/flow", rate=0.5)
+    assert "rate: got -1, expected" in api.refused("q/flow", rate=-1)
     assert "no dry run" in api.refused("q/flow?dry_run=true", rate=1)
     api("PUT", "q/flow", [], 400)
     assert api.flow("q")["override"] == {"rate": "5/s"}
@@ -194,7 +194,7 @@ def test_f4_a_rule_is_chosen_once_for_retries_and_once_for_flow(api: Api) -> Non
     api("DELETE", "/retry-rules/%2F/rate", status=204)
     assert api.in_effect("old") == {"group_by": ("queue", "rule"), "rate": ("1/s", "rule")}
     assert "min is missing" in api.rule("r", "", 400, limit=3, rate=1)["reason"]
-    assert "group_by: expected" in api.rule("r", "", 400, group_by="tenant")["reason"]
+    assert "group_by: got 'tenant', expected" in api.rule("r", "", 400, group_by="tenant")["reason"]
 
 
 def test_f4_the_answer_and_the_dry_run_name_the_skipped_queues(api: Api) -> None:
@@ -218,7 +218,7 @@ def test_f10_exceptions_are_replaced_stored_and_deleted_with_their_queue(api: Ap
     api.put(odd, limit=2, rate=5)
     api.put("q/groups/gone", paused=True)
     api("DELETE", "q/groups/gone", status=204)
-    assert "limit: expected" in api.refused("q/groups/a", limit=0)
+    assert "limit: got 0, expected" in api.refused("q/groups/a", limit=0)
     assert "unknown key 'pause'" in api.refused("q/groups/a", pause=True)
     assert "255 bytes" in api.refused("q/groups/" + "k" * 256, limit=1)
     api.crash()
@@ -263,7 +263,7 @@ def test_f10_definitions_carry_overrides_exceptions_and_rules_but_no_pause(api: 
     report = api("POST", "/definitions", {"queues": [
         {"vhost": "/", "name": "wrong", **wrong}, {"vhost": "/", "name": "q", "flow_override": {}},
         {"vhost": "/", "name": "idle", "flow_override": {"group_limit": 1}}]})["skipped"]
-    for line, words in zip(report, ["rate: expected", "exception 'a'", "keeps its", "has no effect"], strict=True):
+    for line, words in zip(report, ["rate: got 'fast'", "exception 'a'", "keeps its", "has no effect"], strict=True):
         assert words in line
     assert (api.flow("wrong")["exceptions"], api.flow("q")["override"]) == (1, {"group_limit": 4})
 

@@ -64,7 +64,8 @@ def test_every_place_takes_a_spelling_and_stores_the_old_form(api: Api, number: 
     rig.run("retry_set", "over-ctl" + n, *flags(values(retry, TYPED)))
     rig.run("flow_set", "over-ctl" + n, *flags(values(FLOW, TYPED)))
     file = {"queues": [{"name": "file" + n, "arguments": arguments(typed)},
-                       {"name": "over-file" + n, "retry_override": values(retry, TYPED), "flow_override": values(FLOW, TYPED)}],
+                       {"name": "over-file" + n, "retry_override": values(retry, TYPED),
+                        "flow_override": values(FLOW, TYPED)}],
             "retry_rules": [{"name": "file" + n, "pattern": "^$", **typed}]}
     for _ in range(2):
         assert not (api.broker.api("definitions/%2F", file, "POST") or {}).get("skipped")
@@ -73,7 +74,8 @@ def test_every_place_takes_a_spelling_and_stores_the_old_form(api: Api, number: 
         assert api("GET", place + n)["arguments"] == arguments(stored), place
     for place in ("http", "ctl", "file"):
         assert stored.items() <= api("GET", f"/retry-rules/%2F/{place}{n}").items(), place
-        assert api("GET", f"over-{place}{n}/retry")["override"] | api.flow(f"over-{place}{n}")["override"] == stored, place
+        queue = f"over-{place}{n}"
+        assert api("GET", queue + "/retry")["override"] | api.flow(queue)["override"] == stored, place
 
 
 def test_a_declaration_is_compared_by_its_meaning_and_keeps_a_text_that_older_releases_read(api: Api) -> None:
@@ -109,7 +111,7 @@ def test_a_refusal_names_the_argument_key_or_flag_and_shows_a_right_value(api: A
         given = {"min": 1, key: value}
         for text, name in ((refusal(api, arguments(given)), f"'{ARGUMENTS[key]}'"),
                            (api.rule("wrong", "", 400, **given)["reason"], key + ": "),
-                           (rig.run("retry_rule_set", "wrong", "", *flags(given), status=status)[1], ARGUMENTS[key][1:])):
+                           (rig.run("retry_rule_set", "r", "", *flags(given), status=status)[1], ARGUMENTS[key][1:])):
             contains(text, name, right)
             assert "longstr" not in text and "convert" not in text
     contains(rig.run("flow_set", "wrong", "--group-limit", "1", status=REFUSED)[1], "--group-limit requires --group-by")

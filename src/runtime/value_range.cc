@@ -83,12 +83,15 @@ bool is_allowed_text(std::string_view text, const ValueRange& range) {
          !text.starts_with("amq.") && text.find_first_of("\r\n") == text.npos;
 }
 
+bool is_plain_number(std::string_view text) {
+  return !text.empty() && text.find_first_not_of("-.0123456789") == text.npos;
+}
+
 /// A long text is left out, so that what is allowed still fits in the reply text of AMQP.
 std::string shown(std::string_view text) {
   constexpr size_t kShownBytesMax = 40;
   if (text.size() > kShownBytesMax) return "a text of " + std::to_string(text.size()) + " bytes";
-  const bool is_number = !text.empty() && text.find_first_not_of("-.0123456789") == text.npos;
-  return is_number ? std::string(text) : "'" + std::string(text) + "'";
+  return is_plain_number(text) ? std::string(text) : "'" + std::string(text) + "'";
 }
 
 }  // namespace value_range
@@ -111,7 +114,8 @@ Result<SettingValue, std::string> ValueRange::read(std::string_view text) const 
   } else if (is_allowed_text(text, *this)) {
     return SettingValue(std::string(text));
   }
-  return {kAsError, "got " + shown(text) + ", " + expected()};
+  return {kAsError, "got " + shown(text) + ", " + expected() +
+                        (advice && is_plain_number(text) ? "; " + std::string(advice) : "")};
 }
 
 std::string ValueRange::expected() const {
@@ -123,7 +127,7 @@ std::string ValueRange::expected() const {
     case Type::integer:
       return integer + ", such as " + std::to_string(std::min(min + 1, max));
     case Type::duration:
-      return integer + " (milliseconds) or a duration such as 30s or 1h30m";
+      return integer + " (milliseconds), or " + duration_form({0, 0, kAgeMsMax});
     case Type::percent:
       return integer + " (percent), such as 20 or 20%";
     case Type::boolean:

@@ -48,9 +48,7 @@ Json value_of_option(const SettingKey& key, const std::string& text, bool is_of_
   if (value) return std::visit([](const auto& one) { return Json(one); }, *value);
   const Json given = json_or_text(text);
   if (!is_of_schedule || given.is_number_integer()) return given.is_number() ? given : Json(text);
-  throw Failure{kExitUsage,
-                flags_of(key, "/") + ": " + value.error() +
-                    (key.advice && given.is_number() ? "; " + std::string(key.advice) : "")};
+  throw Failure{kExitUsage, flags_of(key, "/") + ": " + value.error()};
 }
 
 std::vector<std::string> setting_keys() {

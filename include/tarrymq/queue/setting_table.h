@@ -28,8 +28,7 @@ struct SettingKey {
                OfFlow<std::optional<GroupBy>>, OfFlow<GroupOrder>>
       member;
   const char* help;
-  const char* needs = nullptr;   // an earlier flow setting, without which this one has no effect
-  const char* advice = nullptr;  // for a number that is refused
+  const char* needs = nullptr;  // an earlier flow setting, without which this one has no effect
 };
 using SettingKeys = std::span<const SettingKey>;
 
@@ -37,7 +36,9 @@ namespace setting_table {
 
 using enum ValueRange::Type;
 
-constexpr ValueRange one_of(std::span<const std::string_view> words) { return {word, 0, 0, words}; }
+constexpr ValueRange one_of(std::span<const std::string_view> words) {
+  return {.type = word, .words = words};
+}
 
 inline constexpr std::string_view kTypes[] = {"all", "failed", "returned", "disabled"};
 /// These two are in the order of their enums.
@@ -50,14 +51,15 @@ inline constexpr std::string_view kSources[] = {"header:NAME", "routing-key", "c
 inline constexpr SettingKey kRetry[] = {
     {"min", "x-delayed-retry-min", {duration}, &RetryOverride::min_ms,
      "First delay, in ms or such as 30s"},
-    {"multiplier", "x-delayed-retry-multiplier", {integer}, &RetryOverride::multiplier,
-     "Growth of the delay: 1 is constant, 2 or more is exponential; without one it is linear",
-     nullptr, "a list of delays such as 10s,15s,22s gives any other growth"},
+    {"multiplier", "x-delayed-retry-multiplier",
+     {integer, 1, INT64_MAX, "a list of delays such as 10s,15s,22s gives any other growth"},
+     &RetryOverride::multiplier,
+     "Growth of the delay: 1 is constant, 2 or more is exponential; without one it is linear"},
     {"max", "x-delayed-retry-max", {duration}, &RetryOverride::max_ms,
      "Maximum length of one delay, in ms or such as 1h"},
-    {"limit", "x-delivery-limit", {integer, 0}, &RetryOverride::limit,
-     "Maximum number of redeliveries",
-     nullptr, "retries need a limit, so give a large number instead of -1"},
+    {"limit", "x-delivery-limit",
+     {integer, 0, INT64_MAX, "retries need a limit, so give a large number instead of -1"},
+     &RetryOverride::limit, "Maximum number of redeliveries"},
     {"jitter", "x-delayed-retry-jitter", {percent, 0, 100}, &RetryOverride::jitter_percent,
      "Random variation of each delay, from 0 to 100 percent"},
     {"max_age", "x-delayed-retry-max-age", {duration}, &RetryOverride::max_age_ms,
@@ -94,7 +96,7 @@ inline constexpr SettingKey kFlow[] = {
      "Deliver a message alone after it was lost with its consumer"},
 };
 
-/// What an operator may set for one group. It goes into a GroupException, so the rows name no member.
+/// What an operator may set for one group. The rows name no member of GroupException.
 inline constexpr SettingKey kException[] = {
     {"limit", "x-group-limit", {integer}, {}, "Maximum of unacknowledged deliveries"},
     {"rate", "x-group-rate", {rate}, {}, "Rate of deliveries, such as 10/s"},

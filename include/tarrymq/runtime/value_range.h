@@ -21,6 +21,7 @@ struct ValueRange {
 
   Type type;
   int64_t min = 1, max = INT64_MAX;
+  const char* advice = nullptr;  // for a number that is refused
   /// A word that ends in ":NAME" stands for its beginning with any name.
   std::span<const std::string_view> words = {};
 

@@ -141,10 +141,7 @@ std::string ArgumentValues::expected() const {
   }
   if (type == Type::age) return "expected " + std::string(kStreamAgeForm);
   if (type != Type::word) return type == Type::boolean ? "expected a boolean" : "expected a string";
-  std::string text = "expected " + std::string(words[0]);
-  for (size_t i = 1; i < words.size(); ++i)
-    text.append(i + 1 == words.size() ? " or " : ", ").append(words[i]);
-  return text;
+  return setting_table::one_of(words).expected();
 }
 
 std::span<const QueueArgument> queue_arguments() {

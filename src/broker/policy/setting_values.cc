@@ -95,10 +95,7 @@ Result<FieldValue, std::string> read_setting(const SettingKey& key, const FieldV
   if (!text)
     return "got a value of type " + std::string(given.type_name()) + ", " + key.values.expected();
   const auto value = key.values.read(*text);
-  if (!value) {
-    const bool is_number = given.is_integer() || given.type == 'd';
-    return value.error() + (key.advice && is_number ? "; " + std::string(key.advice) : "");
-  }
+  if (!value) return value.error();
   if (const auto* number = std::get_if<int64_t>(&*value)) return FieldValue::int64(*number);
   if (const auto* flag = std::get_if<bool>(&*value)) return FieldValue::boolean(*flag);
   return FieldValue::text(std::get<std::string>(*value));

@@ -52,7 +52,7 @@ std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& decla
   const FieldValue* limit = declare.arguments.find(kLimitKey.argument);
   if (limit && (enabled || !is_same_setting(kLimitKey.argument, *limit, FieldValue::int64(-1)))) {
     SettingKey key = kLimitKey;
-    if (!enabled) key.advice = "give -1 for no limit";
+    if (!enabled) key.values.advice = "give -1 for no limit";
     const auto read = read_setting(key, *limit);
     if (!read) return {{kLimitKey.argument, read.error()}};
     settings.delivery_limit = static_cast<uint64_t>(*read->integer());

@@ -58,12 +58,14 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
   const RetryOverride before = broker.retry_info.changes;
   const std::pair<const char*, const char*> cases[] = {
       {R"({"min": 0})",
-       "min: got 0, expected an integer >= 1 (milliseconds) or a duration such as 30s or 1h30m"},
+       "min: got 0, expected an integer >= 1 (milliseconds), or a duration such as 30s, 1.5s or "
+       "1h30m (with ms, s, m, h or d)"},
       {R"({"max": -5})",
-       "max: got -5, expected an integer >= 1 (milliseconds) or a duration such as 30s or 1h30m"},
+       "max: got -5, expected an integer >= 1 (milliseconds), or a duration such as 30s, 1.5s or "
+       "1h30m (with ms, s, m, h or d)"},
       {R"({"max_age": "1x"})",
-       "max_age: got '1x', expected an integer >= 1 (milliseconds) or a duration such as 30s or "
-       "1h30m"},
+       "max_age: got '1x', expected an integer >= 1 (milliseconds), or a duration such as 30s, "
+       "1.5s or 1h30m (with ms, s, m, h or d)"},
       {R"({"multiplier": 1.5})",
        "multiplier: got 1.5, expected an integer >= 1, such as 2; a list of delays such as "
        "10s,15s,22s gives any other growth"},
@@ -120,7 +122,8 @@ TEST_F(RetryApi, Rule36_ABadPreviewSaysWhatIsAllowed) {
       {"?limit=5",
        "min is missing: it sets the first delay in milliseconds, unless delays lists them all"},
       {"?min=0",
-       "min: got 0, expected an integer >= 1 (milliseconds) or a duration such as 30s or 1h30m"},
+       "min: got 0, expected an integer >= 1 (milliseconds), or a duration such as 30s, 1.5s or "
+       "1h30m (with ms, s, m, h or d)"},
       {"?min=5&limit=5s", "limit: got '5s', expected an integer >= 0, such as 1"},
       {"?min=5&type=never", "type: got 'never', expected all, failed or returned"}};
   for (const auto& [query, reason] : cases) {

@@ -97,10 +97,3 @@ export const visible = (text) => (typeof text !== 'string' ? text
 
 /** A value of a table of arguments or headers. */
 export const value_text = (value) => (typeof value === 'string' ? value : JSON.stringify(value, null, 1).replace(/\n\s*/g, ' '));
-
-/** Ms from what somebody typed: 500, 1.5s, 2m, 1h, 3 d. NaN if it is none of that. */
-export function parse_duration(text) {
-  const found = /^\s*(\d+(?:\.\d+)?)\s*(ms|s|sec|m|min|h|d)?\s*$/.exec(text);
-  if (!found) return NaN;
-  return Math.round(Number(found[1]) * { ms: 1, s: 1e3, sec: 1e3, m: 6e4, min: 6e4, h: 36e5, d: 864e5 }[found[2] ?? 'ms']);
-}

@@ -4,7 +4,7 @@ import { Form } from '../js/dialog.js';
 import { Check, Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
 import { html, useState } from '../js/lib.js';
 import { useVhosts } from './exchanges.js';
-import { Preview, RetryFields, SUGGESTED_RETRY, argument_of, retry_values } from './schedule.js';
+import { FLOW_KEYS, Preview, RetryFields, SUGGESTED_RETRY, argument_of, retry_values } from './schedule.js';
 
 export const QUEUE_ARGUMENTS = {
   'x-dead-letter-exchange': 'exchange that receives dead letters; "" is the default exchange',
@@ -19,13 +19,7 @@ export const QUEUE_ARGUMENTS = {
   'x-delivery-limit': 'maximum number of redeliveries before a message is dead-lettered',
   'x-stream-source': 'stream that feeds this queue',
   'x-stream-offset': 'where the feed begins: first, last, next, an offset, or an age such as 2h',
-  'x-group-by': 'key of the groups that take turns: header:NAME, routing-key, correlation-id, user-id or queue',
-  'x-group-order': 'order within each group: none, keep or strict',
-  'x-group-limit': 'maximum number of unacknowledged deliveries of one group',
-  'x-group-rate': 'rate of each group, such as 10/s',
-  'x-rate-limit': 'rate of the queue, such as 10/s or 1000/h burst 50',
-  'x-breaker-failures': 'number of different messages that must fail in a row to open the breaker',
-  'x-isolate-suspects': 'if true, messages that were lost with a worker go out alone',
+  ...Object.fromEntries(FLOW_KEYS.map(([key, , hint]) => [key === 'rate' ? 'x-rate-limit' : `x-${key.replaceAll('_', '-')}`, hint])),
 };
 
 const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quorum', 'quorum: stores every message'], ['stream', 'stream: keeps messages for many readers']];

@@ -6,9 +6,8 @@ import { count } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { Badge, Countdown, Facts, Loaded, Panel, Time } from '../js/parts.js';
 import { link } from '../js/route.js';
-import { FLOW_KEYS, FlowFields, flow_text, flow_texts } from './flow_fields.js';
 import { RuleLink, Settings, has_values } from './queue_retry.js';
-import { filled_in } from './schedule.js';
+import { FLOW_KEYS, FlowFields, filled_in, flow_texts } from './schedule.js';
 
 const queue_path = (q) => path`queues/${q.vhost}/${q.name}`;
 const tab_link = (q, search) => link(['queues', q.vhost, q.name], search);
@@ -115,7 +114,7 @@ export function QueueFlow({ q, flow, changed }) {
           <${Panel} title="Settings" tools=${tools}>
             ${data.skipped.map(({ setting, reason }) => html`<p key=${setting} class="caution">Skipped: ${reason}.</p>`)}
             ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
-            <${Settings} label="Flow settings" data=${data} keys=${keys} show=${flow_text} />
+            <${Settings} label="Flow settings" data=${data} keys=${keys} />
             <p class="quiet">The override takes precedence over the declared arguments, and those over a retry rule.</p>
           <//>`}
       </div>`;

@@ -49,15 +49,14 @@ function Override({ close, here, data, policy_limit }) {
     <//>`;
 }
 
-const Value = ({ of, name, show }) => {
+const Value = ({ of, name }) => {
   const value = of?.[name] ?? null;
   if (value === null) return html`<span class="quiet">–</span>`;
-  const text = show(name, value);
-  return html`<span title=${['min', 'max', 'max_age'].includes(name) ? `${count(value)} ms` : undefined}>${text}</span>`;
+  return html`<span title=${['min', 'max', 'max_age'].includes(name) ? `${count(value)} ms` : undefined}>${setting_text(name, value)}</span>`;
 };
 
-/** A table of where each of `keys` comes from. `show(key, value)` writes a value. */
-export function Settings({ label: title, data, keys, show }) {
+/** A table of where each of `keys` comes from. */
+export function Settings({ label: title, data, keys }) {
   const layers = [['Rule', data.rule], ['Declared', data.declared], ['Override', data.override]].filter(([, values]) => has_values(values));
   return html`
     <div class="table-frame" tabindex="0" role="region" aria-label=${title}>
@@ -66,9 +65,9 @@ export function Settings({ label: title, data, keys, show }) {
           ${layers.map(([label]) => html`<th key=${label} scope="col" class="num">${label}</th>`)}</tr></thead>
         <tbody>${keys.map(([key, label]) => html`
           <tr key=${key}><th scope="row">${label}</th>
-            <td class="num strong"><${Value} of=${data.effective} name=${key} show=${show} /></td>
+            <td class="num strong"><${Value} of=${data.effective} name=${key} /></td>
             <td>${data.sources[key] ?? ''}</td>
-            ${layers.map(([layer, values]) => html`<td key=${layer} class="num"><${Value} of=${values} name=${key} show=${show} /></td>`)}
+            ${layers.map(([layer, values]) => html`<td key=${layer} class="num"><${Value} of=${values} name=${key} /></td>`)}
           </tr>`)}</tbody>
       </table>
     </div>`;
@@ -121,7 +120,7 @@ export function QueueRetry({ vhost, name, q, changed }) {
             ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
             ${data.sources.dead_letter_queue === 'rule' && data.dead_letter_rule !== data.rule?.name
               && html`<p>Its dead-letter queue comes from the rule <${RuleLink} name=${data.dead_letter_rule} />.</p>`}
-            <${Settings} label="Retry settings" data=${data} keys=${[...RETRY_KEYS, DEAD_LETTER_KEY]} show=${setting_text} />
+            <${Settings} label="Retry settings" data=${data} keys=${[...RETRY_KEYS, DEAD_LETTER_KEY]} />
             <p class="quiet">The override takes precedence over the declared arguments, and those over a retry rule. An override survives
               restarts, and clients keep declaring the queue with its original arguments.</p>
           <//>`}

@@ -8,9 +8,9 @@ import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { RecentChanges } from './audit.js';
 import { useVhosts } from './exchanges.js';
-import { FLOW_KEYS, FlowFields, flow_text, flow_texts } from './flow_fields.js';
 import { Coverage, Skipped } from './rule_coverage.js';
-import { DEAD_LETTER_KEY, DeadLetterField, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, filled_in, retry_texts, retry_values, setting_text } from './schedule.js';
+import { DEAD_LETTER_KEY, DeadLetterField, FLOW_KEYS, FlowFields, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY,
+  filled_in, flow_texts, retry_texts, retry_values, setting_text } from './schedule.js';
 
 const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
 
@@ -23,7 +23,7 @@ const dry_run = (rule) => put(rule_path(rule), { ...rule, skipped: undefined, dr
 
 const settings_of = (rule, keys, show) => keys.filter(([key]) => rule[key] !== undefined).map(([key, label]) => html`
   <li key=${key}><span class="key">${label}</span> ${show(key, rule[key])}</li>`);
-const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [['apply-to', 'Apply to']], (_, to) => to.replace('_', ' '))}${settings_of(of, [...RETRY_KEYS, DEAD_LETTER_KEY], setting_text)}${settings_of(of, FLOW_KEYS, flow_text)}</ul>`;
+const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [['apply-to', 'Apply to']], (_, to) => to.replace('_', ' '))}${settings_of(of, [...RETRY_KEYS, DEAD_LETTER_KEY, ...FLOW_KEYS], setting_text)}</ul>`;
 
 function Removed({ from, rule }) {
   const lost = Object.fromEntries(Object.entries(from).filter(([key]) => rule[key] === undefined));

@@ -1,4 +1,4 @@
-// The delays of a retry schedule: shown, and asked from the broker while one types.
+// The retry and flow settings as fields of a form, and the schedule that the broker makes of them while one types.
 import { query } from '../js/api.js';
 import { count, duration, visible } from '../js/format.js';
 import { Choice, Text } from '../js/form.js';
@@ -30,17 +30,32 @@ export function Schedule({ of, drops = false }) {
       ${hidden > 0 && html`<p class="quiet">and ${count(hidden)} more${delays.slice(SHOWN).every((d) => d === delays[SHOWN]) ? ` of ${duration(delays[SHOWN])} each` : ''}.</p>`}`}`;
 }
 
-/** @type {[key: string, label: string, hint: string, is_duration?: boolean][]} */
+/** @type {[key: string, label: string, hint: string, kind?: 'duration'][]} */
 export const RETRY_KEYS = [
-  ['min', 'First delay', 'milliseconds, or a duration such as 30s, 5m or 2h', true],
+  ['min', 'First delay', 'milliseconds, or a duration such as 30s, 5m or 2h', 'duration'],
   ['multiplier', 'Multiplier', 'empty: linear growth; 1: constant; 2 or more: exponential'],
   ['delays', 'List of delays', 'such as 1s,10s,1m,1h; replaces the first delay and the multiplier'],
-  ['max', 'Max delay', 'empty: no limit', true],
+  ['max', 'Max delay', 'empty: no limit', 'duration'],
   ['limit', 'Max redeliveries', 'then the message is dead-lettered; by default 20, or the length of the list'],
   ['jitter', 'Jitter', 'random variation of each delay, 0 to 100 percent'],
-  ['max_age', 'Max age', 'an older message is dead-lettered when rejected; empty: no limit', true],
+  ['max_age', 'Max age', 'an older message is dead-lettered when rejected; empty: no limit', 'duration'],
   ['type', 'Type', 'which returns are delayed'],
 ];
+
+/** @type {[key: string, label: string, hint: string, kind?: 'duration' | string[]][]} A list is a choice. */
+export const FLOW_KEYS = [
+  ['group_by', 'Group by', 'header:NAME, routing-key, correlation-id, user-id or queue'],
+  ['group_order', 'Group order', 'keep goes on after a dead letter; strict halts the group instead', ['none', 'keep', 'strict']],
+  ['group_limit', 'Group limit', 'the most unacknowledged deliveries of one group'],
+  ['group_rate', 'Group rate', 'for each group, such as 10/s or 300/15m'],
+  ['rate', 'Queue rate', 'such as 10/s or 1000/h burst 50'],
+  ['isolate_suspects', 'Isolate suspects', 'messages that were lost with a worker go out alone', ['true', 'false']],
+  ['breaker_failures', 'Breaker failures', 'so many different messages must fail in a row; 5 suits most queues'],
+  ['breaker_probe_max', 'Max probe pause', 'while the breaker is open; by default 10s', 'duration'],
+  ['breaker_hold_max', 'Max breaker hold', 'after this, failures count again; by default 24h', 'duration'],
+];
+
+const SETTING_KEYS = [...RETRY_KEYS, ...FLOW_KEYS];
 
 const TYPES = [['failed', 'failed: reject and lost consumers'], ['returned', 'returned: nack and timeouts'], ['all', 'all: both of these'], ['disabled', 'disabled: no retries']];
 
@@ -56,21 +71,22 @@ export const SUGGESTED_RETRY = { min: '1s', multiplier: '2', max: '5m' };
 
 /** Returns the value of a setting as people read it. */
 export function setting_text(key, value) {
-  if (key === 'type' || key === 'delays') return value;
-  if (key === DEAD_LETTER_KEY[0]) return visible(value);
+  if (typeof value !== 'number') return visible(String(value));
   if (key === 'jitter') return `${value} %`;
-  return RETRY_KEYS.some(([name, , , is_time]) => name === key && is_time) ? duration(value) : count(value);
+  return SETTING_KEYS.some(([name, , , kind]) => name === key && kind === 'duration') ? duration(value) : count(value);
 }
 
 /** Writes milliseconds in the largest unit that keeps them exact. */
-export function exact_duration(ms) {
+function exact_duration(ms) {
   const unit = Object.entries({ h: 36e5, m: 6e4, s: 1e3 }).find(([, size]) => ms % size === 0);
   return unit ? `${ms / unit[1]}${unit[0]}` : String(ms);
 }
 
 /** Returns the texts of a form for the settings that an object of the API has. */
-export const retry_texts = (values) => Object.fromEntries(RETRY_KEYS.filter(([key]) => (values?.[key] ?? null) !== null)
-  .map(([key, , , is_time]) => [key, is_time ? exact_duration(values[key]) : String(values[key])]));
+const texts_of = (keys, values) => Object.fromEntries(keys.filter(([key]) => (values?.[key] ?? null) !== null)
+  .map(([key, , , kind]) => [key, kind === 'duration' ? exact_duration(values[key]) : String(values[key])]));
+export const retry_texts = (values) => texts_of(RETRY_KEYS, values);
+export const flow_texts = (values) => texts_of(FLOW_KEYS, values);
 
 /** Whether these settings turn retries on. */
 export const has_first_delay = (settings) => settings.min !== undefined || settings.delays !== undefined;
@@ -97,6 +113,14 @@ export const RetryFields = ({ values, change, inherited = {}, needs_min = false 
     <${Text} key=${key} label=${label} hint=${hint} value=${is_replaced(values, key) ? '' : values[key] ?? ''} onChange=${(text) => change({ [key]: text })}
       placeholder=${inherited[key] ?? ''} disabled=${is_replaced(values, key)} required=${needs_min && key === 'min' && values.type !== 'disabled'} />`))}
   </div>`;
+
+export const FlowFields = ({ values, change, inherited = {} }) => html`
+  <div class="row">${FLOW_KEYS.map(([key, label, hint, kind]) => {
+    const field = { label, hint, value: values[key] ?? '', onChange: (text) => change({ [key]: text }) };
+    if (!Array.isArray(kind)) return html`<${Text} key=${key} ...${field} placeholder=${inherited[key] ?? ''} />`;
+    const unset = inherited[key] ? `not set (${inherited[key]})` : 'not set';
+    return html`<${Choice} key=${key} ...${field} options=${[['', unset], ...kind.map((text) => [text, text])]} />`;
+  })}</div>`;
 
 /** What the schedule of these texts would be. `policy_limit` replaces the default limit and any higher one. */
 export function Preview({ texts, policy_limit, drops }) {
