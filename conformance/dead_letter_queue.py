@@ -74,7 +74,7 @@ def test_a_queue_that_would_lose_or_return_the_letters_is_refused(api: Api) -> N
     api.declare("q")
     api.declare("brief", durable=False)
     api.declare("idle", {"x-expires": 3_600_000})
-    for name in "brief", "idle", "", "amq.retry-q", "a\n", "n" * 256, 5:
+    for name in "brief", "idle", "", "amq.retry-q", "a\n", "n" * 256, True:
         assert "dead_letter_queue" in api.rule("r", "^q", 400, dead_letter_queue=name)["reason"]
         assert "dead_letter_queue" in api.refused("q/retry", dead_letter_queue=name)
     assert "its own" in api.refused("q/retry", dead_letter_queue="q")
