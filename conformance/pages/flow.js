@@ -61,7 +61,7 @@ check('a queue is paused with a note and an end, says so, and is resumed', {}, [
   await dialog(page).getByLabel('Note').fill(MARKUP);
   await dialog(page).getByLabel('Duration').fill('soon');
   await button(dialog(page), 'Pause').click();
-  await dialog(page).getByText('"soon" is not a duration').waitFor();
+  await dialog(page).getByText('a duration such as 30s').waitFor();
   await dialog(page).getByLabel('Duration').fill('30m');
   await looks_right(page, 'flow-dialog-pause');
   await button(dialog(page), 'Pause').click();
