@@ -122,9 +122,9 @@ def mistakes_are_named(rig: Rig) -> None:
     for status, line, word in (
             (USAGE, "flow_set plain", "flow_clear"), (USAGE, "flow_set plain --rate=", "empty"),
             (REFUSED, "flow_set plain --rate fast", "fast"), (REFUSED, "flow_set plain --group-limit 1", "group-by"),
-            (NOT_FOUND, "flow absent", "absent"), (USAGE, "pause_queue plain --for soon", "duration"),
+            (NOT_FOUND, "flow absent", "absent"), (REFUSED, "pause_queue plain --for soon", "duration"),
             (REFUSED, "list_groups plain", "group"), (USAGE, "list_groups plain --state haltd", "'halted'"),
-            (USAGE, "pause_queue plain --for 30", "30s"),
+            (USAGE, "pause_queue plain --for 30", "unit"),
             (USAGE, "group_set plain k", "--paused"), (USAGE, "purge_group plain ''", "empty"),
             (USAGE, "delayed_drop plain --all --halted", "exactly one"),
             (USAGE, "delayed_drop plain --group=", "empty")):

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Any
 
 import pytest
-from ctl_rig import NOT_FOUND, USAGE, Rig, contains
+from ctl_rig import NOT_FOUND, REFUSED, USAGE, Rig, contains
 from harness import PERF, Broker, until
 
 pytestmark = pytest.mark.core
@@ -85,9 +85,12 @@ def test_a_refusal_names_what_was_typed_and_shows_a_right_spelling(rig: Rig) -> 
             ("list_messages", "--failed-before", "2026-02-30T12:00:00Z", "2026-01-31T12:00:00Z"),
             ("list_messages", "--age-max", "5M", "1h30m"), ("audit", "--since", "2026-01-31T12:00", "zone"),
             ("redrive q", "--rate", "fast", "100/s"), ("redrive q", "--limit", "1k", "whole number"),
-            ("redrive q", "--max-messages", "1.5", "whole number"), ("pause_queue q", "--for", "30", "30s"),
+            ("redrive q", "--max-messages", "1.5", "whole number"),
             ("postpone_messages --all", "--delay", "30", "30s"), ("status", "--timeout", "2d", "to 1d")):
         contains(rig.run(*command.split(), flag, value, status=USAGE)[1], f"{flag}: got '{value}'", right)
+    rig.api("PUT", "queues/%2F/s", {"durable": True, "arguments": {"x-queue-type": "stream"}})
+    for words in "pause_queue q --for soon", "read_stream s --from 2026-02-30T12:00Z", "redrive q --rate 2000000/s":
+        contains(rig.run(*words.split(), status=REFUSED)[1], words.split()[2] + " must be", "such as")
     contains(refusal(rig, "GET", "messages?failed_after=2026-02-30T12:00:00Z"), "'failed_after'", "2026-01-31T")
     contains(refusal(rig, "POST", QUEUE + "/redrive", {"rate": "10/s burst 5"}), "'rate'", "100/s")
     contains(refusal(rig, "PUT", QUEUE + "/pause", {"duration": "soon"}), "'duration'", "1h30m")

@@ -132,16 +132,16 @@ void add_flow_commands(CLI::App& app, Session& session) {
   CLI::App* pause =
       add("pause_queue", "Stops the deliveries of a queue, which still takes messages",
           [](Session& s, const FlowCall& call) {
+            if (json_or_text(text_at(call.body, "duration")).is_number())
+              throw Failure{kExitUsage, "--for needs a unit, as in 90s, 30m or 2h"};
             s.client().send("PUT", call.at("/pause"), call.body);
           });
   pause->add_option_function<std::string>(
       "--note", [o](const std::string& note) { o->body["note"] = note; },
       "Tell other operators why the queue is paused");
-  pause
-      ->add_option_function<std::string>(
-          "--for", [o](const std::string& length) { o->body["duration"] = length; },
-          "End the pause after this time, such as 30m")
-      ->check(with_unit());
+  pause->add_option_function<std::string>(
+      "--for", [o](const std::string& length) { o->body["duration"] = length; },
+      "End the pause after this time, such as 30m");
   add("resume_queue", "Ends the pause of a queue",
       [](Session& s, const FlowCall& call) { s.client().call("PUT", call.at("/resume")); });
   add("breaker_close", "Closes the breakers of a queue and of all its groups",

@@ -254,6 +254,7 @@ int main(int argc, char** argv) {
                                                       app, error.what(), {argv, argv + argc}))));
     return asked ? ctl::kExitWell : ctl::kExitUsage;
   } catch (ctl::Failure& failure) {
+    ctl::name_option_in(failure.line, {argv, argv + argc});
     if (failure.line.ends_with("no vhost '/'") && app.count("--vhost") == 0)
       failure.line += "; choose one of list_vhosts with --vhost";
     return report_failure(failure);
