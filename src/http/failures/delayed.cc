@@ -217,6 +217,7 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
   message.exchange = reader.text("exchange");
   message.routing_key = reader.text("routing_key");
   message.body = reader.required_text("payload");
+  if (!reader.has("delay_ms")) reader.fail("'delay_ms' is missing");
   message.delay_ms = read_duration_ms(reader, "delay_ms", {1, 0, INT64_MAX});
   message.delivery_count =
       static_cast<uint32_t>(reader.integer("delivery_count", 0, 0, UINT32_MAX));
