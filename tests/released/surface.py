@@ -113,8 +113,10 @@ def options(help_text: str) -> Object:
             r"(?: ((?:TEXT|INT|UINT)\S*(?: in \[.*?\]\S*)?(?: \.\.\.)?(?: REQUIRED)?)| )?(?:  |$|\s*\()",
             line,
         ):
-            for name in match[1].split(","):
-                out[name] = match[2] or ""
+            # Any one name of a required option will do, so only the last counts as required. A new name goes before it.
+            *others, last = match[1].split(",")
+            out[last] = match[2] or ""
+            out.update(dict.fromkeys(others, out[last].replace(" REQUIRED", "")))
     return out
 
 
