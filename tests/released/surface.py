@@ -130,8 +130,8 @@ class Places:
     def __call__(self, text: str) -> str:
         values = {
             "node": lambda: self.first("/api/nodes"),
-            "connection": lambda: self.first("/api/connections"),
-            "channel": lambda: self.first("/api/channels"),
+            "connection": lambda: self.watcher()["connection_name"],
+            "channel": lambda: self.watcher()["name"],
             "delayed": lambda: self.first("/api/queues/scratch/r/delayed", "id"),
             "waiting": lambda: self.first("/api/queues/cli/q/delayed", "id"),
             "failed": lambda: self.first("/api/messages/later", "id"),
@@ -145,6 +145,10 @@ class Places:
     def first(self, path: str, key: str = "name") -> str:
         answer = self.broker.request("GET", path).body
         return (answer["items"] if isinstance(answer, dict) else answer)[0][key]
+
+    def watcher(self) -> Object:
+        """Returns the channel of the test's own consumer, because the connections of links come and go."""
+        return next(one["channel_details"] for one in self.broker.api("consumers") if one["consumer_tag"] == "watcher")
 
     def backup(self) -> str:
         self.number += 1
