@@ -1,9 +1,9 @@
 #include "tarrymq/io/networks.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include "tarrymq/io/socket_address.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 
@@ -29,14 +29,12 @@ std::string Networks::add(std::string_view part) {
   const auto address = ip::make_address(std::string(part.substr(0, slash)), ec);
   if (ec) return "'" + std::string(part) + "' is not a numeric IP address";
   const unsigned longest = address.is_v4() ? 32 : 128;
-  unsigned length = longest;
-  if (slash < part.size()) {
-    const std::string_view digits = part.substr(slash + 1);
-    const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), length);
-    if (error != std::errc() || end != digits.data() + digits.size() || length > longest) {
-      return "'" + std::string(part) + "': the prefix length must be from 0 to " +
-             std::to_string(longest);
-    }
+  const unsigned length = slash < part.size()
+                              ? whole_number<unsigned>(part.substr(slash + 1)).value_or(longest + 1)
+                              : longest;
+  if (length > longest) {
+    return "'" + std::string(part) + "': the prefix length must be from 0 to " +
+           std::to_string(longest);
   }
   if (address.is_v4())
     v4_.push_back(ip::make_network_v4(address.to_v4(), static_cast<unsigned short>(length)));

@@ -1,8 +1,9 @@
 #include "tarrymq/io/proxy_header.h"
 
 #include <algorithm>
-#include <charconv>
 #include <string_view>
+
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -34,11 +35,8 @@ bool may_begin(std::string_view text, std::string_view start) {
 
 /// Decimal, without a sign or zeros before it.
 std::optional<uint16_t> port_in(std::string_view text) {
-  uint16_t port = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
-  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
   if (text.size() > 1 && text.front() == '0') return std::nullopt;
-  return port;
+  return whole_number<uint16_t>(text);
 }
 
 std::optional<proxied_ip::address> address_in(std::string_view text, bool v6) {

@@ -8,11 +8,11 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <cstring>
 
 #include "tarrymq/io/listening.h"
 #include "tarrymq/io/texts.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -62,10 +62,9 @@ std::optional<HostPort> HostPort::parse(std::string_view text,
   HostPort parsed{std::string(name), default_port.value_or(0)};
   if (name.find(':') != std::string_view::npos && !resolve(parsed, true)) return std::nullopt;
   if (rest.empty()) return default_port ? std::optional(parsed) : std::nullopt;
-  const char* const last = rest.data() + rest.size();
-  const auto [end, error] = std::from_chars(rest.data() + 1, last, parsed.port);
-  if (rest.front() != ':' || error != std::errc() || end != last) return std::nullopt;
-  return parsed;
+  const auto port = whole_number<uint16_t>(rest.substr(1));
+  if (rest.front() != ':' || !port) return std::nullopt;
+  return HostPort{parsed.host, *port};
 }
 
 std::string HostPort::text() const { return host_and_port(host, port); }

@@ -1,13 +1,13 @@
 #include "tarrymq/io/uri.h"
 
 #include <algorithm>
-#include <charconv>
 #include <utility>
 
 #include "tarrymq/io/percent.h"
 #include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -101,8 +101,8 @@ std::string read_option(LinkUri& uri, const std::string& name, const std::string
   if (name == "heartbeat" || name == "connection_timeout") {
     int64_t& number = name == "heartbeat" ? uri.heartbeat_s : uri.connection_timeout_ms;
     const int64_t min = name == "heartbeat" ? 0 : 1, max = min == 0 ? UINT16_MAX : INT32_MAX;
-    const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), number);
-    if (error != std::errc() || end != value.data() + value.size() || number < min || number > max)
+    number = whole_number<int64_t>(value).value_or(-1);
+    if (number < min || number > max)
       return name + " must be from " + std::to_string(min) + " to " + std::to_string(max);
   } else if (name == "verify") {
     uri.verify = value != "verify_none";

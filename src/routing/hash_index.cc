@@ -2,7 +2,6 @@
 #include <boost/multi_index/identity.hpp>
 #include <boost/multi_index/ranked_index.hpp>
 #include <boost/multi_index_container.hpp>
-#include <charconv>
 #include <cmath>
 #include <limits>
 #include <random>
@@ -13,6 +12,7 @@
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/random.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 
@@ -66,10 +66,8 @@ class SeededHashes {
 
 /// Returns 0 if the key is not a weight.
 int64_t weight_of(std::string_view key) {
-  int64_t weight = 0;
-  const auto [end, error] = std::from_chars(key.data(), key.data() + key.size(), weight);
-  const bool is_number = error == std::errc{} && end == key.data() + key.size();
-  return is_number && weight > 0 && weight <= kWeightMax ? weight : 0;
+  const int64_t weight = whole_number<int64_t>(key).value_or(0);
+  return weight > 0 && weight <= kWeightMax ? weight : 0;
 }
 
 /// Returns what an exchange hashes of a message if that is not the routing key.

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <boost/asio/ip/address.hpp>
 #include <cctype>
-#include <charconv>
 
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -80,10 +80,8 @@ std::optional<HostAndPort> parse_host_and_port(std::string_view text, HostAndPor
     if (!is_plain_name(host) && !numeric_host(parsed.host)) return std::nullopt;
   }
   if (port) {
-    const auto [end, error] =
-        std::from_chars(port->data(), port->data() + port->size(), parsed.port);
-    if (error != std::errc() || end != port->data() + port->size() || parsed.port == 0)
-      return std::nullopt;
+    parsed.port = whole_number<uint16_t>(*port).value_or(0);
+    if (parsed.port == 0) return std::nullopt;
   }
   return parsed;
 }

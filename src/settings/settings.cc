@@ -1,7 +1,6 @@
 #include "tarrymq/settings/settings.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include "settings/addresses.h"
 #include "tarrymq/io/allowed_hosts.h"
@@ -13,6 +12,7 @@
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/secret_file.h"
 #include "tarrymq/runtime/utf8.h"
+#include "tarrymq/runtime/whole_number.h"
 #include "tarrymq/settings/cluster_settings.h"
 #include "tarrymq/settings/foreign_config.h"
 
@@ -38,16 +38,15 @@ uint64_t unit_ms_of_setting(const SettingRow& row) {
 
 bool apply(const SettingRow& row, std::string_view value, Settings& settings) {
   if (auto* number = std::get_if<uint64_t Settings::*>(&row.field)) {
-    uint64_t parsed = 0;
-    auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), parsed);
-    if (error != std::errc() || end != value.data() + value.size()) {
+    auto parsed = whole_number<uint64_t>(value);
+    if (!parsed) {
       const uint64_t unit_ms = unit_ms_of_setting(row);
       const auto ms = parse_duration_ms(value, {0, 0, kAgeMsMax});
       if (unit_ms == 0 || !ms || *ms % unit_ms != 0) return false;
       parsed = *ms / unit_ms;
     }
-    if (parsed < row.min || parsed > row.max) return false;
-    settings.*(*number) = parsed;
+    if (*parsed < row.min || *parsed > row.max) return false;
+    settings.*(*number) = *parsed;
     return true;
   }
   if (auto* flag = std::get_if<bool Settings::*>(&row.field)) {

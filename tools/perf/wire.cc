@@ -1,7 +1,8 @@
 #include "perf/wire.h"
 
 #include <algorithm>
-#include <charconv>
+
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry::perf {
 
@@ -9,10 +10,8 @@ std::string encode_table(const std::vector<std::pair<std::string, std::string>>&
   Encoder inner;
   for (const auto& [key, value] : entries) {
     inner.short_string(key);
-    int64_t number = 0;
-    auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), number);
-    if (error == std::errc() && end == value.data() + value.size()) {
-      inner.u8('l').u64(static_cast<uint64_t>(number));
+    if (const auto number = tarry::whole_number<int64_t>(value)) {
+      inner.u8('l').u64(static_cast<uint64_t>(*number));
     } else if (value == "true" || value == "false") {
       inner.u8('t').u8(value == "true");
     } else {

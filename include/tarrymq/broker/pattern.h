@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry {
@@ -39,11 +40,10 @@ class Pattern {
 
   /// Returns a text with which every matching name begins. It may be empty.
   std::string_view prefix() const;
-  /// Every matching name contains at least one text of a clue, once as_in_clues() has lowered it.
+  /// Every matching name contains at least one text of a clue, once in_lower_case() has lowered it.
   using Clue = std::vector<std::string>;
   /// There may be none. This costs as much as compiling the pattern.
   std::vector<Clue> clues() const;
-  static std::string as_in_clues(std::string_view name);
 
  private:
   struct Compiled;

@@ -1,12 +1,12 @@
 #include <strings.h>
 
-#include <charconv>
 #include <cmath>
 #include <nlohmann/json.hpp>
 
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -216,11 +216,7 @@ std::optional<int64_t> integer_from_json(const json& value) {
     return static_cast<int64_t>(number);
   }
   if (!value.is_string()) return std::nullopt;
-  const auto& text = value.get_ref<const std::string&>();
-  int64_t number = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
-  return number;
+  return whole_number<int64_t>(value.get_ref<const std::string&>());
 }
 
 std::optional<std::vector<std::string>> words_from_json(const json& value) {

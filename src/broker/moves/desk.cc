@@ -1,7 +1,6 @@
 #include "broker/moves/desk.h"
 
 #include <algorithm>
-#include <charconv>
 #include <set>
 
 #include "broker/core.h"
@@ -13,6 +12,7 @@
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/runtime/slices.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -21,12 +21,8 @@ constexpr ConnectionId kDesk{0};
 
 /// Of a message that was held for its x-delay; a dead letter has no expiration any more.
 uint32_t own_ttl_ms(const PropertiesView& properties) {
-  if (!properties.expiration) return kNoTtl;
-  uint32_t ttl_ms = 0;
-  const std::string_view text = *properties.expiration;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), ttl_ms);
-  return error == std::errc{} && end == text.data() + text.size() ? std::min(ttl_ms, kNoTtl - 1)
-                                                                  : kNoTtl;
+  const auto ttl_ms = whole_number<uint32_t>(properties.expiration.value_or(""));
+  return ttl_ms ? std::min(*ttl_ms, kNoTtl - 1) : kNoTtl;
 }
 
 }  // namespace

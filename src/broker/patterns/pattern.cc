@@ -130,16 +130,8 @@ std::vector<Pattern::Clue> Pattern::clues() const {
                  compile_linear(compiled_->relaxed, compiled_->utf8, compiled_->ignore_case)) {
     found = required_literals(*relaxed);
   }
-  if (!prefix().empty()) found.push_back({as_in_clues(prefix())});
+  if (!prefix().empty()) found.push_back({in_lower_case(prefix())});
   return found;
-}
-
-std::string Pattern::as_in_clues(std::string_view name) {
-  std::string lower(name);
-  for (char& c : lower) {
-    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
-  }
-  return lower;
 }
 
 bool PatternScan::matches(std::string_view name) {

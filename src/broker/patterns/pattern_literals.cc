@@ -57,7 +57,7 @@ std::string dependable_part(std::string_view atom, bool utf8) {
     if (at - begin > longest.size()) longest = atom.substr(begin, at - begin);
     begin = at + 1;
   }
-  return Pattern::as_in_clues(longest);
+  return in_lower_case(longest);
 }
 
 constexpr std::string_view kEmptyGroup = "(?:)";

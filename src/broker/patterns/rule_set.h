@@ -126,7 +126,7 @@ class RuleSet {
   std::vector<const Ranked*> candidates_for(std::string_view name) const {
     std::vector<const Ranked*> found;
     if (by_text_.begin()->first.empty()) found.push_back(&by_text_.begin()->second);
-    const std::string lower = Pattern::as_in_clues(name);
+    const std::string lower = in_lower_case(name);
     for (size_t at = 0; at < lower.size(); ++at) {
       if (first_bytes_.test(static_cast<unsigned char>(lower[at])))
         add_prefixes_of(std::string_view(lower).substr(at), found);

@@ -2,12 +2,12 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <initializer_list>
 
 #include "broker/stored/flow_format.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/setting_table.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry::definition {
 namespace {
@@ -324,9 +324,7 @@ std::string make_key(Kind kind, std::initializer_list<std::string_view> parts) {
 }
 
 bool is_stored_id(const std::string& text) {
-  uint64_t id = 0;
-  return std::from_chars(text.data(), text.data() + text.size(), id).ec == std::errc() &&
-         std::to_string(id) == text;
+  return std::to_string(whole_number<uint64_t>(text).value_or(0)) == text;
 }
 
 }  // namespace

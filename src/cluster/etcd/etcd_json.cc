@@ -6,6 +6,7 @@
 
 #include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry::transport {
 namespace {
@@ -42,10 +43,7 @@ std::vector<std::string> etcd_strings(const EtcdJson& object, const char* name) 
 int64_t etcd_number(const EtcdJson& object, const char* name) {
   if (const EtcdJson& value = etcd_field(object, name); value.is_number_integer())
     return value.get<int64_t>();
-  const std::string digits = etcd_string(object, name);
-  int64_t number = 0;
-  std::from_chars(digits.data(), digits.data() + digits.size(), number);
-  return number;
+  return whole_number<int64_t>(etcd_string(object, name)).value_or(0);
 }
 
 bool etcd_flag(const EtcdJson& object, const char* name) {
@@ -61,9 +59,7 @@ EtcdJson etcd_key_range(const std::string& prefix) {
 
 /// Returns an id in hexadecimal, as etcdctl shows it, or "".
 std::string etcd_id(const EtcdJson& object, const char* name) {
-  const std::string digits = etcd_string(object, name);
-  uint64_t id = 0;
-  std::from_chars(digits.data(), digits.data() + digits.size(), id);
+  const uint64_t id = whole_number<uint64_t>(etcd_string(object, name)).value_or(0);
   char hex[16];
   return {hex, id == 0 ? hex : std::to_chars(hex, hex + sizeof hex, id, 16).ptr};
 }

@@ -1,6 +1,5 @@
 #pragma once
 
-#include <charconv>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -11,17 +10,10 @@
 #include "http/api/name_filter.h"
 #include "http/server/message.h"
 #include "tarrymq/runtime/result.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry::http {
 
-/// Returns the number that the whole of `text` spells, if it fits into T.
-template <class T>
-std::optional<T> whole_number(std::string_view text) {
-  T value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  return error == std::errc{} && end == text.data() + text.size() ? std::optional(value)
-                                                                  : std::nullopt;
-}
 /// Returns a parameter of the query, or `fallback` if it is missing or empty. The error is the
 /// reason for a 400.
 Result<uint64_t, std::string> query_integer(const Request& request, const std::string& name,

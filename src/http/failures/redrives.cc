@@ -7,6 +7,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry::http {
 
@@ -124,11 +125,8 @@ void list_redrives(Context& context, std::shared_ptr<Request> request, Responder
 std::optional<RedriveInfo> find_redrive(Context& context, const Request& request,
                                         const Responder& responder) {
   const std::string& text = request.capture(0);
-  std::optional<RedriveInfo> info;
-  if (!text.empty() && text.size() < 19 &&
-      text.find_first_not_of("0123456789") == std::string::npos) {
-    info = context.broker.retries->redrive(std::stoull(text));
-  }
+  const auto id = whole_number<uint64_t>(text);
+  auto info = id ? context.broker.retries->redrive(*id) : std::nullopt;
   if (info && VhostFilter(context, request.caller)(info->vhost)) return info;
   responder.send(Response::error(404, "Object Not Found", "no redrive '" + text + "'"));
   return std::nullopt;

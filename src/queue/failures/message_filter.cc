@@ -2,13 +2,13 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 
 #include "tarrymq/queue/flow.h"
 #include "tarrymq/retry/cause.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -58,9 +58,7 @@ constexpr auto kNumberKeys = std::to_array<NumberKey>({
 
 std::string set_number(MessageFilter& filter, const NumberKey& key, const std::string& text,
                        TimeOfDay day, uint64_t now_ms) {
-  uint64_t number = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  const bool is_number = error == std::errc{} && end == text.data() + text.size();
+  uint64_t number = whole_number<uint64_t>(text).value_or(UINT64_MAX);
   if (key.kind == NumberKey::Kind::age) {
     // A bare number could mean seconds or milliseconds, and the wrong guess would match more.
     const auto age_ms = parse_duration_ms(text, kAgeRule);
@@ -71,7 +69,7 @@ std::string set_number(MessageFilter& filter, const NumberKey& key, const std::s
     const auto ms = parse_instant_ms(text, now_ms, is_due ? Towards::future : Towards::past);
     if (!ms) return "must be " + std::string(kInstantForm);
     number = day.to_broker_ms(*ms);
-  } else if (!is_number || number > INT64_MAX) {
+  } else if (number > INT64_MAX) {
     return "must be an integer that is not negative";
   }
   // Two keys may set the same bound, and both must hold.

@@ -1,12 +1,12 @@
 // Parses and applies the values of stream.h.
 #include <algorithm>
-#include <charconv>
 
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/stream.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -14,13 +14,6 @@ namespace {
 using PointKind = StreamPoint::Kind;
 
 constexpr size_t kFilterBytesMax = 16 << 10;
-
-std::optional<uint64_t> whole_number(std::string_view text) {
-  uint64_t number = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error != std::errc{} || end != text.data() + text.size() || number > INT64_MAX) return {};
-  return number;
-}
 
 /// Returns true as soon as `visit` does for an item of a list with commas.
 template <class Visit>
@@ -94,7 +87,8 @@ ArgumentComplaint unexpected(const FieldView& field, std::string_view expected) 
 std::optional<uint64_t> parse_stream_age(std::string_view text) {
   // An argument has RabbitMQ's form, which is one count and one unit.
   const size_t unit = text.find_first_of("YMDdhms");
-  if (unit + 1 != text.size() || whole_number(text.substr(0, unit)).value_or(0) == 0) return {};
+  if (unit + 1 != text.size() || whole_number<int64_t>(text.substr(0, unit)).value_or(0) <= 0)
+    return {};
   return parse_duration_ms(text, kStreamAgeRule).value_or(kAgeMsMax);
 }
 
@@ -103,8 +97,8 @@ std::optional<StreamPoint> StreamPoint::parse(std::string_view text) {
   const Kind kind = text.starts_with('@')   ? Kind::time
                     : text.starts_with('-') ? Kind::back
                                             : Kind::offset;
-  const auto number = whole_number(text.substr(kind == Kind::offset ? 0 : 1));
-  return number ? std::optional(StreamPoint{kind, *number}) : std::nullopt;
+  const auto number = whole_number<uint64_t>(text.substr(kind == Kind::offset ? 0 : 1));
+  return number && *number <= INT64_MAX ? std::optional(StreamPoint{kind, *number}) : std::nullopt;
 }
 
 std::string StreamPoint::text() const {

@@ -1,10 +1,9 @@
 #include "session/consume/own_word.h"
 
-#include <charconv>
-
 #include "session/channel.h"
 #include "session/connection_impl.h"
 #include "tarrymq/runtime/utf8.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -61,9 +60,8 @@ bool Channel::read_word(const PropertiesView& view, OwnWord& word) {
 /// settle it.
 void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
   const std::string_view key = split_route(route).routing_key;
-  uint64_t tag = 0;
-  const auto [end, error] = std::from_chars(key.data(), key.data() + key.size(), tag);
-  if (key.empty() || error != std::errc{} || end != key.data() + key.size() || tag == 0) {
+  const uint64_t tag = whole_number<uint64_t>(key).value_or(0);
+  if (tag == 0) {
     return connection_.fail(
         this, PeerError::precondition_failed(
                   "invalid routing key '" + std::string(key) + "' in a publish to exchange '" +
