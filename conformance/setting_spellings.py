@@ -79,7 +79,8 @@ def test_every_place_takes_a_spelling_and_stores_the_old_form(api: Api, number: 
 
 
 def test_a_declaration_is_compared_by_its_meaning_and_keeps_a_text_that_older_releases_read(api: Api) -> None:
-    first = {"x-delayed-retry-delays": "1s, 60s", "x-rate-limit": 10, "x-group-by": "queue", "x-group-rate": "5/60s"}
+    first: dict[str, Any] = {
+        "x-delayed-retry-delays": "1s, 60s", "x-rate-limit": 10, "x-group-by": "queue", "x-group-rate": "5/60s"}
     api.declare("same", first)
     with channel_of(api) as channel:
         channel.queue_declare("same", durable=True, arguments={

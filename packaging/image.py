@@ -153,11 +153,13 @@ def make_images(roots: dict[str, Path], version: str, commit: str, out: Path) ->
                 tar.addfile(entry, io.BytesIO(encoded(content)))
 
     manifests = []
-    labels = {"Labels": {"org.opencontainers.image.version": version, "org.opencontainers.image.revision": commit}}
+    labels = {"org.opencontainers.image.version": version, "org.opencontainers.image.revision": commit}
     for arch, root in sorted(roots.items()):
         files, platform = archive(root, epoch), {"architecture": arch, "os": "linux"}
-        config = {**platform, "created": created, "config": settings() | labels, "history": [{"created": created}],
-                  "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(files).hexdigest()}"]}}
+        config: dict[str, Any] = {
+            **platform, "created": created, "config": {**settings(), "Labels": labels},
+            "history": [{"created": created}],
+            "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(files).hexdigest()}"]}}
         layer = gzip.compress(files, 6, mtime=0)
         tags = [f"tarrymq:{version}", "tarrymq:latest"]
         write(f"image-{arch}", {"config.json": config, "layer.tar.gz": layer, "manifest.json": [
