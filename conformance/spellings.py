@@ -112,6 +112,9 @@ def test_new_spellings_are_stored_in_the_form_that_older_releases_read(rig: Rig)
         assert rig.api("GET", "queues/%2F/s")["arguments"]["x-max-age"] == "7D"
     rig.api("PUT", "queues/%2F/fed", {"durable": True, "arguments": {"x-stream-source": "s", "x-stream-offset": "2d"}})
     assert rig.api("GET", "queues/%2F/fed")["arguments"]["x-stream-offset"] == "2D"
+    own = {"max-age": "7d", "x-stream-offset": "7d"}   # On this queue they are the program's own.
+    rig.api("PUT", "queues/%2F/plain", {"durable": True, "arguments": own})
+    assert rig.api("GET", "queues/%2F/plain")["arguments"] == own
     rig.api("PUT", "policies/%2F/p", {"pattern": "^s$", "definition": {"max-age": "90d"}})
     assert rig.api("GET", "policies/%2F/p")["definition"] == {"max-age": "90D"}
     for point in "1h30m", "1.5s", "3M", "5h ago", in_zone(-1):

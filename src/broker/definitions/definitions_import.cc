@@ -200,7 +200,7 @@ class Import : public std::enable_shared_from_this<Import> {
     add_stage(all_->queues, Slice::kStepsOfQueue, [this](auto& entry) {
       if (!entry.value.declare.arguments.find(kStreamSource)) return queue(entry);
       read_start_time(entry.value.declare.arguments);
-      respell_stream_ages(entry.value.declare.arguments);
+      respell_stream_age(entry.value.declare.arguments, "x-stream-offset");
       fed_queues_.push_back(std::move(entry));
     });
     add_wait();

@@ -130,6 +130,7 @@ Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_poli
 }
 
 std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy) {
+  respell_stream_age(info.definition, "max-age");
   std::vector<RemovedKey> removed;
   for (const auto& [key, value] : info.definition.entries) {
     if (info.apply_to == "exchanges" && is_federation_key({key, {}})) {

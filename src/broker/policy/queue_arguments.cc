@@ -130,7 +130,9 @@ bool ArgumentValues::include(const FieldValue& value) const {
   if (type == Type::integer) return value.integer() >= min && value.integer() <= max;
   if (type == Type::boolean) return value.boolean().has_value();
   if (type == Type::word) return value.text() && std::ranges::count(words, *value.text()) > 0;
-  if (type == Type::age) return value.text() && parse_stream_age(*value.text());
+  // New values have been respelled. An old policy's 7d had no effect, and must not begin to trim.
+  if (type == Type::age)
+    return value.text() && parse_stream_age(*value.text()) && !value.text()->ends_with('d');
   return type == Type::any || value.text();
 }
 
@@ -163,14 +165,12 @@ const QueueArgument* find_policy_key(std::string_view key, bool of_operator) {
   return nullptr;
 }
 
-void respell_stream_ages(FieldTable& table) {
-  for (const char* key : {"x-max-age", "max-age", "x-stream-offset"}) {
-    const FieldValue* value = table.find(key);
-    std::string age = value && value->text() ? *value->text() : "";
-    if (!age.ends_with('d') || !parse_stream_age(age)) continue;
-    age.back() = 'D';
-    table.set(key, FieldValue::text(age));
-  }
+void respell_stream_age(FieldTable& table, std::string_view key) {
+  FieldValue* value = table.find(key);
+  std::string age = value && value->text() ? *value->text() : "";
+  if (!age.ends_with('d') || !parse_stream_age(age)) return;
+  age.back() = 'D';
+  *value = FieldValue::text(age);
 }
 
 }  // namespace tarry

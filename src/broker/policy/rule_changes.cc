@@ -129,7 +129,7 @@ bool too_slow_on_names(const Registry& registry, std::string_view vhost_name,
 
 Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info,
                                                bool for_operators) {
-  respell_stream_ages(info.definition);
+  respell_stream_age(info.definition, "max-age");
   const auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
   if (federates(info.definition)) {

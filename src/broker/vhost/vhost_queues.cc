@@ -109,7 +109,8 @@ void VhostFace::declare_queue(const Actor& actor, QueueDeclare declare,
 
 void VhostFace::declare_queue_unchecked(const Actor& actor, QueueDeclare declare,
                                         VhostAnswer<QueueDeclared> answer) {
-  respell_stream_ages(declare.arguments);
+  respell_stream_age(declare.arguments,
+                     declare.arguments.find(kStreamSource) ? "x-stream-offset" : "x-max-age");
   std::shared_lock lock(core_.registry.mutex);
   if (auto right = check(actor, Right::configure, "queue", declare.name); !right) {
     lock.unlock();
