@@ -13,7 +13,7 @@ struct AuditOptions {
   bool values = false;
 };
 
-void show_audit(Session& session, const AuditOptions& options, const VhostFilter& vhosts) {
+void show_audit(Session& session, const VhostFilter& vhosts, const AuditOptions& options) {
   constexpr size_t kPageMax = 500;
   Json rows = Json::array(), next;
   do {
@@ -40,11 +40,11 @@ void show_audit(Session& session, const AuditOptions& options, const VhostFilter
 }  // namespace
 
 void add_audit_command(CLI::App& app, Session& session) {
-  auto options = std::make_shared<AuditOptions>();
-  CLI::App* audit = add_command_across_vhosts(
-      app, session, "Status", "audit",
-      "Shows who purged, deleted, redrove, paused or changed what, the newest first",
-      [options, &session](const VhostFilter& vhosts) { show_audit(session, *options, vhosts); });
+  const Commands<AuditOptions> commands{app, session, "Status"};
+  const auto& options = commands.options;
+  CLI::App* audit = commands.add(
+      "audit", "Shows who purged, deleted, redrove, paused or changed what, the newest first",
+      show_audit);
   const auto add_filter = [&](const char* flag, const char* key, const char* help) {
     return audit->add_option(flag, options->filter[key], help)->check(not_empty());
   };

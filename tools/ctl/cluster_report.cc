@@ -71,27 +71,26 @@ void print_cluster_summary(const Json& status) {
   const auto line = [](const std::string& name, const std::string& value) {
     std::cout << name << std::string(13 - name.size(), ' ') << printable(value) << "\n";
   };
+  const auto line_if_any = [line](const std::string& name, const std::string& value) {
+    if (!value.empty()) line(name, value);
+  };
   const Json members = at_path(status, "members");
   const auto in_set = std::count_if(members.begin(), members.end(),
                                     [](const Json& one) { return one.value("in_sync", false); });
-  const std::string leader = status.value("leader", ""), why = status.value("waiting_for", "");
+  const std::string leader = status.value("leader", "");
   const std::string etcd_error = status.value("coordinator_error", "");
   line("Cluster", status.value("cluster", ""));
   if (!comes_from_leader(status)) line("As seen by", status.value("node", ""));
   line("Leader", leader.empty() ? "none" : leader);
   line("Epoch", cell(at_path(status, "epoch")));
   line("Confirming", status.value("confirming", false) ? "yes" : "no");
-  if (!why.empty()) line("Problem", why);
+  line_if_any("Problem", status.value("waiting_for", ""));
   line("In sync", std::to_string(in_set) + " of " + counted(members.size(), "node") + ", " +
                       cell(at_path(status, "min_in_sync")) + " needed");
   line("etcd", (status.value("coordinator_reachable", false) ? "reachable" : "not reachable") +
                    (etcd_error.empty() ? "" : ": " + etcd_error));
-  const std::string etcd_problem = status.value("etcd_problem", "");
-  if (!etcd_problem.empty()) line("etcd problem", etcd_problem);
-  std::string alarms;
-  for (const Json& alarm : at_path(status, "etcd_alarms"))
-    alarms += (alarms.empty() ? "" : ", ") + cell(alarm);
-  if (!alarms.empty()) line("etcd alarms", alarms);
+  line_if_any("etcd problem", status.value("etcd_problem", ""));
+  line_if_any("etcd alarms", joined(at_path(status, "etcd_alarms"), ", "));
   const bool all_newer =
       !members.empty() && std::all_of(members.begin(), members.end(), [&](const Json& one) {
         return number_at(one, "format_max") > number_at(status, "format");

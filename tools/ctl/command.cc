@@ -10,6 +10,7 @@
 #include "ctl/spelling.h"
 #include "ctl/terminal.h"
 #include "tarrymq/broker/json_syntax.h"
+#include "tarrymq/runtime/lower_case.h"
 
 namespace ctl {
 namespace {
@@ -88,7 +89,7 @@ void Session::confirm(const std::function<std::string()>& plan) const {
   if (!asks()) return say(announcement);
   std::string answer;
   std::istringstream(ask(announcement + " Continue? [y/N] ")) >> answer;
-  for (char& c : answer) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  answer = tarry::in_lower_case(answer);
   if (answer != "y" && answer != "yes")
     throw Failure{kExitRefused, "cancelled, and nothing was changed; --yes skips the question"};
 }
@@ -100,6 +101,10 @@ Json VhostFilter::select(Json rows, const char* key) const {
     if (at_path(row, key) == *name) selected.push_back(std::move(row));
   }
   return selected;
+}
+
+std::string path_in(const VhostFilter& vhosts, std::string_view route) {
+  return vhosts.name ? path(route, *vhosts.name) : path(route);
 }
 
 CLI::App* add_command(CLI::App& app, const std::string& group, const std::string& name,
@@ -149,6 +154,48 @@ CLI::App* add_command_naming_vhost(CLI::App& app, const std::string& group, cons
       });
   command->add_option("name", *vhost)->required()->check(not_empty());
   return command;
+}
+
+CLI::App* add_request(CLI::App& app, Session& session, const char* group, const char* name,
+                      const char* help, const std::string& request,
+                      const std::vector<RequestArgument>& arguments) {
+  auto values = std::make_shared<std::vector<std::string>>(arguments.size());
+  const auto run = [=, &session](const std::string& vhost) {
+    const std::string method = request.substr(0, request.find(' '));
+    std::string at = path(request.substr(method.size() + 1));
+    const auto fill = [&at](const std::string& key, const std::string& value) {
+      const size_t place = at.find("{" + key + "}");
+      if (place != std::string::npos) at.replace(place, key.size() + 2, encode(value));
+      return place != std::string::npos;
+    };
+    fill("vhost", vhost);
+    Json body;
+    for (size_t i = 0; const RequestArgument& one : arguments) {
+      const std::string& value = (*values)[i++];
+      if (!fill(one.name, value)) body[one.name] = one.read ? one.read(value) : Json(value);
+    }
+    if (body.is_null())
+      session.client().call(method, at);
+    else
+      session.client().send(method, at, body);
+  };
+  CLI::App* command = request.find("{vhost}") == std::string::npos
+                          ? add_command(app, group, name, help, [run] { run(""); })
+                          : add_command_in_vhost(app, session, group, name, help, run);
+  for (size_t i = 0; const RequestArgument& argument : arguments)
+    add_required(*command, argument.name, (*values)[i++], argument.help);
+  return command;
+}
+
+CLI::Option* add_required(CLI::App& command, const char* name, std::string& value,
+                          const char* help) {
+  return command.add_option(name, value, help)->required();
+}
+
+CLI::Option* add_field(CLI::App& command, const char* name, Json& object, const char* key,
+                       const char* help) {
+  return command.add_option_function<std::string>(
+      name, [&object, key](const std::string& value) { object[key] = value; }, help);
 }
 
 CLI::Validator not_empty() {
@@ -224,8 +271,7 @@ std::string refusal_as_typed(const CLI::App& app, std::string text,
 }
 
 CLI::Validator one_of(const std::vector<std::string>& words) {
-  std::string list;
-  for (const std::string& word : words) list += (list.empty() ? "" : ",") + word;
+  const std::string list = joined(words, ",");
   return {[words, list](const std::string& value) {
             if (std::ranges::find(words, value) != words.end()) return std::string();
             const std::string nearest = nearest_name(value, words);
@@ -285,10 +331,6 @@ std::string read_file(const std::string& name) {
   return std::move(text).str();
 }
 
-bool is_utf16(const std::string& text) {
-  return text.starts_with("\xFF\xFE") || text.starts_with("\xFE\xFF");
-}
-
 std::string password_or_stdin(const std::string& given) {
   if (!given.empty()) return given;
   std::string line;
@@ -296,7 +338,7 @@ std::string password_or_stdin(const std::string& given) {
     line = ask_secret("Password: ");
   else
     std::getline(std::cin, line);
-  if (is_utf16(line))
+  if (line.starts_with("\xFF\xFE") || line.starts_with("\xFE\xFF"))
     throw Failure{kExitUsage, "the password on standard input is in UTF-16; save it as UTF-8"};
   if (line.starts_with(kUtf8Mark)) line.erase(0, kUtf8Mark.size());
   if (line.ends_with('\r')) line.pop_back();

@@ -26,6 +26,7 @@ class Session {
   Client& client();
   /// A line that says what happens, to stderr, so that stdout stays data. Not with --quiet.
   void say(const std::string& line) const;
+  void warn(const std::string& line) const { say("tarrymqctl: warning: " + line); }
   /// Prints the rows of a list_* command. On a terminal, it fits them to the width.
   void print_list(Json rows, const std::vector<std::string>& columns) const;
   /// Returns whether confirm() asks the user.
@@ -47,6 +48,8 @@ struct VhostFilter {
   /// Returns the rows whose field `key` holds a selected vhost.
   Json select(Json rows, const char* key = "vhost") const;
 };
+/// Returns the path of a route that covers all vhosts or one.
+std::string path_in(const VhostFilter& vhosts, std::string_view route);
 
 // Each command is added by one of the next four functions, which decides what --vhost means for it.
 // A command either refuses the option or receives its value as a parameter, and the compiler
@@ -68,6 +71,54 @@ CLI::App* add_command_naming_vhost(CLI::App& app, const std::string& group, cons
                                    const std::string& help,
                                    std::function<void(const std::string& vhost)> run);
 
+/// Adds the commands of one group, which share their options. The parameters of `run` choose
+/// among the functions above.
+template <class Options>
+struct Commands {
+  CLI::App& app;
+  Session& session;
+  const char* group;
+  std::shared_ptr<Options> options = std::make_shared<Options>();
+
+  CLI::App* add(const char* name, const char* help, void (*run)(Session&, const Options&)) const {
+    return add_command(app, group, name, help, [*this, run] { run(session, *options); });
+  }
+  CLI::App* add(const char* name, const char* help,
+                void (*run)(Session&, const std::string& vhost, const Options&)) const {
+    return add_command_in_vhost(
+        app, session, group, name, help,
+        [*this, run](const std::string& vhost) { run(session, vhost, *options); });
+  }
+  CLI::App* add(const char* name, const char* help,
+                void (*run)(Session&, const VhostFilter&, const Options&)) const {
+    return add_command_across_vhosts(
+        app, session, group, name, help,
+        [*this, run](const VhostFilter& vhosts) { run(session, vhosts, *options); });
+  }
+};
+
+/// A required argument. It replaces {name} in the route, or else it is that field of the body.
+struct RequestArgument {
+  const char *name, *help = "";
+  Json (*read)(const std::string& text) = nullptr;  // Without it, the field is a text.
+};
+/// Adds a command that only sends a request such as "DELETE policies/{vhost}/{name}". It acts on
+/// --vhost if the route has {vhost}.
+CLI::App* add_request(CLI::App& app, Session& session, const char* group, const char* name,
+                      const char* help, const std::string& request,
+                      const std::vector<RequestArgument>& arguments);
+
+/// Adds an argument or an option that is required.
+CLI::Option* add_required(CLI::App& command, const char* name, std::string& value,
+                          const char* help = "");
+/// Adds an option that puts its text into `object`, which must outlive the command.
+CLI::Option* add_field(CLI::App& command, const char* name, Json& object, const char* key,
+                       const char* help);
+/// Adds an option whose help shows its present value as the default.
+template <class Value>
+CLI::Option* add_defaulted(CLI::App& command, const char* name, Value& value, const char* help) {
+  return command.add_option(name, value, help)->capture_default_str();
+}
 /// Puts an example under a command's help.
 void add_example(CLI::App& command, const std::string& lines);
 /// Refuses an empty value. Use it for options that narrow a selection, where an unset shell
@@ -106,11 +157,11 @@ Json json_or_text(const std::string& text);
 Json json_object(const std::string& what, const std::string& text);
 /// A whole file, "-" is standard input; Failure if it cannot be read.
 std::string read_file(const std::string& name);
-/// Returns whether the text starts with the byte order mark of UTF-16.
-bool is_utf16(const std::string& text);
 /// Returns the given password, or else the first line of standard input. A terminal does not echo
 /// it.
 std::string password_or_stdin(const std::string& given);
+/// Sets each of the `limits`, a JSON object, under the path `at`.
+void set_limits(Session& session, const std::string& at, const std::string& limits);
 /// Returns words such as "import 3 definitions (queues: 3)", or "" if there are none.
 std::string import_plan(const Json& definitions, const std::optional<std::string>& vhost);
 

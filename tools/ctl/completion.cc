@@ -25,8 +25,7 @@ std::string names_of(const CLI::App& command, const std::string& separator) {
 
 std::string options_of(const CLI::App& app) {
   std::string out;
-  for (const CLI::Option* option :
-       app.get_options([](const CLI::Option* o) { return o->nonpositional(); })) {
+  for (const CLI::Option* option : app.get_options()) {
     for (const std::string& name : option->get_lnames()) out += " --" + name;
   }
   return out;
@@ -63,22 +62,25 @@ std::string cases_of(const CLI::App& app, const std::string& assignment_begin,
   return out;
 }
 
+/// Returns the lines that find the command among the words, and begin the cases for it.
+std::string find_command(const std::string& range, const std::string& word) {
+  return "  for ((" + range + "; ++i)); do\n    case " + word + " in\n      " + kWithValue +
+         ") ((++i)) ;;\n"
+         "      -*) ;;\n"
+         "      *) command=" +
+         word +
+         "; break ;;\n"
+         "    esac\n"
+         "  done\n"
+         "  case $command in\n";
+}
+
 std::string bash_script(const CLI::App& app) {
   std::string commands;
   for (const CLI::App* command : commands_of(app)) commands += " " + command->get_name();
   return "_tarrymqctl() {\n"
-         "  local word=${COMP_WORDS[COMP_CWORD]} command= words= i\n"
-         "  for ((i = 1; i < COMP_CWORD; ++i)); do\n"
-         "    case ${COMP_WORDS[i]} in\n"
-         "      " +
-         std::string(kWithValue) +
-         ") ((++i)) ;;\n"
-         "      -*) ;;\n"
-         "      *) command=${COMP_WORDS[i]}; break ;;\n"
-         "    esac\n"
-         "  done\n"
-         "  case $command in\n"
-         "    '') words=\"" +
+         "  local word=${COMP_WORDS[COMP_CWORD]} command= words= i\n" +
+         find_command("i = 1; i < COMP_CWORD", "${COMP_WORDS[i]}") + "    '') words=\"" +
          commands.substr(1) + options_of(app) + "\" ;;\n" + cases_of(app, "words=\"", "\"") +
          "  esac\n"
          "  [[ -n $command ]] && words+=\"" +
@@ -101,18 +103,7 @@ std::string zsh_script(const CLI::App& app) {
          "  local command= i\n"
          "  local -a words_ commands\n"
          "  commands=(\n" +
-         commands +
-         "  )\n"
-         "  for ((i = 2; i < CURRENT; ++i)); do\n"
-         "    case ${words[i]} in\n"
-         "      " +
-         kWithValue +
-         ") ((++i)) ;;\n"
-         "      -*) ;;\n"
-         "      *) command=${words[i]}; break ;;\n"
-         "    esac\n"
-         "  done\n"
-         "  case $command in\n" +
+         commands + "  )\n" + find_command("i = 2; i < CURRENT", "${words[i]}") +
          cases_of(app, "words_=(", ")") +
          "  esac\n"
          "  [[ -z $command ]] && _describe -t commands 'command' commands\n"
@@ -127,8 +118,7 @@ std::string zsh_script(const CLI::App& app) {
 
 std::string fish_options(const CLI::App& app, const std::string& condition) {
   std::string out;
-  for (const CLI::Option* option :
-       app.get_options([](const CLI::Option* o) { return o->nonpositional(); })) {
+  for (const CLI::Option* option : app.get_options()) {
     for (const std::string& name : option->get_lnames()) {
       out += "complete -c tarrymqctl" + condition + " -l " + name +
              (option->get_items_expected_max() > 0 ? " -r" : "") + " -d '" +

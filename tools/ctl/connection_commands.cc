@@ -4,8 +4,6 @@
 namespace ctl {
 namespace {
 
-constexpr const char* kConnectionGroup = "Connections";
-
 struct ConnectionOptions {
   std::string name, user, vhost;
   std::string reason = "closed by tarrymqctl";
@@ -26,7 +24,8 @@ std::vector<std::string> selected_connections(Session& session, const VhostFilte
   return names;
 }
 
-void close_all_connections(Session& session, VhostFilter vhosts, const ConnectionOptions& o) {
+void close_all_connections(Session& session, const VhostFilter& given, const ConnectionOptions& o) {
+  VhostFilter vhosts = given;
   if (!o.vhost.empty()) {
     if (!vhosts.admits(o.vhost))
       throw Failure{kExitUsage, "--vhost and --in-vhost name different vhosts"};
@@ -77,18 +76,15 @@ void close_connection(Session& session, const VhostFilter& vhosts, const Connect
 }  // namespace
 
 void add_connection_commands(CLI::App& app, Session& session) {
-  auto o = std::make_shared<ConnectionOptions>();
-  CLI::App* close = add_command_across_vhosts(
-      app, session, kConnectionGroup, "close_connection", "Closes one connection",
-      [=, &session](const VhostFilter& vhosts) { close_connection(session, vhosts, *o); });
-  close->add_option("name", o->name, "Connection name, as list_connections shows it")->required();
-  close->add_option("reason", o->reason, "Reason that is sent to the client")
-      ->capture_default_str();
-  CLI::App* all = add_command_across_vhosts(
-      app, session, kConnectionGroup, "close_all_connections",
-      "Closes all connections, or those of a user or of --vhost",
-      [=, &session](const VhostFilter& vhosts) { close_all_connections(session, vhosts, *o); });
-  all->add_option("reason", o->reason, "Reason that is sent to the clients")->capture_default_str();
+  const Commands<ConnectionOptions> commands{app, session, "Connections"};
+  const auto& o = commands.options;
+  CLI::App* close = commands.add("close_connection", "Closes one connection", close_connection);
+  add_required(*close, "name", o->name, "Connection name, as list_connections shows it");
+  add_defaulted(*close, "reason", o->reason, "Reason that is sent to the client");
+  CLI::App* all = commands.add("close_all_connections",
+                               "Closes all connections, or those of a user or of --vhost",
+                               close_all_connections);
+  add_defaulted(*all, "reason", o->reason, "Reason that is sent to the clients");
   all->add_option("--of-user", o->user, "Close only the connections of this user")
       ->check(not_empty());
   all->add_option("--in-vhost", o->vhost, "Close only the connections to this vhost")

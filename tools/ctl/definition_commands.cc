@@ -16,8 +16,6 @@
 namespace ctl {
 namespace {
 
-constexpr const char* kDefinitionGroup = "Definitions";
-
 struct DefinitionOptions {
   std::string file;
   bool one_vhost = false, strict = false;
@@ -27,10 +25,6 @@ struct DefinitionOptions {
 std::optional<std::string> only_vhost(const VhostFilter& vhosts, const DefinitionOptions& options) {
   if (options.one_vhost) return vhosts.name.value_or("/");
   return vhosts.name;
-}
-
-std::string definitions_path(const std::optional<std::string>& vhost) {
-  return vhost ? path("definitions", *vhost) : path("definitions");
 }
 
 /// Writes a file that only its owner can read, because definitions contain password hashes. It
@@ -77,23 +71,26 @@ Answer with_bar(Session& session, const std::string& what, const std::string& me
   return answer;
 }
 
-void export_definitions(Session& session, const std::optional<std::string>& vhost,
-                        const std::string& file) {
-  const std::string text = with_bar(session, "export", "GET", definitions_path(vhost)).body + "\n";
-  if (file == "-") {
+void export_definitions(Session& session, const VhostFilter& vhosts, const DefinitionOptions& o) {
+  const auto vhost = only_vhost(vhosts, o);
+  const std::string text =
+      with_bar(session, "export", "GET", path_in({vhost}, "definitions")).body + "\n";
+  if (o.file == "-") {
     std::cout << printable_json(text);
     return;
   }
-  write_private_file(session, file, text);
-  session.say("definitions" + (vhost ? " of vhost '" + *vhost + "'" : "") + " written to " + file);
+  write_private_file(session, o.file, text);
+  session.say("definitions" + (vhost ? " of vhost '" + *vhost + "'" : "") + " written to " +
+              o.file);
 }
 
-void import_definitions(Session& session, const std::optional<std::string>& vhost,
-                        const std::string& file, bool strict) {
-  const std::string text = read_file(file);
-  const Json definitions = parse_definitions(file, text);
+void import_definitions(Session& session, const VhostFilter& vhosts, const DefinitionOptions& o) {
+  const auto vhost = only_vhost(vhosts, o);
+  const std::string text = read_file(o.file);
+  const Json definitions = parse_definitions(o.file, text);
   session.confirm([&] { return import_plan(definitions, vhost); });
-  const Json answer = with_bar(session, "import", "POST", definitions_path(vhost), text).json();
+  const Json answer =
+      with_bar(session, "import", "POST", path_in({vhost}, "definitions"), text).json();
   const Json skipped = answer.is_object() ? answer.value("skipped", Json::array()) : Json::array();
   const std::string summary = skipped.empty()
                                   ? "imported all definitions"
@@ -105,7 +102,7 @@ void import_definitions(Session& session, const std::optional<std::string>& vhos
   } else {
     for (const Json& line : skipped) std::cout << "skipped or changed: " << cell(line) << "\n";
   }
-  if (strict && !skipped.empty()) throw Failure{kExitRefused, summary};
+  if (o.strict && !skipped.empty()) throw Failure{kExitRefused, summary};
   if (!as_json) session.say(summary);
 }
 
@@ -125,25 +122,22 @@ std::string import_plan(const Json& definitions, const std::optional<std::string
 }
 
 void add_definition_commands(CLI::App& app, Session& session) {
-  auto o = std::make_shared<DefinitionOptions>();
-  CLI::App* out = add_command_across_vhosts(
-      app, session, kDefinitionGroup, "export_definitions",
+  const Commands<DefinitionOptions> commands{app, session, "Definitions"};
+  const auto& o = commands.options;
+  CLI::App* out = commands.add(
+      "export_definitions",
       "Writes users, vhosts, queues, policies, retry rules and all other definitions to a file",
-      [=, &session](const VhostFilter& vhosts) {
-        export_definitions(session, only_vhost(vhosts, *o), o->file);
-      });
-  out->add_option("file", o->file, "File to write, which gets mode 0600, or - for standard output")
-      ->required();
+      export_definitions);
+  add_required(*out, "file", o->file,
+               "File to write, which gets mode 0600, or - for standard output");
   out->add_flag("--one-vhost", o->one_vhost,
                 "Export only one vhost, which is / unless --vhost is given");
-  CLI::App* in = add_command_across_vhosts(
-      app, session, kDefinitionGroup, "import_definitions",
+  CLI::App* in = commands.add(
+      "import_definitions",
       "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; it replaces existing users, "
       "permissions, policies and retry rules, but not queues or exchanges",
-      [=, &session](const VhostFilter& vhosts) {
-        import_definitions(session, only_vhost(vhosts, *o), o->file, o->strict);
-      });
-  in->add_option("file", o->file, "File to read, or - for standard input")->required();
+      import_definitions);
+  add_required(*in, "file", o->file, "File to read, or - for standard input");
   in->add_flag("--strict", o->strict,
                "Exit with status 1 if anything was skipped or changed; the rest is still imported");
   in->add_flag("--one-vhost", o->one_vhost,

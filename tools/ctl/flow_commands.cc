@@ -24,7 +24,7 @@ struct FlowCall {
 
 void say_skipped_settings(const Session& session, const Json& flow) {
   for (const Json& skipped : at_path(flow, "skipped"))
-    session.say("tarrymqctl: warning: a setting is skipped: " + cell(at_path(skipped, "reason")));
+    session.warn("a setting is skipped: " + cell(at_path(skipped, "reason")));
 }
 
 void show_flow(Session& session, const FlowCall& call) {
@@ -54,7 +54,7 @@ Json replace(Session& session, const std::string& route, const char* field, cons
   put_settings(session, route, body, {keys});
   for (const auto& [name, value] : before.items()) {
     if (body.contains(name) || value.is_null() || value == false) continue;
-    session.say("tarrymqctl: warning: " + name + "=" + cell(value) + " is no longer set");
+    session.warn(name + "=" + cell(value) + " is no longer set");
   }
   Json now = session.client().try_get(route);
   if (now.is_null()) return now;
@@ -112,12 +112,12 @@ void add_flow_commands(CLI::App& app, Session& session) {
                                                o->vhost = vhost;
                                                run(session, *o);
                                              });
-    command->add_option("queue", o->queue)->required()->check(not_empty());
+    add_required(*command, "queue", o->queue)->check(not_empty());
     return command;
   };
   const auto add_for_group = [&](const char* name, const char* help, Run run) {
     CLI::App* command = add(name, help, run);
-    command->add_option("key", o->key, "Key of the group")->required()->check(not_empty());
+    add_required(*command, "key", o->key, "Key of the group")->check(not_empty());
     return command;
   };
 
@@ -136,12 +136,8 @@ void add_flow_commands(CLI::App& app, Session& session) {
               throw Failure{kExitUsage, "--for needs a unit, as in 90s, 30m or 2h"};
             s.client().send("PUT", call.at("/pause"), call.body);
           });
-  pause->add_option_function<std::string>(
-      "--note", [o](const std::string& note) { o->body["note"] = note; },
-      "Tell other operators why the queue is paused");
-  pause->add_option_function<std::string>(
-      "--for", [o](const std::string& length) { o->body["duration"] = length; },
-      "End the pause after this time, such as 30m");
+  add_field(*pause, "--note", o->body, "note", "Tell other operators why the queue is paused");
+  add_field(*pause, "--for", o->body, "duration", "End the pause after this time, such as 30m");
   add("resume_queue", "Ends the pause of a queue",
       [](Session& s, const FlowCall& call) { s.client().call("PUT", call.at("/resume")); });
   add("breaker_close", "Closes the breakers of a queue and of all its groups",
@@ -149,8 +145,7 @@ void add_flow_commands(CLI::App& app, Session& session) {
 
   CLI::App* list =
       add("list_groups", "Lists the groups of a queue that have the most messages", list_groups);
-  list->add_option("-n,--count", o->count, "Maximum number of groups")
-      ->capture_default_str()
+  add_defaulted(*list, "-n,--count", o->count, "Maximum number of groups")
       ->check(CLI::Range(1, 1000));
   list->add_option("--state", o->state, "List only the groups in this state")
       ->check(one_of({"paused", "halted", "breaker", "retrying", "busy", "rate", "ready", "idle"}));

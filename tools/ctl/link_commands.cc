@@ -96,7 +96,7 @@ CLI::App* add_defining_command(CLI::App& app, Session& session, const char* comm
         if (const std::string mode = value->value("ack-mode", "on-confirm"); mode != "on-confirm")
           session.say("With --ack-mode " + mode + ", the link may lose messages.");
       });
-  command->add_option("name", *name)->required()->check(not_empty());
+  add_required(*command, "name", *name)->check(not_empty());
   for (const LinkKey& key : keys) {
     const std::string flag = std::string("--") + key.name;
     if (key.type == KeyType::flag) {
@@ -117,20 +117,8 @@ CLI::App* add_defining_command(CLI::App& app, Session& session, const char* comm
   return command;
 }
 
-using LinkAction = void (*)(Client&, const std::string& vhost, const std::string& name);
-
-void add_link_action(CLI::App& app, Session& session, const char* command_name, const char* help,
-                     LinkAction act) {
-  auto name = std::make_shared<std::string>();
-  add_command_in_vhost(
-      app, session, kLinkGroup, command_name, help,
-      [=, &session](const std::string& vhost) { act(session.client(), vhost, *name); })
-      ->add_option("name", *name)
-      ->required()
-      ->check(not_empty());
-}
-
-void restart_federation_links(Client& client, const std::string& vhost, const std::string& name) {
+void restart_federation_links(Session& session, const std::string& vhost, const std::string& name) {
+  Client& client = session.client();
   bool found = false;
   for (const Json& link :
        client.get(path("federation-links", vhost), {{"columns", "id,queue,node"}})) {
@@ -145,8 +133,7 @@ void restart_federation_links(Client& client, const std::string& vhost, const st
 }
 
 void resume_links(Session& session, const VhostFilter& vhosts) {
-  const std::string at = vhosts.name ? path("links", *vhosts.name) : path("links");
-  const Json answer = session.client().call("PUT", at + "/resume").json();
+  const Json answer = session.client().call("PUT", path_in(vhosts, "links") + "/resume").json();
   if (session.format() == Format::json) return print_object(answer, Format::json);
   session.say("resumed " + counted(number_at(answer, "resumed"), "link"));
 }
@@ -154,7 +141,11 @@ void resume_links(Session& session, const VhostFilter& vhosts) {
 }  // namespace
 
 void add_link_commands(CLI::App& app, Session& session) {
-  using Text = const std::string&;
+  const auto add_action = [&](const char* name, const char* help, const char* request) {
+    add_request(app, session, kLinkGroup, name, help, request, {{"name"}})
+        ->get_option("name")
+        ->check(not_empty());
+  };
   const auto shovel = std::make_shared<Json>(Json{{"src-uri", "amqp://"}, {"dest-uri", "amqp://"}});
   add_example(
       *add_defining_command(app, session, "add_shovel",
@@ -163,22 +154,12 @@ void add_link_commands(CLI::App& app, Session& session) {
       "tarrymqctl add_shovel drain --src-uri amqp://kim:secret@old --src-queue a --dest-queue a\n"
       "tarrymqctl add_shovel hook --src-queue orders --dest-uri https://example.org/orders \\\n"
       "    --dest-http-secret @secret.txt");
-  add_link_action(app, session, "delete_shovel", "Deletes a shovel",
-                  [](Client& client, Text vhost, Text name) {
-                    client.remove(path("parameters/shovel", vhost, name));
-                  });
-  add_link_action(app, session, "restart_shovel", "Makes a shovel connect again at once",
-                  [](Client& client, Text vhost, Text name) {
-                    client.remove(path("shovels/vhost", vhost, name, "restart"));
-                  });
-  add_link_action(app, session, "pause_shovel", "Stops a shovel until it is resumed",
-                  [](Client& client, Text vhost, Text name) {
-                    client.call("PUT", path("shovels", vhost, name, "pause"));
-                  });
-  add_link_action(app, session, "resume_shovel", "Starts a paused shovel",
-                  [](Client& client, Text vhost, Text name) {
-                    client.call("PUT", path("shovels", vhost, name, "resume"));
-                  });
+  add_action("delete_shovel", "Deletes a shovel", "DELETE parameters/shovel/{vhost}/{name}");
+  add_action("restart_shovel", "Makes a shovel connect again at once",
+             "DELETE shovels/vhost/{vhost}/{name}/restart");
+  add_action("pause_shovel", "Stops a shovel until it is resumed",
+             "PUT shovels/{vhost}/{name}/pause");
+  add_action("resume_shovel", "Starts a paused shovel", "PUT shovels/{vhost}/{name}/resume");
   add_command_across_vhosts(
       app, session, kLinkGroup, "resume_links",
       "Starts the links that are paused because the data is a backup or another copy",
@@ -190,20 +171,22 @@ void add_link_commands(CLI::App& app, Session& session) {
       "Adds or replaces a broker from which the queues that a policy names fetch messages",
       "federation-upstream", kUpstreamKeys, upstream);
   add->add_option_function<std::string>(
-         "upstream_uri", [upstream](Text uri) { (*upstream)["uri"] = text_or_file(uri); },
+         "upstream_uri",
+         [upstream](const std::string& uri) { (*upstream)["uri"] = text_or_file(uri); },
          "Address of that broker, or @FILE")
       ->required();
   add_example(
       *add,
       "tarrymqctl add_federation_upstream old amqp://kim:secret@old\n"
       "tarrymqctl set_policy move '' '{\"federation-upstream\": \"old\"}' --apply-to queues");
-  add_link_action(app, session, "delete_federation_upstream", "Deletes an upstream and its links",
-                  [](Client& client, Text vhost, Text name) {
-                    client.remove(path("parameters/federation-upstream", vhost, name));
-                  });
-  add_link_action(app, session, "restart_federation_link",
-                  "Makes the link with this id, or the links of this queue, connect again at once",
-                  restart_federation_links);
+  add_action("delete_federation_upstream", "Deletes an upstream and its links",
+             "DELETE parameters/federation-upstream/{vhost}/{name}");
+  const Commands<std::string> commands{app, session, kLinkGroup};
+  CLI::App* restart =
+      commands.add("restart_federation_link",
+                   "Makes the link with this id, or the links of this queue, connect again at once",
+                   restart_federation_links);
+  add_required(*restart, "name", *commands.options)->check(not_empty());
 }
 
 }  // namespace ctl

@@ -1,10 +1,12 @@
 // The list_* commands, which print chosen columns of a list from the HTTP API.
 #include <algorithm>
+#include <iterator>
+#include <set>
 #include <sstream>
 
-#include "ctl/columns.h"
 #include "ctl/command.h"
 #include "ctl/retry_settings.h"
+#include "ctl/spelling.h"
 #include "tarrymq/queue/figure_table.h"
 
 namespace ctl {
@@ -23,20 +25,25 @@ struct List {
   const char* help;
   const char* base;  // The path after /api/.
   ListScope scope;
-  std::vector<std::string> columns;
-  /// Further fields, separated by spaces. They are suggested for a misspelt column even if the list
+  std::string columns;  // separated by spaces
+  /// Further fields in the same form. They are suggested for a misspelt column even if the list
   /// has no row to learn them from.
   const char* other_fields = "";
   const char* vhost_field = "vhost";
   const char* alias = nullptr;
 };
 
-std::vector<std::string> default_queue_columns() {
-  std::vector<std::string> columns{"name"};
+std::string default_queue_columns() {
+  std::string columns = "name";
   for (const tarry::FigureRow& row : tarry::kFigureTable) {
-    if (row.default_column) columns.emplace_back(row.field);
+    if (row.default_column) columns.append(" ").append(row.field);
   }
   return columns;
+}
+
+std::vector<std::string> words_of(const std::string& text) {
+  std::istringstream words(text);
+  return {std::istream_iterator<std::string>(words), {}};
 }
 
 const List kLists[] = {
@@ -49,127 +56,64 @@ const List kLists[] = {
      "dead_letter_exchange dead_letter_queue "
      "owner policy retry_enabled retry_rule retry_stats single_active_consumer_tag state type "
      "vhost"},
-    {"list_exchanges",
-     "Lists exchanges",
-     "exchanges",
-     ListScope::one_vhost,
-     {"name", "type", "durable", "internal"},
+    {"list_exchanges", "Lists exchanges", "exchanges", ListScope::one_vhost,
+     "name type durable internal",
      "arguments auto_delete message_stats messages_delayed policy vhost"},
-    {"list_bindings",
-     "Lists bindings",
-     "bindings",
-     ListScope::one_vhost,
-     {"source", "destination_type", "destination", "routing_key"},
-     "arguments properties_key vhost"},
-    {"list_consumers",
-     "Lists consumers",
-     "consumers",
-     ListScope::one_vhost,
-     {"queue.name", "channel_details.name", "consumer_tag", "ack_required", "prefetch_count",
-      "active"},
+    {"list_bindings", "Lists bindings", "bindings", ListScope::one_vhost,
+     "source destination_type destination routing_key", "arguments properties_key vhost"},
+    {"list_consumers", "Lists consumers", "consumers", ListScope::one_vhost,
+     "queue.name channel_details.name consumer_tag ack_required prefetch_count active",
      "activity_status arguments channel_details consumer_timeout exclusive lag offset priority "
      "queue"},
-    {"list_connections",
-     "Lists client connections",
-     "connections",
-     ListScope::all_vhosts,
-     {"name", "user", "vhost", "state", "channels", "recv_oct", "send_oct"},
+    {"list_connections", "Lists client connections", "connections", ListScope::all_vhosts,
+     "name user vhost state channels recv_oct send_oct",
      "auth_mechanism channel_max client_properties connected_at frame_max host node peer_host "
      "peer_port port protocol recv_cnt recv_oct_details send_cnt send_oct_details send_pend ssl "
      "ssl_cipher ssl_protocol timeout type user_provided_name"},
-    {"list_channels",
-     "Lists the channels of all connections",
-     "channels",
-     ListScope::all_vhosts,
-     {"name", "user", "consumer_count", "messages_unacknowledged", "prefetch_count", "confirm"},
+    {"list_channels", "Lists the channels of all connections", "channels", ListScope::all_vhosts,
+     "name user consumer_count messages_unacknowledged prefetch_count confirm",
      "acks_uncommitted connection_details global_prefetch_count message_stats messages_uncommitted "
      "messages_unconfirmed node number state transactional vhost"},
-    {"list_users", "Lists users", "users", ListScope::broker, {"name", "tags"}},
-    {"list_vhosts",
-     "Lists virtual hosts",
-     "vhosts",
-     ListScope::all_vhosts,
-     {"name", "messages", "description"},
-     "default_queue_type tags",
-     "name"},
-    {"list_permissions",
-     "Lists the permissions of users",
-     "permissions",
-     ListScope::all_vhosts,
-     {"vhost", "user", "configure", "write", "read"}},
-    {"list_topic_permissions",
-     "Lists the topic permissions of all users",
-     "topic-permissions",
-     ListScope::all_vhosts,
-     {"vhost", "user", "exchange", "write", "read"}},
-    {"list_policies",
-     "Lists policies",
-     "policies",
+    {"list_users", "Lists users", "users", ListScope::broker, "name tags"},
+    {"list_vhosts", "Lists virtual hosts", "vhosts", ListScope::all_vhosts,
+     "name messages description", "default_queue_type tags", "name"},
+    {"list_permissions", "Lists the permissions of users", "permissions", ListScope::all_vhosts,
+     "vhost user configure write read"},
+    {"list_topic_permissions", "Lists the topic permissions of all users", "topic-permissions",
+     ListScope::all_vhosts, "vhost user exchange write read"},
+    {"list_policies", "Lists policies", "policies", ListScope::one_vhost,
+     "name pattern apply-to priority definition", "vhost"},
+    {"list_operator_policies", "Lists operator policies", "operator-policies", ListScope::one_vhost,
+     "name pattern apply-to priority definition", "vhost"},
+    {"list_retry_rules", "Lists retry rules and how many queues each covers", "retry-rules",
      ListScope::one_vhost,
-     {"name", "pattern", "apply-to", "priority", "definition"},
-     "vhost"},
-    {"list_operator_policies",
-     "Lists operator policies",
-     "operator-policies",
-     ListScope::one_vhost,
-     {"name", "pattern", "apply-to", "priority", "definition"},
-     "vhost"},
-    {"list_retry_rules",
-     "Lists retry rules and how many queues each covers",
-     "retry-rules",
-     ListScope::one_vhost,
-     {"name", "pattern", "priority", "min", "multiplier", "max", "limit", "jitter", "max_age",
-      "queues", "without_dead_letter_exchange", "delays", "flow", "dead_letter_queue", "type"},
+     "name pattern priority min multiplier max limit jitter max_age queues "
+     "without_dead_letter_exchange delays flow dead_letter_queue type",
      "apply-to asking_for_no_limit dead_lettering_to_themselves skipped vhost "
      "with_own_dead_letter_exchange"},
-    {"list_parameters",
-     "Lists runtime parameters",
-     "parameters",
+    {"list_parameters", "Lists runtime parameters", "parameters", ListScope::all_vhosts,
+     "component vhost name value"},
+    {"list_shovels", "Lists shovels and webhooks, and what each waits for", "shovels",
      ListScope::all_vhosts,
-     {"component", "vhost", "name", "value"}},
-    {"list_shovels",
-     "Lists shovels and webhooks, and what each waits for",
-     "shovels",
-     ListScope::all_vhosts,
-     {"vhost", "name", "state", "src_queue", "dest_uri", "forwarded", "pending", "waiting_for",
-      "last_error", "reason"},
+     "vhost name state src_queue dest_uri forwarded pending waiting_for last_error reason",
      "dest_exchange dest_exchange_key dest_queue owner paused rate refused remaining returned "
      "src_exchange src_exchange_key src_uri warning",
-     "vhost",
-     "shovel_status"},
-    {"list_federation_upstreams",
-     "Lists federation upstreams, without their passwords",
-     "parameters/federation-upstream",
-     ListScope::all_vhosts,
-     {"vhost", "name", "value"}},
-    {"list_federation_links",
-     "Lists the links of federated queues, and what each waits for",
-     "federation-links",
-     ListScope::all_vhosts,
-     {"vhost", "queue", "upstream", "id", "status", "forwarded", "pending", "waiting_for", "error"},
-     "last_error owner rate refused returned upstream_queue uri warning",
-     "vhost",
+     "vhost", "shovel_status"},
+    {"list_federation_upstreams", "Lists federation upstreams, without their passwords",
+     "parameters/federation-upstream", ListScope::all_vhosts, "vhost name value"},
+    {"list_federation_links", "Lists the links of federated queues, and what each waits for",
+     "federation-links", ListScope::all_vhosts,
+     "vhost queue upstream id status forwarded pending waiting_for error",
+     "last_error owner rate refused returned upstream_queue uri warning", "vhost",
      "federation_status"},
-    {"list_global_parameters",
-     "Lists global parameters",
-     "global-parameters",
-     ListScope::broker,
-     {"name", "value"}},
-    {"list_vhost_limits",
-     "Lists the limits of virtual hosts",
-     "vhost-limits",
-     ListScope::all_vhosts,
-     {"vhost", "value"}},
-    {"list_user_limits",
-     "Lists the limits of users",
-     "user-limits",
-     ListScope::broker,
-     {"user", "value"}},
-    {"list_nodes",
-     "Lists the nodes of the broker",
-     "nodes",
-     ListScope::broker,
-     {"name", "running", "mem_used", "disk_free", "uptime"}},
+    {"list_global_parameters", "Lists global parameters", "global-parameters", ListScope::broker,
+     "name value"},
+    {"list_vhost_limits", "Lists the limits of virtual hosts", "vhost-limits",
+     ListScope::all_vhosts, "vhost value"},
+    {"list_user_limits", "Lists the limits of users", "user-limits", ListScope::broker,
+     "user value"},
+    {"list_nodes", "Lists the nodes of the broker", "nodes", ListScope::broker,
+     "name running mem_used disk_free uptime"},
 };
 
 struct ListOptions {
@@ -178,17 +122,47 @@ struct ListOptions {
   bool all_vhosts = false, reverse = false, regex = false;
 };
 
+void collect_fields(const Json& object, const std::string& prefix, std::vector<std::string>& out) {
+  if (!object.is_object()) return;
+  for (const auto& [key, value] : object.items()) {
+    out.push_back(prefix + key);
+    collect_fields(value, prefix + key + ".", out);
+  }
+}
+
+std::string top_level_fields(const std::vector<std::string>& known) {
+  std::set<std::string> names;
+  for (const std::string& field : known) names.insert(field.substr(0, field.find('.')));
+  return joined(names, ", ");
+}
+
+/// Returns a remark if `column` seems to be misspelt, and "" otherwise. `rows` are the rows that
+/// were listed, none of which has the column, and `known` are the fields that such rows can have.
+/// Without a remark, a misspelt column would just be empty.
+std::string remark_on_column(const std::string& column, const Json& rows,
+                             const std::vector<std::string>& known) {
+  // An empty list does not show which nested fields exist, so only the first part is checked.
+  const std::string checked = rows.empty() ? column.substr(0, column.find('.')) : column;
+  const bool is_known = std::find(known.begin(), known.end(), checked) != known.end();
+  const std::string nearest = is_known ? "" : nearest_name(checked, known);
+  if (rows.empty() && nearest.empty()) return "";
+  std::string remark = "no row has the field '" + column + "'";
+  if (is_known) return remark;
+  if (nearest.empty()) return remark + "; the fields are " + top_level_fields(known);
+  return remark + "; did you mean '" + nearest + column.substr(checked.size()) + "'?";
+}
+
+/// Returns the fields that the table names, and the dotted paths in the first row at `at`.
 std::vector<std::string> known_fields(Session& session, const List& what, const std::string& at) {
-  std::vector<std::string> fields = what.columns;
-  std::istringstream others(what.other_fields);
-  for (std::string field; others >> field;) fields.push_back(field);
+  std::vector<std::string> fields = words_of(what.columns + " " + what.other_fields);
   if (std::string_view(what.base) == "queues") {
     for (const tarry::FigureRow& row : tarry::kFigureTable) {
       if (!row.field.empty()) fields.emplace_back(row.field);
     }
   }
-  for (std::string& field : fields_of_first_row(session.client(), at))
-    fields.push_back(std::move(field));
+  const Json page = session.client().try_get(at, {{"page", "1"}, {"page_size", "1"}});
+  const Json rows = page.is_object() ? page.value("items", Json::array()) : page;
+  if (rows.is_array() && !rows.empty()) collect_fields(rows.front(), "", fields);
   return fields;
 }
 
@@ -227,7 +201,8 @@ void hide_upstream_passwords(Json& uri) {
 /// Prints the rows at the path `at` that `vhosts` selects.
 void list(Session& session, const List& what, const ListOptions& options, const std::string& at,
           const VhostFilter& vhosts) {
-  std::vector<std::string> columns = options.columns.empty() ? what.columns : options.columns;
+  std::vector<std::string> columns =
+      options.columns.empty() ? words_of(what.columns) : options.columns;
   if (options.columns.empty() && options.all_vhosts) columns.insert(columns.begin(), "vhost");
   std::vector<std::string> typed = options.columns;
   std::string wanted;
@@ -263,23 +238,18 @@ void list(Session& session, const List& what, const ListOptions& options, const 
 
 CLI::App* add_list_command(CLI::App& app, Session& session, const List& what,
                            const std::shared_ptr<ListOptions>& options) {
-  if (what.scope == ListScope::broker) {
-    return add_command(app, kListGroup, what.name, what.help, [&session, &what, options] {
-      list(session, what, *options, path(what.base), {});
-    });
-  }
-  if (what.scope == ListScope::all_vhosts) {
-    return add_command_across_vhosts(app, session, kListGroup, what.name, what.help,
-                                     [&session, &what, options](const VhostFilter& vhosts) {
-                                       list(session, what, *options, path(what.base), vhosts);
-                                     });
-  }
-  return add_command_in_vhost(app, session, kListGroup, what.name, what.help,
-                              [&session, &what, options](const std::string& vhost) {
-                                list(session, what, *options,
-                                     options->all_vhosts ? path(what.base) : path(what.base, vhost),
-                                     {});
-                              });
+  const auto list_all = [&session, &what, options](const VhostFilter& vhosts) {
+    list(session, what, *options, path(what.base), vhosts);
+  };
+  const auto list_one = [&session, &what, options](const std::string& vhost) {
+    list(session, what, *options, options->all_vhosts ? path(what.base) : path(what.base, vhost),
+         {});
+  };
+  if (what.scope == ListScope::broker)
+    return add_command(app, kListGroup, what.name, what.help, [list_all] { list_all({}); });
+  if (what.scope == ListScope::all_vhosts)
+    return add_command_across_vhosts(app, session, kListGroup, what.name, what.help, list_all);
+  return add_command_in_vhost(app, session, kListGroup, what.name, what.help, list_one);
 }
 
 void list_user_permissions(Session& session, const VhostFilter& vhosts, const std::string& user) {
@@ -294,11 +264,9 @@ void add_list_commands(CLI::App& app, Session& session) {
     auto options = std::make_shared<ListOptions>();
     CLI::App* command = add_list_command(app, session, what, options);
     if (what.alias != nullptr) command->alias(what.alias);
-    std::string defaults;
-    for (const std::string& column : what.columns) defaults += " " + column;
     command->add_option(
         "columns", options->columns,
-        "Fields of the HTTP API to print, with dots for nested fields. Default:" + defaults);
+        "Fields of the HTTP API to print, with dots for nested fields. Default: " + what.columns);
     command->add_option("--name", options->filter,
                         "List only the entries whose name contains this text");
     command->add_flag("--regex", options->regex, "Treat --name as a regular expression");
@@ -308,14 +276,11 @@ void add_list_commands(CLI::App& app, Session& session) {
       command->add_flag("--all-vhosts", options->all_vhosts,
                         "List all virtual hosts instead of only --vhost");
   }
-  auto user = std::make_shared<std::string>();
-  add_command_across_vhosts(app, session, kListGroup, "list_user_permissions",
-                            "Lists the permissions of one user in each virtual host",
-                            [&session, user](const VhostFilter& vhosts) {
-                              list_user_permissions(session, vhosts, *user);
-                            })
-      ->add_option("user", *user, "User name")
-      ->required();
+  const Commands<std::string> commands{app, session, kListGroup};
+  CLI::App* of_user =
+      commands.add("list_user_permissions",
+                   "Lists the permissions of one user in each virtual host", list_user_permissions);
+  add_required(*of_user, "user", *commands.options, "User name");
 }
 
 }  // namespace ctl

@@ -227,16 +227,12 @@ Json given_message(const MigrateOptions& o, const std::string& wait_queue, int64
   return out;
 }
 
-struct Migrated {
-  uint64_t moved = 0;
-};
-
 /// Those that are there now; whoever still publishes into it is not waited for.
 void migrate_one(Session& session, const std::string& vhost, const MigrateOptions& o,
-                 Source& source, const std::string& wait_queue, Migrated& all) {
+                 Source& source, const std::string& wait_queue, uint64_t& moved) {
   const int64_t ttl_ms = o.ttl_ms != kUnknown ? o.ttl_ms : delay_in_name(wait_queue);
   const uint64_t there = source.count(wait_queue);
-  uint64_t left = o.limit > 0 ? std::min(there, o.limit - all.moved) : there;
+  uint64_t left = o.limit > 0 ? std::min(there, o.limit - moved) : there;
   if (o.dry_run) {
     std::cout << printable(wait_queue) << ": " << there << " waiting\n";
     return;
@@ -261,7 +257,7 @@ void migrate_one(Session& session, const std::string& vhost, const MigrateOption
     // First they are here, durably; only then they go there.
     session.client().send("POST", parking, Json{{"messages", messages}});
     source.acknowledge_up_to(last_tag);
-    all.moved += messages.size();
+    moved += messages.size();
     bar.show(total - left, total);
   }
 }
@@ -298,12 +294,12 @@ void migrate(Session& session, const std::string& vhost, MigrateOptions o) {
   if (!o.dry_run) session.confirm([&] { return migration_plan(vhost, o, from); });
   Source source(from);
 
-  Migrated all;
+  uint64_t moved = 0;
   for (const std::string& wait_queue : o.wait_queues) {
-    if (o.limit > 0 && all.moved >= o.limit) break;
-    migrate_one(session, vhost, o, source, wait_queue, all);
+    if (o.limit > 0 && moved >= o.limit) break;
+    migrate_one(session, vhost, o, source, wait_queue, moved);
   }
-  if (!o.dry_run) print_object(Json{{"moved", all.moved}}, session.format());
+  if (!o.dry_run) print_object(Json{{"moved", moved}}, session.format());
 }
 
 }  // namespace
@@ -314,23 +310,19 @@ void add_migrate_commands(CLI::App& app, Session& session) {
       app, session, kRetryGroup, "migrate_waiting",
       "Moves messages from wait queues on any AMQP broker into the retries of a queue",
       [=, &session](const std::string& vhost) { migrate(session, vhost, *o); });
-  command->add_option("queue", o->into, "Target queue on this broker; it must have retries")
-      ->required();
+  add_required(*command, "queue", o->into, "Target queue on this broker; it must have retries");
   command
       ->add_option("--wait-queue", o->wait_queues,
                    "Wait queue on the source broker; repeat the option for several queues")
       ->required();
+  add_defaulted(*command, "--from", o->from,
+                "Source broker, as for a shovel: amqp://user:password@host:port/vhost, or "
+                "amqps:// for TLS");
   command
-      ->add_option("--from", o->from,
-                   "Source broker, as for a shovel: amqp://user:password@host:port/vhost, or "
-                   "amqps:// for TLS")
-      ->capture_default_str();
-  command
-      ->add_option(
-          "--ttl", o->ttl_ms,
-          "Delay of the wait queues, in ms or such as 30s; by default it is read from the queue "
-          "name "
-          "(retry.30s). The expiration of a message applies if it is shorter or no delay is known")
+      ->add_option("--ttl", o->ttl_ms,
+                   "Delay of the wait queues, in ms or such as 30s; by default it is read from the "
+                   "queue name (retry.30s). The expiration of a message applies if it is shorter "
+                   "or no delay is known")
       ->transform(duration_in(1));
   command->add_option("--main-queue", o->main_queue,
                       "Queue on the source broker that the messages return to; by default it has "

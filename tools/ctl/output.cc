@@ -40,6 +40,13 @@ std::vector<size_t> fitted_widths(const std::vector<size_t>& full, std::vector<s
   return widths;
 }
 
+const Json* find_path(const Json& object, const std::string& path) {
+  if (const auto whole = object.find(path); whole != object.end()) return &*whole;
+  const size_t dot = path.find('.');
+  const auto found = object.find(path.substr(0, dot));
+  return found == object.end() ? nullptr : find_path(*found, path.substr(dot + 1));
+}
+
 void write(const std::string& text) { std::fwrite(text.data(), 1, text.size(), stdout); }
 
 void print_flat(const std::string& name, const Json& value) {
@@ -57,12 +64,8 @@ std::string cell(const Json& value) {
   if (value.is_null()) return "";
   if (value.is_string()) return printable(value.get<std::string>());
   if (value.is_array() &&
-      std::all_of(value.begin(), value.end(), [](const Json& v) { return v.is_string(); })) {
-    std::string out;
-    for (const Json& word : value)
-      out += (out.empty() ? "" : ",") + printable(word.get<std::string>());
-    return out;
-  }
+      std::all_of(value.begin(), value.end(), [](const Json& v) { return v.is_string(); }))
+    return joined(value, ",");
   if (value.is_number_float()) {
     char text[32];
     std::snprintf(text, sizeof text, "%.1f", value.get<double>());
@@ -71,21 +74,19 @@ std::string cell(const Json& value) {
   return printable(value.dump(-1, ' ', false, Json::error_handler_t::replace));
 }
 
+std::string joined(const Json& values, const char* separator) {
+  std::string out;
+  for (const Json& value : values) out += (out.empty() ? "" : separator) + cell(value);
+  return out;
+}
+
 Json at_path(const Json& object, const std::string& path) {
-  if (const auto whole = object.find(path); whole != object.end()) return *whole;
-  const size_t dot = path.find('.');
-  if (dot == std::string::npos) return nullptr;
-  const auto found = object.find(path.substr(0, dot));
-  return found != object.end() && found->is_object() ? at_path(*found, path.substr(dot + 1))
-                                                     : Json();
+  const Json* value = find_path(object, path);
+  return value ? *value : Json();
 }
 
 bool has_path(const Json& object, const std::string& path) {
-  if (object.contains(path)) return true;
-  const size_t dot = path.find('.');
-  if (dot == std::string::npos) return false;
-  const auto found = object.find(path.substr(0, dot));
-  return found != object.end() && found->is_object() && has_path(*found, path.substr(dot + 1));
+  return find_path(object, path) != nullptr;
 }
 
 uint64_t number_at(const Json& object, const std::string& path) {

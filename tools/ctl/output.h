@@ -22,6 +22,8 @@ bool has_path(const Json& object, const std::string& path);
 uint64_t number_at(const Json& object, const std::string& path);
 /// Returns the text in a field of an object as it is, or "" if there is none.
 std::string text_at(const Json& object, const std::string& path);
+/// Returns the cell() of each value, with the separator between them.
+std::string joined(const Json& values, const char* separator);
 /// Returns words such as "1 queue" or "2 queues".
 std::string counted(uint64_t count, const std::string& noun);
 /// Returns a size such as "1.5 MB".

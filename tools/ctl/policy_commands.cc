@@ -31,11 +31,10 @@ void say_keys_without_effect(Session& session, const std::string& policy_path) {
 
 void add_policies(CLI::App& app, Session& session, bool is_operator) {
   auto o = std::make_shared<PolicyOptions>();
-  const std::string word = is_operator ? "operator_policy" : "policy";
   const char* base = is_operator ? "operator-policies" : "policies";
   if (is_operator) o->apply_to = "queues";
   CLI::App* set = add_command_in_vhost(
-      app, session, kPolicyGroup, "set_" + word,
+      app, session, kPolicyGroup, is_operator ? "set_operator_policy" : "set_policy",
       is_operator ? "Sets an operator policy, whose limits cap queue arguments and other "
                     "policies"
                   : "Sets a policy for all queues and exchanges whose names match a pattern",
@@ -47,27 +46,20 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
                                {"apply-to", o->apply_to}});
         say_keys_without_effect(session, path(base, vhost, o->name));
       });
-  set->add_option("name", o->name)->required();
-  set->add_option("pattern", o->pattern, "Regular expression that names must match")->required();
-  set->add_option("definition", o->definition,
-                  "JSON object, such as '{\"max-length\": 1000, \"overflow\": \"reject-publish\"}'")
-      ->required();
-  set->add_option("--priority", o->priority,
-                  "If several policies match, the one with the highest priority applies")
-      ->capture_default_str();
-  set->add_option("--apply-to", o->apply_to,
-                  is_operator
-                      ? "Kind of queue to match: queues, classic_queues, quorum_queues or streams"
-                      : "Kind of object to match: all, queues, exchanges, classic_queues, "
-                        "quorum_queues or streams")
-      ->capture_default_str();
-  add_command_in_vhost(app, session, kPolicyGroup, "clear_" + word,
-                       is_operator ? "Removes an operator policy" : "Removes a policy",
-                       [=, &session](const std::string& vhost) {
-                         session.client().remove(path(base, vhost, o->name));
-                       })
-      ->add_option("name", o->name)
-      ->required();
+  add_required(*set, "name", o->name);
+  add_required(*set, "pattern", o->pattern, "Regular expression that names must match");
+  add_required(*set, "definition", o->definition,
+               "JSON object, such as '{\"max-length\": 1000, \"overflow\": \"reject-publish\"}'");
+  add_defaulted(*set, "--priority", o->priority,
+                "If several policies match, the one with the highest priority applies");
+  add_defaulted(*set, "--apply-to", o->apply_to,
+                is_operator
+                    ? "Kind of queue to match: queues, classic_queues, quorum_queues or streams"
+                    : "Kind of object to match: all, queues, exchanges, classic_queues, "
+                      "quorum_queues or streams");
+  add_request(app, session, kPolicyGroup, is_operator ? "clear_operator_policy" : "clear_policy",
+              is_operator ? "Removes an operator policy" : "Removes a policy",
+              "DELETE " + std::string(base) + "/{vhost}/{name}", {{"name"}});
 }
 
 }  // namespace
@@ -75,38 +67,16 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
 void add_policy_commands(CLI::App& app, Session& session) {
   add_policies(app, session, false);
   add_policies(app, session, true);
-  struct Options {
-    std::string component, name, value;
-  };
-  auto o = std::make_shared<Options>();
-  CLI::App* set = add_command_in_vhost(
-      app, session, kPolicyGroup, "set_parameter",
-      "Sets a runtime parameter of a component in --vhost",
-      [=, &session](const std::string& vhost) {
-        session.client().send("PUT", path("parameters", o->component, vhost, o->name),
-                              {{"value", parameter_value(o->value)}});
-      });
-  set->add_option("component", o->component)->required();
-  set->add_option("name", o->name)->required();
-  set->add_option("value", o->value, "JSON value or plain text")->required();
-  CLI::App* clear = add_command_in_vhost(
-      app, session, kPolicyGroup, "clear_parameter", "Removes a runtime parameter",
-      [=, &session](const std::string& vhost) {
-        session.client().remove(path("parameters", o->component, vhost, o->name));
-      });
-  clear->add_option("component", o->component)->required();
-  clear->add_option("name", o->name)->required();
-  CLI::App* global = add_command(app, kPolicyGroup, "set_global_parameter",
-                                 "Sets a global parameter", [=, &session] {
-                                   session.client().send("PUT", path("global-parameters", o->name),
-                                                         {{"value", parameter_value(o->value)}});
-                                 });
-  global->add_option("name", o->name)->required();
-  global->add_option("value", o->value, "JSON value or plain text")->required();
-  add_command(app, kPolicyGroup, "clear_global_parameter", "Removes a global parameter",
-              [=, &session] { session.client().remove(path("global-parameters", o->name)); })
-      ->add_option("name", o->name)
-      ->required();
+  const RequestArgument value{"value", "JSON value or plain text", parameter_value};
+  add_request(app, session, kPolicyGroup, "set_parameter",
+              "Sets a runtime parameter of a component in --vhost",
+              "PUT parameters/{component}/{vhost}/{name}", {{"component"}, {"name"}, value});
+  add_request(app, session, kPolicyGroup, "clear_parameter", "Removes a runtime parameter",
+              "DELETE parameters/{component}/{vhost}/{name}", {{"component"}, {"name"}});
+  add_request(app, session, kPolicyGroup, "set_global_parameter", "Sets a global parameter",
+              "PUT global-parameters/{name}", {{"name"}, value});
+  add_request(app, session, kPolicyGroup, "clear_global_parameter", "Removes a global parameter",
+              "DELETE global-parameters/{name}", {{"name"}});
 }
 
 }  // namespace ctl

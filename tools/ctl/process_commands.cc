@@ -10,24 +10,28 @@ namespace {
 constexpr const char* kProcessGroup = "Process";
 constexpr auto kLookAgain = std::chrono::milliseconds(200);
 
-void backup(Session& session, const std::string& directory, bool wait) {
-  Json now = session.client().send("POST", "/api/backup", Json{{"directory", directory}});
-  if (wait) {
+struct ProcessOptions {
+  std::string directory;
+  uint64_t timeout_s = 30;
+  bool no_wait = false;
+};
+
+void backup(Session& session, const ProcessOptions& o) {
+  Json now = session.client().send("POST", "/api/backup", Json{{"directory", o.directory}});
+  if (!o.no_wait) {
     const Json started_at = at_path(now, "started_at");
     ProgressBar bar("backup");
     while (now.value("state", "") == "running") {
       bar.show(now.value("bytes", uint64_t{0}), now.value("bytes_total", uint64_t{0}));
       std::this_thread::sleep_for(kLookAgain);
       now = look_at_job(session, "the backup", "/api/backup");
-      if (text_at(now, "directory") != directory || at_path(now, "started_at") != started_at) {
+      if (text_at(now, "directory") != o.directory || at_path(now, "started_at") != started_at) {
         throw Failure{
             kExitRefused,
             "the broker no longer knows this backup, because it has restarted, the leader has "
             "changed or another backup has begun. Unless " +
-                directory +
-                " exists on the machine "
-                "that began it, remove any " +
-                directory + ".partial there and make the backup again"};
+                o.directory + " exists on the machine that began it, remove any " + o.directory +
+                ".partial there and make the backup again"};
       }
     }
   }
@@ -36,14 +40,15 @@ void backup(Session& session, const std::string& directory, bool wait) {
   print_object(now, session.format());
 }
 
-void drain(Session& session, uint64_t timeout_s, bool wait) {
+void drain(Session& session, const ProcessOptions& o) {
   session.confirm([&] {
     const uint64_t open = number_at(session.client().try_get("/api/drain"), "connections");
     return "refuse new clients until the broker restarts, and close " +
-           counted(open, "connection") + " after at most " + tarry::duration_text(timeout_s * 1000);
+           counted(open, "connection") + " after at most " +
+           tarry::duration_text(o.timeout_s * 1000);
   });
-  Json now = session.client().send("POST", "/api/drain", Json{{"timeout_ms", timeout_s * 1000}});
-  if (wait) {
+  Json now = session.client().send("POST", "/api/drain", Json{{"timeout_ms", o.timeout_s * 1000}});
+  if (!o.no_wait) {
     const auto first = now.value("connections", uint64_t{0});
     ProgressBar bar("drain");
     while (now.value("state", "") != "drained") {
@@ -79,34 +84,28 @@ Json look_at_job(Session& session, const std::string& job, const std::string& pa
 }
 
 void add_process_commands(CLI::App& app, Session& session) {
-  struct Options {
-    std::string directory;
-    uint64_t timeout_s = 30;
-    bool no_wait = false;
-  };
-  auto o = std::make_shared<Options>();
-  CLI::App* save = add_command(app, kProcessGroup, "backup",
-                               "Copies the data of the running broker, with every confirmed "
-                               "message, to a new data directory",
-                               [=, &session] { backup(session, o->directory, !o->no_wait); });
-  save->add_option("directory", o->directory,
-                   "Absolute path on the machine of the broker; it must not exist yet")
-      ->required();
+  const Commands<ProcessOptions> commands{app, session, kProcessGroup};
+  const auto& o = commands.options;
+  CLI::App* save = commands.add("backup",
+                                "Copies the data of the running broker, with every confirmed "
+                                "message, to a new data directory",
+                                backup);
+  add_required(*save, "directory", o->directory,
+               "Absolute path on the machine of the broker; it must not exist yet");
   save->add_flag("--no-wait", o->no_wait,
                  "Start the backup and return; backup_status shows its progress");
   add_command(app, kProcessGroup, "backup_status",
               "Shows the progress or result of the last backup",
               [&session] { print_object(session.client().get("/api/backup"), session.format()); });
-  CLI::App* leave = add_command(app, kProcessGroup, "drain",
-                                "Refuses new AMQP clients until a restart, waits for the others to "
-                                "leave, then closes the rest (320)",
-                                [=, &session] { drain(session, o->timeout_s, !o->no_wait); });
-  leave
-      ->add_option("--timeout", o->timeout_s,
-                   "How long to wait for clients to disconnect before they are closed, in seconds "
-                   "or such as 5m")
-      ->transform(duration_in(1000, 0, 86400))
-      ->capture_default_str();
+  CLI::App* leave =
+      commands.add("drain",
+                   "Refuses new AMQP clients until a restart, waits for the others to "
+                   "leave, then closes the rest (320)",
+                   drain);
+  add_defaulted(*leave, "--timeout", o->timeout_s,
+                "How long to wait for clients to disconnect before they are closed, in seconds "
+                "or such as 5m")
+      ->transform(duration_in(1000, 0, 86400));
   leave->add_flag("--no-wait", o->no_wait,
                   "Start the drain and return; drain_status shows its progress");
   add_command(app, kProcessGroup, "drain_status", "Shows the progress of the drain",

@@ -8,8 +8,6 @@
 namespace ctl {
 namespace {
 
-constexpr const char* kQueueGroup = "Queues and exchanges";
-
 struct QueueOptions {
   std::string name, type, arguments = "{}", exchange, key, kind = "queue", payload,
                           properties = "{}", mode = "peek";
@@ -18,7 +16,7 @@ struct QueueOptions {
        if_empty = false;
   uint32_t count = 1;
 };
-using Shared = std::shared_ptr<QueueOptions>;
+using QueueCommands = Commands<QueueOptions>;
 
 Query conditions(const QueueOptions& o) {
   Query query;
@@ -121,40 +119,35 @@ void purge_queues(Session& session, const std::string& vhost, const QueueOptions
   if (missing) throw Failure(*missing);
 }
 
-void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
-  CLI::App* declare = add_command_in_vhost(
-      app, session, kQueueGroup, "declare_queue", "Declares a queue, which is durable by default",
-      [=, &session](const std::string& vhost) {
-        Json arguments = json_object("--arguments", o->arguments);
-        if (!o->type.empty()) arguments["x-queue-type"] = o->type;
-        session.client().send("PUT", path("queues", vhost, o->name),
-                              {{"durable", !o->transient},
-                               {"auto_delete", o->auto_delete},
-                               {"arguments", arguments}});
-      });
+void declare_queue(Session& session, const std::string& vhost, const QueueOptions& o) {
+  Json arguments = json_object("--arguments", o.arguments);
+  if (!o.type.empty()) arguments["x-queue-type"] = o.type;
+  session.client().send(
+      "PUT", path("queues", vhost, o.name),
+      {{"durable", !o.transient}, {"auto_delete", o.auto_delete}, {"arguments", arguments}});
+}
+
+void add_queue_management(const QueueCommands& commands, QueueOptions& o) {
+  CLI::App* declare =
+      commands.add("declare_queue", "Declares a queue, which is durable by default", declare_queue);
   declare->alias("create_queue");
-  declare->add_option("name", o->name)->required();
-  declare
-      ->add_option("--arguments", o->arguments,
-                   "JSON object, such as '{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'")
-      ->capture_default_str();
-  declare->add_option("--type", o->type, "Queue type (x-queue-type)")
+  add_required(*declare, "name", o.name);
+  add_defaulted(*declare, "--arguments", o.arguments,
+                "JSON object, such as '{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'");
+  declare->add_option("--type", o.type, "Queue type (x-queue-type)")
       ->check(one_of({"classic", "quorum", "stream"}));
-  declare->add_flag("--transient", o->transient, "Do not keep it across a broker restart");
-  declare->add_flag("--auto-delete", o->auto_delete,
+  declare->add_flag("--transient", o.transient, "Do not keep it across a broker restart");
+  declare->add_flag("--auto-delete", o.auto_delete,
                     "Delete the queue when its last consumer leaves");
-  CLI::App* remove = add_command_in_vhost(
-      app, session, kQueueGroup, "delete_queue",
-      "Deletes queues with all their messages and their trash",
-      [=, &session](const std::string& vhost) { delete_queues(session, vhost, *o); });
-  remove->add_option("names", o->names)->required();
-  remove->add_flag("--if-unused", o->if_unused, "Delete a queue only if it has no consumers");
-  remove->add_flag("--if-empty", o->if_empty, "Delete a queue only if it has no messages");
-  CLI::App* purge = add_command_in_vhost(
-      app, session, kQueueGroup, "purge_queue",
-      "Removes the messages of queues, including those that wait for a retry",
-      [=, &session](const std::string& vhost) { purge_queues(session, vhost, *o); });
-  purge->add_option("names", o->names)->required();
+  CLI::App* remove = commands.add(
+      "delete_queue", "Deletes queues with all their messages and their trash", delete_queues);
+  remove->add_option("names", o.names)->required();
+  remove->add_flag("--if-unused", o.if_unused, "Delete a queue only if it has no consumers");
+  remove->add_flag("--if-empty", o.if_empty, "Delete a queue only if it has no messages");
+  CLI::App* purge = commands.add(
+      "purge_queue", "Removes the messages of queues, including those that wait for a retry",
+      purge_queues);
+  purge->add_option("names", o.names)->required();
 }
 
 /// Only a delayed exchange has messages at stake, which a queue of its own holds.
@@ -166,40 +159,50 @@ std::string exchange_deletion_plan(Session& session, const std::string& vhost,
          counted(dropped, "message") + " in the trash";
 }
 
-void add_exchange_management(CLI::App& app, Session& session, const Shared& o) {
-  CLI::App* declare = add_command_in_vhost(
-      app, session, kQueueGroup, "declare_exchange",
-      "Declares an exchange, which is durable by default", [=, &session](const std::string& vhost) {
-        session.client().send("PUT", path("exchanges", vhost, o->name),
-                              {{"type", o->type},
-                               {"durable", !o->transient},
-                               {"auto_delete", o->auto_delete},
-                               {"internal", o->internal},
-                               {"arguments", json_object("--arguments", o->arguments)}});
-      });
+void declare_exchange(Session& session, const std::string& vhost, const QueueOptions& o) {
+  session.client().send("PUT", path("exchanges", vhost, o.name),
+                        {{"type", o.type},
+                         {"durable", !o.transient},
+                         {"auto_delete", o.auto_delete},
+                         {"internal", o.internal},
+                         {"arguments", json_object("--arguments", o.arguments)}});
+}
+
+void delete_exchange(Session& session, const std::string& vhost, const QueueOptions& o) {
+  session.confirm([&] { return exchange_deletion_plan(session, vhost, o.name); });
+  session.client().remove(with_query(path("exchanges", vhost, o.name), conditions(o)));
+}
+
+void add_exchange_management(const QueueCommands& commands, QueueOptions& o) {
+  CLI::App* declare = commands.add(
+      "declare_exchange", "Declares an exchange, which is durable by default", declare_exchange);
   declare->alias("create_exchange");
-  declare->add_option("type", o->type, "Exchange type, such as direct, fanout, topic or headers")
-      ->required();
-  declare->add_option("name", o->name)->required();
-  declare->add_option("--arguments", o->arguments, "Exchange arguments as a JSON object")
-      ->capture_default_str();
-  declare->add_flag("--transient", o->transient, "Do not keep it across a broker restart");
-  declare->add_flag("--auto-delete", o->auto_delete,
+  add_required(*declare, "type", o.type, "Exchange type, such as direct, fanout, topic or headers");
+  add_required(*declare, "name", o.name);
+  add_defaulted(*declare, "--arguments", o.arguments, "Exchange arguments as a JSON object");
+  declare->add_flag("--transient", o.transient, "Do not keep it across a broker restart");
+  declare->add_flag("--auto-delete", o.auto_delete,
                     "Delete the exchange when its last binding is removed");
-  declare->add_flag("--internal", o->internal, "Do not let clients publish to the exchange");
-  CLI::App* remove = add_command_in_vhost(
-      app, session, kQueueGroup, "delete_exchange", "Deletes an exchange and its bindings",
-      [=, &session](const std::string& vhost) {
-        session.confirm([&] { return exchange_deletion_plan(session, vhost, o->name); });
-        session.client().remove(with_query(path("exchanges", vhost, o->name), conditions(*o)));
-      });
-  remove->add_option("name", o->name)->required();
-  remove->add_flag("--if-unused", o->if_unused, "Delete the exchange only if it has no bindings");
+  declare->add_flag("--internal", o.internal, "Do not let clients publish to the exchange");
+  CLI::App* remove =
+      commands.add("delete_exchange", "Deletes an exchange and its bindings", delete_exchange);
+  add_required(*remove, "name", o.name);
+  remove->add_flag("--if-unused", o.if_unused, "Delete the exchange only if it has no bindings");
+}
+
+std::string binding_path(const std::string& vhost, const QueueOptions& o) {
+  return path("bindings", vhost, "e", exchange_part(o.exchange), o.kind == "queue" ? "q" : "e",
+              o.name);
+}
+
+void add_binding(Session& session, const std::string& vhost, const QueueOptions& o) {
+  session.client().send(
+      "POST", binding_path(vhost, o),
+      {{"routing_key", o.key}, {"arguments", json_object("--arguments", o.arguments)}});
 }
 
 void unbind(Session& session, const std::string& vhost, const QueueOptions& o) {
-  const std::string at = path("bindings", vhost) + "/e/" + encode(exchange_part(o.exchange)) +
-                         (o.kind == "queue" ? "/q/" : "/e/") + encode(o.name);
+  const std::string at = binding_path(vhost, o);
   size_t removed = 0;
   for (const Json& binding : session.client().get(at, {{"routing_key", o.key}})) {
     if (binding.value("routing_key", "") != o.key) continue;
@@ -211,31 +214,19 @@ void unbind(Session& session, const std::string& vhost, const QueueOptions& o) {
                                    "' with key '" + o.key + "'"};
 }
 
-void add_binding_management(CLI::App& app, Session& session, const Shared& o) {
-  const auto options = [o](CLI::App* command) {
-    command->add_option("exchange", o->exchange, "Source exchange")->required();
-    command->add_option("destination", o->name, "Destination queue or exchange")->required();
-    command->add_option("key", o->key, "Binding key");
-    command->add_option("--to", o->kind, "Kind of destination")
-        ->check(one_of({"queue", "exchange"}))
-        ->capture_default_str();
+void add_binding_management(const QueueCommands& commands, QueueOptions& o) {
+  const auto options = [&o](CLI::App* command) {
+    add_required(*command, "exchange", o.exchange, "Source exchange");
+    add_required(*command, "destination", o.name, "Destination queue or exchange");
+    command->add_option("key", o.key, "Binding key");
+    add_defaulted(*command, "--to", o.kind, "Kind of destination")
+        ->check(one_of({"queue", "exchange"}));
   };
-  CLI::App* bind = add_command_in_vhost(
-      app, session, kQueueGroup, "bind", "Binds a queue or an exchange to an exchange",
-      [=, &session](const std::string& vhost) {
-        const std::string at = path("bindings", vhost) + "/e/" +
-                               encode(exchange_part(o->exchange)) +
-                               (o->kind == "queue" ? "/q/" : "/e/") + encode(o->name);
-        session.client().send(
-            "POST", at,
-            {{"routing_key", o->key}, {"arguments", json_object("--arguments", o->arguments)}});
-      });
+  CLI::App* bind = commands.add("bind", "Binds a queue or an exchange to an exchange", add_binding);
   options(bind);
-  bind->add_option("--arguments", o->arguments,
+  bind->add_option("--arguments", o.arguments,
                    "JSON object, such as '{\"x-match\": \"all\", ...}' for a headers exchange");
-  options(add_command_in_vhost(
-      app, session, kQueueGroup, "unbind", "Removes a binding",
-      [=, &session](const std::string& vhost) { unbind(session, vhost, *o); }));
+  options(commands.add("unbind", "Removes a binding", unbind));
 }
 
 void publish(Session& session, const std::string& vhost, const QueueOptions& o) {
@@ -264,40 +255,33 @@ void get(Session& session, const std::string& vhost, const QueueOptions& o) {
              session.format(), !session.quiet);
 }
 
-void add_messages(CLI::App& app, Session& session, const Shared& o) {
-  CLI::App* send = add_command_in_vhost(
-      app, session, kQueueGroup, "publish", "Publishes one message",
-      [=, &session](const std::string& vhost) { publish(session, vhost, *o); });
-  send->add_option("key", o->key, "Routing key; for the default exchange, the name of a queue")
-      ->required();
-  send->add_option("payload", o->payload, "Message body, or - to read it from standard input")
-      ->required();
-  send->add_option("--exchange", o->exchange,
+void add_messages(const QueueCommands& commands, QueueOptions& o) {
+  CLI::App* send = commands.add("publish", "Publishes one message", publish);
+  add_required(*send, "key", o.key, "Routing key; for the default exchange, the name of a queue");
+  add_required(*send, "payload", o.payload, "Message body, or - to read it from standard input");
+  send->add_option("--exchange", o.exchange,
                    "Exchange to publish to instead of the default exchange");
-  send->add_option("--properties", o->properties,
+  send->add_option("--properties", o.properties,
                    "JSON object, such as '{\"delivery_mode\": 2, \"headers\": {\"k\": 1}}'");
   CLI::App* take =
-      add_command_in_vhost(app, session, kQueueGroup, "get",
-                           "Shows messages of a queue; by default they stay in the queue",
-                           [=, &session](const std::string& vhost) { get(session, vhost, *o); });
-  take->add_option("queue", o->name)->required();
-  take->add_option("-n,--count", o->count, "Maximum number of messages")->capture_default_str();
-  take->add_option(
-          "--mode", o->mode,
-          "peek leaves the messages in the queue, take removes them, reject rejects them with "
-          "requeue (so a retry delay applies), and dead-letter rejects them without requeue")
-      ->check(one_of({"peek", "take", "reject", "dead-letter"}))
-      ->capture_default_str();
+      commands.add("get", "Shows messages of a queue; by default they stay in the queue", get);
+  add_required(*take, "queue", o.name);
+  add_defaulted(*take, "-n,--count", o.count, "Maximum number of messages");
+  add_defaulted(
+      *take, "--mode", o.mode,
+      "peek leaves the messages in the queue, take removes them, reject rejects them with "
+      "requeue (so a retry delay applies), and dead-letter rejects them without requeue")
+      ->check(one_of({"peek", "take", "reject", "dead-letter"}));
 }
 
 }  // namespace
 
 void add_queue_commands(CLI::App& app, Session& session) {
-  auto options = std::make_shared<QueueOptions>();
-  add_queue_management(app, session, options);
-  add_exchange_management(app, session, options);
-  add_binding_management(app, session, options);
-  add_messages(app, session, options);
+  const QueueCommands commands{app, session, "Queues and exchanges"};
+  add_queue_management(commands, *commands.options);
+  add_exchange_management(commands, *commands.options);
+  add_binding_management(commands, *commands.options);
+  add_messages(commands, *commands.options);
 }
 
 }  // namespace ctl

@@ -60,15 +60,20 @@ std::string dead_letter_gap(const Json& retry) {
 }
 
 void say_warnings(const Session& session, const Json& retry) {
-  for (const Json& warning : at_path(retry, "warnings"))
-    session.say("tarrymqctl: warning: " + cell(warning));
+  for (const Json& warning : at_path(retry, "warnings")) session.warn(cell(warning));
   if (const std::string problem = text_at(retry, "dead_letter_problem");
       !problem.empty() && dead_letter_gap(retry).empty())
-    session.say("tarrymqctl: warning: the queue holds back its dead letters, because " + problem);
+    session.warn("the queue holds back its dead letters, because " + problem);
 }
 
-void show_retry(Session& session, const std::string& vhost, const std::string& queue) {
-  const Json retry = session.client().get(path("queues", vhost, queue) + "/retry");
+struct ScheduleOptions {
+  std::string queue;
+  Json settings = Json::object();
+  DeadLetterOptions dead_letters;
+};
+
+void show_retry(Session& session, const std::string& vhost, const ScheduleOptions& o) {
+  const Json retry = session.client().get(path("queues", vhost, o.queue) + "/retry");
   if (session.format() == Format::json) return print_object(retry, Format::json);
   const Json rule = at_path(retry, "rule"), changes = at_path(retry, "override");
   const bool dormant = !has_retries(retry) && !changes.empty() &&
@@ -87,21 +92,21 @@ void show_retry(Session& session, const std::string& vhost, const std::string& q
     const std::string gap = dead_letter_gap(retry);
     if (!gap.empty()) std::cout << "the queue drops messages at the limit, because " << gap << "\n";
   }
-  show_so_far(session.client().get(path("queues", vhost, queue),
+  show_so_far(session.client().get(path("queues", vhost, o.queue),
                                    {{"columns", "retry_stats,messages_delayed,trash_messages"}}));
   say_warnings(session, retry);
 }
 
-void set_override(Session& session, const std::string& vhost, const std::string& queue,
-                  Json settings, const DeadLetterOptions& dead_letters) {
-  if (settings.empty() && dead_letters.queue.empty()) {
+void set_override(Session& session, const std::string& vhost, const ScheduleOptions& o) {
+  Json settings = o.settings;
+  if (settings.empty() && o.dead_letters.queue.empty()) {
     throw Failure{kExitUsage,
                   "retry_set needs at least one of " + setting_flags(tarry::kRetryRows)};
   }
-  const std::string at = path("queues", vhost, queue) + "/retry";
+  const std::string at = path("queues", vhost, o.queue) + "/retry";
   const Json before = session.client().get(at);
   const bool had_retries = has_retries(before);
-  dead_letters.put(settings, text_at(before, "override.dead_letter_queue"));
+  o.dead_letters.put(settings, text_at(before, "override.dead_letter_queue"));
   put_settings(session, at, settings, {tarry::kRetryRows});
   if (const Json removed = removed_settings(at_path(before, "override"), settings);
       !removed.empty())
@@ -115,16 +120,16 @@ void set_override(Session& session, const std::string& vhost, const std::string&
   std::cout.flush();
   if (had_retries != has_retries(retry))
     session.say(std::string("retries are now ") + (had_retries ? "off" : "on") + " for queue '" +
-                queue + "'");
+                o.queue + "'");
   say_warnings(session, retry);
   const std::string gap = dead_letter_gap(retry);
-  if ((had_retries && !dead_letters.none) || !has_retries(retry) || gap.empty()) return;
-  session.say("tarrymqctl: warning: the queue drops a message when delivery " +
-              cell(at_path(retry, "deliveries_max")) + " fails, because " + gap);
+  if ((had_retries && !o.dead_letters.none) || !has_retries(retry) || gap.empty()) return;
+  session.warn("the queue drops a message when delivery " + cell(at_path(retry, "deliveries_max")) +
+               " fails, because " + gap);
 }
 
-void clear_override(Session& session, const std::string& vhost, const std::string& queue) {
-  const std::string at = path("queues", vhost, queue) + "/retry";
+void clear_override(Session& session, const std::string& vhost, const ScheduleOptions& o) {
+  const std::string at = path("queues", vhost, o.queue) + "/retry";
   const Json before = session.client().try_get(at);
   const bool had_retries = has_retries(before);
   session.client().remove(at);
@@ -133,53 +138,42 @@ void clear_override(Session& session, const std::string& vhost, const std::strin
                 "' by this override; that queue and its messages stay");
   const Json retry = session.client().try_get(at);
   if (had_retries && retry.is_object() && !has_retries(retry)) {
-    session.say("retries are now off for queue '" + queue +
+    session.say("retries are now off for queue '" + o.queue +
                 "'; waiting messages still come back at their due time");
   } else if (has_retries(retry) && (at_path(retry, "sources.min") == "rule" ||
                                     at_path(retry, "sources.delays") == "rule")) {
-    session.say("queue '" + queue + "' still has retries from retry rule '" +
+    session.say("queue '" + o.queue + "' still has retries from retry rule '" +
                 cell(at_path(retry, "rule.name")) + "'");
   }
 }
 
+void show_preview(Session& session, const ScheduleOptions& o) {
+  const Json answer = preview_schedule(session, o.settings);
+  if (session.format() == Format::json) return print_object(answer, Format::json);
+  print_schedule(answer);
+}
+
 void add_schedules(CLI::App& app, Session& session) {
-  struct Options {
-    std::string queue;
-    Json settings = Json::object();
-    DeadLetterOptions dead_letters;
-  };
-  auto o = std::make_shared<Options>();
-  add_command_in_vhost(
-      app, session, kRetryGroup, "retry",
+  const Commands<ScheduleOptions> commands{app, session, kRetryGroup};
+  const auto& o = commands.options;
+  CLI::App* show = commands.add(
+      "retry",
       "Shows the retry settings of a queue with their sources, its schedule and its statistics",
-      [=, &session](const std::string& vhost) { show_retry(session, vhost, o->queue); })
-      ->add_option("queue", o->queue)
-      ->required();
-  CLI::App* set = add_command_in_vhost(
-      app, session, kRetryGroup, "retry_set",
-      "Overrides the retry settings of a queue for future rejections; --min or --delays turns "
-      "retries on",
-      [=, &session](const std::string& vhost) {
-        set_override(session, vhost, o->queue, o->settings, o->dead_letters);
-      });
-  set->add_option("queue", o->queue)->required();
+      show_retry);
+  CLI::App* set = commands.add("retry_set",
+                               "Overrides the retry settings of a queue for future rejections; "
+                               "--min or --delays turns retries on",
+                               set_override);
+  CLI::App* clear = commands.add(
+      "retry_clear",
+      "Removes the override, so that only the queue's arguments and its retry rule apply",
+      clear_override);
+  for (CLI::App* command : {show, set, clear}) add_required(*command, "queue", o->queue);
   add_setting_options(*set, tarry::kRetryRows, o->settings);
   o->dead_letters.add_to(*set);
-  add_command_in_vhost(
-      app, session, kRetryGroup, "retry_clear",
-      "Removes the override, so that only the queue's arguments and its retry rule apply",
-      [=, &session](const std::string& vhost) { clear_override(session, vhost, o->queue); })
-      ->add_option("queue", o->queue)
-      ->required();
   CLI::App* preview =
-      add_command(app, kRetryGroup, "retry_preview",
-                  "Shows the schedule that the given retry settings would produce", [=, &session] {
-                    const Json answer = preview_schedule(session, o->settings);
-                    if (session.format() == Format::json)
-                      print_object(answer, Format::json);
-                    else
-                      print_schedule(answer);
-                  });
+      commands.add("retry_preview",
+                   "Shows the schedule that the given retry settings would produce", show_preview);
   add_setting_options(*preview, tarry::kRetryRows, o->settings);
 }
 
@@ -263,20 +257,17 @@ void act_on_delayed(Session& session, const std::string& vhost, const DelayedOpt
 }
 
 void add_delayed(CLI::App& app, Session& session) {
-  auto o = std::make_shared<DelayedOptions>();
-  CLI::App* list = add_command_in_vhost(
-      app, session, kRetryGroup, "list_delayed",
-      "Lists the messages of a queue that wait for a retry, ordered by due time",
-      [=, &session](const std::string& vhost) { list_delayed(session, vhost, *o); });
-  list->add_option("queue", o->queue)->required();
-  list->add_option("-n,--count", o->count, "Maximum number of messages")
-      ->capture_default_str()
+  const Commands<DelayedOptions> commands{app, session, kRetryGroup};
+  const auto& o = commands.options;
+  CLI::App* list = commands.add(
+      "list_delayed", "Lists the messages of a queue that wait for a retry, ordered by due time",
+      list_delayed);
+  add_required(*list, "queue", o->queue);
+  add_defaulted(*list, "-n,--count", o->count, "Maximum number of messages")
       ->check(CLI::Range(1, 10000));
-  CLI::App* show = add_command_in_vhost(
-      app, session, kRetryGroup, "delayed_show",
-      "Shows one waiting message with its payload and last error",
-      [=, &session](const std::string& vhost) { show_delayed(session, vhost, *o); });
-  show->add_option("queue", o->queue)->required();
+  CLI::App* show = commands.add(
+      "delayed_show", "Shows one waiting message with its payload and last error", show_delayed);
+  add_required(*show, "queue", o->queue);
   show->add_option("id", o->ids, "An id from list_delayed or list_messages")
       ->required()
       ->expected(1);
@@ -291,7 +282,7 @@ void add_delayed(CLI::App& app, Session& session) {
                                o->action = action;
                                act_on_delayed(session, vhost, *o);
                              });
-    act->add_option("queue", o->queue)->required();
+    add_required(*act, "queue", o->queue);
     act->add_option("ids", o->ids, "Ids from list_delayed or list_messages")->check(not_empty());
     act->add_option("--filter", o->filter,
                     "The filter as a JSON object with the keys of the HTTP API, such as error or "

@@ -167,9 +167,9 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
     std::cout << "--dry-run shows whether no queue matches yet or another rule wins\n";
 }
 
-void show_retry_rule(Session& session, const std::string& vhost, const std::string& name) {
-  Json rule = session.client().get(path("retry-rules", vhost, name));
-  const DeadLetterSetup setup(session, vhost, name);
+void show_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
+  Json rule = session.client().get(path("retry-rules", vhost, o.name));
+  const DeadLetterSetup setup(session, vhost, o.name);
   add_dead_letter_fields(rule, setup, setup.present_queue());
   if (session.format() == Format::json) return print_object(rule, Format::json);
   for (const char* key : {"name", "pattern", "priority"})
@@ -179,9 +179,9 @@ void show_retry_rule(Session& session, const std::string& vhost, const std::stri
   print_rule_totals(rule, false);
 }
 
-void clear_retry_rule(Session& session, const std::string& vhost, const std::string& name) {
-  const DeadLetterSetup setup(session, vhost, name);
-  const std::string dead = setup.present_queue(), at = path("retry-rules", vhost, name);
+void clear_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
+  const DeadLetterSetup setup(session, vhost, o.name);
+  const std::string dead = setup.present_queue(), at = path("retry-rules", vhost, o.name);
   const std::string of_rule = text_at(session.client().try_get(at), "dead_letter_queue");
   // The policy outlives a rule that was deleted over HTTP.
   if (dead.empty() || session.client().try_call("GET", at).status != 404)
@@ -199,34 +199,32 @@ void clear_retry_rule(Session& session, const std::string& vhost, const std::str
 }  // namespace
 
 void add_retry_rule_commands(CLI::App& app, Session& session) {
-  auto o = std::make_shared<RuleOptions>();
-  CLI::App* show = add_command_in_vhost(
-      app, session, kRetryGroup, "retry_rule", "Shows a retry rule and how many queues it covers",
-      [=, &session](const std::string& vhost) { show_retry_rule(session, vhost, o->name); });
+  const Commands<RuleOptions> commands{app, session, kRetryGroup};
+  const auto& o = commands.options;
+  CLI::App* show = commands.add("retry_rule", "Shows a retry rule and how many queues it covers",
+                                show_retry_rule);
   show->alias("retry_rule_show");
-  CLI::App* set = add_command_in_vhost(
-      app, session, kRetryGroup, "retry_rule_set",
+  CLI::App* set = commands.add(
+      "retry_rule_set",
       "Gives retries or flow settings to all present and future queues whose names match a pattern",
-      [=, &session](const std::string& vhost) { set_retry_rule(session, vhost, *o); });
+      set_retry_rule);
   set->alias("set_retry_rule");
-  CLI::App* clear = add_command_in_vhost(
-      app, session, kRetryGroup, "retry_rule_clear",
+  CLI::App* clear = commands.add(
+      "retry_rule_clear",
       "Removes a retry rule, but not its dead-letter queue; waiting messages still come "
       "back at their due time",
-      [=, &session](const std::string& vhost) { clear_retry_rule(session, vhost, o->name); });
+      clear_retry_rule);
   clear->alias("clear_retry_rule")->alias("retry_rule_delete");
   for (CLI::App* command : {show, set, clear})
-    command->add_option("name", o->name, "Name of the rule")->required()->check(not_empty());
+    add_required(*command, "name", o->name, "Name of the rule")->check(not_empty());
 
-  set->add_option("pattern", o->pattern, "Regular expression that queue names must match")
-      ->required();
+  add_required(*set, "pattern", o->pattern, "Regular expression that queue names must match");
   set->add_option("--apply-to", o->apply_to,
                   "queues (the default), classic_queues or quorum_queues");
   add_setting_options(*set, tarry::kRetryRows, o->settings);
   add_setting_options(*set, tarry::kFlowRows, o->settings);
-  set->add_option("--priority", o->priority,
-                  "If several rules match, the one with the highest priority applies")
-      ->capture_default_str();
+  add_defaulted(*set, "--priority", o->priority,
+                "If several rules match, the one with the highest priority applies");
   o->dead_letters.add_to(*set);
   set->add_flag("--dry-run", o->dry_run,
                 "Name the queues that the rule would cover or skip, without setting it");

@@ -135,60 +135,39 @@ void print_log_line(const Json& line, Format format) {
   }
 }
 
-void log_tail(Session& session, uint32_t count, const std::string& level, bool follow) {
-  Query query{{"count", std::to_string(count)}};
-  if (!level.empty()) query.emplace_back("level", level);
+struct StatusOptions {
+  std::string what, level;
+  uint64_t argument = 0;
+  uint32_t count = 50;
+  bool follow = false, no_login = false;
+};
+
+void log_tail(Session& session, const StatusOptions& o) {
+  Query query{{"count", std::to_string(o.count)}};
   for (;;) {
+    if (!o.level.empty()) query.emplace_back("level", o.level);
     const Json answer = session.client().get("/api/logs", query);
     for (const Json& line : answer["lines"]) print_log_line(line, session.format());
     std::cout.flush();
-    if (!follow) return;
+    if (!o.follow) return;
     query = {{"after", std::to_string(answer["last"].get<uint64_t>())}, {"count", "10000"}};
-    if (!level.empty()) query.emplace_back("level", level);
     std::this_thread::sleep_for(std::chrono::milliseconds(500));
   }
 }
 
-void add_check(CLI::App& app, Session& session) {
-  struct Options {
-    std::string what;
-    uint64_t argument = 0;
-  };
-  auto options = std::make_shared<Options>();
-  CLI::App* check = add_command(
-      app, kStatusGroup, "check",
-      "Runs a health check; exits with 0 if it passes, or prints the reason and exits with 1",
-      [=, &session] {
-        const std::string base = "/api/health/checks/";
-        if (options->what == "port")
-          return health_check(session, base + "port-listener/" + std::to_string(options->argument));
-        if (options->what == "retries") {
-          const uint64_t limit = options->argument == 0 ? 60'000 : options->argument;
-          return health_check(session, base + "retries-on-time/" + std::to_string(limit));
-        }
-        if (options->what == "quorum")
-          return health_check(session, base + "node-is-quorum-critical");
-        health_check(session, base + (options->what == "alive"   ? "is-in-service"
-                                      : options->what == "ready" ? "ready-to-serve-clients"
-                                                                 : "alarms"));
-      });
-  check
-      ->add_option("what", options->what,
-                   "Check to run; port takes a port number, retries takes a duration, and "
-                   "quorum passes if the cluster can go on without this node")
-      ->required()
-      ->check(one_of({"alive", "ready", "alarms", "port", "retries", "quorum"}));
-  check
-      ->add_option("argument", options->argument,
-                   "For port, the port that must have a listener. For retries, how late a due "
-                   "message may be, in ms or such as 30s (default 1m)")
-      ->transform(duration_in(1));
+std::string route_of_check(const StatusOptions& o) {
+  if (o.what == "port") return "port-listener/" + std::to_string(o.argument);
+  if (o.what == "retries")
+    return "retries-on-time/" + std::to_string(o.argument == 0 ? 60'000 : o.argument);
+  if (o.what == "quorum") return "node-is-quorum-critical";
+  if (o.what == "alive") return "is-in-service";
+  return o.what == "ready" ? "ready-to-serve-clients" : "alarms";
 }
 
 /// Without a log-in nothing is refused, and so nothing logged: for who asks every few seconds.
-void ping_broker(Session& session, bool no_login) {
+void ping_broker(Session& session, const StatusOptions& o) {
   static constexpr const char* kAnything = "/api/whoami";
-  if (no_login) {
+  if (o.no_login) {
     session.target.user.clear();
     const Answer answer = session.client().try_call("GET", kAnything);
     if (answer.status >= 500) {
@@ -210,27 +189,29 @@ void add_status_commands(CLI::App& app, Session& session) {
       app, kStatusGroup, "status",
       "Shows the version, uptime, listeners, object and message counts, memory and disk space",
       [&session] { status(session); });
-  auto no_login = std::make_shared<bool>(false);
-  CLI::App* ping = add_command(app, kStatusGroup, "ping", "Checks that the broker responds",
-                               [=, &session] { ping_broker(session, *no_login); });
-  ping->add_flag("--no-login", *no_login,
+  const Commands<StatusOptions> commands{app, session, kStatusGroup};
+  const auto& o = commands.options;
+  commands.add("ping", "Checks that the broker responds", ping_broker)
+      ->add_flag("--no-login", o->no_login,
                  "Send no credentials, and count an HTTP 401 response as success");
-  add_check(app, session);
-  struct LogOptions {
-    uint32_t count = 50;
-    std::string level;
-    bool follow = false;
-  };
-  auto log = std::make_shared<LogOptions>();
-  CLI::App* tail =
-      add_command(app, kStatusGroup, "log_tail", "Shows the last lines of the broker log",
-                  [=, &session] { log_tail(session, log->count, log->level, log->follow); });
-  tail->add_option("-n,--lines", log->count, "Number of lines")
-      ->capture_default_str()
-      ->check(CLI::Range(1, 10000));
-  tail->add_option("--level", log->level, "Show only lines of this level or a more severe one")
+  CLI::App* check = add_command(
+      app, kStatusGroup, "check",
+      "Runs a health check; exits with 0 if it passes, or prints the reason and exits with 1",
+      [o, &session] { health_check(session, "/api/health/checks/" + route_of_check(*o)); });
+  add_required(*check, "what", o->what,
+               "Check to run; port takes a port number, retries takes a duration, and "
+               "quorum passes if the cluster can go on without this node")
+      ->check(one_of({"alive", "ready", "alarms", "port", "retries", "quorum"}));
+  check
+      ->add_option("argument", o->argument,
+                   "For port, the port that must have a listener. For retries, how late a due "
+                   "message may be, in ms or such as 30s (default 1m)")
+      ->transform(duration_in(1));
+  CLI::App* tail = commands.add("log_tail", "Shows the last lines of the broker log", log_tail);
+  add_defaulted(*tail, "-n,--lines", o->count, "Number of lines")->check(CLI::Range(1, 10000));
+  tail->add_option("--level", o->level, "Show only lines of this level or a more severe one")
       ->check(one_of({"trace", "debug", "info", "warning", "error"}));
-  tail->add_flag("--follow", log->follow, "Keep printing new lines until interrupted");
+  tail->add_flag("--follow", o->follow, "Keep printing new lines until interrupted");
 }
 
 }  // namespace ctl

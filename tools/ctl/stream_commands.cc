@@ -44,15 +44,14 @@ void add_stream_commands(CLI::App& app, Session& session) {
     CLI::App* command = add_command_in_vhost(
         app, session, kStreamGroup, name, help,
         [o, run](const std::string& vhost) { run(path("queues", vhost, o->stream), vhost); });
-    command->add_option("stream", o->stream)->required();
+    add_required(*command, "stream", o->stream);
     return command;
   };
   using Text = const std::string&;
   CLI::App* read = add("read_stream", "Shows messages of a stream, which keeps them",
                        [o, &session](Text at, Text) { read_stream(session, at, *o); });
-  read->add_option("--from", o->point, kPointHelp)->capture_default_str();
-  read->add_option("-n,--count", o->count, "Maximum number of messages")
-      ->capture_default_str()
+  add_defaulted(*read, "--from", o->point, kPointHelp);
+  add_defaulted(*read, "-n,--count", o->count, "Maximum number of messages")
       ->check(CLI::Range(1, 10'000));
   add_stored_filter_options(*read, o->filter);
   add_example(*read, "  tarrymqctl read_stream events --from 2h --routing-key order.paid -n 100");
@@ -63,29 +62,27 @@ void add_stream_commands(CLI::App& app, Session& session) {
       });
   CLI::App* move = add("move_reader", "Sets where a named reader or a fed queue continues",
                        [o, &session](Text at, Text) { move_reader(session, at, *o); });
-  move->add_option("reader", o->reader, "The consumer tag; the reader is created if it is new")
-      ->required()
+  add_required(*move, "reader", o->reader, "The consumer tag; the reader is created if it is new")
       ->check(not_empty());
-  move->add_option("to", o->point, kPointHelp)->required();
+  add_required(*move, "to", o->point, kPointHelp);
   move->add_flag("--fed-queue", o->is_queue, "The reader is a queue with x-stream-source");
-  add("forget_reader", "Forgets the place of a named reader that is not connected",
-      [o, &session](Text at, Text) {
-        session.client().remove(at + "/reader?name=" + encode(o->reader));
-      })
-      ->add_option("reader", o->reader)
-      ->required()
-      ->check(not_empty());
-  add("trim_stream", "Drops the whole segments before a point, but never the newest",
-      [o, &session](Text at, Text vhost) {
-        session.confirm([&] {
-          return "drop the messages before " + o->point + " from stream '" + o->stream +
-                 "' in vhost '" + vhost + "'";
-        });
-        print_object(session.client().send("POST", at + "/trim", {{"before", o->point}}),
-                     session.format());
-      })
-      ->add_option("before", o->point, kPointHelp)
-      ->required();
+  CLI::App* forget =
+      add("forget_reader", "Forgets the place of a named reader that is not connected",
+          [o, &session](Text at, Text) {
+            session.client().remove(at + "/reader?name=" + encode(o->reader));
+          });
+  add_required(*forget, "reader", o->reader)->check(not_empty());
+  CLI::App* trim =
+      add("trim_stream", "Drops the whole segments before a point, but never the newest",
+          [o, &session](Text at, Text vhost) {
+            session.confirm([&] {
+              return "drop the messages before " + o->point + " from stream '" + o->stream +
+                     "' in vhost '" + vhost + "'";
+            });
+            print_object(session.client().send("POST", at + "/trim", {{"before", o->point}}),
+                         session.format());
+          });
+  add_required(*trim, "before", o->point, kPointHelp);
 }
 
 }  // namespace ctl

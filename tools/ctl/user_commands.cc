@@ -17,7 +17,7 @@ Json user_as_is(Session& session, const std::string& name) {
 }
 
 struct UserOptions {
-  std::string name, password;
+  std::string name, password, exchange, limits;
   std::vector<std::string> tags;
 };
 
@@ -35,7 +35,8 @@ void add_user(Session& session, const UserOptions& options) {
               options.name + " '.*' '.*' '.*'");
 }
 
-void delete_user(Session& session, const std::string& name) {
+void delete_user(Session& session, const UserOptions& options) {
+  const std::string& name = options.name;
   session.confirm([&]() -> std::string {
     const Json connections =
         session.client().try_get(path("connections/username", name), {{"columns", "name"}});
@@ -60,146 +61,115 @@ void authenticate(Session& session, const UserOptions& options) {
                    : ""));
 }
 
-void add_user_management(CLI::App& app, Session& session) {
-  auto o = std::make_shared<UserOptions>();
-  const auto command = [&app](const char* name, const char* help, std::function<void()> run) {
-    return add_command(app, kUserGroup, name, help, std::move(run));
-  };
-  CLI::App* add = command("add_user", "Creates a user; only users with --tags can use the HTTP API",
-                          [=, &session] { add_user(session, *o); });
-  add->add_option("name", o->name)->required();
-  add->add_option("password", o->password, "Password; if omitted, it is read from standard input");
-  add->add_option(
-         "--tags", o->tags,
-         "Any of administrator, monitoring, policymaker, management, impersonator and protected")
-      ->delimiter(',');
-  command("delete_user", "Deletes a user and closes the connections of that user",
-          [=, &session] { delete_user(session, o->name); })
-      ->add_option("name", o->name)
-      ->required();
-  CLI::App* change = command("change_password", "Changes the password of a user", [=, &session] {
-    Json user = user_as_is(session, o->name);
-    session.client().send("PUT", path("users", o->name),
-                          {{"password", password_or_stdin(o->password)}, {"tags", user["tags"]}});
-  });
-  change->add_option("name", o->name)->required();
-  change->add_option("password", o->password,
-                     "Password; if omitted, it is read from standard input");
-  command("clear_password", "Removes the password of a user, which disables login by password",
-          [=, &session] {
-            Json user = user_as_is(session, o->name);
-            session.client().send("PUT", path("users", o->name),
-                                  {{"password_hash", ""}, {"tags", user["tags"]}});
-          })
-      ->add_option("name", o->name)
-      ->required();
+void change_password(Session& session, const UserOptions& o) {
+  Json user = user_as_is(session, o.name);
+  session.client().send("PUT", path("users", o.name),
+                        {{"password", password_or_stdin(o.password)}, {"tags", user["tags"]}});
+}
+
+void clear_password(Session& session, const UserOptions& o) {
+  Json user = user_as_is(session, o.name);
+  session.client().send("PUT", path("users", o.name),
+                        {{"password_hash", ""}, {"tags", user["tags"]}});
+}
+
+void set_user_tags(Session& session, const UserOptions& o) {
+  Json user = user_as_is(session, o.name);
+  user["tags"] = o.tags;
+  session.client().send("PUT", path("users", o.name), user);
+}
+
+void hash_password(Session& session, const UserOptions& o) {
+  const Json answer = session.client().send("PUT", "/api/auth/hash_password",
+                                            {{"password", password_or_stdin(o.password)}});
+  std::cout << answer.value("ok", "") << "\n";
+}
+
+void clear_topic_permissions(Session& session, const std::string& vhost, const UserOptions& o) {
+  const std::string at = path("topic-permissions", vhost, o.name);
+  session.client().remove(o.exchange.empty() ? at : at + "/" + encode(o.exchange));
+}
+
+void add_user_management(const Commands<UserOptions>& commands) {
+  constexpr const char* kTagsHelp =
+      "Any of administrator, monitoring, policymaker, management, impersonator and protected";
+  UserOptions& o = *commands.options;
+  CLI::App* add = commands.add(
+      "add_user", "Creates a user; only users with --tags can use the HTTP API", add_user);
+  CLI::App* remove = commands.add(
+      "delete_user", "Deletes a user and closes the connections of that user", delete_user);
+  CLI::App* change =
+      commands.add("change_password", "Changes the password of a user", change_password);
+  CLI::App* clear = commands.add("clear_password",
+                                 "Removes the password of a user, which disables login by password",
+                                 clear_password);
   CLI::App* tags =
-      command("set_user_tags", "Replaces the tags of a user; with no tags, removes them all",
-              [=, &session] {
-                Json user = user_as_is(session, o->name);
-                user["tags"] = o->tags;
-                session.client().send("PUT", path("users", o->name), user);
-              });
-  tags->add_option("name", o->name)->required();
-  tags->add_option(
-      "tags", o->tags,
-      "Any of administrator, monitoring, policymaker, management, impersonator and protected");
-  CLI::App* check = command("authenticate_user", "Checks the password of a user",
-                            [=, &session] { authenticate(session, *o); });
-  check->add_option("name", o->name)->required();
-  check->add_option("password", o->password,
-                    "Password; if omitted, it is read from standard input");
-  command("hash_password", "Prints a salted password hash for use in a definitions file",
-          [=, &session] {
-            const Json answer = session.client().send(
-                "PUT", "/api/auth/hash_password", {{"password", password_or_stdin(o->password)}});
-            std::cout << answer.value("ok", "") << "\n";
-          })
-      ->add_option("password", o->password, "Password; if omitted, it is read from standard input");
-}
-
-struct PermissionOptions {
-  std::string user, exchange, configure, write, read, limits;
-};
-
-void set_limits(Session& session, const std::string& at, const Json& limits) {
-  for (const auto& [name, value] : limits.items())
-    session.client().send("PUT", at + "/" + encode(name), {{"value", value}});
-}
-
-void add_permissions(CLI::App& app, Session& session) {
-  auto o = std::make_shared<PermissionOptions>();
-  CLI::App* set = add_command_in_vhost(
-      app, session, kUserGroup, "set_permissions",
-      "Sets the permissions of a user in --vhost, as regular expressions that match "
-      "names",
-      [=, &session](const std::string& vhost) {
-        session.client().send(
-            "PUT", path("permissions", vhost, o->user),
-            {{"configure", o->configure}, {"write", o->write}, {"read", o->read}});
-      });
-  set->add_option("user", o->user)->required();
-  set->add_option(
-         "configure", o->configure,
-         "Names that the user may declare and delete; '' matches nothing and '.*' everything")
-      ->required();
-  set->add_option("write", o->write, "Names that the user may publish to")->required();
-  set->add_option("read", o->read, "Names that the user may consume from and bind to")->required();
-  add_command_in_vhost(app, session, kUserGroup, "clear_permissions",
-                       "Removes the permissions of a user in --vhost",
-                       [=, &session](const std::string& vhost) {
-                         session.client().remove(path("permissions", vhost, o->user));
-                       })
-      ->add_option("user", o->user)
-      ->required();
-  CLI::App* topic = add_command_in_vhost(
-      app, session, kUserGroup, "set_topic_permissions",
-      "Restricts the routing keys that a user may use on a topic exchange in --vhost",
-      [=, &session](const std::string& vhost) {
-        session.client().send("PUT", path("topic-permissions", vhost, o->user),
-                              {{"exchange", o->exchange}, {"write", o->write}, {"read", o->read}});
-      });
-  topic->add_option("user", o->user)->required();
-  topic->add_option("exchange", o->exchange)->required();
-  topic
-      ->add_option("write", o->write,
-                   "Regular expression for the keys that the user may publish with; {username} and "
-                   "{vhost} are expanded")
-      ->required();
-  topic->add_option("read", o->read, "Regular expression for the keys that the user may bind with")
-      ->required();
-  CLI::App* clear = add_command_in_vhost(
-      app, session, kUserGroup, "clear_topic_permissions",
-      "Removes the topic permissions of a user in --vhost",
-      [=, &session](const std::string& vhost) {
-        const std::string at = path("topic-permissions", vhost, o->user);
-        session.client().remove(o->exchange.empty() ? at : at + "/" + encode(o->exchange));
-      });
-  clear->add_option("user", o->user)->required();
-  clear->add_option("exchange", o->exchange, "Remove only the permissions for this exchange")
-      ->check(not_empty());
-  CLI::App* limits = add_command(app, kUserGroup, "set_user_limits",
-                                 "Sets connection and channel limits for a user", [=, &session] {
-                                   set_limits(session, path("user-limits", o->user),
-                                              json_object("limits", o->limits));
-                                 });
-  limits->add_option("user", o->user)->required();
-  limits
-      ->add_option("limits", o->limits,
-                   "JSON object, such as '{\"max-connections\": 10, \"max-channels\": 50}'")
-      ->required();
-  CLI::App* unlimited = add_command(
-      app, kUserGroup, "clear_user_limits", "Removes one limit of a user",
-      [=, &session] { session.client().remove(path("user-limits", o->user, o->limits)); });
-  unlimited->add_option("user", o->user)->required();
-  unlimited->add_option("limit", o->limits, "max-connections or max-channels")->required();
+      commands.add("set_user_tags", "Replaces the tags of a user; with no tags, removes them all",
+                   set_user_tags);
+  CLI::App* check =
+      commands.add("authenticate_user", "Checks the password of a user", authenticate);
+  CLI::App* hash =
+      commands.add("hash_password", "Prints a salted password hash for use in a definitions file",
+                   hash_password);
+  for (CLI::App* command : {add, remove, change, clear, tags, check})
+    add_required(*command, "name", o.name);
+  for (CLI::App* command : {add, change, check, hash})
+    command->add_option("password", o.password,
+                        "Password; if omitted, it is read from standard input");
+  add->add_option("--tags", o.tags, kTagsHelp)->delimiter(',');
+  tags->add_option("tags", o.tags, kTagsHelp);
 }
 
 }  // namespace
 
+void set_limits(Session& session, const std::string& at, const std::string& limits) {
+  const Json values = json_object("limits", limits);
+  for (const auto& [name, value] : values.items())
+    session.client().send("PUT", at + "/" + encode(name), {{"value", value}});
+}
+
 void add_user_commands(CLI::App& app, Session& session) {
-  add_user_management(app, session);
-  add_permissions(app, session);
+  const Commands<UserOptions> commands{app, session, kUserGroup};
+  const auto& o = commands.options;
+  add_user_management(commands);
+  add_request(
+      app, session, kUserGroup, "set_permissions",
+      "Sets the permissions of a user in --vhost, as regular expressions that match names",
+      "PUT permissions/{vhost}/{user}",
+      {{"user"},
+       {"configure",
+        "Names that the user may declare and delete; '' matches nothing and '.*' everything"},
+       {"write", "Names that the user may publish to"},
+       {"read", "Names that the user may consume from and bind to"}});
+  add_request(app, session, kUserGroup, "clear_permissions",
+              "Removes the permissions of a user in --vhost", "DELETE permissions/{vhost}/{user}",
+              {{"user"}});
+  add_request(app, session, kUserGroup, "set_topic_permissions",
+              "Restricts the routing keys that a user may use on a topic exchange in --vhost",
+              "PUT topic-permissions/{vhost}/{user}",
+              {{"user"},
+               {"exchange"},
+               {"write",
+                "Regular expression for the keys that the user may publish with; {username} and "
+                "{vhost} are expanded"},
+               {"read", "Regular expression for the keys that the user may bind with"}});
+  CLI::App* clear =
+      commands.add("clear_topic_permissions", "Removes the topic permissions of a user in --vhost",
+                   clear_topic_permissions);
+  add_required(*clear, "user", o->name);
+  clear->add_option("exchange", o->exchange, "Remove only the permissions for this exchange")
+      ->check(not_empty());
+  CLI::App* limits =
+      commands.add("set_user_limits", "Sets connection and channel limits for a user",
+                   [](Session& s, const UserOptions& given) {
+                     set_limits(s, path("user-limits", given.name), given.limits);
+                   });
+  add_required(*limits, "user", o->name);
+  add_required(*limits, "limits", o->limits,
+               "JSON object, such as '{\"max-connections\": 10, \"max-channels\": 50}'");
+  add_request(app, session, kUserGroup, "clear_user_limits", "Removes one limit of a user",
+              "DELETE user-limits/{user}/{limit}",
+              {{"user"}, {"limit", "max-connections or max-channels"}});
 }
 
 }  // namespace ctl

@@ -25,7 +25,7 @@ std::string vhost_deletion_plan(Session& session, const std::string& vhost) {
 void add_vhost_commands(CLI::App& app, Session& session) {
   constexpr const char* kGroup = "Virtual hosts";
   struct Options {
-    std::string name, description, queue_type, limits;
+    std::string description, queue_type, limits;
     std::vector<std::string> tags;
   };
   auto o = std::make_shared<Options>();
@@ -61,15 +61,10 @@ void add_vhost_commands(CLI::App& app, Session& session) {
   CLI::App* limits = add_command_in_vhost(
       app, session, kGroup, "set_vhost_limits", "Sets connection and queue limits for --vhost",
       [=, &session](const std::string& vhost) {
-        const Json values = json_object("limits", o->limits);
-        for (const auto& [name, value] : values.items()) {
-          session.client().send("PUT", path("vhost-limits", vhost, name), {{"value", value}});
-        }
+        set_limits(session, path("vhost-limits", vhost), o->limits);
       });
-  limits
-      ->add_option("limits", o->limits,
-                   "JSON object, such as '{\"max-connections\": 100, \"max-queues\": 50}'")
-      ->required();
+  add_required(*limits, "limits", o->limits,
+               "JSON object, such as '{\"max-connections\": 100, \"max-queues\": 50}'");
   add_command_in_vhost(
       app, session, kGroup, "clear_vhost_limits", "Removes all limits of --vhost",
       [&session](const std::string& vhost) {
@@ -79,12 +74,8 @@ void add_vhost_commands(CLI::App& app, Session& session) {
           }
         }
       });
-  add_command(app, kGroup, "set_cluster_name", "Sets the cluster name that the broker reports",
-              [=, &session] {
-                session.client().send("PUT", "/api/cluster-name", {{"name", o->name}});
-              })
-      ->add_option("name", o->name)
-      ->required();
+  add_request(app, session, kGroup, "set_cluster_name",
+              "Sets the cluster name that the broker reports", "PUT cluster-name", {{"name"}});
 }
 
 }  // namespace ctl

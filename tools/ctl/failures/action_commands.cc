@@ -91,9 +91,7 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   if (action.takes_dropped && o.ids.empty() && matched_in(answer) == 0)
     point_to_trash(session, {vhost}, o.filter);
   if (o.dry_run) return say_problems(session, answer);
-  std::string problems;
-  for (const Json& problem : answer["problems"])
-    problems += (problems.empty() ? "" : "; ") + cell(problem);
+  const std::string problems = joined(answer["problems"], "; ");
   const uint64_t dead = number_at(answer, "matched.dead"),
                  dropped = number_at(answer, "matched.dropped");
   for (const Json& id : answer["redrives"]) {
@@ -147,10 +145,8 @@ void add_action_commands(CLI::App& app, Session& session) {
     return command;
   };
   add_retry_options(*add(kRetryAction), *o);
-  add(kPostponeAction)
-      ->add_option_function<std::string>(
-          "--for,--delay", [o](const std::string& delay) { o->body["delay"] = delay; },
-          "No retry comes before this time has passed, such as 30m")
+  add_field(*add(kPostponeAction), "--for,--delay", o->body, "delay",
+            "No retry comes before this time has passed, such as 30m")
       ->required()
       ->check(with_unit());
   add(kDeadLetterAction);

@@ -75,10 +75,9 @@ bool DeadLetterSetup::is_needed(const Json& body) const {
         !refusal.line.starts_with("unknown key 'dead_letter_queue'"))
       throw;
   }
-  session_.say(
-      "tarrymqctl: warning: the broker cannot store a rule's dead-letter queue until its upgrade "
-      "is "
-      "finished, so policy '" +
+  session_.warn(
+      "the broker cannot store a rule's dead-letter queue until its upgrade is finished, so policy "
+      "'" +
       policy_ + "' stands in; an older version ignores it for a queue with another policy");
   return true;
 }

@@ -262,7 +262,8 @@ class Tail {
     for (const std::string place : {"queue", "stored_in"}) {
       Json filter = options_.filter;
       filter.update({{place, options_.queue}, {"failed_after", floor_ms_}});
-      if (place == "stored_in") filter["state"] = "dead";
+      if (place == "stored_in")
+        filter["state"] = "dead";
       else if (knows_trash_)
         filter["state"] = {"waiting", "dead", "dropped"};
       const uint64_t matched =
@@ -302,7 +303,7 @@ class Tail {
   const VhostFilter vhost_;
   const TailOptions& options_;
   bool knows_trash_ = false;  // An older broker refuses the state dropped.
-  uint64_t floor_ms_;  // Messages that last failed up to this time have been seen.
+  uint64_t floor_ms_;         // Messages that last failed up to this time have been seen.
   uint64_t since_ms_;  // `printed_` has all that was printed of the failures after this time.
   std::deque<std::pair<LiveClock::time_point, uint64_t>> latest_;
   std::map<Key, size_t> printed_;
@@ -333,25 +334,23 @@ void tail(Session& session, const std::string& vhost, const TailOptions& o) {
 }  // namespace
 
 void add_live_commands(CLI::App& app, Session& session) {
-  auto t = std::make_shared<TopOptions>();
-  CLI::App* view = add_command_across_vhosts(
-      app, session, kFailureGroup, "top",
-      "Shows what is wrong, and the failing and busiest queues; refreshes on a terminal",
-      [t, &session](const VhostFilter& vhosts) { top(session, vhosts, *t); });
+  const Commands<TopOptions> tops{app, session, kFailureGroup};
+  const auto& t = tops.options;
+  CLI::App* view = tops.add(
+      "top", "Shows what is wrong, and the failing and busiest queues; refreshes on a terminal",
+      top);
   view->add_flag("--once", t->once, "Print once, as it does into a pipe or a file");
-  view->add_option("-n,--count", t->count, "Maximum number of queues")
-      ->capture_default_str()
+  add_defaulted(*view, "-n,--count", t->count, "Maximum number of queues")
       ->check(CLI::Range(1, 1000));
   view->add_option("--interval", t->interval_ms, "Time between refreshes, such as 5s (default 2s)")
       ->transform(duration_in(1, 200, 3'600'000).description(""));
 
-  auto o = std::make_shared<TailOptions>();
-  CLI::App* follow = add_command_in_vhost(
-      app, session, kFailureGroup, "tail",
-      "Prints the new failures and dead letters of a queue, without delivering any message",
-      [o, &session](const std::string& vhost) { tail(session, vhost, *o); });
-  follow->add_option("queue", o->queue, "A work queue, or a dead-letter queue")
-      ->required()
+  const Commands<TailOptions> commands{app, session, kFailureGroup};
+  const auto& o = commands.options;
+  CLI::App* follow = commands.add(
+      "tail", "Prints the new failures and dead letters of a queue, without delivering any message",
+      tail);
+  add_required(*follow, "queue", o->queue, "A work queue, or a dead-letter queue")
       ->check(not_empty());
   add_filter_options(
       *follow, o->filter,

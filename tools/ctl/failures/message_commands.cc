@@ -227,35 +227,29 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
 }  // namespace
 
 void add_message_commands(CLI::App& app, Session& session) {
-  auto o = std::make_shared<ReadOptions>();
-  using Run = void (*)(Session&, const VhostFilter&, const ReadOptions&);
-  const auto add = [&](const char* name, const char* help, Run run) {
-    return add_command_across_vhosts(
-        app, session, kFailureGroup, name, help,
-        [o, run, &session](const VhostFilter& vhosts) { run(session, vhosts, *o); });
-  };
-  CLI::App* causes =
-      add("list_failures", "Counts waiting retries, dead letters and dropped messages by cause",
-          list_failures);
+  const Commands<ReadOptions> commands{app, session, kFailureGroup};
+  const auto& o = commands.options;
+  CLI::App* causes = commands.add(
+      "list_failures", "Counts waiting retries, dead letters and dropped messages by cause",
+      list_failures);
   add_example(*causes, "  tarrymqctl list_failures --queue payments");
-  CLI::App* list =
-      add("list_messages", "Lists dead letters, newest first, and then waiting retries",
-          [](Session& s, const VhostFilter& vhosts, const ReadOptions& options) {
-            print_messages(s, vhosts, options,
-                           {"id", "queue", "state", "attempt", "failed", "message_id", "error"});
-          });
+  CLI::App* list = commands.add(
+      "list_messages", "Lists dead letters, newest first, and then waiting retries",
+      [](Session& s, const VhostFilter& vhosts, const ReadOptions& options) {
+        print_messages(s, vhosts, options,
+                       {"id", "queue", "state", "attempt", "failed", "message_id", "error"});
+      });
   add_example(*list, "  tarrymqctl list_messages --queue payments --state dead --error timeout");
-  CLI::App* find =
-      add("find", "Searches all stored messages for a text, without delivering any; Ctrl-C cancels",
-          [](Session& s, const VhostFilter& vhosts, const ReadOptions& options) {
-            ReadOptions search = options;
-            search.filter["text"] = options.word;
-            search.filter.emplace("state", "any");
-            print_messages(s, vhosts, search,
-                           {"id", "queue", "state", "stored_in", "attempt", "message_id", "error"});
-          });
-  find->add_option("text", o->word, "Part of a body, an id, a routing key, a header or an error")
-      ->required()
+  CLI::App* find = commands.add(
+      "find", "Searches all stored messages for a text, without delivering any; Ctrl-C cancels",
+      [](Session& s, const VhostFilter& vhosts, const ReadOptions& options) {
+        ReadOptions search = options;
+        search.filter["text"] = options.word;
+        search.filter.emplace("state", "any");
+        print_messages(s, vhosts, search,
+                       {"id", "queue", "state", "stored_in", "attempt", "message_id", "error"});
+      });
+  add_required(*find, "text", o->word, "Part of a body, an id, a routing key, a header or an error")
       ->check(not_empty());
   add_filter_options(*find, o->filter, {"text"});
   find->get_option("--state")->description("Repeat it for several; the default is any");
@@ -266,18 +260,16 @@ void add_message_commands(CLI::App& app, Session& session) {
                      "and a script all")
         ->check(not_empty());
   }
-  add("show_message", "Shows a message with its attempts, its whole error and its body",
-      show_message)
-      ->add_option("id", o->word, "The id from list_messages, find or tail")
-      ->required()
-      ->check(not_empty());
-  CLI::App* save =
-      add("export_messages",
-          "Writes the matching messages to standard output, and leaves them where they are",
-          export_messages);
-  save->add_option("--format", o->format, "jsonl has whole bodies, and csv is for spreadsheets")
-      ->check(one_of({"jsonl", "csv"}))
-      ->capture_default_str();
+  CLI::App* show =
+      commands.add("show_message",
+                   "Shows a message with its attempts, its whole error and its body", show_message);
+  add_required(*show, "id", o->word, "The id from list_messages, find or tail")->check(not_empty());
+  CLI::App* save = commands.add(
+      "export_messages",
+      "Writes the matching messages to standard output, and leaves them where they are",
+      export_messages);
+  add_defaulted(*save, "--format", o->format, "jsonl has whole bodies, and csv is for spreadsheets")
+      ->check(one_of({"jsonl", "csv"}));
   add_example(*save, "  tarrymqctl export_messages --state dead --format csv > dead.csv");
   for (CLI::App* command : {causes, list, save}) add_filter_options(*command, o->filter);
   causes->get_option("--state")->description(

@@ -78,12 +78,19 @@ void redrive(Session& session, const std::string& vhost, const RedriveOptions& o
   require_completed(end);
 }
 
+void show_redrive(Session& session, const VhostFilter& vhosts, const RedriveOptions& o) {
+  print_object(find_redrive(session, vhosts, o.id), session.format());
+}
+
+void cancel_redrive(Session& session, const VhostFilter& vhosts, const RedriveOptions& o) {
+  (void)find_redrive(session, vhosts, o.id);
+  session.client().remove(path("redrives", o.id));
+}
+
 void add_redrive_options(CLI::App* command, RedriveOptions& o) {
-  command
-      ->add_option(
-          "--target", o.target,
-          "Target queue, or origin to return each message to the queue that dead-lettered it")
-      ->capture_default_str();
+  add_defaulted(
+      *command, "--target", o.target,
+      "Target queue, or origin to return each message to the queue that dead-lettered it");
   command->add_option("--max-messages,--limit", o.limit,
                       "Maximum number of messages to move; 0 means no limit");
   command
@@ -103,12 +110,9 @@ void add_replay_command(CLI::App& app, Session& session, const std::shared_ptr<R
       app, session, kStreamGroup, "replay",
       "Copies a stretch of a stream to a queue or an exchange, as a redrive in the background",
       [=, &session](const std::string& vhost) { redrive(session, vhost, *o, true); });
-  replay->add_option("stream", o->queue)->required();
+  add_required(*replay, "stream", o->queue);
   const auto add = [&](const char* name, const char* key, const char* help) {
-    replay
-        ->add_option_function<std::string>(
-            name, [o, key](const std::string& value) { o->replay[key] = value; }, help)
-        ->check(not_empty());
+    add_field(*replay, name, o->replay, key, help)->check(not_empty());
   };
   add("--from", "from", kPointHelp);
   add("--to", "to", "Where it ends, in the same forms; the default is the present end");
@@ -149,17 +153,16 @@ void require_completed(const Json& redrive) {
 }
 
 void add_redrive_commands(CLI::App& app, Session& session) {
-  auto o = std::make_shared<RedriveOptions>();
+  const Commands<RedriveOptions> commands{app, session, kRedriveGroup};
+  const auto& o = commands.options;
   CLI::App* start = add_command_in_vhost(
       app, session, kRedriveGroup, "redrive",
       "Moves dead letters back to their original queues, or to another queue, in the background",
       [=, &session](const std::string& vhost) { redrive(session, vhost, *o, false); });
-  start->add_option("source", o->queue, "The queue that holds the dead letters")->required();
+  add_required(*start, "source", o->queue, "The queue that holds the dead letters");
   add_redrive_options(start, *o);
-  start
-      ->add_option_function<std::string>(
-          "--state", [o](const std::string& state) { o->filter["state"] = state; },
-          "Move the messages in the source's trash instead of its ready ones")
+  add_field(*start, "--state", o->filter, "state",
+            "Move the messages in the source's trash instead of its ready ones")
       ->check(one_of({"dropped"}));
   start
       ->add_option_function<std::string>(
@@ -179,22 +182,12 @@ void add_redrive_commands(CLI::App& app, Session& session) {
         session.print_list(vhosts.select(session.client().get("/api/redrives")),
                            {"id", "queue", "state", "moved", "skipped", "failed", "reason"});
       });
-  add_command_across_vhosts(app, session, kRedriveGroup, "redrive_status",
-                            "Shows the progress or result of a redrive",
-                            [=, &session](const VhostFilter& vhosts) {
-                              print_object(find_redrive(session, vhosts, o->id), session.format());
-                            })
-      ->add_option("id", o->id)
-      ->required();
-  add_command_across_vhosts(
-      app, session, kRedriveGroup, "cancel_redrive",
-      "Cancels a redrive; messages that were already moved stay in their target",
-      [=, &session](const VhostFilter& vhosts) {
-        (void)find_redrive(session, vhosts, o->id);
-        session.client().remove(path("redrives", o->id));
-      })
-      ->add_option("id", o->id)
-      ->required();
+  CLI::App* show =
+      commands.add("redrive_status", "Shows the progress or result of a redrive", show_redrive);
+  CLI::App* cancel = commands.add(
+      "cancel_redrive", "Cancels a redrive; messages that were already moved stay in their target",
+      cancel_redrive);
+  for (CLI::App* command : {show, cancel}) add_required(*command, "id", o->id);
   add_replay_command(app, session, o);
 }
 

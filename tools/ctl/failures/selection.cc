@@ -113,13 +113,8 @@ Query query_of(const Json& filter) {
   return query;
 }
 
-std::string path_in(const VhostFilter& vhosts, std::string_view route) {
-  return vhosts.name ? path(route, *vhosts.name) : path(route);
-}
-
 void say_problems(const Session& session, const Json& answer) {
-  for (const Json& problem : answer.at("problems"))
-    session.say("tarrymqctl: warning: " + cell(problem));
+  for (const Json& problem : answer.at("problems")) session.warn(cell(problem));
 }
 
 bool names_state(const Json& filter, const char* state) {

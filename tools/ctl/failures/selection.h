@@ -31,8 +31,6 @@ inline void add_stored_filter_options(CLI::App& command, Json& filter) {
 }
 /// Returns the filter as the parameters of a GET.
 Query query_of(const Json& filter);
-/// Returns the path of a route that covers all vhosts or one.
-std::string path_in(const VhostFilter& vhosts, std::string_view route);
 
 /// Prints a warning for each of the `problems` in an answer.
 void say_problems(const Session& session, const Json& answer);
