@@ -2,7 +2,6 @@
 
 #include <unistd.h>
 
-#include <algorithm>
 #include <cstdio>
 
 #include "perf/link.h"
@@ -14,11 +13,6 @@
 namespace tarry::perf {
 namespace {
 
-double per_message_ns(const ProcessStats& before, const ProcessStats& after, uint64_t messages) {
-  return (after.cpu_seconds - before.cpu_seconds) * 1e9 /
-         static_cast<double>(std::max<uint64_t>(1, messages));
-}
-
 /// Seconds it took, and how many went.
 std::pair<double, uint64_t> purge(const Options& options) {
   Link link(options);
@@ -29,7 +23,7 @@ std::pair<double, uint64_t> purge(const Options& options) {
         link.call(50, 30, Encoder().u16(0).short_string(queue_name(options, i)).u8(0).bytes, 31)
             .data());
   }
-  return {static_cast<double>(now_ns() - began) * 1e-9, purged};
+  return {seconds_since(began), purged};
 }
 
 /// Waits until the queues have all that was sent, which without confirms nobody says; false when
@@ -40,14 +34,10 @@ bool wait_until_filled(const Options& options) {
   for (uint64_t last = 0;;) {
     uint64_t ready = 0;
     for (uint32_t i = 0; i < options.queues; ++i) {
-      constexpr uint8_t kPassive = 1;
       std::string name = queue_name(options, i);
-      Encoder declare;
-      declare.u16(0)
-          .short_string(name)
-          .u8(kPassive | (options.durable ? 2 : 0))
-          .raw(encode_table({}));
-      ready += load32(link.call(50, 10, declare.bytes, 11).data() + 1 + name.size());
+      ready +=
+          load32(link.call(50, 10, declare_arguments(name, options.durable, {}, true), 11).data() +
+                 1 + name.size());
     }
     if (ready >= options.count) return true;
     if (ready != last) last_move = now_ns();
@@ -72,10 +62,10 @@ int run_backlog(const Options& options) {
     well = fill.well() &&
            ((options.stream && options.confirm_window > 0) || wait_until_filled(options));
     fill.after = process_stats(options.broker_pid);
-    double seconds = static_cast<double>(now_ns() - fill.began) * 1e-9;
+    double seconds = seconds_since(fill.began);
     report.number("confirmed", fill.counters.confirmed)
         .rate("fill_per_s", fill.counters.sent, seconds)
-        .real("fill_cpu_ns_per_message", per_message_ns(fill.before, fill.after, options.count), 0)
+        .real("fill_cpu_ns_per_message", cpu_ns_each(fill.before, fill.after, options.count), 0)
         .number("heap_growth_bytes", grown(first.heap_bytes, fill.after.heap_bytes));
   }
   ProcessStats filled = process_stats(options.broker_pid), last = filled;
@@ -84,7 +74,7 @@ int run_backlog(const Options& options) {
     last = process_stats(options.broker_pid);
     report.number("purged", purged)
         .real("purge_ms", seconds * 1e3, 1)
-        .real("purge_cpu_ns_per_message", per_message_ns(filled, last, purged), 1);
+        .real("purge_cpu_ns_per_message", cpu_ns_each(filled, last, purged), 1);
     well = well && purged == options.count;
   } else if (!options.fill_only) {
     Load drain(options, 0, options.consumers);
@@ -95,8 +85,8 @@ int run_backlog(const Options& options) {
         .number("doubled", drain.findings.doubled)
         .number("out_of_order", drain.findings.out_of_order)
         .rate("drain_per_s", drain.counters.received, drain.receive_seconds())
-        .real("drain_cpu_ns_per_message",
-              per_message_ns(drain.before, drain.after, drain.expected()), 0)
+        .real("drain_cpu_ns_per_message", cpu_ns_each(drain.before, drain.after, drain.expected()),
+              0)
         .number("heap_growth_drained_bytes", grown(first.heap_bytes, drain.after.heap_bytes));
     well = well && drain.well();
   }

@@ -21,15 +21,6 @@ namespace {
 
 constexpr uint16_t kChurnedChannel = 2;
 
-std::string declare_frame(const Options& options, const std::string& name) {
-  Encoder declare;
-  declare.u16(0)
-      .short_string(name)
-      .u8(options.durable ? 2 : 0)
-      .raw(encode_table(options.queue_arguments));
-  return method_frame(1, 50, 10, declare.bytes);
-}
-
 /// Makes one, and ends it unless it is held. `name` is only a queue's.
 void once(const Options& options, Link* link, const std::string& name) {
   if (options.churned == "connections") {
@@ -50,9 +41,7 @@ int churn(const Options& options) {
   std::vector<Histogram> times(threads_wanted);
   std::atomic<uint64_t> done{0};
   ProcessStats before = process_stats(options.broker_pid);
-  int64_t began = now_ns(), end = options.seconds > 0
-                                      ? began + static_cast<int64_t>(options.seconds * 1e9)
-                                      : INT64_MAX;
+  int64_t began = now_ns(), end = end_of_run(began, options.seconds);
   std::vector<std::thread> threads;
   for (uint32_t i = 0; i < threads_wanted; ++i) {
     threads.emplace_back([&, i] {
@@ -66,20 +55,13 @@ int churn(const Options& options) {
       }
     });
   }
-  std::atomic<bool> stop{false};
-  std::thread printer([&] {
-    uint64_t last = 0;
-    for (int second = 1; !stop; ++second) {
-      while (!stop && now_ns() < began + second * 1'000'000'000ll) ::usleep(10'000);
-      if (!stop && !options.json_only) std::printf("%4d s  %lu/s\n", second, done - last);
-      std::fflush(stdout);
-      last = done;
-    }
+  auto printer = each_second(options, [&, last = 0ul]() mutable {
+    std::printf("%lu/s\n", done - last);
+    last = done;
   });
   for (auto& thread : threads) thread.join();
-  double seconds = static_cast<double>(now_ns() - began) * 1e-9;
-  stop = true;
-  printer.join();
+  double seconds = seconds_since(began);
+  printer = {};
   ProcessStats after = options.broker_pid > 0 ? process_stats(options.broker_pid) : before;
   Histogram all;
   for (auto& each : times) all.merge(each);
@@ -113,8 +95,10 @@ void run_queue_methods(const Options& options, Link& link, uint16_t answer_id, F
 }
 
 void make_queues(const Options& options, Link& link) {
-  run_queue_methods(options, link, 11,
-                    [&](const std::string& name) { return declare_frame(options, name); });
+  run_queue_methods(options, link, 11, [&](const std::string& name) {
+    return method_frame(1, 50, 10,
+                        declare_arguments(name, options.durable, options.queue_arguments));
+  });
 }
 
 void end_queues(const Options& options, Link& link) {
@@ -139,23 +123,23 @@ int hold(const Options& options) {
     first.call_on(static_cast<uint16_t>(i + 2), 20, 10, Encoder().short_string("").bytes, 11);
   }
   if (options.churned == "queues") make_queues(options, first);
-  double seconds = static_cast<double>(now_ns() - began) * 1e-9;
+  double seconds = seconds_since(began);
   ::usleep(static_cast<useconds_t>(std::max(0.2, options.seconds) * 1e6));
   ProcessStats held = process_stats(options.broker_pid);
   double end_seconds = 0;
   if (options.churned == "queues" && !options.keep_queues) {
     const int64_t end_began = now_ns();
     end_queues(options, first);
-    end_seconds = static_cast<double>(now_ns() - end_began) * 1e-9;
+    end_seconds = seconds_since(end_began);
   }
-  uint64_t grown = held.heap_bytes - std::min(held.heap_bytes, before.heap_bytes);
+  uint64_t growth = grown(before.heap_bytes, held.heap_bytes);
   Report report(options);
   report.text("what", options.churned)
       .number("held", options.hold)
       .rate("made_per_s", options.hold, seconds);
   if (end_seconds > 0) report.rate("ended_per_s", options.hold, end_seconds);
-  report.number("heap_growth_bytes", grown)
-      .real("heap_bytes_each", static_cast<double>(grown) / std::max(1u, options.hold), 0)
+  report.number("heap_growth_bytes", growth)
+      .real("heap_bytes_each", static_cast<double>(growth) / std::max(1u, options.hold), 0)
       .costs(before, held, options.hold)
       .print();
   return 0;

@@ -21,9 +21,7 @@ Consumer::Consumer(const Options& options, uint32_t index, uint32_t publishers, 
       keys_(options.reads_stream() ? 1 : std::max(options.keys, 1u)),
       keys_in_turn_(options.keys_in_turn),
       last_(size_t{publishers} * keys_, -1) {
-  // A batch that the prefetch does not allow to fill would wait for ever.
-  ack_batch_ = options.ack_batch;
-  if (options.prefetch > 0) ack_batch_ = std::min(ack_batch_, options.prefetch);
+  ack_batch_ = options.fitting_ack_batch();
   start_consuming(link_, options, index % options.queues, ack_batch_ == 0);
   link_.make_asynchronous();
 }

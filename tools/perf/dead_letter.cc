@@ -42,37 +42,24 @@ class Undertaker {
   explicit Undertaker(const Options& options)
       : options_(options),
         ledger_(options.publishers),
-        due_ns_(options.publishers, std::vector<int64_t>(options.count / options.publishers + 1)) {
-    auto add = [&] {
-      links_.push_back(std::make_unique<Link>(options));
-      return links_.back().get();
-    };
-    for (uint32_t i = 0; i < options.consumers; ++i)
-      start_consuming(*add(), options, i % options.queues, false);
-    consume(*add(), dead_name(options), true);
-    for (auto& link : links_) {
-      link->make_asynchronous();
-      polled_.push_back({link->fd(), POLLIN, 0});
-    }
-    readers_.resize(links_.size());
+        due_ns_(options.publishers, std::vector<int64_t>(options.count / options.publishers + 1)),
+        links_(options, false) {
+    consume(links_.all.emplace_back(options), dead_name(options), true);
+    links_.all.back().make_asynchronous();
   }
   void run(const std::atomic<bool>& stop) {
     while (!stop) {
-      for (size_t i = 0; i < links_.size(); ++i)
-        polled_[i].events = POLLIN | (links_[i]->out.empty() ? 0 : POLLOUT);
-      ::poll(polled_.data(), polled_.size(), 20);
-      for (size_t i = 0; i < links_.size(); ++i) {
-        Link& link = *links_[i];
-        bool dead = i + 1 == links_.size();
-        readers_[i].read(link, [&](const Delivery& delivery) {
-          if (dead) {
+      links_.wait();
+      for (Receiver& link : links_.all) {
+        link.read([&](const Delivery& delivery) {
+          if (&link == &links_.all.back()) {  // of the dead-letter queue
             if (!ledger_.note(delivery.number))
               ++doubled;
             else
               buried.fetch_add(1, std::memory_order_relaxed);
             return;
           }
-          time_retry(delivery.number, readers_[i].arrived_ns());
+          time_retry(delivery.number, link.arrived_ns());
           link.settle(kBasicReject, delivery.tag, options_.rejects > 0 ? 1 : 0);  // requeue
           rejected.fetch_add(1, std::memory_order_relaxed);
         });
@@ -98,9 +85,7 @@ class Undertaker {
   const Options& options_;
   Ledger ledger_;
   std::vector<std::vector<int64_t>> due_ns_;  // by publisher and sequence; 0 before a rejection
-  std::vector<std::unique_ptr<Link>> links_;
-  std::vector<DeliveryReader> readers_;
-  std::vector<pollfd> polled_;
+  Receivers links_;
 };
 
 }  // namespace
@@ -115,23 +100,20 @@ int run_dead_letter(const Options& options) {
   std::thread rejecting([&] { undertaker.run(stop); });
   auto filler = std::make_unique<Filler>(options);
   uint64_t last = 0;
-  for (int64_t second = 1; undertaker.buried < options.count && now_ns() - last_move < patience;) {
+  auto printer = each_second(options, [&] {
+    std::printf("sent %lu  rejected %lu  dead %lu\n", filler->counters.sent.load(),
+                undertaker.rejected.load(), undertaker.buried.load());
+  });
+  while (undertaker.buried < options.count && now_ns() - last_move < patience) {
     ::poll(nullptr, 0, 2);
     uint64_t moved = undertaker.rejected + undertaker.buried;
     if (moved != last) last_move = now_ns();
     last = moved;
-    if (now_ns() < began + second * 1'000'000'000ll) continue;
-    if (!options.json_only) {
-      std::printf("%4ld s  sent %lu  rejected %lu  dead %lu\n", second,
-                  filler->counters.sent.load(), undertaker.rejected.load(),
-                  undertaker.buried.load());
-      std::fflush(stdout);
-    }
-    ++second;
   }
-  double seconds = static_cast<double>(now_ns() - began) * 1e-9;
+  double seconds = seconds_since(began);
   stop = true;
   rejecting.join();
+  printer = {};
   ProcessStats after = options.broker_pid > 0 ? process_stats(options.broker_pid) : before;
   uint64_t buried = undertaker.buried, rejections = options.count * (options.rejects + 1ull);
   Report(options)

@@ -1,7 +1,11 @@
 #pragma once
 
+#include <poll.h>
+
 #include <algorithm>
 #include <cstring>
+#include <deque>
+#include <vector>
 
 #include "perf/link.h"
 #include "perf/process_stats.h"
@@ -16,26 +20,29 @@ struct Delivery {
   bool redelivered = false;
 };
 
-/// Puts deliveries together from frames. One per link; the link's thread.
-class DeliveryReader {
+/// A connection that puts deliveries together from frames.
+class Receiver : public Link {
  public:
+  using Link::Link;
   /// Reads all that the socket has and calls on_delivery(const Delivery&) for each. True if
   /// anything came.
   template <class OnDelivery>
-  bool read(Link& link, OnDelivery&& on_delivery) {
+  bool read(OnDelivery&& on_delivery) {
     bool moved = false;
-    while (link.receive() > 0) {
+    while (receive() > 0) {
       moved = true;
       arrived_ns_ = now_ns();
-      each_frame(link, [&](uint8_t type, std::string_view payload) {
+      each_frame(*this, [&](uint8_t type, std::string_view payload) {
         if (on_frame(type, payload)) on_delivery(static_cast<const Delivery&>(delivery_));
       });
-      if (link.drained()) break;
+      if (drained()) break;
     }
     return moved;
   }
   /// When the latest bytes were received.
   int64_t arrived_ns() const { return arrived_ns_; }
+
+  uint32_t unsettled = 0;  // deliveries of the present batch
 
  private:
   /// True: with this frame a delivery is whole.
@@ -43,7 +50,7 @@ class DeliveryReader {
     if (type == kMethodFrame) {
       uint32_t key = load32(payload.data());
       if (key != kBasicDeliver) {
-        Link::check_close(key, payload.substr(4));
+        check_close(key, payload.substr(4));
         return false;
       }
       size_t tag_at = 5 + static_cast<uint8_t>(payload[4]);
@@ -65,6 +72,26 @@ class DeliveryReader {
   Delivery delivery_;
   int64_t arrived_ns_ = 0;
   uint64_t body_bytes_ = 0, body_left_ = 0;
+};
+
+/// The connections of options.consumers, which one thread serves.
+struct Receivers {
+  Receivers(const Options& options, bool no_ack) {
+    for (uint32_t i = 0; i < options.consumers; ++i) {
+      start_consuming(all.emplace_back(options), options, i % options.queues, no_ack);
+      all.back().make_asynchronous();
+    }
+  }
+  /// Waits a moment for input, or for `room` on a link that has output. False if nothing happened.
+  bool wait(short room = POLLOUT) {
+    polled.clear();
+    for (const Link& link : all)
+      polled.push_back({link.fd(), static_cast<short>(POLLIN | (link.out.empty() ? 0 : room)), 0});
+    return ::poll(polled.data(), polled.size(), 20) > 0;
+  }
+
+  std::deque<Receiver> all;
+  std::vector<pollfd> polled;
 };
 
 }  // namespace tarry::perf

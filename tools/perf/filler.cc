@@ -6,17 +6,13 @@
 
 namespace tarry::perf {
 
-Filler::Filler(const Options& options) {
-  for (uint32_t i = 0; i < options.publishers; ++i) {
-    uint64_t share = options.count / options.publishers + (i < options.count % options.publishers);
-    publishers_.push_back(std::make_unique<Publisher>(options, i, share, counters));
-  }
-  thread_ = std::make_unique<std::thread>([this] { run(); });
-}
+Filler::Filler(const Options& options)
+    : publishers_(make_publishers(options, options.publishers, counters)),
+      thread_([this] { run(); }) {}
 
 Filler::~Filler() {
   stop_ = true;
-  thread_->join();
+  thread_.join();
 }
 
 bool Filler::wait(double seconds) const {

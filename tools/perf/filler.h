@@ -2,9 +2,7 @@
 
 #include <atomic>
 #include <cstdint>
-#include <memory>
 #include <thread>
-#include <vector>
 
 #include "perf/ledger.h"
 #include "perf/link.h"
@@ -17,7 +15,6 @@ class Filler {
  public:
   explicit Filler(const Options& options);
   ~Filler();
-  bool done() const { return done_; }
   /// Waits until everything is sent and, with a confirm window, confirmed; false when that takes
   /// longer than `seconds`.
   bool wait(double seconds) const;
@@ -25,9 +22,9 @@ class Filler {
 
  private:
   void run();
-  std::vector<std::unique_ptr<Publisher>> publishers_;
+  Publishers publishers_;
   std::atomic<bool> done_{false}, stop_{false};
-  std::unique_ptr<std::thread> thread_;
+  std::thread thread_;
 };
 
 }  // namespace tarry::perf

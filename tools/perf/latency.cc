@@ -8,7 +8,6 @@
 #include <algorithm>
 #include <atomic>
 #include <cstdio>
-#include <memory>
 #include <thread>
 #include <vector>
 
@@ -34,24 +33,17 @@ void wake_on_time() { ::prctl(PR_SET_TIMERSLACK, 1ul, 0ul, 0ul, 0ul); }
 /// Consumers that take the time of each delivery, on one thread.
 class Timekeeper {
  public:
-  Timekeeper(const Options& options) : ledger_(options.publishers), ack_batch_(options.ack_batch) {
-    if (options.prefetch > 0) ack_batch_ = std::min(ack_batch_, options.prefetch);
-    for (uint32_t i = 0; i < options.consumers; ++i) {
-      links_.push_back(std::make_unique<Link>(options));
-      start_consuming(*links_.back(), options, i % options.queues, ack_batch_ == 0);
-      links_.back()->make_asynchronous();
-      polled_.push_back({links_.back()->fd(), POLLIN, 0});
-    }
-    readers_.resize(links_.size());
-    unacked_.resize(links_.size());
-  }
+  Timekeeper(const Options& options)
+      : ledger_(options.publishers),
+        ack_batch_(options.fitting_ack_batch()),
+        links_(options, ack_batch_ == 0) {}
   void run(const std::atomic<bool>& stop) {
     wake_on_time();
     while (!stop) {
-      ::poll(polled_.data(), polled_.size(), 20);
-      for (size_t i = 0; i < links_.size(); ++i) {
-        readers_[i].read(*links_[i], [&](const Delivery& delivery) { note(i, delivery); });
-        (void)links_[i]->flush();
+      links_.wait(0);
+      for (Receiver& link : links_.all) {
+        link.read([&](const Delivery& delivery) { note(link, delivery); });
+        (void)link.flush();
       }
     }
   }
@@ -60,28 +52,24 @@ class Timekeeper {
   Histogram times;
 
  private:
-  void note(size_t at, const Delivery& delivery) {
+  void note(Receiver& link, const Delivery& delivery) {
     times.record(now_ns() - static_cast<int64_t>(delivery.stamp));
     if (!ledger_.note(delivery.number)) ++doubled;
-    if (ack_batch_ > 0 && ++unacked_[at] >= ack_batch_) {
-      links_[at]->settle(kBasicAck, delivery.tag, 1);  // multiple
-      unacked_[at] = 0;
+    if (ack_batch_ > 0 && ++link.unsettled >= ack_batch_) {
+      link.settle(kBasicAck, delivery.tag, 1);  // multiple
+      link.unsettled = 0;
     }
     received.fetch_add(1, std::memory_order_relaxed);
   }
   Ledger ledger_;
   uint32_t ack_batch_ = 0;
-  std::vector<std::unique_ptr<Link>> links_;
-  std::vector<DeliveryReader> readers_;
-  std::vector<uint32_t> unacked_;
-  std::vector<pollfd> polled_;
+  Receivers links_;
 };
 
 /// Publishes at the rate until the time or the count is over.
-void publish_paced(const Options& options, std::vector<std::unique_ptr<Publisher>>& publishers) {
+void publish_paced(const Options& options, Publishers& publishers) {
   wake_on_time();
-  int64_t end =
-      options.seconds > 0 ? now_ns() + static_cast<int64_t>(options.seconds * 1e9) : INT64_MAX;
+  int64_t end = end_of_run(now_ns(), options.seconds);
   for (;;) {
     int64_t now = now_ns(), next = now + kLongestNap;
     bool open = false;
@@ -104,12 +92,7 @@ int run_latency(const Options& given) {
   if (!options.keep_queues) declare_queues(options, {});
   Timekeeper keeper(options);
   Counters counters;
-  std::vector<std::unique_ptr<Publisher>> publishers;
-  for (uint32_t i = 0; i < options.publishers; ++i) {
-    uint64_t share = options.count / options.publishers + (i < options.count % options.publishers);
-    publishers.push_back(
-        std::make_unique<Publisher>(options, i, options.count > 0 ? share : UINT64_MAX, counters));
-  }
+  Publishers publishers = make_publishers(options, options.publishers, counters);
   ProcessStats before = process_stats(options.broker_pid);
   int64_t began = now_ns();
   std::atomic<bool> stop{false}, sent_all{false};
@@ -120,7 +103,10 @@ int run_latency(const Options& given) {
   });
   uint64_t last = 0;
   int64_t last_move = began, patience = static_cast<int64_t>(options.drain_seconds * 1e9);
-  for (int64_t second = 1; !stop;) {
+  auto printer = each_second(options, [&] {
+    std::printf("sent %lu  received %lu\n", counters.sent.load(), keeper.received.load());
+  });
+  while (!stop) {
     ::poll(nullptr, 0, 10);
     uint64_t received = keeper.received;
     if (received != last) last_move = now_ns();
@@ -128,15 +114,11 @@ int run_latency(const Options& given) {
     if (sent_all &&
         (received >= counters.sent - counters.refused || now_ns() - last_move > patience))
       stop = true;
-    if (now_ns() < began + second * kSecond || stop) continue;
-    if (!options.json_only)
-      std::printf("%4ld s  sent %lu  received %lu\n", second, counters.sent.load(), received);
-    std::fflush(stdout);
-    ++second;
   }
   sending.join();
   receiving.join();
-  double seconds = static_cast<double>(now_ns() - began) * 1e-9;
+  double seconds = seconds_since(began);
+  printer = {};
   ProcessStats after = options.broker_pid > 0 ? process_stats(options.broker_pid) : before;
   uint64_t expected = counters.sent - counters.refused, received = keeper.received - keeper.doubled;
   uint64_t lost = expected - std::min(expected, received);
@@ -158,9 +140,7 @@ int run_latency(const Options& given) {
 int run_confirm_latency(const Options& options) {
   if (!options.keep_queues) declare_queues(options, {});
   ProcessStats before = process_stats(options.broker_pid);
-  int64_t began = now_ns(), end = options.seconds > 0
-                                      ? began + static_cast<int64_t>(options.seconds * 1e9)
-                                      : INT64_MAX;
+  int64_t began = now_ns(), end = end_of_run(began, options.seconds);
   uint64_t share = options.count > 0
                        ? std::max<uint64_t>(1, options.count / std::max(1u, options.publishers))
                        : UINT64_MAX;
@@ -183,7 +163,7 @@ int run_confirm_latency(const Options& options) {
     });
   }
   for (auto& thread : threads) thread.join();
-  double seconds = static_cast<double>(now_ns() - began) * 1e-9;
+  double seconds = seconds_since(began);
   ProcessStats after = options.broker_pid > 0 ? process_stats(options.broker_pid) : before;
   Histogram all;
   for (auto& each : times) all.merge(each);

@@ -185,12 +185,9 @@ void Link::settle(uint32_t key, uint64_t tag, uint8_t bits) {
 
 bool Link::flush() {
   while (out_begin_ < out.size()) {
-    ssize_t sent = send_bytes(std::string_view(out).substr(out_begin_));
-    if (sent < 0) {
-      if (errno == EAGAIN) return false;
-      die(std::string("send: ") + std::strerror(errno));
-    }
-    out_begin_ += static_cast<size_t>(sent);
+    const size_t sent = send_some(std::string_view(out).substr(out_begin_));
+    if (sent == 0) return false;
+    out_begin_ += sent;
   }
   out.clear();
   out_begin_ = 0;
@@ -242,11 +239,15 @@ EncodedPublish encode_publish(const Options& options, uint32_t queue, uint32_t f
                         options.bare);
 }
 
+std::string declare_arguments(const std::string& name, bool durable, const Arguments& arguments,
+                              bool passive) {
+  constexpr uint8_t kPassive = 1, kDurable = 2;
+  const uint8_t bits = (passive ? kPassive : 0) | (durable ? kDurable : 0);
+  return Encoder().u16(0).short_string(name).u8(bits).raw(encode_table(arguments)).bytes;
+}
+
 void declare_queue(Link& link, const std::string& name, bool durable, const Arguments& arguments) {
-  constexpr uint8_t kDurable = 2;
-  Encoder declare;
-  declare.u16(0).short_string(name).u8(durable ? kDurable : 0).raw(encode_table(arguments));
-  link.call(50, 10, declare.bytes, 11);
+  link.call(50, 10, declare_arguments(name, durable, arguments), 11);
 }
 
 void delete_queue(Link& link, const std::string& name) {

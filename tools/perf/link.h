@@ -114,6 +114,8 @@ inline void store_topic(char* end, uint32_t queue, uint32_t event) {
 /// The message that the options describe, addressed to one of the queues.
 EncodedPublish encode_publish(const Options& options, uint32_t queue, uint32_t frame_max);
 using Arguments = std::vector<std::pair<std::string, std::string>>;
+std::string declare_arguments(const std::string& name, bool durable, const Arguments& arguments,
+                              bool passive = false);
 void declare_queue(Link& link, const std::string& name, bool durable, const Arguments& arguments);
 void delete_queue(Link& link, const std::string& name);
 /// Declares the scenario's queues anew (deletes them first) on a connection of its own, with the

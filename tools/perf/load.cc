@@ -8,7 +8,10 @@
 #include <memory>
 #include <span>
 #include <thread>
+#include <utility>
 #include <vector>
+
+#include "perf/report.h"
 
 namespace tarry::perf {
 namespace {
@@ -51,12 +54,10 @@ class Watch {
   std::vector<epoll_event> events_;
 };
 
-void publish_all(Load& load, std::vector<std::unique_ptr<Publisher>>& publishers) {
+void publish_all(Load& load, Publishers& publishers) {
   Watch watch;
   for (auto& publisher : publishers) watch.add(publisher->fd());
-  int64_t end = load.options.seconds > 0
-                    ? load.began + static_cast<int64_t>(load.options.seconds * 1e9)
-                    : INT64_MAX;
+  int64_t end = end_of_run(load.began, load.options.seconds);
   auto patience = static_cast<int64_t>(load.options.drain_seconds * 1e9);
   int64_t last_move = load.began;
   for (;;) {
@@ -117,21 +118,6 @@ void consume_all(Load& load, std::vector<std::unique_ptr<Consumer>>& consumers) 
   for (auto& consumer : consumers) consumer->finish_batch();
 }
 
-void print_seconds(Load& load, std::atomic<bool>& stop) {
-  uint64_t sent = 0, received = 0;
-  for (int second = 1; !stop; ++second) {
-    int64_t due = load.began + second * 1'000'000'000ll;
-    while (!stop && now_ns() < due) ::usleep(10'000);
-    if (stop || load.options.json_only) continue;
-    uint64_t s = load.counters.sent, r = load.counters.received;
-    std::printf("%4d s  sent %9lu/s  received %9lu/s  behind %lu\n", second, s - sent, r - received,
-                load.behind());
-    std::fflush(stdout);
-    sent = s;
-    received = r;
-  }
-}
-
 }  // namespace
 
 Load::Load(const Options& the_options, uint32_t the_publishers, uint32_t the_consumers)
@@ -156,7 +142,6 @@ bool Load::well() const {
 
 void Load::run(uint64_t messages_already) {
   already = messages_already;
-  std::vector<std::unique_ptr<Publisher>> publishing;
   std::vector<std::unique_ptr<Consumer>> consuming;
   before = process_stats(options.broker_pid);
   began = now_ns();
@@ -164,28 +149,25 @@ void Load::run(uint64_t messages_already) {
     consuming.push_back(
         std::make_unique<Consumer>(options, i, options.publishers, counters, findings));
   }
-  for (uint32_t i = 0; i < publishers; ++i) {
-    // The count is over all of them.
-    uint64_t share = options.count / publishers + (i < options.count % publishers);
-    publishing.push_back(
-        std::make_unique<Publisher>(options, i, options.count > 0 ? share : UINT64_MAX, counters));
-  }
+  Publishers publishing = make_publishers(options, publishers, counters);
   // Time runs from the first message on; what already lies there begins to flow when the consumers
   // log in.
   if (publishers > 0) {
     before = process_stats(options.broker_pid);
     began = now_ns();
   }
-  std::atomic<bool> stop{false};
-  std::thread printer([&] { print_seconds(*this, stop); });
+  auto printer = each_second(options, [this, sent = 0ul, received = 0ul]() mutable {
+    const uint64_t s = counters.sent, r = counters.received;
+    std::printf("sent %9lu/s  received %9lu/s  behind %lu\n", s - std::exchange(sent, s),
+                r - std::exchange(received, r), behind());
+  });
   std::thread receiver([&] {
     if (!consuming.empty()) consume_all(*this, consuming);
   });
   std::thread sender([&] { publish_all(*this, publishing); });
   sender.join();
   receiver.join();
-  stop = true;
-  printer.join();
+  printer = {};
   after = process_stats(options.broker_pid);
   if (options.broker_pid == 0) after = before;
 }

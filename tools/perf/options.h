@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <utility>
@@ -19,6 +20,10 @@ struct Options {
   uint64_t count = 0;
   bool persistent = false, durable = false, bare = false;
   uint32_t confirm_window = 0, ack_batch = 0, prefetch = 0;
+  /// A batch that the prefetch does not allow to fill would wait for ever.
+  uint32_t fitting_ack_batch() const {
+    return prefetch > 0 ? std::min(ack_batch, prefetch) : ack_batch;
+  }
   double rate = 0;
   uint64_t max_behind = 0;
   uint32_t keys = 0;

@@ -6,9 +6,6 @@
 #include <algorithm>
 #include <atomic>
 #include <cstdio>
-#include <memory>
-#include <thread>
-#include <vector>
 
 #include "perf/delivery_reader.h"
 #include "perf/filler.h"
@@ -26,19 +23,10 @@ class Parker {
       : options_(options),
         ledger_(options.publishers),
         rejects_(rejects),
-        batch_(std::clamp(options.ack_batch, 1u,
-                          options.prefetch > 0 ? options.prefetch : UINT32_MAX)) {
-    for (uint32_t i = 0; i < options.consumers; ++i) {
-      links_.push_back(std::make_unique<Link>(options));
-      start_consuming(*links_.back(), options, i % options.queues, false);
-      links_.back()->make_asynchronous();
-      polled_.push_back({links_.back()->fd(), POLLIN, 0});
-    }
-    readers_.resize(links_.size());
-    open_.resize(links_.size());
-  }
+        batch_(std::max(options.fitting_ack_batch(), 1u)),
+        links_(options, false) {}
   ~Parker() {
-    for (auto& link : links_) link->finish();
+    for (Link& link : links_.all) link.finish();
   }
 
   void run(uint64_t messages) {
@@ -46,26 +34,23 @@ class Parker {
     int64_t last_move = now_ns(), patience = static_cast<int64_t>(options_.drain_seconds * 1e9);
     bool flushed = false;
     while (received < messages || !flushed) {
-      for (size_t i = 0; i < links_.size(); ++i)
-        polled_[i].events = POLLIN | (links_[i]->out.empty() ? 0 : POLLOUT);
-      if (::poll(polled_.data(), polled_.size(), 20) > 0) last_move = now_ns();
+      if (links_.wait()) last_move = now_ns();
       if (now_ns() - last_move > patience) return;
       flushed = true;
-      for (size_t i = 0; i < links_.size(); ++i) {
-        Link& link = *links_[i];
+      for (Receiver& link : links_.all) {
         uint64_t tag = 0;
         auto settle = [&](uint64_t to) {
           link.settle(rejects_ ? kBasicNack : kBasicAck, to, kMultiple | (rejects_ ? kRequeue : 0));
-          open_[i] = 0;
+          link.unsettled = 0;
         };
-        readers_[i].read(link, [&](const Delivery& delivery) {
+        link.read([&](const Delivery& delivery) {
           if (!ledger_.note(delivery.number)) ++doubled;
           if (!rejects_ && !delivery.redelivered) ++fresh;
           tag = delivery.tag;
-          if (++open_[i] >= batch_) settle(tag);
+          if (++link.unsettled >= batch_) settle(tag);
           received.fetch_add(1, std::memory_order_relaxed);
         });
-        if (open_[i] > 0 && tag != 0) settle(tag);
+        if (link.unsettled > 0 && tag != 0) settle(tag);
         flushed = link.flush() && flushed;
       }
     }
@@ -78,32 +63,19 @@ class Parker {
   Ledger ledger_;
   const bool rejects_;
   const uint32_t batch_;
-  std::vector<std::unique_ptr<Link>> links_;
-  std::vector<DeliveryReader> readers_;
-  std::vector<uint32_t> open_;
-  std::vector<pollfd> polled_;
+  Receivers links_;
 };
 
 /// Runs a parker with a line a second; seconds it took.
 double work(Parker& parker, const Options& options, const char* verb) {
   int64_t began = now_ns();
-  std::atomic<bool> done{false};
-  std::thread thread([&] {
-    parker.run(options.count);
-    done = true;
-  });
-  uint64_t last = 0;
-  for (int64_t second = 1; !done;) {
-    ::poll(nullptr, 0, 2);
-    if (now_ns() < began + second * 1'000'000'000ll) continue;
-    uint64_t received = parker.received;
-    if (!options.json_only) std::printf("%4ld s  %s %lu/s\n", second, verb, received - last);
-    std::fflush(stdout);
+  const auto printer = each_second(options, [&, last = 0ul]() mutable {
+    const uint64_t received = parker.received;
+    std::printf("%s %lu/s\n", verb, received - last);
     last = received;
-    ++second;
-  }
-  thread.join();
-  return static_cast<double>(now_ns() - began) * 1e-9;
+  });
+  parker.run(options.count);
+  return seconds_since(began);
 }
 
 }  // namespace
@@ -131,9 +103,7 @@ int run_park(const Options& options) {
         .rate("rejected_per_s", rejector.received, seconds)
         .number("rss_growth_bytes", grown(before.rss_bytes, parked.rss_bytes))
         .number("heap_growth_bytes", grown(before.heap_bytes, parked.heap_bytes))
-        .real("park_cpu_ns_per_message",
-              (parked.cpu_seconds - before.cpu_seconds) * 1e9 / static_cast<double>(options.count),
-              0);
+        .real("park_cpu_ns_per_message", cpu_ns_each(before, parked, options.count), 0);
   }
   if (!options.fill_only) {
     constexpr uint64_t kGraceMs = 500;
@@ -152,9 +122,7 @@ int run_park(const Options& options) {
         .number("doubled", drainer.doubled)
         .rate("drained_per_s", drainer.received, seconds)
         .number("rss_growth_drained_bytes", grown(before.rss_bytes, drained.rss_bytes))
-        .real("drain_cpu_ns_per_message",
-              (drained.cpu_seconds - due.cpu_seconds) * 1e9 / static_cast<double>(options.count),
-              0);
+        .real("drain_cpu_ns_per_message", cpu_ns_each(due, drained, options.count), 0);
   }
   report.costs(before, process_stats(options.broker_pid), options.count).print();
   if (!options.keep_queues && !options.fill_only) delete_queues(options);

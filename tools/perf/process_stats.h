@@ -6,6 +6,11 @@ namespace tarry::perf {
 
 /// Monotonic, ns.
 int64_t now_ns();
+inline double seconds_since(int64_t ns) { return static_cast<double>(now_ns() - ns) * 1e-9; }
+/// When a run ends that lasts `seconds`, or never if that is 0.
+inline int64_t end_of_run(int64_t began_ns, double seconds) {
+  return seconds > 0 ? began_ns + static_cast<int64_t>(seconds * 1e9) : INT64_MAX;
+}
 
 struct ProcessStats {
   double cpu_seconds = 0;  // user and system, of all threads, since the process started
@@ -14,6 +19,10 @@ struct ProcessStats {
 };
 /// From /proc; `pid` 0 is this process. Zeros when there is no such process.
 ProcessStats process_stats(int pid);
+
+inline double cpu_ns_each(const ProcessStats& before, const ProcessStats& after, uint64_t count) {
+  return (after.cpu_seconds - before.cpu_seconds) * 1e9 / static_cast<double>(count ? count : 1);
+}
 
 inline uint64_t grown(uint64_t before, uint64_t after) {
   return after > before ? after - before : 0;

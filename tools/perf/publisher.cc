@@ -143,4 +143,15 @@ void Publisher::settle(uint64_t tag, bool multiple, bool well, int64_t now) {
   (well ? counters_.confirmed : counters_.refused).fetch_add(settled, std::memory_order_relaxed);
 }
 
+Publishers make_publishers(const Options& options, uint32_t number, Counters& counters) {
+  const bool endless = options.count == 0 && options.seconds > 0;
+  Publishers publishers;
+  for (uint32_t i = 0; i < number; ++i) {
+    uint64_t share = options.count / number + (i < options.count % number);
+    publishers.push_back(
+        std::make_unique<Publisher>(options, i, endless ? UINT64_MAX : share, counters));
+  }
+  return publishers;
+}
+
 }  // namespace tarry::perf

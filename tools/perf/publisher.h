@@ -76,4 +76,8 @@ class Publisher {
   std::deque<SentBatch> unconfirmed_;
 };
 
+using Publishers = std::vector<std::unique_ptr<Publisher>>;
+/// Makes `number` publishers that share options.count, unless only the time ends the run.
+Publishers make_publishers(const Options& options, uint32_t number, Counters& counters);
+
 }  // namespace tarry::perf

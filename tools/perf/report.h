@@ -1,14 +1,31 @@
 #pragma once
 
+#include <unistd.h>
+
 #include <cstdio>
+#include <functional>
 #include <string>
 #include <string_view>
+#include <thread>
 
 #include "perf/histogram.h"
 #include "perf/options.h"
 #include "perf/process_stats.h"
 
 namespace tarry::perf {
+
+/// Returns a thread that begins a line each second for `print` to finish, until it is destroyed.
+inline std::jthread each_second(const Options& options, std::function<void()> print) {
+  if (options.json_only) return {};
+  return std::jthread([print, began = now_ns()](const std::stop_token& stop) {
+    for (int second = 1; !stop.stop_requested(); ::usleep(10'000)) {
+      if (seconds_since(began) < second) continue;
+      std::printf("%4d s  ", second++);
+      print();
+      std::fflush(stdout);
+    }
+  });
+}
 
 /// The JSON line at the end. Keys and texts are our own: nothing needs escaping.
 class Report {

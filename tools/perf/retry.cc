@@ -51,33 +51,22 @@ struct MessageState {
 class Rejector {
  public:
   Rejector(const Options& options, uint64_t per_publisher)
-      : options_(options), states_(options.publishers, std::vector<MessageState>(per_publisher)) {
-    for (uint32_t i = 0; i < options.consumers; ++i) {
-      links_.push_back(std::make_unique<Link>(options));
-      start_consuming(*links_.back(), options, i % options.queues, false);
-      links_.back()->make_asynchronous();
-      polled_.push_back({links_.back()->fd(), POLLIN, 0});
-    }
-    readers_.resize(links_.size());
-  }
+      : options_(options),
+        states_(options.publishers, std::vector<MessageState>(per_publisher)),
+        links_(options, false) {}
 
   void run(uint64_t messages, std::atomic<bool>& stop) {
     while (completed < messages && !stop) {
-      for (size_t i = 0; i < links_.size(); ++i)
-        polled_[i].events = POLLIN | (links_[i]->out.empty() ? 0 : POLLOUT);
-      ::poll(polled_.data(), polled_.size(), 20);
-      for (size_t i = 0; i < links_.size(); ++i) {
-        Link& link = *links_[i];
-        readers_[i].read(link, [&](const Delivery& delivery) {
-          on_message(link, delivery, readers_[i].arrived_ns());
-        });
+      links_.wait();
+      for (Receiver& link : links_.all) {
+        link.read([&](const Delivery& delivery) { on_message(link, delivery, link.arrived_ns()); });
         (void)link.flush();  // the rest waits for POLLOUT
       }
     }
     // Acknowledgements that are still in the buffer.
     for (int i = 0; i < 100; ++i) {
       bool all = true;
-      for (auto& link : links_) all = link->flush() && all;
+      for (Link& link : links_.all) all = link.flush() && all;
       if (all) break;
       ::poll(nullptr, 0, 10);
     }
@@ -119,9 +108,7 @@ class Rejector {
 
   const Options& options_;
   std::vector<std::vector<MessageState>> states_;  // by publisher and sequence
-  std::vector<std::unique_ptr<Link>> links_;
-  std::vector<pollfd> polled_;
-  std::vector<DeliveryReader> readers_;
+  Receivers links_;
 };
 
 std::string wait_queue_name(const Options& options, uint32_t queue) {
@@ -196,7 +183,7 @@ int run_retry(const Options& options) {
     if (now_ns() - last_move > longest) stop = true;
   }
   rejecting.join();
-  double seconds = static_cast<double>(now_ns() - began) * 1e-9;
+  double seconds = seconds_since(began);
   ProcessStats after = options.broker_pid > 0 ? process_stats(options.broker_pid) : before;
   uint64_t completed = rejector.completed;
   const Histogram& lags = rejector.lags;

@@ -69,7 +69,7 @@ class Encoder {
 std::string encode_table(const std::vector<std::pair<std::string, std::string>>& entries);
 
 inline constexpr char kFrameEnd = static_cast<char>(0xCE);
-inline constexpr uint8_t kMethodFrame = 1, kHeaderFrame = 2, kBodyFrame = 3, kHeartbeatFrame = 8;
+inline constexpr uint8_t kMethodFrame = 1, kHeaderFrame = 2, kBodyFrame = 3;
 inline constexpr size_t kFrameHead = 7, kFrameOverhead = 8;
 
 std::string frame(uint8_t type, uint16_t channel, std::string_view payload);
@@ -80,9 +80,9 @@ constexpr uint32_t method_key(uint16_t class_id, uint16_t method_id) {
   return static_cast<uint32_t>(class_id) << 16 | method_id;
 }
 inline constexpr uint32_t kConnectionClose = method_key(10, 50), kChannelClose = method_key(20, 40),
-                          kBasicReturn = method_key(60, 50), kBasicDeliver = method_key(60, 60),
-                          kBasicAck = method_key(60, 80), kBasicNack = method_key(60, 120),
-                          kBasicCancel = method_key(60, 30), kBasicReject = method_key(60, 90);
+                          kBasicDeliver = method_key(60, 60), kBasicAck = method_key(60, 80),
+                          kBasicNack = method_key(60, 120), kBasicCancel = method_key(60, 30),
+                          kBasicReject = method_key(60, 90);
 
 /// The places in an encoded publish that differ from one message to the next.
 struct Blanks {
