@@ -33,10 +33,22 @@ struct Wanted {
   std::string queue;
 };
 
+using State = InspectedRecord::State;
+using Counts = std::map<State, uint64_t>;
+const std::map<State, const char*> kStateWords{{State::fresh, "ready"},
+                                               {State::parked, "delayed"},
+                                               {State::dying, "dying"},
+                                               {State::gone, "gone"}};
+
 struct Totals {
-  uint64_t segments = 0, fresh = 0, parked = 0, dying = 0, gone = 0, damage = 0;
-  uint64_t errors = 0;
+  Counts records;
+  uint64_t segments = 0, damage = 0, errors = 0;
 };
+
+void print_damage(int indent, const std::string& line, Totals& totals) {
+  ++totals.damage;
+  std::printf("%*sDAMAGE %s\n", indent, "", line.c_str());
+}
 
 void print_error(const std::string& line, Totals& totals) {
   ++totals.errors;
@@ -55,24 +67,18 @@ std::string route_of(const RecordView& view) {
   return "\"" + shown(as_bytes(exchange), 255) + "\" -> \"" + shown(as_bytes(key), 255) + "\"";
 }
 
-const char* word_of(InspectedRecord::State state) {
-  switch (state) {
-    case InspectedRecord::State::fresh:
-      return "ready";
-    case InspectedRecord::State::parked:
-      return "delayed";
-    case InspectedRecord::State::dying:
-      return "dying";
-    case InspectedRecord::State::gone:
-      return "gone";
-  }
-  return "?";
+/// Returns words such as "3 ready, 0 delayed, 0 dying, 1 gone".
+std::string counts_text(Counts counts) {
+  std::string text;
+  for (const auto& [state, word] : kStateWords)
+    text += (text.empty() ? "" : ", ") + std::to_string(counts[state]) + " " + word;
+  return text;
 }
 
 void print_record(const InspectedRecord& r, const Wanted& wanted) {
   const RecordView view = decode_record(r.bytes.data(), r.head);
   std::printf("      %u at byte %u: %s, published %" PRIu64 ", %s, %u bytes", r.ordinal, r.offset,
-              word_of(r.state), view.published_ms, route_of(view).c_str(),
+              kStateWords.at(r.state), view.published_ms, route_of(view).c_str(),
               body_size(r.bytes.data(), r.head));
   std::string body(as_text(view.body.bytes()));
   if (r.head.has_body_file()) {
@@ -84,7 +90,7 @@ void print_record(const InspectedRecord& r, const Wanted& wanted) {
   }
   if (r.counter) std::printf(", delivery count %u", r.counter);
   if (r.delivered) std::printf(", delivered before");
-  if (r.state == InspectedRecord::State::parked) std::printf(", due %" PRIu64, r.due_ms);
+  if (r.state == State::parked) std::printf(", due %" PRIu64, r.due_ms);
   if (view.ttl_ms != kNoTtl) std::printf(", ttl %u ms", view.ttl_ms);
   if (!view.persistent) std::printf(", transient");
   if (r.has_origin) {
@@ -98,40 +104,32 @@ void print_record(const InspectedRecord& r, const Wanted& wanted) {
 
 /// Only the body of a message that a start would bring back has to be there.
 void verify_body_file(const InspectedRecord& r, const Wanted& wanted, Totals& totals) {
-  if (!r.head.has_body_file() || r.state == InspectedRecord::State::gone) return;
+  if (!r.head.has_body_file() || r.state == State::gone) return;
   const BodyReference file = body_reference(r.bytes.data(), r.head);
   if (!file.persistent()) return;
   const BodyFile::Read read = verify_body(posix_file_system(), wanted.data_dir, file, 0, file.size);
   if (read.failure.empty()) return;
   if (!read.damaged) return print_error(read.failure, totals);
-  std::printf("      DAMAGE %s\n", read.failure.c_str());
-  ++totals.damage;
+  print_damage(6, read.failure, totals);
 }
 
 void print_segment(const InspectedSegment& s, const Wanted& wanted, Totals& totals) {
   if (!s.error.empty()) return print_error(s.error, totals);
-  std::map<InspectedRecord::State, uint64_t> counts;
-  for (const InspectedRecord& r : s.records) ++counts[r.state];
-  using State = InspectedRecord::State;
-  std::printf("    segment %08x: %s, %" PRIu64 " bytes, %zu records (%" PRIu64 " ready, %" PRIu64
-              " delayed, %" PRIu64 " dying, %" PRIu64 " gone), %u skipped; ack log of %" PRIu64
-              " bytes, %" PRIu64 " events\n",
+  Counts counts;
+  for (const InspectedRecord& r : s.records) ++counts[r.state], ++totals.records[r.state];
+  std::printf("    segment %08x: %s, %" PRIu64
+              " bytes, %zu records (%s), %u skipped; ack log of %" PRIu64 " bytes, %" PRIu64
+              " events\n",
               s.number, s.sealed ? "sealed" : "open", s.file_bytes, s.records.size(),
-              counts[State::fresh], counts[State::parked], counts[State::dying],
-              counts[State::gone], s.skipped, s.ack_bytes, s.ack_events);
+              counts_text(counts).c_str(), s.skipped, s.ack_bytes, s.ack_events);
   if (s.journal_bytes + s.journal_ack_bytes > 0) {
     std::printf("      the journal holds %" PRIu64 " bytes of its records and %" PRIu64
                 " of its ack log%s\n",
                 s.journal_bytes, s.journal_ack_bytes, s.has_files ? "" : "; it has no files");
   }
-  for (const std::string& line : s.damage) std::printf("      DAMAGE %s\n", line.c_str());
+  for (const std::string& line : s.damage) print_damage(6, line, totals);
   for (const InspectedRecord& r : s.records) verify_body_file(r, wanted, totals);
   ++totals.segments;
-  totals.fresh += counts[State::fresh];
-  totals.parked += counts[State::parked];
-  totals.dying += counts[State::dying];
-  totals.gone += counts[State::gone];
-  totals.damage += s.damage.size();
   if (!wanted.records) return;
   for (const InspectedRecord& r : s.records) {
     if (r.state != State::gone || wanted.gone) print_record(r, wanted);
@@ -156,12 +154,10 @@ std::map<uint64_t, std::string> read_definitions(const Wanted& wanted, Totals& t
   const auto all = inspect_definitions(wanted.data_dir, error);
   std::map<uint64_t, std::string> names;
   std::printf("definitions: %zu\n", all.size());
-  if (error.find(": IO error") != std::string::npos) {  // RocksDB's name for a failed call
+  if (error.find(": IO error") != std::string::npos)  // RocksDB's name for a failed call
     print_error(error, totals);
-  } else if (!error.empty()) {
-    ++totals.damage;
-    std::printf("  DAMAGE %s\n", error.c_str());
-  }
+  else if (!error.empty())
+    print_damage(2, error, totals);
   for (const auto& [key, value] : all) {
     const auto parts = parts_of(key);
     const auto table =
@@ -194,8 +190,7 @@ void print_journal(const JournalSnapshot& journal, Totals& totals) {
   std::printf("journal: %zu files, %" PRIu64 " bytes written, %" PRIu64
               " bytes in use by %zu segments\n",
               index.files().size(), written_bytes, used_bytes, segments.size());
-  for (const std::string& line : journal.damage()) std::printf("  DAMAGE %s\n", line.c_str());
-  totals.damage += journal.damage().size();
+  for (const std::string& line : journal.damage()) print_damage(2, line, totals);
 }
 
 /// The names of the lanes, by the name of their queue's directory. Neither needs to exist.
@@ -278,10 +273,8 @@ int run(const Wanted& wanted) {
     std::printf("queue %s %s\n", queue.c_str(), printable(name).c_str());
     print_queue(prefix + queue, {.snapshot = &journal, .queue_id = id}, lanes, wanted, totals);
   }
-  std::printf("%" PRIu64 " segments: %" PRIu64 " ready, %" PRIu64 " delayed, %" PRIu64
-              " dying, %" PRIu64 " gone; %" PRIu64 " findings of damage\n",
-              totals.segments, totals.fresh, totals.parked, totals.dying, totals.gone,
-              totals.damage);
+  std::printf("%" PRIu64 " segments: %s; %" PRIu64 " findings of damage\n", totals.segments,
+              counts_text(totals.records).c_str(), totals.damage);
   if (totals.errors > 0) {
     std::printf("These totals are incomplete because some files could not be read.\n");
     return 2;
