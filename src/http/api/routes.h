@@ -11,18 +11,28 @@ struct SettingKey;
 
 namespace tarry::http {
 
-/// A handler that answers at once, or one that answers through a Responder.
+/// A handler that answers through a Responder, or one that returns a response or a list.
 struct Serve {
   template <std::invocable<Context&, const Request&> Function>
-  Serve(Function function) : at_once(function) {}
+  Serve(Function function)
+      : run([function](Context& context, std::shared_ptr<Request> request, Responder responder) {
+          send(request, std::move(responder), function(context, *request));
+        }) {}
   template <std::invocable<Context&, std::shared_ptr<Request>, Responder> Function>
-  Serve(Function function) : later(function) {}
+  Serve(Function function) : run(function) {}
 
-  std::function<Response(Context&, const Request&)> at_once;
-  std::function<void(Context&, std::shared_ptr<Request>, Responder)> later;
+  std::function<void(Context&, std::shared_ptr<Request>, Responder)> run;
+
+ private:
+  using Asked = const std::shared_ptr<Request>&;
+  static void send(Asked, const Responder& to, Response response) { to.send(std::move(response)); }
+  static void send(Asked request, Responder to, Result<Listing, Response> listing);
 };
-/// Gathers what a list shows, or returns the response that refuses it.
-using MakeListing = std::function<Result<Listing, Response>(Context&, const Request&)>;
+
+/// Who needs no permissions in a vhost.
+enum class SeesAll : uint8_t { nobody, administrator, monitoring, everyone };
+/// Runs a handler only if listed_vhost() accepts the request, and with that vhost in `scope_vhost`.
+Serve in_vhost(const Serve& serve, SeesAll who = SeesAll::administrator);
 
 /// Gives a handler its last argument.
 template <class Value, class Last>
@@ -42,7 +52,7 @@ struct Routes {
   Row operator()(Method method, std::string_view path, const Serve& serve, const char* summary,
                  const char* statuses = nullptr) const;
   /// Adds a GET whose list the listing workers gather, and then write in slices.
-  Row list(std::string_view path, const MakeListing& make, const char* summary) const;
+  Row list(std::string_view path, const Serve& serve, const char* summary) const;
 
   Router& router;
   Context& context;

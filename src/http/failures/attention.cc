@@ -438,10 +438,8 @@ class Attention {
 };
 
 void get_attention(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto vhost = listed_vhost(context, *request, request->caller.monitoring());
-  if (!vhost) return responder.send(vhost.error());
   const auto answer = [&context, request, responder,
-                       vhost = *vhost](Result<CauseList, PeerError> result) {
+                       vhost = request->scope_vhost](Result<CauseList, PeerError> result) {
     if (!result) return responder.send(error_response(result.error()));
     responder.go_on_later([=, &context, causes = std::move(*result)]() mutable {
       const auto attention = std::make_shared<Attention>(context, *request);
@@ -451,14 +449,15 @@ void get_attention(Context& context, std::shared_ptr<Request> request, Responder
                       });
     });
   };
-  context.broker.failures->causes(login_of(*request), *vhost, "", answer);
+  context.broker.failures->causes(login_of(*request), request->scope_vhost, "", answer);
 }
 
 }  // namespace
 
 void add_attention_routes(Router& router, Context& context) {
   const Routes add{router, context, "Broker"};
-  add(kGet, "/api/attention", get_attention, "Lists what is wrong, the most urgent first")
+  add(kGet, "/api/attention", in_vhost(get_attention, SeesAll::monitoring),
+      "Lists what is wrong, the most urgent first")
       .on(Work::survey)
       .also("/api/attention/{vhost}");
 }

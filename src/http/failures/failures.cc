@@ -53,8 +53,6 @@ BodyWriter causes_writer(const std::shared_ptr<const CauseList>& list, TimeOfDay
 }
 
 void list_causes(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto vhost = listed_vhost(context, *request, request->caller.administrator());
-  if (!vhost) return responder.send(vhost.error());
   for (const auto& [key, value] : request->query) {
     if (key == "queue" || key == "stored_in") continue;
     return responder.send(Response::bad_request(
@@ -62,7 +60,7 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
   }
   const std::string* stored_in = request->query_value("stored_in");
   context.broker.failures->causes(
-      login_of(*request), *vhost, stored_in ? *stored_in : "",
+      login_of(*request), request->scope_vhost, stored_in ? *stored_in : "",
       [request, responder,
        day = context.broker.node->time_of_day()](Result<CauseList, PeerError> result) {
         if (!result) return responder.send(error_response(result.error()));
@@ -237,7 +235,8 @@ void word_filtered_action(AuditEvent& event, const Request& request, const Json&
 
 void add_failure_routes(Router& router, Context& context) {
   const Routes add{router, context, "Failures"};
-  add(kGet, "/api/failures", list_causes, "Counts waiting messages and dead letters by cause")
+  add(kGet, "/api/failures", in_vhost(list_causes),
+      "Counts waiting messages and dead letters by cause")
       .on(Work::listing)
       .query({"queue", "stored_in"})
       .also("/api/failures/{vhost}");

@@ -197,14 +197,12 @@ std::string read_search(Context& context, const Request& request, SearchTask& ta
 }
 
 void search_messages(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto vhost = listed_vhost(context, *request, request->caller.administrator());
-  if (!vhost) return responder.send(vhost.error());
   const auto task = std::make_shared<SearchTask>();
   if (const std::string error = read_search(context, *request, *task); !error.empty())
     return responder.send(Response::bad_request(error));
   task->operations = context.broker.failures.get();
   task->login = login_of(*request);
-  task->vhost = *vhost;
+  task->vhost = request->scope_vhost;
   task->day = context.broker.node->time_of_day();
   task->ask(responder);
 }
@@ -213,7 +211,7 @@ void search_messages(Context& context, std::shared_ptr<Request> request, Respond
 
 void add_search_routes(Router& router, Context& context) {
   const Routes add{router, context, "Failures"};
-  add(kGet, "/api/messages", search_messages,
+  add(kGet, "/api/messages", in_vhost(search_messages),
       "Lists, counts or exports the messages that match a filter")
       .on(Work::searching)
       .query(kFilterFields)

@@ -10,8 +10,6 @@ namespace {
 
 void list_readers(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const std::string& vhost = request->capture(0);
-  if (auto refusal = vhost_refusal(context, *request, vhost))
-    return responder.send(std::move(*refusal));
   const auto queue = context.broker.queues->find(vhost, request->capture(1));
   if (!queue) return responder.send(Response::not_found());
   if (queue->type != QueueType::stream)
@@ -54,7 +52,7 @@ void add_stream_routes(Router& router, Context& context) {
   const std::string stream = "/api/queues/{vhost}/{stream}/";
   const Field offset{"offset", Field::point, kRequired};
   const Audit reader_place{"queue", "change", "the place of the reader '{}'"};
-  add(kGet, stream + "readers", list_readers,
+  add(kGet, stream + "readers", in_vhost(list_readers),
       "Lists the named readers and fed queues, with their lag")
       .on(Work::listing)
       .query({kPaging});

@@ -171,9 +171,7 @@ Response is_in_service(Context& context, const Request&) {
   return cannot_confirm(context).value_or(healthy());
 }
 
-Response aliveness(Context& context, const Request& request) {
-  if (auto refusal = vhost_refusal(context, request, request.capture(0), false))
-    return std::move(*refusal);
+Response aliveness(Context& context, const Request&) {
   return cannot_confirm(context).value_or(healthy());
 }
 
@@ -223,7 +221,7 @@ void add_health_routes(Router& router, Context& context) {
   add(base + "port-listener/{port}", port_listener, "Checks that the broker listens on the port");
   add(base + "protocol-listener/{protocol}", protocol_listener,
       "Checks that the broker has a listener for the protocol");
-  add("/api/aliveness-test/{vhost}", aliveness,
+  add("/api/aliveness-test/{vhost}", in_vhost(aliveness, SeesAll::nobody),
       "Checks that the vhost exists, that the broker responds, and that its cluster can confirm");
 }
 

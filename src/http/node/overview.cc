@@ -111,10 +111,6 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
 
 Response get_overview(Context& context, const Request& request) {
   const std::string& vhost = request.scope_vhost;
-  if (!vhost.empty()) {
-    if (auto refusal = vhost_refusal(context, request, vhost, request.caller.monitoring()))
-      return std::move(*refusal);
-  }
   if (wants_only_alarms(request)) {
     return object_response(request, [&](const Fields&) {
       return alarms_json(context.broker.node->status(), request.caller);
@@ -160,7 +156,8 @@ Response who_am_i(Context&, const Request& request) {
 void add_overview_routes(Router& router, Context& context) {
   const Routes add{router, context, "Broker"};
   const char* name = "/api/cluster-name";
-  add(kGet, "/api/overview", get_overview, "Shows versions, totals, rates and listeners")
+  add(kGet, "/api/overview", in_vhost(get_overview, SeesAll::monitoring),
+      "Shows versions, totals, rates and listeners")
       .on(Work::survey)
       .query({kStats, "columns"});
   add(kGet, "/api/whoami", who_am_i, "Shows the current user's name and tags");

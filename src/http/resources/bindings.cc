@@ -182,7 +182,6 @@ Response get_binding(Context& context, const Request& request, bool to_queue) {
 Result<Listing, Response> list_end(Context& context, const Request& request) {
   const bool queue = request.segments.at(1) == "queues", from = request.segments.back() == "source";
   const std::string& vhost = request.capture(0);
-  if (auto refusal = vhost_refusal(context, request, vhost)) return std::move(*refusal);
   const std::string name = queue ? request.capture(1) : exchange_of_path(request.capture(1));
   const bool exists = queue ? context.broker.queues->find(vhost, name).has_value()
                             : context.broker.exchanges->find(vhost, name).has_value();
@@ -191,17 +190,16 @@ Result<Listing, Response> list_end(Context& context, const Request& request) {
                        from ? BindingEnds{name} : BindingEnds{std::nullopt, name, queue});
 }
 
-Result<Listing, Response> list_all_bindings(Context& context, const Request& request) {
-  const auto vhost = listed_vhost(context, request, request.caller.administrator());
-  if (!vhost) return vhost.error();
-  return list_bindings(context, request, *vhost, {});
+Listing list_all_bindings(Context& context, const Request& request) {
+  return list_bindings(context, request, request.scope_vhost, {});
 }
 
 }  // namespace
 
 void add_binding_routes(Router& router, Context& context) {
   const Routes add{router, context, "Exchanges and bindings"}, queues{router, context, "Queues"};
-  add.list("/api/bindings", list_all_bindings, "Lists bindings").also("/api/bindings/{vhost}");
+  add.list("/api/bindings", in_vhost(list_all_bindings), "Lists bindings")
+      .also("/api/bindings/{vhost}");
   for (const bool to_queue : {true, false}) {
     const std::string pair = std::string("/api/bindings/{vhost}/e/{source}/") +
                              (to_queue ? "q" : "e") + "/{destination}";
@@ -217,9 +215,10 @@ void add_binding_routes(Router& router, Context& context) {
         .unaudited();
   }
   const std::string of_exchange = "/api/exchanges/{vhost}/{name}/bindings/";
-  queues.list("/api/queues/{vhost}/{name}/bindings", list_end, "Lists the bindings of a queue");
-  add.list(of_exchange + "source", list_end, "Lists the bindings from an exchange");
-  add.list(of_exchange + "destination", list_end, "Lists the bindings to an exchange");
+  queues.list("/api/queues/{vhost}/{name}/bindings", in_vhost(list_end),
+              "Lists the bindings of a queue");
+  add.list(of_exchange + "source", in_vhost(list_end), "Lists the bindings from an exchange");
+  add.list(of_exchange + "destination", in_vhost(list_end), "Lists the bindings to an exchange");
 }
 
 }  // namespace tarry::http

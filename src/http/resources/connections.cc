@@ -243,19 +243,13 @@ void closing(Context& context, std::shared_ptr<Request> request, Responder respo
       [responder, response] { responder.send(std::move(*response)); });
 }
 
-// These two show only what may_see() allows, so the vhost of an X-Vhost header needs no
-// permissions.
-
 Result<Listing, Response> all_connections(Context& context, const Request& request) {
-  const auto vhost = listed_vhost(context, request, true);
-  if (!vhost) return vhost.error();
-  return list_connections(context, request, {*vhost});
+  return list_connections(context, request, {request.scope_vhost});
 }
 
 Result<Listing, Response> all_channels(Context& context, const Request& request) {
-  const auto vhost = listed_vhost(context, request, true);
-  if (!vhost) return vhost.error();
-  return list_channels(context, request, visible_connections(context, request.caller, {*vhost}));
+  return list_channels(context, request,
+                       visible_connections(context, request.caller, {request.scope_vhost}));
 }
 
 Result<Listing, Response> connections_of_user(Context& context, const Request& request) {
@@ -289,7 +283,8 @@ void amend_closed_connection(AuditEvent& event, const Request&, const Json&, boo
 void add_connection_routes(Router& router, Context& context) {
   const Routes add{router, context, "Connections"};
   const char *one = "/api/connections/{name}", *of_user = "/api/connections/username/{user}";
-  add.list("/api/connections", all_connections, "Lists connections")
+  // The lists show only what may_see() allows, so their vhost needs no permissions.
+  add.list("/api/connections", in_vhost(all_connections, SeesAll::everyone), "Lists connections")
       .query({kStats})
       .also("/api/vhosts/{vhost}/connections");
   add.list(of_user, connections_of_user, "Lists a user's connections").query({kStats});
@@ -305,7 +300,7 @@ void add_connection_routes(Router& router, Context& context) {
               "user vhost user_provided_name", amend_closed_connection});
   add.list("/api/connections/{name}/channels", channels_of_connection, "Lists its channels")
       .query({kStats});
-  add.list("/api/channels", all_channels, "Lists channels")
+  add.list("/api/channels", in_vhost(all_channels, SeesAll::everyone), "Lists channels")
       .query({kStats})
       .also("/api/vhosts/{vhost}/channels");
   add(kGet, "/api/channels/{name}", get_channel, "Shows a channel and its consumers")

@@ -103,9 +103,7 @@ Listing consumer_listing(Context& context, const Scope& scope, std::vector<Consu
 }
 
 void list_consumers(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto vhost = listed_vhost(context, *request, true);
-  if (!vhost) return responder.send(vhost.error());
-  Scope scope{*vhost};
+  Scope scope{request->scope_vhost};
   if (!request->caller.monitoring()) scope.user = request->caller.user;
   context.broker.connections->consumers(scope, [=, &context](std::vector<ConsumerView> found) {
     responder.go_on_later([=, &context, views = std::move(found)]() mutable {
@@ -126,7 +124,7 @@ Json consumers_json(Context& context, const std::vector<ConsumerView>& consumers
 
 void add_consumer_routes(Router& router, Context& context) {
   const Routes add{router, context, "Connections", Access::any_tag};
-  add(kGet, "/api/consumers", list_consumers, "Lists consumers")
+  add(kGet, "/api/consumers", in_vhost(list_consumers, SeesAll::everyone), "Lists consumers")
       .on(Work::listing)
       .query({kPaging})
       .also("/api/consumers/{vhost}");

@@ -36,12 +36,11 @@ Json exchange_json(Context& context, const ExchangeInfo& exchange, const Fields&
 }
 
 Result<Listing, Response> list_exchanges(Context& context, const Request& request) {
-  const auto vhost = listed_vhost(context, request, request.caller.administrator());
-  if (!vhost) return vhost.error();
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
   VhostFilter visible(context, request.caller);
-  std::vector<ExchangeInfo> exchanges = context.broker.exchanges->list(visible.scope(*vhost));
+  std::vector<ExchangeInfo> exchanges =
+      context.broker.exchanges->list(visible.scope(request.scope_vhost));
   std::erase_if(exchanges, [&](const ExchangeInfo& exchange) { return !visible(exchange.vhost); });
   return listing_of(std::move(exchanges), &ExchangeInfo::name,
                     [&context, wanted = *range](const ExchangeInfo& one, const Fields& fields) {
@@ -50,8 +49,6 @@ Result<Listing, Response> list_exchanges(Context& context, const Request& reques
 }
 
 Response get_exchange(Context& context, const Request& request) {
-  if (auto refusal = vhost_refusal(context, request, request.capture(0)))
-    return std::move(*refusal);
   const auto exchange =
       context.broker.exchanges->find(request.capture(0), exchange_of_path(request.capture(1)));
   if (!exchange) return Response::not_found();
@@ -91,10 +88,11 @@ void delete_exchange(Context& context, std::shared_ptr<Request> request, Respond
 void add_exchange_routes(Router& router, Context& context) {
   const Routes add{router, context, "Exchanges and bindings"};
   const char* one = "/api/exchanges/{vhost}/{name}";
-  add.list("/api/exchanges", list_exchanges, "Lists exchanges")
+  add.list("/api/exchanges", in_vhost(list_exchanges), "Lists exchanges")
       .query({kStats})
       .also("/api/exchanges/{vhost}");
-  add(kGet, one, get_exchange, "Shows an exchange; use amq.default for the default exchange")
+  add(kGet, one, in_vhost(get_exchange),
+      "Shows an exchange; use amq.default for the default exchange")
       .query({kStats, "columns"});
   add(kPut, one, put_exchange, "Declares an exchange", "201 204")
       .body({{"type", Field::text, kRequired},

@@ -15,10 +15,8 @@ Listing limits_listing(const char* key, std::vector<Limited> all) {
   });
 }
 
-Result<Listing, Response> list_vhost_limits(Context& context, const Request& request) {
-  const auto only = listed_vhost(context, request, request.caller.monitoring());
-  if (!only) return only.error();
-  const Scope scope = VhostFilter::for_totals(context, request.caller).scope(*only);
+Listing list_vhost_limits(Context& context, const Request& request) {
+  const Scope scope = VhostFilter::for_totals(context, request.caller).scope(request.scope_vhost);
   return limits_listing("vhost", context.broker.vhosts->list_without_totals(scope));
 }
 
@@ -60,7 +58,9 @@ void add_limit_routes(Router& router, Context& context) {
   const Routes vhosts{router, context, "Vhosts", Access::administrator};
   const Routes users{router, context, "Users", Access::administrator};
   const char *of_vhost = "/api/vhost-limits/{vhost}", *of_user = "/api/user-limits/{user}";
-  vhosts.list("/api/vhost-limits", list_vhost_limits, "Lists the limits of vhosts")
+  vhosts
+      .list("/api/vhost-limits", in_vhost(list_vhost_limits, SeesAll::monitoring),
+            "Lists the limits of vhosts")
       .needs(Access::any_tag)
       .also(of_vhost);
   add_limit_changes(vhosts, of_vhost, false, "Sets max-connections or max-queues");

@@ -92,12 +92,10 @@ Json federation_link_json(const LinkStatus& link, const std::string& node, const
 }
 
 /// Returns the links that the caller sees in the vhost of the request, or in all vhosts.
-Result<std::vector<LinkStatus>, Response> visible_links(Context& context, const Request& request,
-                                                        LinkStatus::Kind kind) {
-  const auto vhost = listed_vhost(context, request, request.caller.monitoring());
-  if (!vhost) return vhost.error();
-  std::vector<LinkStatus> links =
-      context.broker.links->list(VhostFilter::for_totals(context, request.caller).scope(*vhost));
+std::vector<LinkStatus> visible_links(Context& context, const Request& request,
+                                      LinkStatus::Kind kind) {
+  const Scope scope = VhostFilter::for_totals(context, request.caller).scope(request.scope_vhost);
+  std::vector<LinkStatus> links = context.broker.links->list(scope);
   std::erase_if(links, [kind](const LinkStatus& link) { return link.kind != kind; });
   for (LinkStatus& link : links) {
     if (request.caller.administrator() || request.caller.user == link.owner)
@@ -106,25 +104,22 @@ Result<std::vector<LinkStatus>, Response> visible_links(Context& context, const 
   return links;
 }
 
-Result<Listing, Response> list_shovels(Context& context, const Request& request) {
+Listing list_shovels(Context& context, const Request& request) {
   auto links = visible_links(context, request, LinkStatus::Kind::shovel);
-  if (!links) return links.error();
-  return listing_of(std::move(*links), &LinkStatus::name,
+  return listing_of(std::move(links), &LinkStatus::name,
                     [&context](const LinkStatus& link, const Fields& fields) {
                       return shovel_json(link, context.node, fields);
                     });
 }
 
-Result<Listing, Response> list_federation_links(Context& context, const Request& request,
-                                                bool only_down) {
+Listing list_federation_links(Context& context, const Request& request, bool only_down) {
   auto links = visible_links(context, request, LinkStatus::Kind::federation);
-  if (!links) return links.error();
-  std::erase_if(*links, [only_down](const LinkStatus& link) {
+  std::erase_if(links, [only_down](const LinkStatus& link) {
     return !link.target.place.queue ||
            (only_down && (link.paused || link.state != LinkStatus::State::terminated));
   });
   return listing_of(
-      std::move(*links),
+      std::move(links),
       [](const LinkStatus& link) -> std::string_view { return *link.target.place.queue; },
       [&context](const LinkStatus& link, const Fields& fields) {
         return federation_link_json(link, context.node, fields);
@@ -139,19 +134,15 @@ Response no_such_link(const std::string& kind, const Request& request) {
 
 Response get_shovel_status(Context& context, const Request& request) {
   const auto links = visible_links(context, request, LinkStatus::Kind::shovel);
-  if (!links) return links.error();
-  const auto link = std::ranges::find(*links, request.capture(1), &LinkStatus::name);
-  if (link == links->end()) return no_such_link("shovel", request);
+  const auto link = std::ranges::find(links, request.capture(1), &LinkStatus::name);
+  if (link == links.end()) return no_such_link("shovel", request);
   return object_response(
       request, [&](const Fields& fields) { return shovel_json(*link, context.node, fields); });
 }
 
 Response get_shovel_definition(Context& context, const Request& request) {
-  const std::string& vhost = request.capture(0);
-  if (auto refusal = vhost_refusal(context, request, vhost, request.caller.monitoring()))
-    return std::move(*refusal);
   const auto shovel = context.broker.links->find_shovel(
-      vhost, request.capture(1),
+      request.capture(0), request.capture(1),
       request.caller.administrator() ? std::nullopt : std::optional(request.caller.user));
   if (!shovel) return no_such_link("shovel", request);
   return Response::json(Json{{"component", shovel->component},
@@ -162,8 +153,6 @@ Response get_shovel_definition(Context& context, const Request& request) {
 
 /// As in RabbitMQ, this route also succeeds if the shovel is gone.
 void delete_shovel(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
-    return responder.send(std::move(*refusal));
   context.broker.parameters->remove(
       "shovel", request->capture(0), request->capture(1), [responder](const auto& result) {
         const bool is_gone = result || result.error().code == 404;
@@ -200,9 +189,8 @@ Response restart_shovel(Context& context, const Request& request) {
 void restart_federation_link(Context& context, std::shared_ptr<Request> request,
                              Responder responder) {
   const auto links = visible_links(context, *request, LinkStatus::Kind::federation);
-  if (!links) return responder.send(links.error());
-  const auto link = std::ranges::find(*links, request->capture(1), &LinkStatus::id);
-  if (link == links->end() || !context.broker.links->restart(link->kind, link->vhost, link->id))
+  const auto link = std::ranges::find(links, request->capture(1), &LinkStatus::id);
+  if (link == links.end() || !context.broker.links->restart(link->kind, link->vhost, link->id))
     return responder.send(no_such_link("federation link", *request));
   request->audit.value = {{"upstream", link->name}, {"queue", queue_of(*link)}};
   responder.send(Response::no_content());
@@ -217,11 +205,12 @@ void name_upstream(AuditEvent& event, const Request& request, const Json&, bool)
 void add_link_routes(Router& router, Context& context) {
   const Routes sees{router, context, "Links", Access::monitoring_or_policymaker};
   const Routes changes{router, context, "Links", Access::policymaker};
+  const auto seen = [](const Serve& serve) { return in_vhost(serve, SeesAll::monitoring); };
   const std::string status = "/api/shovels/{vhost}/{name}", links = "/api/federation-links";
   const char* shovel = "/api/shovels/vhost/{vhost}/{name}";
-  sees.list("/api/shovels", list_shovels, "Lists the status of shovels and webhooks")
+  sees.list("/api/shovels", seen(list_shovels), "Lists the status of shovels and webhooks")
       .also("/api/shovels/{vhost}");
-  sees(kGet, status, get_shovel_status, "Shows a shovel's status")
+  sees(kGet, status, seen(get_shovel_status), "Shows a shovel's status")
       .on(Work::survey)
       .query({"columns"});
   changes(kPut, status + "/pause", bound(set_shovel_paused, true), "Pauses a shovel", "204 422")
@@ -235,18 +224,20 @@ void add_link_routes(Router& router, Context& context) {
       .audit({"link", "resume", "resumed the links of a copy"})
       .also("/api/links/resume")
       .needs(Access::administrator);
-  sees(kGet, shovel, get_shovel_definition, "Shows a shovel's parameter without its secrets");
-  changes(kDelete, shovel, delete_shovel, "Deletes a shovel, and also succeeds if there is none")
+  sees(kGet, shovel, seen(get_shovel_definition), "Shows a shovel's parameter without its secrets");
+  changes(kDelete, shovel, in_vhost(delete_shovel),
+          "Deletes a shovel, and also succeeds if there is none")
       .audit({"link", nullptr, "the shovel", shovel, "/value"});
   changes(kDelete, shovel + std::string("/restart"), restart_shovel,
           "Makes it connect again at once")
       .on(Work::survey)
       .audit({"link", "restart", "restarted the shovel"});
-  sees.list(links, bound(list_federation_links, false), "Lists the links of federated queues")
+  sees.list(links, seen(bound(list_federation_links, false)), "Lists the links of federated queues")
       .also(links + "/{vhost}");
-  sees.list(links + "/state/down", bound(list_federation_links, true), "Lists the failed links")
+  sees.list(links + "/state/down", seen(bound(list_federation_links, true)),
+            "Lists the failed links")
       .also(links + "/{vhost}/state/down");
-  changes(kDelete, links + "/vhost/{vhost}/{id}/{node}/restart", restart_federation_link,
+  changes(kDelete, links + "/vhost/{vhost}/{id}/{node}/restart", seen(restart_federation_link),
           "Makes a federation link connect again at once")
       .on(Work::survey)
       .audit({.kind = "link",

@@ -17,13 +17,10 @@ Json policy_json(const PolicyInfo& policy) {
   return out;
 }
 
-Result<Listing, Response> list_policies(Context& context, const Request& request,
-                                        bool is_operator) {
-  const auto vhost = listed_vhost(context, request, request.caller.administrator());
-  if (!vhost) return vhost.error();
+Listing list_policies(Context& context, const Request& request, bool is_operator) {
   VhostFilter visible(context, request.caller);
   std::vector<PolicyInfo> policies =
-      context.broker.policies->list(visible.scope(*vhost), is_operator);
+      context.broker.policies->list(visible.scope(request.scope_vhost), is_operator);
   std::erase_if(policies, [&](const PolicyInfo& policy) { return !visible(policy.vhost); });
   return listing_of(std::move(policies), &PolicyInfo::name,
                     [](const PolicyInfo& policy, const Fields&) { return policy_json(policy); });
@@ -75,8 +72,6 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
 }
 
 Response get_policy(Context& context, const Request& request, bool is_operator) {
-  if (auto refusal = vhost_refusal(context, request, request.capture(0)))
-    return std::move(*refusal);
   const auto policy =
       context.broker.policies->find(request.capture(0), request.capture(1), is_operator);
   return policy ? Response::json(policy_json(*policy)) : Response::not_found();
@@ -84,8 +79,6 @@ Response get_policy(Context& context, const Request& request, bool is_operator) 
 
 void delete_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
                    bool is_operator) {
-  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
-    return responder.send(std::move(*refusal));
   context.broker.policies->remove(request->capture(0), request->capture(1), is_operator,
                                   no_content(responder));
 }
@@ -93,10 +86,10 @@ void delete_policy(Context& context, std::shared_ptr<Request> request, Responder
 void add_policy_kind(const Routes& add, const std::string& all, const Audit& audit) {
   const bool is_operator = all == "/api/operator-policies";
   const std::string_view one = audit.shown_by;
-  add.list(all, bound(list_policies, is_operator), "Lists policies")
+  add.list(all, in_vhost(bound(list_policies, is_operator)), "Lists policies")
       .needs(Access::management)
       .also(all + "/{vhost}");
-  add(kGet, one, bound(get_policy, is_operator),
+  add(kGet, one, in_vhost(bound(get_policy, is_operator)),
       "Shows a policy; keys_without_effect lists the keys that this broker ignores");
   add(kPut, one, bound(put_policy, is_operator), "Creates or updates a policy", "201 204")
       .on(Work::survey)
@@ -105,7 +98,7 @@ void add_policy_kind(const Routes& add, const std::string& all, const Audit& aud
              {"priority", Field::integer},
              "apply-to"})
       .audit(audit);
-  add(kDelete, one, bound(delete_policy, is_operator), "Deletes a policy").audit(audit);
+  add(kDelete, one, in_vhost(bound(delete_policy, is_operator)), "Deletes a policy").audit(audit);
 }
 
 }  // namespace

@@ -27,14 +27,13 @@ const Fields& fields_without_stats(const Request& request) {
 }
 
 void list_queues(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto vhost = listed_vhost(context, *request, request->caller.administrator());
-  if (!vhost) return responder.send(vhost.error());
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
   auto query = ListQuery::parse(*request);
   if (!query) return responder.send(Response::bad_request(query.error()));
-  const auto all = std::make_shared<const QueueSelection>(select_queues(
-      context, request->caller, *vhost, *query, request->query_flag("hide_companions")));
+  const auto all = std::make_shared<const QueueSelection>(
+      select_queues(context, request->caller, request->scope_vhost, *query,
+                    request->query_flag("hide_companions")));
   if (const auto failure = query->filter_failure())
     return responder.send(Response::bad_request(*failure));
   std::vector<const QueueInfo*> order;
@@ -114,8 +113,6 @@ Result<size_t, std::string> consumer_details_max(const Request& request) {
 
 void get_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const std::string& vhost = request->capture(0);
-  if (auto refusal = vhost_refusal(context, *request, vhost))
-    return responder.send(std::move(*refusal));
   auto queue = context.broker.queues->find(vhost, request->capture(1));
   if (!queue) return responder.send(Response::not_found());
   auto range = StatsRange::parse(*request);
@@ -196,12 +193,13 @@ void purge_queue(Context& context, std::shared_ptr<Request> request, Responder r
 void add_queue_routes(Router& router, Context& context) {
   const Routes add{router, context, "Queues"};
   const std::string one = "/api/queues/{vhost}/{name}";
-  add(kGet, "/api/queues", list_queues, "Lists queues, including the internal retry queues")
+  add(kGet, "/api/queues", in_vhost(list_queues),
+      "Lists queues, including the internal retry queues")
       .on(Work::listing)
       .query({kPaging, kStats, {"disable_stats enable_queue_totals hide_companions", Field::flag}})
       .also("/api/queues/detailed")
       .also("/api/queues/{vhost}");
-  add(kGet, one, get_queue, "Shows a queue and its consumers")
+  add(kGet, one, in_vhost(get_queue), "Shows a queue and its consumers")
       .on(Work::listing)
       .query({kStats, "columns", {"consumer_details_max", Field::integer}});
   add(kPut, one, put_queue, "Declares a queue", "201 204")
