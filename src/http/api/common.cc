@@ -141,7 +141,7 @@ Response error_response(const PeerError& error) {
     case 403:
       return Response::forbidden(error.text);
     case 404:
-      return Response::error(404, "Object Not Found", error.text);
+      return Response::not_found(error.text);
     case 412:
       return Response::error(412, "precondition_failed", error.text);
     case 409:

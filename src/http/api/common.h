@@ -77,7 +77,15 @@ auto answer_by(Responder responder, Make make) {
     responder.send(result ? make(*result) : error_response(result.error()));
   };
 }
-/// The same with 204 for any success.
+/// The same for a value that takes much work: `then` gets it where the request is served.
+template <class Value>
+Answer<Value> answer_later(Responder responder, std::function<void(Value)> then) {
+  return [responder = std::move(responder), then](Result<Value, PeerError> result) {
+    if (!result) return responder.send(error_response(result.error()));
+    responder.go_on_later([then, value = std::move(*result)]() mutable { then(std::move(value)); });
+  };
+}
+/// Like answer_by(), with 204 for any success.
 inline auto no_content(Responder responder) {
   return [responder = std::move(responder)](const auto& result) {
     responder.send(result ? Response::no_content() : error_response(result.error()));

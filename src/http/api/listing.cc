@@ -233,12 +233,12 @@ Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
   const auto size = query_integer(request, "page_size", query.page_size, 1, kPageSizeMax);
   if (!size) return size.error();
   query.page_size = *size;
-  if (const std::string* name = request.query_value("name"); name != nullptr && !name->empty()) {
-    auto filter = NameFilter::parse(*name, request.query_flag("use_regex"));
+  if (const std::string name = request.query_text("name"); !name.empty()) {
+    auto filter = NameFilter::parse(name, request.query_flag("use_regex"));
     if (!filter) return filter.error();
     query.filter = std::move(*filter);
   }
-  if (const std::string* sort = request.query_value("sort")) query.sort = *sort;
+  query.sort = request.query_text("sort");
   if (const std::string* columns = request.query_value("columns"))
     query.columns = split_commas(*columns);
   query.sort_reverse = request.query_flag("sort_reverse");

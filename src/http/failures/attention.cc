@@ -438,18 +438,16 @@ class Attention {
 };
 
 void get_attention(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto answer = [&context, request, responder,
-                       vhost = request->scope_vhost](Result<CauseList, PeerError> result) {
-    if (!result) return responder.send(error_response(result.error()));
-    responder.go_on_later([=, &context, causes = std::move(*result)]() mutable {
-      const auto attention = std::make_shared<Attention>(context, *request);
-      look_at_readers(context.broker, responder, attention->survey(vhost, std::move(causes)),
-                      [request, responder, attention](const std::vector<StreamReaders>& streams) {
-                        responder.send(Response::json(attention->answer(streams)));
-                      });
-    });
+  const auto survey = [&context, request, responder](CauseList causes) {
+    const auto attention = std::make_shared<Attention>(context, *request);
+    look_at_readers(context.broker, responder,
+                    attention->survey(request->scope_vhost, std::move(causes)),
+                    [request, responder, attention](const std::vector<StreamReaders>& streams) {
+                      responder.send(Response::json(attention->answer(streams)));
+                    });
   };
-  context.broker.failures->causes(login_of(*request), request->scope_vhost, "", answer);
+  context.broker.failures->causes(login_of(*request), request->scope_vhost, "",
+                                  answer_later<CauseList>(responder, survey));
 }
 
 }  // namespace

@@ -48,14 +48,11 @@ BodyWriter waiting_writer(std::vector<WaitingMessage> messages, TimeOfDay day, s
 /// taken the one before it.
 struct WaitingPageTask : std::enable_shared_from_this<WaitingPageTask> {
   void ask(const WaitingQuery& query, const Responder& responder) {
-    operations->list_waiting(
-        login_of(*request), request->capture(0), request->capture(1), query,
-        [self = shared_from_this(), responder](Result<WaitingPage, PeerError> result) {
-          if (!result) return responder.send(error_response(result.error()));
-          responder.go_on_later([self, responder, part = std::move(*result)]() mutable {
-            self->send(std::move(part), responder);
-          });
-        });
+    const auto then = [self = shared_from_this(), responder](WaitingPage part) {
+      self->send(std::move(part), responder);
+    };
+    operations->list_waiting(login_of(*request), request->capture(0), request->capture(1), query,
+                             answer_later<WaitingPage>(responder, then));
   }
 
   void send(WaitingPage part, const Responder& responder) {
@@ -114,22 +111,17 @@ void get_delayed(Context& context, std::shared_ptr<Request> request, Responder r
   if (!query_number(*request, "payload_bytes", 0, kWaitingPayloadBytesMax, payload, error))
     return responder.send(Response::bad_request(error));
   const std::string& id = request->capture(2);
-  const Response missing =
-      Response::error(404, "Object Not Found", "no message '" + id + "' is waiting in this queue");
+  const Response missing = Response::not_found("no message '" + id + "' is waiting in this queue");
   WaitingQuery query;
   query.id = WaitingId::parse(id);
   if (!query.id) return responder.send(missing);
   query.payload_bytes = static_cast<uint32_t>(*payload);
-  context.broker.retries->list_waiting(
-      login_of(*request), request->capture(0), request->capture(1), query,
-      [responder, missing,
-       day = context.broker.node->time_of_day()](Result<WaitingPage, PeerError> result) {
-        if (!result) return responder.send(error_response(result.error()));
-        if (result->messages.empty()) return responder.send(missing);
-        responder.go_on_later([responder, day, found = std::move(result->messages)]() mutable {
-          send_in_pieces(responder, {}, waiting_writer(std::move(found), day, ""));
-        });
-      });
+  const auto send = [=, day = context.broker.node->time_of_day()](WaitingPage page) {
+    if (page.messages.empty()) return responder.send(missing);
+    send_in_pieces(responder, {}, waiting_writer(std::move(page.messages), day, ""));
+  };
+  context.broker.retries->list_waiting(login_of(*request), request->capture(0), request->capture(1),
+                                       query, answer_later<WaitingPage>(responder, send));
 }
 
 std::optional<WaitingAct> act_of(const std::string& name) {
@@ -176,9 +168,8 @@ WaitingOrder read_order(Context& context, BodyReader& reader) {
 void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const auto act = act_of(request->capture(2));
   if (!act) {
-    return responder.send(Response::error(
-        404, "Object Not Found",
-        "unknown action '" + request->capture(2) + "': expected redeliver, dead-letter or drop"));
+    return responder.send(Response::not_found("unknown action '" + request->capture(2) +
+                                              "': expected redeliver, dead-letter or drop"));
   }
   BodyReader reader(*request);
   WaitingOrder order = read_order(context, reader);

@@ -58,20 +58,15 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
     return responder.send(Response::bad_request(
         "'" + key + "' is not a parameter of this route; valid ones: queue, stored_in"));
   }
-  const std::string* stored_in = request->query_value("stored_in");
-  context.broker.failures->causes(
-      login_of(*request), request->scope_vhost, stored_in ? *stored_in : "",
-      [request, responder,
-       day = context.broker.node->time_of_day()](Result<CauseList, PeerError> result) {
-        if (!result) return responder.send(error_response(result.error()));
-        responder.go_on_later(
-            [request, responder, day, list = std::make_shared<CauseList>(std::move(*result))] {
-              if (const std::string* queue = request->query_value("queue"))
-                std::erase_if(list->rows, [&](const CauseRow& row) { return row.queue != *queue; });
-              note_unreadable(list->unreadable, list->problems);
-              send_in_pieces(responder, {}, causes_writer(list, day));
-            });
-      });
+  const auto send = [request, responder, day = context.broker.node->time_of_day()](CauseList list) {
+    if (const std::string* queue = request->query_value("queue"))
+      std::erase_if(list.rows, [&](const CauseRow& row) { return row.queue != *queue; });
+    note_unreadable(list.unreadable, list.problems);
+    send_in_pieces(responder, {}, causes_writer(std::make_shared<CauseList>(std::move(list)), day));
+  };
+  context.broker.failures->causes(login_of(*request), request->scope_vhost,
+                                  request->query_text("stored_in"),
+                                  answer_later<CauseList>(responder, send));
 }
 
 // -- Actions
@@ -192,8 +187,7 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
                                                       {"drop", WaitingAct::drop}};
   const auto act = acts.find(request->capture(1));
   if (act == acts.end()) {
-    return responder.send(Response::error(404, "Object Not Found",
-                                          "unknown action '" + request->capture(1) +
+    return responder.send(Response::not_found("unknown action '" + request->capture(1) +
                                               "': expected retry, postpone, dead-letter or drop"));
   }
   if (auto refusal = vhost_refusal(context, *request, request->capture(0), false))

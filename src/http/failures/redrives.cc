@@ -128,7 +128,7 @@ std::optional<RedriveInfo> find_redrive(Context& context, const Request& request
   const auto id = whole_number<uint64_t>(text);
   auto info = id ? context.broker.retries->redrive(*id) : std::nullopt;
   if (info && VhostFilter(context, request.caller)(info->vhost)) return info;
-  responder.send(Response::error(404, "Object Not Found", "no redrive '" + text + "'"));
+  responder.send(Response::not_found("no redrive '" + text + "'"));
   return std::nullopt;
 }
 

@@ -88,16 +88,11 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
   void ask(const Responder& responder) {
     SearchQuery asked = query;
     asked.cancelled = [responder] { return responder.abandoned(); };
-    operations->search(
-        login, vhost, std::move(asked),
-        [self = shared_from_this(), responder](Result<MessagePage, PeerError> result) {
-          if (!result) return responder.send(error_response(result.error()));
-          responder.go_on_later(
-              [self, responder, page = std::make_shared<MessagePage>(std::move(*result))] {
-                self->format == "json" ? self->send_page(page, responder)
-                                       : self->send_part(page, responder);
-              });
-        });
+    const auto send = [self = shared_from_this(), responder](MessagePage found) {
+      const auto page = std::make_shared<MessagePage>(std::move(found));
+      self->format == "json" ? self->send_page(page, responder) : self->send_part(page, responder);
+    };
+    operations->search(login, vhost, std::move(asked), answer_later<MessagePage>(responder, send));
   }
 
   BodyWriter writer_of(const std::shared_ptr<MessagePage>& page, std::string end,
@@ -122,9 +117,7 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
           {"waiting", counts.waiting}, {"dead", counts.dead}, {"ready", counts.ready}};
     if (query.counts && shows_dropped(query.filter, counts))
       about["matched"]["dropped"] = counts.dropped;
-    Response start;
-    start.body = R"({"items":[)";
-    send_in_pieces(responder, std::move(start),
+    send_in_pieces(responder, Response::text(R"({"items":[)"),
                    writer_of(page, "]," + json_text(about).substr(1), ','));
   }
 
@@ -132,8 +125,8 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
   void send_part(const std::shared_ptr<MessagePage>& page, const Responder& responder) {
     if (!page->problems.empty())
       return responder.send(error_response(PeerError::soft(506, page->problems.front())));
-    Response part;
-    part.content_type = format == "csv" ? "text/csv; charset=utf-8" : "application/jsonl";
+    Response part =
+        Response::text("", format == "csv" ? "text/csv; charset=utf-8" : "application/jsonl");
     part.headers = {{"Content-Disposition", "attachment; filename=\"messages." + format + "\""}};
     if (!std::exchange(has_begun, true) && format == "csv") {
       for (const std::string_view column : kCsvColumns)
@@ -158,8 +151,7 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
 
 /// Returns what is wrong with the request's query, or "".
 std::string read_search(Context& context, const Request& request, SearchTask& task) {
-  const std::string* format = request.query_value("format");
-  task.format = format ? *format : "json";
+  task.format = request.query_text("format", "json");
   const bool exports = task.format != "json";
   if (exports && task.format != "csv" && task.format != "jsonl")
     return "'format' must be json, jsonl or csv";

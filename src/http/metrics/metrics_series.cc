@@ -94,10 +94,7 @@ class ScrapeWriter {
 }  // namespace
 
 Response metrics_response(std::string text) {
-  Response response;
-  response.content_type = "text/plain; version=0.0.4; charset=utf-8";
-  response.body = std::move(text);
-  return response;
+  return Response::text(std::move(text), "text/plain; version=0.0.4; charset=utf-8");
 }
 
 std::string metric_labels(

@@ -20,7 +20,7 @@ ClusterControl::Done cluster_answer(const Request& request, Responder responder)
     }
     using Kind = ClusterControl::Refusal::Kind;
     const auto [kind, text] = result.error();
-    responder.send(kind == Kind::not_found  ? Response::error(404, "Object Not Found", text)
+    responder.send(kind == Kind::not_found  ? Response::not_found(text)
                    : kind == Kind::conflict ? Response::error(409, "conflict", text)
                                             : Response::error(503, "unavailable", text));
   };

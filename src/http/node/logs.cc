@@ -14,24 +14,20 @@ Response logs(Context&, const Request& request) {
   auto after = query_integer(request, "after", 0, 0, UINT64_MAX);
   auto count = query_integer(request, "count", kLinesDefault, 0, kLinesMax);
   if (!after || !count) return Response::bad_request(!after ? after.error() : count.error());
-  const std::string* level = request.query_value("level");
+  const std::string level = request.query_text("level"), category = request.query_text("category");
   static const std::set<std::string> kLevels{"",        "trace", "debug",   "info",
                                              "warning", "error", "critical"};
-  if (level != nullptr && !kLevels.contains(*level)) {
-    return Response::bad_request("invalid level '" + *level +
+  if (!kLevels.contains(level)) {
+    return Response::bad_request("invalid level '" + level +
                                  "': must be trace, debug, info, warning, error or critical");
   }
-  const std::string* category = request.query_value("category");
   // Read before the lines, so that none falls between this answer and the next question.
   const uint64_t last = last_log_line();
-  const bool as_text =
-      request.query_value("format") != nullptr && *request.query_value("format") == "text";
+  const bool as_text = request.query_text("format") == "text";
   Json lines = Json::array();
   std::string text;
-  for (const LogLine& line : recent_log_lines(*after, *count, level != nullptr ? *level : "")) {
-    if (line.number > last ||
-        (category != nullptr && !category->empty() && line.category != *category))
-      continue;
+  for (const LogLine& line : recent_log_lines(*after, *count, level)) {
+    if (line.number > last || (!category.empty() && line.category != category)) continue;
     if (as_text) {
       text += utc_text(line.at_ms) + "Z " + std::string(line.level) + " " + line.category + ": " +
               line.text + "\n";
@@ -45,10 +41,7 @@ Response logs(Context&, const Request& request) {
     }
   }
   if (!as_text) return Response::json(Json{{"lines", std::move(lines)}, {"last", last}});
-  Response response;
-  response.content_type = "text/plain; charset=utf-8";
-  response.body = std::move(text);
-  return response;
+  return Response::text(std::move(text), "text/plain; charset=utf-8");
 }
 
 }  // namespace

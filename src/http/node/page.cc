@@ -39,9 +39,7 @@ const AssetBytes* find_asset(std::string_view path) {
 }
 
 Response page_answer(std::string_view path, std::string body, const char* cache) {
-  Response response;
-  response.content_type = std::string(content_type_of(path));
-  response.body = std::move(body);
+  Response response = Response::text(std::move(body), std::string(content_type_of(path)));
   response.headers.emplace_back("Content-Security-Policy", kPagePolicy);
   response.headers.emplace_back("Cache-Control", cache);
   return response;

@@ -10,8 +10,7 @@ Response export_definitions(Context& context, const Request& request) {
   if (!request.captures.empty() && !vhost_exists(context, vhost)) return Response::not_found();
   auto text = context.broker.definitions->export_json(vhost);
   if (!text) return error_response(text.error());
-  Response response;
-  response.body = std::move(*text);
+  Response response = Response::text(std::move(*text));
   if (const std::string* file = request.query_value("download")) {
     std::string name;
     for (const char c : *file) {

@@ -127,9 +127,8 @@ Listing list_federation_links(Context& context, const Request& request, bool onl
 }
 
 Response no_such_link(const std::string& kind, const Request& request) {
-  return Response::error(
-      404, "Object Not Found",
-      "no " + kind + " '" + request.capture(1) + "' in vhost '" + request.capture(0) + "'");
+  return Response::not_found("no " + kind + " '" + request.capture(1) + "' in vhost '" +
+                             request.capture(0) + "'");
 }
 
 Response get_shovel_status(Context& context, const Request& request) {

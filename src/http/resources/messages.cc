@@ -57,28 +57,23 @@ void get_messages(Context& context, std::shared_ptr<Request> request, Responder 
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = vhost_refusal(context, *request, request->capture(0), false))
     return responder.send(std::move(*refusal));
-  context.broker.queues->get_messages(
-      login_of(*request), request->capture(0), request->capture(1), options.count, options.mode,
-      options.truncate.value_or(UINT64_MAX),
-      [responder, options](Result<std::vector<GotMessage>, PeerError> result) {
-        if (!result) return responder.send(error_response(result.error()));
-        responder.go_on_later([responder, options, messages = std::move(*result)]() mutable {
-          const size_t count = messages.size();
-          auto show = [options, messages = std::move(messages)](size_t i) mutable {
-            return shown_message(std::move(messages[i]), options.base64, options.truncate);
-          };
-          Response start;
-          start.body = "[";
-          send_in_pieces(responder, std::move(start), messages_writer(count, std::move(show), "]"));
-        });
-      });
+  const auto send = [responder, options](std::vector<GotMessage> got) {
+    const size_t count = got.size();
+    auto show = [options, messages = std::move(got)](size_t i) mutable {
+      return shown_message(std::move(messages[i]), options.base64, options.truncate);
+    };
+    send_in_pieces(responder, Response::text("["), messages_writer(count, std::move(show), "]"));
+  };
+  context.broker.queues->get_messages(login_of(*request), request->capture(0), request->capture(1),
+                                      options.count, options.mode,
+                                      options.truncate.value_or(UINT64_MAX),
+                                      answer_later<std::vector<GotMessage>>(responder, send));
 }
 
 /// The body is LavinMQ's array of messages, so two headers say where the next page begins.
 void send_stream_page(const Responder& responder, StreamPage page, const GetOptions& options,
                       uint64_t stored, TimeOfDay day) {
-  Response start;
-  start.body = "[";
+  Response start = Response::text("[");
   start.headers = {{"Tarry-Next-Offset", std::to_string(page.next_offset)},
                    {"Tarry-At-End", page.at_end ? "true" : "false"}};
   const size_t count = page.messages.size();
@@ -102,15 +97,12 @@ void read_stream(Context& context, std::shared_ptr<Request> request, Responder r
                     options.truncate.value_or(UINT64_MAX)};
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   const auto stream = context.broker.queues->find(request->capture(0), request->capture(1));
-  context.broker.streams->read(
-      login_of(*request), request->capture(0), request->capture(1), std::move(query),
-      [responder, options, stored = stream ? stream->numbers[Figure::ready] : 0,
-       day = context.broker.node->time_of_day()](Result<StreamPage, PeerError> result) {
-        if (!result) return responder.send(error_response(result.error()));
-        responder.go_on_later([=, page = std::move(*result)]() mutable {
-          send_stream_page(responder, std::move(page), options, stored, day);
-        });
-      });
+  const uint64_t stored = stream ? stream->numbers[Figure::ready] : 0;
+  const auto send = [=, day = context.broker.node->time_of_day()](StreamPage page) {
+    send_stream_page(responder, std::move(page), options, stored, day);
+  };
+  context.broker.streams->read(login_of(*request), request->capture(0), request->capture(1),
+                               std::move(query), answer_later<StreamPage>(responder, send));
 }
 
 void publish(Context& context, std::shared_ptr<Request> request, Responder responder) {

@@ -15,10 +15,12 @@ const std::string* Request::query_value(std::string_view name) const {
   return nullptr;
 }
 
-bool Request::query_flag(std::string_view name) const {
+std::string Request::query_text(std::string_view name, const char* fallback) const {
   const std::string* value = query_value(name);
-  return value != nullptr && *value == "true";
+  return value != nullptr ? *value : fallback;
 }
+
+bool Request::query_flag(std::string_view name) const { return query_text(name) == "true"; }
 
 std::string json_text(const Json& value) {
   return value.dump(-1, ' ', false, Json::error_handler_t::replace);

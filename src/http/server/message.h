@@ -66,6 +66,7 @@ struct Request {
   const std::string& capture(size_t i) const { return captures.at(i); }
   /// The first query parameter of that name.
   const std::string* query_value(std::string_view name) const;
+  std::string query_text(std::string_view name, const char* fallback = "") const;
   /// True for "true" (RabbitMQ's way of switching things in a query).
   bool query_flag(std::string_view name) const;
 };
@@ -84,12 +85,17 @@ struct Response {
   uint32_t delay_ms = 0;  // The connection waits this long before it sends the answer.
 
   static Response json(const Json& value, int status = 200);
+  static Response text(std::string body, std::string type = "application/json") {
+    return {200, std::move(type), std::move(body), {}};
+  }
   static Response no_content() { return {204, "", "", {}}; }
   static Response created() { return {201, "", "", {}}; }
   /// {"error": ..., "reason": ...}, the shape of every error.
   static Response error(int status, std::string_view error, std::string_view reason);
   static Response bad_request(std::string_view reason) { return error(400, "bad_request", reason); }
-  static Response not_found() { return error(404, "Object Not Found", "Not Found"); }
+  static Response not_found(std::string_view reason = "Not Found") {
+    return error(404, "Object Not Found", reason);
+  }
   static Response forbidden(std::string_view reason) {
     return error(403, "not_authorised", reason);
   }
