@@ -130,11 +130,8 @@ void Auditor::Change::read(std::function<void(std::optional<Json>)> then) {
   auto get = std::make_shared<Request>();
   get->caller = request_->caller;
   size_t captures = 0;
-  for (std::string_view rest = row_.shown_by.substr(1); !rest.empty();) {
-    const std::string_view segment = rest.substr(0, rest.find('/'));
+  for (const std::string_view segment : words_of(row_.shown_by.substr(1), '/'))
     get->segments.emplace_back(segment.starts_with('{') ? request_->capture(captures++) : segment);
-    rest.remove_prefix(std::min(segment.size() + 1, rest.size()));
-  }
   auto match = auditor_.router_.match(Method::get, get->segments);
   if (match.route == nullptr) return then(std::nullopt);
   get->captures = std::move(match.captures);

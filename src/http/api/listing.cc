@@ -7,17 +7,6 @@ namespace {
 
 constexpr uint64_t kPageSizeMax = 10'000;
 
-std::vector<std::string> split_commas(std::string_view text) {
-  std::vector<std::string> out;
-  while (!text.empty()) {
-    const size_t comma = text.find(',');
-    if (comma != 0) out.emplace_back(text.substr(0, comma));
-    if (comma == std::string_view::npos) break;
-    text = text.substr(comma + 1);
-  }
-  return out;
-}
-
 const Json* at_path(const Json& object, std::string_view path) {
   const Json* here = &object;
   while (true) {
@@ -44,9 +33,6 @@ void copy_path(const Json& from, Json& to, std::string_view path) {
     copy_path(*found, below, path.substr(dot + 1));
   }
 }
-
-/// What is not there sorts first, then by kind, then by value.
-bool sorts_before(const Json& a, const Json& b) { return a < b; }
 
 // A row of a list of queues takes some 50 us, one field of it a few.
 constexpr size_t kRowsPerSlice = 64;
@@ -123,8 +109,9 @@ void ListWriter::make_keys() {
 }
 
 void ListWriter::sort() {
+  // What is not there sorts first, then by kind, then by value.
   std::stable_sort(keyed_.begin(), keyed_.end(), [&](const auto& a, const auto& b) {
-    return query_.sort_reverse ? sorts_before(b.first, a.first) : sorts_before(a.first, b.first);
+    return query_.sort_reverse ? b.first < a.first : a.first < b.first;
   });
   for (size_t i = 0; i < rows_.size(); ++i) rows_[i] = keyed_[i].second;
   keyed_ = {};
@@ -239,8 +226,9 @@ Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
     query.filter = std::move(*filter);
   }
   query.sort = request.query_text("sort");
-  if (const std::string* columns = request.query_value("columns"))
-    query.columns = split_commas(*columns);
+  const std::string columns = request.query_text("columns");
+  for (const std::string_view column : words_of(columns, ','))
+    if (!column.empty()) query.columns.emplace_back(column);
   query.sort_reverse = request.query_flag("sort_reverse");
   return query;
 }

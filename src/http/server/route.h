@@ -81,8 +81,6 @@ struct Field {
 inline constexpr bool kRequired = true, kOptional = false;
 /// Returns the fields with one name each.
 std::vector<Field> single_fields(std::span<const Field> fields);
-/// Splits a text at its spaces.
-std::vector<std::string_view> words_of(std::string_view text);
 
 inline constexpr Method kGet = Method::get, kPut = Method::put, kPost = Method::post,
                         kDelete = Method::del;

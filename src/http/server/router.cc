@@ -5,19 +5,6 @@
 namespace tarry::http {
 namespace {
 
-std::vector<std::string> split_pattern(std::string_view pattern) {
-  std::vector<std::string> out;
-  if (!pattern.empty() && pattern.front() == '/') pattern.remove_prefix(1);
-  while (!pattern.empty()) {
-    const size_t slash = pattern.find('/');
-    const std::string_view segment = pattern.substr(0, slash);
-    out.emplace_back(segment.starts_with('{') ? "{}" : segment);
-    if (slash == std::string_view::npos) break;
-    pattern = pattern.substr(slash + 1);
-  }
-  return out;
-}
-
 bool fits(const Route& route, const std::vector<std::string>& segments) {
   if (route.pattern.size() != segments.size()) return false;
   for (size_t i = 0; i < segments.size(); ++i) {
@@ -35,7 +22,9 @@ std::optional<size_t> vhost_capture_of(std::string_view pattern) {
 
 void set_pattern(Route& route, std::string_view pattern) {
   route.text = pattern.substr(0, pattern.find('?'));
-  route.pattern = split_pattern(route.text);
+  route.pattern.clear();
+  for (const std::string_view segment : words_of(std::string_view(route.text).substr(1), '/'))
+    route.pattern.emplace_back(segment.starts_with('{') ? "{}" : segment);
   route.vhost_capture = vhost_capture_of(route.text);
   route.query_capture = pattern.substr(std::min(route.text.size() + 1, pattern.size()));
 }
@@ -63,13 +52,6 @@ std::string_view method_name(Method method) {
       break;
   }
   return "";
-}
-
-std::vector<std::string_view> words_of(std::string_view text) {
-  std::vector<std::string_view> words;
-  for (; !text.empty(); text.remove_prefix(std::min(words.back().size() + 1, text.size())))
-    words.push_back(text.substr(0, text.find(' ')));
-  return words;
 }
 
 std::vector<Field> single_fields(std::span<const Field> fields) {

@@ -1,8 +1,17 @@
 #include "http/server/url.h"
 
+#include <algorithm>
+
 #include "tarrymq/io/uri.h"
 
 namespace tarry::http {
+
+std::vector<std::string_view> words_of(std::string_view text, char separator) {
+  std::vector<std::string_view> words;
+  for (; !text.empty(); text.remove_prefix(std::min(words.back().size() + 1, text.size())))
+    words.push_back(text.substr(0, text.find(separator)));
+  return words;
+}
 
 std::optional<Target> Target::parse(std::string_view target) {
   Target out;
@@ -25,13 +34,10 @@ std::optional<Target> Target::parse(std::string_view target) {
   out.ends_with_slash = path.ends_with('/');
   if (out.ends_with_slash) path.remove_suffix(1);
   out.last_segment_as_sent = path.substr(path.rfind('/') + 1);
-  while (!path.empty()) {
-    const size_t slash = path.find('/');
-    auto segment = percent_decode(path.substr(0, slash), false);
+  for (const std::string_view encoded : words_of(path, '/')) {
+    auto segment = percent_decode(encoded, false);
     if (!segment) return std::nullopt;
     out.segments.push_back(std::move(*segment));
-    if (slash == std::string_view::npos) break;
-    path = path.substr(slash + 1);
   }
   return out;
 }
