@@ -18,6 +18,24 @@ const SystemClock& stats_clock() {
 
 int64_t as_value(uint64_t v) { return static_cast<int64_t>(v); }
 
+constexpr struct {
+  OverviewPart part;
+  const char* name;
+  uint64_t OverviewInfo::*count;
+} kOverviewCounters[] = {
+    {OverviewPart::messages, "return_unroutable", &OverviewInfo::unroutable_returned},
+    {OverviewPart::messages, "drop_unroutable", &OverviewInfo::unroutable_dropped},
+    {OverviewPart::traffic, "recv_oct", &OverviewInfo::bytes_in},
+    {OverviewPart::traffic, "send_oct", &OverviewInfo::bytes_out},
+    {OverviewPart::churn, "connection_created", &OverviewInfo::connections_opened},
+    {OverviewPart::churn, "connection_closed", &OverviewInfo::connections_closed},
+    {OverviewPart::churn, "channel_created", &OverviewInfo::channels_opened},
+    {OverviewPart::churn, "channel_closed", &OverviewInfo::channels_closed},
+    {OverviewPart::churn, "queue_declared", &OverviewInfo::queues_declared},
+    {OverviewPart::churn, "queue_created", &OverviewInfo::queues_created},
+    {OverviewPart::churn, "queue_deleted", &OverviewInfo::queues_deleted},
+};
+
 /// Most samples of one answer: a page draws some hundred.
 constexpr uint64_t kSamplesMax = 3'000;
 
@@ -66,22 +84,23 @@ size_t history_position(Figure figure) {
   return static_cast<size_t>(std::ranges::count_if(earlier_rows, has_history));
 }
 
-std::array<int64_t, kOverviewValues> overview_values(const OverviewInfo& info) {
-  std::array<int64_t, kOverviewValues> v{};
+std::vector<int64_t> overview_values(const OverviewInfo& info) {
   const QueueValues queues = queue_values(info.totals);
-  std::copy(queues.begin(), queues.end(), v.begin());
-  v[kReturned] = as_value(info.unroutable_returned);
-  v[kUnroutableDropped] = as_value(info.unroutable_dropped);
-  v[kBytesIn] = as_value(info.bytes_in);
-  v[kBytesOut] = as_value(info.bytes_out);
-  v[kConnectionsOpened] = as_value(info.connections_opened);
-  v[kConnectionsClosed] = as_value(info.connections_closed);
-  v[kChannelsOpened] = as_value(info.channels_opened);
-  v[kChannelsClosed] = as_value(info.channels_closed);
-  v[kQueuesDeclared] = as_value(info.queues_declared);
-  v[kQueuesCreated] = as_value(info.queues_created);
-  v[kQueuesDeleted] = as_value(info.queues_deleted);
-  return v;
+  std::vector<int64_t> values(queues.begin(), queues.end());
+  for (const auto& counter : kOverviewCounters) values.push_back(as_value(info.*counter.count));
+  return values;
+}
+
+Json overview_counters_json(OverviewPart part, const OverviewInfo& info,
+                            const HistoryBook::View& view, HistoryRange range) {
+  Json out;
+  for (size_t i = 0; i < std::size(kOverviewCounters); ++i) {
+    const auto& counter = kOverviewCounters[i];
+    if (counter.part != part) continue;
+    out[counter.name] = info.*counter.count;
+    out[details_name(counter.name)] = details_json(view, kQueueValues + i, range);
+  }
+  return out;
 }
 
 std::array<int64_t, kConnectionValues> connection_values(const ConnectionFigures& connection) {

@@ -36,22 +36,12 @@ QueueValues internal_queue_values(QueueNumbers numbers);
 /// Returns where a figure with a history is in QueueValues.
 size_t history_position(Figure figure);
 
-/// What the broker as a whole has besides (its own thing in the book: these behind the queue's).
-enum OverviewValue : size_t {
-  kReturned = kQueueValues,
-  kUnroutableDropped,
-  kBytesIn,
-  kBytesOut,
-  kConnectionsOpened,
-  kConnectionsClosed,
-  kChannelsOpened,
-  kChannelsClosed,
-  kQueuesDeclared,
-  kQueuesCreated,
-  kQueuesDeleted,
-  kOverviewValues
-};
-std::array<int64_t, kOverviewValues> overview_values(const OverviewInfo& info);
+/// The broker as a whole has counters of its own, which follow the QueueValues in its history.
+std::vector<int64_t> overview_values(const OverviewInfo& info);
+enum class OverviewPart : uint8_t { messages, traffic, churn };
+/// Returns those counters that belong to `part`, each with its `_details`.
+Json overview_counters_json(OverviewPart part, const OverviewInfo& info,
+                            const HistoryBook::View& view, HistoryRange range);
 
 enum ConnectionValue : size_t { kRecvOct, kSendOct, kConnectionValues };
 std::array<int64_t, kConnectionValues> connection_values(const ConnectionFigures& connection);

@@ -107,18 +107,6 @@ void put_rates(Context& context, ObjectWriter& out, const QueueInfo& queue, cons
   }
 }
 
-/// Returns the totals of the figures whose row has `shown` set, and those of the streams.
-Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const HistoryBook::View& view,
-                 HistoryRange range) {
-  Json out = Json::object();
-  for (const FigureRow& row : kFigureTable) {
-    if (!(row.*shown) && !(row.needs_stream && row.in_overview)) continue;
-    out[std::string(row.field)] = totals[row.figure];
-    if (row.details) out[details_name(row.field)] = details_json(view, row.figure, range);
-  }
-  return out;
-}
-
 /// The connection that an exclusive queue belongs to.
 Json owner_json(Context& context, const QueueInfo& queue) {
   const auto connection = context.broker.connections->find(queue.exclusive_owner);
@@ -129,14 +117,15 @@ Json owner_json(Context& context, const QueueInfo& queue) {
 
 }  // namespace
 
-Json vhost_totals_json(const QueueNumbers& totals, const HistoryBook::View& view,
-                       HistoryRange range) {
-  return totals_json(&FigureRow::details, totals, view, range);
-}
-
-Json overview_totals_json(const QueueNumbers& totals, const HistoryBook::View& view,
-                          HistoryRange range) {
-  return totals_json(&FigureRow::in_overview, totals, view, range);
+Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const HistoryBook::View& view,
+                 HistoryRange range) {
+  Json out = Json::object();
+  for (const FigureRow& row : kFigureTable) {
+    if (!(row.*shown) && !(row.needs_stream && row.in_overview)) continue;
+    out[std::string(row.field)] = totals[row.figure];
+    if (row.details) out[details_name(row.field)] = details_json(view, row.figure, range);
+  }
+  return out;
 }
 
 Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,

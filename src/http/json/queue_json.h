@@ -9,11 +9,8 @@ namespace tarry::http {
 /// Returns the wanted fields of a queue or a companion, which are RabbitMQ's and our own.
 Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
                 const StatsRange& range);
-/// Returns the message totals in a vhost's object, each with its `_details`.
-Json vhost_totals_json(const QueueNumbers& totals, const HistoryBook::View& view,
-                       HistoryRange range);
-/// Returns the overview's `queue_totals`.
-Json overview_totals_json(const QueueNumbers& totals, const HistoryBook::View& view,
-                          HistoryRange range);
+/// Returns the totals of the figures whose row has `shown` set, and those of the streams.
+Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const HistoryBook::View& view,
+                 HistoryRange range);
 
 }  // namespace tarry::http

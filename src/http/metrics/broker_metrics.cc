@@ -17,8 +17,6 @@
 namespace tarry::http {
 namespace {
 
-using prometheus::MetricType;
-
 /// Writes each value under our name and under RabbitMQ's. /metrics/detailed gets only RabbitMQ's
 /// name, and only if the scrape selects the value's `family`.
 class TwoNameWriter {
@@ -199,13 +197,12 @@ void put_global(MetricsText& out, Management& broker, const OverviewInfo& info) 
 
 constexpr auto kLoginSourceMetrics = std::to_array<ObjectMetric<LoginAttempts>>({
     {metric_group::kLoginSources, "auth_attempts_detailed_total", "Login attempts of the source",
-     MetricType::Counter,
      [](const LoginAttempts& attempts) { return attempts.succeeded + attempts.failed; }},
     {metric_group::kLoginSources, "auth_attempts_detailed_succeeded_total",
-     "Login attempts of the source that succeeded", MetricType::Counter,
+     "Login attempts of the source that succeeded",
      [](const LoginAttempts& attempts) { return attempts.succeeded; }},
     {metric_group::kLoginSources, "auth_attempts_detailed_failed_total",
-     "Login attempts of the source that failed", MetricType::Counter,
+     "Login attempts of the source that failed",
      [](const LoginAttempts& attempts) { return attempts.failed; }},
 });
 

@@ -12,8 +12,6 @@
 namespace tarry::http {
 namespace {
 
-using prometheus::MetricType;
-
 template <auto Member, class Figures>
 uint64_t read_atomic(const Figures& figures) {
   return (figures.*Member).load(std::memory_order_relaxed);
@@ -25,20 +23,17 @@ constexpr MetricGroups kEachConnection =
 // /metrics/per-object has the byte counters as totals, so it cannot have them for each connection.
 constexpr auto kConnectionMetrics = std::to_array<ObjectMetric<ConnectionFigures>>({
     {metric_group::kConnectionBytes, "connection_incoming_bytes_total",
-     "Bytes received on the connection", MetricType::Counter,
-     read_atomic<&ConnectionFigures::bytes_in>},
+     "Bytes received on the connection", read_atomic<&ConnectionFigures::bytes_in>},
     {metric_group::kConnectionBytes, "connection_outgoing_bytes_total",
-     "Bytes sent on the connection", MetricType::Counter,
-     read_atomic<&ConnectionFigures::bytes_out>},
+     "Bytes sent on the connection", read_atomic<&ConnectionFigures::bytes_out>},
     {metric_group::kConnectionBytes | metric_group::kPerObject, "connection_channels",
-     "Open channels on the connection", MetricType::Gauge,
-     read_atomic<&ConnectionFigures::channel_count>},
+     "Open channels on the connection", read_atomic<&ConnectionFigures::channel_count>},
     {kEachConnection, "connection_incoming_packets_total", "Reads from the connection's socket",
-     MetricType::Counter, read_atomic<&ConnectionFigures::receives>},
+     read_atomic<&ConnectionFigures::receives>},
     {kEachConnection, "connection_outgoing_packets_total", "Writes to the connection's socket",
-     MetricType::Counter, read_atomic<&ConnectionFigures::sends>},
+     read_atomic<&ConnectionFigures::sends>},
     {kEachConnection, "connection_pending_packets", "Bytes that wait to be sent on the connection",
-     MetricType::Gauge, read_atomic<&ConnectionFigures::unsent_bytes>},
+     read_atomic<&ConnectionFigures::unsent_bytes>},
 });
 
 constexpr MetricGroups kChannelGauges = metric_group::kChannelState | metric_group::kPerObject;
@@ -46,78 +41,64 @@ constexpr MetricGroups kChannelInput = metric_group::kChannelPublishes | metric_
 constexpr MetricGroups kChannelOutput = metric_group::kChannelDeliveries | metric_group::kPerObject;
 
 constexpr auto kChannelMetrics = std::to_array<ObjectMetric<ChannelFigures>>({
-    {kChannelGauges, "channel_consumers", "Consumers on the channel", MetricType::Gauge,
+    {kChannelGauges, "channel_consumers", "Consumers on the channel",
      read_atomic<&ChannelFigures::consumers>},
     {kChannelGauges, "channel_messages_unacked", "Deliveries that are not yet acknowledged",
-     MetricType::Gauge, read_atomic<&ChannelFigures::unacked>},
+     read_atomic<&ChannelFigures::unacked>},
     {kChannelGauges, "channel_messages_unconfirmed", "Publishes that are not yet confirmed",
-     MetricType::Gauge, read_atomic<&ChannelFigures::unconfirmed>},
+     read_atomic<&ChannelFigures::unconfirmed>},
     {kChannelGauges, "channel_messages_uncommitted", "Publishes that wait for tx.commit",
-     MetricType::Gauge, read_atomic<&ChannelFigures::uncommitted>},
+     read_atomic<&ChannelFigures::uncommitted>},
     {kChannelGauges, "channel_acks_uncommitted",
-     "Acknowledgements and rejections that wait for tx.commit", MetricType::Gauge,
+     "Acknowledgements and rejections that wait for tx.commit",
      read_atomic<&ChannelFigures::uncommitted_acks>},
     {kChannelGauges, "consumer_prefetch", "The prefetch limit of new consumers, or 0 for none",
-     MetricType::Gauge, read_atomic<&ChannelFigures::prefetch>},
+     read_atomic<&ChannelFigures::prefetch>},
     {kChannelGauges, "channel_prefetch", "The prefetch limit of the whole channel, or 0 for none",
-     MetricType::Gauge, read_atomic<&ChannelFigures::global_prefetch>},
+     read_atomic<&ChannelFigures::global_prefetch>},
 
     {kChannelInput, "channel_messages_published_total", "Messages published on the channel",
-     MetricType::Counter, read_atomic<&ChannelFigures::published>},
+     read_atomic<&ChannelFigures::published>},
     {kChannelInput, "channel_messages_confirmed_total", "Messages confirmed on the channel",
-     MetricType::Counter, read_atomic<&ChannelFigures::confirmed>},
+     read_atomic<&ChannelFigures::confirmed>},
     {kChannelInput, "channel_messages_unroutable_returned_total",
-     "Unroutable messages that were returned to their publisher", MetricType::Counter,
+     "Unroutable messages that were returned to their publisher",
      read_atomic<&ChannelFigures::returned>},
     {kChannelInput, "channel_messages_unroutable_dropped_total",
-     "Unroutable messages that were dropped", MetricType::Counter,
-     read_atomic<&ChannelFigures::unroutable>},
+     "Unroutable messages that were dropped", read_atomic<&ChannelFigures::unroutable>},
 
     {kChannelOutput, "channel_messages_delivered_ack_total",
-     "Messages delivered to consumers with manual acknowledgement", MetricType::Counter,
+     "Messages delivered to consumers with manual acknowledgement",
      read_atomic<&ChannelFigures::delivered>},
     {kChannelOutput, "channel_messages_delivered_total",
-     "Messages delivered to consumers with automatic acknowledgement", MetricType::Counter,
+     "Messages delivered to consumers with automatic acknowledgement",
      read_atomic<&ChannelFigures::delivered_no_ack>},
     {kChannelOutput, "channel_get_ack_total",
-     "Messages fetched by basic.get with manual acknowledgement", MetricType::Counter,
+     "Messages fetched by basic.get with manual acknowledgement",
      read_atomic<&ChannelFigures::got>},
     {kChannelOutput, "channel_get_total",
-     "Messages fetched by basic.get with automatic acknowledgement", MetricType::Counter,
+     "Messages fetched by basic.get with automatic acknowledgement",
      read_atomic<&ChannelFigures::got_no_ack>},
     {kChannelOutput, "channel_get_empty_total", "Calls of basic.get that found no message",
-     MetricType::Counter, read_atomic<&ChannelFigures::got_empty>},
+     read_atomic<&ChannelFigures::got_empty>},
     {kChannelOutput, "channel_messages_redelivered_total",
-     "Deliveries that had the redelivered flag set", MetricType::Counter,
-     read_atomic<&ChannelFigures::redelivered>},
+     "Deliveries that had the redelivered flag set", read_atomic<&ChannelFigures::redelivered>},
     {kChannelOutput, "channel_messages_acked_total", "Messages acknowledged by consumers",
-     MetricType::Counter, read_atomic<&ChannelFigures::acked>},
+     read_atomic<&ChannelFigures::acked>},
 });
 
 /// Adds up the gauges of the objects that exist. It skips the counters, because their totals must
 /// not fall when an object goes away.
-template <class Object, size_t Size>
-class GaugeSums {
- public:
-  explicit GaugeSums(const std::array<ObjectMetric<Object>, Size>& metrics) : metrics_(metrics) {}
-
-  void add(const Object& object) {
-    for (size_t i = 0; i < Size; ++i) {
-      if (metrics_[i].type == MetricType::Gauge) sums_[i] += metrics_[i].read(object);
-    }
+template <class Object>
+void put_gauge_sums(MetricsText& out, std::span<const ObjectMetric<Object>> metrics,
+                    const std::vector<std::shared_ptr<const Object>>& objects) {
+  for (const ObjectMetric<Object>& metric : metrics) {
+    if (metric.is_counter()) continue;
+    uint64_t sum = 0;
+    for (const auto& object : objects) sum += metric.read(*object);
+    out.gauge(std::string("rabbitmq_") + metric.name, metric.help, as_double(sum));
   }
-
-  void put(MetricsText& out) const {
-    for (size_t i = 0; i < Size; ++i) {
-      if (metrics_[i].type != MetricType::Gauge) continue;
-      out.gauge(std::string("rabbitmq_") + metrics_[i].name, metrics_[i].help, as_double(sums_[i]));
-    }
-  }
-
- private:
-  const std::array<ObjectMetric<Object>, Size>& metrics_;
-  std::array<uint64_t, Size> sums_{};
-};
+}
 
 /// RabbitMQ counts the same publishes once by channel and once by exchange.
 void put_publish_sums(MetricsText& out, const OverviewInfo& info) {
@@ -149,14 +130,12 @@ uint64_t count_publishers(Management& broker) {
 }
 
 void put_client_sums(MetricsText& out, Management& broker, const OverviewInfo& info) {
-  GaugeSums connections(kConnectionMetrics);
-  GaugeSums channels(kChannelMetrics);
-  for (const auto& connection : broker.connections->list({})) {
-    connections.add(*connection);
-    for (const auto& channel : connection->channels()) channels.add(*channel);
-  }
-  connections.put(out);
-  channels.put(out);
+  const auto connections = broker.connections->list({});
+  std::vector<std::shared_ptr<const ChannelFigures>> channels;
+  for (const auto& connection : connections)
+    std::ranges::move(connection->channels(), std::back_inserter(channels));
+  put_gauge_sums<ConnectionFigures>(out, kConnectionMetrics, connections);
+  put_gauge_sums<ChannelFigures>(out, kChannelMetrics, channels);
   out.counter("rabbitmq_connection_incoming_packets_total", "Reads from clients' sockets",
               as_double(info.receives));
   out.counter("rabbitmq_connection_outgoing_packets_total", "Writes to clients' sockets",

@@ -10,8 +10,6 @@
 namespace tarry::http {
 namespace {
 
-using prometheus::MetricType;
-
 struct LinkSample {
   const LinkStatus& link;
   uint64_t time_of_day_ms;
@@ -20,23 +18,23 @@ struct LinkSample {
 constexpr MetricGroups kEachLink = metric_group::kLinks | metric_group::kPerObject;
 
 constexpr auto kLinkMetrics = std::to_array<ObjectMetric<LinkSample>>({
-    {kEachLink, "link_running", "1 if the link is running", MetricType::Gauge,
+    {kEachLink, "link_running", "1 if the link is running",
      [](const LinkSample& s) -> uint64_t { return s.link.state == LinkStatus::State::running; }},
-    {kEachLink, "link_down", "1 if the link is neither running nor paused", MetricType::Gauge,
+    {kEachLink, "link_down", "1 if the link is neither running nor paused",
      [](const LinkSample& s) -> uint64_t { return is_down(s.link); }},
-    {kEachLink, "link_paused", "1 if the link is paused", MetricType::Gauge,
+    {kEachLink, "link_paused", "1 if the link is paused",
      [](const LinkSample& s) -> uint64_t { return s.link.paused; }},
     {kEachLink, "link_holding", "1 if the link holds messages that its target does not take",
-     MetricType::Gauge, [](const LinkSample& s) -> uint64_t { return is_holding(s.link); }},
+     [](const LinkSample& s) -> uint64_t { return is_holding(s.link); }},
     {kEachLink, "link_messages_pending", "Messages that the link has taken and not yet settled",
-     MetricType::Gauge, [](const LinkSample& s) { return s.link.pending; }},
+     [](const LinkSample& s) { return s.link.pending; }},
     {kEachLink, "link_forwarded_total", "Messages that the target has accepted",
-     MetricType::Counter, [](const LinkSample& s) { return s.link.forwarded; }},
+     [](const LinkSample& s) { return s.link.forwarded; }},
     {kEachLink, "link_returned_total", "Attempts that the target returned, nacked or failed",
-     MetricType::Counter, [](const LinkSample& s) { return s.link.returned; }},
+     [](const LinkSample& s) { return s.link.returned; }},
     {kEachLink, "link_refused_total", "Messages that the target will never accept",
-     MetricType::Counter, [](const LinkSample& s) { return s.link.refused; }},
-    {kEachLink, "link_idle_seconds", "Time since the last message", MetricType::Gauge,
+     [](const LinkSample& s) { return s.link.refused; }},
+    {kEachLink, "link_idle_seconds", "Time since the last message",
      [](const LinkSample& s) { return idle_ms(s.link, s.time_of_day_ms) / 1000; }},
 });
 
@@ -57,7 +55,7 @@ void put_link_sums(MetricsText& out, Management& broker) {
       const uint64_t value = metric.read({link, now_ms});
       all = is_time ? std::max(all, value) : all + value;
     }
-    if (metric.type == MetricType::Counter) {
+    if (metric.is_counter()) {
       out.counter(name, metric.help, as_double(all));
     } else {
       out.gauge(name, metric.help, as_double(all));

@@ -17,10 +17,11 @@ namespace tarry::http {
 template <class Object>
 struct ObjectMetric {
   MetricGroups groups;
-  const char* name;  // without the prefix
+  const char* name;  // without the prefix; only that of a counter ends with _total
   const char* help;
-  prometheus::MetricType type;
   uint64_t (*read)(const Object&);
+
+  bool is_counter() const { return std::string_view(name).ends_with("_total"); }
 };
 
 /// Copies the labels and the selected values of many objects, so that a scrape can format them
@@ -48,7 +49,9 @@ class ObjectSnapshot {
     const size_t width = selected_.size();
     for (size_t column = 0; column < width; ++column) {
       const ObjectMetric<Object>& metric = *selected_[column];
-      out.push_back({prefix + metric.name, metric.help, metric.type, rows_->labels.size(),
+      const auto type =
+          metric.is_counter() ? prometheus::MetricType::Counter : prometheus::MetricType::Gauge;
+      out.push_back({prefix + metric.name, metric.help, type, rows_->labels.size(),
                      [rows = rows_, width, column](size_t row, SampleWriter& samples) {
                        samples.sample(rows->labels[row],
                                       as_double(rows->values[row * width + column]));

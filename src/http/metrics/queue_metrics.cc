@@ -168,7 +168,7 @@ struct QueueSnapshot {
 
 constexpr auto kReaderMetrics = std::to_array<ObjectMetric<StreamReaderInfo>>({
     {metric_group::kPerObject | metric_group::kQueueState, "stream_reader_lag",
-     "Messages by which a named reader or a fed queue is behind", prometheus::MetricType::Gauge,
+     "Messages by which a named reader or a fed queue is behind",
      [](const StreamReaderInfo& reader) { return reader.lag; }},
 });
 

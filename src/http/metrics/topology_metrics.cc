@@ -9,38 +9,36 @@
 namespace tarry::http {
 namespace {
 
-using prometheus::MetricType;
-
 constexpr MetricGroups kEachExchange = metric_group::kExchangeTraffic | metric_group::kPerObject;
 
 constexpr auto kExchangeTrafficMetrics = std::to_array<ObjectMetric<ExchangeInfo>>({
     {kEachExchange, "exchange_messages_published_total", "Messages published to the exchange",
-     MetricType::Counter, [](const ExchangeInfo& exchange) { return exchange.published_in; }},
+     [](const ExchangeInfo& exchange) { return exchange.published_in; }},
     {kEachExchange, "exchange_messages_unroutable_returned_total",
-     "Unroutable messages that were returned to their publisher", MetricType::Counter,
+     "Unroutable messages that were returned to their publisher",
      [](const ExchangeInfo& exchange) { return exchange.unroutable_returned; }},
     {kEachExchange, "exchange_messages_unroutable_dropped_total",
-     "Unroutable messages that were dropped", MetricType::Counter,
+     "Unroutable messages that were dropped",
      [](const ExchangeInfo& exchange) { return exchange.unroutable_dropped; }},
     {metric_group::kExchangeInOut, "exchange_messages_published_in_total",
-     "Messages published to the exchange", MetricType::Counter,
+     "Messages published to the exchange",
      [](const ExchangeInfo& exchange) { return exchange.published_in; }},
     {metric_group::kExchangeInOut, "exchange_messages_published_out_total",
-     "Copies of messages that the exchange routed to queues", MetricType::Counter,
+     "Copies of messages that the exchange routed to queues",
      [](const ExchangeInfo& exchange) { return exchange.published_out; }},
 });
 
 constexpr auto kExchangeListMetrics = std::to_array<ObjectMetric<ExchangeInfo>>({
     {metric_group::kExchangeBindings, "exchange_bindings",
-     "Bindings that have the exchange as their source", MetricType::Gauge,
+     "Bindings that have the exchange as their source",
      [](const ExchangeInfo& exchange) { return exchange.bindings; }},
     {metric_group::kExchangeNames, "exchange_name", "1 for each exchange that exists",
-     MetricType::Gauge, [](const ExchangeInfo&) { return uint64_t{1}; }},
+     [](const ExchangeInfo&) { return uint64_t{1}; }},
 });
 
 constexpr auto kVhostMetrics = std::to_array<ObjectMetric<VhostInfo>>({
     {metric_group::kVhostStatus, "vhost_status", "1 if the virtual host is running",
-     MetricType::Gauge, [](const VhostInfo&) { return uint64_t{1}; }},
+     [](const VhostInfo&) { return uint64_t{1}; }},
 });
 
 constexpr const char* kClusterMetricPrefix = "rabbitmq_cluster_";

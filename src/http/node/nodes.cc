@@ -76,12 +76,9 @@ Json node_json(Context& context, const StatsRange& range) {
   out["sockets_used_details"] = details_json(view, kSocketsUsed, range.node_stats);
   out["disk_free_details"] = details_json(view, kDiskFree, range.node_stats);
   out["cpu_time_ms_details"] = details_json(view, kCpuMs, range.node_stats);
-  out["connection_created_details"] = details_json(all, kConnectionsOpened, range.node_stats);
-  out["connection_closed_details"] = details_json(all, kConnectionsClosed, range.node_stats);
-  out["channel_created_details"] = details_json(all, kChannelsOpened, range.node_stats);
-  out["channel_closed_details"] = details_json(all, kChannelsClosed, range.node_stats);
-  out["queue_declared_details"] = details_json(all, kQueuesDeclared, range.node_stats);
-  out["queue_deleted_details"] = details_json(all, kQueuesDeleted, range.node_stats);
+  const Json churn = overview_counters_json(OverviewPart::churn, info, all, range.node_stats);
+  for (const auto& [key, value] : churn.items())
+    if (key.ends_with("_details") && key != "queue_created_details") out[key] = value;
   return out;
 }
 

@@ -43,29 +43,11 @@ Json listeners_json(const Context& context, const OverviewInfo& info) {
   return out;
 }
 
-void put_count(Json& out, const std::string& name, uint64_t count, const HistoryBook::View& view,
-               size_t value, HistoryRange range) {
-  out[name] = count;
-  out[name + "_details"] = details_json(view, value, range);
-}
-
-Json churn_json(const OverviewInfo& info, const HistoryBook::View& view, HistoryRange range) {
-  Json out = Json::object();
-  put_count(out, "connection_created", info.connections_opened, view, kConnectionsOpened, range);
-  put_count(out, "connection_closed", info.connections_closed, view, kConnectionsClosed, range);
-  put_count(out, "channel_created", info.channels_opened, view, kChannelsOpened, range);
-  put_count(out, "channel_closed", info.channels_closed, view, kChannelsClosed, range);
-  put_count(out, "queue_declared", info.queues_declared, view, kQueuesDeclared, range);
-  put_count(out, "queue_created", info.queues_created, view, kQueuesCreated, range);
-  put_count(out, "queue_deleted", info.queues_deleted, view, kQueuesDeleted, range);
-  return out;
-}
-
 /// `view`: of the broker as a whole (with what connections do), or of what the caller may see of
 /// it.
 Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook::View& view,
                    const Caller& caller, bool whole, const StatsRange& range) {
-  Json totals = overview_totals_json(info.totals, view, range.lengths);
+  Json totals = totals_json(&FigureRow::in_overview, info.totals, view, range.lengths);
   Json stats = message_stats_json(info.totals, view, range.msg_rates);
   Json out{{"product_name", "TarryMQ"},
            {"product_version", info.version},
@@ -97,13 +79,9 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
            {"tags", Json::array()}};
   out.update(alarms_json(info, caller));
   if (whole) {
-    put_count(stats, "return_unroutable", info.unroutable_returned, view, kReturned,
-              range.msg_rates);
-    put_count(stats, "drop_unroutable", info.unroutable_dropped, view, kUnroutableDropped,
-              range.msg_rates);
-    put_count(out, "recv_oct", info.bytes_in, view, kBytesIn, range.data_rates);
-    put_count(out, "send_oct", info.bytes_out, view, kBytesOut, range.data_rates);
-    out["churn_rates"] = churn_json(info, view, range.msg_rates);
+    stats.update(overview_counters_json(OverviewPart::messages, info, view, range.msg_rates));
+    out.update(overview_counters_json(OverviewPart::traffic, info, view, range.data_rates));
+    out["churn_rates"] = overview_counters_json(OverviewPart::churn, info, view, range.msg_rates);
   }
   out["message_stats"] = std::move(stats);
   return out;
@@ -126,8 +104,7 @@ Response get_overview(Context& context, const Request& request) {
                               : !request.scope_vhost.empty() ? vhost_thing(request.scope_vhost)
                                                              : tenant_thing(request.caller.user);
     const auto all = overview_values(info);
-    const auto values =
-        std::span(all).first(whole ? size_t{kOverviewValues} : size_t{kQueueValues});
+    const auto values = std::span(all).first(whole ? all.size() : kQueueValues);
     const auto view = context.history.look(thing, values, stats_now());
     return object_response(request, [&](const Fields&) {
       return overview_json(context, info, view, request.caller, whole, range);

@@ -36,7 +36,7 @@ Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
   const auto values = queue_values(vhost.totals);
   const auto view = context.history.look(vhost_thing(vhost.name), values, stats_now());
   Json object = out.take();
-  Json totals = vhost_totals_json(vhost.totals, view, range.lengths);
+  Json totals = totals_json(&FigureRow::details, vhost.totals, view, range.lengths);
   for (auto& [name, value] : totals.items()) {
     if (fields.wants(name)) object[name] = std::move(value);
   }
