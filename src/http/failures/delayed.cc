@@ -124,13 +124,6 @@ void get_delayed(Context& context, std::shared_ptr<Request> request, Responder r
                                        query, answer_later<WaitingPage>(responder, send));
 }
 
-std::optional<WaitingAct> act_of(const std::string& name) {
-  if (name == "redeliver") return WaitingAct::redeliver;
-  if (name == "dead-letter") return WaitingAct::dead_letter;
-  if (name == "drop") return WaitingAct::drop;
-  return std::nullopt;
-}
-
 WaitingOrder read_order(Context& context, BodyReader& reader) {
   const Json& body = reader.body();
   WaitingOrder order;
@@ -166,11 +159,8 @@ WaitingOrder read_order(Context& context, BodyReader& reader) {
 }
 
 void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto act = act_of(request->capture(2));
-  if (!act) {
-    return responder.send(Response::not_found("unknown action '" + request->capture(2) +
-                                              "': expected redeliver, dead-letter or drop"));
-  }
+  const auto act = read_action(*request, "redeliver, dead-letter or drop");
+  if (!act) return responder.send(act.error());
   BodyReader reader(*request);
   WaitingOrder order = read_order(context, reader);
   order.act = *act;

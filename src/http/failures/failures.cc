@@ -181,21 +181,14 @@ FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& re
 }
 
 void act_on_failures(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  static const std::map<std::string, WaitingAct> acts{{"retry", WaitingAct::redeliver},
-                                                      {"postpone", WaitingAct::postpone},
-                                                      {"dead-letter", WaitingAct::dead_letter},
-                                                      {"drop", WaitingAct::drop}};
-  const auto act = acts.find(request->capture(1));
-  if (act == acts.end()) {
-    return responder.send(Response::not_found("unknown action '" + request->capture(1) +
-                                              "': expected retry, postpone, dead-letter or drop"));
-  }
+  const auto act = read_action(*request, "retry, postpone, dead-letter or drop");
+  if (!act) return responder.send(act.error());
   if (auto refusal = vhost_refusal(context, *request, request->capture(0), false))
     return responder.send(std::move(*refusal));
   BodyReader reader(*request);
   // The filter of a list is in its query. Here it would be ignored, and the action would take more.
   if (!request->query.empty()) reader.fail("an action takes no query; put the filter in the body");
-  FailureOrder order = read_failure_order(context, act->second, reader);
+  FailureOrder order = read_failure_order(context, *act, reader);
   order.dry_run = read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.failures->act(

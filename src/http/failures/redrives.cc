@@ -112,34 +112,32 @@ Json redrive_json(Context& context, const Request& asking, const RedriveInfo& in
   return out;
 }
 
-void list_redrives(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  VhostFilter visible(context, request->caller);
+Response list_redrives(Context& context, const Request& request) {
+  VhostFilter visible(context, request.caller);
   Json::array_t list;
   for (const RedriveInfo& info : context.broker.retries->redrives()) {
-    if (visible(info.vhost)) list.push_back(redrive_json(context, *request, info));
+    if (visible(info.vhost)) list.push_back(redrive_json(context, request, info));
   }
-  responder.send(list_response(*request, list, "queue"));
+  return list_response(request, list, "queue");
 }
 
-/// The one that the path names, if the caller may see it; else the answer is sent.
-std::optional<RedriveInfo> find_redrive(Context& context, const Request& request,
-                                        const Responder& responder) {
+/// The one that the path names, if the caller may see it. The error is the 404.
+Result<RedriveInfo, Response> find_redrive(Context& context, const Request& request) {
   const std::string& text = request.capture(0);
   const auto id = whole_number<uint64_t>(text);
   auto info = id ? context.broker.retries->redrive(*id) : std::nullopt;
-  if (info && VhostFilter(context, request.caller)(info->vhost)) return info;
-  responder.send(Response::not_found("no redrive '" + text + "'"));
-  return std::nullopt;
+  if (info && VhostFilter(context, request.caller)(info->vhost)) return std::move(*info);
+  return Response::not_found("no redrive '" + text + "'");
 }
 
-void get_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (auto info = find_redrive(context, *request, responder))
-    responder.send(Response::json(redrive_json(context, *request, *info)));
+Response get_redrive(Context& context, const Request& request) {
+  const auto info = find_redrive(context, request);
+  return info ? Response::json(redrive_json(context, request, *info)) : info.error();
 }
 
 void cancel_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto info = find_redrive(context, *request, responder);
-  if (!info) return;
+  const auto info = find_redrive(context, *request);
+  if (!info) return responder.send(info.error());
   context.broker.retries->cancel_redrive(login_of(*request), info->id, no_content(responder));
 }
 

@@ -60,16 +60,27 @@ bool read_dry_run(const Request& request, BodyReader& reader) {
   return reader.flag("dry_run", false);
 }
 
+constexpr struct {
+  const char *segment, *audit_action, *audit_text;
+  WaitingAct act;
+} kActions[] = {{"retry", "retry", "retried #", WaitingAct::redeliver},
+                {"redeliver", "retry", "retried #", WaitingAct::redeliver},
+                {"postpone", "postpone", "postponed #", WaitingAct::postpone},
+                {"dead-letter", "dead_letter", "dead-lettered #", WaitingAct::dead_letter},
+                {"drop", "drop", "dropped #", WaitingAct::drop}};
+
+Result<WaitingAct, Response> read_action(const Request& request, const std::string& expected) {
+  const std::string& name = request.segments.back();
+  for (const auto& action : kActions)
+    if (name == action.segment && expected.find(name) != std::string::npos) return action.act;
+  return Response::not_found("unknown action '" + name + "': expected " + expected);
+}
+
 void word_action(AuditEvent& event, const Request& request, const Json&, bool) {
-  static constexpr const char* kWords[][3] = {{"retry", "retry", "retried #"},
-                                              {"redeliver", "retry", "retried #"},
-                                              {"postpone", "postpone", "postponed #"},
-                                              {"dead-letter", "dead_letter", "dead-lettered #"},
-                                              {"drop", "drop", "dropped #"}};
-  for (const auto& [segment, action, text] : kWords) {
-    if (request.segments.back() != segment) continue;
-    event.action = action;
-    event.text = text;
+  for (const auto& action : kActions) {
+    if (request.segments.back() != action.segment) continue;
+    event.action = action.audit_action;
+    event.text = action.audit_text;
   }
 }
 

@@ -4,6 +4,7 @@
 
 #include "http/api/common.h"
 #include "tarrymq/queue/message_filter.h"
+#include "tarrymq/queue/waiting.h"
 #include "tarrymq/runtime/duration.h"
 
 namespace tarry::http {
@@ -23,7 +24,10 @@ inline constexpr Field kFilterFields[] = {
 inline constexpr Field kFilter{"filter", Field::object, kOptional, kFilterFields};
 inline constexpr Field kDryRun{"dry_run", Field::flag};
 
-/// Words the audit entry of an action on failed messages, which is the last segment of the path.
+/// Returns the action on failed messages that is the last segment of the path. The error is the
+/// 404 for one that is not in `expected`, a list such as "retry, postpone or drop".
+Result<WaitingAct, Response> read_action(const Request& request, const std::string& expected);
+/// Words the audit entry of that action.
 void word_action(AuditEvent& event, const Request& request, const Json& body, bool is_shown);
 
 inline Json text_or_null(const std::string& text) { return text.empty() ? Json() : Json(text); }

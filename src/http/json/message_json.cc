@@ -49,18 +49,17 @@ Result<std::string, std::string> properties_from_json(const Json& properties, ui
   } else {
     builder.expiration = short_text(reader, "expiration");
   }
-  const auto has = [&](const char* key) { return from.contains(key) && !from[key].is_null(); };
-  if (has("delivery_mode"))
+  if (reader.has("delivery_mode"))
     builder.delivery_mode = static_cast<uint8_t>(reader.integer("delivery_mode", 1, 0, 255));
-  if (has("priority"))
+  if (reader.has("priority"))
     builder.priority = static_cast<uint8_t>(reader.integer("priority", 0, 0, 255));
-  if (has("timestamp")) {
+  if (reader.has("timestamp")) {
     const Json& timestamp = from["timestamp"];
     builder.timestamp = timestamp.is_number_unsigned()
                             ? timestamp.get<uint64_t>()
                             : static_cast<uint64_t>(reader.integer("timestamp", 0, 0, INT64_MAX));
   }
-  if (has("headers")) builder.headers = reader.table("headers");
+  if (reader.has("headers")) builder.headers = reader.table("headers");
   if (reader.reason()) return Answer(kAsError, "properties: " + *reader.reason());
   return Answer(kAsValue, builder.build(body_bytes));
 }

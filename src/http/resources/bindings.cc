@@ -43,15 +43,17 @@ struct Pair {
   BindingEnds ends() const { return {source, destination, destination_is_queue}; }
 };
 
+bool end_exists(Context& context, const std::string& vhost, const std::string& name, bool queue) {
+  return queue ? context.broker.queues->find(vhost, name).has_value()
+               : context.broker.exchanges->find(vhost, name).has_value();
+}
+
 /// The vhost, both ends, and who may look. 404 names nothing, as RabbitMQ.
 std::optional<Response> pair_refusal(Context& context, const Request& request, const Pair& pair) {
   if (auto refusal = vhost_refusal(context, request, pair.vhost)) return refusal;
-  const bool source = context.broker.exchanges->find(pair.vhost, pair.source).has_value();
-  const bool destination =
-      pair.destination_is_queue
-          ? context.broker.queues->find(pair.vhost, pair.destination).has_value()
-          : context.broker.exchanges->find(pair.vhost, pair.destination).has_value();
-  return source && destination ? std::nullopt : std::optional(Response::not_found());
+  const bool both = end_exists(context, pair.vhost, pair.source, false) &&
+                    end_exists(context, pair.vhost, pair.destination, pair.destination_is_queue);
+  return both ? std::nullopt : std::optional(Response::not_found());
 }
 
 /// How well the last segment of a path names a binding; the best comes first. A properties_key is
@@ -127,12 +129,8 @@ void post_binding(Context& context, std::shared_ptr<Request> request, Responder 
         "' is internal: it holds messages waiting for retry and cannot be bound"));
   }
   BodyReader reader(*request);
-  BindingSpec spec;
-  spec.source = pair.source;
-  spec.destination = pair.destination;
-  spec.destination_is_queue = to_queue;
-  spec.routing_key = reader.text("routing_key");
-  spec.arguments = reader.table("arguments");
+  BindingSpec spec{pair.source, pair.destination, reader.text("routing_key"), to_queue,
+                   reader.table("arguments")};
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = pair_refusal(context, *request, pair))
     return responder.send(std::move(*refusal));
@@ -183,9 +181,7 @@ Result<Listing, Response> list_end(Context& context, const Request& request) {
   const bool queue = request.segments.at(1) == "queues", from = request.segments.back() == "source";
   const std::string& vhost = request.capture(0);
   const std::string name = queue ? request.capture(1) : exchange_of_path(request.capture(1));
-  const bool exists = queue ? context.broker.queues->find(vhost, name).has_value()
-                            : context.broker.exchanges->find(vhost, name).has_value();
-  if (!exists) return Response::not_found();
+  if (!end_exists(context, vhost, name, queue)) return Response::not_found();
   return list_bindings(context, request, vhost,
                        from ? BindingEnds{name} : BindingEnds{std::nullopt, name, queue});
 }

@@ -13,6 +13,8 @@ namespace tarry::http {
 namespace {
 
 constexpr int64_t kGetCountMax = 10'000;
+constexpr const char* kGetModes =
+    "ack_requeue_true, reject_requeue_true, ack_requeue_false or reject_requeue_false";
 
 struct GetOptions {
   uint32_t count = 1;
@@ -38,9 +40,7 @@ GetOptions get_options(BodyReader& reader) {
   if (const auto known = get_mode(mode)) {
     options.mode = *known;
   } else {
-    reader.fail(
-        "'ackmode' must be ack_requeue_true, reject_requeue_true, ack_requeue_false or "
-        "reject_requeue_false");
+    reader.fail(std::string("'ackmode' must be ") + kGetModes);
   }
   const std::string encoding = reader.text("encoding", "auto");
   if (encoding != "auto" && encoding != "base64") reader.fail("'encoding' must be auto or base64");
@@ -143,9 +143,7 @@ void add_message_routes(Router& router, Context& context) {
   const Routes exchanges{router, context, "Exchanges and bindings"};
   const Field count{"count", Field::integer}, most_bytes{"truncate", Field::integer};
   const Field encoding{"encoding", Field::text, kOptional, "auto or base64"};
-  const Field mode{
-      "ackmode", Field::text, kOptional,
-      "ack_requeue_true, reject_requeue_true, ack_requeue_false or reject_requeue_false"};
+  const Field mode{"ackmode", Field::text, kOptional, kGetModes};
   queues(kPost, "/api/queues/{vhost}/{name}/get", get_messages,
          "Gets, and requeues or removes messages", "200")
       .on(Work::taking)

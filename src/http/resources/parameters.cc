@@ -28,12 +28,13 @@ Json parameter_json(const ParameterInfo& parameter, const Caller& caller) {
 }
 
 /// The captures, as far as the route has them, are the component and the vhost.
-Result<Listing, Response> list_parameters(Context& context, const Request& request) {
+Result<Listing, Response> list_parameters(Context& context, const Request& request, bool global) {
   const std::vector<std::string>& wanted = request.captures;
   if (wanted.size() > 1 && !vhost_exists(context, wanted[1])) return Response::not_found();
   VhostFilter visible(context, request.caller);
   std::vector<ParameterInfo> parameters = context.broker.parameters->list();
   std::erase_if(parameters, [&](const ParameterInfo& p) {
+    if (global) return !p.component.empty();
     return p.component.empty() || (!wanted.empty() && p.component != wanted[0]) ||
            (wanted.size() > 1 && p.vhost != wanted[1]) || !visible(p.vhost);
   });
@@ -43,22 +44,16 @@ Result<Listing, Response> list_parameters(Context& context, const Request& reque
                     });
 }
 
-Result<Listing, Response> list_global_parameters(Context& context, const Request& request) {
-  std::vector<ParameterInfo> parameters = context.broker.parameters->list();
-  std::erase_if(parameters, [](const ParameterInfo& p) { return !p.component.empty(); });
-  return listing_of(std::move(parameters), &ParameterInfo::name,
-                    [caller = request.caller](const ParameterInfo& p, const Fields&) {
-                      return parameter_json(p, caller);
-                    });
+/// Returns the parameter that the path names, without a value. A global one has only a name.
+ParameterInfo named_parameter(const Request& request) {
+  if (request.captures.size() == 1) return {"", "", request.capture(0), ""};
+  return {request.capture(0), request.capture(1), request.capture(2), ""};
 }
 
 Response get_parameter(Context& context, const Request& request) {
-  const bool has_path = request.captures.size() > 1;
-  const std::string component = has_path ? request.capture(0) : "";
-  const bool global = component.empty();
-  const auto found = context.broker.parameters->find(component, has_path ? request.capture(1) : "",
-                                                     request.captures.back());
-  if (!found || !(global || VhostFilter(context, request.caller)(found->vhost)))
+  const ParameterInfo named = named_parameter(request);
+  const auto found = context.broker.parameters->find(named.component, named.vhost, named.name);
+  if (!found || !(named.component.empty() || VhostFilter(context, request.caller)(found->vhost)))
     return Response::not_found();
   return Response::json(parameter_json(*found, request.caller));
 }
@@ -104,24 +99,21 @@ bool move_by_redrive(Context& context, Request& request, const Json& value,
 }
 
 void put_parameter(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const bool global = request->captures.size() == 1;
+  ParameterInfo parameter = named_parameter(*request);
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   if (!body->contains("value")) return responder.send(Response::bad_request("'value' is missing"));
-  if (!global) {
+  if (request->captures.size() > 1) {
     if (auto refusal = vhost_refusal(context, *request, request->capture(1)))
       return responder.send(std::move(*refusal));
     const std::string& component = request->capture(0);
     if (!defines_link(component)) return responder.send(component_refusal(component));
     if (component == kShovel && move_by_redrive(context, *request, (*body)["value"], responder))
       return;
-    return context.broker.parameters->put(
-        {component, request->capture(1), request->capture(2), (*body)["value"].dump(),
-         LinkRecord{login_of(*request).user}},
-        created_or_updated(responder));
+    parameter.link = LinkRecord{login_of(*request).user};
   }
-  context.broker.parameters->put({"", "", request->capture(0), (*body)["value"].dump()},
-                                 created_or_updated(responder));
+  parameter.value_json = (*body)["value"].dump();
+  context.broker.parameters->put(std::move(parameter), created_or_updated(responder));
 }
 
 void delete_parameter(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -162,10 +154,10 @@ void add_parameter_routes(Router& router, Context& context) {
   const Routes add{router, context, "Policies and parameters", Access::policymaker};
   const char* one = "/api/parameters/{component}/{vhost}/{name}";
   const char* global = "/api/global-parameters/{name}";
-  add.list("/api/parameters", list_parameters, "Lists runtime parameters")
+  add.list("/api/parameters", bound(list_parameters, false), "Lists runtime parameters")
       .also("/api/parameters/{component}")
       .also("/api/parameters/{component}/{vhost}");
-  add.list("/api/global-parameters", list_global_parameters, "Lists global parameters");
+  add.list("/api/global-parameters", bound(list_parameters, true), "Lists global parameters");
   for (const Audit& audit : {Audit{"parameter", nullptr, "the ", one, "/value", "", word_parameter},
                              Audit{"parameter", nullptr, "the parameter", global}}) {
     add(kGet, audit.shown_by, get_parameter, "Shows a parameter");

@@ -43,24 +43,18 @@ Response get_permission(Context& context, const Request& request) {
 
 void put_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  PermissionInfo permission;
-  permission.vhost = request->capture(0);
-  permission.user = request->capture(1);
-  permission.configure = reader.required_text("configure");
-  permission.write = reader.required_text("write");
-  permission.read = reader.required_text("read");
+  PermissionInfo permission{request->capture(1), request->capture(0),
+                            reader.required_text("configure"), reader.required_text("write"),
+                            reader.required_text("read")};
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.permissions->put(std::move(permission), created_or_updated(responder));
 }
 
 void put_topic_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  TopicPermissionInfo info;
-  info.vhost = request->capture(0);
-  info.user = request->capture(1);
-  info.exchange = reader.required_text("exchange");
-  info.write = reader.required_text("write");
-  info.read = reader.required_text("read");
+  TopicPermissionInfo info{request->capture(1), request->capture(0),
+                           reader.required_text("exchange"), reader.required_text("write"),
+                           reader.required_text("read")};
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.permissions->put_topic(std::move(info), created_or_updated(responder));
 }

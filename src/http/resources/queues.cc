@@ -41,17 +41,14 @@ void list_queues(Context& context, std::shared_ptr<Request> request, Responder r
   std::sort(order.begin(), order.end(), [](const QueueInfo* a, const QueueInfo* b) {
     return std::tie(a->vhost, a->name) < std::tie(b->vhost, b->name);
   });
-  auto rows = std::make_shared<const std::vector<const QueueInfo*>>(std::move(order));
-  Listing listing;
-  listing.count = rows->size();
-  listing.omitted = all->omitted;
-  listing.name = [rows](size_t i) -> std::string_view { return (*rows)[i]->name; };
   const bool plain = request->query_flag("disable_stats");
-  listing.render = [&context, all, rows, plain, request, range = *range](size_t i,
-                                                                         const Fields& fields) {
-    return queue_json(context, *(*rows)[i],
+  const auto render = [&context, all, plain, request, range = *range](const QueueInfo* queue,
+                                                                      const Fields& fields) {
+    return queue_json(context, *queue,
                       plain && fields.all() ? fields_without_stats(*request) : fields, range);
   };
+  Listing listing = listing_of(std::move(order), &QueueInfo::name, render);
+  listing.omitted = all->omitted;
   send_list(request, std::move(responder), std::move(listing));
 }
 
