@@ -1,4 +1,4 @@
-#include "http/metrics/broker_metrics.h"
+#include "http/metrics/metrics.h"
 
 #include <array>
 #include <string>
@@ -6,11 +6,8 @@
 #include "http/api/common.h"
 #include "http/api/node_figures.h"
 #include "http/json/cluster_name.h"
-#include "http/metrics/client_metrics.h"
 #include "http/metrics/cluster_metrics.h"
 #include "http/metrics/object_snapshot.h"
-#include "http/metrics/queue_metrics.h"
-#include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/runtime/limit_hits.h"
 

@@ -1,4 +1,4 @@
-#include "http/metrics/client_metrics.h"
+#include "http/metrics/metrics.h"
 
 #include <algorithm>
 #include <array>
@@ -7,7 +7,6 @@
 
 #include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/connections.h"
-#include "tarrymq/broker/management/node.h"
 
 namespace tarry::http {
 namespace {

@@ -1,11 +1,10 @@
-#include "http/metrics/link_metrics.h"
+#include "http/metrics/metrics.h"
 
 #include <array>
 
 #include "http/json/link_view.h"
 #include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/links.h"
-#include "tarrymq/broker/management/node.h"
 
 namespace tarry::http {
 namespace {

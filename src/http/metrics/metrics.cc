@@ -3,12 +3,7 @@
 #include <algorithm>
 
 #include "http/api/common.h"
-#include "http/metrics/broker_metrics.h"
-#include "http/metrics/client_metrics.h"
-#include "http/metrics/link_metrics.h"
-#include "http/metrics/queue_metrics.h"
-#include "http/metrics/topology_metrics.h"
-#include "tarrymq/broker/management/node.h"
+#include "http/metrics/metrics.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/pattern.h"
 

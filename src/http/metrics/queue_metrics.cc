@@ -1,11 +1,10 @@
-#include "http/metrics/queue_metrics.h"
+#include "http/metrics/metrics.h"
 
 #include <deque>
 #include <memory>
 
 #include "http/json/stream_json.h"
 #include "http/metrics/object_snapshot.h"
-#include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/queue/figure_table.h"
 

@@ -1,4 +1,4 @@
-#include "http/metrics/topology_metrics.h"
+#include "http/metrics/metrics.h"
 
 #include <array>
 
