@@ -149,12 +149,12 @@ std::string utc_text(int64_t ms);
 /// is busy there is none. `active_at_ns`: broker time of its last turn; 0: not known.
 void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns);
 
-/// The StatsRange of a request, and then `make` with it; the 400 if it has none.
-template <class Make>
-Response with_range(const Request& request, Make make) {
-  auto range = StatsRange::parse(request);
+/// Like object_response(), for an object with rates. `render` also gets the request's StatsRange.
+template <class Render>
+Response stats_response(const Request& request, Render render) {
+  const auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
-  return make(*range);
+  return object_response(request, [&](const Fields& fields) { return render(fields, *range); });
 }
 
 }  // namespace tarry::http

@@ -188,19 +188,12 @@ Result<uint64_t, std::string> query_integer(const Request& request, const std::s
          " to " + std::to_string(max);
 }
 
-bool Fields::wants(std::string_view top_level) const {
-  if (paths_.empty()) return true;
-  return std::any_of(paths_.begin(), paths_.end(), [&](std::string_view path) {
-    return path.substr(0, path.find('.')) == top_level;
-  });
-}
-
 bool Fields::wants(std::string_view top_level, std::string_view key) const {
   if (paths_.empty()) return true;
   return std::any_of(paths_.begin(), paths_.end(), [&](std::string_view path) {
     const size_t dot = path.find('.');
     if (path.substr(0, dot) != top_level) return false;
-    return dot == std::string_view::npos ||
+    return key.empty() || dot == std::string_view::npos ||
            path.substr(dot + 1, path.find('.', dot + 1) - dot - 1) == key;
   });
 }

@@ -27,9 +27,8 @@ class Fields {
   Fields() = default;  // all
   explicit Fields(std::vector<std::string> paths) : paths_(std::move(paths)) {}
   bool all() const { return paths_.empty(); }
-  bool wants(std::string_view top_level) const;
-  /// Of an object below: whether `key` in it is wanted.
-  bool wants(std::string_view top_level, std::string_view key) const;
+  /// With a `key`, it tells whether that is wanted in the object below.
+  bool wants(std::string_view top_level, std::string_view key = "") const;
   /// Keeps what the paths name, at any depth.
   Json cut(const Json& object) const;
 

@@ -150,16 +150,16 @@ Json follower_json(const ClusterMember& member) {
 
 /// The node that answers comes first, because many scripts read only the first of the list.
 Response list_nodes(Context& context, const Request& request) {
-  return with_range(request, [&](const StatsRange& range) {
-    std::vector<Json> nodes;
-    nodes.push_back(node_json(context, range));
-    const ClusterStatus status =
-        context.cluster == nullptr ? ClusterStatus{} : context.cluster->status();
-    for (const ClusterMember& member : status.members) {
-      if (member.name != status.node) nodes.push_back(follower_json(member));
+  const auto range = StatsRange::parse(request);
+  if (!range) return Response::bad_request(range.error());
+  std::vector<Json> nodes;
+  nodes.push_back(node_json(context, *range));
+  const ClusterStatus status =
+      context.cluster == nullptr ? ClusterStatus{} : context.cluster->status();
+  for (const ClusterMember& member : status.members) {
+    if (member.name != status.node) nodes.push_back(follower_json(member));
     }
     return list_response(request, nodes);
-  });
 }
 
 struct NamedNode {
@@ -180,10 +180,8 @@ NamedNode named_node(const Context& context, const std::string& name) {
 Response get_node(Context& context, const Request& request) {
   const NamedNode node = named_node(context, request.capture(0));
   if (!node.is_this_node && !node.follower) return Response::not_found();
-  return with_range(request, [&](const StatsRange& range) {
-    return object_response(request, [&](const Fields&) {
-      return node.follower ? follower_json(*node.follower) : node_json(context, range);
-    });
+  return stats_response(request, [&](const Fields&, const StatsRange& range) {
+    return node.follower ? follower_json(*node.follower) : node_json(context, range);
   });
 }
 

@@ -97,18 +97,18 @@ Response get_overview(Context& context, const Request& request) {
   // A user without the tag monitoring sees only the user's own vhosts and connections.
   const OverviewInfo info =
       context.broker.node->overview(VhostFilter::for_totals(context, request.caller).scope(vhost));
-  return with_range(request, [&](const StatsRange& range) {
-    // A tenant's sums are his own: rates are kept for each view apart.
-    const bool whole = request.caller.monitoring() && request.scope_vhost.empty();
-    const std::string thing = whole                          ? kOverviewThing
-                              : !request.scope_vhost.empty() ? vhost_thing(request.scope_vhost)
-                                                             : tenant_thing(request.caller.user);
-    const auto all = overview_values(info);
-    const auto values = std::span(all).first(whole ? all.size() : kQueueValues);
-    const auto view = context.history.look(thing, values, stats_now());
-    return object_response(request, [&](const Fields&) {
-      return overview_json(context, info, view, request.caller, whole, range);
-    });
+  const auto range = StatsRange::parse(request);
+  if (!range) return Response::bad_request(range.error());
+  // A tenant's sums are his own: rates are kept for each view apart.
+  const bool whole = request.caller.monitoring() && request.scope_vhost.empty();
+  const std::string thing = whole                          ? kOverviewThing
+                            : !request.scope_vhost.empty() ? vhost_thing(request.scope_vhost)
+                                                           : tenant_thing(request.caller.user);
+  const auto all = overview_values(info);
+  const auto values = std::span(all).first(whole ? all.size() : kQueueValues);
+  const auto view = context.history.look(thing, values, stats_now());
+  return object_response(request, [&](const Fields&) {
+    return overview_json(context, info, view, request.caller, whole, *range);
   });
 }
 

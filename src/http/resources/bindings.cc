@@ -21,11 +21,10 @@ Json binding_json(const BindingInfo& binding, const Fields& fields) {
   return out.take();
 }
 
-Listing list_bindings(Context& context, const Request& request, const std::string& vhost,
-                      const BindingEnds& ends) {
+Listing list_bindings(Context& context, const Request& request, BindingEnds ends) {
   VhostFilter visible(context, request.caller);
   std::vector<BindingInfo> bindings =
-      context.broker.exchanges->bindings(visible.scope(vhost), ends);
+      context.broker.exchanges->bindings(visible.scope(request.scope_vhost), ends);
   std::erase_if(bindings, [&](const BindingInfo& b) { return !visible(b.vhost); });
   return listing_of(std::move(bindings), &BindingInfo::source, binding_json);
 }
@@ -164,7 +163,7 @@ Result<Listing, Response> list_pair(Context& context, const Request& request, bo
   if (auto refusal = pair_refusal(context, request, pair)) return std::move(*refusal);
   BindingEnds ends = pair.ends();
   if (const std::string* key = request.query_value("routing_key")) ends.routing_key = *key;
-  return list_bindings(context, request, pair.vhost, ends);
+  return list_bindings(context, request, std::move(ends));
 }
 
 Response get_binding(Context& context, const Request& request, bool to_queue) {
@@ -182,24 +181,20 @@ Result<Listing, Response> list_end(Context& context, const Request& request) {
   const std::string& vhost = request.capture(0);
   const std::string name = queue ? request.capture(1) : exchange_of_path(request.capture(1));
   if (!end_exists(context, vhost, name, queue)) return Response::not_found();
-  return list_bindings(context, request, vhost,
+  return list_bindings(context, request,
                        from ? BindingEnds{name} : BindingEnds{std::nullopt, name, queue});
-}
-
-Listing list_all_bindings(Context& context, const Request& request) {
-  return list_bindings(context, request, request.scope_vhost, {});
 }
 
 }  // namespace
 
 void add_binding_routes(Router& router, Context& context) {
   const Routes add{router, context, "Exchanges and bindings"}, queues{router, context, "Queues"};
-  add.list("/api/bindings", in_vhost(list_all_bindings), "Lists bindings")
+  add.list("/api/bindings", in_vhost(bound(list_bindings, BindingEnds{})), "Lists bindings")
       .also("/api/bindings/{vhost}");
   for (const bool to_queue : {true, false}) {
     const std::string pair = std::string("/api/bindings/{vhost}/e/{source}/") +
                              (to_queue ? "q" : "e") + "/{destination}";
-    add.list(pair, bound(list_pair, to_queue), "Lists the bindings between the two")
+    add.list(pair, in_vhost(bound(list_pair, to_queue)), "Lists the bindings between the two")
         .query({"routing_key"});
     add(kPost, pair, bound(post_binding, to_queue),
         "Binds a queue (q) or an exchange (e); the header Location has the relative path", "201")

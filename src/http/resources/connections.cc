@@ -20,14 +20,13 @@ Json provided_name(const ConnectionInfo& info) {
 
 /// As RabbitMQ names them; without TLS they are null.
 void put_tls(ObjectWriter& out, const TlsFacts* tls) {
-  const auto text = [](const std::string& value) { return value.empty() ? Json() : Json(value); };
   out.put("ssl", tls != nullptr);
-  out.put("ssl_protocol", tls ? text(tls->version) : Json());
-  out.put("ssl_cipher", tls ? text(tls->cipher) : Json());
-  out.put("ssl_server_name", tls ? text(tls->server_name) : Json());
-  out.put("peer_cert_subject", tls ? text(tls->peer_subject) : Json());
-  out.put("peer_cert_issuer", tls ? text(tls->peer_issuer) : Json());
-  out.put("peer_cert_validity", tls ? text(tls->peer_validity) : Json());
+  out.put_name_or_null("ssl_protocol", tls ? tls->version : "");
+  out.put_name_or_null("ssl_cipher", tls ? tls->cipher : "");
+  out.put_name_or_null("ssl_server_name", tls ? tls->server_name : "");
+  out.put_name_or_null("peer_cert_subject", tls ? tls->peer_subject : "");
+  out.put_name_or_null("peer_cert_issuer", tls ? tls->peer_issuer : "");
+  out.put_name_or_null("peer_cert_validity", tls ? tls->peer_validity : "");
 }
 
 Json connection_json(Context& context, const ConnectionFigures& connection, const Fields& fields,
@@ -129,7 +128,10 @@ Connections visible_connections(Context& context, const Caller& caller, Scope sc
   return connections;
 }
 
-Result<Listing, Response> list_connections(Context& context, const Request& request, Scope scope) {
+/// Lists the connections of the path's user, or else those of the request's vhost.
+Result<Listing, Response> list_connections(Context& context, const Request& request, bool of_user) {
+  if (of_user && !may_see(request.caller, request.capture(0))) return not_their_connection();
+  Scope scope = of_user ? Scope{"", request.capture(0)} : Scope{request.scope_vhost};
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
   return listing_of(
@@ -243,18 +245,9 @@ void closing(Context& context, std::shared_ptr<Request> request, Responder respo
       [responder, response] { responder.send(std::move(*response)); });
 }
 
-Result<Listing, Response> all_connections(Context& context, const Request& request) {
-  return list_connections(context, request, {request.scope_vhost});
-}
-
 Result<Listing, Response> all_channels(Context& context, const Request& request) {
   return list_channels(context, request,
                        visible_connections(context, request.caller, {request.scope_vhost}));
-}
-
-Result<Listing, Response> connections_of_user(Context& context, const Request& request) {
-  if (!may_see(request.caller, request.capture(0))) return not_their_connection();
-  return list_connections(context, request, {"", request.capture(0)});
 }
 
 Result<Listing, Response> channels_of_connection(Context& context, const Request& request) {
@@ -266,10 +259,8 @@ Result<Listing, Response> channels_of_connection(Context& context, const Request
 Response get_connection(Context& context, const Request& request) {
   const auto connection = find_connection(context, request);
   if (!connection) return connection.error();
-  return with_range(request, [&](const StatsRange& range) {
-    return object_response(request, [&](const Fields& fields) {
-      return connection_json(context, **connection, fields, range.data_rates);
-    });
+  return stats_response(request, [&](const Fields& fields, const StatsRange& range) {
+    return connection_json(context, **connection, fields, range.data_rates);
   });
 }
 
@@ -284,10 +275,11 @@ void add_connection_routes(Router& router, Context& context) {
   const Routes add{router, context, "Connections"};
   const char *one = "/api/connections/{name}", *of_user = "/api/connections/username/{user}";
   // The lists show only what may_see() allows, so their vhost needs no permissions.
-  add.list("/api/connections", in_vhost(all_connections, SeesAll::everyone), "Lists connections")
+  add.list("/api/connections", in_vhost(bound(list_connections, false), SeesAll::everyone),
+           "Lists connections")
       .query({kStats})
       .also("/api/vhosts/{vhost}/connections");
-  add.list(of_user, connections_of_user, "Lists a user's connections").query({kStats});
+  add.list(of_user, bound(list_connections, true), "Lists a user's connections").query({kStats});
   add(kDelete, of_user, bound(closing, delete_connections_of_user), "Closes a user's connections")
       .on(Work::survey)
       .query({"reason"})

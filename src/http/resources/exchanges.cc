@@ -52,10 +52,8 @@ Response get_exchange(Context& context, const Request& request) {
   const auto exchange =
       context.broker.exchanges->find(request.capture(0), exchange_of_path(request.capture(1)));
   if (!exchange) return Response::not_found();
-  return with_range(request, [&](const StatsRange& range) {
-    return object_response(request, [&](const Fields& fields) {
-      return exchange_json(context, *exchange, fields, range);
-    });
+  return stats_response(request, [&](const Fields& fields, const StatsRange& range) {
+    return exchange_json(context, *exchange, fields, range);
   });
 }
 

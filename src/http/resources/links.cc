@@ -105,8 +105,7 @@ std::vector<LinkStatus> visible_links(Context& context, const Request& request,
 }
 
 Listing list_shovels(Context& context, const Request& request) {
-  auto links = visible_links(context, request, LinkStatus::Kind::shovel);
-  return listing_of(std::move(links), &LinkStatus::name,
+  return listing_of(visible_links(context, request, LinkStatus::Kind::shovel), &LinkStatus::name,
                     [&context](const LinkStatus& link, const Fields& fields) {
                       return shovel_json(link, context.node, fields);
                     });

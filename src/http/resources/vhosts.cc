@@ -35,14 +35,11 @@ Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
   out.put("queues", vhost.queues);
   const auto values = queue_values(vhost.totals);
   const auto view = context.history.look(vhost_thing(vhost.name), values, stats_now());
-  Json object = out.take();
-  Json totals = totals_json(&FigureRow::details, vhost.totals, view, range.lengths);
-  for (auto& [name, value] : totals.items()) {
-    if (fields.wants(name)) object[name] = std::move(value);
-  }
-  if (fields.wants("message_stats"))
-    object["message_stats"] = message_stats_json(vhost.totals, view, range.msg_rates);
-  return object;
+  const Json totals = totals_json(&FigureRow::details, vhost.totals, view, range.lengths);
+  for (const auto& [name, value] : totals.items()) out.put(name.c_str(), value);
+  out.lazy("message_stats",
+           [&] { return message_stats_json(vhost.totals, view, range.msg_rates); });
+  return out.take();
 }
 
 void put_vhost(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -100,13 +97,13 @@ Result<Listing, Response> list_vhosts(Context& context, const Request& request) 
 }
 
 Response get_vhost(Context& context, const Request& request) {
-  return with_range(request, [&](const StatsRange& range) {
-    if (request.capture(0).empty()) return Response::not_found();
-    const std::vector<VhostInfo> found = context.broker.vhosts->list({request.capture(0)});
-    if (found.empty()) return Response::not_found();
-    return object_response(request, [&](const Fields& fields) {
-      return vhost_json(context, found.front(), fields, range);
-    });
+  const auto range = StatsRange::parse(request);
+  if (!range) return Response::bad_request(range.error());
+  if (request.capture(0).empty()) return Response::not_found();
+  const std::vector<VhostInfo> found = context.broker.vhosts->list({request.capture(0)});
+  if (found.empty()) return Response::not_found();
+  return object_response(request, [&](const Fields& fields) {
+    return vhost_json(context, found.front(), fields, *range);
   });
 }
 

@@ -39,19 +39,8 @@ size_t literal_count(const Route& route) {
 }  // namespace
 
 std::string_view method_name(Method method) {
-  switch (method) {
-    case Method::get:
-      return "GET";
-    case Method::put:
-      return "PUT";
-    case Method::post:
-      return "POST";
-    case Method::del:
-      return "DELETE";
-    case Method::other:
-      break;
-  }
-  return "";
+  constexpr std::string_view kNames[] = {"GET", "PUT", "POST", "DELETE", ""};  // as in Method
+  return kNames[static_cast<size_t>(method)];
 }
 
 std::vector<Field> single_fields(std::span<const Field> fields) {
