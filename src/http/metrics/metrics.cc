@@ -27,7 +27,8 @@ void send_selected_metrics(Context& context, const OverviewInfo& info,
   put_broker_metrics(head, context, info, selection);
   std::vector<MetricSeries> series;
   std::vector<StreamReaders> streams = add_queue_series(context.broker, selection, series);
-  add_topology_series(context.broker, selection, series);
+  add_exchange_series(context.broker, selection, series);
+  add_vhost_series(context.broker, selection, series);
   add_link_series(context.broker, selection, series);
   add_client_series(context.broker, selection, series);
   add_login_source_series(context.broker, selection, series);

@@ -53,8 +53,10 @@ void add_reader_series(const std::vector<StreamReaders>& streams, const MetricSe
 // The Prometheus metrics of exchanges and vhosts.
 
 /// Appends the selected Prometheus metrics with a sample for each exchange or vhost.
-void add_topology_series(Management& broker, const MetricSelection& selection,
+void add_exchange_series(Management& broker, const MetricSelection& selection,
                          std::vector<MetricSeries>& out);
+void add_vhost_series(Management& broker, const MetricSelection& selection,
+                      std::vector<MetricSeries>& out);
 
 // The Prometheus metrics of links.
 

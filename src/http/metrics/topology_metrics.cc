@@ -43,6 +43,8 @@ constexpr auto kVhostMetrics = std::to_array<ObjectMetric<VhostInfo>>({
 
 constexpr const char* kClusterMetricPrefix = "rabbitmq_cluster_";
 
+}  // namespace
+
 void add_exchange_series(Management& broker, const MetricSelection& selection,
                          std::vector<MetricSeries>& out) {
   ObjectSnapshot<ExchangeInfo> traffic(kExchangeTrafficMetrics, selection);
@@ -70,14 +72,6 @@ void add_vhost_series(Management& broker, const MetricSelection& selection,
   for (const VhostInfo& vhost : broker.vhosts->list_without_totals())
     vhosts.add(metric_labels({{"vhost", vhost.name}}), vhost);
   vhosts.append_series(kClusterMetricPrefix, out);
-}
-
-}  // namespace
-
-void add_topology_series(Management& broker, const MetricSelection& selection,
-                         std::vector<MetricSeries>& out) {
-  add_exchange_series(broker, selection, out);
-  add_vhost_series(broker, selection, out);
 }
 
 }  // namespace tarry::http

@@ -100,10 +100,10 @@ Response get_overview(Context& context, const Request& request) {
   const auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
   // A tenant's sums are his own: rates are kept for each view apart.
-  const bool whole = request.caller.monitoring() && request.scope_vhost.empty();
-  const std::string thing = whole                          ? kOverviewThing
-                            : !request.scope_vhost.empty() ? vhost_thing(request.scope_vhost)
-                                                           : tenant_thing(request.caller.user);
+  const bool whole = request.caller.monitoring() && vhost.empty();
+  const std::string thing = whole            ? kOverviewThing
+                            : !vhost.empty() ? vhost_thing(vhost)
+                                             : tenant_thing(request.caller.user);
   const auto all = overview_values(info);
   const auto values = std::span(all).first(whole ? all.size() : kQueueValues);
   const auto view = context.history.look(thing, values, stats_now());

@@ -7,7 +7,6 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/streams.h"
-#include "tarrymq/runtime/base64.h"
 
 namespace tarry::http {
 namespace {

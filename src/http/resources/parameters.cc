@@ -92,9 +92,7 @@ bool move_by_redrive(Context& context, Request& request, const Json& value,
   request.audit.value = {{"target", move->target}};
   context.broker.retries->start_redrive(
       login_of(request), vhost, move->source, std::move(redrive),
-      [responder](const Result<RedriveStarted, PeerError>& started) {
-        responder.send(started ? Response::created() : error_response(started.error()));
-      });
+      answer_by(responder, [](const RedriveStarted&) { return Response::created(); }));
   return true;
 }
 

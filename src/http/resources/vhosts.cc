@@ -62,9 +62,8 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   context.broker.vhosts->put(
       std::move(info), [&context, responder, all = std::move(all)](Result<bool, PeerError> result) {
         if (!result || !*result) return created_or_updated(responder)(std::move(result));
-        context.broker.permissions->put(all, [responder](const Result<bool, PeerError>& granted) {
-          responder.send(granted ? Response::created() : error_response(granted.error()));
-        });
+        context.broker.permissions->put(
+            all, answer_by(responder, [](bool) { return Response::created(); }));
       });
 }
 
