@@ -25,7 +25,8 @@ def broker_on(bin_dir: str, data: str, *flags: str) -> Broker:
 
 def connect(broker: Broker, vhost: str = "/", user: str = "guest", password: str = "guest") -> pika.BlockingConnection:
     login = pika.PlainCredentials(user, password)
-    return pika.BlockingConnection(pika.ConnectionParameters(broker.host, broker.amqp, vhost, login, heartbeat=0))
+    return pika.BlockingConnection(pika.ConnectionParameters(
+        broker.host, broker.amqp, vhost, login, heartbeat=0, client_properties={"connection_name": "released"}))
 
 
 def read_stream(channel: Any, name: str, count: int, reader: str = "") -> list[Any]:
