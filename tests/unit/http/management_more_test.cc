@@ -219,7 +219,7 @@ TEST_F(ManagementMore, ALateRetryFailsItsCheck) {
   EXPECT_EQ(late.status, 503);
   EXPECT_EQ(late.json()["late"],
             (Json::array({{{"vhost", "/"}, {"queue", "q"}, {"late_ms", 5000}}})));
-  EXPECT_NE(late.json()["reason"].get<std::string>().find("5000 ms"), std::string::npos);
+  EXPECT_NE(late.json()["reason"].get<std::string>().find("5s"), std::string::npos);
   const Reply probed =
       client->call("GET", "/api/health/checks/retries-on-time/4999", "", TestClient::kWatcher);
   EXPECT_EQ(probed.status, 503);
