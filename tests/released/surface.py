@@ -43,6 +43,8 @@ CORRECTED = {"GET /api/version"}
 RELABELLED = {("redrive", "queue"): "source"}
 # An object has this field only after a second without work, so its presence depends on the speed of the machine.
 SOMETIMES = ".idle_since"
+# The client decides whether this field is null, and the releases were recorded with and without a name.
+NAMED = ".user_provided_name"
 
 
 def ctl(broker: Broker, *arguments: str, uri: str = "") -> subprocess.CompletedProcess[str]:
@@ -364,7 +366,7 @@ def compare_fields(report: Report, what: str, old: Object, new: Object) -> None:
     for path, kinds in old.items():
         there = new.get(path, kinds if path.endswith(SOMETIMES) else None)
         report.that(
-            there and set(there) <= set(kinds),
+            there and set(there) <= set(kinds + ["string", "null"] * path.endswith(NAMED)),
             f"{what}: field {path or 'itself'}",
             f"was {'/'.join(kinds)}, is {'/'.join(there or ['gone'])}",
         )
