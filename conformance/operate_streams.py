@@ -75,6 +75,8 @@ def mistakes_get_400_and_change_nothing(site: Site) -> None:
             ("POST", at + "/stream", {"filter": {"bdy": "m"}}, "not a key of a filter"),
             ("POST", at + "/trim", {}, "'before' must be"), ("PUT", at + "/readers/r", {}, "'offset' must be"),
             ("POST", at + "/trim", {"before": 1, "dry_run": True}, "unknown key 'dry_run'"),
+            ("POST", at + "/trim", {"before": 1767225600000}, "write 2026-01-01T00:00:00Z"),
+            ("PUT", at + "/readers/r", {"offset": "1767225600000"}, "far beyond the end"),
             ("POST", at + "/trim?dry_run=true", {"before": 1}, "no dry run"),
             ("PUT", at + "/readers/" + "r" * 256, {"offset": 0}, "1 to 255 bytes"),
             ("POST", at + "/replay", {"from": 2, "to": 1}, "later than"),

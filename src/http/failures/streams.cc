@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/streams.h"
 
 #include "http/api/common.h"
+#include "http/json/filter_json.h"
 #include "http/json/stream_json.h"
 #include "tarrymq/broker/management/queues.h"
 
@@ -21,6 +22,16 @@ void list_readers(Context& context, std::shared_ptr<Request> request, Responder 
   });
 }
 
+/// Filters take a number as a time, but as an offset it would trim or skip the whole stream.
+bool is_time_as_offset(Context& context, const Request& request, const StreamPoint& point) {
+  const uint64_t now_ms = present_ms(context);
+  if (point.kind != StreamPoint::Kind::offset || point.value < now_ms / 2 ||
+      point.value > now_ms * 2)
+    return false;
+  const auto queue = context.broker.queues->find(request.capture(0), request.capture(1));
+  return queue && queue->numbers[Figure::next_offset] < now_ms / 2;
+}
+
 void change_stream(Context& context, std::shared_ptr<Request> request, Responder responder,
                    StreamChange::Kind kind) {
   const bool trims = kind == StreamChange::Kind::trim;
@@ -32,6 +43,11 @@ void change_stream(Context& context, std::shared_ptr<Request> request, Responder
   // None of these has a dry run, and they must not act on a request for one.
   if (request->query_value("dry_run") != nullptr) reader.fail("this action has no dry run");
   if (!forgets) change.to = read_point(context, reader, trims ? "before" : "offset");
+  if (is_time_as_offset(context, *request, change.to)) {
+    reader.fail(change.to.text() +
+                " is an offset far beyond the end of the stream; if it is a time, write " +
+                instant_text(static_cast<int64_t>(change.to.value)));
+  }
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.streams->change(
       login_of(*request), request->capture(0), request->capture(1), std::move(change),
