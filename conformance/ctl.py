@@ -306,7 +306,8 @@ def usage_and_errors(world):
     for name in re.findall(r"^  (\w+)  ", first, re.M):
         check(f"\n  {name}" in out, "--help names no command: " + name)
     for word, has, lacks in (("Policies", "set_policy", "add_user"), ("user", "add_user", "set_policy"),
-                             ("list_queues", "messages_ready", "add_user"), ("retry", "retry_set", "add_user")):
+                             ("list_queues", "messages_ready", "add_user"), ("retry", "retry_set", "add_user"),
+                             ("finish-upgrade", "cluster", "add_user")):
         found = world.run("help", word)[0]
         check(has in found and lacks not in found, found)
     check("tarrymqctl help lists" in world.run("help", "xyzzy", status=USAGE)[1], "a word that concerns nothing")

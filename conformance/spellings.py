@@ -72,6 +72,8 @@ def test_actions_take_any_duration_and_rate(rig: Rig) -> None:
         contains(rig.api("POST", "messages/%2F/retry", {"all": True, "rate": rate, "dry_run": True})["summary"], time)
         rig.run("redrive", "q", "--rate", rate, "--max-messages", "1", "--dry-run")
     rig.run("pause_queue", "q", "--for", "1h30m")
+    for number in "+50", "0x40":   # Flags have always taken these.
+        rig.run("--timeout", number, "redrive", "q", "--rate", number, "--dry-run")
     pause = rig.api("GET", QUEUE + "/flow")["pause"]
     assert pause["until"] - pause["since"] == 1.5 * HOUR_MS
     for end in "2h", in_zone(2):

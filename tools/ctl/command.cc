@@ -51,9 +51,16 @@ std::string refusal(const std::string& value, std::string_view form) {
   return "got '" + value + "', expected " + std::string(form);
 }
 
+/// Numeric flags also take spellings such as +5 and 0x10, as CLI11 reads them.
+std::string in_decimal(const std::string& value) {
+  double number = 0;
+  const bool is_odd = value.starts_with('+') || value.starts_with("0x");
+  return is_odd && CLI::detail::lexical_cast(value, number) ? std::to_string(number) : value;
+}
+
 /// Replaces a duration with a number of the rule's bare unit, or returns what is wrong with it.
 std::string to_units(std::string& value, const tarry::DurationRule& rule) {
-  const auto ms = tarry::parse_duration_ms(value, rule);
+  const auto ms = tarry::parse_duration_ms(in_decimal(value), rule);
   if (!ms) return refusal(value, tarry::duration_form(rule));
   value = std::to_string((*ms + rule.bare_unit_ms - 1) / rule.bare_unit_ms);
   return "";
@@ -239,7 +246,7 @@ CLI::Validator instant() {
 
 CLI::Validator per_second() {
   return {[](std::string& value) {
-            const auto rate = tarry::parse_pace(value);
+            const auto rate = tarry::parse_pace(in_decimal(value));
             if (!rate) return refusal(value, tarry::kPaceForm);
             value = Json(*rate).dump();
             return std::string();

@@ -132,8 +132,11 @@ void add_flow_commands(CLI::App& app, Session& session) {
   CLI::App* pause =
       add("pause_queue", "Stops the deliveries of a queue, which still takes messages",
           [](Session& s, const FlowCall& call) {
-            if (json_or_text(text_at(call.body, "duration")).is_number())
+            const std::string length = text_at(call.body, "duration");
+            if (json_or_text(length).is_number())
               throw Failure{kExitUsage, "--for needs a unit, as in 90s, 30m or 2h"};
+            if (!length.empty() && !tarry::parse_duration_ms(length))
+              throw Failure{kExitRefused, "--for must be " + tarry::duration_form()};
             s.client().send("PUT", call.at("/pause"), call.body);
           });
   add_field(*pause, "--note", o->body, "note", "Tell other operators why the queue is paused");

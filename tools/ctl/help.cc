@@ -46,8 +46,11 @@ void print_help(CLI::App& app, const std::string& word) {
   const CLI::App* named = nullptr;
   for (CLI::App* command : app.get_subcommands([](CLI::App*) { return true; })) {
     if (command->check_name(word)) named = command;
-    const std::string text =
-        command->get_group() + command->get_display_name(true) + command->get_description();
+    std::string text = command->get_group();
+    std::vector<CLI::App*> parts = command->get_subcommands([](CLI::App*) { return true; });
+    parts.push_back(command);
+    for (const CLI::App* part : parts)
+      text += part->get_display_name(true) + part->get_description();
     if (tarry::in_lower_case(text).find(stem) == std::string::npos)
       command->group("");  // Hides it.
   }

@@ -90,6 +90,11 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   std::cout.flush();
   if (action.takes_dropped && o.ids.empty() && matched_in(answer) == 0)
     point_to_trash(session, {vhost}, o.filter);
+  const auto none_found = [&] {
+    return no_such_message(o.ids.front(),
+                           "the delayed_* commands, or take the id from list_messages");
+  };
+  if (o.dry_run && !o.ids.empty() && matched_in(answer) == 0) session.say(none_found().line);
   if (o.dry_run) return say_problems(session, answer);
   const std::string problems = joined(answer["problems"], "; ");
   const uint64_t dead = number_at(answer, "matched.dead"),
@@ -105,9 +110,7 @@ void act(Session& session, const std::string& vhost, const Action& action, const
     if (o.wait) require_completed(end);
   }
   if (!problems.empty()) throw Failure{kExitRefused, problems};
-  if (!o.ids.empty() && matched_in(answer) == 0)
-    throw no_such_message(o.ids.front(),
-                          "the delayed_* commands, or take the id from list_messages");
+  if (!o.ids.empty() && matched_in(answer) == 0) throw none_found();
 }
 
 void add_retry_options(CLI::App& command, ActionOptions& o) {
