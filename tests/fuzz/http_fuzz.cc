@@ -87,11 +87,12 @@ class FuzzedServer final : public BrokerTest {
     UserInfo tenant;
     tenant.name = "tenant";
     tenant.tags = {"management"};
-    ask<Result<bool, PeerError>>([&](auto done) { management().vhosts->put({"tenant"}, done); });
-    ask<Result<bool, PeerError>>([&](auto done) { management().users->put(tenant, "pw", done); });
-    ask<Result<bool, PeerError>>([&](auto done) {
+    using Put = Result<bool, PeerError>;
+    FUZZ_CHECK(ask<Put>([&](auto done) { management().vhosts->put({"tenant"}, done); }));
+    FUZZ_CHECK(ask<Put>([&](auto done) { management().users->put(tenant, "pw", done); }));
+    FUZZ_CHECK(ask<Put>([&](auto done) {
       management().permissions->put({"tenant", "tenant", ".*", ".*", ".*"}, done);
-    });
+    }));
   }
 
   std::unique_ptr<ManagementServer> server_;
