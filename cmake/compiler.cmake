@@ -26,7 +26,9 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     -fno-code-hoisting -fno-tree-vrp -fno-rerun-cse-after-loop -fno-expensive-optimizations)
   # COLD code compiles faster without these passes. The path of a message needs at least the threading of jumps.
   set(tarry_cold_options -fno-thread-jumps -fno-inline-functions-called-once -fno-tree-pta -fno-ipa-modref -fno-dse
-    -fno-tree-dse -fno-tree-dominator-opts -fno-tree-loop-optimize)
+    -fno-tree-dse -fno-tree-dominator-opts -fno-tree-loop-optimize -fno-lifetime-dse -fno-ipa-pure-const -fno-tree-sra
+    -fno-forward-propagate -fno-tree-sink -fno-tree-reassoc -fno-if-conversion -fno-if-conversion2 -fno-cprop-registers
+    -fno-shrink-wrap)
   # The compiler collects its garbage only above 1 GB.
   target_compile_options(tarry_flags INTERFACE -pipe --param=ggc-min-heapsize=1000000)
   # Needed by ccache to see through a precompiled header.
