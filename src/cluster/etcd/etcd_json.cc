@@ -43,7 +43,8 @@ std::vector<std::string> etcd_strings(const EtcdJson& object, const char* name) 
 int64_t etcd_number(const EtcdJson& object, const char* name) {
   if (const EtcdJson& value = etcd_field(object, name); value.is_number_integer())
     return value.get<int64_t>();
-  return whole_number<int64_t>(etcd_string(object, name)).value_or(0);
+  const std::string digits = etcd_string(object, name);
+  return whole_number<int64_t>(digits).value_or(0);
 }
 
 bool etcd_flag(const EtcdJson& object, const char* name) {
@@ -59,7 +60,8 @@ EtcdJson etcd_key_range(const std::string& prefix) {
 
 /// Returns an id in hexadecimal, as etcdctl shows it, or "".
 std::string etcd_id(const EtcdJson& object, const char* name) {
-  const uint64_t id = whole_number<uint64_t>(etcd_string(object, name)).value_or(0);
+  const std::string digits = etcd_string(object, name);
+  const uint64_t id = whole_number<uint64_t>(digits).value_or(0);
   char hex[16];
   return {hex, id == 0 ? hex : std::to_chars(hex, hex + sizeof hex, id, 16).ptr};
 }

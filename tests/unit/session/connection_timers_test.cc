@@ -9,9 +9,10 @@ namespace tarry::testing {
 namespace {
 
 class MovedTimers : public SessionTest {
- protected:
+ public:
   ~MovedTimers() override { connection_memory.set_limit(SIZE_MAX); }
 
+ protected:
   void open(uint16_t heartbeat_s = 0) {
     access.vhost->add("q");
     open_connection(0, heartbeat_s);
