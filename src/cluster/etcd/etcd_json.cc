@@ -6,7 +6,6 @@
 
 #include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/base64.h"
-#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry::transport {
 namespace {
@@ -44,7 +43,9 @@ int64_t etcd_number(const EtcdJson& object, const char* name) {
   if (const EtcdJson& value = etcd_field(object, name); value.is_number_integer())
     return value.get<int64_t>();
   const std::string digits = etcd_string(object, name);
-  return whole_number<int64_t>(digits).value_or(0);
+  int64_t number = 0;
+  std::from_chars(digits.data(), digits.data() + digits.size(), number);
+  return number;
 }
 
 bool etcd_flag(const EtcdJson& object, const char* name) {
@@ -61,7 +62,8 @@ EtcdJson etcd_key_range(const std::string& prefix) {
 /// Returns an id in hexadecimal, as etcdctl shows it, or "".
 std::string etcd_id(const EtcdJson& object, const char* name) {
   const std::string digits = etcd_string(object, name);
-  const uint64_t id = whole_number<uint64_t>(digits).value_or(0);
+  uint64_t id = 0;
+  std::from_chars(digits.data(), digits.data() + digits.size(), id);
   char hex[16];
   return {hex, id == 0 ? hex : std::to_chars(hex, hex + sizeof hex, id, 16).ptr};
 }
