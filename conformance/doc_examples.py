@@ -270,6 +270,7 @@ def links(s: Session) -> None:
     s.channel.queue_declare("orders", durable=True)
     s.publish("orders", "old")
     s.shell(example("shovel"))
+    until(lambda: s.api("shovels")[0]["state"] == "running", "the shovel has declared its target")
     s.expect("old-orders", messages_ready=1)
     s.shell(example("federation"))
     s.shell(example("webhook"))  # Its queue stays empty, so it calls nobody.
