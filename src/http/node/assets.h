@@ -1,6 +1,5 @@
 #pragma once
 
-#include <cstddef>
 #include <span>
 #include <string_view>
 
@@ -9,9 +8,7 @@ namespace tarry::http {
 /// A file of src/http/pages, as it was when this was built. Lives as long as the program.
 struct AssetBytes {
   std::string_view path;  // below src/http/pages, for example "js/main.js"
-  const unsigned char* data;
-  size_t size;
-  std::string_view text() const { return {reinterpret_cast<const char*>(data), size}; }
+  std::string_view text;
 };
 
 /// All of them, sorted by path. Made by cmake/pages.cmake.

@@ -50,7 +50,7 @@ std::string document() {
   if (index == nullptr)
     return "<!doctype html><title>TarryMQ</title><p>This program was built without the web "
            "interface.</p>";
-  std::string text(index->text());
+  std::string text(index->text);
   const std::string place = "assets/" + std::string(page_assets_version()) + "/";
   for (size_t at = text.find(kPlaceInTree); at != std::string::npos;
        at = text.find(kPlaceInTree, at + place.size())) {
@@ -66,7 +66,7 @@ Response asset(Context&, const Request& request) {
   const AssetBytes* found = find_asset(path);
   if (found == nullptr || path == "index.html") return Response::not_found();
   const bool current = request.capture(0) == page_assets_version();
-  return page_answer(path, std::string(found->text()),
+  return page_answer(path, std::string(found->text),
                      current ? "public, max-age=31536000, immutable" : "no-store");
 }
 

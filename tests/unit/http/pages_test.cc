@@ -86,7 +86,7 @@ TEST_F(Pages, EveryModuleThatIsImportedIsThere) {
     if (!asset.path.ends_with(".js") && !asset.path.ends_with(".mjs")) continue;
     const std::string folder(asset.path.substr(0, asset.path.find('/')));
     for (const char* word : {"from '", "from\""}) {
-      for (std::string to : addresses(asset.text(), word)) {
+      for (std::string to : addresses(asset.text, word)) {
         ASSERT_TRUE(to.starts_with("./") || to.starts_with("../"))
             << asset.path << " imports " << to;
         to = to.starts_with("./") ? folder + to.substr(1) : to.substr(3);
@@ -104,7 +104,7 @@ TEST_F(Pages, FilesAreTheBytesOfTheTree) {
   ASSERT_GT(http::page_assets().size(), 30u);
   for (const auto& asset : http::page_assets()) {
     if (asset.path == "index.html") continue;
-    EXPECT_EQ(get(place() + std::string(asset.path)).body, asset.text()) << asset.path;
+    EXPECT_EQ(get(place() + std::string(asset.path)).body, asset.text) << asset.path;
   }
 }
 
