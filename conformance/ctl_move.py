@@ -345,6 +345,15 @@ def it_stops_before_a_difference_that_loses_messages(s: Site) -> None:
     check((s.length("ttl"), s.length("capped")) == (1, 1), "messages are missing")
 
 
+def it_reads_a_policys_pattern_as_the_broker_does(s: Site) -> None:
+    s.api("PUT", "queues/%2F/backlog", {"durable": True})
+    publish(s.broker, "backlog")
+    for pattern in "(?i)^BACKLOG$", "(?<!audit)log$", r"^[\w-.]+$", r"\Aback", r"^\p{L}+$":
+        policy(s.old, "there", pattern, 0, {"message-ttl": 1})
+        contains(s.move(status=REFUSED)[1], "'backlog' in vhost '/': it has messages")
+        check(s.length("backlog") == 1, f"the policy with {pattern} has expired the message")
+
+
 def a_later_queue_with_such_a_difference_is_held_back(s: Site) -> None:
     s.queue("early")
     policy(s.broker, "here", "late", 0, {"message-ttl": 1})
@@ -419,6 +428,7 @@ def mistakes_change_nothing(s: Site) -> None:
     what_comes_later_is_not_counted_as_found,
     only_wait_queues_are_waited_for, it_stops_before_a_difference_that_loses_messages,
     a_later_queue_with_such_a_difference_is_held_back, only_an_administrators_link_keeps_routes, amqps_means_https,
+    it_reads_a_policys_pattern_as_the_broker_does,
 ])
 def test(case, broker):
     with Broker() as old, Site(broker.start(), old) as site:

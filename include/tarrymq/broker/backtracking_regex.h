@@ -11,6 +11,10 @@ struct pcre2_real_code_8;
 
 namespace tarry {
 
+/// RabbitMQ matches bytes. That would break a class such as [а-я] or \p{L}, so an expression that
+/// mentions such characters matches characters.
+bool mentions_unicode(const std::string& text);
+
 /// An expression compiled by PCRE2, whose matches have a limit on their steps. Any thread may use
 /// it.
 class BacktrackingRegex {

@@ -6,6 +6,8 @@
 #include <algorithm>
 #include <array>
 
+#include "tarrymq/runtime/utf8.h"
+
 namespace tarry {
 namespace {
 
@@ -43,6 +45,12 @@ size_t error_offset_past_hyphen() {
 }
 
 }  // namespace
+
+bool mentions_unicode(const std::string& text) {
+  const bool ascii = std::ranges::all_of(text, [](unsigned char c) { return c < 0x80; });
+  if (!ascii) return is_utf8(text);
+  return text.find("\\p") != std::string::npos || text.find("\\P") != std::string::npos;
+}
 
 Result<BacktrackingRegex, std::string> BacktrackingRegex::compile(std::string text,
                                                                   Options options) {

@@ -22,14 +22,6 @@ constexpr std::chrono::milliseconds kScanTime{250};
 constexpr std::chrono::microseconds kScanTimeOfName{20};
 constexpr int64_t kNamesBetweenClockReads = 16;
 
-/// RabbitMQ matches bytes. That would break a class such as [а-я] or \p{L}, so an expression that
-/// mentions such characters matches characters.
-bool mentions_unicode(const std::string& text) {
-  const bool ascii = std::ranges::all_of(text, [](unsigned char c) { return c < 0x80; });
-  if (!ascii) return is_utf8(text);
-  return text.find("\\p") != std::string::npos || text.find("\\P") != std::string::npos;
-}
-
 /// Returns null if RE2 does not support the expression.
 std::unique_ptr<const RE2> compile_linear(const std::string& text, bool utf8, bool ignore_case) {
   RE2::Options options(RE2::Quiet);

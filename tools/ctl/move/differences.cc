@@ -1,8 +1,8 @@
 // Finds the settings with which a queue would lose messages here that it keeps on the old broker.
 #include <algorithm>
-#include <regex>
 
 #include "ctl/move/move.h"
+#include "tarrymq/broker/backtracking_regex.h"
 
 namespace ctl {
 namespace {
@@ -117,17 +117,14 @@ bool outranks(const Json& policy, const Json& other) {
 
 class PolicyList {
  public:
-  /// It leaves out a pattern that only the broker understands. The comparison after the import
+  /// It leaves out a pattern that PCRE2 does not understand. The comparison after the import
   /// makes up for that.
   explicit PolicyList(const Json& policies) {
     for (const Json& policy : policies) {
       if (is_of_move(text_at(policy, "name"))) continue;
-      try {
-        std::regex pattern(text_at(policy, "pattern"));
-        by_vhost_[text_at(policy, "vhost")].emplace_back(std::move(pattern), policy);
-      } catch (const std::regex_error&) {
-        continue;
-      }
+      const std::string text = text_at(policy, "pattern");
+      if (auto pattern = Regex::compile(text, {.utf8 = tarry::mentions_unicode(text)}))
+        by_vhost_[text_at(policy, "vhost")].emplace_back(std::move(*pattern), policy);
     }
   }
 
@@ -138,14 +135,15 @@ class PolicyList {
     for (const auto& [pattern, policy] : by_vhost_[text_at(queue, "vhost")]) {
       const std::string to = text_at(policy, "apply-to");
       if ((to == "all" || to == "queues" || to == type + "_queues") && outranks(policy, best) &&
-          std::regex_search(name, pattern))
+          pattern.match(name) == Regex::Match::yes)
         best = policy;
     }
     return best;
   }
 
  private:
-  std::map<std::string, std::vector<std::pair<std::regex, Json>>> by_vhost_;
+  using Regex = tarry::BacktrackingRegex;
+  std::map<std::string, std::vector<std::pair<Regex, Json>>> by_vhost_;
 };
 
 /// Returns the queue as it is under these keys of a policy and this operator policy.
