@@ -4,6 +4,8 @@ add_executable(tarrymqperf ${perf_sources})
 target_link_libraries(tarrymqperf PRIVATE tarry_io CLI11::CLI11 Threads::Threads OpenSSL::SSL)
 target_include_directories(tarrymqperf PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 tarry_compile(tarrymqperf)
+# The parser of the options is over half of the program, and runs once.
+set_source_files_properties(perf/main.cc PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release>:-Og>)
 # Operations over the HTTP API.
 file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS ctl/*.cc)
 # The AMQP client and the expressions are compiled again, because the rest of their modules needs the storage.
