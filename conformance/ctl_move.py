@@ -354,6 +354,30 @@ def it_reads_a_policys_pattern_as_the_broker_does(s: Site) -> None:
         check(s.length("backlog") == 1, f"the policy with {pattern} has expired the message")
 
 
+def no_kind_of_policy_takes_messages_that_are_here(s: Site) -> None:
+    for name, arguments in (("ready", None), ("retrying", {"x-delayed-retry-min": HOUR_MS}),
+                            ("log", {"x-queue-type": "stream", "x-max-age": "7D"})):
+        s.api("PUT", "queues/%2F/" + name, {"durable": True, "arguments": arguments or {}})
+        publish(s.broker, name)
+    s.run("get", "retrying", "--mode", "reject")
+
+    def all_are_here() -> bool:
+        return s.length("ready") == s.length("log") == s.api("GET", "queues/%2F/retrying")["messages_delayed"] == 1
+    until(all_are_here, "each queue has its message")
+    for kind, queue, key, value in (
+            ("operator-policies", "ready", "message-ttl", 1), ("operator-policies", "log", "max-length-bytes", 1),
+            ("policies", "retrying", "message-ttl", 1), ("operator-policies", "retrying", "expires", 1),
+            ("policies", "log", "max-age", "1h"), ("policies", "log", "max-length-bytes", 1)):
+        s.old.api(kind + "/%2F/p", {"pattern": queue, "definition": {key: value}}, "PUT")
+        for options in ["--dry-run"], list[str]():
+            contains(s.move(*options, status=REFUSED)[1], f"'{queue}' in vhost '/': it has", f"policy 'p' {key}")
+        s.old.api(kind + "/%2F/p", method="DELETE")
+    policy(s.old, "longer", "log", 0, {"max-age": "1M"})
+    policy(s.old, "skipped", "log", 1, {"max-length-bytes": 1, "overflow": "drop-head"})
+    s.move()
+    check(all_are_here(), "messages are missing")
+
+
 def a_later_queue_with_such_a_difference_is_held_back(s: Site) -> None:
     s.queue("early")
     policy(s.broker, "here", "late", 0, {"message-ttl": 1})
@@ -428,7 +452,7 @@ def mistakes_change_nothing(s: Site) -> None:
     what_comes_later_is_not_counted_as_found,
     only_wait_queues_are_waited_for, it_stops_before_a_difference_that_loses_messages,
     a_later_queue_with_such_a_difference_is_held_back, only_an_administrators_link_keeps_routes, amqps_means_https,
-    it_reads_a_policys_pattern_as_the_broker_does,
+    it_reads_a_policys_pattern_as_the_broker_does, no_kind_of_policy_takes_messages_that_are_here,
 ])
 def test(case, broker):
     with Broker() as old, Site(broker.start(), old) as site:

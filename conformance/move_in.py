@@ -401,6 +401,17 @@ def test_it_stops_where_rabbitmq_heeds_other_settings(rabbit: RabbitMQ, broker: 
     check(archive["messages"] == 3 and not archive["effective_policy_definition"], archive)
 
 
+def test_rabbitmqs_operator_policy_takes_no_message_here(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    rabbit.api("operator-policies/case/short", {"pattern": "(?i)^OWN", "definition": {"message-ttl": 1}}, "PUT")
+    broker.api("vhosts/case", {}, "PUT")
+    fill(f"amqp://guest:guest@127.0.0.1:{broker.amqp}/case", "own", "classic", 3)
+    until(lambda: broker.api("queues/case/own")["messages"] == 3, "the queue shows its messages")
+    result = subprocess.run(move_command(rabbit, broker, old), capture_output=True, text=True,
+                            stdin=subprocess.DEVNULL, timeout=WAIT_S)
+    contains(result.stderr, "'own'", "operator policy 'short' message-ttl")
+    check(result.returncode == 1 and broker.api("queues/case/own")["messages"] == 3, result)
+
+
 def test_v5_the_rehearsal(rehearsal: Rehearsal) -> None:
     old, new = rehearsal.old, rehearsal.new
     old.api("vhosts/shop", {}, "PUT")

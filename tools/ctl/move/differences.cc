@@ -73,8 +73,12 @@ std::string losses(const Json& before, const Json& after) {
   };
   add_if_lower("max-length-bytes");
   if (is_stream) {
-    const Json age = setting_of(after, "max-age");
-    if (!age.is_null() && setting_of(before, "max-age").is_null()) add("max-age", {}, age);
+    const auto ms = [](const Json& age) {
+      return tarry::parse_duration_ms(cell(age), {0, 0, tarry::kAgeMsMax, true})
+          .value_or(UINT64_MAX);
+    };
+    const Json from = setting_of(before, "max-age"), to = setting_of(after, "max-age");
+    if (ms(to) < ms(from)) add("max-age", from, to);
     return all;
   }
   for (const char* key : {"message-ttl", "expires", "max-length"}) add_if_lower(key);
@@ -115,6 +119,20 @@ bool outranks(const Json& policy, const Json& other) {
   return other.is_null() || rank(policy) < rank(other);
 }
 
+bool is_for_type(const Json& policy, const std::string& type) {
+  const std::string to = text_at(policy, "apply-to");
+  if (to != "all" && to != "queues") return to == (type == "stream" ? "streams" : type + "_queues");
+  if (type != "stream") return true;
+  // A stream skips a policy that has a key for other queues.
+  Json keys = at_path(policy, "definition");
+  if (!keys.is_object() || keys.contains("max-age")) return true;
+  for (const char* key :
+       {"max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
+        "consumer-timeout", "alternate-exchange", "queue-leader-locator", "initial-cluster-size"})
+    keys.erase(key);
+  return keys.empty();
+}
+
 class PolicyList {
  public:
   /// It leaves out a pattern that PCRE2 does not understand. The comparison after the import
@@ -133,8 +151,7 @@ class PolicyList {
     const std::string name = text_at(queue, "name"), type = text_at(queue, "type");
     Json best;
     for (const auto& [pattern, policy] : by_vhost_[text_at(queue, "vhost")]) {
-      const std::string to = text_at(policy, "apply-to");
-      if ((to == "all" || to == "queues" || to == type + "_queues") && outranks(policy, best) &&
+      if (is_for_type(policy, type) && outranks(policy, best) &&
           pattern.match(name) == Regex::Match::yes)
         best = policy;
     }
@@ -157,6 +174,19 @@ Json under(Json queue, Json keys, const Json& operator_policy) {
   queue[kInForce] = std::move(keys);
   if (at_path(queue, "retry_enabled") != true) queue.erase("delivery_limit");
   return queue;
+}
+
+/// RabbitMQ exports them as parameters.
+Json operator_policies_in(const Json& copy) {
+  Json all = at_path(copy, "operator_policies");
+  for (Json policy : at_path(copy, "parameters")) {
+    const Json value = at_path(policy, "value");
+    if (at_path(policy, "component") != "operator_policy" || !value.is_object()) continue;
+    policy["apply-to"] = "queues";
+    policy.update(value);
+    all.push_back(policy);
+  }
+  return all;
 }
 
 }  // namespace
@@ -184,7 +214,6 @@ Differences differences(const BothSides& queues, const std::set<QueuePlace>& exc
 
 Differences expected_differences(const BothSides& queues, const Json& copy, Client& here) {
   PolicyList own(here.get(path("policies"))), operators(here.get(path("operator-policies")));
-  PolicyList coming(at_path(copy, "policies"));
   std::map<QueuePlace, Json> copied;
   for (const Json& policy : at_path(copy, "policies")) copied[place_of(policy)] = policy;
   Differences found;
@@ -207,19 +236,38 @@ Differences expected_differences(const BothSides& queues, const Json& copy, Clie
     const std::string how = losses(old, under(queue, keys, operators.winner(queue)));
     if (!how.empty()) found[place] = how;
   }
-  // A policy from there also applies to the messages that are here already.
+  return found;
+}
+
+Differences endangered_queues(const BothSides& queues, const Json& copy, Client& here) {
+  PolicyList own(here.get(path("policies"))), operators(here.get(path("operator-policies")));
+  const Json policies = at_path(copy, "policies");
+  PolicyList coming(policies), coming_operators(operator_policies_in(copy));
+  Differences found;
   for (const auto& [place, queue] : queues.here) {
-    if (number_at(queue, "messages") == 0 || at_path(queue, "type") == "stream") continue;
-    const Json policy = coming.winner(queue);
-    if (policy.is_null() || !outranks(policy, own.winner(queue))) continue;
+    if (messages_in(queue) == 0) continue;
+    const auto add = [&found, &before = queue](const char* kind, const Json& cause,
+                                               const Json& after) {
+      const std::string how = losses(before, after);
+      if (how.empty()) return;
+      found[place_of(before)] = std::string("it has messages here, and with the old broker's ") +
+                                kind + " '" + text_at(cause, "name") + "' " + how;
+    };
+    const Json limits = operators.winner(queue);
+    Json policy = coming.winner(queue);
+    // The old broker may skip a policy because of its keys, and the import then does the same.
     const auto old = queues.there.find(place);
-    if (old != queues.there.end() && text_at(old->second, "policy") != policy.at("name")) continue;
-    const std::string how =
-        losses(queue, under(queue, at_path(policy, "definition"), operators.winner(queue)));
-    if (!how.empty()) {
-      found[place] = "it has messages here, and with the old broker's policy '" +
-                     text_at(policy, "name") + "' " + how;
+    if (old != queues.there.end() && at_path(old->second, "type") == at_path(queue, "type")) {
+      const QueuePlace heeded{place.first, text_at(old->second, "policy")};
+      if (heeded.second.empty()) policy = Json();
+      for (const Json& one : policies) {
+        if (place_of(one) == heeded) policy = one;
+      }
     }
+    if (!policy.is_null() && outranks(policy, own.winner(queue)))
+      add("policy", policy, under(queue, at_path(policy, "definition"), limits));
+    if (const Json next = coming_operators.winner(queue); !next.is_null() && outranks(next, limits))
+      add("operator policy", next, under(queue, at_path(queue, kInForce), next));
   }
   return found;
 }

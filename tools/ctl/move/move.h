@@ -35,10 +35,17 @@ inline QueuePlace place_of(const Json& queue) {
   return {text_at(queue, "vhost"), text_at(queue, "name")};
 }
 
+/// Counts all that a queue holds. Its length leaves out retries and dead letters on their way.
+inline uint64_t messages_in(const Json& queue) {
+  return number_at(queue, "messages") + number_at(queue, "messages_delayed") +
+         number_at(queue, "messages_dead_lettering") + number_at(queue, "messages_dlx");
+}
+
 /// Returns what a queue's argument x-KEY or else its policy sets, or null.
 inline Json setting_of(const Json& queue, const std::string& key) {
   const Json argument = at_path(queue, "arguments.x-" + key);
-  const Json policy = at_path(queue, "effective_policy_definition." + key);
+  Json policy = at_path(queue, "effective_policy_definition." + key);
+  if (at_path(queue, "type") == "stream" && !policy.is_null()) return policy;
   // A delivery limit of -1 is none.
   if (argument.is_number() && policy.is_number())
     return argument < 0 || policy < 0 ? std::max(argument, policy) : std::min(argument, policy);
@@ -72,9 +79,10 @@ struct BothSides {
 Differences differences(const BothSides& queues, const std::set<QueuePlace>& exchanges);
 /// RabbitMQ shows a new queue's policy only together with its figures, some seconds later.
 bool lacks_figures(const Queues& there);
-/// Returns the differences that an import of `copy` is going to leave or to make, as far as the
-/// definitions of the two brokers tell.
+/// These predict from the definitions what an import of `copy` means for the messages that are
+/// still there, and for those that are here already.
 Differences expected_differences(const BothSides& queues, const Json& copy, Client& here);
+Differences endangered_queues(const BothSides& queues, const Json& copy, Client& here);
 
 /// Tells wait queues from work queues whose worker is away. Both have no consumer, and their
 /// messages expire into an exchange.

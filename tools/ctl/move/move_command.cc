@@ -217,13 +217,10 @@ class Move {
       if (first || !line.starts_with("policies")) remark(line);
     }
     const Queues queues_here = queues_of(here_, vhosts_);
-    Differences expected = expected_differences({overview_, queues_, queues_here}, copy, here_);
+    const BothSides sides{overview_, queues_, queues_here};
+    Differences expected = endangered_queues(sides, copy, here_);
     // A queue that appears later is copied all the same, and compare() holds it.
-    std::erase_if(expected, [&](const auto& one) {
-      const auto here = queues_here.find(one.first);
-      return !first && (here == queues_here.end() || !copy.contains("policies") ||
-                        number_at(here->second, "messages") == 0);
-    });
+    if (first) expected.merge(expected_differences(sides, copy, here_));
     if (!unless_accepted(expected).empty()) throw Stop{expected};
     const auto plan = [&] {
       return import_plan(copy, std::nullopt) + ", and federate the queues of " +
@@ -415,10 +412,7 @@ class Move {
       const Json here = found == queues_here.end() ? Json() : found->second;
       const auto consumers = consumers_.find(place);
       const bool is_consumed = consumers != consumers_.end();
-      uint64_t messages = 0;
-      for (const char* kind :
-           {"messages", "messages_delayed", "messages_dead_lettering", "messages_dlx"})
-        messages += number_at(queue, kind);
+      const uint64_t messages = messages_in(queue);
       const bool is_published = is_published_to(place, queue);
       std::string note = why_it_stays(queue, here);
       balance_.note_there(place, messages, note);
