@@ -51,6 +51,21 @@ def test_the_delayed_commands_take_the_ids_of_both_lists(rig: Rig) -> None:
     assert [one["payload"] for one in rig.json("list_delayed", "q")] == ["10h"]
 
 
+@pytest.mark.parametrize("command", ["drop_messages", "retry_messages", "delayed_drop q"])
+def test_an_action_says_that_some_ids_matched_nothing(rig: Rig, command: str) -> None:
+    first, second, _ = (one["id"] for one in rig.json("list_messages"))
+    assert "matched" not in rig.run("drop_messages", first, first)[1]
+    contains(rig.run(*command.split(), first, second)[1], "only 1 of the 2 ids matched")
+
+
+def test_an_action_names_the_states_in_which_it_sought_an_id(rig: Rig) -> None:
+    rig.run("retry_set", "q", "--dead-letter-queue", "failed")
+    rig.run("dead_letter_messages", "--all")
+    dead = until(lambda: rig.json("list_messages", "--state", "dead"), "a message is dead")[0]["id"]
+    contains(rig.run("postpone_messages", dead, "--for", "1h", status=NOT_FOUND)[1], "no waiting message has")
+    contains(rig.run("drop_messages", dead, "--queue", "other", status=NOT_FOUND)[1], "match of the filter")
+
+
 def test_filters_take_any_age_and_instant(rig: Rig) -> None:
     for key, value, count in (
             ("age_min", "90d", 0), ("age_max", "1Y", 3), ("age_max", "1h30m", 3), ("failed_after", "5h", 3),

@@ -212,7 +212,7 @@ void show_delayed(Session& session, const std::string& vhost, const DelayedOptio
 
 std::string delayed_plan(Session& session, const std::string& vhost, const DelayedOptions& o) {
   if (o.ids.size() == 1) return "";
-  std::string messages = counted(o.ids.size(), "waiting message");
+  std::string messages = "up to " + counted(o.ids.size(), "waiting message");
   if (o.ids.empty()) {
     const Answer page = session.client().try_call(
         "GET", path("queues", vhost, o.queue) + "/delayed?page_size=1&payload_bytes=0");
@@ -250,6 +250,7 @@ void act_on_delayed(Session& session, const std::string& vhost, const DelayedOpt
     std::cout << counted(number_at(answer, "affected"), "message") << "\n";
   // The broker gives a reason only if it could not finish.
   if (answer.contains("reason")) throw Failure{kExitRefused, cell(answer["reason"])};
+  warn_of_missing(session, o.ids, number_at(answer, "affected"));
   if (!o.ids.empty() && number_at(answer, "affected") == 0) {
     throw Failure{kExitNotFound, "no such message is waiting in queue '" + o.queue +
                                      "'; list_delayed shows those that are"};

@@ -91,9 +91,12 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   if (action.takes_dropped && o.ids.empty() && matched_in(answer) == 0)
     point_to_trash(session, {vhost}, o.filter);
   const auto none_found = [&] {
+    const std::string states = action.takes_dropped ? "waiting, dead or dropped" : "waiting";
     return no_such_message(o.ids.front(),
-                           "the delayed_* commands, or take the id from list_messages");
+                           "the delayed_* commands, or take the id from list_messages",
+                           states + (o.filter.empty() ? " message" : " match of the filter"));
   };
+  if (o.filter.empty()) warn_of_missing(session, o.ids, matched_in(answer));
   if (o.dry_run && !o.ids.empty() && matched_in(answer) == 0) session.say(none_found().line);
   if (o.dry_run) return say_problems(session, answer);
   const std::string problems = joined(answer["problems"], "; ");

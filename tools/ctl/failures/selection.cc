@@ -92,15 +92,24 @@ void add_filter_options(CLI::App& command, Json& filter,
   }
 }
 
-Failure no_such_message(const std::string& id, const std::string& instead) {
+Failure no_such_message(const std::string& id, const std::string& instead,
+                        const std::string& sought) {
   // An id of list_delayed begins with a time. A queue's number is far smaller or larger.
   const size_t digits = id.find('-');
   if (digits >= 10 && digits <= 13) {
     return {kExitNotFound,
             "'" + id + "' is an id from list_delayed, which needs its queue; use " + instead};
   }
-  return {kExitNotFound, "no message has the id '" + id +
+  return {kExitNotFound, "no " + sought + " has the id '" + id +
                              "'; an id changes when its message moves, so find it again"};
+}
+
+void warn_of_missing(const Session& session, const std::vector<std::string>& ids, uint64_t found) {
+  const size_t given = std::set(ids.begin(), ids.end()).size();
+  // Scripts that read JSON may have merged stderr into stdout.
+  if (found == 0 || found >= given || session.format() == Format::json) return;
+  session.warn("only " + std::to_string(found) + " of the " + counted(given, "id") +
+               " matched; list the messages again to see where the others are");
 }
 
 Query query_of(const Json& filter) {

@@ -18,7 +18,10 @@ constexpr const char* kPointHelp =
 
 /// Returns the failure of a command of this family whose id matched nothing. `instead` is the
 /// command that takes an id from list_delayed.
-Failure no_such_message(const std::string& id, const std::string& instead);
+Failure no_such_message(const std::string& id, const std::string& instead,
+                        const std::string& sought = "message");
+/// Warns if an action has found some of the ids, but not all.
+void warn_of_missing(const Session& session, const std::vector<std::string>& ids, uint64_t found);
 
 /// Adds the options of the one filter, except those whose keys are in `without`. They put their
 /// values into `filter`, which must outlive the command.
