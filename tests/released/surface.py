@@ -157,6 +157,11 @@ class Places:
         return f"{self.data}-backup-{self.number}"
 
 
+def await_failure(broker: Broker, shovel_path: str) -> None:
+    """The releases were recorded with shovels that had failed once before they were paused."""
+    holds_within(lambda: broker.request("GET", shovel_path).body.get("last_error", True))
+
+
 def ask_all(broker: Broker, place: Places, steps: str) -> Object:
     out: Object = {}
     for line in filter(None, steps.splitlines()):
@@ -166,8 +171,10 @@ def ask_all(broker: Broker, place: Places, steps: str) -> Object:
             path = re.sub(r"\{\w+\}", lambda _: quote(place(value)), path, count=1)
         for name, constant in ("ALL", ALL), ("RETRY", RETRY), ("PARKED", PARKED), ("MESSAGE", MESSAGE):
             body = body.replace(name, json.dumps(constant))
-        if operation == "PUT /api/shovels/{vhost}/{name}/pause":   # The releases had failed once by then.
-            holds_within(lambda: broker.request("GET", path.removesuffix("/pause")).body.get("last_error", True))
+        if operation == "PUT /api/shovels/{vhost}/{name}/pause":
+            await_failure(broker, path.removesuffix("/pause"))
+        if operation == "GET /api/federation-links":   # They were recorded after their first attempt.
+            holds_within(lambda: all(one["status"] != "starting" for one in broker.api("federation-links")))
         status, answer = broker.request(method, path, json.loads(place(body)) if body else None)
         shape = fields(answer, {}) if not isinstance(answer, str) else {}
         if "openapi" in operation:
@@ -188,6 +195,8 @@ def run_all(broker: Broker, place: Places, lines: str) -> Object:
     for line in filter(None, lines.splitlines()):
         shows, words = line.startswith("* "), line.removeprefix("* ").split(" ")
         words = [place(word) for word in words]
+        if words[0] == "pause_shovel":
+            await_failure(broker, f"/api/shovels/{words[-1]}/{words[1]}")
         run = ctl(broker, *words)
         entry: Object = {"status": run.returncode}
         if shows:
@@ -319,6 +328,9 @@ def collect(
             channel.basic_qos(prefetch_count=1)
             channel.basic_consume("big", lambda *_: None, consumer_tag="watcher")
             holds_within(lambda: broker.request("GET", "/api/consumers").body)
+            # The consumers and connections of the stored shovels were recorded too.
+            holds_within(lambda: all(one["state"] != "starting" or one["name"] == "hook"
+                                     for one in broker.api("shovels")))
             if part == "http":
                 routes = broker.request("GET", "/api/openapi.json").body["paths"]
                 out["routes"] = {
