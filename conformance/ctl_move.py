@@ -348,6 +348,7 @@ def it_stops_before_a_difference_that_loses_messages(s: Site) -> None:
 def it_reads_a_policys_pattern_as_the_broker_does(s: Site) -> None:
     s.api("PUT", "queues/%2F/backlog", {"durable": True})
     publish(s.broker, "backlog")
+    until(lambda: s.length("backlog") == 1, "the queue shows its message")
     for pattern in "(?i)^BACKLOG$", "(?<!audit)log$", r"^[\w-.]+$", r"\Aback", r"^\p{L}+$":
         policy(s.old, "there", pattern, 0, {"message-ttl": 1})
         contains(s.move(status=REFUSED)[1], "'backlog' in vhost '/': it has messages")
@@ -374,6 +375,9 @@ def no_kind_of_policy_takes_messages_that_are_here(s: Site) -> None:
         s.old.api(kind + "/%2F/p", method="DELETE")
     policy(s.old, "longer", "log", 0, {"max-age": "1M"})
     policy(s.old, "skipped", "log", 1, {"max-length-bytes": 1, "overflow": "drop-head"})
+    # A stream's messages do not move, so the one here may keep its own for a shorter time.
+    s.queue("brief", queue_type="stream", max_age="7D")
+    s.api("PUT", "queues/%2F/brief", {"durable": True, "arguments": {"x-queue-type": "stream", "x-max-age": "1D"}})
     s.move()
     check(all_are_here(), "messages are missing")
 

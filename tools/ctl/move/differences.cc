@@ -46,15 +46,34 @@ std::pair<Json, Json> dead_letter_route(const Json& queue) {
   return {by_rule.is_null() ? Json() : Json(""), by_rule};
 }
 
+std::string change_text(const std::string& key, const Json& from, const Json& to) {
+  const auto shown = [](const Json& value) { return value.is_null() ? "none" : json_line(value); };
+  return key + " would be " + shown(to) + " instead of " + shown(from);
+}
+
+/// Returns how a new policy shortens a stream, or "". A policy overrules a stream's arguments.
+std::string stream_losses(const Json& before, const Json& after) {
+  const auto amount = [](const Json& limit) {
+    if (limit.is_number()) return limit.get<uint64_t>();
+    return tarry::parse_duration_ms(cell(limit), {0, 0, tarry::kAgeMsMax, true})
+        .value_or(UINT64_MAX);
+  };
+  for (const std::string key : {"max-age", "max-length-bytes"}) {
+    const auto limit = [&key](const Json& stream) {
+      const std::string of_policy = kInForce + ("." + key);
+      return at_path(stream, has_path(stream, of_policy) ? of_policy : "arguments.x-" + key);
+    };
+    const Json from = limit(before), to = limit(after);
+    if (amount(to) < amount(from)) return change_text(key, from, to);
+  }
+  return "";
+}
+
 /// Returns how a queue that is like `after` can lose messages that one like `before` keeps, or "".
 std::string losses(const Json& before, const Json& after) {
   std::string all;
   const auto add = [&all](const std::string& key, const Json& from, const Json& to) {
-    const auto shown = [](const Json& value) {
-      return value.is_null() ? "none" : json_line(value);
-    };
-    all +=
-        (all.empty() ? "" : ", ") + key + " would be " + shown(to) + " instead of " + shown(from);
+    all += (all.empty() ? "" : ", ") + change_text(key, from, to);
   };
   const auto add_if = [&](bool loses, const char* field) {
     if (loses && at_path(before, field) != at_path(after, field))
@@ -73,12 +92,8 @@ std::string losses(const Json& before, const Json& after) {
   };
   add_if_lower("max-length-bytes");
   if (is_stream) {
-    const auto ms = [](const Json& age) {
-      return tarry::parse_duration_ms(cell(age), {0, 0, tarry::kAgeMsMax, true})
-          .value_or(UINT64_MAX);
-    };
-    const Json from = setting_of(before, "max-age"), to = setting_of(after, "max-age");
-    if (ms(to) < ms(from)) add("max-age", from, to);
+    const Json age = setting_of(after, "max-age");
+    if (!age.is_null() && setting_of(before, "max-age").is_null()) add("max-age", {}, age);
     return all;
   }
   for (const char* key : {"message-ttl", "expires", "max-length"}) add_if_lower(key);
@@ -121,7 +136,8 @@ bool outranks(const Json& policy, const Json& other) {
 
 bool is_for_type(const Json& policy, const std::string& type) {
   const std::string to = text_at(policy, "apply-to");
-  if (to != "all" && to != "queues") return to == (type == "stream" ? "streams" : type + "_queues");
+  if (to != "all" && to != "queues" && to != (type == "stream" ? "streams" : type + "_queues"))
+    return false;
   if (type != "stream") return true;
   // A stream skips a policy that has a key for other queues.
   Json keys = at_path(policy, "definition");
@@ -248,7 +264,8 @@ Differences endangered_queues(const BothSides& queues, const Json& copy, Client&
     if (messages_in(queue) == 0) continue;
     const auto add = [&found, &before = queue](const char* kind, const Json& cause,
                                                const Json& after) {
-      const std::string how = losses(before, after);
+      const std::string how = at_path(before, "type") == "stream" ? stream_losses(before, after)
+                                                                  : losses(before, after);
       if (how.empty()) return;
       found[place_of(before)] = std::string("it has messages here, and with the old broker's ") +
                                 kind + " '" + text_at(cause, "name") + "' " + how;

@@ -44,8 +44,7 @@ inline uint64_t messages_in(const Json& queue) {
 /// Returns what a queue's argument x-KEY or else its policy sets, or null.
 inline Json setting_of(const Json& queue, const std::string& key) {
   const Json argument = at_path(queue, "arguments.x-" + key);
-  Json policy = at_path(queue, "effective_policy_definition." + key);
-  if (at_path(queue, "type") == "stream" && !policy.is_null()) return policy;
+  const Json policy = at_path(queue, "effective_policy_definition." + key);
   // A delivery limit of -1 is none.
   if (argument.is_number() && policy.is_number())
     return argument < 0 || policy < 0 ? std::max(argument, policy) : std::min(argument, policy);
