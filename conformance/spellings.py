@@ -63,7 +63,7 @@ def test_an_action_names_the_states_in_which_it_sought_an_id(rig: Rig) -> None:
     rig.run("dead_letter_messages", "--all")
     dead = until(lambda: rig.json("list_messages", "--state", "dead"), "a message is dead")[0]["id"]
     contains(rig.run("postpone_messages", dead, "--for", "1h", status=NOT_FOUND)[1], "no waiting message has")
-    contains(rig.run("drop_messages", dead, "--queue", "other", status=NOT_FOUND)[1], "match of the filter")
+    contains(rig.run("drop_messages", dead, "--queue", "other", status=NOT_FOUND)[1], "that fits the filter")
 
 
 def test_filters_take_any_age_and_instant(rig: Rig) -> None:

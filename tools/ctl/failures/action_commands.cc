@@ -92,9 +92,9 @@ void act(Session& session, const std::string& vhost, const Action& action, const
     point_to_trash(session, {vhost}, o.filter);
   const auto none_found = [&] {
     const std::string states = action.takes_dropped ? "waiting, dead or dropped" : "waiting";
-    return no_such_message(o.ids.front(),
-                           "the delayed_* commands, or take the id from list_messages",
-                           states + (o.filter.empty() ? " message" : " match of the filter"));
+    return no_such_message(
+        o.ids.front(), "the delayed_* commands, or take the id from list_messages",
+        states + (o.filter.empty() ? " message" : " message that fits the filter"));
   };
   if (o.filter.empty()) warn_of_missing(session, o.ids, matched_in(answer));
   if (o.dry_run && !o.ids.empty() && matched_in(answer) == 0) session.say(none_found().line);
