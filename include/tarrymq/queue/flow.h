@@ -48,6 +48,10 @@ struct FlowSettings {
   bool isolate_suspects = false;
   uint64_t paused_until_ms = 0;  // 0 if there is no pause, and UINT64_MAX if it has no end.
   std::shared_ptr<const GroupExceptions> exceptions{};  // It may be null.
+  // These need no Flow, so a queue finds them in QueueSettings::jobs.
+  std::optional<GroupBy> job_due_by{};  // Its source is a header.
+  uint32_t job_deadline_ms = 0;         // 0 means that there is no deadline.
+  bool retry_rejected = false;
   friend bool operator==(const FlowSettings&, const FlowSettings&) = default;
 };
 

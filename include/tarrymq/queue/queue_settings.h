@@ -52,6 +52,7 @@ struct QueueSettings {
   std::optional<uint64_t> max_age_ms, segment_bytes;  // of a stream
   RetrySettings retry;  // only meaningful when retry_enabled
   std::shared_ptr<const FlowSettings> flow;  // null unless a flow setting or a pause is in effect
+  std::shared_ptr<const FlowSettings> jobs;  // those that need no Flow, or null if it has none
 
   friend bool operator==(const QueueSettings&, const QueueSettings&) = default;
 };

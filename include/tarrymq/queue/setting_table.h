@@ -45,6 +45,7 @@ inline constexpr std::string_view kTypes[] = {"all", "failed", "returned", "disa
 inline constexpr std::string_view kOrders[] = {"none", "keep", "strict"};
 inline constexpr std::string_view kSources[] = {"header:NAME", "routing-key", "correlation-id",
                                                 "user-id", "queue"};
+inline constexpr std::string_view kHeaderOnly[] = {"header:NAME"};
 
 // clang-format off
 /// Definitions are stored in this order, so a new row goes to the end.
@@ -94,6 +95,12 @@ inline constexpr SettingKey kFlow[] = {
      "How long an open breaker spares the messages, in ms or such as 1d", "breaker_failures"},
     {"isolate_suspects", "x-isolate-suspects", {boolean}, &FlowSettings::isolate_suspects,
      "Deliver a message alone after it was lost with its consumer"},
+    {"job_due_by", "x-job-due-by", one_of(kHeaderOnly), &FlowSettings::job_due_by,
+     "Hold a message until the time in this header, such as header:eta"},
+    {"job_deadline", "x-job-deadline", {duration, 1000, UINT32_MAX}, &FlowSettings::job_deadline_ms,
+     "Retry a delivery that is not settled within this time, in ms or such as 10m"},
+    {"retry_rejected", "", {boolean}, &FlowSettings::retry_rejected,
+     "Also retry a message that is rejected without requeue"},
 };
 
 /// What an operator may set for one group. The rows name no member of GroupException.

@@ -21,15 +21,21 @@ MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry) {
                     flow.changes, flow.rule_values());
 }
 
-std::shared_ptr<const FlowSettings> effective_flow(const QueueIdentity& identity,
-                                                   const QueueEntry& entry) {
-  if (!entry.own_flow) return nullptr;
+void merge_flow_settings(const QueueIdentity& identity, const QueueEntry& entry,
+                         QueueSettings& out) {
+  if (!entry.own_flow) return;
   const QueueFlow& flow = entry.flow();
-  FlowSettings settings = flow_settings_of(merge_flow(identity, entry).values);
+  FlowSettings settings = flow_settings_of(merge_flow(identity, entry).values), jobs;
   settings.paused_until_ms = flow.pause_ends_ms;
   if (settings.group_by) settings.exceptions = flow.exceptions;
-  if (settings == FlowSettings()) return nullptr;
-  return std::make_shared<const FlowSettings>(std::move(settings));
+  std::swap(jobs.job_due_by, settings.job_due_by);
+  std::swap(jobs.job_deadline_ms, settings.job_deadline_ms);
+  std::swap(jobs.retry_rejected, settings.retry_rejected);
+  const auto shared = [](const FlowSettings& part) {
+    return part == FlowSettings() ? nullptr : std::make_shared<const FlowSettings>(part);
+  };
+  out.flow = shared(settings);
+  out.jobs = shared(jobs);
 }
 
 }  // namespace tarry

@@ -18,8 +18,8 @@ struct MergedFlow {
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bool has_retries,
                       const FlowValues& changes, const FlowValues& of_rule);
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry);
-/// Returns null if no flow setting, pause or exception is in effect.
-std::shared_ptr<const FlowSettings> effective_flow(const QueueIdentity& identity,
-                                                   const QueueEntry& entry);
+/// Sets `flow` and `jobs` to the settings that are in effect.
+void merge_flow_settings(const QueueIdentity& identity, const QueueEntry& entry,
+                         QueueSettings& out);
 
 }  // namespace tarry

@@ -212,7 +212,8 @@ std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, b
     } else if (is_order && *value->text() == "strict" && !has_retries) {
       skipped.push_back({&key, "requires retries for the value strict"});
       *value = FieldValue::text("keep");
-    } else if (name == "breaker_failures" && !has_retries) {
+    } else if (!has_retries &&
+               (name == "breaker_failures" || name == "job_deadline" || name == "retry_rejected")) {
       drop("requires retries");
     }
   }

@@ -367,7 +367,7 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   own.revision = entry.revision;
   if (identity.type == QueueType::stream) return stream_settings(std::move(own), entry.definition);
   merge_retry_settings(identity, entry, own);
-  own.flow = effective_flow(identity, entry);
+  merge_flow_settings(identity, entry, own);
   own = effective_settings(std::move(own), entry.arguments, entry.definition);
   if (const DeadLetterWay way = dead_letter_way(entry); !way.source.empty()) {
     own.dead_letter_exchange = *way.exchange;

@@ -43,6 +43,11 @@ void QueueContext::set_settings(QueueSettings settings) {
   ttl_ms_ = settings_.message_ttl_ms.value_or(UINT64_MAX);
   figures().retry_enabled.store(settings_.retry_enabled, std::memory_order_relaxed);
   figures().has_flow.store(settings_.flow != nullptr, std::memory_order_relaxed);
+  const FlowSettings* jobs = settings_.jobs.get();
+  figures().isolates_suspects.store(settings_.flow && settings_.flow->isolate_suspects,
+                                    std::memory_order_relaxed);
+  figures().retries_rejected.store(jobs && jobs->retry_rejected, std::memory_order_relaxed);
+  figures().job_deadline_ms.store(jobs ? jobs->job_deadline_ms : 0, std::memory_order_relaxed);
   figures().limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
   figures().consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
                                       std::memory_order_relaxed);
