@@ -1,6 +1,6 @@
 cmake_minimum_required(VERSION 3.25)
 # Raise the minor number with each storage format or upgrade step, and add a row to the table in docs/operations.md.
-project(tarrymq VERSION 0.11.0 LANGUAGES CXX)
+project(tarrymq VERSION 0.12.0 LANGUAGES CXX)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
@@ -30,7 +30,7 @@ tarry_module(amqp MODULES runtime)
 tarry_module(storage MODULES runtime LINK RocksDB::rocksdb-shared isal::isal)
 tarry_module(routing MODULES runtime amqp)
 tarry_module(retry MODULES runtime storage)
-tarry_module(queue MODULES runtime amqp storage retry)
+tarry_module(queue MODULES runtime amqp storage retry LINK nlohmann_json::nlohmann_json)
 tarry_module(session MODULES runtime amqp routing queue)
 tarry_module(net MODULES runtime io session)
 tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL)

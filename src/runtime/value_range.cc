@@ -69,16 +69,33 @@ bool is_old_rate(std::string_view text, const Rate& rate) {
          (burst == text.npos || spells(text.substr(burst + kBurst.size()), rate.burst));
 }
 
+std::vector<std::string_view> parts_between(char separator, std::string_view text, size_t most) {
+  if (static_cast<size_t>(std::ranges::count(text, separator)) >= most) return {};
+  std::vector<std::string_view> parts;
+  for (size_t begin = 0; begin <= text.size();) {
+    const size_t end = std::min(text.find(separator, begin), text.size());
+    parts.push_back(without_spaces(text.substr(begin, end - begin)));
+    begin = end + 1;
+  }
+  return parts;
+}
+
 bool matches_word(std::string_view text, std::string_view word) {
-  if (!word.ends_with(":NAME")) return text == word;
+  const bool is_path = word.ends_with(":PATH");
+  if (!is_path && !word.ends_with(":NAME")) return text == word;
   word = word.substr(0, word.find(':') + 1);
   const size_t bytes = text.starts_with(word) ? without_spaces(text.substr(word.size())).size() : 0;
-  return bytes >= 1 && bytes <= UINT8_MAX;
+  return bytes >= 1 && bytes <= UINT8_MAX &&
+         !(is_path && parse_json_path(text.substr(word.size())).empty());
+}
+
+bool is_word_of(std::string_view text, const ValueRange& range) {
+  return std::ranges::any_of(range.words, [text](auto word) { return matches_word(text, word); });
 }
 
 bool is_allowed_text(std::string_view text, const ValueRange& range) {
-  if (range.type == Type::word)
-    return std::ranges::any_of(range.words, [text](auto word) { return matches_word(text, word); });
+  if (range.type == Type::word) return is_word_of(text, range);
+  if (range.type == Type::word_list) return is_word_of(range.words_in(text)[0], range);
   return range.type == Type::queue_name && !text.empty() && text.size() <= UINT8_MAX &&
          !text.starts_with("amq.") && text.find_first_of("\r\n") == text.npos;
 }
@@ -140,12 +157,34 @@ std::string ValueRange::expected() const {
       return "expected a name of 1 to 255 bytes that has no line ends and does not begin with "
              "'amq.'";
     case Type::word:
+    case Type::word_list:
       break;
   }
   std::string text = "expected " + std::string(words[0]);
   for (size_t i = 1; i < words.size(); ++i)
     text.append(i + 1 == words.size() ? " or " : ", ").append(words[i]);
+  if (type == Type::word_list) text += ", or up to " + std::to_string(max) + " with commas";
   return text;
+}
+
+std::vector<std::string_view> ValueRange::words_in(std::string_view text) const {
+  auto parts = value_range::parts_between(',', text, static_cast<size_t>(max));
+  const auto is_word = [this](auto part) { return value_range::is_word_of(part, *this); };
+  if (parts.size() < 2 || !std::ranges::all_of(parts, is_word)) return {text};
+  return parts;
+}
+
+std::vector<std::string> parse_json_path(std::string_view text) {
+  constexpr size_t kStepsMax = 16;
+  std::string dotted(without_spaces(text));
+  // What else JSONPath has would be taken for a name, and would silently give no keys.
+  if (dotted == "$" || dotted.find_first_of(",*?'\"") != dotted.npos) return {};
+  std::ranges::replace(dotted, '[', '.');
+  std::erase(dotted, ']');
+  if (dotted.starts_with("$.") || dotted.starts_with('.')) dotted.erase(0, dotted.find('.') + 1);
+  const auto steps = value_range::parts_between('.', dotted, kStepsMax);
+  if (std::ranges::count(steps, std::string_view()) > 0) return {};
+  return {steps.begin(), steps.end()};
 }
 
 Result<std::vector<uint64_t>, std::string> parse_delays(std::string_view text) {

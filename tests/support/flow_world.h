@@ -23,7 +23,7 @@ class FlowWorld : public QueueWorld {
   // -- Settings
 
   void use_groups(GroupOrder order = GroupOrder::none) {
-    flow_.group_by = GroupBy{GroupBy::Source::header, "k"};
+    flow_.group_by = GroupBy{{KeySource::Kind::header, "k"}};
     flow_.group_order = order;
   }
   void except(const std::string& key, const GroupException& exception) {

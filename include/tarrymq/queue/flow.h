@@ -18,13 +18,16 @@ namespace tarry {
 inline constexpr size_t kGroupKeyBytesMax = 255, kGroupExceptionsMax = 10'000;
 inline constexpr size_t kGroupsListedMax = 1000;
 
-/// Says where the key of a message comes from.
-struct GroupBy {
-  enum class Source : uint8_t { header, routing_key, correlation_id, user_id, queue };
-  Source source = Source::queue;
-  std::string header{};  // The name, if the source is a header.
-  friend bool operator==(const GroupBy&, const GroupBy&) = default;
+/// Says where in a message a value is.
+struct KeySource {
+  enum class Kind : uint8_t { header, json, type, routing_key, correlation_id, user_id, queue };
+  Kind kind = Kind::queue;
+  std::string header{};             // The name, if the source is a header.
+  std::vector<std::string> path{};  // The names and indexes that lead to a field of a JSON body.
+  friend bool operator==(const KeySource&, const KeySource&) = default;
 };
+/// The sources whose values make up the key of a message. There is at least one.
+using GroupBy = std::vector<KeySource>;
 
 enum class GroupOrder : uint8_t { none, keep, strict };
 
@@ -49,8 +52,8 @@ struct FlowSettings {
   uint64_t paused_until_ms = 0;  // 0 if there is no pause, and UINT64_MAX if it has no end.
   std::shared_ptr<const GroupExceptions> exceptions{};  // It may be null.
   // These need no Flow, so a queue finds them in QueueSettings::jobs.
-  std::optional<GroupBy> job_due_by{};  // Its source is a header.
-  uint32_t job_deadline_ms = 0;         // 0 means that there is no deadline.
+  std::optional<KeySource> job_due_by{};  // It is a header.
+  uint32_t job_deadline_ms = 0;           // 0 means that there is no deadline.
   bool retry_rejected = false;
   friend bool operator==(const FlowSettings&, const FlowSettings&) = default;
 };

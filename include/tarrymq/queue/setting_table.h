@@ -25,7 +25,7 @@ struct SettingKey {
   std::variant<OfRetry<std::optional<uint64_t>>, OfRetry<std::optional<std::string>>,
                OfRetry<RetryDelays>, OfFlow<std::optional<uint64_t>>, OfFlow<uint64_t>,
                OfFlow<uint32_t>, OfFlow<bool>, OfFlow<std::optional<Rate>>,
-               OfFlow<std::optional<GroupBy>>, OfFlow<GroupOrder>>
+               OfFlow<std::optional<GroupBy>>, OfFlow<std::optional<KeySource>>, OfFlow<GroupOrder>>
       member;
   const char* help;
   const char* needs = nullptr;  // an earlier flow setting, without which this one has no effect
@@ -43,8 +43,9 @@ constexpr ValueRange one_of(std::span<const std::string_view> words) {
 inline constexpr std::string_view kTypes[] = {"all", "failed", "returned", "disabled"};
 /// These two are in the order of their enums.
 inline constexpr std::string_view kOrders[] = {"none", "keep", "strict"};
-inline constexpr std::string_view kSources[] = {"header:NAME", "routing-key", "correlation-id",
-                                                "user-id", "queue"};
+inline constexpr std::string_view kSources[] = {
+    "header:NAME", "json:PATH", "type", "routing-key", "correlation-id", "user-id", "queue"};
+inline constexpr ValueRange kSourceList{.type = word_list, .max = 8, .words = kSources};
 inline constexpr std::string_view kHeaderOnly[] = {"header:NAME"};
 
 // clang-format off
@@ -75,9 +76,9 @@ inline constexpr SettingKey kRetry[] = {
 };
 
 inline constexpr SettingKey kFlow[] = {
-    {"group_by", "x-group-by", one_of(kSources), &FlowSettings::group_by,
-     "Where the key of a group comes from: header:NAME, routing-key, correlation-id, user-id, or "
-     "queue for a single group"},
+    {"group_by", "x-group-by", kSourceList, &FlowSettings::group_by,
+     "Where the key of a group comes from: header:NAME, json:PATH, type, routing-key, "
+     "correlation-id, user-id, a list such as type,json:data.tenant, or queue for a single group"},
     {"group_order", "x-group-order", one_of(kOrders), &FlowSettings::group_order,
      "none, keep (one message of a group at a time, in order) or strict (a group also halts "
      "instead of dead-lettering)", "group_by"},

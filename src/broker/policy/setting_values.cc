@@ -20,6 +20,14 @@ void with_member(const SettingKey& key, Use use) {
   std::visit(if_of_struct, key.member);
 }
 
+KeySource key_source_of(std::string_view word) {
+  using setting_table::kSources;
+  const std::string_view name = without_spaces(word.substr(word.find(':') + 1));
+  if (word.starts_with("header:")) return {KeySource::Kind::header, std::string(name)};
+  if (word.starts_with("json:")) return {KeySource::Kind::json, {}, parse_json_path(name)};
+  return {static_cast<KeySource::Kind>(std::ranges::find(kSources, word) - kSources)};
+}
+
 // Each type of member has one of these. The value has the stored type.
 void store(const FieldValue& value, std::optional<uint64_t>& out) {
   out = static_cast<uint64_t>(*value.integer());
@@ -41,13 +49,13 @@ void store(const FieldValue& value, GroupOrder& out) {
   using setting_table::kOrders;
   out = static_cast<GroupOrder>(std::ranges::find(kOrders, *value.text()) - kOrders);
 }
+void store(const FieldValue& value, std::optional<KeySource>& out) {
+  out = key_source_of(*value.text());
+}
 void store(const FieldValue& value, std::optional<GroupBy>& out) {
-  using setting_table::kSources;
-  const std::string_view text = *value.text();
-  if (const size_t colon = text.find(':'); colon != text.npos)
-    out = GroupBy{GroupBy::Source::header, std::string(without_spaces(text.substr(colon + 1)))};
-  else
-    out = GroupBy{static_cast<GroupBy::Source>(std::ranges::find(kSources, text) - kSources)};
+  out.emplace();
+  for (const std::string_view word : setting_table::kSourceList.words_in(*value.text()))
+    out->push_back(key_source_of(word));
 }
 
 FieldValue stored(const std::optional<uint64_t>& number) {

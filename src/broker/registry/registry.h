@@ -64,6 +64,8 @@ struct QueueEntry {
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
   bool ignores_flow_arguments = false;  // An older release stored them (stored/flow_format.h).
   bool ignores_stream_source = false;   // The same is true of x-stream-source.
+  bool has_older_arguments = false;     // They were stored without the mark of format 12.
+  bool has_older_override = false;      // The same is true of the flow override.
   bool is_older_than_stream = false;    // So that stream feeds it from its first message.
   uint32_t position = 0;         // in Vhost::queue_index
   uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues

@@ -8,16 +8,17 @@
 
 namespace tarry {
 
-GroupKey::GroupKey(const GroupBy& by, const RecordView& record) {
-  using Source = GroupBy::Source;
-  if (by.source == Source::queue || by.source == Source::routing_key) {
-    text_ = by.source == Source::queue ? "*" : split_route(record.route).routing_key;
+GroupKey::GroupKey(const GroupBy& sources, const RecordView& record) {
+  const KeySource& by = sources.front();
+  using Source = KeySource::Kind;
+  if (by.kind == Source::queue || by.kind == Source::routing_key) {
+    text_ = by.kind == Source::queue ? "*" : split_route(record.route).routing_key;
     return;
   }
   const auto view = PropertiesView::parse(record.header);
   if (!view) return;
-  if (by.source != Source::header) {
-    text_ = (by.source == Source::user_id ? view->user_id : view->correlation_id).value_or("");
+  if (by.kind != Source::header) {
+    text_ = (by.kind == Source::user_id ? view->user_id : view->correlation_id).value_or("");
     return;
   }
   const auto field = find_field(view->headers, by.header);

@@ -35,7 +35,7 @@ class SmallIndex : public QueueWorld {
   static constexpr int kKeys = 500, kEach = 4;
   void declare_ordered() {
     settings_.flow = std::make_shared<FlowSettings>(FlowSettings{
-        .group_by = GroupBy{GroupBy::Source::routing_key}, .group_order = GroupOrder::keep});
+        .group_by = GroupBy{{KeySource::Kind::routing_key}}, .group_order = GroupOrder::keep});
     declare();
   }
   void fill() {

@@ -95,7 +95,7 @@ TEST_F(Ordered, F11_AConsumerWithoutAcknowledgementsGetsAllInOrder) {
 }
 
 TEST_F(Ordered, F11_AMessageThatArrivesWaitingHoldsThoseBehindIt) {
-  flow_.group_by = GroupBy{GroupBy::Source::queue};
+  flow_.group_by = GroupBy{{KeySource::Kind::queue}};
   apply();
   send("1");
   GivenMessage given{"ex", "key", PropertiesBuilder().build(1), "2", 500, 1, "", true};

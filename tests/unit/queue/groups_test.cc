@@ -67,12 +67,12 @@ TEST_F(Grouped, F5_EachSourceGivesItsKey) {
   apply();
   send("a1", {.key = "route", .correlation_id = "call", .user_id = "user"});
   publish({.body = "bare", .key = ""});
-  using Source = GroupBy::Source;
+  using Source = KeySource::Kind;
   for (const auto& [source, key] : {std::pair{Source::routing_key, "route"},
                                     {Source::correlation_id, "call"},
                                     {Source::user_id, "user"},
                                     {Source::queue, "*"}}) {
-    flow_.group_by = GroupBy{source};
+    flow_.group_by = GroupBy{{source}};
     apply();
     EXPECT_EQ(keys(), key);
     EXPECT_EQ(group(key).ready, source == Source::queue ? 2u : 1u);

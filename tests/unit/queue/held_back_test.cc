@@ -429,7 +429,7 @@ TEST_F(HeldBack, F42_AnotherKeyRegroupsWhatIsOutAndWhatOvertookIsNotRecalled) {
   apply();
   send_all_states();
   EXPECT_EQ(gets(2), "c1/1 a2");
-  flow_.group_by = GroupBy{GroupBy::Source::queue};
+  flow_.group_by = GroupBy{{KeySource::Kind::queue}};
   flow_.group_order = GroupOrder::keep;
   apply();
   EXPECT_EQ(counts("*"), "4 3 1");
