@@ -161,8 +161,8 @@ class AwakeQueue {
   AutoDeletion auto_deletion_{queue_, dead_letters_, consumers_};
   Deliveries deliveries_{queue_,   lanes_,     answers_,    dead_letters_, expiry_,
                          waiting_, consumers_, settlement_, auto_deletion_};
-  Gets gets_{queue_, lanes_, answers_, expiry_, settlement_};
-  Intake intake_{queue_, lanes_, work_, answers_, dead_letters_, expiry_, consumers_};
+  Gets gets_{queue_, lanes_, answers_, expiry_, waiting_, settlement_};
+  Intake intake_{queue_, lanes_, work_, answers_, dead_letters_, expiry_, waiting_, consumers_};
   FigurePublisher figures_;
   std::unique_ptr<Flow> flow_;  // It uses only the parts down to consumers_.
 

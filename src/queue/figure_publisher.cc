@@ -32,6 +32,7 @@ void FigurePublisher::publish(const QueueParts& parts) {
   figures.set(Figure::delayed, delayed);
   figures.set(Figure::delayed_bytes, companion ? companion->body_bytes() : 0);
   figures.set(Figure::halted, companion ? companion->halted() : 0);
+  figures.set(Figure::planned, parts.waiting.planned_count());
   figures.set(Figure::next_due_ms, companion ? companion->next_due_ms().value_or(0) : 0);
   figures.set(Figure::last_due_ms, companion ? companion->last_due_ms().value_or(0) : 0);
   figures.set(Figure::owed_since_ms, parts.waiting.owed_since_ms());

@@ -24,13 +24,15 @@ bool has_been_in_a_queue(const PublishRequest& request) {
 }  // namespace
 
 Intake::Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers,
-               DeadLetterStage& dead_letters, Expiry& expiry, const Consumers& consumers)
+               DeadLetterStage& dead_letters, Expiry& expiry, WaitingMessages& waiting,
+               const Consumers& consumers)
     : queue_(queue),
       lanes_(lanes),
       work_(work),
       answers_(answers),
       dead_letters_(dead_letters),
       expiry_(expiry),
+      waiting_(waiting),
       consumers_(consumers) {
   if (queue.identity.deduplication)
     deduplicator_ = std::make_unique<Deduplicator>(*queue.identity.deduplication);
@@ -98,6 +100,11 @@ void Intake::publish(const PublishRequest& request) {
     expiry_.note_published_without_ttl(*lane);
   } else {
     expiry_.note_published_with_ttl(*lane, *position, request, first);
+  }
+  // The confirm also covers the park event.
+  if (has_due_times(queue) && room == Room::enough) [[unlikely]] {
+    if (const uint64_t due_ms = due_time_of(queue, request.header); due_ms > queue.now_ms())
+      waiting_.plan_appended(*lane, *position, parts, due_ms);
   }
   accept(request);
   if (room == Room::to_die) [[unlikely]] {

@@ -7,6 +7,7 @@
 #include "queue/core/answers.h"
 #include "queue/dead_letters/dead_letter_stage.h"
 #include "queue/ready/expiry.h"
+#include "queue/retries/waiting_messages.h"
 
 namespace tarry {
 
@@ -14,7 +15,8 @@ namespace tarry {
 class Intake {
  public:
   Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers,
-         DeadLetterStage& dead_letters, Expiry& expiry, const Consumers& consumers);
+         DeadLetterStage& dead_letters, Expiry& expiry, WaitingMessages& waiting,
+         const Consumers& consumers);
 
   void publish(const PublishRequest& request);
   bool idle() const { return !deduplicator_; }
@@ -40,6 +42,7 @@ class Intake {
   Answers& answers_;
   DeadLetterStage& dead_letters_;
   Expiry& expiry_;
+  WaitingMessages& waiting_;
   const Consumers& consumers_;
 
   std::unique_ptr<Deduplicator> deduplicator_;

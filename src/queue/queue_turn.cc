@@ -51,7 +51,7 @@ void AwakeQueue::run_turn() {
   work_.end_turn();
   waiting_.end_turn();
   if (flow_) [[unlikely]]
-    flow_->end_turn(message_count() + settlement_.unacked());
+    flow_->end_turn(message_count() + settlement_.unacked(), waiting_.planned_count());
   if (consumers_.room_awaited()) [[unlikely]]
     consumers_.report_room(federation_need_of(parts()));
   if (need_waiter_) [[unlikely]]

@@ -48,6 +48,7 @@ void Companion::park(const DueEntry& entry, Ticket ticket) {
   unasked_due_min_ = std::min(unasked_due_min_, entry.due_ms);
   body_bytes_ += entry.body_bytes;
   halted_ += is_halted(entry);
+  planned_ += entry.planned;
   gated_.push_back({entry, ticket});
   // What has become durable meanwhile belongs into the index, which bounds its memory; with a long
   // delay nobody else would look for as long as that.
@@ -61,6 +62,7 @@ void Companion::park(const DueEntry& entry, Ticket ticket) {
 void Companion::park_at_once(const DueEntry& entry) {
   body_bytes_ += entry.body_bytes;
   halted_ += is_halted(entry);
+  planned_ += entry.planned;
   put(entry);
   if (!paused_ && !waits_for_page_) arm_at(entry.due_ms);
 }
@@ -77,9 +79,10 @@ void Companion::put(const DueEntry& entry) {
   histogram_.add(entry.due_ms);
 }
 
-void Companion::count_cold(uint64_t due_ms, bool halted) {
+void Companion::count_cold(uint64_t due_ms, bool halted, bool planned) {
   histogram_.add(due_ms);
   halted_ += halted;
+  planned_ += planned;
 }
 
 void Companion::erase(std::span<DueFound> found) {
@@ -88,6 +91,7 @@ void Companion::erase(std::span<DueFound> found) {
     if (one.gone) continue;
     body_bytes_ -= one.entry.body_bytes;
     halted_ -= is_halted(one.entry);
+    planned_ -= one.entry.planned;
     histogram_.remove(one.entry.due_ms);
   }
 }
@@ -99,6 +103,7 @@ size_t Companion::drain(uint64_t now_ms, std::span<DueEntry> out) {
   for (size_t i = 0; i < count; ++i) {
     body_bytes_ -= out[i].body_bytes;
     halted_ -= is_halted(out[i]);
+    planned_ -= out[i].planned;
     histogram_.remove(out[i].due_ms);
   }
   const auto next = index_->next_due_ms();
@@ -134,7 +139,7 @@ void Companion::clear() {
   histogram_.clear();
   gated_.clear();
   asked_due_min_ = unasked_due_min_ = UINT64_MAX;
-  body_bytes_ = halted_ = 0;
+  body_bytes_ = halted_ = planned_ = 0;
   waits_for_page_ = false;
   timer_.cancel();
   armed_ms_ = UINT64_MAX;

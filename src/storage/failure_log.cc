@@ -23,8 +23,8 @@ Standing SegmentView::standing(uint32_t ordinal) const {
       return Standing::out;
     case RecordState::held:
     case RecordState::halted:
-      return segment_->failures && segment_->failures->waiting.test(ordinal) ? Standing::waiting
-                                                                             : Standing::ready;
+      if (!segment_->failures || !segment_->failures->waiting.test(ordinal)) return Standing::ready;
+      return segment_->planned.test(ordinal) ? Standing::planned : Standing::waiting;
     case RecordState::ended:
       break;
   }

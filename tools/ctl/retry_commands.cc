@@ -198,6 +198,7 @@ void list_delayed(Session& session, const std::string& vhost, const DelayedOptio
     for (Json& row : rows) {
       spell_out_times(row);
       if (row.value("halted", false)) row["due_at"] = "halted";
+      if (row.value("planned", false)) row["attempt"] = "planned";
     }
   } else {
     columns.emplace_back("halted");

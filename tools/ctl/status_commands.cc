@@ -54,7 +54,10 @@ void status(Session& session) {
   line("Messages ready", std::to_string(number_at(overview, "queue_totals.messages_ready")));
   line("Unacknowledged",
        std::to_string(number_at(overview, "queue_totals.messages_unacknowledged")));
-  line("Waiting for a retry", std::to_string(number_at(overview, "queue_totals.messages_delayed")));
+  const uint64_t delayed = number_at(overview, "queue_totals.messages_delayed");
+  const uint64_t planned = std::min(delayed, number_at(overview, "queue_totals.messages_planned"));
+  line("Waiting for a retry", std::to_string(delayed - planned));
+  if (planned > 0) line("Planned", std::to_string(planned));
   if (const uint64_t kept = number_at(overview, "queue_totals.stream_messages"))
     line("Kept in streams", std::to_string(kept));
   if (const auto reason = overview.value("disk_alarm_reason", std::string()); !reason.empty())

@@ -42,7 +42,7 @@ struct CauseCensus {
 /// The place of a message in a list. Dead letters come first and then ready messages, each newest
 /// first, then waiting messages by their due time, and then dropped ones, newest first.
 struct MessageKey {
-  MessageState state = MessageState::dead;  // dead, ready, waiting or dropped
+  MessageState state = MessageState::dead;  // dead, ready, waiting (also if planned) or dropped
   uint64_t time_ms = 0;
   MessageId id;
 
@@ -91,8 +91,10 @@ struct SearchQuery {
 struct MatchCounts {
   uint64_t dead = 0, ready = 0, waiting = 0, dropped = 0;
   uint64_t last_attempt = 0;  // of the waiting ones, those whose next failure ends them
+  uint64_t planned = 0;
 
-  uint64_t failed() const { return waiting + dead + dropped; }
+  /// Returns how many an action takes.
+  uint64_t taken() const { return waiting + planned + dead + dropped; }
 };
 
 struct SearchResult {

@@ -14,8 +14,12 @@
 // The one filter for listing, counting and acting on stored messages (retry-spec 48).
 namespace tarry {
 
-enum class MessageState : uint8_t { dead, ready, unacked, moving, waiting, dropped };
+enum class MessageState : uint8_t { dead, ready, unacked, moving, waiting, dropped, planned };
 const char* message_state_name(MessageState state);
+
+inline bool is_in_companion(MessageState state) {
+  return state == MessageState::waiting || state == MessageState::planned;
+}
 
 /// Names a message for as long as it stays in its queue.
 struct MessageId {
@@ -44,11 +48,11 @@ struct MessageFilter {
   std::optional<uint64_t> count_min{}, count_max{};    // attempts that have failed
   std::optional<uint64_t> failed_before_ms{}, failed_after_ms{}, due_before_ms{}, due_after_ms{};
   std::optional<bool> halted{};
-  bool any_state = false;  // It also allows `dropped`, which `states` has only if it was named.
+  bool any_state = false;  // It allows `dropped` and `planned`, which `states` has only by name.
 
   bool allows(MessageState state) const;
-  /// Returns true if it asks for dropped messages by their state, or may do so by an id.
-  bool names_dropped() const;
+  /// Returns true if it asks for such messages by their state, or may do so by an id.
+  bool names(MessageState state) const;
   /// Refuses whatever it does not understand, and empty values, so that no mistake makes a filter
   /// match more. An age is counted back from `now_ms`, which is a time of day like the instants.
   static Result<MessageFilter, std::string> parse(const FilterTerms& terms, TimeOfDay day = {},

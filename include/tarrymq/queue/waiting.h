@@ -37,6 +37,7 @@ struct WaitingMessage {
   uint64_t due_ms = 0;   // when it leaves: the end of its delay, or its expiry if that comes first
   bool expires = false;  // the latter
   bool halted = false;   // it is never retried by itself; unless it expires, `due_ms` is no time
+  bool planned = false;  // it has not failed, and `rejected_ms` is 0
   uint64_t rejected_ms = 0;     // when the present delay began
   uint32_t delivery_count = 0;  // what its next delivery carries as x-delivery-count
   std::string exchange, routing_key;
@@ -90,6 +91,7 @@ struct WaitingOrder {
   std::optional<double> rate{};  // redeliver: at most this many a second come due early
   bool reset_budget = false;     // redeliver: the counter starts from 0 again
   uint32_t delay_ms = 0;         // postpone: none of them is due before this has passed
+  bool purges = false;           // it also takes the planned messages that it does not name
 };
 
 /// Answered once what was done is durable. What a crash leaves undone before that still waits.

@@ -59,7 +59,7 @@ class Companion {
   /// The same for many, that are read when they come due. The due time of each is told to
   /// count_cold(), before or after.
   void park_cold(ColdEntries entries, uint64_t body_bytes);
-  void count_cold(uint64_t due_ms, bool halted = false);
+  void count_cold(uint64_t due_ms, bool halted = false, bool planned = false);
 
   /// What waits long may leave memory this way.
   void set_cold_keeper(ColdKeeper keeper) { index_->set_cold_keeper(std::move(keeper)); }
@@ -76,6 +76,7 @@ class Companion {
   uint64_t count() const { return index_->size() + gated_.size(); }
   uint64_t body_bytes() const { return body_bytes_; }
   uint64_t halted() const { return halted_; }
+  uint64_t planned() const { return planned_; }
   /// Broker time in ms; none if nothing waits. Halted messages do not count, except that their
   /// expiry may show while a retry waits beside them.
   std::optional<uint64_t> next_due_ms() const;
@@ -135,7 +136,7 @@ class Companion {
   uint64_t unasked_due_min_ = UINT64_MAX;
   uint64_t gated_due_max_ = 0;  // at or above
   uint64_t body_bytes_ = 0;
-  uint64_t halted_ = 0;
+  uint64_t halted_ = 0, planned_ = 0;
   bool waits_for_page_ = false;  // the index reads from disk and will wake us
   bool paused_ = false;
   bool waking_ = false;             // within on_due_

@@ -29,6 +29,7 @@ struct DueEntry {
   uint8_t kind = 0;           ///< What the owner does when the entry is due; below 8.
   bool stored = false;        ///< The owner can rebuild the entry from its log (ColdKeeper).
   bool postponed = false;     ///< The retry is due later than its log says.
+  bool planned = false;       ///< The message waits for its due time, and not for a retry.
   uint64_t retry_due_ms = 0;  ///< The message's retry is due, or was due, at this time.
 };
 

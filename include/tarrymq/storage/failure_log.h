@@ -16,7 +16,7 @@ namespace tarry {
 struct Segment;
 
 /// Where a record is, in the words of an operator.
-enum class Standing : uint8_t { gone, ready, out, waiting, dying };
+enum class Standing : uint8_t { gone, ready, out, waiting, planned, dying };
 
 /// What the log's owner has counted in a segment. The log only keeps it.
 struct SegmentTally {

@@ -49,6 +49,9 @@ enum class RecordState : uint8_t {
 /// of the rejection.
 inline constexpr uint64_t kHaltedMs = uint64_t{1} << 50;
 
+/// A record that is parked with this as the time of its rejection is planned (job-spec 5).
+inline constexpr uint64_t kNeverRejectedMs = 0;
+
 /// What a rejection leaves behind (retry-spec 19, FORMAT.md "park").
 struct ParkEvent {
   uint64_t due_ms = 0;  // broker time
@@ -280,6 +283,9 @@ class MessageLog {
   /// The queue has let the parked record in. That holds until it is parked or requeued again.
   void note_admitted(const Position& position);
   bool was_admitted(const Position& position) const;
+  /// Returns whether the record has ever been parked, and whether it was planned the last time.
+  bool has_waited(const Position& position) const;
+  bool was_planned(const Position& position) const;
 
   // -- State changes of records that are not fresh
 

@@ -63,6 +63,7 @@ bool may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) 
   if (filter.allows(MessageState::dead) && figures.may_hold_letters) return true;
   if (filter.queue && queue.identity->name != *filter.queue) return false;
   return (filter.allows(MessageState::waiting) && figures[Figure::delayed] > 0) ||
+         (filter.allows(MessageState::planned) && figures[Figure::planned] > 0) ||
          (anything &&
           figures[Figure::ready] + figures[Figure::unacked] + figures[Figure::dead_lettering] > 0);
 }
@@ -87,8 +88,12 @@ bool has_failed(const QueueHandle& queue, const std::optional<PeerError>& error)
 }
 
 void add_counts(MatchCounts& sum, const MatchCounts& more) {
-  sum = {sum.dead + more.dead, sum.ready + more.ready, sum.waiting + more.waiting,
-         sum.dropped + more.dropped, sum.last_attempt + more.last_attempt};
+  sum = {sum.dead + more.dead,
+         sum.ready + more.ready,
+         sum.waiting + more.waiting,
+         sum.dropped + more.dropped,
+         sum.last_attempt + more.last_attempt,
+         sum.planned + more.planned};
 }
 
 /// While memory is short, a count may lack its queue.
@@ -176,10 +181,11 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     if (has_failed(*queue, found.error)) add_problem(outcome_.problems, found.error->text);
     if (found.error) return;
     add_counts(outcome_.matched, found.counts);
-    if (found.counts.waiting > 0) steps_.push_back({queue, false, found.counts.waiting});
+    const uint64_t waiting = found.counts.waiting + found.counts.planned;
+    if (waiting > 0) steps_.push_back({queue, false, waiting});
     if (found.counts.dead > 0) steps_.push_back({queue, true, found.counts.dead, found.origins});
     if (found.counts.dropped > 0) steps_.push_back({queue, true, found.counts.dropped});
-    if (const uint64_t own = found.counts.waiting + found.counts.dropped)
+    if (const uint64_t own = waiting + found.counts.dropped)
       outcome_.failed_in[queue->identity.name] += own;
     for (const auto& [origin, count] : found.origins) outcome_.failed_in[origin] += count;
     if (!order_.dry_run) return;
@@ -187,7 +193,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     const auto vhost = core_.registry.find_vhost(queue->identity.vhost);
     const auto entry = vhost ? vhost->find_queue(queue->identity.name) : nullptr;
     if (!entry) return;
-    if (order_.act == WaitingAct::dead_letter && found.counts.waiting > 0 &&
+    if (order_.act == WaitingAct::dead_letter && waiting > 0 &&
         !core_.registry.effective(entry->identity(), *entry).dead_letter_exchange) {
       add_problem(outcome_.problems, queue_named(queue->identity.name, vhost->name) +
                                          " has no dead-letter exchange, so its messages stay");
@@ -208,7 +214,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   std::optional<double> rate_of(const Step& step) const {
     if (!order_.rate) return std::nullopt;
     return *order_.rate * static_cast<double>(step.count) /
-           static_cast<double>(outcome_.matched.failed());
+           static_cast<double>(outcome_.matched.taken());
   }
 
   void next_step() {
@@ -330,7 +336,9 @@ class FailureManager final : public FailureOperations {
     std::vector<MessageState> states;
     if (order.filter.allows(MessageState::waiting)) states.push_back(MessageState::waiting);
     if (order.filter.allows(MessageState::dead) && takes_dead) states.push_back(MessageState::dead);
-    if (order.filter.names_dropped() && takes_dead) states.push_back(MessageState::dropped);
+    if (order.filter.names(MessageState::dropped) && takes_dead)
+      states.push_back(MessageState::dropped);
+    if (order.filter.names(MessageState::planned)) states.push_back(MessageState::planned);
     if (states.empty()) {
       return answer(
           bad_request(std::string("the filter selects no message that this action takes; it "

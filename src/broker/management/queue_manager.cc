@@ -329,7 +329,7 @@ class QueueManager final : public QueueOperations {
     after_what_was_sent(core_, [=, this] {
       const auto info = find(vhost, name);
       if (!info) return answer(no_queue(name, vhost));
-      WaitingOrder order{.act = WaitingAct::drop};
+      WaitingOrder order{.act = WaitingAct::drop, .purges = true};
       // This filter matches nothing, so a message that is rejected meanwhile is kept.
       if (if_empty) order.filter.emplace().due_before_ms = 0;
       const bool refused = if_empty && info->numbers[Figure::ready] > 0;

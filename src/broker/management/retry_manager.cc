@@ -160,6 +160,8 @@ bool is_of_trash(const MessageFilter& filter) {
 Result<std::shared_ptr<QueueHandle>, PeerError> redrive_source(Core& core,
                                                                std::shared_ptr<QueueHandle> queue,
                                                                const MessageFilter& filter) {
+  if (std::ranges::count(filter.states, MessageState::planned) > 0)
+    return bad_request("a redrive takes no planned messages; retry them to send them now");
   if (!is_of_trash(filter) || queue->identity.type == QueueType::stream) return queue;
   if (filter.states.size() > 1 && filter.ids.empty())
     return bad_request("a redrive takes either dropped messages or others, but not both");

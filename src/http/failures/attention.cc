@@ -334,7 +334,8 @@ class Attention {
 
   void add_holds(const QueueSummary& queue, const CauseRow* cause) {
     const QueueNumbers& numbers = queue.numbers;
-    const uint64_t held = numbers[Figure::ready] + numbers[Figure::delayed];
+    const uint64_t all = numbers[Figure::ready] + numbers[Figure::delayed];
+    const uint64_t held = all - std::min(all, numbers[Figure::planned]);
     if (numbers[Figure::breaker_open] != 0) {
       add_if_readable(
           queue, {ConcernKind::breaker, true,

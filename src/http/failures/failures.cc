@@ -73,8 +73,12 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
 
 std::string matches_text(MatchCounts matched) {
   if (const uint64_t dropped = std::exchange(matched.dropped, 0)) {
-    return (matched.failed() > 0 ? matches_text(matched) + " " : "") +
+    return (matched.taken() > 0 ? matches_text(matched) + " " : "") +
            counted(dropped, "message in the trash matches.", "messages in the trash match.");
+  }
+  if (const uint64_t planned = std::exchange(matched.planned, 0)) {
+    return (matched.taken() > 0 ? matches_text(matched) + " " : "") +
+           counted(planned, "planned message matches.", "planned messages match.");
   }
   if (matched.waiting + matched.dead == 0) return "No message matches.";
   if (matched.waiting == 0)
@@ -99,6 +103,7 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
   } else if (matched.waiting > 0) {
     text += " Waiting messages are retried early, and each failure uses up an attempt.";
   }
+  if (matched.planned > 0) text += " Planned messages are sent before their time.";
   if (matched.dead + matched.dropped > 0) {
     text += matched.dropped == 0 ? " Dead letters"
             : matched.dead == 0  ? " Dropped messages"
@@ -107,7 +112,7 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
     text += order.reset_budget.value_or(true) ? "with a fresh budget." : "and keep their count.";
   }
   if (!order.rate) return text;
-  const double seconds = static_cast<double>(matched.failed()) / *order.rate;
+  const double seconds = static_cast<double>(matched.taken()) / *order.rate;
   const auto whole = static_cast<uint64_t>(std::clamp(seconds + 0.5, 1.0, 1e15));
   return text + " At this rate it takes about " + rough_duration_text(whole * 1000) + ".";
 }
@@ -123,14 +128,14 @@ std::string why_no_match(const MessageFilter& filter, uint64_t unreadable) {
 }
 
 /// A filter may match in a queue that nobody had in mind.
-std::string places_text(const std::map<std::string, uint64_t>& failed_in) {
+std::string places_text(const std::map<std::string, uint64_t>& failed_in, const char* verb) {
   constexpr size_t kNamedMax = 5;
   if (failed_in.size() < 2) return "";
   std::string text;
   size_t named = 0;
   for (const auto& [queue, count] : failed_in) {
     if (named++ == kNamedMax) return text + ", and in other queues.";
-    text += (named == 1                  ? " They failed in '"
+    text += (named == 1                  ? std::string(" They ") + verb + " in '"
              : named == failed_in.size() ? " and '"
                                          : ", '") +
             queue + "' (" + std::to_string(count) + ")";
@@ -141,8 +146,10 @@ std::string places_text(const std::map<std::string, uint64_t>& failed_in) {
 /// Says what matches and what follows for it, in words that fit a dry run too.
 std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome) {
   const MatchCounts& matched = outcome.matched;
-  const std::string text = matches_text(matched) + places_text(outcome.failed_in);
-  if (matched.failed() == 0) return text + why_no_match(order.filter, outcome.unreadable);
+  const std::string text =
+      matches_text(matched) +
+      places_text(outcome.failed_in, matched.planned > 0 ? "are or failed" : "failed");
+  if (matched.taken() == 0) return text + why_no_match(order.filter, outcome.unreadable);
   if (order.act == WaitingAct::redeliver) return text + retry_text(order, matched);
   if (order.act == WaitingAct::postpone)
     return text + " No retry comes for at least " + duration_text(order.delay_ms) + ".";
@@ -201,6 +208,7 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
                   const MatchCounts& matched = outcome.matched;
                   Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
                   if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
+                  if (matched.planned > 0) counts["planned"] = matched.planned;
                   return Response::json({{"matched", std::move(counts)},
                                          {"last_attempt", matched.last_attempt},
                                          {"summary", summary_of(order, outcome)},

@@ -36,7 +36,7 @@ ShownMessage shown_found(FoundMessage& message, TimeOfDay day) {
   ShownMessage shown = shown_waiting(message, day);
   Json& out = shown.fields;
   out["failed_at"] = message.rejected_ms == 0 ? Json() : out["rejected_at"];
-  for (const char* key : {"rejected_at", "delivery_count", "expires"}) out.erase(key);
+  for (const char* key : {"rejected_at", "delivery_count", "expires", "planned"}) out.erase(key);
   if (message.due_ms == 0) out["due_at"] = nullptr;
   out["vhost"] = message.vhost;
   out["queue"] = message.queue;
@@ -117,6 +117,7 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
           {"waiting", counts.waiting}, {"dead", counts.dead}, {"ready", counts.ready}};
     if (query.counts && shows_dropped(query.filter, counts))
       about["matched"]["dropped"] = counts.dropped;
+    if (query.counts && counts.planned > 0) about["matched"]["planned"] = counts.planned;
     send_in_pieces(responder, Response::text(R"({"items":[)"),
                    writer_of(page, "]," + json_text(about).substr(1), ','));
   }

@@ -126,8 +126,9 @@ ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
   out["id"] = message.id;
   out["due_at"] = message.halted ? Json() : Json(day.from_broker_ms(message.due_ms));
   out["halted"] = message.halted;
+  out["planned"] = message.planned;
   out["expires"] = message.expires;
-  out["rejected_at"] = day.from_broker_ms(message.rejected_ms);
+  out["rejected_at"] = message.planned ? Json() : Json(day.from_broker_ms(message.rejected_ms));
   out["attempt"] = message.delivery_count;  // the how many-th retry it waits for
   out["delivery_count"] = message.delivery_count;
   return shown;

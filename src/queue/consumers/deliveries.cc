@@ -162,7 +162,7 @@ void Deliveries::serve(Consumer& consumer) {
     Lane* lane = lanes_.highest_ready();
     if (!lane) break;
     if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable() &&
-        !lane->log->may_have_urgent()) {
+        !lane->log->may_have_urgent() && !has_due_times(queue_)) {
       count += take_fresh(*lane, consumer, most - count);
     } else if (take_one(*lane, consumer)) {
       ++count;
@@ -247,6 +247,11 @@ bool Deliveries::take_head(Lane& lane, Head& head, Consumer& consumer) {
   const RecordView& record = head.fetched.record;
   if (expiry_.has_expired(record, head.redelivered)) {
     kill_expired(lane, head);
+    return false;
+  }
+  using Timing = WaitingMessages::Timing;
+  if (const Timing timing = waiting_.check_timing(lane, head); timing != Timing::due) [[unlikely]] {
+    blocked_ = timing == Timing::blocked;
     return false;
   }
   lanes_.hand_out(lane, head, false);

@@ -17,8 +17,8 @@ namespace tarry {
 class Deliveries {
  public:
   Deliveries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
-             Expiry& expiry, const WaitingMessages& waiting, Consumers& consumers,
-             Settlement& settlement, AutoDeletion& auto_deletion)
+             Expiry& expiry, WaitingMessages& waiting, Consumers& consumers, Settlement& settlement,
+             AutoDeletion& auto_deletion)
       : queue_(queue),
         lanes_(lanes),
         answers_(answers),
@@ -76,7 +76,7 @@ class Deliveries {
   Answers& answers_;
   DeadLetterStage& dead_letters_;
   Expiry& expiry_;
-  const WaitingMessages& waiting_;
+  WaitingMessages& waiting_;
   Consumers& consumers_;
   Settlement& settlement_;
   AutoDeletion& auto_deletion_;

@@ -37,6 +37,9 @@ bool Gets::answer(Request& request) {
       return fails && refuse_if_disk_fails(request);
     }
     if (!expiry_.has_expired(pick.head.fetched.record, pick.head.redelivered)) {
+      const auto timing = waiting_.check_timing(*pick.lane, pick.head);
+      if (timing == WaitingMessages::Timing::planned) continue;
+      if (timing == WaitingMessages::Timing::blocked) return refuse_if_disk_fails(request);
       hand_out(request, pick);
       return true;
     }

@@ -20,8 +20,14 @@ class Gets {
     Ticket awaited = 0;  ///< Flow::get_should_wait() uses it.
   };
 
-  Gets(QueueContext& queue, Lanes& lanes, Answers& answers, Expiry& expiry, Settlement& settlement)
-      : queue_(queue), lanes_(lanes), answers_(answers), expiry_(expiry), settlement_(settlement) {}
+  Gets(QueueContext& queue, Lanes& lanes, Answers& answers, Expiry& expiry,
+       WaitingMessages& waiting, Settlement& settlement)
+      : queue_(queue),
+        lanes_(lanes),
+        answers_(answers),
+        expiry_(expiry),
+        waiting_(waiting),
+        settlement_(settlement) {}
 
   bool empty() const { return requests_.empty(); }
   void add(const Request& request) { requests_.push_back(request); }
@@ -40,6 +46,7 @@ class Gets {
   Lanes& lanes_;
   Answers& answers_;
   Expiry& expiry_;
+  WaitingMessages& waiting_;
   Settlement& settlement_;
   Fifo<Request> requests_;
 };

@@ -30,6 +30,7 @@ inline DueEntry make_due_entry(DueKind kind, uint64_t due_ms, uint8_t lane,
 
 /// Returns when the current delay of a waiting message began.
 inline uint64_t delay_start_ms(const DueEntry& entry) {
+  if (entry.planned) return kNeverRejectedMs;
   if (is_halted(entry)) return entry.retry_due_ms - kHaltedMs;
   return entry.retry_due_ms - std::min<uint64_t>(entry.retry_due_ms, entry.delay_ms);
 }

@@ -66,17 +66,18 @@ void MessageFacts::describe(Standing standing) {
     if (field.name == "x-death" && field.type == 'A') has_been_here = read_deaths(field.value);
     if (field.name == "x-delivery-count") death.delivery_count = field_integer(field);
     if (field.name == "x-last-error" && field.type == 'S' && error.empty() &&
-        standing != Standing::waiting)
+        standing != Standing::waiting && standing != Standing::planned)
       error = as_text(field.value);
   }
   // A message that has come back by way of a wait queue is at work again.
   const bool is_letter = home_.is_trash() || (record.hops > 0 && !death.queue.empty() &&
                                               !has_been_here && keeps_dead_letters(home_));
-  state = standing == Standing::waiting ? MessageState::waiting
-          : standing == Standing::dying ? MessageState::moving
-          : is_letter                   ? letter_state(home_)
-          : standing == Standing::out   ? MessageState::unacked
-                                        : MessageState::ready;
+  state = standing == Standing::waiting   ? MessageState::waiting
+          : standing == Standing::planned ? MessageState::planned
+          : standing == Standing::dying   ? MessageState::moving
+          : is_letter                     ? letter_state(home_)
+          : standing == Standing::out     ? MessageState::unacked
+                                          : MessageState::ready;
   queue = has_died() ? death.queue : home_.identity.name;
   reason = has_died() ? death.reason : std::string_view();
 }

@@ -83,14 +83,14 @@ std::string set_number(MessageFilter& filter, const NumberKey& key, const std::s
 std::string add_state(MessageFilter& filter, const std::string& text) {
   bool is_known = false;
   filter.any_state |= text == "any";
-  for (const auto state :
-       {MessageState::waiting, MessageState::dead, MessageState::ready, MessageState::dropped}) {
-    if ((text != "any" || state == MessageState::dropped) && text != message_state_name(state))
+  for (const auto state : {MessageState::waiting, MessageState::dead, MessageState::ready,
+                           MessageState::dropped, MessageState::planned}) {
+    if ((text != "any" || state >= MessageState::dropped) && text != message_state_name(state))
       continue;
     is_known = true;
     if (std::ranges::count(filter.states, state) == 0) filter.states.push_back(state);
   }
-  return is_known ? "" : "must be waiting, dead, dropped, ready or any";
+  return is_known ? "" : "must be waiting, dead, dropped, planned, ready or any";
 }
 
 std::string unknown_key() {
@@ -141,21 +141,21 @@ std::string set_term(MessageFilter& filter, const std::string& name, const std::
 }  // namespace
 
 const char* message_state_name(MessageState state) {
-  constexpr std::array kNames{"dead", "ready", "unacked", "moving", "waiting", "dropped"};
+  constexpr std::array kNames{"dead",    "ready",   "unacked", "moving",
+                              "waiting", "dropped", "planned"};
   return kNames.at(static_cast<size_t>(state));
 }
 
 bool MessageFilter::allows(MessageState state) const {
   if (state == MessageState::unacked || state == MessageState::moving) state = MessageState::ready;
-  if (state != MessageState::waiting && (due_before_ms || due_after_ms || halted.value_or(false)))
+  if (!is_in_companion(state) && (due_before_ms || due_after_ms || halted.value_or(false)))
     return false;
-  if (state == MessageState::dropped && any_state) return true;
+  if (state >= MessageState::dropped && any_state) return true;
   return states.empty() || std::ranges::find(states, state) != states.end();
 }
 
-bool MessageFilter::names_dropped() const {
-  return allows(MessageState::dropped) &&
-         (!ids.empty() || std::ranges::count(states, MessageState::dropped) > 0);
+bool MessageFilter::names(MessageState state) const {
+  return allows(state) && (!ids.empty() || std::ranges::count(states, state) > 0);
 }
 
 Result<MessageFilter, std::string> MessageFilter::parse(const FilterTerms& terms, TimeOfDay day,

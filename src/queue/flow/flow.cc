@@ -209,9 +209,9 @@ bool Flow::get_should_wait(Ticket& ticket) const {
   return awaited != 0 && !queue_.store.passed(ticket);
 }
 
-void Flow::end_turn(uint64_t messages) {
+void Flow::end_turn(uint64_t messages, uint64_t planned) {
   if (follow_changes() && may_deliver()) queue_.schedule();
-  if (messages == 0 && breaker_.is_open()) close_breaker();
+  if (messages == planned && breaker_.is_open()) close_breaker();
   for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
   uint64_t next_ms = paused() ? settings().paused_until_ms : UINT64_MAX;
   if (const uint64_t held_ms = messages > 0 ? held_until_ms() : 0)

@@ -63,7 +63,8 @@ class Flow {
                     const Ending& ending, std::string_view error = {});
   void note_halt(std::string_view key);
   /// Sets the timer and the figures. `messages` are ready, unacknowledged or waiting.
-  void end_turn(uint64_t messages);
+  /// The `planned` ones among them keep no breaker open.
+  void end_turn(uint64_t messages, uint64_t planned);
 
   // -- For operators
 

@@ -19,7 +19,7 @@ using Ref = uint32_t;
 
 /// A message in the index. Its address follows from its position.
 struct Member {
-  enum State : uint8_t { absent, ready, unacked, waiting, halted };
+  enum State : uint8_t { absent, ready, unacked, waiting, halted, planned };
 
   Ref group;
   uint32_t offset, body_bytes;  // of its record
@@ -46,7 +46,7 @@ struct Group {
   uint64_t wake_ms;  // of the earliest wake-up that it has asked for; 0 if none
   RateBucket bucket;
   Breaker breaker;
-  std::array<uint32_t, 4> counts;  // of its members, by state
+  std::array<uint32_t, 5> counts;  // of its members, by state
   Ref first;                       // the first member of its first list
   std::array<Links, 2> links;      // The second is for Line::suspects.
   uint32_t streak;                 // names the present streak; 0 if there is none
@@ -54,12 +54,14 @@ struct Group {
   uint8_t gate_rounds;             // how many syncs it has waited for in a row
   bool gate_again, in_use;
   uint8_t key_bytes;  // 0 for the messages without a key
-  std::array<char, 39> key;
+  std::array<char, 35> key;
   Ref key_rest;
 
   uint32_t& count(Member::State state) { return counts[state - 1]; }
   uint32_t count(Member::State state) const { return counts[state - 1]; }
-  uint32_t delayed() const { return count(Member::waiting) + count(Member::halted); }
+  uint32_t delayed() const {
+    return count(Member::waiting) + count(Member::halted) + count(Member::planned);
+  }
   uint32_t messages() const { return count(Member::ready) + count(Member::unacked) + delayed(); }
   Line line() const { return links[0].line; }
 };

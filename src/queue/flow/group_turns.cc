@@ -99,14 +99,15 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
   for (Ref list = next; list != 0; list = index_.see_member(list).next_list) {
     const Member& first = index_.see_member(list);
     if (want == Want::new_first && first.rank / 4 != priority) break;
-    if (first.rank % 4 == kNewKind) return want == Want::newest_new ? first.previous : list;
+    if (is_rank_of_new(first.rank)) return want == Want::newest_new ? first.previous : list;
   }
   return next;
 }
 
 void GroupTurns::review(Ref ref) {
   Group& group = index_.group(ref);
-  if (group.streak != 0 && (group.streak < closed_below_ || group.messages() == 0))
+  if (group.streak != 0 &&
+      (group.streak < closed_below_ || group.messages() == group.count(Member::planned)))
     close_breaker(group);
   if (group.line() == Line::gated) {
     if (group.count(Member::ready) > 0) awaited_ = queue_.store.ticket();

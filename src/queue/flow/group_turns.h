@@ -18,10 +18,15 @@ namespace tarry {
 inline constexpr uint64_t kStepsPerScratchLoad = 16;
 
 // The lists of a group without order, first to last (flow-spec 8): suspects, then for each priority
-// due retries, requeued messages and new ones, and paced ones. An ordered group has one list.
-inline constexpr uint16_t kSuspectRank = 1, kPacedRank = UINT16_MAX, kNewKind = 2;
+// due retries, due planned messages, requeued ones and new ones, and paced ones. An ordered group
+// has one list.
+inline constexpr uint16_t kSuspectRank = 1, kPacedRank = UINT16_MAX;
 constexpr uint16_t rank_for(uint8_t priority, bool due, bool is_new) {
-  return static_cast<uint16_t>((256 - priority) * 4 + (due ? 0 : is_new ? kNewKind : 1));
+  return static_cast<uint16_t>((256 - priority) * 4 + (due ? 0 : 2) + (is_new ? 1 : 0));
+}
+
+constexpr bool is_rank_of_new(uint16_t rank) {
+  return rank % 2 == 1 && rank != kSuspectRank && rank != kPacedRank;
 }
 
 /// Decides which group delivers next, and which of its messages (flow-spec 6 to 25). A group that

@@ -87,12 +87,15 @@ void Groups::update(Lane& lane, const Position& position, Ref ref) {
   const bool returned = held && lane.returns.find(DueReturns::kByPosition, position);
   const RequeuedRuns::Entry* requeued = held && !returned ? lane.find_requeued(position) : nullptr;
   Member::State state = found == RecordState::halted ? Member::halted : Member::waiting;
+  const bool planned = held && !requeued && lane.log->was_planned(position);
+  if (planned) state = Member::planned;
   if (found == RecordState::fresh || returned || requeued) state = Member::ready;
   if (found == RecordState::out) {
     if (member.state != Member::absent) return;  // It is reported again when it comes back or ends.
     state = Member::unacked;
   }
-  if (found != RecordState::fresh && (!requeued || requeued->redelivered)) member.is_new = false;
+  if (found != RecordState::fresh && !planned && (!requeued || requeued->redelivered))
+    member.is_new = false;
   member.suspect = suspects_.contains(message_id(lane.number, position));
   member.paced = requeued && lane.paced && lane.paced->runs().find(position);
   member.away = false;

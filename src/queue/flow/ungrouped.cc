@@ -19,6 +19,9 @@ Fetch next_new(Lanes& lanes, Lane& lane, bool newest, Head& head) {
   const bool has_fresh = lane.log->fresh_count() > 0;
   if (const auto last = newest && has_fresh ? lane.log->last_fresh() : std::nullopt)
     return lanes.head_at(lane, *last, head);
+  const auto is_new = [&](const DueReturns::Entry& one) { return lane.is_new(one); };
+  if (const auto due = lane.returns.first_that(is_new, newest))
+    return lanes.head_at(lane, position_of(due->position), head, 0, due->due_ms);
   // A peek puts free returns back in one run with new messages. The search gives up after a few.
   Position position;
   uint32_t left = 1024;

@@ -49,7 +49,8 @@ class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
              Standing standing) override {
     const bool waits = standing == Standing::waiting;
     uint16_t label = segment.label(position.ordinal);
-    if (!waits && (standing == Standing::dying || !segment.may_hold_letters() || !keeps_letters_)) {
+    if (!waits && (standing == Standing::dying || standing == Standing::planned ||
+                   !segment.may_hold_letters() || !keeps_letters_)) {
       // The label would outlive its cause if the count passed over it.
       if (label != 0) segment.set_label(position.ordinal, 0);
       return Next::record;

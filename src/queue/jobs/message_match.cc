@@ -124,7 +124,7 @@ bool entry_matches(const MessageFilter& filter, const DueEntry& entry) {
   return (!filter.halted || is_halted(entry) == *filter.halted) &&
          (!filter.due_before_ms || entry.due_ms < *filter.due_before_ms) &&
          (!filter.due_after_ms || (entry.due_ms > *filter.due_after_ms && !is_halted(entry))) &&
-         is_within(filter, entry.counter, delay_start_ms(entry));
+         (entry.planned || is_within(filter, entry.counter, delay_start_ms(entry)));
 }
 
 bool has_entry_conditions(const MessageFilter& filter) {
@@ -167,21 +167,24 @@ MessageMatcher::MessageMatcher(const QueueParts& parts, const MessageFilter& fil
 
 bool MessageMatcher::entry_decides() const {
   const std::string& name = parts_.queue.identity.name;
-  return !needs_content_ && !filter_.error && !filter_.reason && filter_.cause_ids.empty() &&
-         filter_.ids.empty() && filter_.allows(MessageState::waiting) &&
-         is_equal(filter_.queue, name) && is_equal(filter_.stored_in, name);
+  // The age of a planned message is in its record.
+  return parts_.waiting.planned_count() == 0 && !needs_content_ && !filter_.error &&
+         !filter_.reason && filter_.cause_ids.empty() && filter_.ids.empty() &&
+         filter_.allows(MessageState::waiting) && is_equal(filter_.queue, name) &&
+         is_equal(filter_.stored_in, name);
 }
 
 Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Position& position,
                             MessageState state, bool with_record, bool alone) {
   const QueueContext& queue = parts_.queue;
   if (!id_matches(filter_, queue.id, lane.number, position)) return Fetch::none;
+  if (is_in_companion(state) && !filter_.allows(state)) return Fetch::none;
   const bool waits = state == MessageState::waiting;
   const uint16_t label = segment.label(position.ordinal);
   if (label == CauseTable::kNoLetter && state == MessageState::dead) return Fetch::none;
   const CauseCount* cause = label == 0 ? nullptr : parts_.jobs.causes().find(label);
   if (cause && !cause->id.empty() && state != MessageState::ready &&
-      waits == cause->reason.empty()) {
+      state != MessageState::planned && waits == cause->reason.empty()) {
     if (!has_cause(filter_, cause->id) || !is_equal(filter_.queue, cause->queue) ||
         !is_equal(filter_.reason, cause->reason))
       return Fetch::none;
@@ -190,14 +193,14 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
         filter_.allows(state) && is_equal(filter_.stored_in, queue.identity.name))
       return Fetch::ok;
   }
-  const Fetch fetch =
-      facts_.load(lane, segment, position, with_record || needs_content_ || !waits, alone);
+  with_record |= needs_content_ || (state == MessageState::planned ? has_bounds(filter_) : !waits);
+  const Fetch fetch = facts_.load(lane, segment, position, with_record, alone);
   if (fetch != Fetch::ok) return fetch;
   constexpr uint64_t kStepsOfOwnRead = 16;
   parts_.work.count_steps(alone ? kStepsOfOwnRead : 1, facts_.bytes());
   origin_ = facts_.queue;
   const bool in_state = state == MessageState::ready
-                            ? !facts_.has_died() && facts_.state != MessageState::waiting
+                            ? !facts_.has_died() && !is_in_companion(facts_.state)
                             : facts_.state == state;
   return in_state && facts_match(filter_, queue, facts_) ? Fetch::ok : Fetch::none;
 }
@@ -208,13 +211,16 @@ RecordWalk::Next WaitingSieve::enter(const SegmentView& segment) {
 
 RecordWalk::Next WaitingSieve::visit(Lane& lane, const SegmentView& segment,
                                      const Position& position, Standing standing) {
-  if (standing != Standing::waiting) return RecordWalk::Next::record;
-  const Fetch fetch = matcher_.match(lane, segment, position, MessageState::waiting, false);
+  const bool planned = standing == Standing::planned;
+  if (standing != Standing::waiting && !planned) return RecordWalk::Next::record;
+  const Fetch fetch = matcher_.match(
+      lane, segment, position, planned ? MessageState::planned : MessageState::waiting, false);
   if (fetch == Fetch::ok) {
     std::vector<bool>& bits = found_[{lane.number, position.segment}];
     if (position.ordinal >= bits.size()) bits.resize(segment.end());
     bits[position.ordinal] = true;
     ++left_;
+    planned_ += planned;
   }
   return fetch == Fetch::pending ? RecordWalk::Next::wait : RecordWalk::Next::record;
 }

@@ -54,6 +54,8 @@ class WaitingSieve final : public RecordWalk::Visitor {
   /// Does the same, and forgets the match.
   bool take(const DueEntry& entry);
   uint64_t left() const { return left_; }
+  /// Returns how many of the matches that it has found are planned.
+  uint64_t planned() const { return planned_; }
 
  private:
   RecordWalk::Next enter(const SegmentView& segment) override;
@@ -64,7 +66,7 @@ class WaitingSieve final : public RecordWalk::Visitor {
   MessageMatcher& matcher_;
   RecordWalk walk_;
   std::map<std::pair<uint8_t, uint32_t>, std::vector<bool>> found_;  // by lane and segment
-  uint64_t left_ = 0;
+  uint64_t left_ = 0, planned_ = 0;
 };
 
 }  // namespace tarry

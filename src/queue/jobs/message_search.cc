@@ -61,9 +61,11 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
       }
       counts_entries_ =
           query_.counts && (query_.counts_last_attempts || has_entry_conditions(query_.filter));
-      if (query_.counts && !counts_entries_)
-        result_.counts.waiting =
-            sieve_ ? sieve_->left() : parts_.waiting.companion()->histogram().count();
+      if (query_.counts && !counts_entries_) {
+        result_.counts.planned = sieve_ ? sieve_->planned() : 0;
+        result_.counts.waiting = sieve_ ? sieve_->left() - sieve_->planned()
+                                        : parts_.waiting.companion()->histogram().count();
+      }
       // The next step comes only when no other job holds a scan.
       stage_ = Stage::scan;
       again();
@@ -79,7 +81,9 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   bool is_full() const { return page_.size() > query_.limit || query_.limit == 0; }
   bool is_wanted(MessageState state) const {
     const MessageFilter& filter = query_.filter;
-    if (!filter.allows(state) || (query_.after && query_.after->state > state)) return false;
+    const bool allowed = filter.allows(state) ||
+                         (state == MessageState::waiting && filter.allows(MessageState::planned));
+    if (!allowed || (query_.after && query_.after->state > state)) return false;
     if (state != letter_state(queue_) && (queue_.is_trash() || filter.reason ||
                                           (filter.queue && *filter.queue != queue_.identity.name)))
       return false;
@@ -120,7 +124,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     if (std::exchange(entered_, false)) only_counts_ = has_newer(lane.number, position.segment);
     if (only_counts_ && !query_.counts) return Next::lane;
     const MessageState state = walked_state();
-    if (standing == Standing::waiting ||
+    if (standing == Standing::waiting || standing == Standing::planned ||
         (standing == Standing::dying && state == MessageState::dead))
       return Next::record;
     const Fetch fetch = matcher_.match(lane, segment, position, state, !only_counts_);
@@ -205,16 +209,17 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     if (found.sequence > last_sequence_ || (sieve_ && !sieve_->take(entry)) ||
         !entry_matches(query_.filter, entry) || (query_.after && !(*query_.after < key)))
       return Fetch::none;
-    if (!sieve_ && !matcher_.entry_decides()) {
+    if (!sieve_ && (entry.planned || !matcher_.entry_decides())) {
       Lane& lane = lanes_.at(entry.lane);
       const auto segment = FailureLog(*lane.log).segment_of(entry.position);
-      const Fetch fetch = segment ? matcher_.match(lane, *segment, entry.position,
-                                                   MessageState::waiting, false, true)
-                                  : Fetch::none;
+      const MessageState state = entry.planned ? MessageState::planned : MessageState::waiting;
+      const Fetch fetch = segment
+                              ? matcher_.match(lane, *segment, entry.position, state, false, true)
+                              : Fetch::none;
       if (fetch != Fetch::ok) return fetch;
     }
     if (counts_entries_) {
-      ++result_.counts.waiting;
+      ++(entry.planned ? result_.counts.planned : result_.counts.waiting);
       result_.counts.last_attempt += is_last_attempt(entry) ? 1 : 0;
     }
     keep(key, entry);
@@ -223,7 +228,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
 
   bool is_last_attempt(const DueEntry& entry) const {
     const auto& limit = queue_.settings().delivery_limit;
-    return limit && entry.counter >= *limit;
+    return !entry.planned && limit && entry.counter >= *limit;
   }
 
   // -- Reading the page
@@ -249,7 +254,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     if (fetch == Fetch::ok) fetch = read_attempts(lane, place.position, facts.attempts);
     if (fetch != Fetch::ok) return fetch;
     FoundMessage& message = result_.messages.emplace_back();
-    if (key.state == MessageState::waiting && facts.state == MessageState::waiting) {
+    if (key.state == MessageState::waiting && is_in_companion(facts.state)) {
       copy_wait(place, message);
       message.last_attempt = is_last_attempt(place);
     } else {

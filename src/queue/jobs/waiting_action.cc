@@ -200,6 +200,10 @@ bool WaitingAction::wanted(const DueFound& found) const {
   if (!order_.ids.empty())
     return ids_.contains(waiting_id_of(entry)) ||
            message_ids_.contains(message_id_of(entry, queue_.id));
+  // "Retry all" must not send next month's reminders (job-spec 7).
+  if (entry.planned && !order_.purges &&
+      !(sieve_ && order_.filter && order_.filter->names(MessageState::planned)))
+    return false;
   return (!sieve_ || sieve_->has(entry)) &&
          (!order_.filter || entry_matches(*order_.filter, entry));
 }
@@ -360,7 +364,7 @@ void WaitingAction::postpone(Lane& lane, DueEntry entry, const Read& read) {
 
 /// The delay changes too, because it tells when the message has failed.
 void WaitingAction::park_until(Lane& lane, DueEntry& entry, uint64_t due_ms, uint64_t expires_ms) {
-  if (due_ms < kHaltedMs) {
+  if (due_ms < kHaltedMs && !entry.planned) {
     const uint64_t delay_ms = due_ms - std::min(due_ms, delay_start_ms(entry));
     entry.delay_ms = static_cast<uint32_t>(std::clamp<uint64_t>(delay_ms, 1, kDelayMsMax));
   }

@@ -20,6 +20,7 @@ void copy_wait(const DueEntry& entry, WaitingMessage& message) {
   message.due_ms = entry.due_ms;
   message.expires = kind_of(entry) == DueKind::expire_waiting;
   message.halted = is_halted(entry);
+  message.planned = entry.planned;
   message.rejected_ms = delay_start_ms(entry);
   message.delivery_count = entry.counter;
 }

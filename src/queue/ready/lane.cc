@@ -219,6 +219,16 @@ std::optional<DueReturns::Key> DueReturns::first_by_due() const {
   return by_due_.empty() ? std::nullopt : std::optional(by_due_.begin()->first);
 }
 
+std::optional<DueReturns::Key> DueReturns::first_that(
+    const std::function<bool(const Entry&)>& wanted, bool backwards) const {
+  auto it = backwards ? by_due_.end() : by_due_.begin();
+  for (size_t left = std::min<size_t>(by_due_.size(), 128); left > 0; --left) {
+    const auto& [key, entry] = *(backwards ? --it : it++);
+    if (wanted(entry)) return key;
+  }
+  return std::nullopt;
+}
+
 void DueReturns::take_front() {
   if (by_position_) [[unlikely]]
     return void(take(kByPosition, position_of(by_position_->first_key())));

@@ -174,6 +174,9 @@ class DueReturns {
     return by_position_ ? kByPosition : by_due_.begin()->first.due_ms;
   }
   std::optional<Key> first_by_due() const;
+  /// Returns the first one by due time for which `wanted` is true. It gives up after a few.
+  std::optional<Key> first_that(const std::function<bool(const Entry&)>& wanted,
+                                bool backwards) const;
   void take_front();
   std::optional<Entry> find(uint64_t due_ms, const Position& position) const;
   std::optional<Entry> take(uint64_t due_ms, const Position& position);
@@ -239,6 +242,11 @@ struct Lane {
   /// Returns whether a message that is out with this counter can be in `returns_out`.
   bool may_be_return(uint32_t counter) const {
     return !returns_out.empty() && (counter > 0 || uncounted_returns_out);
+  }
+  /// Returns true for a planned message that is due and has never been delivered (job-spec 7).
+  bool is_new(const DueReturns::Entry& entry) const {
+    return entry.counter == 0 && log->was_planned(entry.position) &&
+           !log->was_delivered(entry.position);
   }
   /// Adds a run to `requeued`, split into its urgent and normal parts.
   void add_requeued(RequeuedRuns::Entry entry);

@@ -134,7 +134,7 @@ Fetch Lanes::head_of(Lane& lane, Head& out) {
     }
     out.from = Head::From::returned;
     out.counter = entry.counter;
-    out.redelivered = true;
+    out.redelivered = !lane.is_new(entry);
     return fetch;
   }
   while (lane.requeued_comes_first()) {
@@ -191,7 +191,8 @@ Fetch Lanes::head_at(Lane& lane, const Position& position, Head& out, uint32_t b
   const Fetch fetch = log.read_scattered(position, body_bytes, out.fetched);
   out.from = returned ? Head::From::among_returned : Head::From::among_requeued;
   out.counter = returned ? returned->counter : requeued->counter;
-  out.redelivered = returned || requeued->redelivered || out.fetched.redelivered;
+  out.redelivered =
+      returned ? !lane.is_new(*returned) : requeued->redelivered || out.fetched.redelivered;
   out.due_ms = due_ms;
   // The record is damaged, and the log has reported it.
   if (fetch == Fetch::none && !lane.returns.take(due_ms, position)) lane.take_requeued(position);

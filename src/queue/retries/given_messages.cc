@@ -11,20 +11,14 @@
 namespace tarry {
 namespace {
 
-Result<Position> append_given(Lane& lane, const GivenMessage& message, bool persistent,
-                              uint64_t now_ms) {
-  const std::string route = make_route(message.exchange, message.routing_key);
-  std::string header;
-  if (const auto view = PropertiesView::parse(as_bytes(message.header)))
-    append_without_header(header, as_bytes(message.header), *view, "x-delivery-count");
-  RecordParts record;
-  record.published_ms = now_ms;
-  record.counter = message.delivery_count;
-  record.persistent = persistent;
-  record.route = as_bytes(route);
-  record.header = as_bytes(header);
-  record.body = as_bytes(message.body);
-  return lane.log->append(record);
+/// Returns 0 unless the message is planned. One whose due time has not come cannot have failed,
+/// whatever count a migration has guessed for it (job-spec 6).
+uint64_t planned_until_ms(const QueueContext& queue, const GivenMessage& message) {
+  const uint64_t due_ms = due_time_of(queue, as_bytes(message.header));
+  const bool has_failed =
+      due_ms <= queue.now_ms() && (message.delivery_count > 0 || !message.last_error.empty());
+  if (!has_due_times(queue) || has_failed) return 0;
+  return std::max(due_ms, std::min(queue.now_ceil_ms() + message.delay_ms, kDueTimeMsMax));
 }
 
 void park_appended(const QueueParts& parts, Lane& lane, const Position& position,
@@ -42,6 +36,32 @@ void park_appended(const QueueParts& parts, Lane& lane, const Position& position
   lane.log->park(position,
                  {entry.retry_due_ms, now_ms, entry.counter, entry.delay_ms, message.last_error});
   parts.waiting.park(entry);
+}
+
+Result<Position> store_given(const QueueParts& parts, Lane& lane, const GivenMessage& message,
+                             bool persistent) {
+  const uint64_t planned_ms = planned_until_ms(parts.queue, message);
+  const std::string route = make_route(message.exchange, message.routing_key);
+  std::string header;
+  if (const auto view = PropertiesView::parse(as_bytes(message.header)))
+    append_without_header(header, as_bytes(message.header), *view, "x-delivery-count");
+  RecordParts record;
+  record.published_ms = parts.queue.now_ceil_ms();
+  record.counter = planned_ms != 0 ? 0 : message.delivery_count;
+  record.persistent = persistent;
+  record.route = as_bytes(route);
+  record.header = as_bytes(header);
+  record.body = as_bytes(message.body);
+  auto position = lane.log->append(record);
+  if (!position) return position;
+  parts.lanes.note_appended(persistent);
+  parts.lanes.note_priority(lane, message.priority);
+  if (planned_ms != 0) {
+    parts.waiting.plan_appended(lane, *position, record, planned_ms);
+  } else {
+    park_appended(parts, lane, *position, message);
+  }
+  return position;
 }
 
 }  // namespace
@@ -62,7 +82,7 @@ void park_given_messages(const QueueParts& parts, std::span<const GivenMessage> 
   for (const GivenMessage& message : messages) {
     const bool persistent = message.persistent || queue.identity.type == QueueType::quorum;
     Lane* lane = parts.lanes.for_priority(message.priority);
-    const auto position = lane ? append_given(*lane, message, persistent, queue.now_ceil_ms())
+    const auto position = lane ? store_given(parts, *lane, message, persistent)
                                : Result<Position>(make_error_code(StoreError::not_found));
     if (!lane || !position) {
       outcome.error = PeerError::soft(
@@ -70,9 +90,6 @@ void park_given_messages(const QueueParts& parts, std::span<const GivenMessage> 
       break;
     }
     queue.counts.add(Figure::published);
-    parts.lanes.note_appended(persistent);
-    parts.lanes.note_priority(*lane, message.priority);
-    park_appended(parts, *lane, *position, message);
     ++outcome.affected;
   }
   queue.schedule();

@@ -81,7 +81,9 @@ void Retries::decide(Lane& lane, Rejection rejection) {
       break;
   }
   const uint64_t now_ms = queue_.now_ms();
-  const uint64_t age_ms = now_ms - std::min(now_ms, fetched.record.published_ms);
+  const uint64_t born_ms =
+      std::max(fetched.record.published_ms, due_time_of(queue_, fetched.record.header));
+  const uint64_t age_ms = now_ms - std::min(now_ms, born_ms);
   if (!death && max_age_ms && age_ms > *max_age_ms) death = DeathReason::max_age;
   if (death && !strict) return kill(lane, rejection, *death);
   if (death) {

@@ -25,7 +25,8 @@ DueEntry recovered_entry(const RecoveredPark& park, uint8_t lane, uint64_t queue
                  .counter = park.counter,
                  .delay_ms = park.delay_ms,
                  .body_bytes = park.body_bytes,
-                 .lane = lane};
+                 .lane = lane,
+                 .planned = park.rejected_ms == kNeverRejectedMs};
   set_wait(entry, park.due_ms, park.expires_ms(queue_ttl_ms));
   return entry;
 }
@@ -85,6 +86,59 @@ void WaitingMessages::close() {
   report_returns(0);
 }
 
+// -- Planned messages
+
+void WaitingMessages::plan_appended(Lane& lane, const Position& position, const RecordParts& parts,
+                                    uint64_t due_ms) {
+  RecordView record;
+  record.published_ms = parts.published_ms;
+  record.ttl_ms = parts.ttl_ms;
+  record.body = parts.body;
+  (void)lane.log->take_fresh(position, static_cast<uint32_t>(parts.body.size()));
+  plan(lane, position, record, parts.counter, due_ms);
+}
+
+WaitingMessages::Timing WaitingMessages::plan_if_early(Lane& lane, Head& head) {
+  const Fetched& fetched = head.fetched;
+  if (lane.log->has_waited(fetched.position)) return Timing::due;
+  const uint64_t due_ms = due_time_of(queue_, fetched.record.header);
+  if (due_ms <= queue_.now_ms()) return Timing::due;
+  // Consumers must get past it to free a full disk, but its event then stays in memory.
+  if (queue_.disk_refuses() && process_memory.reached(MemoryLevel::shedding)) {
+    queue_.watch_disk();
+    return Timing::blocked;
+  }
+  if (!work_.may_step()) return Timing::blocked;
+  work_.count_step(fetched.record);
+  lanes_.remove_head(lane, head);
+  if (head.redelivered && head.counter == 0) lane.log->note_free_return(fetched.position, 0);
+  plan(lane, fetched.position, fetched.record, head.counter, due_ms);
+  return Timing::planned;
+}
+
+void WaitingMessages::plan(Lane& lane, const Position& position, const RecordView& record,
+                           uint32_t counter, uint64_t due_ms) {
+  // A full queue postpones a message by its delay, which must not be another month.
+  constexpr uint32_t kPostponementMs = 1000;
+  ParkEvent event{due_ms, kNeverRejectedMs, counter, kPostponementMs, {}};
+  describe_record(event, record);
+  event.entry_body_bytes = event.body_bytes;
+  if (counter == 0) lane.log->note_no_delivery({position, 1}, 0);
+  lane.log->park(position, event);
+  DueEntry entry{.position = position,
+                 .counter = counter,
+                 .delay_ms = kPostponementMs,
+                 .body_bytes = event.body_bytes,
+                 .lane = lane.number,
+                 .stored = queue_.identity.durable && !expiry_.applies_to(lane) &&
+                           !lanes_.may_hold_transient(),
+                 .planned = true};
+  const uint64_t expires_ms = record.expires_ms(queue_.ttl_ms());
+  set_wait(entry, due_ms, expires_ms);
+  note_expiry(expires_ms);
+  park(entry);
+}
+
 // -- Draining
 
 void WaitingMessages::drain() {
@@ -128,6 +182,10 @@ void WaitingMessages::drain() {
 }
 
 void WaitingMessages::resume() {
+  // No delivery moves the cursor of a lane whose messages are all planned.
+  if (has_due_times(queue_)) {
+    for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
+  }
   report_returns(lanes_.returns_weight());
   if (work_.is_served() && std::exchange(waits_for_budget_, false)) {
     companion_->resume();
@@ -181,6 +239,7 @@ void WaitingMessages::end_wait(DueEntry entry) {
   }
   lane->returns.add(place, {entry.position, entry.counter, entry.body_bytes});
   expiry_.watch_returned(*lane, entry.position, place);
+  if (entry.planned) return;
   const uint64_t owed_ms = std::min(queue_.now_ms(), std::max(entry.retry_due_ms, room_since_ms_));
   queue_.counts.add(Figure::retries_redelivered);
   queue_.counts.observe(Figure::retry_lag, queue_.now_ms() - owed_ms);
@@ -269,7 +328,7 @@ void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
   companion_->park_at_once(again);
   ++postponed_count_;
   postponed_bytes_ = entry.body_bytes;
-  queue_.counts.add(Figure::retries_postponed);
+  queue_.counts.add(Figure::retries_postponed, !entry.planned);
 }
 
 // -- A change of the TTL
@@ -339,7 +398,8 @@ void WaitingMessages::recover(uint8_t lane, const RecoveredPark& park) {
 
 void WaitingMessages::count_in_batch(const RecoveredPark& park) {
   note_recovered(park);
-  made_companion().count_cold(park.ends_ms(queue_.ttl_ms()), park.due_ms >= kHaltedMs);
+  made_companion().count_cold(park.ends_ms(queue_.ttl_ms()), park.due_ms >= kHaltedMs,
+                              park.rejected_ms == kNeverRejectedMs);
 }
 
 void WaitingMessages::recover_batch(uint8_t lane, const ParkedBatch& batch) {

@@ -12,6 +12,7 @@
 #include "queue/jobs/running_jobs.h"
 #include "queue/ready/expiry.h"
 #include "queue/ready/lanes.h"
+#include "queue/retries/due_time.h"
 #include "tarrymq/retry/companion.h"
 #include "tarrymq/runtime/lazy_container.h"
 
@@ -39,6 +40,7 @@ class WaitingMessages {
   /// Returns null until a message has waited.
   Companion* companion() const { return companion_.get(); }
   uint64_t count() const { return companion_ ? companion_->count() : 0; }
+  uint64_t planned_count() const { return companion_ ? companion_->planned() : 0; }
   bool idle() const { return !companion_ && moving_.empty(); }
   /// Returns how many park events are not known to be durable yet.
   uint64_t gated_count() const { return companion_ ? companion_->gated_count() : 0; }
@@ -71,6 +73,21 @@ class WaitingMessages {
   void note_all_admitted();
   void purge();
   void close();
+
+  // -- Planned messages (job-spec 5)
+
+  /// Makes a record that has just been appended wait until `due_ms`.
+  void plan_appended(Lane& lane, const Position& position, const RecordParts& parts,
+                     uint64_t due_ms);
+  enum class Timing : uint8_t {
+    due,
+    planned,  ///< It was early, and has left its lane.
+    blocked,  ///< It is early, and a later turn has to plan it.
+  };
+  /// Call this before a head is handed out (job-spec 6).
+  Timing check_timing(Lane& lane, Head& head) {
+    return has_due_times(queue_) ? plan_if_early(lane, head) : Timing::due;
+  }
 
   // -- After a change of the queue's TTL, a job recomputes when each message leaves.
 
@@ -113,6 +130,9 @@ class WaitingMessages {
   Companion& made_companion();
   ColdReader make_cold(uint8_t lane, uint32_t segment, std::span<const DueEntry> entries);
   ColdReader reader_of(uint8_t lane, uint32_t segment, uint64_t queue_ttl_ms, bool stored);
+  Timing plan_if_early(Lane& lane, Head& head);
+  void plan(Lane& lane, const Position& position, const RecordView& record, uint32_t counter,
+            uint64_t due_ms);
   void resume();
   size_t returns_max() const;
   void report_returns(size_t count);

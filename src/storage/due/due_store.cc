@@ -7,24 +7,25 @@
 namespace tarry {
 namespace {
 
-constexpr uint8_t kKindMask = 0x07, kPostponed = 0x08;
+constexpr uint8_t kKindMask = 0x07, kPostponed = 0x08, kPlanned = 0x10;
 
 }  // namespace
 
 DueItem DueItem::pack(const DueEntry& entry, uint64_t sequence) {
   TARRY_INVARIANT(entry.kind <= kKindMask);
-  return {.due_ms = entry.due_ms,
-          .retry_due_ms = entry.retry_due_ms,
-          .sequence = sequence,
-          .segment = entry.position.segment,
-          .ordinal = entry.position.ordinal,
-          .offset = entry.position.offset,
-          .counter = entry.counter,
-          .delay_ms = entry.delay_ms,
-          .body_bytes = entry.body_bytes,
-          .lane = entry.lane,
-          .bits = static_cast<uint8_t>(entry.kind | (entry.postponed ? kPostponed : 0) |
-                                       (entry.stored ? kStored : 0))};
+  return {
+      .due_ms = entry.due_ms,
+      .retry_due_ms = entry.retry_due_ms,
+      .sequence = sequence,
+      .segment = entry.position.segment,
+      .ordinal = entry.position.ordinal,
+      .offset = entry.position.offset,
+      .counter = entry.counter,
+      .delay_ms = entry.delay_ms,
+      .body_bytes = entry.body_bytes,
+      .lane = entry.lane,
+      .bits = static_cast<uint8_t>(entry.kind | (entry.postponed ? kPostponed : 0) |
+                                   (entry.planned ? kPlanned : 0) | (entry.stored ? kStored : 0))};
 }
 
 DueEntry DueItem::unpack() const {
@@ -37,6 +38,7 @@ DueEntry DueItem::unpack() const {
           .kind = static_cast<uint8_t>(bits & kKindMask),
           .stored = stored(),
           .postponed = (bits & kPostponed) != 0,
+          .planned = (bits & kPlanned) != 0,
           .retry_due_ms = retry_due_ms};
 }
 

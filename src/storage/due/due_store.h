@@ -26,7 +26,7 @@ struct DueItem {
   uint64_t due_ms, retry_due_ms, sequence;
   uint32_t segment, ordinal, offset, counter, delay_ms, body_bytes;
   uint8_t lane;
-  uint8_t bits;  // From the lowest: kind (3 bits), postponed, 0 (2 bits), kStored and kDead.
+  uint8_t bits;  // From the lowest: kind (3 bits), postponed, planned, 0, kStored and kDead.
 
   static DueItem pack(const DueEntry& entry, uint64_t sequence);
   DueEntry unpack() const;

@@ -93,6 +93,7 @@ void AckReplay::apply(Segment& segment, const AckEvent& event, uint64_t offset) 
       if (!lives) break;
       last_park.set(first, offset);
       parked.set(first);
+      segment.note_parked(first, event.park.rejected_ms);
       dying.reset(first);
       segment.counter_raised({first, 1});
       if (!segment.counters.empty()) segment.counters.erase({first, 1});

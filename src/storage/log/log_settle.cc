@@ -78,6 +78,7 @@ void MessageLog::park(const Position& position, const ParkEvent& event) {
   const bool was_out = segment->held.set(position.ordinal);
   if (was_out) segment->counter_raised({position.ordinal, 1});
   segment->make_failures().waiting.set(position.ordinal);
+  segment->note_parked(position.ordinal, event.rejected_ms);
   event.due_ms >= kHaltedMs ? segment->halted.set(position.ordinal)
                             : segment->halted.reset(position.ordinal);
   state_->note_change(*segment, {position.ordinal, 1});

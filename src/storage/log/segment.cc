@@ -154,6 +154,11 @@ void Segment::keep_found_notes() {
   }
 }
 
+void Segment::note_parked(uint32_t ordinal, uint64_t rejected_ms) {
+  waited.set(ordinal);
+  rejected_ms == kNeverRejectedMs ? planned.set(ordinal) : planned.reset(ordinal);
+}
+
 void Segment::mark_found_delivered(uint32_t ordinal) {
   while (redelivered_below < ordinal) found_undelivered.set(redelivered_below++);
   redelivered_below = std::max(redelivered_below, ordinal + 1);
@@ -164,7 +169,8 @@ size_t Segment::memory_bytes() const {
   size_t bytes = sizeof *this + gone.memory_bytes() + held.memory_bytes() +
                  not_fresh.memory_bytes() + counters.memory_bytes() + events.capacity() +
                  errors.memory_bytes() + notes.memory_bytes() + found_undelivered.memory_bytes() +
-                 found_shown.memory_bytes() + halted.memory_bytes() + dying.memory_bytes();
+                 found_shown.memory_bytes() + halted.memory_bytes() + dying.memory_bytes() +
+                 waited.memory_bytes() + planned.memory_bytes();
   if (failures) bytes += failures->memory_bytes();
   if (parked) bytes += sizeof *parked + parked->ordinals.memory_bytes();
   for (const Chunk* chunk : chunks) bytes += sizeof *chunk + (chunk->data ? chunk->capacity : 0);

@@ -80,6 +80,7 @@ struct Segment {
   Bitmap gone;
   Bitmap held;                         // waiting or parked
   Bitmap halted, dying;                // A bit stays when its record is gone.
+  Bitmap waited, planned;              // Likewise; see MessageLog::has_waited().
   std::unique_ptr<ParkedKept> parked;  // what recovery found so and did not list
   Bitmap not_fresh;     // at recovery: gone or parked, so that the cursor passes them over
   uint32_t marked = 0;  // the delivered-up-to mark on disk
@@ -117,6 +118,7 @@ struct Segment {
   bool found_delivered(uint32_t ordinal) const {
     return ordinal < redelivered_below && !found_undelivered.test(ordinal);
   }
+  void note_parked(uint32_t ordinal, uint64_t rejected_ms);
   void mark_found_delivered(uint32_t ordinal);
   void counter_raised(OrdinalRun run) {
     notes.counter_raised(run);

@@ -345,7 +345,7 @@ TEST_F(QueuePart, DeliveriesStopAtThePrefetchAndGetsTakeWhatIsLeft) {
   AutoDeletion deletion(*context_, parts.dead_letters, parts.consumers);
   Deliveries deliveries(*context_, *lanes_, *answers_, parts.dead_letters, parts.expiry,
                         parts.waiting, parts.consumers, parts.settlement, deletion);
-  Gets gets(*context_, *lanes_, *answers_, parts.expiry, parts.settlement);
+  Gets gets(*context_, *lanes_, *answers_, parts.expiry, parts.waiting, parts.settlement);
   append();
   append();
   const Position last = append();
@@ -369,7 +369,7 @@ TEST_F(QueuePart, IntakeRefusesAPublishAtOnceWhenTheQueueIsFull) {
   build();
   Middle parts{*context_, *lanes_, *work_, *answers_};
   Intake intake(*context_, *lanes_, *work_, *answers_, parts.dead_letters, parts.expiry,
-                parts.consumers);
+                parts.waiting, parts.consumers);
   step([&] {
     intake.publish(request(1));
     intake.publish(request(2));

@@ -52,7 +52,7 @@ Json action_body(const ActionOptions& o) {
 
 uint64_t matched_in(const Json& answer) {
   return number_at(answer, "matched.waiting") + number_at(answer, "matched.dead") +
-         number_at(answer, "matched.dropped");
+         number_at(answer, "matched.dropped") + number_at(answer, "matched.planned");
 }
 
 /// Asks after a dry run, and then narrows `body` so that it covers nothing that matches only later.
@@ -144,7 +144,7 @@ void add_action_commands(CLI::App& app, Session& session) {
         [o, action, &session](const std::string& vhost) { act(session, vhost, action, *o); });
     command->add_option("ids", o->ids, "Ids from list_messages, find or tail")->check(not_empty());
     command->add_flag("--all", o->all,
-                      "Select all such messages in the vhost, except those in the trash");
+                      "Select all such messages in the vhost, except planned ones and the trash");
     command->add_flag("--dry-run", o->dry_run, "Only say what would happen");
     add_filter_options(*command, o->filter);
     add_example(*command, std::string("  tarrymqctl ") + action.command + " " + action.example);

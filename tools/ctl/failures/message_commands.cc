@@ -117,6 +117,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   const bool as_json = session.format() == Format::json;
   const uint64_t limit = o.limit.value_or(output_columns() && !as_json ? kMessagesOnTerminal : 0);
   if (!as_json) add_vhost_column(session, vhosts, columns);
+  if (names_state(o.filter, "planned")) columns.insert(columns.end() - 1, "due");
   uint64_t shown = 0;
   const auto print_json = [&](Json& messages) {
     for (const Json& message : messages)
@@ -126,6 +127,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
     for (Json& message : messages) {
       message["error"] = error_line(message);
       message["failed"] = time_text(message["failed_at"]);
+      message["due"] = time_text(message["due_at"]);
       message["message_id"] = at_path(message, "properties.message_id");
       if (message["stored_in"] == message["queue"]) message["stored_in"] = nullptr;
       if (at_path(message, "halted") == true) message["state"] = "halted";

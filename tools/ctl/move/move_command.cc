@@ -22,6 +22,7 @@ constexpr size_t kRowsShownMax = 40, kClientsShownMax = 5;
 constexpr int kSettleMs = 30'000;
 constexpr const char* kQueueColumns =
     "vhost,name,exclusive,auto_delete,internal,arguments,effective_policy_definition,"
+    "messages_planned,"
     "retry_enabled,consumers,messages,messages_delayed,messages_dead_lettering,messages_dlx,"
     "message_bytes_ready,message_stats,dead_letter_queue,type,durable,policy,delivery_limit";
 constexpr const char* kWaitNote = "wait queue: its messages fall due there, or --drain moves them";
@@ -379,6 +380,8 @@ class Move {
     }
     if (!error.empty()) return error;
     if (consumers_.contains(place)) return "move its consumers";
+    if (messages == 0 && number_at(queue, "messages_planned") > 0)
+      return "its planned messages fall due there";
     if (messages == 0 && number_at(queue, "messages_delayed") > 0)
       return "its retries fall due there";
     if (messages > 0 && wait_queues.may_wait(queue))

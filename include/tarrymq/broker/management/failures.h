@@ -38,7 +38,7 @@ struct MessagePage {
 
 /// Answers to requests that have nothing to do with the trash do not mention it.
 inline bool shows_dropped(const MessageFilter& filter, const MatchCounts& counts) {
-  return counts.dropped > 0 || (filter.ids.empty() && filter.names_dropped());
+  return counts.dropped > 0 || (filter.ids.empty() && filter.names(MessageState::dropped));
 }
 
 /// Dead letters are redriven by `redeliver` and discarded by `drop`, and so are dropped messages if

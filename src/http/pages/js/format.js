@@ -97,3 +97,6 @@ export const visible = (text) => (typeof text !== 'string' ? text
 
 /** A value of a table of arguments or headers. */
 export const value_text = (value) => (typeof value === 'string' ? value : JSON.stringify(value, null, 1).replace(/\n\s*/g, ' '));
+
+/** Returns how many messages of a queue, or of all queues, wait because they have failed. */
+export const retries_in = (q) => q.messages_delayed && q.messages_delayed - (q.messages_planned ?? 0);

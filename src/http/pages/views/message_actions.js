@@ -24,28 +24,37 @@ const ACTIONS = {
 /** Messages in these states return only by a redrive. */
 const GIVEN_UP = ['dead', 'dropped'];
 
-/** An action covers one vhost, so with all vhosts shown it runs in each that has failures. */
-async function vhosts_of(vhost, signal) {
+/** An action takes planned messages only by their ids or their state. */
+const planned_if_named = (filter, matched) => (matched.planned > 0 && (filter.id || [filter.state].flat().includes('planned')) ? ['planned'] : []);
+const verb_of = (action, matched) => (action === 'retry' && sum_of(matched, FAILED) === 0 ? 'Send' : ACTIONS[action].verb);
+
+/** An action covers one vhost, so with all vhosts shown it runs in each that may have matches. */
+async function vhosts_of(vhost, states, signal) {
+  if (!vhost && states.includes('planned')) return (await get('vhosts', { signal })).map((row) => row.name);
   return vhost ? [vhost] : [...new Set((await get('failures', { signal })).causes.map((row) => row.vhost))];
 }
 
 function Action({ close, action, vhost, filter, matched }) {
-  const { verb, danger } = ACTIONS[action];
+  const [verb, { danger }] = [verb_of(action, matched), ACTIONS[action]];
   const [v, change] = useForm({ rate: '', fresh: matched.waiting === 0, delay: '30m' });
   const is_mixed = matched.waiting > 0 && sum_of(matched, GIVEN_UP) > 0;
   // The dry run and the action name the same states, and the trash only if the list has shown that it matches.
-  const taken = { ...filter, state: failed_states(filter).filter((state) => state !== 'dropped' || matched.dropped > 0) };
+  const taken = { ...filter, state: failed_states(filter).filter((state) => state !== 'dropped' || matched.dropped > 0).concat(planned_if_named(filter, matched)) };
   const options = action === 'postpone' ? { delay: v.delay } : action !== 'retry' ? {}
     : { rate: v.rate.trim() || undefined, reset_budget: is_mixed && !v.fresh ? undefined : v.fresh };
   const route_in = (name) => path`messages/${name}/${action}`;
   const dry = useDryRun(options, async (signal) => {
     const answers = [];
-    for (const name of await vhosts_of(vhost, signal)) {
-      answers.push({ vhost: name, ...await post(route_in(name), { filter: taken, ...options, dry_run: true }, { signal }) });
+    for (const name of await vhosts_of(vhost, taken.state, signal)) {
+      try {
+        answers.push({ vhost: name, ...await post(route_in(name), { filter: taken, ...options, dry_run: true }, { signal }) });
+      } catch (error) {
+        if (vhost || error.status !== 403) throw error;   // The list of vhosts may have some that the user cannot enter.
+      }
     }
-    return answers.filter((a) => sum_of(a.matched, FAILED) + a.problems.length > 0);
+    return answers.filter((a) => sum_of(a.matched) + a.problems.length > 0);
   });
-  const n = (dry.data ?? []).reduce((sum, a) => sum + sum_of(a.matched, FAILED), 0);
+  const n = (dry.data ?? []).reduce((sum, a) => sum + sum_of(a.matched), 0);
   async function send() {
     const answers = [];
     for (const counted of dry.data) {   // A refusal in one vhost must not hide what was done in the others.
@@ -63,8 +72,8 @@ function Action({ close, action, vhost, filter, matched }) {
       ${action === 'retry' && html`
         <${Text} label="Rate" placeholder="no limit" value=${v.rate} onChange=${(rate) => change({ rate })}
           hint="Messages per second, or such as 100/m. A limit spares a service that has only just recovered.${dry.data?.length > 1 ? ' It applies to each vhost.' : ''}" />
-        <${Check} label=${is_mixed ? 'Give the waiting messages a fresh budget too' : 'Give a fresh budget of attempts'}
-          value=${v.fresh} onChange=${(fresh) => change({ fresh })} />`}
+        ${verb !== 'Send' && html`<${Check} label=${is_mixed ? 'Give the waiting messages a fresh budget too' : 'Give a fresh budget of attempts'}
+          value=${v.fresh} onChange=${(fresh) => change({ fresh })} />`}`}
       ${action === 'postpone' && html`<${Text} label="Postpone for" hint="A duration such as 30m or 2h." required value=${v.delay} onChange=${(delay) => change({ delay })} />`}
     <//>`;
 }
@@ -106,7 +115,8 @@ function Export({ close, vhost, filter, matched }) {
 export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, what, changed }) {
   const given = { vhost, filter, matched };
   async function act(action) {
-    const { verb, past } = ACTIONS[action];
+    const verb = verb_of(action, matched);
+    const past = verb === 'Send' ? 'sent' : ACTIONS[action].past;
     const answers = await ask(`${verb} ${what}`, (close) => html`<${Action} close=${close} action=${action} ...${given} />`);
     if (!answers) return;
     const [affected, refused] = ['affected', 'failed'].map((key) => answers.reduce((sum, a) => sum + (a[key] ?? 0), 0));
@@ -120,8 +130,8 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
     const id = await ask(matched.dropped > 0 ? 'Move messages' : 'Move dead letters', (close) => html`<${Redrive} close=${close} vhost=${vhost} filter=${{ ...filter, stored_in, state: movable }} />`);
     if (id) changed([id]);
   }
-  const button = (action, kind = '') => sum_of(matched, ACTIONS[action].only_waiting ? ['waiting'] : FAILED) > 0
-    && html`<button class=${kind} onClick=${() => act(action)}>${ACTIONS[action].verb} …</button>`;
+  const button = (action, kind = '') => sum_of(matched, (ACTIONS[action].only_waiting ? ['waiting'] : FAILED).concat(planned_if_named(filter, matched))) > 0
+    && html`<button class=${kind} onClick=${() => act(action)}>${verb_of(action, matched)} …</button>`;
   return html`
     <div class="tools" role="group" aria-label="Actions on ${what}">
       ${button('retry', 'primary')}${button('postpone')}${button('dead-letter')}
@@ -133,8 +143,9 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
 
 /** The buttons for exactly these messages. */
 export function ActionsOn({ messages, ...more }) {
-  const [waiting, dead, dropped] = FAILED.map((state) => messages.filter((m) => m.state === state));
+  const [waiting, dead, dropped, planned] = [...FAILED, 'planned'].map((state) => messages.filter((m) => m.state === state));
   const common = (some, key) => (some.every((m) => m[key] === some[0][key]) ? some[0]?.[key] : undefined);
   return html`<${Actions} ...${more} vhost=${common(messages, 'vhost') ?? ''} stored_in=${common([...dead, ...dropped], 'stored_in')} filter=${{ id: messages.map((m) => m.id) }}
-    matched=${{ waiting: waiting.length, dead: dead.length, dropped: dropped.length, ready: messages.filter((m) => !FAILED.includes(m.state)).length }} />`;
+    matched=${{ waiting: waiting.length, dead: dead.length, dropped: dropped.length, planned: planned.length,
+      ready: messages.filter((m) => !FAILED.includes(m.state)).length - planned.length }} />`;
 }

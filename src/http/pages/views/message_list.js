@@ -38,7 +38,7 @@ function columns_for(vhost, fixed, group_by = '') {
       <div class="where"><div><${State} m=${m} />${!fixed?.queue && html` <span class="quiet">in</span> <${Name}>${m.queue}<//>`}
         ${!vhost && m.vhost !== '/' && html` <span class="quiet">in vhost <${Name}>${m.vhost}<//></span>`}</div>
         <div class="below">${m.stored_in !== m.queue && !fixed?.stored_in && html`stored in <${Name}>${m.stored_in}<//>`}
-          ${m.state === 'waiting' && !m.halted && html`due <${Countdown} at=${m.due_at} />`}</div></div>` },
+          ${m.due_at && html`due <${Countdown} at=${m.due_at} />`}</div></div>` },
     { key: 'error', label: 'Last error', cell: (m) => (m.cause ? html`<div class="error-line name ${m.last_error ? '' : 'quiet'}">${visible(error_line(m))}</div>` : '') },
     { key: 'attempt', label: 'Attempts', num: true, title: 'Attempts that have failed',
       cell: (m) => (m.cause ? html`${count(m.attempt)}${m.last_attempt && html` <div class="below warn-text">one left</div>`}` : '') },
@@ -47,7 +47,7 @@ function columns_for(vhost, fixed, group_by = '') {
 }
 
 function Counts({ matched }) {
-  const states = ['dead', 'ready', 'waiting', 'dropped'].filter((state) => matched[state] > 0);
+  const states = ['dead', 'ready', 'waiting', 'planned', 'dropped'].filter((state) => matched[state] > 0);
   const all = sum_of(matched);
   if (states.length === 1) return html`<b>${many(all, states[0] === 'dead' ? 'dead letter' : `${states[0]} message`)}</b>`;
   return html`<b>${many(all, 'message')}</b> ${states.map((state) => html`<span key=${state} class="state ${state}">${count(matched[state])} ${state}</span> `)}`;
@@ -131,7 +131,7 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
         <button aria-label="Previous page" disabled=${page !== 2 && !trail.cursors[page - 1]} onClick=${() => turn(page - 1, trail.cursors[page - 1])}>‹</button>
         <span>page ${count(page)}</span>
         <button aria-label="Next page" disabled=${busy || !data?.next} onClick=${() => turn(page + 1, data.next)}>›</button>
-        <span class="quiet">${{ dead: 'The newest come first.', dropped: 'The newest come first.', waiting: 'The next due come first.' }[filter.state]
+        <span class="quiet">${{ dead: 'The newest come first.', dropped: 'The newest come first.', waiting: 'The next due come first.', planned: 'The next due come first.' }[filter.state]
           ?? `The newest dead letters come first, and ${matched?.dropped > 0 ? 'dropped' : 'waiting'} messages last.`}</span>
       </nav>`}
     </section>`;

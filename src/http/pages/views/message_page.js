@@ -41,6 +41,7 @@ function History({ m }) {
         <div class="below">No queue took it, so the trash keeps it for a limited time.</div><//>`}
       ${m.state === 'waiting' && (m.halted ? html`<${Step} kind="next"><b>Halted</b>: it is never due, and its group waits behind it.<//>`
         : html`<${Step} at=${m.due_at} kind="next"><b>Attempt ${count(m.attempt + 1)}</b> is due <${Countdown} at=${m.due_at} />${m.last_attempt && ', and is the last'}<//>`)}
+      ${m.state === 'planned' && html`<${Step} at=${m.due_at} kind="next"><b>Planned</b>, and due <${Countdown} at=${m.due_at} /><//>`}
       ${m.state === 'ready' && html`<${Step} kind="next"><b>Ready</b> for a consumer<//>`}
       ${m.state === 'unacked' && html`<${Step} kind="next"><b>Delivered</b>, and not yet acknowledged<//>`}
       ${m.state === 'moving' && html`<${Step} kind="next"><b>On its way</b> to another queue<//>`}
@@ -48,7 +49,7 @@ function History({ m }) {
 }
 
 function Found({ m }) {
-  const tab = { waiting: 'waiting', dead: 'dead', dropped: 'trash' }[m.state];
+  const tab = { waiting: 'waiting', planned: 'planned', dead: 'dead', dropped: 'trash' }[m.state];
   const death = (has_died(m) && m.properties.headers?.['x-death']?.[0]) || {};
   const related = m.properties?.correlation_id;
   return html`

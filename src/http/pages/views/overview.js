@@ -1,7 +1,7 @@
 // The broker as a whole: what is wrong, what it holds and what moves.
 import { call, may, path, query, vhost_header } from '../js/api.js';
 import { ask, attempt, confirm, done, failed, save_file } from '../js/dialog.js';
-import { bytes, count, duration, many, rate, visible } from '../js/format.js';
+import { bytes, count, duration, many, rate, retries_in, visible } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html, useRef } from '../js/lib.js';
@@ -41,7 +41,8 @@ function Totals({ overview: o, vhost }) {
     <${Figures}>
       <${Figure} label="Ready" value=${count(o.queue_totals.messages_ready)} note=${`${count(o.queue_totals.messages_unacknowledged)} unacked`}
         to="#/queues?sort=messages_ready&desc=1" />
-      <${Figure} label="Waiting for a retry" value=${count(o.queue_totals.messages_delayed)} note=${spread('in', 'waiting')} to="#/failures?state=waiting" />
+      <${Figure} label="Waiting for a retry" value=${count(retries_in(o.queue_totals))} note=${spread('in', 'waiting')} to="#/failures?state=waiting" />
+      ${o.queue_totals.messages_planned > 0 && html`<${Figure} label="Planned" value=${count(o.queue_totals.messages_planned)} to="#/failures?state=planned" />`}
       <${Figure} label="Dead letters" title="Dead letters that are stored" value=${count(failures?.dead)} note=${spread('from', 'dead')} to="#/failures?state=dead" />
       ${failures?.dropped > 0 && html`<${Figure} label="In the trash" title="Dropped messages that can still be retried" value=${count(failures.dropped)}
           note=${spread('from', 'dropped')} kind="bad" to="#/failures?state=dropped" />`}

@@ -1,7 +1,7 @@
 // One queue: what it holds, what waits and when it comes due, and everything one may do with it.
 import { del, path, query } from '../js/api.js';
 import { ask, attempt, confirm, done } from '../js/dialog.js';
-import { bytes, count, duration, many, rate } from '../js/format.js';
+import { bytes, count, duration, many, rate, retries_in } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -20,14 +20,14 @@ import { Held, QueueFlow, pause } from './queue_flow.js';
 import { QueueGroups } from './queue_groups.js';
 import { QueueMessages } from './queue_messages.js';
 import { QueueRetry, RuleLink } from './queue_retry.js';
-import { Due, QueueWaiting } from './queue_waiting.js';
+import { Due, QueuePlanned, QueueWaiting } from './queue_waiting.js';
 import { QUEUE_RANGES, RateCharts, useRange } from './rates.js';
 import { Redrive, RedriveFrom } from './redrive.js';
 import { StreamMessages } from '../streams/browse.js';
 import { Feed, StreamFigures, StreamReaders, retention_of, trim } from '../streams/stream.js';
 
 /** Messages keep waiting after retries were turned off. */
-const can_have_waiting = (q) => q.retry_enabled || q.messages_delayed > 0;
+const can_have_waiting = (q) => q.retry_enabled || retries_in(q) > 0;
 
 /** The queue of a delayed exchange, which goes only with that exchange. */
 const is_holding = (q) => q.internal && q.name.startsWith('amq.delayed-');
@@ -47,8 +47,9 @@ function Now({ q, live, range, vhost, name }) {
   return html`
     ${stream ? html`<${StreamFigures} q=${q} />` : html`<${Figures}>
       <${Figure} label="Ready" value=${count(q.messages_ready)} note=${`${count(q.messages_unacknowledged)} unacked`} />
-      ${can_have_waiting(q) && html`<${Figure} label="Waiting for a retry" value=${count(q.messages_delayed)} to=${tab_link('waiting')}
-          note=${q.next_due_at ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
+      ${can_have_waiting(q) && html`<${Figure} label="Waiting for a retry" value=${count(retries_in(q))} to=${tab_link('waiting')}
+          note=${q.next_due_at && !q.messages_planned ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
+      ${q.messages_planned > 0 && html`<${Figure} label="Planned" value=${count(q.messages_planned)} to=${tab_link('planned')} />`}
       ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" value=${count(own)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
       ${stored > 0 && html`<${Figure} label="Dead letters" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
       ${q.trash_messages > 0 && html`<${Figure} label="In the trash" value=${count(q.trash_messages)} note=${bytes(q.trash_bytes)} kind="bad" to=${tab_link('trash')} />`}
@@ -144,7 +145,8 @@ export function Queue({ of: [vhost, name] }) {
     ${!is_holding(q) && html`<button onClick=${remove}>Delete …</button>`}`;
   const has_trash = q?.trash_messages > 0 || q?.retry_stats?.trash_lost > 0 || search.tab === 'trash';
   const trash = html`<${QueueTrash} vhost=${vhost} name=${name} q=${q} changed=${changed} />`;
-  const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_delayed]] : []),
+  const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', retries_in(q)]] : []),
+    ...(q.messages_planned > 0 || search.tab === 'planned' ? [['planned', 'Planned', q.messages_planned]] : []),
     ['retry', 'Retry schedule'], ['flow', 'Flow'], ...(flow.data?.effective.group_by ? [['groups', 'Groups', flow.data.groups]] : []),
     ['messages', 'Messages'], ['dead', 'Dead letters'], ...(has_trash ? [['trash', 'Trash', q.trash_messages]] : [])];
   const tabs = own ? [['', 'Status'], ...of_type, ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
@@ -157,6 +159,7 @@ export function Queue({ of: [vhost, name] }) {
       <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
       ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${flow.data?.effective.group_by} halted=${q.messages_halted} changed=${changed} />`}
+      ${tab === 'planned' && html`<${QueuePlanned} vhost=${vhost} name=${name} group_by=${flow.data?.effective.group_by} changed=${changed} />`}
       ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} changed=${changed} />`}
       ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} changed=${changed} />`}

@@ -39,6 +39,9 @@ export function Due({ vhost, name }) {
   return html`<${Panel}><${DueChart} data=${live.data} /><//>`;
 }
 
+export const QueuePlanned = ({ vhost, name, ...more }) => html`
+  <${MessageList} ...${more} vhost=${vhost} fixed=${{ queue: name, state: 'planned' }} with_causes=${false} empty="No messages are planned for later." />`;
+
 export const QueueWaiting = ({ vhost, name, retries, group_by, halted, changed }) => html`
   <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'waiting' }} group_by=${group_by} changed=${changed}
     empty="No messages are waiting. ${retries ? 'A message that a consumer rejects with requeue waits here until its retry is due.' : 'Retries are off for this queue.'}">

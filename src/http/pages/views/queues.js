@@ -1,7 +1,7 @@
 // All queues: sorted, filtered and paged by the API, so that ten thousand are as quick as ten.
 import { del, path, vhost_header } from '../js/api.js';
 import { ask, confirm, done, failed } from '../js/dialog.js';
-import { count, many } from '../js/format.js';
+import { count, many, retries_in } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html, useEffect, useState } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
@@ -45,7 +45,8 @@ const columns_of = ([dead, stored]) => [
     cell: (q) => (q.type === 'stream' ? html`<span class="quiet" title="A stream keeps its messages, so they are no backlog">${count(q.messages_ready)} kept</span>` : html`<${Count} of=${q.messages_ready} />`) },
   { key: 'unacked', label: 'Unacked', sort: 'messages_unacknowledged', num: true, title: 'Delivered but not yet acknowledged',
     cell: (q) => html`<${Count} of=${q.messages_unacknowledged} />` },
-  { key: 'waiting', label: 'Waiting', sort: 'messages_delayed', num: true, title: 'Rejected and waiting for retry', cell: (q) => failed_count(q, 'waiting', q.messages_delayed) },
+  { key: 'waiting', label: 'Waiting', sort: 'messages_delayed', num: true, title: 'Rejected and waiting for retry',
+    cell: (q) => html`${failed_count(q, 'waiting', retries_in(q))}${q.messages_planned > 0 && html`<div class="below">${failed_count(q, 'planned', q.messages_planned)} planned</div>`}` },
   { key: 'dead', label: 'Dead', num: true, title: 'Stored dead letters that came from this queue', cell: (q) => failed_count(q, 'dead', dead(q)) },
   { key: 'consumers', label: 'Consumers', sort: 'consumers', num: true,
     cell: (q) => (lost_consumer(q, stored(q)) ? html`<span class="bad" title="Messages are ready, and the last consumer has left">0</span>` : html`<${Count} of=${q.consumers} />`) },
@@ -55,7 +56,7 @@ const columns_of = ([dead, stored]) => [
   { key: 'disk', label: 'Disk', sort: 'disk_bytes', num: true, wide: true, cell: (q) => html`<${Bytes} of=${q.disk_bytes ?? 0} />` },
 ];
 const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 'internal', 'owner', 'arguments', 'policy', 'operator_policy',
-  'retry_enabled', 'retry_rule', 'state', 'breaker_open', 'groups_breaker_open', 'groups_halted', 'messages_halted', 'consumer_left_at',
+  'retry_enabled', 'retry_rule', 'state', 'breaker_open', 'groups_breaker_open', 'groups_halted', 'messages_halted', 'messages_planned', 'consumer_left_at',
   'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'consumers', 'disk_bytes', 'trash_messages', 'message_stats.publish_details',
   'message_stats.deliver_get_details', 'message_stats.ack_details'].join();
 
@@ -106,7 +107,7 @@ export function Queues() {
   };
   const tools = picked.size > 0 && html`
     <span>${count(picked.size)} selected</span>
-    <button onClick=${() => each('Purge', 'All messages that are ready or waiting for retry will be lost.', (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
+    <button onClick=${() => each('Purge', 'All messages that are ready, planned or waiting for retry will be lost.', (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
     <button onClick=${remove}>Delete …</button>
     <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`;
   const companion_choice = html`

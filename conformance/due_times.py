@@ -1,0 +1,239 @@
+"""Tests messages that wait for the time in a header (job-spec 5 to 8).
+
+Run it with `tools/test conformance/due_times.py`.
+"""
+import datetime
+import time
+from typing import Any, Iterator
+
+import pika
+import pytest
+from examples import example, shell
+from harness import DEADLINE_S, Broker, until
+
+pytestmark = pytest.mark.core
+
+HOUR_MS = 3_600_000
+RETRY = {"x-delayed-retry-min": HOUR_MS}
+GROUPS = {"x-group-by": "header:k"}
+KINDS: dict[str, dict[str, Any]] = {
+    "plain": {}, "priorities": {"x-max-priority": 9}, "quorum": {"x-queue-type": "quorum"}, "groups": GROUPS,
+    "ordered": {**GROUPS, "x-group-order": "keep"}, "ttl": {"x-message-ttl": 9 * HOUR_MS}, "retries": RETRY}
+PLANNED = {"state": "planned"}
+
+
+def in_ms(ms: int) -> int:
+    return int(time.time() * 1000) + ms
+
+
+class Rig:
+    def __init__(self, broker: Broker) -> None:
+        self.broker, self.api = broker, broker.api
+        self.start()
+
+    def start(self) -> None:
+        self.channel = pika.BlockingConnection(pika.URLParameters(self.broker.start().url + "?heartbeat=0")).channel()
+        self.channel.confirm_delivery()
+
+    def declare(self, queue: str, arguments: Any = None, due: bool = True) -> None:
+        self.channel.queue_declare(queue, durable=True, arguments=arguments)
+        if due:
+            self.set_flow(queue)
+
+    def set_flow(self, queue: str) -> None:
+        self.api(f"queues/%2F/{queue}/flow", {"job_due_by": "header:eta"}, "PUT")
+
+    def publish(self, queue: str, body: str, eta: Any = None, key: str = "", **more: Any) -> None:
+        properties = pika.BasicProperties(delivery_mode=2, headers={"eta": eta, "k": key or body}, **more)
+        self.channel.basic_publish("", queue, body.encode(), properties)
+
+    def take(self, queue: str, body: str, first: bool = True) -> int:
+        method, properties, got = until(lambda: (one := self.channel.basic_get(queue))[0] and one, f"{body} comes")
+        assert (queue, got.decode(), method.redelivered) == (queue, body, not first)
+        assert not (first and properties.headers.get("x-delivery-count"))
+        return int(method.delivery_tag)
+
+    def expect(self, queue: str, **figures: int) -> None:
+        until(lambda: figures.items() <= self.api(f"queues/%2F/{queue}").items(), f"{queue} has {figures}")
+
+    def listed(self, query: str) -> dict[str, Any]:
+        return {item["payload"]: item for item in self.api("messages?" + query)["items"]}
+
+    def act(self, action: str, selection: Any, **more: Any) -> int:
+        return int(self.api("messages/%2F/" + action, {"filter": selection, **more})["affected"])
+
+
+@pytest.fixture
+def rig(broker: Broker) -> Iterator[Rig]:
+    yield Rig(broker)
+    assert broker.stop() == 0
+
+
+def test_j5_forms_of_a_time(rig: Rig) -> None:
+    at, last = 4_102_444_800_000, 253_402_300_799_000
+    forms = {at + 7: at + 7, datetime.datetime(2100, 1, 1): at, "2100-01-01T02:00:00+02:00": at,
+             "2100-01-01T00:00:00.250001+00:00": at + 251, "2100-01-01T00:00:00.250Z": at + 250,
+             "2100-01-01T00:00:00": at, 1 << 50: last, (1 << 63) - 1: last}
+    others = [None, -1, 0, 1000, True, "soon", "in 5h", "2100-02-30T00:00:00Z", "2001-01-01T00:00:00Z", [at]]
+    rig.declare("q")
+    for eta in [*forms, *others]:
+        rig.publish("q", str(eta), eta)
+    rig.expect("q", messages_ready=len(others), messages_planned=len(forms), messages_halted=0)
+    rig.expect("amq.retry-q", messages=len(forms))
+    listed = rig.listed("state=planned")
+    assert {eta: listed[str(eta)]["due_at"] for eta in forms} == pytest.approx(forms, abs=2)
+
+
+def test_j5_the_example(rig: Rig) -> None:
+    exec(example("job-due", ("docs/jobs.md",)), {"channel": rig.channel})
+    rig.expect("reminders", messages_planned=1)
+    assert "planned" in shell(rig.broker, example("job-due-commands", ("docs/jobs.md",)))
+    rig.take("reminders", "call Ada")
+
+
+@pytest.mark.parametrize("backlog", [False, True])
+def test_j6_no_kind_of_queue_is_early(rig: Rig, backlog: bool) -> None:
+    for queue, arguments in KINDS.items():
+        rig.declare(queue, arguments, due=not backlog)
+        rig.publish(queue, "later", in_ms(HOUR_MS), priority=7)
+        rig.publish(queue, "now")
+        rig.publish(queue, "much later", in_ms(2 * HOUR_MS))
+        rig.set_flow(queue)
+        rig.channel.basic_ack(rig.take(queue, "now"))
+        rig.publish(queue, "soon", eta := in_ms(60))
+        method, _, body = next(rig.channel.consume(queue, inactivity_timeout=DEADLINE_S))
+        assert (body, method.redelivered) == (b"soon", False) and in_ms(2) >= eta
+        rig.channel.cancel()
+        rig.expect(queue, messages_planned=2, messages_delayed=2, messages_ready=0)
+
+
+def test_j6_dead_letters_redrives_feeds_and_imports_are_planned(rig: Rig) -> None:
+    rig.declare("dead", due=False)
+    rig.declare("q", {**RETRY, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    rig.declare("via", {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}, False)
+    rig.publish("via", "letter", in_ms(HOUR_MS))
+    rig.expect("q", messages_planned=1)
+    assert rig.api("failures")["causes"] == []
+    assert rig.act("dead-letter", PLANNED) == 1
+    rig.expect("dead", messages=1)
+    assert rig.act("retry", {"state": "dead"}) == 1
+    rig.expect("q", messages_planned=1)
+    rig.api("queues/%2F/q/delayed", {"messages": [
+        {"payload": "new", "delay_ms": HOUR_MS}, {"payload": "failed", "delay_ms": HOUR_MS, "delivery_count": 1},
+        {"payload": "ahead", "delay_ms": 0, "delivery_count": 1, "properties": {"headers": {"eta": in_ms(HOUR_MS)}}}]})
+    assert rig.listed("state=planned").keys() == {"letter", "new", "ahead"}
+    rig.declare("log", {"x-queue-type": "stream"}, False)
+    rig.declare("fed", {"x-stream-source": "log", "x-stream-offset": "first"})
+    rig.publish("log", "later", in_ms(HOUR_MS))
+    rig.publish("log", "now")
+    rig.take("fed", "now")
+    rig.expect("fed", messages_planned=1)
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_j7_a_restart_keeps_plans_and_first_deliveries(rig: Rig, end: str) -> None:
+    for queue, arguments in KINDS.items():
+        rig.declare(queue, arguments)
+        for body in ("back", "sent", "later"):
+            rig.publish(queue, body, in_ms(HOUR_MS))
+        rig.publish(queue, "now")
+        rig.channel.basic_ack(rig.take(queue, "now"))
+    rig.act("retry", {**PLANNED, "body": "back"})
+    for queue in KINDS:
+        rig.take(queue, "back")
+    rig.channel.basic_recover(requeue=True)
+    for queue in KINDS:
+        rig.take(queue, "back", first=False)
+    rig.act("retry", {**PLANNED, "body": "sent"})
+    getattr(rig.broker, end)()
+    rig.start()
+    for queue in KINDS:
+        rig.expect(queue, messages_planned=1, messages_ready=2)
+        got = [rig.channel.basic_get(queue, auto_ack=True) for _ in range(2)]
+        assert {body: method.redelivered for method, _, body in got} == {b"sent": False, b"back": True}
+        assert rig.act("retry", {**PLANNED, "queue": queue}) == 1
+        rig.take(queue, "later")
+
+
+def test_j7_a_delivery_before_a_kill_is_remembered(rig: Rig) -> None:
+    rig.declare("q")
+    rig.publish("q", "a", in_ms(100))
+    rig.take("q", "a")
+    rig.publish("q", "its confirm covers that delivery", in_ms(HOUR_MS))
+    rig.broker.kill()
+    rig.start()
+    rig.take("q", "a", first=False)
+
+
+def test_j7_only_its_id_or_state_selects_it(rig: Rig) -> None:
+    rig.declare("q", RETRY)
+    for body in "abc":
+        rig.publish("q", body, in_ms(HOUR_MS))
+    rig.publish("q", "failed")
+    rig.channel.basic_nack(rig.take("q", "failed"))
+    rig.expect("q", messages_delayed=4, messages_planned=3)
+    assert rig.api("failures")["waiting"] == 1 and rig.listed("").keys() == {"failed"}
+    page = rig.api("messages?state=any&limit=2")
+    assert page["matched"].items() >= {"waiting": 1, "planned": 3, "ready": 0}.items()
+    assert [page["items"][0][key] for key in ("state", "cause", "failed_at")] == ["planned", None, None]
+    assert rig.listed("state=planned&cursor=" + page["next"]).keys() == {"c"}
+    assert rig.act("postpone", {"state": "any"}, delay="2h") == 1
+    assert rig.api("messages/%2F/retry", {"all": True})["affected"] == 1
+    rig.take("q", "failed", first=False)
+    for body in ({"all": True}, {"filter": {"body": "a"}}):
+        assert rig.api("queues/%2F/q/delayed/drop", body)["affected"] == 0
+    assert rig.act("drop", {**PLANNED, "age_min": "1d"}) == 0
+    assert rig.act("postpone", PLANNED, delay="3h") == 3
+    assert rig.act("retry", {"id": page["items"][0]["id"]}) == 1
+    rig.channel.basic_nack(rig.take("q", "a"))
+    until(lambda: rig.listed("state=waiting").keys() == {"a"}, "it is a failure now")
+    assert [item["planned"] for item in rig.api("queues/%2F/q/delayed?page=1")["items"]] == [False, True, True]
+
+
+@pytest.mark.parametrize("groups", [{}, GROUPS])
+def test_j7_breakers(rig: Rig, groups: Any) -> None:
+    figure = "groups_breaker_open" if groups else "breaker_open"
+    rig.declare("q", {**RETRY, **groups, "x-breaker-failures": 2, "x-breaker-probe-max": 100})
+    rig.publish("q", "later", in_ms(HOUR_MS), "k")
+    rig.publish("q", "probe", in_ms(HOUR_MS), "k")
+    for _ in range(2):
+        rig.publish("q", "bad", key="k")
+        rig.channel.basic_nack(rig.take("q", "bad"))
+    rig.expect("q", **{figure: 1})
+    rig.act("retry", {"state": "waiting"})
+    rig.act("retry", {**PLANNED, "body": "probe"})
+    rig.channel.basic_reject(rig.take("q", "probe"), requeue=False)
+    for _ in range(2):
+        rig.channel.basic_reject(rig.take("q", "bad", first=False), requeue=False)
+    rig.expect("q", messages_planned=1, **{figure: 0})
+
+
+def test_j8_limits(rig: Rig) -> None:
+    rig.declare("full", {"x-max-length": 1, "x-overflow": "reject-publish"})
+    rig.publish("full", "later", in_ms(HOUR_MS))
+    rig.publish("full", "now")
+    with pytest.raises(pika.exceptions.NackError):
+        rig.publish("full", "refused", in_ms(HOUR_MS))
+    rig.act("retry", PLANNED)
+    rig.take("full", "now")
+    rig.take("full", "later")
+
+    rig.declare("q", KINDS["ordered"])
+    rig.publish("q", "expires", in_ms(HOUR_MS), "k", expiration="50")
+    rig.publish("q", "behind", key="k")
+    rig.channel.basic_ack(rig.take("q", "behind"))
+    for purged in ("q", "q/groups/k", "amq.retry-q"):
+        rig.publish("q", "later", in_ms(HOUR_MS), "k")
+        rig.publish("q", "behind", key="k")
+        assert rig.channel.basic_get("q")[0] is None
+        rig.api(f"queues/%2F/{purged}/contents", method="DELETE")
+        rig.expect("q", messages_delayed=0, messages_planned=0)
+
+
+def test_j8_the_maximum_age_counts_from_the_due_time(rig: Rig) -> None:
+    rig.declare("q", {"x-delayed-retry-min": 20, "x-delayed-retry-max-age": 1})
+    rig.publish("q", "a", in_ms(HOUR_MS))
+    rig.expect("q", messages_planned=1)
+    rig.act("retry", PLANNED)
+    for attempt in range(3):
+        rig.channel.basic_nack(rig.take("q", "a", first=attempt == 0))
