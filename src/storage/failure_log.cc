@@ -107,6 +107,16 @@ bool FailureLog::may_hold_letters() const {
 
 uint64_t FailureLog::held_bytes() const { return log_.held_bytes(); }
 
+bool FailureLog::has_waited(const Position& position) const {
+  const Segment* segment = log_.find(position.segment);
+  return segment && segment->waited.test(position.ordinal);
+}
+
+bool FailureLog::was_planned(const Position& position) const {
+  const Segment* segment = log_.find(position.segment);
+  return segment && segment->planned.test(position.ordinal);
+}
+
 void FailureLog::note_due(const Position& position) const {
   Segment* segment = log_.find(position.segment);
   if (!segment || !segment->failures) return;

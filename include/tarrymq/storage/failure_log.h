@@ -73,6 +73,9 @@ class FailureLog {
   bool may_hold_letters() const;
   /// Estimates the space from the first live record of each segment on, written or not.
   uint64_t held_bytes() const;
+  /// Returns whether the record has ever been parked, and whether it was planned the last time.
+  bool has_waited(const Position& position) const;
+  bool was_planned(const Position& position) const;
   /// The wait of a parked record is over, so it counts as ready.
   void note_due(const Position& position) const;
 

@@ -283,9 +283,6 @@ class MessageLog {
   /// The queue has let the parked record in. That holds until it is parked or requeued again.
   void note_admitted(const Position& position);
   bool was_admitted(const Position& position) const;
-  /// Returns whether the record has ever been parked, and whether it was planned the last time.
-  bool has_waited(const Position& position) const;
-  bool was_planned(const Position& position) const;
 
   // -- State changes of records that are not fresh
 

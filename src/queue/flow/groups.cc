@@ -87,7 +87,7 @@ void Groups::update(Lane& lane, const Position& position, Ref ref) {
   const bool returned = held && lane.returns.find(DueReturns::kByPosition, position);
   const RequeuedRuns::Entry* requeued = held && !returned ? lane.find_requeued(position) : nullptr;
   Member::State state = found == RecordState::halted ? Member::halted : Member::waiting;
-  const bool planned = held && !requeued && lane.log->was_planned(position);
+  const bool planned = held && !requeued && FailureLog(*lane.log).was_planned(position);
   if (planned) state = Member::planned;
   if (found == RecordState::fresh || returned || requeued) state = Member::ready;
   if (found == RecordState::out) {

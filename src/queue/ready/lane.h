@@ -245,7 +245,7 @@ struct Lane {
   }
   /// Returns true for a planned message that is due and has never been delivered (job-spec 7).
   bool is_new(const DueReturns::Entry& entry) const {
-    return entry.counter == 0 && log->was_planned(entry.position) &&
+    return entry.counter == 0 && FailureLog(*log).was_planned(entry.position) &&
            !log->was_delivered(entry.position);
   }
   /// Adds a run to `requeued`, split into its urgent and normal parts.

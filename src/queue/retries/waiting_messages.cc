@@ -100,7 +100,7 @@ void WaitingMessages::plan_appended(Lane& lane, const Position& position, const 
 
 WaitingMessages::Timing WaitingMessages::plan_if_early(Lane& lane, Head& head) {
   const Fetched& fetched = head.fetched;
-  if (lane.log->has_waited(fetched.position)) return Timing::due;
+  if (FailureLog(*lane.log).has_waited(fetched.position)) return Timing::due;
   const uint64_t due_ms = due_time_of(queue_, fetched.record.header);
   if (due_ms <= queue_.now_ms()) return Timing::due;
   // Consumers must get past it to free a full disk, but its event then stays in memory.

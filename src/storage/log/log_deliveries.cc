@@ -66,16 +66,6 @@ bool MessageLog::was_admitted(const Position& position) const {
   return segment && segment->notes.admitted.test(position.ordinal);
 }
 
-bool MessageLog::has_waited(const Position& position) const {
-  const Segment* segment = state_->find(position.segment);
-  return segment && segment->waited.test(position.ordinal);
-}
-
-bool MessageLog::was_planned(const Position& position) const {
-  const Segment* segment = state_->find(position.segment);
-  return segment && segment->planned.test(position.ordinal);
-}
-
 /// Urgent records stay in their place in the log. A delivery note marks them, so a release that
 /// does not know the note finds every record, in the order of arrival.
 void MessageLog::mark_urgent(const Position& position) {

@@ -80,7 +80,7 @@ struct Segment {
   Bitmap gone;
   Bitmap held;                         // waiting or parked
   Bitmap halted, dying;                // A bit stays when its record is gone.
-  Bitmap waited, planned;              // Likewise; see MessageLog::has_waited().
+  Bitmap waited, planned;              // Likewise; see FailureLog::has_waited().
   std::unique_ptr<ParkedKept> parked;  // what recovery found so and did not list
   Bitmap not_fresh;     // at recovery: gone or parked, so that the cursor passes them over
   uint32_t marked = 0;  // the delivered-up-to mark on disk
