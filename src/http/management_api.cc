@@ -128,6 +128,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_retry_routes(router_, context_);
   add_flow_routes(router_, context_);
   add_retry_rule_routes(router_, context_);
+  add_protect_route(router_, context_);
   add_binding_routes(router_, context_);
   add_connection_routes(router_, context_);
   add_consumer_routes(router_, context_);

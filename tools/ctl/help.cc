@@ -21,7 +21,7 @@ Usage: tarrymqctl [--uri http://USER:PASSWORD@HOST:15672] [-p VHOST] COMMAND ...
   drop_messages   Deletes waiting or dead messages for good
   pause_queue     Stops the deliveries of a queue
   resume_queue    Starts them again
-  retry_rule_set  Gives retries to all queues whose names match a pattern
+  protect         Gives queues retries, a dead-letter queue and a breaker
   audit           Shows who changed what
 
 tarrymqctl COMMAND --help  shows the arguments of a command.

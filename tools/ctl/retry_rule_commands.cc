@@ -12,6 +12,7 @@ namespace {
 
 struct RuleOptions {
   std::string name, pattern, apply_to = "queues";
+  std::vector<std::string> except, off;
   DeadLetterOptions dead_letters;
   int64_t priority = 0;
   Json settings = Json::object();
@@ -121,6 +122,7 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
   body["pattern"] = o.pattern;
   body["priority"] = o.priority;
   if (o.apply_to != "queues") body["apply-to"] = o.apply_to;
+  if (!o.except.empty()) body["except"] = o.except;
   const std::string at = path("retry-rules", vhost, o.name);
   const DeadLetterSetup setup(session, vhost, o.name);
   const std::string of_policy = setup.present_queue();
@@ -196,9 +198,76 @@ void clear_retry_rule(Session& session, const std::string& vhost, const RuleOpti
               "' by it; that queue and its messages stay");
 }
 
+void protect_queues(Session& session, const std::string& vhost, const RuleOptions& o) {
+  Json body = o.settings;
+  body.update({{"pattern", o.pattern}, {"off", o.off}, {"dry_run", o.dry_run}});
+  if (!o.except.empty()) body["except"] = o.except;
+  o.dead_letters.put(body, "");
+  if (o.dead_letters.none) body["off"].push_back(tarry::kDeadLetterQueueKey);
+  const Json answer =
+      put_settings(session, path("protect", vhost), body, {tarry::kRetryRows, tarry::kFlowRows});
+  if (session.format() == Format::json) return print_object(answer, Format::json);
+  const auto print = [&](const char* key, const std::string& heading, const char* indent = "  ") {
+    if (!answer.at(key).empty()) std::cout << heading;
+    for (const Json& line : answer.at(key)) std::cout << indent << cell(line) << "\n";
+  };
+  std::cout << (answer.at("created") == true   ? (o.dry_run ? "Would create" : "Created")
+                : answer.at("changes").empty() ? "Nothing to change in"
+                : o.dry_run                    ? "Would change"
+                                               : "Changed")
+            << " retry rule '" << cell(answer.at("name")) << "' in vhost '" << printable(vhost)
+            << "'.\n";
+  print("changes", "");
+  print("coverage", o.dry_run ? "\nThe result would be:\n" : "\n", o.dry_run ? "  " : "");
+  print("summary", "\nWhere the rule is in effect:\n");
+  if (const std::string note = text_at(answer, "configuration_note"); !note.empty())
+    std::cout << "\n" << printable(note) << "\n";
+  print("configuration", "");
+  print("warnings", "\nWarnings:\n");
+  if (o.dry_run) std::cout << "\nThis was a dry run, and nothing was changed.\n";
+}
+
+void add_except_option(CLI::App& command, std::vector<std::string>& names) {
+  command.add_option("--except", names, "Leave out the queue with this name; may be repeated")
+      ->allow_extra_args(false);
+}
+
+void add_protect_command(const Commands<RuleOptions>& commands) {
+  RuleOptions& o = *commands.options;
+  CLI::App& command = *commands.add("protect",
+                                    "Protects work queues against failures, outages and crashes "
+                                    "with one retry rule; a second call changes only what it names",
+                                    protect_queues);
+  add_required(command, "pattern", o.pattern, "Regular expression that queue names must match")
+      ->check(not_empty());
+  const auto add = [&](const char* flag, const char* key, const char* help) {
+    add_field(command, flag, o.settings, key, help)->check(not_empty());
+  };
+  add("--framework", "framework",
+      "Use the values for this framework, such as celery, and print what to configure");
+  add("--deadline", "job_deadline", "Retry a job that takes longer than this, such as 10m");
+  command.add_option("--off", o.off, "Turn off breaker, suspects, deadline, groups or any setting")
+      ->delimiter(',')
+      ->allow_extra_args(false);
+  command.add_flag("--dry-run", o.dry_run, "Say what would happen, and change nothing");
+  add("--name", "name", "Name of the rule; by default it follows from the pattern");
+  add("--priority", "priority", "By default above broader rules and below all others");
+  add("--apply-to", "apply-to",
+      "work_queues (the default), queues, classic_queues or quorum_queues");
+  add_except_option(command, o.except);
+  o.dead_letters.add_to(command);
+  add_setting_options(command, tarry::kRetryRows, o.settings);
+  add_setting_options(command, tarry::kFlowRows, o.settings);
+  add_example(command,
+              "  tarrymqctl protect '^celery$' --framework celery\n"
+              "  tarrymqctl protect '^orders' --delays 1s,1m,1h --deadline 10m\n"
+              "  tarrymqctl protect '^orders' --off deadline");
+}
+
 }  // namespace
 
 void add_retry_rule_commands(CLI::App& app, Session& session) {
+  add_protect_command({app, session, kRetryGroup});
   const Commands<RuleOptions> commands{app, session, kRetryGroup};
   const auto& o = commands.options;
   CLI::App* show = commands.add("retry_rule", "Shows a retry rule and how many queues it covers",
@@ -220,7 +289,8 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
 
   add_required(*set, "pattern", o->pattern, "Regular expression that queue names must match");
   set->add_option("--apply-to", o->apply_to,
-                  "queues (the default), classic_queues or quorum_queues");
+                  "queues (the default), work_queues, classic_queues or quorum_queues");
+  add_except_option(*set, o->except);
   add_setting_options(*set, tarry::kRetryRows, o->settings);
   add_setting_options(*set, tarry::kFlowRows, o->settings);
   add_defaulted(*set, "--priority", o->priority,

@@ -77,8 +77,11 @@ struct RetryRuleInfo {
   int64_t priority = 0;
   RetryOverride settings;
   FlowValues flow{};
-  std::string apply_to = "queues";  // or classic_queues, or quorum_queues
+  std::string apply_to = "queues";    // or classic_queues, quorum_queues or work_queues
+  std::vector<std::string> except{};  // the names of queues that it leaves out
 };
+/// Returns the retry and flow settings of a rule by their names.
+FieldTable values_of(const RetryRuleInfo& rule);
 /// The pause of a queue (flow-spec 38). Its instants are the time of day.
 struct Pause {
   std::string note{};

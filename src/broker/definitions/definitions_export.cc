@@ -264,6 +264,7 @@ class Export {
       entry["pattern"] = rule->info.pattern;
       entry["priority"] = rule->info.priority;
       if (rule->info.apply_to != "queues") entry["apply-to"] = rule->info.apply_to;
+      if (!rule->info.except.empty()) entry["except"] = rule->info.except;
       entry.update(to_json(rule->info.settings));
       entry.update(to_json(rule->info.flow));
     }

@@ -183,8 +183,9 @@ class RetryConverter {
   void fit(const FileQueue& queue) {
     const QueueType type =
         queue.here == PolicyTarget::quorum_queue ? QueueType::quorum : QueueType::classic;
-    const SharedRetryRule rule = rules_.winner(
-        queue.name(), [&](const RetryRule& one) { return one.admits(queue.name(), type); });
+    const SharedRetryRule rule = rules_.winner(queue.name(), [&](const RetryRule& one) {
+      return one.admits({queue.name(), type, true});
+    });
     const bool by_rabbitmq = follows_rabbitmq(queue.policies[0].get()) ||
                              follows_rabbitmq(queue.policies[1].get()) ||
                              (rule && follows_rabbitmq(sources_.at(rule->info.name)));

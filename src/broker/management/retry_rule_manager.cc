@@ -6,10 +6,12 @@
 
 #include "broker/management/dead_letter_queues.h"
 #include "broker/management/managers.h"
+#include "broker/management/protection.h"
 #include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_changes.h"
+#include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/formats.h"
 #include "broker/wording.h"
@@ -106,6 +108,7 @@ RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std
 struct RuleCandidate {
   std::string name;
   QueueType type;
+  bool is_work;
   RuleEffect effect;         // if the pattern matches
   SharedRetryRule stronger;  // It matches the name, and outranks the new rule in one of its kinds.
   // From the rule that is replaced:
@@ -114,20 +117,20 @@ struct RuleCandidate {
 
 RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const RetryRule& rule) {
   const std::string& name = entry.identity().name;
-  const QueueType type = entry.identity().type;
+  const RuledQueue queue = ruled_queue(entry);
   const auto best_other = [&](bool (*is_of_kind)(const RetryRule&)) {
     return vhost.retry_rules.winner(name, [&](const RetryRule& other) {
-      return other.info.name != rule.info.name && is_of_kind(other) && other.admits(name, type);
+      return other.info.name != rule.info.name && is_of_kind(other) && other.admits(queue);
     });
   };
-  RuleCandidate out{name, type, {}, {}};
+  RuleCandidate out{name, queue.type, queue.is_work, {}, {}};
   const auto wins_over = [&](const SharedRetryRule& other) {
     if (!other || outranks(rule, *other)) return true;
     out.stronger = other;
     return false;
   };
   RuleTarget target = target_of(vhost, rule);
-  if (const auto rival = dead_letter_rule(vhost, name, type, rule.info.name);
+  if (const auto rival = dead_letter_rule(vhost, queue, rule.info.name);
       rival && (target.rule.empty() || !wins_over(rival)))
     target = target_of(vhost, *rival);
   const bool wins_flow = gives_flow(rule) && wins_over(best_other(gives_flow));
@@ -156,7 +159,7 @@ std::vector<std::string> affected_prefixes(const Vhost& vhost, const RetryRule& 
 }
 
 void add_to_preview(const RetryRule& rule, RuleCandidate queue, RetryRulePreview& out) {
-  if (!rule.covers(queue.name, queue.type))
+  if (!rule.covers({queue.name, queue.type, queue.is_work}))
     queue.effect = {};
   else if (queue.stronger)
     out.overruled.push_back({queue.name, queue.stronger->info.name});
@@ -252,6 +255,17 @@ class RetryRuleManager final : public RetryRuleOperations {
     return out;
   }
 
+  Result<Protection, PeerError> plan_protection(const Login& login,
+                                                const ProtectRequest& request) override {
+    auto plan = draft_protection(core_, request);
+    if (!plan) return plan;
+    const auto rule = prepare_retry_rule(core_, plan->rule);
+    if (!rule) return rule.error();
+    if (auto valid = check_target(login, **rule); !valid) return valid.error();
+    survey_protection(core_, **rule, *plan);
+    return plan;
+  }
+
   void put(const Login& login, RetryRuleInfo info, Answer<bool> answer) override {
     const auto rule = prepare_retry_rule(core_, std::move(info));
     if (!rule) return answer(rule.error());
@@ -288,7 +302,8 @@ class RetryRuleManager final : public RetryRuleOperations {
     // A change of the other settings sends no dead letter anywhere new.
     if (const auto old = vhost->retry_rules.find(info.name);
         old && old->spares(*target) && old->info.pattern == info.pattern &&
-        old->info.priority == info.priority && old->info.apply_to == info.apply_to)
+        old->info.priority == info.priority && old->info.apply_to == info.apply_to &&
+        old->info.except == info.except)
       return {};
     return check_dead_letter_queue(*vhost, &login, *target,
                                    queue_leading_to(*vhost, *target, *target, &rule));

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "broker/policy/work_queues.h"
 #include "broker/vhost/walk.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/runtime/rule_policy.h"
@@ -37,12 +38,32 @@ RuleTarget target_of(const Vhost& vhost, const RetryRule& rule) {
   return exchange ? RuleTarget{rule.info.name, *exchange, ""} : RuleTarget();
 }
 
-SharedRetryRule dead_letter_rule(const Vhost& vhost, std::string_view queue, QueueType type,
+SharedRetryRule dead_letter_rule(const Vhost& vhost, const RuledQueue& queue,
                                  std::string_view except) {
-  return vhost.retry_rules.winner(queue, [&](const RetryRule& rule) {
-    return rule.info.name != except && rule.admits(queue, type) &&
+  return vhost.retry_rules.winner(queue.name, [&](const RetryRule& rule) {
+    return rule.info.name != except && rule.admits(queue) &&
            (rule.info.settings.dead_letter_queue || rule_policy_exchange(vhost, rule) != nullptr);
   });
+}
+
+ChosenRules choose_rules(const Vhost& vhost, const RuledQueue& queue,
+                         const SharedRetryRule& proposed) {
+  const std::string_view replaced = proposed ? proposed->info.name : std::string_view();
+  const auto winner = [&](bool (*is_of_kind)(const RetryRule&)) {
+    return vhost.retry_rules.winner(queue.name, [&](const RetryRule& one) {
+      return is_of_kind(one) && one.info.name != replaced && one.admits(queue);
+    });
+  };
+  ChosenRules out{winner(decides_retries), winner(gives_flow),
+                  dead_letter_rule(vhost, queue, replaced)};
+  if (!proposed || !proposed->covers(queue)) return out;
+  const auto offer = [&](bool is_of_kind, SharedRetryRule& best) {
+    if (is_of_kind && (!best || outranks(*proposed, *best))) best = proposed;
+  };
+  offer(decides_retries(*proposed), out.retries);
+  offer(gives_flow(*proposed), out.flow);
+  offer(!target_of(vhost, *proposed).rule.empty(), out.letters);
+  return out;
 }
 
 DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule) {
@@ -101,9 +122,11 @@ std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_
     const QueueType type = entry ? entry->identity().type : QueueType::classic;
     if (type == QueueType::stream) break;
     // The queue may be missing, or a change of the rules may not have reached it yet.
-    const auto other = dead_letter_rule(vhost, queue, type, proposed ? proposed->info.name : "");
+    const RuledQueue ruled =
+        entry ? ruled_queue(*entry) : RuledQueue{queue, type, why_no_work_queue(queue).empty()};
+    const auto other = dead_letter_rule(vhost, ruled, proposed ? proposed->info.name : "");
     const bool wins =
-        proposed && proposed->covers(queue, type) && (!other || outranks(*proposed, *other));
+        proposed && proposed->covers(ruled) && (!other || outranks(*proposed, *other));
     const RetryRule* rule = wins ? proposed : other.get();
     const RuleTarget target = rule ? target_of(vhost, *rule) : RuleTarget();
     std::string next = entry ? dead_letter_way(*entry, target).queue() : target.queue;

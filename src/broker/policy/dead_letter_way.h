@@ -24,8 +24,16 @@ struct DeadLetterWay {
 RuleTarget target_of(const Vhost& vhost, const RetryRule& rule);
 /// Returns the rule that wins for this queue among those with a target, or null. The rule with the
 /// name `except` takes no part.
-SharedRetryRule dead_letter_rule(const Vhost& vhost, std::string_view queue, QueueType type,
+SharedRetryRule dead_letter_rule(const Vhost& vhost, const RuledQueue& queue,
                                  std::string_view except = {});
+
+/// The rules that win for a queue in each of the three kinds. Each may be null.
+struct ChosenRules {
+  SharedRetryRule retries, flow, letters;
+};
+/// Chooses as if the rule `proposed` were set.
+ChosenRules choose_rules(const Vhost& vhost, const RuledQueue& queue,
+                         const SharedRetryRule& proposed = nullptr);
 
 DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule);
 inline DeadLetterWay dead_letter_way(const QueueEntry& entry) {

@@ -6,15 +6,50 @@
 
 namespace tarry {
 
+FieldTable values_of(const RetryRuleInfo& rule) {
+  FieldTable values = retry_values_of(rule.settings);
+  for (const auto& [key, value] : rule.flow.entries) values.set(key, value);
+  return values;
+}
+
+std::vector<std::string> words_of_pattern(std::string_view pattern) {
+  std::vector<std::string> words(1);
+  for (size_t i = 0; i < pattern.size(); ++i) {
+    if (pattern[i] == '\\')
+      words.back() += pattern.substr(++i, 1);
+    else if (pattern[i] == '|')
+      words.emplace_back();
+    else if (std::string_view("^$()").find(pattern[i]) == std::string_view::npos)
+      words.back() += pattern[i];
+  }
+  return words;
+}
+
+bool RetryRule::spells_out(std::string_view queue) const {
+  return info.pattern.starts_with('^') && info.pattern.ends_with('$') &&
+         std::ranges::count(words, queue) > 0;
+}
+
+bool RetryRule::admits(const RuledQueue& queue) const {
+  if (spares(queue.name) || excepts(queue.name)) return false;
+  if (info.apply_to == kWorkQueues) return queue.is_work || spells_out(queue.name);
+  return info.apply_to != (queue.type == QueueType::quorum ? "classic_queues" : "quorum_queues");
+}
+
 Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
   if (info.name.empty() || info.name.size() > kNameBytesMax)
     return bad_request("the name of a retry rule must be 1 to 255 bytes long");
   const RetryOverride& settings = info.settings;
   if (info.apply_to != "queues" && info.apply_to != "classic_queues" &&
-      info.apply_to != "quorum_queues") {
-    return bad_request("apply-to: expected queues, classic_queues or quorum_queues, got '" +
-                       info.apply_to + "'");
+      info.apply_to != "quorum_queues" && info.apply_to != kWorkQueues) {
+    return bad_request(
+        "apply-to: expected queues, work_queues, classic_queues or quorum_queues, got '" +
+        info.apply_to + "'");
   }
+  if (info.except.size() > kExceptedQueuesMax ||
+      std::ranges::any_of(info.except,
+                          [](const auto& name) { return name.size() > kNameBytesMax; }))
+    return bad_request("except: expected at most 1000 names of up to 255 bytes");
   if (!settings.has_first_delay() && !settings.disables() &&
       (settings.needs_retries() || (settings.empty() && info.flow.empty())))
     return bad_request(kFirstDelayMissing);

@@ -11,21 +11,35 @@
 
 namespace tarry {
 
+inline constexpr std::string_view kWorkQueues = "work_queues";
+inline constexpr size_t kExceptedQueuesMax = 1000;
+
+/// What decides whether a rule is for a queue. It borrows the name.
+struct RuledQueue {
+  std::string_view name;
+  QueueType type;
+  bool is_work;  // work_queues.h
+};
+
+/// Returns the alternatives of a pattern without anchors, parentheses and escapes.
+std::vector<std::string> words_of_pattern(std::string_view pattern);
+
 /// A checked retry rule. It never changes, so queues can share it.
 struct RetryRule {
   RetryRuleInfo info;
   Pattern pattern;
   std::vector<Pattern::Clue> clues;
+  std::vector<std::string> words = words_of_pattern(info.pattern);
 
   /// A rule leaves its own dead-letter queue alone.
   bool spares(std::string_view queue) const { return info.settings.dead_letter_queue == queue; }
+  bool excepts(std::string_view queue) const { return std::ranges::count(info.except, queue) > 0; }
+  /// Says whether the pattern has the whole name, as ^a$ and ^(a|b)$ do.
+  bool spells_out(std::string_view queue) const;
   /// Says whether the rule is for this queue if its pattern matches.
-  bool admits(std::string_view queue, QueueType type) const {
-    return !spares(queue) &&
-           info.apply_to != (type == QueueType::quorum ? "classic_queues" : "quorum_queues");
-  }
-  bool covers(std::string_view queue, QueueType type) const {
-    return admits(queue, type) && pattern.matches(queue);
+  bool admits(const RuledQueue& queue) const;
+  bool covers(const RuledQueue& queue) const {
+    return admits(queue) && pattern.matches(queue.name);
   }
 };
 using SharedRetryRule = std::shared_ptr<const RetryRule>;

@@ -146,6 +146,9 @@ Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRul
   if (auto allowed = check_format(core, kMoveFormat, "rules for one type of queue");
       !allowed && info.apply_to != "queues")
     return allowed.error();
+  if (auto allowed = check_format(core, kJobFormat, "rules that leave queues out");
+      !allowed && (info.apply_to == kWorkQueues || !info.except.empty()))
+    return allowed.error();
   auto rule = refuse_if_slow(core, check_retry_rule(std::move(info)));
   if (rule && (gives_flow(**rule) || (*rule)->info.settings.delays)) {
     if (auto allowed = check_flow_format(core); !allowed) return allowed.error();

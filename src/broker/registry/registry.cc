@@ -6,6 +6,7 @@
 #include "broker/policy/queue_arguments.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
+#include "broker/policy/work_queues.h"
 #include "broker/registry/link_changes.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
@@ -334,16 +335,10 @@ bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& ident
                                   QueueEntry& entry) {
   vhost.mutex.check_exclusive();
   if (identity.type == QueueType::holding || identity.type == QueueType::stream) return false;
-  const auto winner = [&](bool (*is_of_kind)(const RetryRule&)) {
-    return vhost.retry_rules.winner(identity.name, [&](const RetryRule& one) {
-      return is_of_kind(one) && one.admits(identity.name, identity.type);
-    });
-  };
-  SharedRetryRule for_flow = winner(gives_flow);
+  const bool is_work = vhost.retry_rules.empty() || why_no_work_queue(identity, entry).empty();
+  auto [rule, for_flow, for_letters] = choose_rules(vhost, {identity.name, identity.type, is_work});
   const bool has_new_flow = for_flow != entry.flow().rule;
   if (has_new_flow) entry.changed_flow().rule = std::move(for_flow);
-  SharedRetryRule rule = winner(decides_retries);
-  const SharedRetryRule for_letters = dead_letter_rule(vhost, identity.name, identity.type);
   RuleTarget target = for_letters ? target_of(vhost, *for_letters) : RuleTarget();
   if (rule == entry.retry_rule && target == *entry.rule_target) return has_new_flow;
   entry.retry_rule = std::move(rule);

@@ -171,6 +171,7 @@ void fields(RetryRuleInfo& rule, Visitor& visit) {
   visit_retry_settings("settings", rule.settings, visit);
   visit({"apply_to", rule.apply_to != "queues"}, rule.apply_to);
   visit({"flow", !rule.flow.empty(), are_flow_values}, rule.flow);
+  visit({"except", !rule.except.empty()}, rule.except);
 }
 
 void fields(StreamBookmark& bookmark, Visitor& visit) {

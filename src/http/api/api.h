@@ -89,6 +89,7 @@ void add_search_routes(Router& router, Context& context);
 void add_retry_routes(Router& router, Context& context);
 void add_flow_routes(Router& router, Context& context);
 void add_retry_rule_routes(Router& router, Context& context);
+void add_protect_route(Router& router, Context& context);
 void add_binding_routes(Router& router, Context& context);
 void add_connection_routes(Router& router, Context& context);
 void add_consumer_routes(Router& router, Context& context);

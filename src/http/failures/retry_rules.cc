@@ -26,13 +26,9 @@ Json notes_json(const std::vector<QueueNote>& notes, const char* text_key) {
 }
 
 Json rule_json(const RetryRuleState& state) {
-  Json out = to_json(state.rule.settings);
-  out.update(to_json(state.rule.flow));
+  Json out = rule_fields(state.rule);
   out["vhost"] = state.rule.vhost;
   out["name"] = state.rule.name;
-  out["pattern"] = state.rule.pattern;
-  out["priority"] = state.rule.priority;
-  if (state.rule.apply_to != "queues") out["apply-to"] = state.rule.apply_to;
   out["queues"] = state.queues;
   out["without_dead_letter_exchange"] = state.without_dead_letter_exchange;
   out["with_unroutable_dead_letters"] = state.with_unroutable_dead_letters;
@@ -92,32 +88,18 @@ Response get_rule(Context& context, const Request& request) {
 
 void read_settings_of_rule(BodyReader& reader, RetryRuleInfo& rule) {
   auto others = words_of(kRuleFigures.substr(2));
-  others.insert(others.end(), {"pattern", "priority", "apply-to", "dry_run"});
+  others.insert(others.end(), {"pattern", "priority", "apply-to", "except", "dry_run"});
   for (const auto& item : reader.body().items()) {
     const std::string& key = item.key();
     if (find_setting(kRetryRows, key) || find_setting(kFlowRows, key) ||
         std::ranges::count(others, key) > 0)
       continue;
     reader.fail("unknown key '" + key + "': expected " + setting_names(kRetryRows) +
-                "; a rule also takes pattern, priority, apply-to and dry_run, and the flow "
+                "; a rule also takes pattern, priority, apply-to, except and dry_run, and the flow "
                 "settings " +
                 setting_names(kFlowRows));
   }
   if (auto read = read_rule_settings(reader.body(), rule); !read) reader.fail(read.error());
-}
-
-/// A misspelt dry run must not change anything, so every other parameter is refused.
-bool query_asks_for_dry_run(const Request& request, BodyReader& reader) {
-  bool asked = false;
-  for (const auto& [key, value] : request.query) {
-    if (key != "dry_run")
-      reader.fail("unknown query parameter '" + key + "': expected dry_run");
-    else if (value.empty() || value == "true" || value == "1")
-      asked = true;
-    else if (value != "false" && value != "0")
-      reader.fail("dry_run: got '" + value + "', expected true or false");
-  }
-  return asked;
 }
 
 /// A 204 has no body, so the numbers that retry-spec 44 asks for are also in the headers.
@@ -148,12 +130,12 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
                      {}};
   read_settings_of_rule(reader, rule);
   rule.apply_to = reader.text("apply-to", "queues");
-  const bool in_body = reader.flag("dry_run", false);
-  const bool in_query = query_asks_for_dry_run(*request, reader);
+  if (reader.has("except")) rule.except = reader.words("except");
+  const bool dry_run = asks_for_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   Login login = login_of(*request);
   login.unrestricted = request->caller.administrator();  // as for a policy
-  if (in_body || in_query) {
+  if (dry_run) {
     request->audit.is_dry_run = true;
     const auto preview = context.broker.retry_rules->preview(login, rule);
     return responder.send(preview ? Response::json(preview_json(*preview))
@@ -178,6 +160,30 @@ void delete_rule(Context& context, std::shared_ptr<Request> request, Responder r
 
 }  // namespace
 
+Json rule_fields(const RetryRuleInfo& rule) {
+  Json out = to_json(rule.settings);
+  out.update(to_json(rule.flow));
+  out["pattern"] = rule.pattern;
+  out["priority"] = rule.priority;
+  if (rule.apply_to != "queues") out["apply-to"] = rule.apply_to;
+  if (!rule.except.empty()) out["except"] = rule.except;
+  return out;
+}
+
+/// A misspelt dry run must not change anything, so every other parameter is refused.
+bool asks_for_dry_run(const Request& request, BodyReader& reader) {
+  bool asked = reader.flag("dry_run", false);
+  for (const auto& [key, value] : request.query) {
+    if (key != "dry_run")
+      reader.fail("unknown query parameter '" + key + "': expected dry_run");
+    else if (value.empty() || value == "true" || value == "1")
+      asked = true;
+    else if (value != "false" && value != "0")
+      reader.fail("dry_run: got '" + value + "', expected true or false");
+  }
+  return asked;
+}
+
 void add_retry_rule_routes(Router& router, Context& context) {
   const Routes add{router, context, "Retries", Access::policymaker};
   const char* path = "/api/retry-rules/{vhost}/{name}";
@@ -191,8 +197,11 @@ void add_retry_rule_routes(Router& router, Context& context) {
       "200 201 204")
       .on(Work::survey)
       .query({kDryRun})
-      .body(
-          {{"pattern", Field::text, kRequired}, {"priority", Field::integer}, "apply-to", kDryRun})
+      .body({{"pattern", Field::text, kRequired},
+             {"priority", Field::integer},
+             "apply-to",
+             {"except", Field::words},
+             kDryRun})
       .body(fields_of(kRetryRows))
       .body(fields_of(kFlowRows))
       .produces("application/json")

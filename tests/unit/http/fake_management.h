@@ -436,6 +436,9 @@ struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
   Result<RetryRulePreview, PeerError> preview(const Login&, RetryRuleInfo rule) override {
     return RetryRulePreview{{rule}};
   }
+  Result<Protection, PeerError> plan_protection(const Login&, const ProtectRequest&) override {
+    return Protection();
+  }
   void put(const Login&, RetryRuleInfo, Answer<bool> answer) override { give(answer, true); }
   void remove(std::string, std::string, Answer<void> answer) override { give(answer); }
 };

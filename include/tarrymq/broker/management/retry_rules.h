@@ -46,6 +46,33 @@ struct RetryRulePreview {
   std::vector<QueueNote> overruled{};   // The text names the rule that wins.
 };
 
+/// What `protect` is asked for. Whatever is unset stays as it is, or is chosen for a new rule.
+struct ProtectRequest {
+  std::string vhost, name, pattern;
+  FieldTable defaults{};   // A new rule begins with these settings.
+  FieldTable suggested{};  // These only fill gaps.
+  FieldTable given{};
+  std::vector<std::string> off{};  // the settings to remove
+  std::optional<int64_t> priority{};
+  std::optional<std::string> apply_to{};
+  std::optional<std::vector<std::string>> except{};
+};
+
+/// The rule that `protect` would write, and its effect.
+struct Protection {
+  enum class Degree : uint8_t { none, partial, full };
+  RetryRuleInfo rule;
+  std::optional<RetryRuleInfo> before;
+  std::vector<std::string> based_on;  // the broader rules whose values a new one has copied
+  std::map<std::string, Degree> queues;
+  std::map<std::string, NamedQueues> left_out, warnings;  // by the reason and by the sentence
+
+  void warn(const std::string& queue, const std::string& sentence) {
+    const bool fits = warnings.size() < NamedQueues::kNamesMax || warnings.contains(sentence);
+    warnings[fits ? sentence : "A narrower pattern shows more warnings."].add(queue);
+  }
+};
+
 /// An invalid rule is error 400, and a missing vhost or rule is 404.
 class RetryRuleOperations {
  public:
@@ -56,6 +83,9 @@ class RetryRuleOperations {
   virtual std::vector<RetryRuleState> list(const std::string& vhost) = 0;
   virtual std::optional<RetryRuleState> find(const std::string& vhost, const std::string& name) = 0;
   virtual Result<RetryRulePreview, PeerError> preview(const Login& login, RetryRuleInfo rule) = 0;
+  /// Changes nothing, and visits every queue of the vhost.
+  virtual Result<Protection, PeerError> plan_protection(const Login& login,
+                                                        const ProtectRequest& request) = 0;
   /// Queues that are declared after the call see the change. The answer comes when it is durable
   /// and has reached all other queues. It is true if the rule is new. The user needs rights only
   /// for the dead-letter queue, which is declared if it is missing.

@@ -1,0 +1,215 @@
+// Chooses the name, the priority, the exceptions and the values of the rule that `protect` writes.
+#include <algorithm>
+#include <cctype>
+
+#include "broker/management/protection.h"
+#include "broker/policy/dead_letter_way.h"
+#include "broker/policy/rule_changes.h"
+#include "broker/policy/work_queues.h"
+#include "broker/registry/registry_reader.h"
+#include "broker/vhost/walk.h"
+#include "broker/wording.h"
+#include "tarrymq/queue/setting_table.h"
+
+namespace tarry {
+namespace {
+
+constexpr std::string_view kProtectPrefix = "protect-";
+/// A rule that somebody writes by hand has the priority 0, and should win.
+constexpr int64_t kProtectPriority = -100, kProtectPriorityStep = 10;
+
+/// What such a rule lacks has been turned off on purpose.
+bool is_from_protect(const RetryRuleInfo& rule) {
+  return rule.settings.has_first_delay() &&
+         (rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
+}
+
+/// A list of delays and a formula replace each other.
+void lay_values_over(FieldTable& values, const FieldTable& upper) {
+  if (upper.find("min")) values.erase("delays");
+  for (const char* key : {"min", "multiplier"}) {
+    if (upper.find("delays")) values.erase(key);
+  }
+  for (const auto& [key, value] : upper.entries) values.set(key, value);
+}
+
+class ProtectionDraft {
+ public:
+  ProtectionDraft(RegistryReader& reader, const Vhost& vhost, const ProtectRequest& request,
+                  const Pattern& pattern)
+      : reader_(reader), vhost_(vhost), request_(request), pattern_(pattern) {}
+
+  Result<Protection, PeerError> make() && {
+    rule_ = {vhost_.name, request_.name.empty() ? default_name() : request_.name, "", 0, {}};
+    if (const auto present = vhost_.retry_rules.find(rule_.name))
+      out_.before = rule_ = present->info;
+    rule_.pattern = request_.pattern;
+    if (!is_from_protect(rule_)) {
+      values_ = request_.defaults;
+      if (rule_.apply_to == "queues") rule_.apply_to = kWorkQueues;
+    }
+    rule_.apply_to = request_.apply_to.value_or(rule_.apply_to);
+    lay_values_over(values_, values_of(rule_));
+    if (!out_.before) rank();
+    rule_.priority = request_.priority.value_or(rule_.priority);
+    if (auto merged = merge(); !merged) return merged.error();
+    rule_.except = request_.except.value_or(rule_.except);
+    if (rule_.apply_to == kWorkQueues) except_dead_letter_queues();
+    return std::move(out_);
+  }
+
+ private:
+  std::string default_name() {
+    std::string name, stem(kProtectPrefix);
+    reader_.each(vhost_.retry_rules, [&](const auto& named) {
+      const RetryRuleInfo& other = named.second->info;
+      if (other.pattern == request_.pattern && is_from_protect(other)) name = other.name;
+    });
+    if (!name.empty()) return name;
+    for (const char c : request_.pattern.substr(0, 100)) {
+      const bool is_plain = std::isalnum(static_cast<unsigned char>(c)) != 0 || c == '_';
+      if (is_plain || stem.back() != '-') stem += is_plain ? c : '-';
+    }
+    if (stem == kProtectPrefix) stem += "all";
+    if (stem.back() == '-') stem.pop_back();
+    name = stem;
+    for (int n = 2; vhost_.retry_rules.find(name); ++n) name = stem + "-" + std::to_string(n);
+    return name;
+  }
+
+  /// Visits the matching work queues. The words of all patterns stand for those to come.
+  void each_sample(const std::function<void(const RuledQueue&)>& visit) {
+    const RetryRule own{rule_, pattern_, {}};
+    const auto offer = [&](const RuledQueue& queue) {
+      if (queue.type != QueueType::stream && own.covers(queue)) visit(queue);
+    };
+    const auto offer_words = [&](const RetryRule& rule) {
+      for (const std::string& word : rule.words) {
+        for (const std::string& name : {word, word + "~"}) {
+          if (!vhost_.find_queue(name)) offer({name, QueueType::classic, true});
+        }
+      }
+    };
+    offer_words(own);
+    reader_.each(vhost_.retry_rules, [&](const auto& named) { offer_words(*named.second); });
+    reader_.each_queue_by_name(vhost_, pattern_.prefix(),
+                               [&](const QueueEntry& entry) { offer(ruled_queue(entry)); });
+  }
+
+  /// A new rule takes nothing away. It goes below the rules that have only some of its queues, and
+  /// above those that have all of them, with whose values it begins.
+  void rank() {
+    std::set<SharedRetryRule> rivals;
+    each_sample([&](const RuledQueue& queue) {
+      const ChosenRules chosen = choose_rules(vhost_, queue);
+      rivals.insert({chosen.retries, chosen.flow, chosen.letters});
+    });
+    rivals.erase(nullptr);
+    std::vector<SharedRetryRule> broader(rivals.begin(), rivals.end());
+    int64_t ceiling = int64_t{INT32_MAX} + 1;
+    each_sample([&](const RuledQueue& queue) {
+      std::erase_if(broader, [&](const SharedRetryRule& other) {
+        if (other->covers(queue) || other->spares(queue.name)) return false;
+        ceiling = std::min(ceiling, other->info.priority);
+        return true;
+      });
+    });
+    std::ranges::sort(broader, [](const auto& a, const auto& b) { return outranks(*b, *a); });
+    int64_t priority = std::min(kProtectPriority, ceiling - kProtectPriorityStep);
+    for (const SharedRetryRule& other : broader) {
+      const int64_t floor = other->info.priority;
+      if (ceiling - floor < 2 && !request_.priority) break;
+      priority = floor + std::min(kProtectPriorityStep, (ceiling - floor) / 2);
+      if (is_from_protect(other->info)) values_ = {};
+      lay_values_over(values_, values_of(other->info));
+      if (other->info.settings.disables()) values_.erase("type");
+      out_.based_on.push_back(other->info.name);
+    }
+    rule_.priority = std::max<int64_t>(priority, INT32_MIN);
+  }
+
+  Result<void, PeerError> merge() {
+    for (const auto& [key, value] : request_.suggested.entries) {
+      if (!values_.find(key)) values_.set(key, value);
+    }
+    for (const std::string& key : request_.off) {
+      values_.erase(key);
+      for (const SettingKey& row : kFlowRows) {
+        if (row.needs && row.needs == key) values_.erase(row.name);
+        // This keeps a framework from turning it on again.
+        if (row.name == key && row.values.type == ValueRange::Type::boolean)
+          values_.set(key, FieldValue::boolean(false));
+      }
+    }
+    lay_values_over(values_, request_.given);
+    rule_.settings = retry_override_of(values_);
+    rule_.flow = {};
+    for (const SettingKey& row : kFlowRows) {
+      if (const FieldValue* value = values_.find(row.name)) rule_.flow.set(row.name, *value);
+    }
+    if (rule_.settings.delays && rule_.settings.multiplier)
+      return bad_request("multiplier: the rule has a list of delays, so this requires min");
+    if (!rule_.settings.has_first_delay() || rule_.settings.disables())
+      return bad_request("protection needs retries; to end it, remove rule '" + rule_.name + "'");
+    return {};
+  }
+
+  /// Adds the queues that only their sources show to be dead-letter queues.
+  void except_dead_letter_queues() {
+    std::set<std::string> names, exchanges;
+    std::set<QueueId> targets;
+    reader_.each(vhost_.retry_rules, [&](const auto& named) {
+      names.insert(named.second->info.settings.dead_letter_queue.value_or(""));
+    });
+    reader_.each_queue_by_name(vhost_, "", [&](const QueueEntry& entry) {
+      const DeadLetterWay way = dead_letter_way(entry);
+      names.insert(way.queue());
+      // The target of a wait queue is a work queue.
+      if (!way.exchange || !ruled_queue(entry).is_work || entry.definition.find("message-ttl") ||
+          dead_letters_to_itself(vhost_, entry, way))
+        return;
+      if (!way.key) exchanges.insert(*way.exchange);
+      VhostWalk lookup(vhost_);
+      RouteResult route;
+      walk_route(lookup, {*way.exchange, way.key ? *way.key : entry.identity().name, {}, {}},
+                 route);
+      targets.insert(route.queues.begin(), route.queues.end());
+    });
+    const RetryRule own{rule_, pattern_, {}};
+    reader_.each_queue_by_name(vhost_, pattern_.prefix(), [&](const QueueEntry& entry) {
+      const std::string& name = entry.identity().name;
+      bool is_target = names.contains(name) || targets.contains(entry.handle->id);
+      for (const std::string& source : entry.sources.view())
+        is_target |= exchanges.contains(source);
+      const bool relies_on_rule = entry.retry_rule && entry.retry_rule->info.name == rule_.name &&
+                                  entry.handle->figures()[Figure::consumers] > 0;
+      if (is_target && !relies_on_rule && !entry.declared->dead_letter_exchange &&
+          own.covers(ruled_queue(entry)) && !own.spells_out(name) &&
+          rule_.except.size() < kExceptedQueuesMax)
+        rule_.except.push_back(name);
+    });
+  }
+
+  RegistryReader& reader_;
+  const Vhost& vhost_;
+  const ProtectRequest& request_;
+  const Pattern& pattern_;
+  Protection out_;
+  RetryRuleInfo& rule_ = out_.rule;
+  FieldTable values_;
+};
+
+}  // namespace
+
+Result<Protection, PeerError> draft_protection(const Core& core, const ProtectRequest& request) {
+  const auto pattern = Pattern::compile(request.pattern);
+  if (!pattern) return bad_request("pattern: " + pattern.error());
+  if (too_slow_on_names(core.registry, request.vhost, *pattern))
+    return bad_request("pattern: " + PatternScan::too_slow(request.pattern));
+  RegistryReader reader(core);
+  const auto vhost = core.registry.find_vhost(request.vhost);
+  if (!vhost) return no_vhost(request.vhost);
+  return ProtectionDraft(reader, *vhost, request, *pattern).make();
+}
+
+}  // namespace tarry

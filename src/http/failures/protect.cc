@@ -1,0 +1,283 @@
+// The route behind `tarrymqctl protect` and the button on a queue's page.
+#include "http/api/auditor.h"
+#include "http/failures/frameworks.h"
+#include "http/json/filter_json.h"
+#include "http/json/retry_json.h"
+#include "tarrymq/broker/management/audit.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/queue/setting_table.h"
+#include "tarrymq/runtime/lower_case.h"
+
+namespace tarry::http {
+namespace protect {
+
+using Degree = Protection::Degree;
+using Sentences = std::vector<std::string>;
+
+/// The delays outlast a weekend, even if the jitter shortens each of them.
+constexpr const char* kDefaults = R"({
+  "delays": "1s,5s,15s,1m,5m,15m,30m,1h,2h,4h,6h,6h,12h,12h,12h,12h,12h,12h", "jitter": 20,
+  "dead_letter_queue": "failed-messages", "breaker_failures": 5, "breaker_hold_max": "7d",
+  "isolate_suspects": true})";
+
+FieldTable values_in(const Json& object, BodyReader& reader) {
+  RetryRuleInfo rule;
+  if (auto read = read_rule_settings(object, rule); !read) reader.fail(read.error());
+  return values_of(rule);
+}
+
+const Framework* read_framework(BodyReader& reader) {
+  const std::string given = reader.text("framework");
+  if (given.empty()) return nullptr;
+  std::string word = in_lower_case(given), known;
+  std::erase_if(word, [](char c) { return c < 'a' || c > 'z'; });
+  for (const Framework& one : kFrameworks) {
+    if (one.name == word || std::ranges::count(words_of(one.spellings), word) > 0) return &one;
+    known.append(known.empty() ? "" : ", ").append(one.name);
+  }
+  reader.fail("framework: got '" + given + "', expected one of " + known);
+  return nullptr;
+}
+
+ProtectRequest read_request(const std::string& vhost, BodyReader& reader,
+                            const Framework* framework) {
+  ProtectRequest out{vhost, reader.text("name"), reader.required_text("pattern")};
+  out.defaults = values_in(Json::parse(kDefaults), reader);
+  if (framework) out.suggested = values_in(Json::parse(framework->values), reader);
+  out.given = values_in(reader.body(), reader);
+  if (reader.has("priority")) out.priority = reader.integer("priority", 0, INT32_MIN, INT32_MAX);
+  out.apply_to = reader.optional_text("apply-to");
+  if (reader.has("except")) out.except = reader.words("except");
+  for (std::string key : reader.words("off")) {
+    std::ranges::replace(key, '-', '_');
+    for (const auto& [part, setting] : {std::pair{"breaker", "breaker_failures"},
+                                        {"suspects", "isolate_suspects"},
+                                        {"deadline", "job_deadline"},
+                                        {"groups", "group_by"}}) {
+      if (key == part) key = setting;
+    }
+    if (key == "except") {
+      out.except.emplace();
+    } else if (!find_setting(kRetryRows, key) && !find_setting(kFlowRows, key)) {
+      reader.fail(
+          "off: got '" + key +
+          "', expected breaker, suspects, deadline, groups, except or a setting such as jitter");
+    }
+    if (reader.has(key.c_str())) reader.fail(key + " is both set and turned off");
+    out.off.push_back(std::move(key));
+  }
+  return out;
+}
+
+void check_consumers(Context& context, const std::vector<ConsumerView>& consumers,
+                     Protection& plan) {
+  struct Seen {
+    bool acks = false, no_ack = false, unlimited = false;
+  };
+  std::map<std::string_view, Seen> seen;
+  for (const auto& [vhost, queue, consumer] : consumers) {
+    Seen& one = seen[queue];
+    (consumer.no_ack ? one.no_ack : one.acks) = true;
+    if (consumer.no_ack || consumer.prefetch > 0) continue;
+    const auto connection = context.broker.connections->find(consumer.connection);
+    const auto channel = connection ? connection->channel(consumer.channel) : nullptr;
+    one.unlimited |= channel && channel->global_prefetch == 0;
+  }
+  for (auto& [queue, degree] : plan.queues) {
+    if (degree == Degree::none) continue;
+    const Seen one = seen[queue];
+    if (one.no_ack)
+      plan.warn(queue,
+                "A consumer uses automatic acknowledgements, so a message that fails there is "
+                "lost. Let it acknowledge after the work.");
+    if (one.unlimited)
+      plan.warn(queue,
+                "A consumer has no prefetch limit, so it takes the whole backlog before a breaker "
+                "or a group can hold it back. Set one, such as 10.");
+    if (!one.acks && !one.no_ack)
+      plan.warn(queue,
+                "It has no consumers to check. Repeat this when the workers run, unless they poll "
+                "with basic.get.");
+    if (one.no_ack || one.unlimited) degree = one.acks ? Degree::partial : Degree::none;
+  }
+}
+
+Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
+  const RetrySettings retry = with_override({}, rule.settings);
+  const RetrySchedule schedule =
+      retry_schedule(retry, rule.settings.limit.value_or(retry.default_limit()));
+  const FlowSettings flow = flow_settings_of(rule.flow);
+  const auto& target = rule.settings.dead_letter_queue;
+  Sentences out{schedule.delays_ms.empty()
+                    ? "A message that fails is not retried."
+                    : "A message that fails is retried " +
+                          counted(schedule.deliveries_max - 1, "time", "times") + " over about " +
+                          rough_duration_text(schedule.total_ms) + ", first after " +
+                          duration_text(schedule.delays_ms[0]) + "."};
+  out[0] += flow.group_order == GroupOrder::strict ? " Then its group halts."
+            : target                               ? " Then it goes to the queue '" + *target + "'."
+                     : " Then it is dropped, unless its queue has a dead-letter exchange.";
+  if (flow.breaker_failures > 0) {
+    out.push_back("After failures of " + counted(flow.breaker_failures, "message", "messages") +
+                  " in a row, a breaker waits out the outage for up to " +
+                  duration_text(flow.breaker_hold_max_ms) + ", which uses up no retries.");
+  }
+  if (flow.isolate_suspects)
+    out.emplace_back(
+        "A deployment costs no attempt, and a crash counts only against the message that causes "
+        "it.");
+  if (const FieldValue* key = rule.flow.find("group_by"))
+    out.push_back("Messages are grouped by " + key->to_text() + ", and the groups take turns.");
+  if (const FieldValue* key = rule.flow.find("job_due_by"))
+    out.push_back("A message waits in the broker until the time in " + key->to_text() + ".");
+  if (flow.job_deadline_ms > 0)
+    out.push_back("A job that exceeds the deadline of " + duration_text(flow.job_deadline_ms) +
+                  " is retried, even if it still runs.");
+  out.emplace_back(flow.retry_rejected ? "A rejection without requeue is retried too."
+                                       : "A rejection without requeue is dead-lettered at once.");
+  if (!flow.retry_rejected && !has_framework)
+    out.back() += " Many frameworks fail that way, so name yours (--framework).";
+  return out;
+}
+
+Sentences changes_between(const Json& before, const Json& after) {
+  Sentences out;
+  Json both = before;
+  both.update(after);
+  for (const auto& item : both.items()) {
+    const SettingKey* row = find_setting(kRetryRows, item.key());
+    if (!row) row = find_setting(kFlowRows, item.key());
+    const auto shown = [&](const Json& rule) {
+      const Json value = rule.value(item.key(), Json("none"));
+      if (value.is_number() && row && row->values.type == ValueRange::Type::duration)
+        return duration_text(value.get<uint64_t>());
+      return value.is_string() ? value.get<std::string>()
+                               : value.dump(-1, ' ', false, Json::error_handler_t::replace);
+    };
+    if (shown(before) != shown(after))
+      out.push_back(item.key() + ": from " + shown(before) + " to " + shown(after));
+  }
+  return out;
+}
+
+std::string some_names(const NamedQueues& queues) {
+  constexpr uint64_t kShownMax = 20;
+  std::string text;
+  uint64_t shown = 0;
+  for (const std::string& name : queues.names) {
+    if (shown == kShownMax) return text + " and " + std::to_string(queues.count - shown) + " more";
+    text += (shown++ == 0 ? "" : ", ") + name;
+  }
+  return text;
+}
+
+void put_coverage(Json& out, const Protection& plan) {
+  std::map<Degree, NamedQueues> by_degree;
+  for (const auto& [queue, degree] : plan.queues) by_degree[degree].add(queue);
+  Sentences lines;
+  for (const auto& [degree, key, label] :
+       {std::tuple{Degree::full, "protected", "Protected: "},
+        {Degree::partial, "partly_protected", "Protected, except as the warnings say: "},
+        {Degree::none, "unprotected", "Not protected by this rule: "}}) {
+    out[key] = by_degree[degree].names;
+    if (by_degree[degree].count > 0) lines.push_back(label + some_names(by_degree[degree]));
+  }
+  if (lines.empty())
+    lines.emplace_back(
+        "No work queue matches yet. The rule applies to those that are declared later.");
+  out["queues"] = by_degree[Degree::full].count + by_degree[Degree::partial].count;
+  out["left_out"] = Json::array();
+  for (const auto& [reason, queues] : plan.left_out) {
+    lines.push_back("Left out (" + reason + "): " + some_names(queues));
+    for (const std::string& queue : queues.names)
+      out["left_out"].push_back({{"queue", queue}, {"reason", reason}});
+  }
+  if (!plan.left_out.empty())
+    lines.emplace_back(
+        "If one of those is a work queue, protect it by its whole name, as in '^name$'.");
+  for (const std::string& rule : plan.based_on)
+    lines.push_back("The rule begins with the values of rule '" + rule +
+                    "', and does not follow its later changes.");
+  out["coverage"] = lines;
+}
+
+Json report(const ProtectRequest& asked, const Protection& plan, const Framework* framework) {
+  const Json rule = rule_fields(plan.rule);
+  Json out = rule;
+  out.update({{"vhost", plan.rule.vhost}, {"name", plan.rule.name}, {"created", !plan.before}});
+  out["changes"] = plan.before ? changes_between(rule_fields(*plan.before), rule) : Sentences();
+  out["summary"] = fate_of_a_failure(plan.rule, framework != nullptr);
+  put_coverage(out, plan);
+  Sentences warnings;
+  for (const auto& [sentence, queues] : plan.warnings)
+    warnings.push_back(some_names(queues) + ": " + sentence);
+  for (const auto& [key, value] : asked.suggested.entries) {
+    const FieldValue* kept = plan.rule.flow.find(key);
+    if (kept && !kept->equivalent(value) && !asked.given.find(key))
+      warnings.push_back("The rule keeps " + key + " " + kept->to_text() +
+                         ", although the framework's value is " + value.to_text() + ".");
+  }
+  out["warnings"] = warnings;
+  out["configuration"] = words_of(framework ? framework->lines : "", '\n');
+  out["configuration_note"] = framework ? framework->note : "";
+  for (const Framework& one : kFrameworks) out["frameworks"].push_back(one.name);
+  return out;
+}
+
+void serve(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
+    return responder.send(std::move(*refusal));
+  BodyReader reader(*request);
+  const Framework* framework = read_framework(reader);
+  const ProtectRequest asked = read_request(request->capture(0), reader, framework);
+  const bool dry_run = asks_for_dry_run(*request, reader);
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  Login login = login_of(*request);
+  login.unrestricted = request->caller.administrator();  // as for any rule
+  const auto go_on = [=, &context](const std::vector<ConsumerView>& consumers) {
+    auto plan = context.broker.retry_rules->plan_protection(login, asked);
+    if (!plan) return responder.send(error_response(plan.error()));
+    check_consumers(context, consumers, *plan);
+    Json out = report(asked, *plan, framework);
+    out["dry_run"] = dry_run;
+    const Json before = plan->before ? rule_fields(*plan->before) : Json(),
+               after = rule_fields(plan->rule);
+    request->audit.is_dry_run = dry_run || before == after;
+    request->audit.value = {{"name", plan->rule.name}, {"old", before}, {"new", after}};
+    if (dry_run) return responder.send(Response::json(out));
+    context.broker.retry_rules->put(login, plan->rule, answer_by(responder, [out](bool is_new) {
+                                      return Response::json(out, is_new ? 201 : 200);
+                                    }));
+  };
+  context.broker.connections->consumers({asked.vhost},
+                                        answer_later<std::vector<ConsumerView>>(responder, go_on));
+}
+
+/// The path does not have the rule's name, so the auditor cannot look the rule up.
+void amend_audit(AuditEvent& event, const Request& request, const Json&, bool) {
+  event.name = audit_text(request.audit.value, "name");
+  event.old_value = audit_field(request.audit.value, "old");
+  event.new_value = audit_field(request.audit.value, "new");
+}
+
+}  // namespace protect
+
+void add_protect_route(Router& router, Context& context) {
+  const Routes add{router, context, "Retries", Access::policymaker};
+  add(kPut, "/api/protect/{vhost}", protect::serve,
+      "Writes or amends a retry rule with good values, and says what defeats it", "200 201")
+      .on(Work::survey)
+      .query({kDryRun})
+      .strict_body({{"pattern", Field::text, kRequired},
+                    "name framework apply-to",
+                    {"priority", Field::integer},
+                    {"except off", Field::words},
+                    kDryRun})
+      .body(fields_of(kRetryRows))
+      .body(fields_of(kFlowRows))
+      .produces("application/json")
+      .audit({.kind = "retry_rule", .text = "the retry rule", .amend = protect::amend_audit});
+}
+
+}  // namespace tarry::http
