@@ -121,7 +121,7 @@ def test_f1_a_redeclaration_compares_the_arguments_but_not_the_override(api: Api
 
 
 def test_f2_a_declaration_needs_its_own_prerequisites(api: Api) -> None:
-    api.rule("r", "", min=100, group_by="queue")
+    api.rule("r", "", group_by="queue")
     assert "requires x-group-by" in refusal(api, {"x-group-rate": 1})
     assert "requires x-breaker-failures" in refusal(api, {**RETRY, "x-breaker-hold-max": 1})
     assert "requires retries" in refusal(api, {"x-breaker-failures": 5})

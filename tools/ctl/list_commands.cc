@@ -181,7 +181,7 @@ void remark_on_unknown(Session& session, const List& what, const std::string& at
   }
 }
 
-/// Gathers the flow settings of a retry rule in one column, because nine would be too wide.
+/// Gathers the flow settings of a retry rule in one column, because one for each would be too wide.
 void add_flow_column(Json& rule, Format format) {
   Json flow = Json::object();
   for (const tarry::SettingKey& key : tarry::kFlowRows) {

@@ -177,7 +177,8 @@ class FlowManager final : public FlowOperations {
 
 Result<void, PeerError> set_flow_override(const Core& core, QueueEntry& entry,
                                           const FlowValues& changes, DefinitionBatch& batch) {
-  if (auto allowed = check_flow_format(core); !allowed && !changes.empty()) return allowed;
+  if (auto allowed = check_flow_format(core, changes); !allowed) return allowed;
+  entry.has_older_override = false;
   entry.changed_flow().changes = changes;
   definition::put_queue(entry, batch);
   return {};

@@ -142,6 +142,7 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {
   const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
+  if (auto allowed = check_flow_format(core, info.flow); !allowed) return allowed.error();
   if (auto allowed = check_settings_format(core, info.settings); !allowed) return allowed.error();
   if (auto allowed = check_format(core, kMoveFormat, "rules for one type of queue");
       !allowed && info.apply_to != "queues")
@@ -150,7 +151,7 @@ Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRul
       !allowed && (info.apply_to == kWorkQueues || !info.except.empty()))
     return allowed.error();
   auto rule = refuse_if_slow(core, check_retry_rule(std::move(info)));
-  if (rule && (gives_flow(**rule) || (*rule)->info.settings.delays)) {
+  if (rule && (*rule)->info.settings.delays) {
     if (auto allowed = check_flow_format(core); !allowed) return allowed.error();
   }
   if (rule && !present && !definitions_may_grow())

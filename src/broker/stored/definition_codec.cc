@@ -130,9 +130,11 @@ void fields(StoredQueue& queue, Visitor& visit) {
   RetryOverride& changes = queue.retry_override;
   visit_retry_settings({"retry_override", !changes.empty() && !queue.adds_retries}, changes, visit);
   visit_retry_settings({"added_retries", !changes.empty() && queue.adds_retries}, changes, visit);
-  // These two fields make an older release refuse the queue, whose arguments it would ignore.
+  // These four fields make an older release refuse the queue, whose settings it would misread.
   visit({"flow_arguments", queue.heeds_flow_arguments}, queue.heeds_flow_arguments);
   visit({"stream_source", queue.heeds_stream_source}, queue.heeds_stream_source);
+  visit({"job_arguments", queue.has_job_arguments}, queue.has_job_arguments);
+  visit({"job_override", queue.has_job_override}, queue.has_job_override);
   visit({"flow_override", !queue.flow_override.empty(), are_flow_values}, queue.flow_override);
   Pause pause = queue.pause.value_or(Pause());
   visit({"pause_note", queue.pause.has_value()}, pause.note);
@@ -172,6 +174,9 @@ void fields(RetryRuleInfo& rule, Visitor& visit) {
   visit({"apply_to", rule.apply_to != "queues"}, rule.apply_to);
   visit({"flow", !rule.flow.empty(), are_flow_values}, rule.flow);
   visit({"except", !rule.except.empty()}, rule.except);
+  // An older release would take a list of sources for the name of one header.
+  bool has_job_settings = needs_job_format(rule.flow);
+  visit({"job_settings", has_job_settings}, has_job_settings);
 }
 
 void fields(StreamBookmark& bookmark, Visitor& visit) {
@@ -416,6 +421,9 @@ std::string queue_value(const QueueEntry& entry) {
   queue.heeds_flow_arguments = !entry.ignores_flow_arguments && needs_flow_format(entry.arguments);
   queue.heeds_stream_source = entry.stream_source() != nullptr;
   queue.flow_override = entry.flow().changes;
+  queue.has_job_arguments =
+      !entry.has_older_arguments && arguments_need_job_format(entry.arguments);
+  queue.has_job_override = !entry.has_older_override && needs_job_format(queue.flow_override);
   queue.pause = entry.flow().pause;
   return value_of(std::move(queue));
 }

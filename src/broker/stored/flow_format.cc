@@ -7,14 +7,50 @@
 #include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
+namespace {
+
+bool is_job_setting(const SettingKey* key) {
+  return key && key >= find_setting(kFlowRows, "job_due_by");
+}
+
+bool has_job_settings(const FieldTable& table, const char* SettingKey::*naming) {
+  return std::ranges::any_of(table.entries, [naming](const auto& given) {
+    const SettingKey* key = find_setting(kFlowRows, given.first, naming);
+    const std::string* text = given.second.text();
+    if (key != find_setting(kFlowRows, "group_by") || !text) return is_job_setting(key);
+    return *text == "type" || text->starts_with("json:") || key->values.words_in(*text).size() > 1;
+  });
+}
+
+}  // namespace
 
 Result<void, PeerError> check_flow_format(const Core& core) {
   return check_format(core, kFlowFormat, "flow settings, pauses and lists of delays");
 }
 
+Result<void, PeerError> check_flow_format(const Core& core, const FlowValues& values) {
+  if (values.empty()) return {};
+  if (!needs_job_format(values)) return check_flow_format(core);
+  return check_format(
+      core, kJobFormat,
+      "job_due_by, job_deadline, retry_rejected and keys from type, json or a list");
+}
+
+bool needs_job_format(const FlowValues& values) {
+  return has_job_settings(values, &SettingKey::name);
+}
+
+bool arguments_need_job_format(const FieldTable& arguments) {
+  return has_job_settings(arguments, &SettingKey::argument);
+}
+
+bool is_job_argument(std::string_view argument) {
+  return is_job_setting(find_setting(kFlowRows, argument, &SettingKey::argument));
+}
+
 bool needs_flow_format(std::string_view argument) {
-  return argument == kRetryDelaysArgument ||
-         find_setting(kFlowRows, argument, &SettingKey::argument);
+  const SettingKey* key = find_setting(kFlowRows, argument, &SettingKey::argument);
+  return argument == kRetryDelaysArgument || (key && !is_job_setting(key));
 }
 
 bool needs_flow_format(const FieldTable& arguments) {
@@ -26,6 +62,7 @@ FieldTable heeded_arguments(const QueueEntry& entry) {
   FieldTable heeded = entry.arguments;
   std::erase_if(heeded.entries, [&entry](const auto& given) {
     return (entry.ignores_flow_arguments && needs_flow_format(given.first)) ||
+           (entry.has_older_arguments && is_job_argument(given.first)) ||
            (entry.ignores_stream_source && given.first == kStreamSource);
   });
   return heeded;

@@ -13,11 +13,13 @@ namespace {
 /// they are valid and the format allows it, and otherwise the queue opens without them.
 bool must_ignore_flow_arguments(const Core& core, const std::string& vhost, QueueDeclare declare) {
   saturate_amounts(declare.arguments);
-  std::erase_if(declare.arguments.entries,
-                [](const auto& given) { return given.first == kStreamSource; });
+  std::erase_if(declare.arguments.entries, [](const auto& given) {
+    return given.first == kStreamSource || is_job_argument(given.first);
+  });
   const auto checked = check_queue(vhost, declare);
   auto usable = checked ? check_flow_format(core) : checked.error();
-  if (usable && respell_arguments(declare.arguments))
+  if (usable &&
+      (respell_arguments(declare.arguments) || arguments_need_job_format(declare.arguments)))
     usable = PeerError::precondition_failed("a value has a spelling that was not valid then");
   log_for("broker")->warn("the flow arguments that an older release stored for {} {}",
                           queue_named(declare.name, vhost),
@@ -42,13 +44,23 @@ Result<CheckedQueue, PeerError> check_stored_queue(const Core& core, const std::
         "and declare it again to have it fed",
         queue_named(declare.name, vhost));
   }
+  entry.has_older_override = !stored.has_job_override;
+  entry.has_older_arguments =
+      !stored.has_job_arguments && arguments_need_job_format(declare.arguments);
+  for (const auto& [argument, value] : declare.arguments.entries) {
+    if (!entry.has_older_arguments || !is_job_argument(argument)) continue;
+    log_for("broker")->warn(
+        "the {} that an older release stored for {} has no effect; a rule or an override can set "
+        "it",
+        argument, queue_named(declare.name, vhost));
+  }
   const auto check = [&] {
-    if (!entry.ignores_flow_arguments && !entry.ignores_stream_source)
-      return check_queue(vhost, declare);
+    if (!entry.ignores_flow_arguments && !entry.ignores_stream_source && !entry.has_older_arguments)
+      return check_queue(vhost, declare, RetriesFrom::anywhere);
     entry.arguments = declare.arguments;
     QueueDeclare heeded = declare;
     heeded.arguments = heeded_arguments(entry);
-    return check_queue(vhost, heeded);
+    return check_queue(vhost, heeded, RetriesFrom::anywhere);
   };
   auto checked = check();
   if (!checked) {

@@ -76,12 +76,13 @@ std::optional<std::string> argument_complaint(const QueueArgument& row, const Fi
 
 /// Needs the queue's retry settings and priorities in `queue` (flow-spec 1 and 2).
 std::optional<ArgumentComplaint> check_flow_arguments(const FieldTable& arguments,
-                                                      CheckedQueue& queue) {
+                                                      RetriesFrom retries, CheckedQueue& queue) {
   auto values = read_settings(kFlowRows, arguments, &SettingKey::argument);
   if (!values) return values.error();
   queue.flow = std::move(*values);
-  const auto skipped = drop_skipped(queue.flow, queue.settings.retry_enabled,
-                                    queue.identity.max_priority > 0, &SettingKey::argument);
+  const auto skipped =
+      drop_skipped(queue.flow, queue.settings.retry_enabled || retries == RetriesFrom::anywhere,
+                   queue.identity.max_priority > 0, &SettingKey::argument);
   if (skipped.empty()) return std::nullopt;
   return {{skipped[0].key->argument, skipped[0].reason}};
 }
@@ -109,7 +110,8 @@ Result<ReaderOptions, ArgumentComplaint> feed_options_of(const FieldTable& argum
   return ReaderOptions::parse(as_bytes(arguments.encode()));
 }
 
-Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare) {
+Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare,
+                                            RetriesFrom retries) {
   if (declare.name.size() > kNameBytesMax) return name_too_long("queue name", declare.name);
   CheckedQueue out;
   out.identity.vhost = vhost;
@@ -137,7 +139,8 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
     if (row.store) row.store(*value, out);
   }
   if (auto complaint = check_retry_arguments(declare, out.settings)) return refuse(*complaint);
-  if (auto complaint = check_flow_arguments(declare.arguments, out)) return refuse(*complaint);
+  if (auto complaint = check_flow_arguments(declare.arguments, retries, out))
+    return refuse(*complaint);
   if (auto complaint = check_feed_arguments(declare)) return refuse(*complaint);
   auto deduplication = deduplication_of(declare.arguments);
   if (!deduplication) return refuse(deduplication.error());

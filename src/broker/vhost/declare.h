@@ -20,9 +20,13 @@ QueueType queue_type_of(const FieldTable& arguments);
 /// Returns what the arguments of a queue with x-stream-source say about its start and its filter.
 Result<ReaderOptions, ArgumentComplaint> feed_options_of(const FieldTable& arguments);
 
+/// Says where the retries may come from that some flow arguments need.
+enum class RetriesFrom : uint8_t { arguments, anywhere };
+
 /// Checks every argument of a declaration before anything is created. Errors: 406 that names the
 /// argument, what it was and what is allowed.
-Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare);
+Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare,
+                                            RetriesFrom retries = RetriesFrom::arguments);
 
 /// Checks an argument that has no effect here as RabbitMQ would. Returns the text that follows
 /// "invalid arg '...' for queue '...' in vhost '...'", if the argument is refused.

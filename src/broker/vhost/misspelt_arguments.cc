@@ -73,8 +73,9 @@ std::optional<std::string> flow_hint(std::string_view argument, std::string_view
   const bool has_prefix = argument.starts_with("x-group-") || argument.starts_with("x-breaker-");
   constexpr size_t kNearBytesMax = 24;  // A longer name is far from all, and costly to compare.
   if (!has_prefix && name.size() > kNearBytesMax) return std::nullopt;
-  const SettingKey nearest = std::ranges::min(
-      kFlowRows, {}, [name](const SettingKey& key) { return edit_distance(name, key.argument); });
+  const SettingKey nearest = std::ranges::min(kFlowRows, {}, [name](const SettingKey& key) {
+    return *key.argument ? edit_distance(name, key.argument) : SIZE_MAX;
+  });
   if (!has_prefix && edit_distance(name, nearest.argument) > 1) return std::nullopt;
   return "did you mean " + std::string(nearest.argument) + "?";
 }

@@ -51,6 +51,36 @@ void log_unused_initial_offset(const QueueEntry& entry) {
            ": x-stream-initial-offset has no effect, because it counts only for a new stream");
 }
 
+Result<CheckedQueue, PeerError> check_new_queue(const Core& core, const std::string& vhost,
+                                                const QueueDeclare& declare) {
+  auto checked = check_queue(vhost, declare, RetriesFrom::anywhere);
+  if (!checked) return checked;
+  auto allowed = check_foreign_arguments(vhost, declare);
+  if (allowed) allowed = check_initial_offset(vhost, declare);
+  if (allowed && needs_flow_format(declare.arguments)) allowed = check_flow_format(core);
+  if (allowed) allowed = check_flow_format(core, checked->flow);
+  if (allowed && !checked->flow.empty() && !check_queue(vhost, declare))
+    allowed = check_format(core, kJobFormat, "arguments that require the retries of a rule");
+  if (allowed &&
+      (checked->identity.type == QueueType::stream || declare.arguments.find(kStreamSource)))
+    allowed = check_stream_format(core);
+  if (!allowed) return allowed.error();
+  return checked;
+}
+
+/// Refuses flow arguments that need retries, unless the arguments or a rule give them.
+Result<void, PeerError> check_needed_retries(const Vhost& vhost, const QueueDeclare& declare,
+                                             const CheckedQueue& queue) {
+  if (queue.flow.empty()) return {};
+  const auto alone = check_queue(vhost.name, declare);
+  if (alone) return {};
+  QueueEntry trial;
+  trial.arguments = declare.arguments;
+  Registry::refresh_retry_rule(vhost, queue.identity, trial);
+  if (has_retries(queue.identity, trial, {})) return {};
+  return alone.error();
+}
+
 }  // namespace
 
 Result<std::shared_ptr<QueueEntry>, PeerError> VhostFace::usable_queue(
@@ -177,7 +207,8 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
   saturate_amounts(declare.arguments, &entry->arguments);
   // The arguments that the queue ignores may be repeated or left out, as misspelt ones may.
   FieldTable heeded;
-  const bool ignores_some = entry->ignores_flow_arguments || entry->ignores_stream_source;
+  const bool ignores_some =
+      entry->ignores_flow_arguments || entry->ignores_stream_source || entry->has_older_arguments;
   if (ignores_some) {
     heeded = heeded_arguments(*entry);
     std::erase_if(declare.arguments.entries, [&](const auto& given) {
@@ -193,7 +224,7 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
   }
   // What was not compared must still be valid, such as 10.0 in place of 10.
   if (!(declare.arguments == entry->arguments)) {
-    if (auto checked = check_queue(name(), declare); !checked) {
+    if (auto checked = check_queue(name(), declare, RetriesFrom::anywhere); !checked) {
       answer(checked.error());
       return;
     }
@@ -275,20 +306,8 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
                              VhostAnswer<QueueDeclared> answer) {
   if (auto spelt = check_spelling(name(), declare, {}); !spelt) return answer(spelt.error());
   respell_arguments(declare.arguments);
-  auto checked = check_queue(name(), declare);
-  if (!checked) {
-    answer(checked.error());
-    return;
-  }
-  if (auto foreign = check_foreign_arguments(name(), declare); !foreign)
-    return answer(foreign.error());
-  if (auto offset = check_initial_offset(name(), declare); !offset) return answer(offset.error());
-  if (needs_flow_format(declare.arguments)) {
-    if (auto allowed = check_flow_format(core_); !allowed) return answer(allowed.error());
-  }
-  if (checked->identity.type == QueueType::stream || declare.arguments.find(kStreamSource)) {
-    if (auto allowed = check_stream_format(core_); !allowed) return answer(allowed.error());
-  }
+  auto checked = check_new_queue(core_, name(), declare);
+  if (!checked) return answer(checked.error());
   const auto again = [&]() -> Task {
     return [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
       self->declare_queue_unchecked(kept.actor(), declare, answer);
@@ -312,9 +331,12 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
     redeclare_queue(actor, std::move(declare), std::move(other), std::move(answer));
     return;
   }
-  if (auto source = check_stream_source(actor, declare); !source) {
+  auto usable = check_stream_source(actor, declare);
+  // An import must not lose a queue whose rule has been deleted since it was declared.
+  if (usable && actor.login) usable = check_needed_retries(*vhost_, declare, *checked);
+  if (!usable) {
     lock.unlock();
-    return answer(source.error());
+    return answer(usable.error());
   }
   if (const auto abandoned = vhost_->queues.find(declare.name); abandoned != vhost_->queues.end()) {
     remove_abandoned_queue(core_, vhost_, *abandoned->second, lock);

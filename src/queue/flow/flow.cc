@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/flow/group_key.h"
 #include "queue/flow/ungrouped.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/runtime/printable.h"
@@ -249,7 +250,9 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   const bool first_probe = breaker_.note_settled(message, queue_.now_ceil_ms());
   if ((first_probe && ending.failure) || group.failed_first_probe) {
     const std::string whose =
-        first_probe ? "its breaker" : "the breaker of group '" + *group.failed_first_probe + "'";
+        first_probe
+            ? "its breaker"
+            : "the breaker of " + group_in_log(*settings().group_by, *group.failed_first_probe);
     warn(printable("holds messages back, because " + whose + " is open and the first probe failed" +
                        std::string(error.empty() ? "" : ": ").append(error),
                    1024));
@@ -275,8 +278,8 @@ void Flow::close_breakers() {
 }
 
 void Flow::note_halt(std::string_view key) {
-  warn("has halted group '" + printable(key) +
-       "' until an operator redelivers, dead-letters or drops its oldest message");
+  warn("has halted " + group_in_log(*settings().group_by, printable(key)) +
+       " until an operator redelivers, dead-letters or drops its oldest message");
 }
 
 FlowLook Flow::look() const {

@@ -1,6 +1,6 @@
 #pragma once
 
-#include <array>
+#include <string>
 #include <string_view>
 
 #include "tarrymq/queue/flow.h"
@@ -17,10 +17,21 @@ class GroupKey {
 
   /// Returns "" for a message without a key.
   std::string_view text() const { return text_; }
+  /// Returns true if a source needed the body, which is in a file.
+  bool lacks_body() const { return lacks_body_; }
 
  private:
-  std::array<char, 20> digits_{};
+  /// The results of these two last until the next call.
+  std::string_view value_of(const KeySource& source, const RecordView& record);
+  std::string_view keep(std::string text) { return kept_ = std::move(text); }
+
+  std::string kept_;
   std::string_view text_;
+  bool lacks_body_ = false;
 };
+
+/// Returns "group 'KEY'", or "a group" if the key comes from a body. Users who may read the log
+/// need not be allowed to read messages.
+std::string group_in_log(const GroupBy& by, std::string_view key);
 
 }  // namespace tarry

@@ -54,6 +54,12 @@ void Groups::add(Lane& lane, const Fetched& fetched) {
   Ref ref = index_.find_member(message);
   if (ref == 0) {
     const GroupKey key(*queue_.settings().flow->group_by, fetched.record);
+    if (key.lacks_body() && !std::exchange(warned_of_files_, true)) {
+      queue_.home.impl().log->warn(
+          "{} cannot read a key from a body of {} bytes, which went to a file; raise "
+          "large_message_bytes or memory_limit_bytes, or put the key in a header",
+          queue_.label(), fetched.record.body.size());
+    }
     const Ref group = turns_.group_for(key.text(), unsorted_ends_);
     ref = index_.add_member(message);
     ++member_count_;

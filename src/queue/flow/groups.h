@@ -58,6 +58,7 @@ class Groups {
   uint64_t member_count_ = 0;
   Ticket unsorted_ends_;  // covers the ends of messages whose groups are not known
   bool deliveries_counted_ = false, all_sorted_ = false, stalled_ = false;
+  bool warned_of_files_ = false;
 };
 
 }  // namespace tarry

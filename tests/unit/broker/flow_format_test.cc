@@ -92,5 +92,42 @@ TEST_F(FlowFormat, F44_AClusterRefusesItUntilItsUpgradeIsFinished) {
   EXPECT_EQ(change_all(true), 7);
 }
 
+TEST_F(FlowFormat, J1_AClusterRefusesTheSettingsOfFormat12UntilItsUpgradeIsFinished) {
+  const auto format = std::make_shared<std::atomic<uint32_t>>(11);
+  options_.cluster_format = [format] { return format->load(); };
+  restart();
+  const auto put_rule = [&](const RetryRuleInfo& rule) {
+    return ask<Answered<bool>>(
+               [&](auto answer) { management().retry_rules->put({}, rule, answer); })
+        .has_value();
+  };
+  RetryOverride retries;
+  retries.min_ms = 1;
+  ASSERT_TRUE(put_rule({"/", "all", "", 0, retries}));
+  ASSERT_TRUE(declare(queue("q", arguments({{"x-group-by", FieldValue::text("header:a,b")}}))));
+  const FieldValue list = FieldValue::text("header:a,header:b"), eta = FieldValue::text("header:e");
+  const FlowValues settings = arguments({{"group_by", FieldValue::text("type")},
+                                         {"group_by", FieldValue::text("json:a")},
+                                         {"group_by", list},
+                                         {"job_due_by", eta},
+                                         {"job_deadline", FieldValue::int64(1000)},
+                                         {"retry_rejected", FieldValue::boolean(false)}});
+  const FieldTable declared = arguments(
+      {{"x-group-by", list}, {"x-job-due-by", eta}, {"x-breaker-failures", FieldValue::int64(5)}});
+  for (const bool finished : {false, true}) {
+    if (finished) *format = 12;
+    for (const auto& [name, value] : settings.entries) {
+      const FlowValues one = arguments({{name, value}});
+      const auto changed = ask<Answered<void>>([&](auto answer) {
+        management().flows->put_override({guest, "/", "q"}, one, answer);
+      });
+      EXPECT_EQ(changed.has_value(), finished) << name;
+      EXPECT_EQ(put_rule({"/", "r", "r", 0, {}, one}), finished) << name;
+    }
+    for (const auto& [name, value] : declared.entries)
+      EXPECT_EQ(declare(queue(name, arguments({{name, value}}))).has_value(), finished) << name;
+  }
+}
+
 }  // namespace
 }  // namespace tarry

@@ -1,5 +1,6 @@
 // Queues that earlier versions could store, and that this version would not create.
 #include "broker/stored/definition_codec.h"
+#include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/queues.h"
 #include "unit/broker/broker_fixture.h"
 
@@ -16,7 +17,7 @@ class OldQueues : public BrokerTest {
       entry.durable = true;
       entry.handle = vhost().find_queue("stand-in");
       entry.arguments = stored_arguments;
-      entry.ignores_flow_arguments = true;
+      entry.ignores_flow_arguments = entry.has_older_arguments = true;
       DefinitionBatch batch;
       batch.erases.push_back(definition::queue_key("/", "stand-in"));
       batch.puts.emplace_back(definition::queue_key("/", name), definition::queue_value(entry));
@@ -87,6 +88,20 @@ TEST_F(OldQueues, F44_ValidFlowArgumentsTakeEffectOnceTheFormatAllowsIt) {
   EXPECT_TRUE(is_marked_for_flow("q"));
   EXPECT_TRUE(declare(queue("q", stored)));
   EXPECT_FALSE(declare(queue("q")));
+}
+
+TEST_F(OldQueues, J1_JobArgumentsStayWithoutEffectBesideFlowArguments) {
+  const FieldTable stored = arguments({{"x-group-by", FieldValue::text("queue")},
+                                       {"x-job-due-by", FieldValue::text("header:eta")},
+                                       {"x-job-deadline", FieldValue::text("soon")}});
+  restart_with("q", stored);
+  EXPECT_TRUE(declare(queue("another")));  // Its answer waits for all earlier writes.
+  restart();
+  EXPECT_TRUE(declare(queue("q", stored)));
+  const auto flow = ask<Answered<FlowInfo>>([&](auto answer) {
+    management().flows->show({guest, "/", "q"}, answer);
+  });
+  EXPECT_EQ(flow->effective, arguments({{"group_by", FieldValue::text("queue")}}));
 }
 
 TEST_F(OldQueues, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {

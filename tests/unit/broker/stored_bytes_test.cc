@@ -115,6 +115,12 @@ class StoredBytes : public BrokerTest {
     QueueEntry entry;
     entry.handle = vhost().find_queue("first");
     add("queue-none", queue_key("v", "q"), queue_value(entry));
+    entry.arguments = arguments({{"x-job-due-by", FieldValue::text("header:e")}});
+    entry.changed_flow().changes = arguments({{"group_by", FieldValue::text("type")}});
+    add("queue-jobs", queue_key("v", "q"), queue_value(entry));
+    add("retry_rule-jobs", retry_rule_key("v", "r"),
+        value_of(RetryRuleInfo{"v", "r", "", 0, {}, entry.flow().changes}));
+    entry.changed_flow().changes = {};
     entry.handle = vhost().find_queue("second");
     entry.arguments = arguments(
         {{"x-group-by", FieldValue::text("queue")}, {"x-stream-source", FieldValue::text("s")}});
@@ -255,6 +261,8 @@ class StoredBytes : public BrokerTest {
     entry.retry_override = SharedValue(read.retry_override);
     entry.ignores_flow_arguments = !read.heeds_flow_arguments;
     entry.ignores_stream_source = !read.heeds_stream_source;
+    entry.has_older_arguments = !read.has_job_arguments;
+    entry.has_older_override = !read.has_job_override;
     entry.changed_flow().changes = read.flow_override;
     entry.changed_flow().pause = read.pause;
     return entry;
