@@ -55,6 +55,7 @@ void Channel::on(const method::AccessRequest&) {
 
 void Channel::stop() {
   if (closing_) return;
+  if (rejections_) rejections_->release();
   closing_ = true;
   (void)std::exchange(content_, {});  // an assignment would keep the buffers
   if (std::exchange(waits_for_writes_, false)) connection_.end_wait();

@@ -12,6 +12,7 @@
 #include "session/consume/consumer.h"
 #include "session/consume/direct_reply.h"
 #include "session/consume/pause_sweep.h"
+#include "session/consume/rejections.h"
 #include "session/consume/unacked.h"
 #include "session/owed_replies.h"
 #include "session/publish/confirms.h"
@@ -91,6 +92,7 @@ class Channel {
  private:
   friend class ConnectionImpl;
   friend class ChannelEnding;
+  friend class Rejections;
 
   struct Content {
     enum class State : uint8_t { none, header, body } state = State::none;
@@ -308,6 +310,7 @@ class Channel {
 
   uint64_t delivery_tag_ = 0;  // last given
   Unacked unacked_;
+  std::unique_ptr<Rejections> rejections_;
   std::unordered_map<std::string, Consumer*> consumers_;  // by tag
   PauseSweep<&Consumer::in_channel_sweep> pause_sweep_;
   std::unique_ptr<ReplyConsumer> replies_;                // of direct reply-to

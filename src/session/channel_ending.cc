@@ -85,6 +85,7 @@ bool ChannelEnding::give_back(Channel& channel, Slice& slice) {
     // A link that pauses or loses its target must not use up the attempts of a message.
     channel.give_back(run, connection_.login().of_link ? Outcome::put_back
                            : timed_out                 ? Outcome::timed_out
+                           : farewell_                 ? Outcome::stopped
                                                        : Outcome::channel_closed);
     if (whole) connection_.queues().release(*run.queue);
   });

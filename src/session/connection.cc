@@ -210,6 +210,8 @@ size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest)
               method_id::basic_publish);
     return 0;
   }
+  if (c->rejections_ && c->rejections_->take_method(method_, frame.payload)) [[unlikely]]
+    return 0;
   switch (method_) {  // the hot ones first
     case method_id::basic_publish:
       return c->on_publish(frame.payload, rest);

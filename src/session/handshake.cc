@@ -92,8 +92,10 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
   // kombu goes by the broker's name: only of "RabbitMQ" it knows that basic.qos without `global` is
   // for new consumers. Celery then raises its prefetch on the channel while it holds tasks for
   // later, and would stop if that had no effect.
-  if (const FieldValue* value = client_properties_.find("product"); value && value->text())
+  if (const FieldValue* value = client_properties_.find("product"); value && value->text()) {
     qos_is_of_the_channel_ = *value->text() == "py-amqp";
+    rejects_before_cancel_ = value->text()->starts_with("Pika ");
+  }
   if (const FieldValue* value = client_properties_.find("capabilities"); value && value->table()) {
     auto announced = [table = value->table()](const char* name) {
       const FieldValue* capability = table->find(name);

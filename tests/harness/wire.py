@@ -113,7 +113,7 @@ def untable(b, o=0):
 
 class Wire:
     def __init__(self, port, host="127.0.0.1", timeout=60.0, channel_max=100, vhost="/", user="guest", password="guest",
-                 capabilities=None, before=b"", heartbeat=0, tls=None, frame_max=131072):
+                 capabilities=None, before=b"", heartbeat=0, tls=None, frame_max=131072, product=None):
         """`before`: bytes that come before AMQP, as a proxy's. `tls`: an ssl.SSLContext. No heartbeats are sent."""
         try:
             self.s = socket.create_connection((host, port), timeout=timeout)
@@ -130,6 +130,7 @@ class Wire:
         self._write(before + b"AMQP\0\0\x09\x01")
         self.expect(0, 10, 10)
         properties = {"capabilities": dict.fromkeys(capabilities, True)} if capabilities else {}
+        properties.update({"product": product} if product else {})
         secret = long(b"\0" + user.encode() + b"\0" + password.encode())
         self.call(0, 10, 11, table(properties) + short("PLAIN") + secret + short("en_US"), (10, 30))
         self.method(0, 10, 31, struct.pack(">HIH", channel_max, frame_max, heartbeat))

@@ -158,12 +158,12 @@ class FlowWorld : public QueueWorld {
     return word;
   }
   /// The consumer's channel ends.
-  std::string lose(uint64_t id) {
+  std::string lose(uint64_t id, Outcome outcome = Outcome::channel_closed) {
     std::string names;
     for (const auto& [name, got] : out_) append(names, got.consumer.value == id ? name : "");
     on_shard([&] {
       queue_->cancel(ConsumerId(id), here(), ++token_);
-      end_here(Outcome::channel_closed, names);
+      end_here(outcome, names);
     });
     return seen();
   }

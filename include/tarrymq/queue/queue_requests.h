@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "tarrymq/runtime/ids.h"
 #include "tarrymq/storage/record.h"
@@ -64,8 +65,9 @@ enum class Outcome : uint8_t {
   reject_requeue,  // basic.reject with requeue=true.
   nack_requeue,    // basic.nack with requeue=true.
   drop,            // Either method with requeue=false. The message is dead-lettered as rejected.
-  // These three requeue the message at once and count the delivery.
-  channel_closed,  // The channel or its connection has closed.
+  // These four requeue the message at once and count the delivery.
+  channel_closed,  // The channel or its connection has failed.
+  stopped,         // The client has closed either of them.
   recovered,       // basic.recover.
   timed_out,       // The consumer timeout has passed.
   // These two return the message to its place and do not count the delivery.
@@ -99,6 +101,14 @@ struct SettleRun {
   }
 };
 
+/// The error of a message that is not retried, because that would multiply it (flow-spec 46).
+inline constexpr const char* kCopiedByWorker =
+    "The worker rejected this message and published a copy; turn off its own retries";
+/// A body in a file is known only by its size.
+inline uint64_t body_hash(const Body& body) {
+  return std::hash<std::string_view>()(as_text(body.bytes())) + body.size();
+}
+
 /// A consumer's settlement of one delivery by a publish to `amq.retry` (retry-spec 35).
 struct OwnWord {
   SettleRun delivery;                // Covers exactly one message.
@@ -106,6 +116,7 @@ struct OwnWord {
   std::string error;                 // At most 4 KiB. It may be empty.
   bool permanent = false;            // Dead-letters the message as rejected, without a retry.
   bool only_lengthens = false;       // The computed delay holds if it is longer than `delay_ms`.
+  std::vector<uint64_t> published_hashes{};  // It dies as rejected if one is its body_hash().
   // A publisher that wants a confirm sets the remaining fields, as in PublishRequest. The confirm
   // comes when the settlement is durable, and it is a refusal if the queue is gone.
   uint64_t publish_number = 0;

@@ -46,7 +46,8 @@ void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   if (queue_.flow) [[unlikely]] {
     for (const SettleRun& run : runs) settle_with_flow(outcome, run);
   } else {
-    for (const SettleRun& run : runs) settle_run(outcome, run);
+    const Return how{.delayed = retries_.delays(outcome)};
+    for (const SettleRun& run : runs) settle_run(outcome, run, how);
   }
   if (unacked_ == 0) uncounted_out_ = false;
   queue_.schedule();
@@ -89,6 +90,7 @@ void Settlement::note_attempts(Outcome outcome, const SettleRun& settled) {
       if (!may_halt() && !queue_.has_dead_letter_exchange()) return;
       return note_attempts(AttemptKind::permanent, settled);
     case Outcome::channel_closed:
+    case Outcome::stopped:
       return note_attempts(AttemptKind::channel_closed, settled);
     case Outcome::recovered:
       return note_attempts(AttemptKind::recover, settled);
@@ -116,39 +118,46 @@ void Settlement::store_attempts() {
   for (Lane* lane : lanes_.all()) has_late_attempts_ |= !store_late_attempts(*lane);
 }
 
-/// Splits the run where its returns begin or cease to be free.
+/// Splits the run where the fate of its messages changes.
 void Settlement::settle_with_flow(Outcome outcome, const SettleRun& settled) {
   const bool undone = outcome == Outcome::not_delivered || outcome == Outcome::put_back;
-  const bool lost = outcome == Outcome::channel_closed || outcome == Outcome::timed_out;
+  // Clients hand back what they have prefetched after they have cancelled (flow-spec 26).
+  const bool orderly = outcome == Outcome::stopped ||
+                       ((outcome == Outcome::reject_requeue || outcome == Outcome::nack_requeue ||
+                         outcome == Outcome::recovered) &&
+                        settled.consumer != ConsumerId{} && !consumers_.find(settled.consumer));
+  const bool lost = orderly || outcome == Outcome::channel_closed || outcome == Outcome::timed_out;
   const Ending ending{.success = outcome == Outcome::ack || outcome == Outcome::auto_ack,
                       .comes_back = gives_back(outcome) && !undone,
                       .failure = retries_.delays(outcome),
                       .lost = lost,
-                      .by_consumer = !lost && !undone};
+                      .by_consumer = !lost && !undone,
+                      .orderly = orderly,
+                      .at_limit = has_reached_limit(settled)};
   SettleRun rest = settled;
-  bool free = false;
+  Return how;
   for (uint32_t i = 0, same = 0; i < settled.run.count; ++i, ++same) {
     const Position position = nth_of(settled.run, i);
-    const bool was_free = std::exchange(
-        free, queue_.flow->note_settled(settled.lane, position, settled.consumer, ending));
-    if (same == 0 || free == was_free) continue;
+    const Return before = std::exchange(
+        how, queue_.flow->note_settled(settled.lane, position, settled.consumer, ending));
+    if (same == 0 || how == before) continue;
     SettleRun part = rest;
     part.run.count = std::exchange(same, 0);
     part.body_bytes = rest.body_bytes / rest.run.count * part.run.count;
     rest.run = {position, rest.run.count - part.run.count};
     rest.body_bytes -= part.body_bytes;
-    settle_run(outcome, part, was_free);
+    settle_run(outcome, part, before);
   }
-  settle_run(outcome, rest, free);
+  settle_run(outcome, rest, how);
 }
 
-void Settlement::settle_run(Outcome outcome, const SettleRun& settled, bool free) {
+void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return how) {
   if (outcome > Outcome::auto_ack) note_attempts(outcome, settled);
   Lane& lane = count_settled(settled);
   if (outcome == Outcome::not_delivered || outcome == Outcome::put_back)
     return put_back(lane, settled);
-  if (gives_back(outcome) && (free ? !retries_.delays(outcome) : !queue_.counts_deliveries()))
-    store_requeued_retries(lane, settled, free);
+  if (gives_back(outcome) && (how.free ? !how.delayed : !queue_.counts_deliveries()))
+    store_requeued_retries(lane, settled, how.free);
   forget_former_places(lane, settled);
   switch (outcome) {
     case Outcome::ack:
@@ -159,16 +168,17 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, bool free
       return lane.log->settle(settled.run);
     case Outcome::drop:
       queue_.counts.add(Figure::rejected, settled.run.count);
-      if (may_halt()) return give_back(lane, outcome, settled, false);
+      if (may_halt()) return give_back(lane, outcome, settled, {});
       return dead_letters_.kill(lane, settled.run, DeathReason::rejected, shown_count(settled));
     case Outcome::reject_requeue:
     case Outcome::nack_requeue:
       queue_.counts.add(Figure::rejected, settled.run.count);
       [[fallthrough]];
     case Outcome::channel_closed:
+    case Outcome::stopped:
     case Outcome::recovered:
     case Outcome::timed_out:
-      return give_back(lane, outcome, settled, free);
+      return give_back(lane, outcome, settled, how);
     case Outcome::not_delivered:
     case Outcome::put_back:
       return;
@@ -177,14 +187,13 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, bool free
 
 bool Settlement::may_halt() const { return queue_.flow && queue_.flow->halts(); }
 
-void Settlement::give_back(Lane& lane, Outcome outcome, const SettleRun& settled, bool free) {
+void Settlement::give_back(Lane& lane, Outcome outcome, const SettleRun& settled, Return how) {
   using Kind = Retries::Kind;
   if (cannot_count()) [[unlikely]]
     return paced_.requeue(lane, settled.run, settled.counter, settled.body_bytes);
   if (outcome == Outcome::drop) return retries_.reject(lane, settled, Kind::dropped);
-  if (retries_.delays(outcome))
-    return retries_.reject(lane, settled, free ? Kind::free : Kind::counted);
-  if (free || !has_reached_limit(settled)) return requeue(lane, settled, free);
+  if (how.delayed) return retries_.reject(lane, settled, how.free ? Kind::free : Kind::counted);
+  if (how.free || !has_reached_limit(settled)) return requeue(lane, settled, how.free);
   if (may_halt()) return retries_.reject(lane, settled);
   dead_letters_.kill(lane, settled.run, DeathReason::delivery_limit, settled.counter);
 }
@@ -199,9 +208,11 @@ void Settlement::settle(OwnWord word) {
   Lane& lane = count_settled(settled);
   const Ending ending{.comes_back = !word.permanent,
                       .failure = !word.permanent && queue_.settings().retry_enabled,
-                      .by_consumer = true};
-  const bool free = queue_.flow && queue_.flow->note_settled(settled.lane, position,
-                                                             settled.consumer, ending, word.error);
+                      .by_consumer = true,
+                      .at_limit = has_reached_limit(settled)};
+  const bool free =
+      queue_.flow &&
+      queue_.flow->note_settled(settled.lane, position, settled.consumer, ending, word.error).free;
   if (!word.permanent && !word.delay_ms && !free && !queue_.counts_deliveries())
     store_requeued_retries(lane, settled);
   forget_former_places(lane, settled);

@@ -6,6 +6,7 @@
 #include "queue/consumers/consumers.h"
 #include "queue/consumers/paced_requeues.h"
 #include "queue/failures/attempt_history.h"
+#include "queue/flow/terms.h"
 #include "queue/retries/retries.h"
 
 namespace tarry {
@@ -57,9 +58,9 @@ class Settlement {
   void note_attempts(Outcome outcome, const SettleRun& settled);
   void note_attempts(AttemptKind kind, const SettleRun& settled, std::string_view error = {});
   void store_attempts();
-  void settle_run(Outcome outcome, const SettleRun& settled, bool free = false);
+  void settle_run(Outcome outcome, const SettleRun& settled, Return how);
   void settle_with_flow(Outcome outcome, const SettleRun& settled);
-  void give_back(Lane& lane, Outcome outcome, const SettleRun& settled, bool free);
+  void give_back(Lane& lane, Outcome outcome, const SettleRun& settled, Return how);
   bool may_halt() const;
   bool cannot_count() const { return queue_.counts_deliveries() && queue_.disk_refuses(); }
   bool has_reached_limit(const SettleRun& settled) const;

@@ -49,6 +49,14 @@ class SparseMap {
     const auto& [number, node] = *nodes_.begin();
     return number * 64 + static_cast<uint64_t>(std::countr_zero(node.keys));
   }
+  /// Returns the first key that is not below `key`, or else the first of all.
+  uint64_t key_from(uint64_t key) const {
+    for (auto it = nodes_.lower_bound(key / 64); it != nodes_.end(); ++it) {
+      const uint64_t keys = it->second.keys & (it->first == key / 64 ? -bit_of(key) : UINT64_MAX);
+      if (keys != 0) return it->first * 64 + static_cast<uint64_t>(std::countr_zero(keys));
+    }
+    return first_key();
+  }
   template <class See>
   void for_each(const See& see) const {
     for (const auto& [number, node] : nodes_) {

@@ -19,21 +19,25 @@ class Breaker {
     return is_open() && now_ms < opened_ms_ + settings.breaker_hold_max_ms;
   }
 
-  uint64_t next_probe_ms(const FlowSettings& settings) const {
+  /// `has_new` says that a message is ready which has never been delivered.
+  uint64_t next_probe_ms(const FlowSettings& settings, bool has_new) const {
     constexpr uint64_t kFirstPauseMs = 100;
-    const uint64_t pause_ms = probe_out_ ? UINT64_MAX : kFirstPauseMs << std::min(probes_, 40u);
+    const uint32_t doublings = has_new && probe_was_old_ ? 0 : std::min(probes_, 40u);
+    const uint64_t pause_ms = probe_out_ ? UINT64_MAX : kFirstPauseMs << doublings;
     return since_ms_ + std::min(pause_ms, settings.breaker_probe_max_ms);
   }
   /// Returns 0 if it lets a delivery go now, and otherwise the time at which it does.
-  uint64_t wait_until_ms(const FlowSettings& settings, uint64_t now_ms) const {
-    return is_open() && next_probe_ms(settings) > now_ms ? next_probe_ms(settings) : 0;
+  uint64_t wait_until_ms(const FlowSettings& settings, uint64_t now_ms, bool has_new) const {
+    const uint64_t next_ms = is_open() ? next_probe_ms(settings, has_new) : 0;
+    return next_ms > now_ms ? next_ms : 0;
   }
   bool probes_newest() const { return probes_ % 2 == 0; }
 
-  void note_delivery(uint64_t message, uint64_t now_ms) {
+  void note_delivery(uint64_t message, uint64_t now_ms, bool is_old) {
     if (!is_open()) return;
     probe_ = message;
     probe_out_ = true;
+    probe_was_old_ = is_old;
     since_ms_ = now_ms;
     ++probes_;
   }
@@ -50,7 +54,7 @@ class Breaker {
   uint64_t since_ms_ = 0;  // when it opened, or when the latest probe was sent or settled
   uint64_t probe_ = 0;     // the message_id() of that probe
   uint32_t probes_ = 0;
-  bool probe_out_ = false;
+  bool probe_out_ = false, probe_was_old_ = false;
 };
 
 }  // namespace tarry

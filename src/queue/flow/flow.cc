@@ -45,7 +45,7 @@ Flow::Flow(QueueContext& queue, Lanes& lanes, WorkShare& work, const Consumers& 
       lanes_(lanes),
       work_(work),
       pages_(queue.home.impl().scratch),
-      suspects_(consumers) {
+      suspects_(queue, consumers) {
   queue_.flow = this;
 }
 
@@ -89,6 +89,7 @@ void Flow::start_index() {
   if (has_groups()) groups_ = std::make_unique<Groups>(queue_, lanes_, work_, suspects_);
   ++index_number_;
   streak_.clear();  // The new index has other hashes, so a group would count twice.
+  failed_.clear();
   pages_.trim();
   queue_.schedule();
 }
@@ -135,15 +136,23 @@ void Flow::prepare() {
     groups.turns().wake();
     groups.sort();
   });
-  suspects_.choose_again();
+  suspects_.begin_pass();
   loads_before_pass_ = pages_.loads();
 }
 
 /// Returns 0 if the queue as a whole may deliver, and otherwise the time at which it may.
 uint64_t Flow::held_until_ms() const {
   return std::max({paused() ? settings().paused_until_ms : 0, rate_wait_ms(),
-                   breaker_.wait_until_ms(settings(), queue_.now_ms())});
+                   breaker_.wait_until_ms(settings(), queue_.now_ms(), has_new_probe())});
 }
+
+bool Flow::has_new_probe() const {
+  if (!breaker_.is_open()) return false;
+  if (groups_) return groups_->turns().has_new();
+  return std::ranges::any_of(lanes_.all(), [](Lane* lane) { return lane->log->fresh_count() > 0; });
+}
+
+bool Flow::has_failed(uint64_t message) const { return std::ranges::count(failed_, message) > 0; }
 
 bool Flow::lets_all_pass() const {
   return !has_groups() && !paused() && !settings().rate && !breaker_.is_open() &&
@@ -177,13 +186,16 @@ Fetch Flow::next(ConnectionId connection, Pick& pick) {
   const Access access =
       settings().isolate_suspects ? suspects_.access_of(connection, suspect) : Access::all;
   if (access == Access::none) return Fetch::none;
-  Want first = streak_.empty() ? Want::usual : Want::new_first, second = Want::suspect;
-  if (breaker_.is_open()) first = breaker_.probes_newest() ? Want::newest_new : Want::oldest_new;
-  if (!suspect || access != Access::all) return find(first, pick);
+  if (access == Access::suspects) return find(Want::suspect, pick);
+  Want want = streak_.empty() ? Want::usual : Want::new_first;
+  if (breaker_.is_open()) want = breaker_.probes_newest() ? Want::newest_new : Want::oldest_new;
+  if (!suspect || access != Access::all) return find(want, pick);
   // A full disk cannot count a loss, so a message that kills the worker would block all others.
-  if (!queue_.disk_refuses()) std::swap(first, second);
-  const Fetch fetch = find(first, pick);
-  return fetch == Fetch::none ? find(second, pick) : fetch;
+  Fetch fetch = queue_.disk_refuses() ? Fetch::none : find(Want::suspect, pick);
+  // Only other messages can show whether one that has just failed met an outage.
+  if (fetch == Fetch::pending || (fetch == Fetch::ok && !has_failed(pick.message()))) return fetch;
+  fetch = find(want, pick = {});
+  return fetch == Fetch::none ? find(Want::suspect, pick) : fetch;
 }
 
 Fetch Flow::find(Want want, Pick& pick) {
@@ -194,9 +206,9 @@ Fetch Flow::find(Want want, Pick& pick) {
 }
 
 void Flow::note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer) {
-  const uint64_t message = message_id(pick.lane->number, pick.head.fetched.position);
+  const uint64_t message = pick.message();
   if (settings().rate) bucket_.spend(*settings().rate, queue_.time());
-  breaker_.note_delivery(message, queue_.now_ceil_ms());
+  breaker_.note_delivery(message, queue_.now_ceil_ms(), pick.head.redelivered && !has_new_probe());
   if (settings().isolate_suspects) suspects_.note_handed_out(message, connection, consumer);
   with_groups([&](Groups& groups) { groups.note_handed_out(pick); });
 }
@@ -214,7 +226,8 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
   if (follow_changes() && may_deliver()) queue_.schedule();
   if (messages == planned && breaker_.is_open()) close_breaker();
   for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
-  uint64_t next_ms = paused() ? settings().paused_until_ms : UINT64_MAX;
+  uint64_t next_ms =
+      std::min(paused() ? settings().paused_until_ms : UINT64_MAX, suspects_.wake_ms());
   if (const uint64_t held_ms = messages > 0 ? held_until_ms() : 0)
     next_ms = std::min(next_ms, held_ms);
   if (groups_) next_ms = std::min(next_ms, groups_->turns().end_turn());
@@ -228,15 +241,24 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
 
 // -- Settlements and the queue's breaker
 
-bool Flow::note_settled(uint8_t lane, const Position& position, ConsumerId consumer,
-                        const Ending& ending, std::string_view error) {
+Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId consumer,
+                          Ending ending, std::string_view error) {
   const uint64_t message = message_id(lane, position);
-  const bool first_loss =
-      settings().isolate_suspects && suspects_.note_settled(message, consumer, ending);
-  const bool spared = settings().breaker_failures > 0 && weigh(message, ending, error);
-  const bool free = first_loss || (spared && ending.comes_back);
+  const bool has_breaker = settings().breaker_failures > 0;
+  bool free = false;
+  if (settings().isolate_suspects) {
+    const bool blamed = suspects_.note_settled(message, consumer, ending);
+    free = ending.lost && !blamed;
+    if (free) ending.at_limit = false;
+    if (free && ending.orderly) ending.failure = false;
+    if (blamed && has_breaker) {
+      ending.failure = true;
+      suspects_.note_failure(message);
+    }
+  }
+  if (has_breaker && weigh(message, ending, error) && ending.comes_back) free = true;
   queue_.counts.add(Figure::free_returns, free);
-  return free;
+  return {free, ending.failure, ending.lost && suspects_.contains(message)};
 }
 
 /// Returns true if an open breaker spares the message.
@@ -259,6 +281,12 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   }
   const bool spared = group.spared || breaker_.spares(settings(), queue_.now_ms());
   if (!ending.failure || group.under_breaker || breaker_.is_open()) return spared;
+  if (failed_.size() < settings().breaker_failures) {
+    if (!has_failed(message)) failed_.push_back(message);
+  } else if (ending.at_limit) {  // Without groups, the breaker would be open and spare it.
+    breaker_.open(queue_.now_ceil_ms());
+    return true;
+  }
   if (std::ranges::count(streak_, group.identity) == 0) streak_.push_back(group.identity);
   if (streak_.size() >= settings().breaker_failures) breaker_.open(queue_.now_ceil_ms());
   return false;
@@ -267,6 +295,7 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
 void Flow::close_breaker() {
   breaker_ = {};
   streak_.clear();
+  failed_.clear();
   last_error_.clear();
 }
 
@@ -286,7 +315,7 @@ FlowLook Flow::look() const {
   FlowLook look{.rate_reached = rate_wait_ms() != 0 && lanes_.ready() > 0};
   if (groups_) look.without_key = groups_->turns().counts().without_key;
   if (!breaker_.is_open()) return look;
-  look.breaker = {true, breaker_.opened_ms(), breaker_.next_probe_ms(settings()),
+  look.breaker = {true, breaker_.opened_ms(), breaker_.next_probe_ms(settings(), has_new_probe()),
                   breaker_.spares(settings(), queue_.now_ms()), last_error_};
   return look;
 }

@@ -58,9 +58,8 @@ class Flow {
   /// Returns true if a get that has found nothing should wait for sorting or for a sync. `ticket`
   /// is 0 at first and belongs to the get.
   bool get_should_wait(Ticket& ticket) const;
-  /// Returns true if the delivery's return is free (flow-spec 21).
-  bool note_settled(uint8_t lane, const Position& position, ConsumerId consumer,
-                    const Ending& ending, std::string_view error = {});
+  Return note_settled(uint8_t lane, const Position& position, ConsumerId consumer, Ending ending,
+                      std::string_view error = {});
   void note_halt(std::string_view key);
   /// Sets the timer and the figures. `messages` are ready, unacknowledged or waiting.
   /// The `planned` ones among them keep no breaker open.
@@ -93,6 +92,8 @@ class Flow {
     return settings().rate ? bucket_.wait_until_ms(*settings().rate, queue_.time()) : 0;
   }
   uint64_t held_until_ms() const;
+  bool has_new_probe() const;
+  bool has_failed(uint64_t message) const;
   bool suspect_waits() const;
   Fetch find(Want want, Pick& pick);
   bool weigh(uint64_t message, const Ending& ending, std::string_view error);
@@ -111,6 +112,7 @@ class Flow {
   RateBucket bucket_;
   Breaker breaker_;
   std::vector<uint64_t> streak_;  // the groups and keyless messages that have failed in it
+  std::vector<uint64_t> failed_;  // its first messages, whatever their groups
   std::string last_error_;
   Suspects suspects_;
   std::unique_ptr<Groups> groups_;

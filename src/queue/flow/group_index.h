@@ -33,8 +33,9 @@ struct Member {
   bool away : 1;   // A peek or a redrive has it, and may put it back.
 };
 
-/// The lines in which groups stand. A group may be in `suspects` and in one other.
-enum class Line : uint8_t { none, fresh, again, paced, gated, suspects };
+/// The lines in which groups stand. A group may be in `suspects` and in one other. Probes move
+/// the groups that have failed from `fresh` to `failed` (flow-spec 23).
+enum class Line : uint8_t { none, fresh, failed, again, paced, gated, suspects };
 
 struct Group {
   struct Links {
@@ -52,7 +53,8 @@ struct Group {
   uint32_t streak;                 // names the present streak; 0 if there is none
   uint8_t failures;                // in that streak
   uint8_t gate_rounds;             // how many syncs it has waited for in a row
-  bool gate_again, in_use;
+  bool gate_again, in_use : 1;
+  bool has_failed : 1;  // since its last success
   uint8_t key_bytes;  // 0 for the messages without a key
   std::array<char, 35> key;
   Ref key_rest;
@@ -159,7 +161,7 @@ class GroupIndex {
   Cells group_cells_, key_cells_;
   KeyTable keys_{pages_};
   uint64_t group_count_ = 0;
-  std::array<Ref, 6> firsts_{};  // by Line
+  std::array<Ref, 7> firsts_{};  // by Line
   const std::array<uint64_t, 2> secret_;
 };
 

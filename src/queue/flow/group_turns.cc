@@ -77,9 +77,12 @@ GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
   }
   if (group.first == 0 || purging_.contains(group.hash)) return {GroupState::idle};
   const auto& rate = rate_of(group);
-  const uint64_t until_ms = std::max(
-      rate ? group.bucket.wait_until_ms(*rate, queue_.time()) : 0,
-      breaker_is_open(group) ? group.breaker.wait_until_ms(settings(), queue_.now_ms()) : 0);
+  uint64_t until_ms = rate ? group.bucket.wait_until_ms(*rate, queue_.time()) : 0;
+  if (breaker_is_open(group)) {
+    const Ref probe = next_of(group, Want::usual);
+    const bool is_new = probe && index_.see_member(probe).is_new;
+    until_ms = std::max(until_ms, group.breaker.wait_until_ms(settings(), queue_.now_ms(), is_new));
+  }
   return {until_ms == 0 ? GroupState::ready : GroupState::rate, until_ms};
 }
 
@@ -123,7 +126,7 @@ void GroupTurns::review(Ref ref) {
     with_suspects =
         suspect && !index_.see_member(suspect).away && !(next && breaker_is_open(group));
   }
-  index_.stand_in(ref, line);
+  if (line != Line::fresh || group.line() != Line::failed) index_.stand_in(ref, line);
   index_.stand_with_suspects(ref, with_suspects);
   if (group.messages() == 0) {
     const auto& rate = rate_of(group);
@@ -211,8 +214,21 @@ uint64_t GroupTurns::end_turn() {
 // -- Turns
 
 bool GroupTurns::has_turn_besides_suspects() const {
-  return index_.first_in(Line::fresh) || index_.first_in(Line::again) ||
+  return has_new() || index_.first_in(Line::again) ||
          (index_.first_in(Line::paced) && pace_.wait_until_ms(kPaceOnFullDisk, queue_.time()) == 0);
+}
+
+Ref GroupTurns::next_with_new(Want want) {
+  constexpr int kMovedMax = 256;  // keeps the step short
+  const bool probe = want == Want::newest_new || want == Want::oldest_new;
+  if (!probe && index_.first_in(Line::failed)) return index_.first_in(Line::failed);
+  for (int moved = 0; index_.first_in(Line::fresh); ++moved) {
+    const Ref ref =
+        want == Want::newest_new ? index_.last_in(Line::fresh) : index_.first_in(Line::fresh);
+    if (!probe || !index_.see_group(ref).has_failed || moved == kMovedMax) return ref;
+    index_.stand_in(ref, Line::failed);
+  }
+  return index_.first_in(Line::failed);
 }
 
 Ref GroupTurns::next_in_line(Want want) {
@@ -223,8 +239,7 @@ Ref GroupTurns::next_in_line(Want want) {
   if (paced && pace_.wait_until_ms(kPaceOnFullDisk, queue_.time()) == 0 && !queue_.disk_refuses())
     return paced;
   const Ref again = index_.first_in(Line::again);
-  const Ref fresh =
-      want == Want::newest_new ? index_.last_in(Line::fresh) : index_.first_in(Line::fresh);
+  const Ref fresh = next_with_new(want);
   if (again && (!fresh || (want == Want::usual && again_is_next_))) return again;
   return fresh ? fresh : paced;
 }
@@ -246,7 +261,7 @@ void GroupTurns::note_delivery(const Member& member, uint64_t message) {
   Group& group = index_.group(member.group);
   if (const auto& rate = rate_of(group)) group.bucket.spend(*rate, queue_.time());
   if (member.paced && queue_.disk_refuses()) pace_.spend(kPaceOnFullDisk, queue_.time());
-  group.breaker.note_delivery(message, queue_.now_ceil_ms());
+  group.breaker.note_delivery(message, queue_.now_ceil_ms(), !member.is_new);
   again_is_next_ = member.is_new;
   index_.stand_in(member.group, Line::none);
   index_.stand_with_suspects(member.group, false);
@@ -261,6 +276,7 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
   if (ref == 0) return {message};
   Member& member = index_.member(ref);
   Group& group = index_.group(member.group);
+  if (ending.success || ending.failure) group.has_failed = ending.failure;
   if (group.key_bytes == 0) return {message};
   if (ending.success || group.streak < closed_below_) close_breaker(group);
   Standing standing{group.hash, group.breaker.is_open(),

@@ -76,6 +76,7 @@ class GroupTurns {
 
   bool has_turn() const { return has_turn_besides_suspects() || has_suspect(); }
   bool has_turn_besides_suspects() const;
+  bool has_new() const { return index_.first_in(Line::fresh) || index_.first_in(Line::failed); }
   bool has_suspect() const { return index_.first_in(Line::suspects) != 0; }
   /// Returns the ticket that a group with ready messages waits for, or 0.
   Ticket awaited_ticket() const {
@@ -117,6 +118,7 @@ class GroupTurns {
   void close_breaker(Group& group);
   Hold hold_of(const Group& group);
   Ref next_of(const Group& group, Want want);
+  Ref next_with_new(Want want);
   Ref next_in_line(Want want);
   void wake_at(Ref ref, uint64_t time_ms);
   void open_gates();

@@ -1,27 +1,46 @@
 #include "queue/flow/suspects.h"
 
+#include <algorithm>
 #include <utility>
-#include <vector>
 
 namespace tarry {
+namespace {
+
+constexpr uint64_t kIsolationMs = 5000;
+constexpr uint32_t kRoundSizeMax = 65536;
+// A message that is lost in orderly stops becomes a suspect at the first of these counts. If it
+// outlives its round, it looks like any long job, and is blamed only from the second on.
+constexpr int kStopsOfSuspect = 3, kStopsOfLongJob = 20;
+
+}  // namespace
 
 void Suspects::reset(bool isolate) {
   all_ = ready_ = {};
+  losses_ = {};
   by_connection_.clear();
   by_consumer_.clear();
   gets_.clear();
   for (const Consumer& consumer : consumers_.all()) {
     if (!isolate || consumer.outstanding == 0) continue;
     by_consumer_[consumer.id()] = {consumer.request.from.connection, consumer.outstanding};
-    by_connection_[consumer.request.from.connection].deliveries += consumer.outstanding;
+    Held& held = by_connection_[consumer.request.from.connection];
+    held.deliveries += consumer.outstanding;
+    held.idle_ms = queue_.now_ms() + kIsolationMs;
   }
 }
 
+void Suspects::begin_pass() {
+  chosen_ = false;
+  if (wake_ms_ <= queue_.now_ms()) wake_ms_ = UINT64_MAX;
+}
+
 Suspects::Access Suspects::access_of(ConnectionId connection, bool suspect_waits) {
-  const auto held = by_connection_.find(connection);
-  if (held == by_connection_.end()) return Access::all;
-  if (held->second.suspect) return Access::none;
-  if (!suspect_waits) return Access::others;
+  const auto found = all_.empty() ? by_connection_.end() : by_connection_.find(connection);
+  if (found == by_connection_.end() || is_idle(found->second)) return Access::all;
+  const Held& held = found->second;
+  if (held.round.empty() && !suspect_waits) return Access::others;
+  wake_ms_ = std::min(wake_ms_, held.idle_ms);
+  if (!held.round.empty()) return suspect_waits && held.room > 0 ? Access::suspects : Access::none;
   if (!std::exchange(chosen_, true)) choose_connection_to_drain();
   return draining_ == connection ? Access::none : Access::others;
 }
@@ -34,6 +53,7 @@ void Suspects::choose_connection_to_drain() {
     const ConnectionId connection = consumer.request.from.connection;
     const auto held = by_connection_.find(connection);
     const uint64_t count = held == by_connection_.end() ? 0 : held->second.deliveries;
+    if (count > 0 && is_idle(held->second) && consumer.capacity() == 0) continue;  // It may hang.
     if (!consumer.active || count > fewest || (count == fewest && before != connection)) continue;
     fewest = count;
     draining_ = connection;
@@ -42,9 +62,24 @@ void Suspects::choose_connection_to_drain() {
 
 void Suspects::note_handed_out(uint64_t message, ConnectionId connection, ConsumerId consumer) {
   Held& held = by_connection_[connection];
-  held = {held.deliveries + 1, contains(message)};
-  if (held.suspect) ready_.erase(message);
-  if (held.deliveries == 1) choose_again();
+  const bool joins_round = isolates(held);
+  if (is_idle(held)) chosen_ = false;
+  ++held.deliveries;
+  if (!joins_round) {
+    held.idle_ms = queue_.now_ms() + kIsolationMs;
+    if (!held.round.empty()) held.round = {};
+  }
+  if (contains(message)) {
+    if (!joins_round) {
+      held.room = std::exchange(next_round_size_, std::min(2 * next_round_size_, kRoundSizeMax));
+      if (!held.lone) held.lone = message;
+    } else if (held.lone && held.round.find(*held.lone)) {
+      held.lone.reset();
+    }
+    --held.room;
+    held.round.add(message);
+    ready_.erase(message);
+  }
   if (consumer == ConsumerId{}) {
     gets_[message] = connection;
   } else {
@@ -61,27 +96,56 @@ bool Suspects::note_settled(uint64_t message, ConsumerId consumer, const Ending&
     connection = holder->second.connection;
     if (--holder->second.deliveries == 0) by_consumer_.erase(holder);
   }
-  if (connection && --by_connection_[*connection].deliveries == 0)
-    by_connection_.erase(*connection);
-  if (ending.by_consumer && !all_.empty()) all_.erase(message);
-  return ending.lost && all_.add(message);
+  if (ending.by_consumer) forget(message);
+  if (!connection) return ending.lost && note_loss(message, {}, ending.orderly);
+  Held& held = by_connection_[*connection];
+  const bool blamed = ending.lost && note_loss(message, held, ending.orderly);
+  if (held.lone == message) held.lone.reset();
+  if (held.round.find(message)) {
+    held.round.erase(message);
+    held.room = 0;
+    if (held.round.empty()) held.idle_ms = 0;  // What else it holds is older than the round.
+  }
+  if (--held.deliveries == 0) by_connection_.erase(*connection);
+  return blamed;
+}
+
+bool Suspects::note_loss(uint64_t message, const Held& held, bool orderly) {
+  const uint8_t* before = losses_.find(message);
+  const int losses = std::min(before ? *before + 1 : 1, kStopsOfLongJob);
+  losses_.erase(message);
+  losses_.add(message, static_cast<uint8_t>(losses));
+  // It has outlived its own round. The later one may be to blame, and has to go first next time.
+  if (contains(message) && isolates(held) && !held.round.find(message)) {
+    all_.erase(message);
+    return false;
+  }
+  if (!orderly || losses >= kStopsOfSuspect) all_.add(message);
+  if (contains(message)) next_round_size_ = 1;
+  return held.lone == message && (!orderly || isolates(held) || losses == kStopsOfLongJob);
+}
+
+void Suspects::forget(uint64_t message) {
+  if (losses_.empty()) return;
+  all_.erase(message);
+  losses_.erase(message);
 }
 
 void Suspects::follow(const Lane& lane, const Position& position) {
   const uint64_t message = message_id(lane.number, position);
-  if (!contains(message)) return;
+  if (losses_.empty() || !losses_.find(message)) return;
   if (lane.returns.find(DueReturns::kByPosition, position) || lane.find_requeued(position)) {
-    ready_.add(message);
+    if (contains(message)) ready_.add(message);
     return;
   }
   ready_.erase(message);
-  if (lane.log->state_of(position) == RecordState::ended) all_.erase(message);
+  if (lane.log->state_of(position) == RecordState::ended) forget(message);
 }
 
 void Suspects::forget_purged(const Lanes& lanes) {
   ready_ = {};
-  std::exchange(all_, {}).for_each([&](uint64_t message, char) {
-    if (lanes.find_live(lane_of_message(message), position_of_message(message))) all_.add(message);
+  SparseMap(losses_).for_each([&](uint64_t message, uint8_t) {
+    if (!lanes.find_live(lane_of_message(message), position_of_message(message))) forget(message);
   });
 }
 

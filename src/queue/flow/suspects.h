@@ -1,39 +1,49 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <unordered_map>
 
 #include "queue/consumers/consumers.h"
+#include "queue/core/queue_context.h"
 #include "queue/core/sparse_map.h"
 #include "queue/flow/terms.h"
 
 namespace tarry {
 
-/// Remembers the messages that were lost with a consumer, and what each connection holds of the
-/// queue, so that such a message goes out alone (flow-spec 26 to 29).
+/// Finds the message that ends its workers among those that were lost with it (flow-spec 26 to 29).
+/// Suspects go out in *rounds*, during which their connection gets nothing else from the queue.
 class Suspects {
  public:
   enum class Access : uint8_t {
-    none,    // It holds a suspect, or has to settle its deliveries for one.
-    others,  // It may get anything but a suspect.
+    none,      // Its round is full, or it has to settle its deliveries for one.
+    others,    // It may get anything but a suspect.
+    suspects,  // Its round has room.
     all,
   };
 
-  explicit Suspects(const Consumers& consumers) : consumers_(consumers) {}
+  Suspects(const QueueContext& queue, const Consumers& consumers)
+      : queue_(queue), consumers_(consumers) {}
 
   /// Forgets everything, and counts what the consumers hold if suspects are to be isolated.
   void reset(bool isolate);
   uint64_t count() const { return all_.size(); }
   bool contains(uint64_t message) const { return !all_.empty() && all_.find(message); }
   const SparseMap<char>& ready() const { return ready_; }
+  /// Returns the ready one that a queue without groups delivers next. There must be one.
+  uint64_t next() const { return ready_.key_from(last_failed_ + 1); }
+  /// The others go first, so that an outage does not use up the attempts of this one.
+  void note_failure(uint64_t message) { last_failed_ = message; }
 
   /// `suspect_waits` says that only the lack of an idle connection holds a suspect back.
   Access access_of(ConnectionId connection, bool suspect_waits);
   /// Call this before each pass of deliveries.
-  void choose_again() { chosen_ = false; }
+  void begin_pass();
+  /// Returns when a connection that access_of() has restricted is free again, or UINT64_MAX.
+  uint64_t wake_ms() const { return wake_ms_; }
   /// A get has the consumer 0.
   void note_handed_out(uint64_t message, ConnectionId connection, ConsumerId consumer);
-  /// Returns true if the message has become a suspect.
+  /// Returns true if the message was lost, and is to blame for that.
   bool note_settled(uint64_t message, ConsumerId consumer, const Ending& ending);
   /// Call this for each record that its log reports as changed.
   void follow(const Lane& lane, const Position& position);
@@ -47,17 +57,28 @@ class Suspects {
   };
   struct Held {
     uint64_t deliveries = 0;
-    bool suspect = false;
+    uint64_t idle_ms = 0;  // From then on the connection counts as idle, whatever it holds.
+    SparseMap<char> round;
+    uint32_t room = 0;             // in that round
+    std::optional<uint64_t> lone;  // the oldest suspect that had a round to itself
   };
 
+  bool is_idle(const Held& held) const { return queue_.now_ms() >= held.idle_ms; }
+  bool isolates(const Held& held) const { return !held.round.empty() && !is_idle(held); }
   void choose_connection_to_drain();
+  bool note_loss(uint64_t message, const Held& held, bool orderly);
+  void forget(uint64_t message);
 
+  const QueueContext& queue_;
   const Consumers& consumers_;
   SparseMap<char> all_, ready_;  // by message_id()
+  SparseMap<uint8_t> losses_;    // in a row, also of messages that are no suspects
   std::unordered_map<ConnectionId, Held> by_connection_;
   std::unordered_map<ConsumerId, Holder> by_consumer_;  // A consumer may leave before it settles.
   std::unordered_map<uint64_t, ConnectionId> gets_;     // by message_id()
   std::optional<ConnectionId> draining_;
+  uint64_t last_failed_ = UINT64_MAX, wake_ms_ = UINT64_MAX;
+  uint32_t next_round_size_ = 1;
   bool chosen_ = false;
 };
 

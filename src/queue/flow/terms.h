@@ -28,6 +28,14 @@ struct Pick {
   Lane* lane = nullptr;
   Head head;
   uint32_t member = 0;  // its entry in the GroupIndex, if the queue has groups
+  uint64_t message() const { return message_id(lane->number, head.fetched.position); }
+};
+
+/// What becomes of a message that comes back.
+struct Return {
+  bool free = false, delayed = false;
+  bool suspect = false;  // A run of requeued messages has only suspects, or none.
+  friend bool operator==(const Return&, const Return&) = default;
 };
 
 /// What the end of a delivery means for breakers and suspects.
@@ -37,6 +45,8 @@ struct Ending {
   bool failure = false;      // It is a return of a kind that the queue delays.
   bool lost = false;         // Its channel has ended, or its consumer's time has run out.
   bool by_consumer = false;  // The consumer has settled it in some way.
+  bool orderly = false;      // It is lost because the consumer has chosen to stop.
+  bool at_limit = false;     // It dies unless its return is free.
 };
 
 }  // namespace tarry

@@ -5,7 +5,7 @@ namespace {
 
 Fetch next_suspect(Lanes& lanes, Suspects& suspects, Pick& pick) {
   while (!suspects.ready().empty()) {
-    const uint64_t message = suspects.ready().first_key();
+    const uint64_t message = suspects.next();
     pick.lane = &lanes.at(lane_of_message(message));
     const Fetch fetch = lanes.head_at(*pick.lane, position_of_message(message), pick.head);
     if (fetch != Fetch::none) return fetch;

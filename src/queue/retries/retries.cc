@@ -24,7 +24,8 @@ Retries::Retries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetter
 
 bool Retries::delays(Outcome outcome) const {
   if (!queue_.settings().retry_enabled) return false;
-  const bool failed = outcome == Outcome::reject_requeue || outcome == Outcome::channel_closed;
+  const bool failed = outcome == Outcome::reject_requeue || outcome == Outcome::channel_closed ||
+                      outcome == Outcome::stopped;
   const bool returned = outcome == Outcome::nack_requeue || outcome == Outcome::timed_out;
   switch (queue_.settings().retry.type) {
     case RetryType::rejections:
@@ -66,7 +67,9 @@ void Retries::decide(Lane& lane, Rejection rejection) {
   const bool strict = queue_.flow && queue_.flow->halts();
   if (death && !strict) return kill(lane, rejection, *death);
   const auto max_age_ms = settings.retry.max_age_ms;
-  if (!death && !expiry_.applies_to(lane) && !max_age_ms) return park(lane, rejection, nullptr);
+  const bool may_be_copied = rejection.word && !rejection.word->published_hashes.empty();
+  if (!death && !expiry_.applies_to(lane) && !max_age_ms && !may_be_copied)
+    return park(lane, rejection, nullptr);
   // If the log cannot be read, the message is parked now, so that no commit or confirm is held up.
   // Its expiry is then checked when it is due.
   if (!lane.log->read_failure().empty()) return park(lane, rejection, nullptr, death.has_value());
@@ -79,6 +82,11 @@ void Retries::decide(Lane& lane, Rejection rejection) {
       return;
     case Fetch::ok:
       break;
+  }
+  if (may_be_copied &&
+      std::ranges::count(rejection.word->published_hashes, body_hash(fetched.record.body)) > 0) {
+    death = DeathReason::rejected;
+    rejection.word->error = kCopiedByWorker;
   }
   const uint64_t now_ms = queue_.now_ms();
   const uint64_t born_ms =

@@ -5,6 +5,9 @@ namespace tarry {
 
 void Channel::hold(const UnackedRun& one) {
   if (unacked_.push(one)) ++one.queue->uses;
+  if (!rejections_ && Rejections::needed_for(one.queue->handle->figures(), connection_))
+      [[unlikely]]
+    rejections_ = std::make_unique<Rejections>(connection_, *this);
   if (consumer_timeouts_ ||
       one.queue->handle->figures().consumer_timeout_ms.load(std::memory_order_relaxed) != 0) {
     connection_.watch_timeouts(*this, one);
@@ -12,6 +15,9 @@ void Channel::hold(const UnackedRun& one) {
 }
 
 void Channel::give_back(const UnackedRun& run, Outcome outcome) {
+  if (outcome == Outcome::drop && rejections_ &&
+      run.queue->handle->figures().retries_rejected.load(std::memory_order_relaxed)) [[unlikely]]
+    return rejections_->retry(run);
   if (run.settle.consumer.value != 0) limited_out_ -= std::min<uint64_t>(limited_out_, run.count());
   if (outcome == Outcome::ack) {
     acked_ += run.count();

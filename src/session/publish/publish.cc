@@ -214,6 +214,8 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     return nullptr;
   }
   connection_.touch(*this);
+  if (rejections_) [[unlikely]]
+    rejections_->note_publish(request);
   if (tx_ && !tx_->committing) {
     hold_publish({route, header, request.body, mandatory});
     return nullptr;

@@ -361,6 +361,7 @@ void Client::on_channel_error(int code) {
   set_answer(*may_fail_, std::to_string(code));
   Request& close = add_request(Action::close_channel);
   close.after = may_fail_->after;  // the channel closed before the client could read of it
+  close.by_error = true;
   set_answer(close, "ok");
   replies_.clear();
   confirms_.clear();

@@ -52,6 +52,7 @@ struct Settlement {
   int tag = 0;
   Verdict verdict = Verdict::ack;
   int delay = kUnset, error = 0;
+  int orderly = 0;  // the client has asked for the close
   friend auto operator<=>(const Settlement&, const Settlement&) = default;
 };
 
@@ -67,6 +68,7 @@ struct Request {
   Step step;
   uint64_t after = 0;  // has a bit for each request of the round that was answered before this one
   int consumer = 0;
+  bool by_error = false;  // the broker has closed the channel
   // In a transaction these take effect only when the commit repeats them.
   std::vector<Publish> publishes;
   std::vector<Settlement> settlements;

@@ -173,7 +173,10 @@ class Model {
   void forget_groups(int queue);
   bool end_streak(int queue, int slot);
   void offer_flow(int queue, Events& events) const;
-  bool note_flow_settlement(Copy& copy, Verdict verdict, bool failure);
+  bool has_round(int queue, int actor, int at) const;
+  void note_round(Copy& copy, int actor);
+  bool is_blamed(Copy& copy, bool orderly);
+  bool note_flow_settlement(Copy& copy, const Settlement& settlement, bool& failure);
   void give_up(Copy& copy, int reason);
   FlowGauges flow_gauges(int queue) const;
 

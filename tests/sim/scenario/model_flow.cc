@@ -10,6 +10,7 @@ namespace {
 using enum Option;
 
 constexpr int kFirstProbeMs = 100, kDefaultProbeMaxMs = 10'000, kRateSlackMs = 10, kBurstMax = 3;
+constexpr int kIsolationMs = 5000, kStopsOfSuspect = 3, kStopsOfLongJob = 20;
 
 /// Applies a changed rate to a wait that has begun, or to the part of it that is left.
 void change_rate(Gate& gate, int rate, int now) {
@@ -124,13 +125,21 @@ bool Model::is_new(const Copy& copy) const {
 /// Says what the rate and the breaker of a queue or a group allow (flow-spec 15, 21 and 22).
 Leave Model::gate_leave(int queue, int slot, int at) const {
   const Gate& own = gate(queue, slot);
+  Leave most_leave = Leave::owed;
   if (own.opened != 0) {
     const int set = flow_setting(queue, probe_max), most = set == kUnset ? kDefaultProbeMaxMs : set;
-    if (at < own.probed + (own.probe_out ? most : std::min(own.pause, most))) return Leave::held;
+    if (at < own.probed + (own.probe_out ? most : std::min(own.pause, most))) {
+      const bool has_new = std::any_of(copies_.begin(), copies_.end(), [&](const Copy& c) {
+        return is_member(c, queue, slot) && c.place == Place::ready && is_new(c);
+      });
+      if (own.probe_out || !own.probe_was_old || !has_new || at < own.probed + kFirstProbeMs)
+        return Leave::held;
+      most_leave = Leave::allowed;
+    }
   }
-  if (own.rate == kUnset) return Leave::owed;
+  if (own.rate == kUnset) return most_leave;
   const int ahead = at + (kRates[own.rate].burst - 1) * kRates[own.rate].ms;
-  if (ahead >= own.latest) return Leave::owed;
+  if (ahead >= own.latest) return most_leave;
   return ahead + kRateSlackMs >= own.earliest ? Leave::allowed : Leave::held;
 }
 
@@ -229,9 +238,11 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
   for (const Copy& copy : copies_) {
     if (!is_member(copy, queue, kWhole) || !copy.delivered) continue;
     ++holds[copy.actor];
-    if (copy.suspect && copy.actor == actor) leave = Leave::held;  // flow-spec 27
   }
-  if (leave == Leave::held) return found;
+  const Gate& whole = gate(queue, kWhole);
+  const auto is_idle = [&](int who) { return holds[who] == 0 || at >= whole.idle_at[who]; };
+  const bool in_round = has_round(queue, actor, at);  // flow-spec 27
+  if (leave == Leave::held || (in_round && whole.room[actor] == 0)) return found;
   found = offers_in_turn(queue, at);
   // Under an open breaker, a suspect has no precedence, and a new message has (flow-spec 23).
   const auto has_new = [&](const Offers& some) {
@@ -249,19 +260,25 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
       if (!has_new(probes)) suspects.push_back(offer);
     }
   }
-  if (!suspects.empty()) {  // flow-spec 28
+  if (in_round) {
+    found = suspects;
+  } else if (!suspects.empty()) {  // flow-spec 28
     const bool certain = strongest(suspects) == Leave::owed;
-    int fewest = kNever;  // of the other connections with an active consumer
+    int fewest = kNever, fewest_busy = kNever;  // of the other connections with an active consumer
     bool consumes = false;
     for (const Consumer& consumer : consumers_) {
       if (consumer.queue != queue || !is_active(consumer)) continue;
       consumes |= consumer.actor == actor;
-      if (consumer.actor != actor) fewest = std::min(fewest, holds[consumer.actor]);
+      if (consumer.actor == actor) continue;
+      fewest = std::min(fewest, holds[consumer.actor]);
+      if (!is_idle(consumer.actor) || capacity(consumer) > 0)
+        fewest_busy = std::min(fewest_busy, holds[consumer.actor]);
     }
-    if (holds[actor] == 0) {
-      if (certain) found.clear();
+    if (is_idle(actor)) {
+      const auto has_failed = [&](const Offer& o) { return copies_[o.copy].failed != 0; };
+      if (certain && std::none_of(suspects.begin(), suspects.end(), has_failed)) found.clear();
       found.insert(found.end(), suspects.begin(), suspects.end());
-    } else if (consumes && holds[actor] <= fewest) {
+    } else if (consumes && holds[actor] <= fewest_busy) {
       leave = std::min(leave, certain && holds[actor] < fewest ? Leave::held : Leave::allowed);
     }
   }
@@ -287,6 +304,7 @@ void Model::note_flow_delivery(Copy& copy, bool seen) {
     copy.probe |= breaker_bit(slot);
     own.probed = now();
     own.probe_out = 1;
+    own.probe_was_old = copy.redelivered || !is_new(copy);
     own.pause = std::min(2 * own.pause, kNever / 4);
     ++own.probes;
   }
@@ -299,6 +317,7 @@ void Model::note_flow_delivery(Copy& copy, bool seen) {
     if (gate(queue, other).firm && gate(queue, other).line == other_line) whole.line = other_line;
   }
   stand_in(queue, group, kUnset);
+  gate(queue, group).may_stand_aside = 0;
   gate(queue, group).firm = !copy.suspect && !whole.sorting;
   if (!ordered(queue, group)) return;
   copy.leads = 1;
@@ -360,7 +379,12 @@ void Model::update_gates(int queue, bool round_ends) {
   }
   const bool isolates = flow_setting(queue, isolate) > 0;
   whole.reorders |= isolates || source != kUnset;
-  for (Copy& copy : copies_) copy.suspect &= isolates || copy.queue != queue;
+  if (std::exchange(whole.isolates, isolates) != isolates) {
+    whole.idle_at.fill(now() + kIsolationMs);
+    for (Copy& copy : copies_) {
+      if (copy.queue == queue) copy.suspect = copy.losses = copy.in_round = copy.lone = 0;
+    }
+  }
   const bool has_breaker = flow_setting(queue, breaker) != kUnset;
   change_rate(whole, flow_setting(queue, rate), now());
   if (!has_breaker) end_streak(queue, kWhole);
@@ -376,10 +400,12 @@ void Model::update_gates(int queue, bool round_ends) {
     const Offers next = group_offers(queue, group, now(), Asked::line);
     int line = kUnset;
     if (!next.empty()) line = is_new(copies_[next[0].copy]) ? kNewLine : kRetryLine;
-    const bool certain = strongest(next) == Leave::owed && now() >= own.syncs_until;
+    own.may_stand_aside |= whole.opened != 0 && own.may_have_failed;
+    const bool aside = own.may_stand_aside && line == kNewLine;
+    const bool certain = strongest(next) == Leave::owed && now() >= own.syncs_until && !aside;
     if (own.line != kUnset && line != own.line) own.firm = 0;
     if (line != own.line) stand_in(queue, group, line);
-    if ((!certain && own.firm) || now() < own.syncs_until) doubt_place(queue, group);
+    if ((!certain && own.firm) || now() < own.syncs_until || aside) doubt_place(queue, group);
     own.firm = certain && (own.firm || round_ends);
   }
   if (round_ends) whole.sorting = whole.syncs_again = 0;
@@ -403,7 +429,7 @@ bool Model::end_streak(int queue, int slot) {
   Gate& own = gate(queue, slot);
   if (own.streak == 0) return true;
   own.streak = own.failed_groups = own.opened = own.probed = own.probe_out = 0;
-  own.pause = own.probes = 0;
+  own.pause = own.probes = own.failed_messages = own.probe_was_old = 0;
   for (Copy& copy : copies_) {
     if (!is_member(copy, queue, slot)) continue;
     copy.failed &= ~breaker_bit(slot);
@@ -430,8 +456,48 @@ bool Model::has_members(int queue, int slot) const {
                      [&](const Copy& copy) { return is_member(copy, queue, slot); });
 }
 
+bool Model::has_round(int queue, int actor, int at) const {
+  return at < gate(queue, kWhole).idle_at[actor] &&
+         std::any_of(copies_.begin(), copies_.end(), [&](const Copy& copy) {
+           return is_member(copy, queue, kWhole) && copy.actor == actor && copy.in_round;
+         });
+}
+
+/// See flow-spec 27.
+void Model::note_round(Copy& copy, int actor) {
+  Gate& whole = gate(copy.queue, kWhole);
+  if (!whole.isolates) return;
+  const bool joins = has_round(copy.queue, actor, now());
+  copy.in_round = copy.suspect;
+  copy.lone = copy.suspect && !joins;
+  for (Copy& other : copies_) {
+    if (!is_member(other, copy.queue, kWhole) || !other.delivered || other.actor != actor) continue;
+    copy.lone &= !other.lone;
+    other.in_round &= joins;
+    other.lone &= !other.in_round;
+  }
+  if (!joins) whole.idle_at[actor] = now() + kIsolationMs;
+  if (!joins && copy.suspect)
+    whole.room[actor] = std::exchange(whole.next_round, std::min(2 * whole.next_round, 1024));
+  whole.room[actor] -= copy.suspect;
+}
+
+/// Notes a loss (flow-spec 26 and 29).
+bool Model::is_blamed(Copy& copy, bool orderly) {
+  const bool during_round = has_round(copy.queue, copy.actor, now());
+  ++copy.losses;
+  if (copy.suspect && during_round && !copy.in_round) {
+    copy.suspect = 0;
+    return false;
+  }
+  copy.suspect |= !orderly || copy.losses >= kStopsOfSuspect;
+  if (copy.suspect) gate(copy.queue, kWhole).next_round = 1;
+  return copy.lone && (!orderly || during_round || copy.losses >= kStopsOfLongJob);
+}
+
 /// Tells the breakers how a delivery has ended, and returns true if a return is free.
-bool Model::note_flow_settlement(Copy& copy, Verdict verdict, bool failure) {
+bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool& failure) {
+  const Verdict verdict = settlement.verdict;
   const int queue = copy.queue, group = key_of(copy);
   const int hold = flow_setting(queue, hold_max);
   bool free = false, open = false;
@@ -446,11 +512,30 @@ bool Model::note_flow_settlement(Copy& copy, Verdict verdict, bool failure) {
     free |= own.opened != 0 && (hold == kUnset || now() - own.opened < hold);  // flow-spec 25
   }
   copy.probe = 0;
-  if (verdict == Verdict::put_back) return false;
-  const bool suspect = verdict == Verdict::closed && flow_setting(queue, isolate) > 0;
-  free |= suspect && !copy.suspect;  // flow-spec 26 and 29
-  copy.suspect = suspect;
+  Gate& whole = gate(queue, kWhole);
   const int failures = flow_setting(queue, breaker);
+  const bool cancelled = copy.consumer != 0 && std::none_of(consumers_.begin(), consumers_.end(),
+                                                            [&](const Consumer& consumer) {
+                                                              return consumer.id == copy.consumer;
+                                                            });
+  const bool orderly =
+      settlement.orderly || (cancelled && (verdict == Verdict::reject || verdict == Verdict::nack ||
+                                           verdict == Verdict::recovered));
+  if (whole.isolates && (orderly || verdict == Verdict::closed)) {
+    const bool blamed = is_blamed(copy, orderly);
+    free |= !blamed;
+    failure = blamed ? failure || failures != kUnset : failure && !orderly;
+  } else if (verdict != Verdict::put_back) {
+    copy.suspect = copy.losses = 0;
+  }
+  copy.lone = 0;
+  if (std::exchange(copy.in_round, 0)) {
+    whole.room[copy.actor] = 0;
+    if (!has_round(queue, copy.actor, now())) whole.idle_at[copy.actor] = 0;
+  }
+  if (verdict == Verdict::put_back) return false;
+  if (failures != kUnset && (failure || verdict == Verdict::ack))
+    gate(queue, group).may_have_failed = failure;
   for (int slot : {group, kWhole}) {  // flow-spec 19
     if (!failure || open || failures == kUnset || slot == 0) continue;
     Gate& own = gate(queue, slot);
@@ -458,8 +543,14 @@ bool Model::note_flow_settlement(Copy& copy, Verdict verdict, bool failure) {
     int& marks = by_group ? own.failed_groups : copy.failed;
     const int mark = by_group ? 1 << group : breaker_bit(slot);
     own.streak += (marks & mark) == 0;
+    const bool saves = slot == kWhole && own.failed_messages >= failures && !free &&
+                       copy.counter >= setting(queue, limit);
+    if (own.failed_messages < failures)
+      own.failed_messages += (copy.failed & breaker_bit(slot)) == 0;
     marks |= mark;
-    if (own.streak < failures) continue;
+    copy.failed |= breaker_bit(slot);
+    free |= saves;
+    if (own.streak < failures && !saves) continue;
     own.opened = own.probed = now();
     own.pause = kFirstProbeMs;
   }

@@ -174,7 +174,10 @@ void Model::fix_rank(Copy& copy) {
 /// `seen` is null if the delivery did not reach its client.
 bool Model::hand_out(Copy& copy, int actor, const Received* seen, bool inspects) {
   fix_rank(copy);
-  if (had_flow(copy.queue) && !inspects) note_flow_delivery(copy, seen != nullptr);
+  if (had_flow(copy.queue) && !inspects) {
+    note_flow_delivery(copy, seen != nullptr);
+    note_round(copy, actor);
+  }
   copy.taken = 1;
   copy.hid_count = !counts(copy.queue);
   copy.delivered = !inspects;
@@ -257,9 +260,9 @@ void Model::settle(Copy& copy) {
   const int delay = may_wait ? retry_delay(copy, copy.counter + 1) : 0;
   const Settlement settlement = std::exchange(copy.settlement, {});
   const Verdict verdict = settlement.verdict;
-  const bool fails = may_wait && is_delayed(verdict, declared(queue)[Option::type]);
+  bool fails = may_wait && is_delayed(verdict, declared(queue)[Option::type]);
   const bool free = std::exchange(copy.delivered, 0) && had_flow(queue) &&
-                    note_flow_settlement(copy, verdict, fails);
+                    note_flow_settlement(copy, settlement, fails);
   copy.actor = copy.request = kUnset;
   copy.consumer = 0;
   copy.place = verdict == Verdict::ack ? Place::gone : Place::ready;

@@ -256,6 +256,7 @@ bool Model::close(int number) {
   for (Copy& copy : copies_) {
     if (copy.place != Place::out || copy.actor != step.actor) continue;
     copy.settlement.verdict = Verdict::closed;
+    copy.settlement.orderly = step.action != Action::cut && !request(number).by_error;
     copy.place = Place::settling;
     copy.request = number;
   }

@@ -44,7 +44,8 @@ struct Copy {
   int delivered = 0;  // it is out, and not merely for an inspection
   int hid_count = 0;  // it went out while its queue did not count
   int passed = 0;     // a redrive has read past it
-  int suspect = 0;
+  int suspect = 0, losses = 0;
+  int in_round = 0, lone = 0;  // see flow-spec 27 and 29
   int leads = 0;              // it has shown itself to be the oldest of its ordered group
   int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue
 
@@ -106,9 +107,10 @@ constexpr int kWhole = kKeys;
 struct Gate {
   int rate = kUnset, sent = 0;
   int earliest = 0, latest = 0;  // between these the rate allows a full burst again
-  int streak = 0, failed_groups = 0;
+  int streak = 0, failed_groups = 0, failed_messages = 0;
+  int may_have_failed = 0, may_stand_aside = 0;  // see flow-spec 23
   int opened = 0;  // 0 while the breaker is closed
-  int probes = 0, probe_out = 0;
+  int probes = 0, probe_out = 0, probe_was_old = 0;
   int probed = 0, pause = 0;  // the pause before the next probe counts from `probed`
   int line = kUnset;          // in which the group stands, or from which the queue takes next
   int firm = 0;               // the group is known to have its place in the line
@@ -116,6 +118,8 @@ struct Gate {
   int syncs_until = 0;        // a delivery may have to wait for a sync until then
   // These are for the whole queue.
   int source = kUnset, order = kNoOrder;
+  int isolates = 0, next_round = 1;
+  std::array<int, kOperator + 1> idle_at{}, room{};  // of each connection
   int counted = 0;      // the queue counts deliveries
   int reorders = 0;     // it has had groups or suspects, so its due retries may be in any order
   int syncs_again = 0;  // a group may need a second sync in this round, and a get waits for one

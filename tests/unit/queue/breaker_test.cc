@@ -146,6 +146,45 @@ TEST_F(Breakers, F19_AGroupWithoutMessagesForgetsItsStreak) {
   EXPECT_EQ(groups_open(), 1u);
 }
 
+TEST_F(Breakers, F19_GroupsLetNoMoreMessagesDieThanAQueueWithoutThem) {
+  flow_.breaker_hold_max_ms = 100 * kDelayMs;
+  use_groups(GroupOrder::keep);
+  flow_.breaker_failures = 5;
+  apply();
+  for (int n = 0; n < 30; ++n) {
+    send(std::string(1, "abc"[n % 3]) + std::to_string(n));
+    for (int attempt = 0; attempt < 3; ++attempt) {
+      nack(gets());
+      advance(kDelayMs);
+    }
+  }
+  EXPECT_EQ(split(dead()).size(), 4u);
+  EXPECT_TRUE(queue_open());
+}
+
+TEST_P(EitherBreaker, F22_ANewMessageDoesNotWaitForThePauseOfOldProbes) {
+  open_before("a3");
+  for (const int64_t pause_ms : {100, 200, 400, 800}) tell(probe(pause_ms), word("", 0));
+  send("a4 a5");
+  nack(probe(100));
+  EXPECT_EQ(probe(3200), "a4");
+}
+
+TEST_F(Breakers, F23_AGroupThatHasNotFailedIsProbedFirst) {
+  use_groups();
+  flow_.breaker_probe_max_ms = 100;
+  apply();
+  send("a1 b1 c1 a2 b2 c2 a3 b3 c3");
+  nack(gets(2));
+  EXPECT_EQ(probe(100), "c1");
+  nack("c1");
+  nack(probe(100));
+  send("d1");
+  EXPECT_EQ(probe(100), "d1");
+  ack("d1");
+  EXPECT_EQ(split(drain()).size(), 5u);
+}
+
 TEST_P(EitherBreaker, F20_DuringAStreakNewMessagesGoAheadOfTheOthersOfTheirPriority) {
   identity_.max_priority = 1;
   flow_.breaker_failures = 5;

@@ -23,7 +23,7 @@ class Suspected : public FlowWorld, public ::testing::WithParamInterface<bool> {
 };
 INSTANTIATE_TEST_SUITE_P(WithAndWithoutGroups, Suspected, ::testing::Bool());
 
-TEST_P(Suspected, F26_AKillerDiesAfterTheLimitPlusTwoAndTheOthersKeepTheirCounters) {
+TEST_P(Suspected, F26_AKillerDiesAndTheOthersKeepTheirCounters) {
   apply();
   send("a1 a2 a3");
   work(1);
@@ -33,11 +33,11 @@ TEST_P(Suspected, F26_AKillerDiesAfterTheLimitPlusTwoAndTheOthersKeepTheirCounte
   EXPECT_EQ(figure(Figure::free_returns), 3u);
   work(2);
   EXPECT_EQ(seen(), "a1/0");
-  EXPECT_EQ(ack("a1"), "a2/0");
-  for (uint64_t id = 3; id <= 5; ++id) {
+  EXPECT_EQ(ack("a1"), "a2/0 a3/0");
+  for (uint64_t id = 3; id <= 6; ++id) {
     lose(id - 1);
     work(id);
-    EXPECT_EQ(seen(), id < 5 ? "a2/" + std::to_string(id - 2) : "a3/0");
+    EXPECT_EQ(seen(), id < 6 ? "a2/" + std::to_string(id - 3) : "a3/0");
   }
   EXPECT_EQ(dead(), "a2:delivery_limit");
   EXPECT_EQ(suspects(), 1u);
@@ -132,7 +132,7 @@ TEST_P(Suspected, F27_ASuspectStaysOneAfterAPeekOrAFailedSend) {
   EXPECT_EQ(inspect(), "a1/0 a2/0 a3");
   end(Outcome::not_delivered, gets());
   EXPECT_EQ(suspects(), 2u);
-  EXPECT_EQ(gets(), "a1/0");
+  EXPECT_EQ(gets(), "a1/0 a2/0");
 }
 
 TEST_P(Suspected, F27_ASuspectGoesAloneOnAFullDisk) {
@@ -231,10 +231,10 @@ TEST_P(Suspected, F28_CreditOfAChannelIsNotPassedBackAndForth) {
 
 TEST_P(Suspected, F29_AnySettlementByTheConsumerEndsTheSuspicion) {
   make_suspects("a1 a2 a3 a4 a5");
-  nack(gets());
-  tell(gets(), word(""));
-  drop(gets());
-  ack(gets());
+  nack(gets(1));
+  tell(gets(1), word(""));
+  drop(gets(1));
+  ack(gets(1));
   recover(gets());
   EXPECT_EQ(suspects(), 0u);
   advance(1000);
@@ -269,6 +269,121 @@ TEST_P(Suspected, F29_ASuspectThatIsRemovedHoldsNothingUp) {
   EXPECT_EQ(suspects(), 0u);
   send("a4 a5");
   EXPECT_EQ(gets(), "a4 a5");
+}
+
+TEST_P(Suspected, F26_AnOrderlyStopDelaysIsolatesAndOpensNothing) {
+  settings_.retry.type = RetryType::all;
+  flow_.breaker_failures = 1;
+  apply();
+  send("a1 a2 a3");
+  work(1);
+  seen();
+  lose(1, Outcome::stopped);
+  work(2);
+  EXPECT_EQ(seen(), "a1/0 a2/0 a3/0");
+  cancel(2);
+  nack("a1 a2");
+  recover("a3");
+  EXPECT_EQ(gets(), "a1/0 a2/0 a3/0");
+}
+
+TEST_P(Suspected, F26_DeploymentsWithinOneBacklogCostNoAttempt) {
+  settings_.delivery_limit = 0;
+  apply();
+  send(many("a", 300));
+  for (uint64_t id = 1; id <= 30; ++id) {
+    work(id, 250);
+    seen();
+    for (int n = 0; n < 5; ++n) ack(std::string(out_.begin()->first));
+    lose(id, id % 4 == 0 ? Outcome::channel_closed : Outcome::stopped);
+  }
+  EXPECT_EQ(dead(), "");
+  EXPECT_EQ(split(drain()).size(), 150u);
+}
+
+TEST_P(Suspected, F27_RoundsDoubleAndEndAfterFiveSeconds) {
+  make_suspects(many("a", 8));
+  send("a8");
+  work(1);
+  EXPECT_EQ(after(4999), "a0/0");
+  EXPECT_EQ(after(1), "a1/0 a2/0");
+  EXPECT_EQ(ack("a1"), "");
+  EXPECT_EQ(ack("a2"), "a3/0 a4/0 a5/0 a6/0");
+  EXPECT_EQ(after(5000), "a7/0");
+  EXPECT_EQ(after(5000), "a8");
+  EXPECT_TRUE(rests());
+}
+
+TEST_P(Suspected, F28_NeitherALongJobNorAHungWorkerKeepsASuspectWaiting) {
+  apply();
+  send("a1 a2 a3 a4");
+  gets(1);
+  work(1, 1);
+  advance(5000);
+  work(2);
+  EXPECT_EQ(end(Outcome::channel_closed, "a1"), "a2 a3 a4");
+  send("a5");
+  EXPECT_EQ(after(4999), "");
+  EXPECT_EQ(after(1), "a1/0");
+  EXPECT_EQ(ack("a1"), "a5");
+}
+
+// The worker does one job at a time. "a1" is a task that it only holds, and "a3" ends it.
+TEST_P(Suspected, F29_OnlyTheMessageThatEndsItsWorkerDiesHoweverLongThatTakes) {
+  apply();
+  uint64_t id = 0;
+  for (const Outcome outcome : {Outcome::channel_closed, Outcome::stopped}) {
+    for (const int seconds : {0, 3, 7, 12, 30}) {
+      send(seconds < 5 ? "a1 a2 a3 a4 a5 a6" : "a2 a3 a4 a5 a6");
+      std::string died;
+      for (int life = 0; life < 30 && died.empty(); ++life) {
+        work(++id);
+        std::string line = seen();
+        for (size_t n = 0;; ++n) {
+          if (n == split(line).size()) append(line, after(5000));
+          const std::string job = split(line).at(n);
+          if (job.starts_with("a3")) break;
+          if (!job.starts_with("a1")) append(line, ack(job));
+        }
+        for (int n = 0; n < seconds; ++n) after(1000);
+        lose(id, outcome);
+        died = dead();
+      }
+      EXPECT_EQ(died, "a3:delivery_limit") << seconds;
+      drain();
+    }
+  }
+}
+
+TEST_P(Suspected, F29_ATaskThatIsHeldThroughNineteenDeploymentsKeepsItsCounter) {
+  apply();
+  send("a1");
+  for (uint64_t id = 1; id < 20; ++id) {
+    work(id);
+    after(5000);
+    lose(id, Outcome::stopped);
+  }
+  EXPECT_EQ(gets(), "a1/0");
+}
+
+TEST_P(Suspected, F18_AWorkerThatExitsInAnOutageOpensTheBreaker) {
+  flow_.breaker_failures = 5;
+  apply();
+  uint64_t id = 0;
+  for (const Outcome outcome : {Outcome::channel_closed, Outcome::stopped}) {
+    for (const uint32_t prefetch : {1u, 3u, 0u}) {
+      send(many("a", 10));
+      for (int life = 0; life < 40; ++life) {
+        work(++id, prefetch);
+        seen();
+        lose(id, outcome);
+        advance(10'000);
+      }
+      EXPECT_EQ(figure(Figure::breaker_open) + figure(Figure::groups_breaker_open), 1u);
+      EXPECT_EQ(dead(), "") << prefetch;
+      EXPECT_EQ(split(drain()).size(), 10u);
+    }
+  }
 }
 
 using SuspectedInGroups = FlowWorld;
