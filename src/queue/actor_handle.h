@@ -20,6 +20,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries) override {
     tell<&AwakeQueue::cancel>(consumer, from, token, last_deliveries);
   }
+  void set_overdue(ConsumerId consumer, OverdueTags tags) override {
+    tell<&AwakeQueue::set_overdue>(consumer, tags);
+  }
   void set_paused(ConsumerId consumer, bool paused) override {
     tell<&AwakeQueue::set_paused>(consumer, paused);
   }

@@ -82,6 +82,10 @@ class AwakeQueue {
   void purge(Requester from, uint64_t token, const std::function<void(uint64_t)>& report);
   void sync(Requester from, uint64_t token);
   void remove(bool if_unused, bool if_empty, Requester from, uint64_t token);
+  void set_overdue(ConsumerId id, OverdueTags tags) {
+    consumers_.set_overdue(id, tags);
+    queue_.schedule();
+  }
   void set_paused(ConsumerId id, bool paused) { deliveries_.set_paused(id, paused); }
   void set_channel_limited(ConsumerId id, bool on) { deliveries_.set_channel_limited(id, on); }
   void grant(ConsumerId id, uint32_t credits) { deliveries_.grant(id, credits); }

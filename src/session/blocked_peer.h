@@ -24,6 +24,7 @@ class BlockedPeer {
     return false;
   }
   bool has_published() const { return publisher_; }
+  bool alarm_is_on() const { return alarm_.has_value(); }
   bool stopped() const { return stopped_; }
   /// Closes the connection if an alarm has stopped it, because a new client needs its place.
   void give_up_place();

@@ -10,6 +10,7 @@
 
 #include "session/connection_timers.h"
 #include "session/consume/consumer.h"
+#include "session/consume/deadlines.h"
 #include "session/consume/direct_reply.h"
 #include "session/consume/pause_sweep.h"
 #include "session/consume/rejections.h"
@@ -169,7 +170,7 @@ class Channel {
 
   // own_word.cc
   void settle_by_word(ByteSpan route, const PropertiesView& view);
-  bool read_word(const PropertiesView& view, OwnWord& word);
+  void extend_deadline(const UnackedRun& run, uint64_t tag, uint32_t extension_ms);
   void send_word(const UnackedRun& run, OwnWord word);
 
   // consume.cc
@@ -202,6 +203,14 @@ class Channel {
   void settle_through(uint64_t tag, Outcome outcome);
   void give_back(const UnackedRun& run, Outcome outcome);
   void hold(const UnackedRun& one);
+  void watch_deadlines(const QueueRef& queue, ConsumerId consumer, uint64_t first_tag,
+                       uint64_t count) {
+    const uint32_t ms = queue.handle->figures().job_deadline_ms.load(std::memory_order_relaxed);
+    if (ms == 0) [[likely]]
+      return;
+    if (!deadlines_) deadlines_ = std::make_unique<Deadlines>(connection_, *this, unacked_);
+    deadlines_->watch(consumer, first_tag, count, ms);
+  }
 
   // deliver.cc
   /// Pauses or resumes some consumers if channel.flow or the unacknowledged deliveries require it.
@@ -311,6 +320,7 @@ class Channel {
   uint64_t delivery_tag_ = 0;  // last given
   Unacked unacked_;
   std::unique_ptr<Rejections> rejections_;
+  std::unique_ptr<Deadlines> deadlines_;
   std::unordered_map<std::string, Consumer*> consumers_;  // by tag
   PauseSweep<&Consumer::in_channel_sweep> pause_sweep_;
   std::unique_ptr<ReplyConsumer> replies_;                // of direct reply-to

@@ -346,7 +346,9 @@ void ConnectionImpl::on_confirm(std::span<const ConfirmRange> ranges) {
 void ConnectionImpl::on_credit_wanted(ConsumerId id) {
   affine_.check();
   Consumer* consumer = find_consumer(id);
-  if (consumer && consumer->channel) consumer->channel->credit_wanted(*consumer);
+  if (!consumer || !consumer->channel) return;
+  Channel& c = *consumer->channel;
+  if (!c.deadlines_ || !c.deadlines_->postpone_credit(id)) c.credit_wanted(*consumer);
 }
 
 void ConnectionImpl::on_credit_returned(ConsumerId id, uint32_t count) {

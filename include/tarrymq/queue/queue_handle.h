@@ -75,6 +75,7 @@ class QueueHandle {
   /// Pauses a consumer while its connection cannot take more.
   virtual void set_paused(ConsumerId consumer, bool paused) = 0;
   virtual void set_channel_limited(ConsumerId consumer, bool limited) = 0;
+  virtual void set_overdue(ConsumerId /*consumer*/, OverdueTags /*tags*/) {}
   /// Allows `credits` more deliveries to a channel-limited consumer.
   virtual void grant(ConsumerId consumer, uint32_t credits) = 0;
 

@@ -58,6 +58,14 @@ struct ConsumeRequest {
   std::string name{};            // Names the consumer in the history of a failed message.
 };
 
+/// The deliveries that a deadline has taken from a consumer, and that it has yet to answer. They
+/// keep their places in its prefetch (job-spec 24).
+struct OverdueTags {
+  static constexpr uint32_t kCountMax = 1000;  // A consumer with so many gets no deliveries.
+  uint32_t count = 0;
+  bool hung = false;  // It has answered nothing since the latest of them.
+};
+
 /// How a delivery ends.
 enum class Outcome : uint8_t {
   ack,
@@ -117,6 +125,8 @@ struct OwnWord {
   bool permanent = false;            // Dead-letters the message as rejected, without a retry.
   bool only_lengthens = false;       // The computed delay holds if it is longer than `delay_ms`.
   std::vector<uint64_t> published_hashes{};  // It dies as rejected if one is its body_hash().
+  bool free = false;     // It spends no attempt (job-spec 4). `delay_ms` is then set.
+  bool overdue = false;  // A deadline settles it in the consumer's place.
   // A publisher that wants a confirm sets the remaining fields, as in PublishRequest. The confirm
   // comes when the settlement is durable, and it is a refusal if the queue is gone.
   uint64_t publish_number = 0;

@@ -9,10 +9,7 @@ namespace tarry {
 
 uint32_t Consumer::capacity() const {
   if (paused || !active || travelling_bytes >= kTravellingBytesMax) return 0;
-  uint32_t most = UINT32_MAX;
-  if (prefetch_counts()) {
-    most = request.prefetch > outstanding ? request.prefetch - outstanding : 0;
-  }
+  const uint32_t most = room_in_prefetch();
   return request.channel_limited ? std::min(most, credit) : most;
 }
 
@@ -23,9 +20,7 @@ ConsumerInfo Consumer::info() const {
           request.priority,        request.prefetch, request.arguments};
 }
 
-bool Consumer::would_take() const {
-  return !paused && active && (!prefetch_counts() || request.prefetch > outstanding);
-}
+bool Consumer::would_take() const { return !paused && active && room_in_prefetch() > 0; }
 
 Consumer& Consumers::add(ConsumeRequest request) {
   TARRY_INVARIANT(!by_id_.contains(request.consumer));
@@ -83,6 +78,20 @@ void Consumers::settled_after_leaving(ConsumerId id, uint32_t count) {
   if (single_active_ && chosen_ == id) choose_active();
 }
 
+void Consumers::set_overdue(ConsumerId id, OverdueTags tags) {
+  Consumer* consumer = find(id);
+  if (!consumer) return;
+  // Its rank may change, so it leaves everything that is ordered by that.
+  const bool stands_by = consumer->on_standby.is_linked();
+  consumer->on_standby.unlink();
+  consumer->in_need_of_credit.unlink();
+  unlist(*consumer);
+  consumer->overdue = tags;
+  if (stands_by) standby_.insert(*consumer);
+  refresh(*consumer);
+  review_active();
+}
+
 std::string_view Consumers::name_of(ConsumerId id) {
   if (id == ConsumerId{}) return "basic.get";
   if (const Consumer* consumer = find(id)) return consumer->request.name;
@@ -100,14 +109,15 @@ void Consumers::choose_active() {
 
 /// An outranked consumer gets nothing more, and hands over when it has settled what it holds.
 void Consumers::review_active() {
-  Consumer* current = single_active_ && preemptive_ ? find(chosen_) : nullptr;
+  Consumer* current = single_active_ ? find(chosen_) : nullptr;
   if (!current) return;
-  current->active = standby_.empty() || !HigherPriority()(*standby_.begin(), *current);
+  current->active = standby_.empty() || !(preemptive_ || current->overdue.hung) ||
+                    !HigherPriority()(*standby_.begin(), *current);
   refresh(*current);
 }
 
 void Consumers::rotate(Consumer& consumer) {
-  auto it = rings_.find(consumer.request.priority);
+  auto it = rings_.find(consumer.rank());
   if (it != rings_.end() && it->second == &consumer) it->second = consumer.ring.next;
 }
 
@@ -186,7 +196,7 @@ std::vector<ConsumerInfo> Consumers::infos() const {
 
 void Consumers::enlist(Consumer& consumer) {
   if (consumer.ring.next) return;
-  auto [it, first] = rings_.try_emplace(consumer.request.priority, &consumer);
+  auto [it, first] = rings_.try_emplace(consumer.rank(), &consumer);
   if (first) {
     consumer.ring.next = consumer.ring.previous = &consumer;
     return;
@@ -200,7 +210,7 @@ void Consumers::enlist(Consumer& consumer) {
 
 void Consumers::unlist(Consumer& consumer) {
   if (!consumer.ring.next) return;
-  auto it = rings_.find(consumer.request.priority);
+  auto it = rings_.find(consumer.rank());
   if (consumer.ring.next == &consumer) {
     rings_.erase(it);
   } else {

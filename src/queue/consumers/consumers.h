@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <boost/intrusive/list.hpp>
 #include <boost/intrusive/set.hpp>
 #include <cstdint>
@@ -23,6 +24,7 @@ struct Consumer {
   uint32_t outstanding = 0;    // deliveries that it has not settled
   uint32_t credit = 0;         // deliveries that its channel has granted, if it is channel-limited
   bool credit_wanted = false;  // the channel has been asked for credit
+  OverdueTags overdue;         // They are not in `outstanding`.
   bool paused = false;
   bool active = true;  // false while it stands by, or hands over to another single active one
   /// These bytes are on their way to a connection on another shard. Their limit bounds the mail of
@@ -42,8 +44,15 @@ struct Consumer {
 
   ConsumerId id() const { return request.consumer; }
   ConsumerInfo info() const;
+  /// This is its priority, except that a hung consumer comes after all others (job-spec 24).
+  int64_t rank() const { return request.priority - (overdue.hung ? int64_t{1} << 32 : 0); }
   static constexpr uint64_t kTravellingBytesMax = 1 << 20;
   bool prefetch_counts() const { return request.prefetch != 0 && !request.no_ack; }
+  uint32_t room_in_prefetch() const {
+    if (overdue.count >= OverdueTags::kCountMax) return 0;
+    if (!prefetch_counts()) return UINT32_MAX;
+    return request.prefetch - std::min(request.prefetch, outstanding + overdue.count);
+  }
   /// Returns how many more messages it may get, whatever their size.
   uint32_t capacity() const;
   /// Returns true if it could take a message, given credit from its channel.
@@ -87,6 +96,7 @@ class Consumers {
   std::list<Consumer> take_all();
   /// `count` deliveries of a consumer that has left were settled.
   void settled_after_leaving(ConsumerId id, uint32_t count);
+  void set_overdue(ConsumerId id, OverdueTags tags);
   /// Returns the name of a consumer that has unsettled deliveries, even if it has left.
   std::string_view name_of(ConsumerId id);
 
@@ -117,9 +127,7 @@ class Consumers {
 
  private:
   struct HigherPriority {
-    bool operator()(const Consumer& a, const Consumer& b) const {
-      return a.request.priority > b.request.priority;
-    }
+    bool operator()(const Consumer& a, const Consumer& b) const { return a.rank() > b.rank(); }
   };
   /// Consumers of one priority keep the order in which they were inserted.
   template <Consumer::RankHook Consumer::*Hook>
@@ -143,7 +151,7 @@ class Consumers {
   Ranking<&Consumer::on_standby> standby_;  // wait to become the single active consumer
   Ranking<&Consumer::in_need_of_credit> needy_;
   CreditHolders able_holders_, unable_holders_;         // by would_take()
-  std::map<int32_t, Consumer*, std::greater<>> rings_;  // front of each non-empty ring
+  std::map<int64_t, Consumer*, std::greater<>> rings_;  // front of each non-empty ring
   size_t channel_limited_count_ = 0;
   ConsumerId chosen_;  // the single active consumer, which may have left
   struct Leaver {

@@ -38,6 +38,18 @@ void forget_former_places(Lane& lane, const SettleRun& settled) {
   if (lane.returns_out.bucket_count() > kBucketsKept) lane.returns_out.rehash(0);
 }
 
+AttemptKind attempt_kind_of(const OwnWord& word) {
+  if (word.overdue) return AttemptKind::timeout;
+  return word.permanent ? AttemptKind::permanent : AttemptKind::retry;
+}
+
+void count_word(QueueCounters& counts, const OwnWord& word) {
+  counts.add(Figure::free_returns, word.free);
+  if (word.overdue) return counts.add(Figure::overdue);
+  counts.add(Figure::rejected);
+  counts.add(Figure::snoozed, word.free);
+}
+
 }  // namespace
 
 void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
@@ -204,19 +216,21 @@ void Settlement::settle(OwnWord word) {
   queue_.refresh_time();
   const SettleRun& settled = word.delivery;
   const Position& position = settled.run.first;
-  note_attempts(word.permanent ? AttemptKind::permanent : AttemptKind::retry, settled, word.error);
+  if (!word.free) note_attempts(attempt_kind_of(word), settled, word.error);
   Lane& lane = count_settled(settled);
-  const Ending ending{.comes_back = !word.permanent,
-                      .failure = !word.permanent && queue_.settings().retry_enabled,
-                      .by_consumer = true,
+  const bool counts = !word.permanent && !word.free;
+  const Ending ending{.comes_back = counts,
+                      .failure = counts && queue_.settings().retry_enabled,
+                      .by_consumer = !word.overdue,
                       .at_limit = has_reached_limit(settled)};
-  const bool free =
+  const bool spared =
       queue_.flow &&
       queue_.flow->note_settled(settled.lane, position, settled.consumer, ending, word.error).free;
+  const bool free = spared || word.free;
   if (!word.permanent && !word.delay_ms && !free && !queue_.counts_deliveries())
     store_requeued_retries(lane, settled);
   forget_former_places(lane, settled);
-  queue_.counts.add(Figure::rejected);
+  count_word(queue_.counts, word);
   if (word.permanent && !may_halt()) {
     dead_letters_.kill_and_log(lane, position, DeathReason::rejected, shown_count(settled),
                                word.error);

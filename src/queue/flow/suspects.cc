@@ -50,6 +50,7 @@ void Suspects::choose_connection_to_drain() {
   const std::optional<ConnectionId> before = std::exchange(draining_, std::nullopt);
   uint64_t fewest = UINT64_MAX;
   for (const Consumer& consumer : consumers_.all()) {
+    if (consumer.overdue.hung) continue;
     const ConnectionId connection = consumer.request.from.connection;
     const auto held = by_connection_.find(connection);
     const uint64_t count = held == by_connection_.end() ? 0 : held->second.deliveries;

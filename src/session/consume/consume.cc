@@ -206,6 +206,7 @@ void Channel::get_answered(const std::shared_ptr<QueueHandle>& queue, const Queu
     connection_.settle_when_sent(ref, one);
   } else {
     hold({tag, &ref, one, connection_.shard().steady_now()});
+    watch_deadlines(ref, {}, tag, 1);
   }
   connection_.queues().release(ref);
 }

@@ -48,8 +48,10 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   connection_.placement().note_use(consumer.queue.handle->shard(), std::ssize(batch));
   (consumer.no_ack ? delivered_no_ack_ : delivered_) += batch.size();
   if (!consumer.no_ack &&
-      consumer.queue.handle->figures().retry_enabled.load(std::memory_order_relaxed))
+      consumer.queue.handle->figures().retry_enabled.load(std::memory_order_relaxed)) {
     unacked_.count_retriable(batch.size());
+    watch_deadlines(consumer.queue, consumer.id, delivery_tag_ + 1 - batch.size(), batch.size());
+  }
   if (!consumer.no_ack) limited_out_ += batch.size();
   if (consumer.granted > 0) {
     const uint32_t used = static_cast<uint32_t>(std::min<size_t>(consumer.granted, batch.size()));

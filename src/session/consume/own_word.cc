@@ -11,12 +11,18 @@ namespace {
 constexpr std::string_view kRetryHeaders = "x-retry-";
 constexpr size_t kErrorBytesMax = 4096;
 
+struct WordHeaders {
+  OwnWord word;
+  uint32_t extension_ms = 0;  // If it is set, the publish settles nothing.
+};
+
 std::string in_words(const FieldValue& value) {
   return "the value '" + value.to_text() + "' of type '" + std::string(value.type_name()) + "'";
 }
 
 /// Empty, or what is wrong with this header.
-std::string read_header(const std::string& name, const FieldValue& value, OwnWord& word) {
+std::string read_header(const std::string& name, const FieldValue& value, WordHeaders& headers) {
+  OwnWord& word = headers.word;
   if (name == "x-retry-delay") {
     const int64_t delay_ms = value.integer().value_or(-1);
     if (delay_ms < 0) return "expected an integer >= 0 (milliseconds)";
@@ -24,37 +30,59 @@ std::string read_header(const std::string& name, const FieldValue& value, OwnWor
   } else if (name == "x-retry-error") {
     if (!value.text()) return "expected a string";
     word.error = utf8_prefix(*value.text(), kErrorBytesMax);
-  } else if (name == "x-retry-permanent") {
-    const auto permanent = value.boolean();
-    if (!permanent) return "expected a boolean";
-    word.permanent = *permanent;
+  } else if (name == "x-retry-permanent" || name == "x-retry-free") {
+    const auto flag = value.boolean();
+    if (!flag) return "expected a boolean";
+    (name == "x-retry-free" ? word.free : word.permanent) = *flag;
+  } else if (name == "x-retry-extend") {
+    const int64_t extension_ms = value.integer().value_or(0);
+    if (extension_ms < 1 || extension_ms > int64_t{UINT32_MAX})
+      return "expected an integer from 1 to 4294967295 (milliseconds)";
+    headers.extension_ms = static_cast<uint32_t>(extension_ms);
   } else if (name.starts_with(kRetryHeaders)) {
     // A silent no-op would cost its user a night.
-    return "expected one of the headers x-retry-delay, x-retry-error and x-retry-permanent";
+    return "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free or "
+           "x-retry-extend";
   }
   return {};
 }
 
-}  // namespace
-
-bool Channel::read_word(const PropertiesView& view, OwnWord& word) {
-  if (view.headers.empty()) return true;
-  auto table = FieldTable::decode(view.headers);
-  if (!table) {
-    connection_.fail(nullptr, PeerError::connection(reply::frame_error, table.error()));
-    return false;
-  }
-  for (const auto& [name, value] : table->entries) {
-    const std::string complaint = read_header(name, value, word);
-    if (complaint.empty()) continue;
-    connection_.fail(this, PeerError::precondition_failed("invalid header '" + name +
-                                                          "' in a publish to exchange '" +
-                                                          std::string(kRetryExchange) + "': got " +
-                                                          in_words(value) + ", " + complaint));
-    return false;
-  }
-  return true;
+/// Empty, or why this header does not go with the others.
+std::string find_conflict(const std::string& name, const WordHeaders& headers) {
+  const OwnWord& word = headers.word;
+  if (headers.extension_ms != 0 && name.starts_with(kRetryHeaders) && name != "x-retry-extend")
+    return "expected no other x-retry- header beside x-retry-extend, which settles nothing";
+  if (name == "x-retry-free" && word.free && (word.delay_ms.value_or(0) == 0 || word.permanent))
+    return "expected it with an x-retry-delay of at least 1 and without x-retry-permanent";
+  return {};
 }
+
+std::optional<PeerError> read_word(const PropertiesView& view, WordHeaders& headers) {
+  if (view.headers.empty()) return std::nullopt;
+  auto table = FieldTable::decode(view.headers);
+  if (!table) return PeerError::connection(reply::frame_error, table.error());
+  for (const bool all_read : {false, true}) {
+    for (const auto& [name, value] : table->entries) {
+      const std::string complaint =
+          all_read ? find_conflict(name, headers) : read_header(name, value, headers);
+      if (complaint.empty()) continue;
+      return PeerError::precondition_failed(
+          "invalid header '" + name + "' in a publish to exchange '" + std::string(kRetryExchange) +
+          "': got " + in_words(value) + ", " + complaint);
+    }
+  }
+  return std::nullopt;
+}
+
+/// Makes the confirm of a publish that goes to no queue.
+ConfirmRange answer_to(uint64_t publish_number, bool refused) {
+  ConfirmRange range{};
+  range.first = range.last = publish_number;
+  range.refused = refused;
+  return range;
+}
+
+}  // namespace
 
 /// Everything is checked before anything is settled. It needs no right: who holds a delivery may
 /// settle it.
@@ -68,8 +96,9 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
                   std::string(kRetryExchange) +
                   "': expected a delivery tag of this channel (a positive decimal number)"));
   }
-  OwnWord word;
-  if (!read_word(view, word)) return;
+  WordHeaders headers;
+  if (const auto error = read_word(view, headers)) return connection_.fail(this, *error);
+  OwnWord& word = headers.word;
   // A link's delay is a receiver's Retry-After, which must not spend the queue's attempts faster.
   word.only_lengthens = connection_.login().of_link;
   const UnackedRun* run = unacked_.find_run(tag);
@@ -90,6 +119,7 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
                    "x-delayed-retry-min, or set a retry rule or an override)")));
   }
   connection_.touch(*this);
+  if (headers.extension_ms != 0) return extend_deadline(*run, tag, headers.extension_ms);
   (void)unacked_.take_one(tag, [&](const UnackedRun& one, int entries) {
     if (entries > 0) ++one.queue->uses;
     if (tx_) {
@@ -108,9 +138,18 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
   });
 }
 
+void Channel::extend_deadline(const UnackedRun& run, uint64_t tag, uint32_t extension_ms) {
+  const bool too_late = deadlines_ && !deadlines_->extend(run, tag, extension_ms);
+  if (confirms_) on_confirm(answer_to(expect_confirm(1), too_late));
+}
+
 void Channel::send_word(const UnackedRun& run, OwnWord word) {
   if (run.settle.consumer.value != 0) limited_out_ -= std::min<uint64_t>(limited_out_, run.count());
   rejected_ += run.count();
+  if (deadlines_ && !deadlines_->end(run)) {
+    if (word.publish_number != 0) on_confirm(answer_to(word.publish_number, true));
+    return;
+  }
   connection_.queues().flush();  // what was settled before it
   word.delivery = run.settle;
   run.queue->handle->settle_by_word(std::move(word));

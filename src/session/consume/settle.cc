@@ -25,6 +25,8 @@ void Channel::give_back(const UnackedRun& run, Outcome outcome) {
              outcome == Outcome::drop) {
     rejected_ += run.count();
   }
+  if (deadlines_) [[unlikely]]
+    return deadlines_->settle(run, outcome);
   connection_.queues().settle(*run.queue, outcome, run.settle);
 }
 
@@ -42,7 +44,7 @@ void Channel::settle_through(uint64_t tag, Outcome outcome) {
   const auto settle = [this, outcome](const UnackedRun& run, bool whole) {
     settle_run(run, whole, outcome);
   };
-  const bool by_the_message = outcome != Outcome::ack;
+  const bool by_the_message = outcome != Outcome::ack || deadlines_;
   Slice trial;
   if (unacked_.count() <= kFewDeliveries || unacked_.reach(tag, by_the_message, trial) == tag)
     return unacked_.take_through(tag, settle);

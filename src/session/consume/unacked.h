@@ -85,6 +85,17 @@ class Unacked {
     return i < runs_.size() && tag < runs_[i].end_tag() ? &runs_[i] : find_apart(tag);
   }
 
+  /// Returns the lowest tag above `tag` that went to a consumer, or UINT64_MAX.
+  uint64_t first_consumed_after(uint64_t tag) const {
+    uint64_t first = UINT64_MAX;
+    each_while([&](const UnackedRun& run) {
+      if (run.end_tag() <= tag + 1 || run.settle.consumer == ConsumerId{}) return true;
+      first = std::max(run.first_tag, tag + 1);
+      return false;
+    });
+    return first;
+  }
+
   /// Everything up to and including `tag`, oldest first. `taken(run, whole)`: `whole` says that the
   /// entry is gone.
   template <class F>

@@ -48,6 +48,7 @@ void Channel::hold_publish(const HeldPublishes::Publish& message) {
 
 void Channel::hold_settlement(Transaction::Settlement settlement) {
   progressed_ = true;
+  if (deadlines_) deadlines_->stop_clocks(settlement.run);
   tx_->settled_deliveries += settlement.run.count();
   Transaction::Settlement* last = tx_->settlements.empty() ? nullptr : &tx_->settlements.back();
   if (last && !last->word && !settlement.word && last->outcome == settlement.outcome &&
@@ -239,9 +240,11 @@ void Channel::on(const method::TxRollback&) {
   connection_.start_job([this, left = tx_->take_settlements()](Slice& slice) mutable {
     for (; !left.empty() && slice.has_room();
          left.pop_back(), slice.spend(Slice::kStepsOfCommand)) {
-      // The consumer timeout has not watched these deliveries while they were settled.
-      connection_.watch_timeouts(*this, left.back().run);
-      unacked_.put_back(left.back().run);
+      // No clock has watched these deliveries while they were settled.
+      const UnackedRun& run = left.back().run;
+      connection_.watch_timeouts(*this, run);
+      watch_deadlines(*run.queue, run.settle.consumer, run.first_tag, run.count());
+      unacked_.put_back(run);
     }
     connection_.touch(*this);
     return left.empty();

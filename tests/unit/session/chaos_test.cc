@@ -182,6 +182,9 @@ class Chaos : public SessionTest {
   void run(uint32_t seed) {
     random.seed(seed);
     access.vhost->add("q");
+    const bool has_deadline = seed % 3 == 0;
+    queue().figures.retry_enabled = has_deadline;
+    queue().figures.job_deadline_ms = has_deadline ? 1'000 : 0;
     open_connection();
     settings.outbound_high_bytes = 300;
     const uint32_t steps = 20 + pick(300);
@@ -190,6 +193,7 @@ class Chaos : public SessionTest {
       stuck = pick(100) == 0;
       hear();
       on_shard([&] { queue_step(); });
+      if (has_deadline) advance_ms(400);
       if (stuck && pick(2) == 0) {
         on_shard([&] {
           pipe.buffer.consume(pick(static_cast<uint32_t>(pipe.buffer.unsent_bytes() + 1)));
@@ -232,6 +236,7 @@ class Chaos : public SessionTest {
         ++times[s.run.run.first.ordinal + i];
       }
     }
+    for (const OwnWord& overdue : q.words) ++times.at(overdue.delivery.run.first.ordinal);
     for (size_t i = 0; i < times.size(); ++i)
       ASSERT_EQ(times[i], 1) << "seed " << seed << ", message " << i;
   }

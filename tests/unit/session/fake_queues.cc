@@ -137,6 +137,7 @@ class FakeHandle final : public QueueHandle {
     queue_->order.push_back("sync");
     queue_->reply(from, token, {});
   }
+  void set_overdue(ConsumerId, OverdueTags tags) override { queue_->overdue = tags; }
   void set_paused(ConsumerId consumer, bool paused) override {
     queue_->paused.push_back({consumer, paused});
   }

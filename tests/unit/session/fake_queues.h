@@ -43,6 +43,7 @@ class FakeQueue {
   std::vector<ConsumerId> cancelled;
   std::vector<std::pair<ConsumerId, bool>> paused, limited;
   std::vector<std::pair<ConsumerId, uint32_t>> granted;
+  OverdueTags overdue;             // the latest, of any consumer
   std::deque<std::string> ready;   // bodies, for basic.get
   std::vector<std::string> order;  // what came, one word each
   uint32_t next_ordinal = 0;       // every one below it went to a sink that was there

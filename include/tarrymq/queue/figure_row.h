@@ -1,0 +1,94 @@
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <functional>
+#include <string_view>
+
+// What a row of figure_table.h says about a figure.
+namespace tarry {
+
+enum class Figure : uint8_t;
+
+/// How a figure changes, and so how the figures of several queues are combined.
+enum class FigureKind : uint8_t {
+  gauge,     // A present amount. Totals add it up over the queues that exist.
+  counter,   // Only grows. Totals include deleted queues.
+  earliest,  // A time, or 0 for none. Totals take the earliest.
+  latest,    // A time, or 0 for none. Totals take the latest.
+  largest,   // A present amount. Totals take the largest.
+  place,     // An offset in a stream. Totals have 0.
+};
+
+enum class FigureUnit : uint8_t {
+  count,
+  bytes,
+  ratio,        // From 0 to 1.
+  duration_ms,  // Metrics show it in seconds.
+  time_ms,      // Broker time. The API shows it as the time of day, and 0 as null.
+  time_ns,      // Broker time.
+};
+
+/// What a queue stores for a figure.
+enum class FigureShape : uint8_t {
+  single,        // One number.
+  by_reason,     // One counter for each DeathReason.
+  histogram,     // One counter for each bucket of kHistogramBoundsMs, and the sum of all values.
+  computed,      // Nothing. Readers compute it with FigureRow::formula.
+  consumer_use,  // Nothing. Readers compute it from the queue's ConsumerUse and the time.
+};
+
+/// The upper bounds of a histogram's buckets. One more bucket takes all greater values.
+inline constexpr std::array<uint64_t, 12> kHistogramBoundsMs{1,   5,   10,   25,   50,     100,
+                                                             250, 500, 1000, 5000, 30'000, 300'000};
+
+/// Returns the value of a figure that is not computed itself.
+using FigureReader = std::function<uint64_t(Figure)>;
+
+/// A figure does not show in a place for which its row has no name.
+struct FigureRow {
+  Figure figure;
+  FigureKind kind = FigureKind::gauge;
+  FigureUnit unit = FigureUnit::count;
+  FigureShape shape = FigureShape::single;
+  const char* help = "";
+  uint64_t (*formula)(const FigureReader&) = nullptr;
+  /// Only streams show the figure, and its metrics have `stream_` in place of `queue_`. If it is in
+  /// the overview, it is also in a vhost's object.
+  bool needs_stream = false;
+
+  // -- The HTTP API
+  /// The name in a queue's object, which is also the column of `tarrymqctl list_queues`.
+  std::string_view field{};
+  /// `field` has its rate and history in `<field>_details`. Both also show in a vhost's object.
+  bool details = false;
+  /// `field` shows in the overview's `queue_totals`, with its details if it has them.
+  bool in_overview = false;
+  /// The name in `message_stats` of a queue, a vhost and the overview. It always has details.
+  std::string_view message_stat{};
+  /// The name in a queue's `retry_stats`.
+  std::string_view retry_stat{};
+  /// The companion amq.retry-<name> shows this figure of its owner as its own.
+  bool in_companion = false;
+
+  // -- Prometheus
+  /// The name after `tarrymq_queue_`, or after `tarrymq_detailed_queue_`.
+  std::string_view metric{};
+  /// Only queues with flow settings or a pause have a sample of `metric`.
+  bool needs_flow = false;
+  /// The name after `rabbitmq_queue_`, or after `rabbitmq_detailed_queue_`.
+  std::string_view rabbitmq_metric{};
+  /// The same for RabbitMQ's family queue_delivery_metrics. The total over all queues also has this
+  /// name after `rabbitmq_channel_`.
+  std::string_view delivery_metric{};
+  /// The whole name on every endpoint. Only queues with retries or dead letters have a sample.
+  std::string_view retry_metric{};
+  /// The total over all queues is the counter `rabbitmq_global_messages_<name>_total`.
+  std::string_view global_metric{};
+
+  // -- tarrymqctl
+  /// `list_queues` prints `field` if no columns are given.
+  bool default_column = false;
+};
+
+}  // namespace tarry

@@ -1,0 +1,198 @@
+#include "session/consume/deadlines.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "session/connection_impl.h"
+
+namespace tarry {
+namespace {
+
+constexpr int64_t kDeadlineCheckMs = 500;
+constexpr size_t kTakenBackAtOnce = 128;
+
+bool is_get(ConsumerId consumer) { return consumer == ConsumerId{}; }
+
+}  // namespace
+
+void Deadlines::watch(ConsumerId consumer, uint64_t first_tag, uint64_t count,
+                      uint32_t deadline_ms) {
+  if (connection_.login().of_link) return;
+  auto& clocks = holders_[consumer].clocks;
+  const SteadyTime now = connection_.shard().steady_now();
+  for (uint64_t tag = first_tag; tag < first_tag + count; ++tag) {
+    if (!overdue_.contains(tag))  // A rollback also brings overdue tags back.
+      clocks.emplace_hint(clocks.end(), tag, Countdown{now, now, deadline_ms});
+  }
+  if (!timer_.scheduled()) timer_.schedule_in(kDeadlineCheckMs);
+}
+
+bool Deadlines::is_hung(ConsumerId consumer) const {
+  const auto holder = holders_.find(consumer);
+  return holder != holders_.end() && holder->second.overdue.hung;
+}
+
+bool Deadlines::postpone_credit(ConsumerId consumer) {
+  if (!is_hung(consumer)) return false;
+  wanting_credit_.push_back(consumer);
+  return true;
+}
+
+// -- The client's answers
+
+bool Deadlines::extend(const UnackedRun& run, uint64_t tag, uint32_t extension_ms) {
+  note_answer(run, tag - 1);
+  const auto holder = holders_.find(run.settle.consumer);
+  if (holder != holders_.end() && holder->second.clocks.contains(tag)) {
+    SteadyTime& until = holder->second.clocks[tag].extended_until;
+    until = std::max(until, connection_.shard().steady_now().plus_ms(extension_ms));
+  }
+  return !overdue_.contains(tag);
+}
+
+void Deadlines::stop_clocks(const UnackedRun& run) {
+  const ConsumerId consumer = run.settle.consumer;
+  const SteadyTime now = connection_.shard().steady_now();
+  if (const auto holder = holders_.find(consumer); holder != holders_.end()) {
+    auto& clocks = holder->second.clocks;
+    const auto next =
+        clocks.erase(clocks.lower_bound(run.first_tag), clocks.lower_bound(run.end_tag()));
+    if (next != clocks.end() && !is_get(consumer)) next->second.since = now;
+  }
+  if (!is_get(consumer)) settled_ = {run.end_tag() - 1, now};
+  note_answer(run, run.end_tag() - 1);
+}
+
+void Deadlines::settle(const UnackedRun& run, Outcome outcome) {
+  stop_clocks(run);
+  for (uint32_t done = 0; done < run.count();) {
+    const uint64_t tag = run.first_tag + done;
+    const auto late = overdue_.lower_bound(tag);
+    const auto in_time = static_cast<uint32_t>(
+        std::min(late == overdue_.end() ? UINT64_MAX : *late, run.end_tag()) - tag);
+    if (in_time == 0) {
+      forget_overdue(part_of(run, done++, 1));
+    } else {
+      connection_.queues().settle(*run.queue, outcome, part_of(run, done, in_time).settle);
+      done += in_time;
+    }
+  }
+}
+
+bool Deadlines::end(const UnackedRun& one) {
+  stop_clocks(one);
+  if (!overdue_.contains(one.first_tag)) return true;
+  forget_overdue(one);
+  return false;
+}
+
+/// The answer shows that the worker is alive, and that it has got past `passed_tag`.
+void Deadlines::note_answer(const UnackedRun& run, uint64_t passed_tag) {
+  if (is_get(run.settle.consumer)) return;
+  passed_tag_ = passed_tag;
+  stalled_ = false;
+  if (is_hung(run.settle.consumer)) tell_queue(run, 0);
+}
+
+void Deadlines::forget_overdue(const UnackedRun& one) {
+  overdue_.erase(one.first_tag);
+  if (overdue_.empty()) blamed_.clear();
+  tell_queue(one, -1);
+}
+
+/// `change` is what the run's consumer has gained in overdue tags.
+void Deadlines::tell_queue(const UnackedRun& run, int change) {
+  if (is_get(run.settle.consumer)) return;
+  OverdueTags& overdue = holders_[run.settle.consumer].overdue;
+  overdue = {overdue.count + static_cast<uint32_t>(change), change > 0};
+  run.queue->handle->set_overdue(run.settle.consumer, overdue);
+}
+
+// -- The passing of time
+
+void Deadlines::check() {
+  if (!channel_.open() || connection_.released()) return;
+  for (const ConsumerId id : std::exchange(wanting_credit_, {})) {
+    ChannelConsumer* consumer = connection_.find_consumer(id);
+    if (consumer && consumer->channel) channel_.credit_wanted(*consumer);
+  }
+  // An alarm may hold the worker up on another connection, on which it publishes.
+  if (connection_.blocked().alarm_is_on())
+    alarm_until_ = connection_.shard().steady_now().plus_ms(kDeadlineCheckMs);
+  // A job may be in the middle of settlements that came in time.
+  if (connection_.has_jobs()) return timer_.schedule_in(kDeadlineCheckMs);
+  std::erase_if(holders_, [](const auto& entry) {
+    return entry.second.clocks.empty() && entry.second.overdue.count == 0;
+  });
+  if (holders_.empty()) return;
+  std::vector<uint64_t> tags;
+  for (auto& [consumer, holder] : holders_) find_overdue(consumer, holder, tags);
+  timer_.schedule_in(tags.size() == kTakenBackAtOnce ? 1 : kDeadlineCheckMs);
+  std::ranges::sort(tags);
+  connection_.queues().flush();
+  for (const uint64_t tag : tags) take_back(tag);
+  connection_.shard().spend(std::ssize(tags) * Slice::kStepsOfCommand);
+}
+
+/// Moves the tags whose time is up from the holder's clocks to `tags`.
+void Deadlines::find_overdue(ConsumerId consumer, Holder& holder,
+                             std::vector<uint64_t>& tags) const {
+  const SteadyTime now = connection_.shard().steady_now();
+  auto& clocks = holder.clocks;
+  for (auto at = clocks.begin(); at != clocks.end() && tags.size() < kTakenBackAtOnce;) {
+    auto& [tag, clock] = *at;
+    // Many clients serve all the consumers of a channel with one thread.
+    if (!is_get(consumer) && settled_.tag < tag) clock.since = std::max(clock.since, settled_.at);
+    const SteadyTime since = std::max(clock.since, alarm_until_);
+    if (now < since.plus_ms(clock.deadline_ms) || now < clock.extended_until) {
+      if (!is_get(consumer)) return;
+      ++at;
+      continue;
+    }
+    tags.push_back(tag);
+    at = clocks.erase(at);
+    if (at != clocks.end() && !is_get(consumer))
+      at->second.since = std::max(at->second.since, since);
+  }
+}
+
+void Deadlines::take_back(uint64_t tag) {
+  const UnackedRun one = delivery_of(tag);
+  OwnWord word;
+  word.delivery = one.settle;
+  word.overdue = true;
+  word.free = !is_get(one.settle.consumer) && !is_to_blame(tag);
+  if (word.free) {
+    word.delay_ms = 0;
+  } else {
+    word.error = "The deadline has passed";
+  }
+  overdue_.insert(tag);
+  tell_queue(one, 1);  // This comes first, or the queue would fill the place in the prefetch.
+  one.queue->handle->settle_by_word(std::move(word));
+}
+
+/// A worker is taken to hang on the first delivery after its latest answer, which may be one that
+/// was taken back before. The blame stays with that message, or it would never reach its limit on
+/// a worker that runs several jobs at once and has nothing else to do (job-spec 23).
+bool Deadlines::is_to_blame(uint64_t tag) {
+  if (!std::exchange(stalled_, true)) {
+    if (blamed_.size() >= OverdueTags::kCountMax) blamed_.clear();
+    blamed_.insert(message_of(std::min(tag, unacked_.first_consumed_after(passed_tag_))));
+  }
+  return blamed_.contains(message_of(tag));
+}
+
+UnackedRun Deadlines::delivery_of(uint64_t tag) const {
+  const UnackedRun* run = unacked_.find_run(tag);
+  TARRY_INVARIANT(run != nullptr);
+  return part_of(*run, static_cast<uint32_t>(tag - run->first_tag), 1);
+}
+
+Deadlines::Message Deadlines::message_of(uint64_t tag) const {
+  const UnackedRun one = delivery_of(tag);
+  const Position& position = one.settle.run.first;
+  return {one.queue->handle->id.value, one.settle.lane, position.segment, position.ordinal};
+}
+
+}  // namespace tarry
