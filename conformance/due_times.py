@@ -180,8 +180,8 @@ def test_j7_only_its_id_or_state_selects_it(rig: Rig) -> None:
     assert rig.act("postpone", {"state": "any"}, delay="2h") == 1
     assert rig.api("messages/%2F/retry", {"all": True})["affected"] == 1
     rig.take("q", "failed", first=False)
-    for body in ({"all": True}, {"filter": {"body": "a"}}):
-        assert rig.api("queues/%2F/q/delayed/drop", body)["affected"] == 0
+    for selection in ({"all": True}, {"filter": {"body": "a"}}):
+        assert rig.api("queues/%2F/q/delayed/drop", selection)["affected"] == 0
     assert rig.act("drop", {**PLANNED, "age_min": "1d"}) == 0
     assert rig.act("postpone", PLANNED, delay="3h") == 3
     assert rig.act("retry", {"id": page["items"][0]["id"]}) == 1

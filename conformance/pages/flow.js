@@ -136,6 +136,20 @@ check('halted messages are found behind other waiting ones, and retried', STRICT
   equal([q.messages_ready, q.messages_delayed], [1, 60], 'ready and waiting messages');
 });
 
+check('planned messages are no failures, and are sent only by name', { ...RETRIES, 'x-job-due-by': 'header:key' },
+  ['now', '2100-01-01T00:00:00Z', '2100-01-02T00:00:00Z'], async ({ page, show, fail, api }) => {
+    await fail();
+    await show(`${HERE}?tab=planned`);
+    await page.getByText('2 planned messages').waitFor();
+    await looks_right(page, 'flow-planned');
+    for (const [state, verb, n, ready] of [['any', 'Retry', 1, 1], ['planned', 'Send', 2, 3]]) {
+      await show(`failures?queue=flowing&state=${state}`);
+      await button(page, `${verb} …`).click();
+      await button(dialog(page), `${verb} ${n} message`).click();
+      await until(`${ready} are ready`, async () => (await api.call('GET', HERE)).messages_ready === ready);
+    }
+  });
+
 const BYTES = Buffer.from([0x61, 0xff]);
 check('groups are listed, looked up, limited and purged, whatever their keys', STRICT,
   [LONG, ...Array(5).fill(MARKUP), ...Array(4).fill(BYTES), '..', '..', '..', LONG], async ({ page, show, fail, api }) => {

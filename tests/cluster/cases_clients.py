@@ -11,6 +11,7 @@ from clients import Client, Messages, publisher
 from cluster_rig import Cluster
 from harness import Http, check, until
 from harness.certificates import Authority
+from harness.client import connect, receive
 from harness.wire import short, table
 from servers import DEADLINE_S, Node
 from steps import LONG_LEASE_S, LONG_TIMEOUT_MS, end_level
@@ -145,3 +146,20 @@ def every_port_of_a_node_listens_on_all_its_addresses(cluster: Cluster) -> None:
         for port in node.amqp, node.http, node.metrics_port, node.cluster_port:
             script = f"import socket; socket.create_connection(('127.0.0.1', {port}))"
             subprocess.run([*cluster.network.enter[node.host], sys.executable, "-c", script], check=True)
+
+
+def a_planned_message_is_a_first_delivery_after_a_failover(cluster: Cluster) -> None:
+    leader = cluster.form()[0]
+    connect(leader).declare(1, "q", {"x-job-due-by": "header:eta", "x-delayed-retry-min": 1000})
+    for eta in ("2100-01-01T00:00:00Z", "now"):
+        leader.api("exchanges/%2F/amq.default/publish",
+                   {"routing_key": "q", "payload": eta, "payload_encoding": "string",
+                    "properties": {"delivery_mode": 2, "headers": {"eta": eta}}})
+    leader.kill()
+    leader = cluster.start()[0]
+    wire = connect(leader)
+    wire.consume(1, "q")
+    check(receive(wire, 1)[0].body == b"now", "the planned message came early")
+    check(leader.api("messages/%2F/retry", {"filter": {"state": "planned"}})["affected"] == 1, "it is not planned")
+    got = receive(wire, 1)[0]
+    check(not got.redelivered and not got.headers.get("x-delivery-count"), f"it is no first delivery: {got}")

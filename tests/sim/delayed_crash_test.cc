@@ -1,7 +1,7 @@
 // What an x-delayed-message exchange holds, and lets go to two queues when its delay is over. A
 // crash at every call of the disk from the publish to the end, with all that a disk may show after
 // it, and once more at every call of the start after it: what was confirmed arrives in both queues,
-// and nothing in one of them alone, or twice.
+// and nothing in one of them alone, or twice. The last test does the like to a planned message.
 #include <gtest/gtest.h>
 
 #include <cstdio>
@@ -135,6 +135,55 @@ TEST(DelayedCrash, WhatIsHeldForItsDelayArrivesInAllItsQueuesOnce) {
   std::printf("messages with an x-delay: %llu crash points\n",
               static_cast<unsigned long long>(points));
   EXPECT_GT(points, 500u);
+}
+
+std::vector<GotMessage> take_from_plans(Machine& machine) {
+  std::vector<GotMessage> taken;
+  machine.management().queues->get_messages(machine.login(), "/", "plans", 2,
+                                            GetMode::ack_requeue_false, UINT64_MAX,
+                                            [&](auto answer) { taken = *answer; });
+  machine.run();
+  return taken;
+}
+
+TEST(DelayedCrash, J6_APlannedMessageIsNeitherEarlyNorRedelivered) {
+  constexpr int64_t kHourMs = 3'600'000;
+  (void)set_log_level("off");
+  bool crashed = true;
+  for (uint32_t n = 1; crashed && !HasFailure(); ++n) {
+    Held held{{std::make_unique<FaultyFileSystem>(), {}}};
+    ASSERT_FALSE(held.disk.files->make_directory("/d") || held.disk.files->sync_directory("/"));
+    {
+      Machine machine(held.disk, {1, false});
+      ASSERT_TRUE(machine.start());
+      FieldTable arguments;
+      arguments.set("x-job-due-by", FieldValue::text("header:eta"));
+      machine.declare("plans", arguments);
+      PropertiesBuilder properties;
+      properties.delivery_mode = 2;
+      const auto now_ms = static_cast<int64_t>(machine.clock().system_now().floor_ms());
+      properties.headers.emplace().set("eta", FieldValue::int64(now_ms + kHourMs));
+      held.disk.files->crash_at(n);
+      machine.management().exchanges->publish(
+          machine.login(), {"/", "", "plans", properties.build(5), "hello"},
+          [&](auto routed) { held.confirmed = routed.has_value() && *routed; });
+      machine.run();
+    }
+    crashed = held.disk.files->crashed();
+    EXPECT_TRUE(crashed || held.confirmed);
+    for (const auto survives : FaultyFileSystem::kAllWays) {
+      SCOPED_TRACE("crash at call " + std::to_string(n));
+      MachineDisk disk = held.disk.copy();
+      disk.files->reboot(survives, n);
+      Machine machine(disk, {1, false});
+      ASSERT_TRUE(machine.start());
+      EXPECT_TRUE(take_from_plans(machine).empty());
+      machine.clock().advance_ms(2 * kHourMs);
+      machine.run();
+      const std::vector<GotMessage> taken = take_from_plans(machine);
+      EXPECT_TRUE(taken.empty() ? !held.confirmed : taken.size() == 1 && !taken[0].redelivered);
+    }
+  }
 }
 
 }  // namespace
