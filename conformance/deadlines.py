@@ -99,7 +99,7 @@ def test_j22_the_attempt_of_a_get_is_a_timeout_and_survives_a_kill(s: Scene) -> 
 
 def test_j23_a_message_that_always_hangs_reaches_the_limit_on_one_worker(s: Scene) -> None:
     s.declare({**ONE_RETRY, "x-isolate-suspects": True, "x-breaker-failures": 2}, b"hangs", b"healthy")
-    s.worker(4)
+    s.worker()
     assert s.dead_letter().body == b"hangs"
     assert counts(s.worker(healthy=True), 1) == [(b"healthy", 0)]
 
@@ -123,7 +123,8 @@ def test_j24_a_consumer_with_a_thousand_overdue_tags_gets_no_more(s: Scene) -> N
 
 @pytest.mark.parametrize("single", [False, True])
 def test_j24_a_hung_consumer_yields_its_ordered_group_to_others(s: Scene, single: bool) -> None:
-    s.declare({"x-group-by": "header:key", "x-group-order": "keep", "x-single-active-consumer": single}, b"a", b"b", b"c")
+    s.declare({"x-group-by": "header:key", "x-group-order": "keep", "x-single-active-consumer": single})
+    s.publish(b"a", b"b", b"c")
     hung = s.worker(10)
     hung.next(Delivery)
     healthy = s.worker(healthy=True)
