@@ -290,6 +290,23 @@ def flow(shop: Ledger) -> Object:
     }
 
 
+def jobs(shop: Ledger) -> Object:
+    """Stores a snoozed message, a planned one and an override of the deadline. Returns what the API must show."""
+    shop.broker.api("queues/shop/jobs/flow", {"job_deadline": 900_000}, "PUT")
+    snoozed, planned, delay = '[[], {"tenant": "snoozed"}]', '[[], {"tenant": "planned"}]', 2_000_000_000
+    shop.publish("jobs", snoozed, expect=False, type="mail")
+    shop.wait("jobs", snoozed, lambda: shop.reject_with(shop.take("jobs"), free=True, delay=delay), delay, attempt=0)
+    shop.wait("jobs", planned,
+              lambda: shop.publish("jobs", planned, expect=False, headers={"eta": L(now_ms() + 50 * YEAR)}),
+              50 * YEAR, attempt=0)
+    return {
+        "/api/queues/shop/jobs/flow": {
+            "effective": {"job_due_by": "header:eta", "job_deadline": 900_000, "retry_rejected": True}},
+        "/api/messages/shop?queue=jobs&state=waiting&group=mail,snoozed": {"items": [{"payload": snoozed}]},
+        "/api/messages/shop?queue=jobs&state=planned": {"items": [{"payload": planned}]},
+    }
+
+
 def stream(shop: Ledger) -> Object:
     """Stores a stream of several segments with a named reader, a fed queue, a shovel and a slow replay.
 
@@ -433,7 +450,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         mix(shop)
         retry(shop)
         rule(shop)
-        flows = flow(shop)
+        flows = flow(shop) | jobs(shop)
         over = die(shop)
         assert broker.stop(STOP_S) == 0
     # A second run appends to the ack logs and adds segments after sealed ones.

@@ -99,6 +99,8 @@ QUEUES: Object = {
     "ruled": {},
     "ruled-once": {},
     "ruled-by-override": {},
+    "jobs": {"x-job-due-by": S("header:eta"), "x-job-deadline": L(600_000), "x-group-by": S("type,json:1.tenant"),
+             "x-delayed-retry-min": L(1000)},
     "ordered": {
         "x-group-by": S("header:order"),
         "x-group-order": S("strict"),
@@ -316,6 +318,7 @@ RETRY_RULES: list[Object] = [
     {"vhost": "shop", "name": "turns", "pattern": "^paused$", "priority": 0, "group_by": "routing-key"},
     {"vhost": "shop", "name": "typed", "pattern": "^none$", "priority": 0, "apply-to": "quorum_queues", "min": 1,
      "type": "all"},
+    {"vhost": "shop", "name": "jobs", "pattern": "^jobs$", "priority": 0, "min": 1000, "retry_rejected": True},
 ]
 
 

@@ -67,7 +67,7 @@ class Ledger:
 
     def reject_with(self, tag: int, **headers: Any) -> None:
         """Rejects a delivery through amq.retry. The rejection is durable when this returns."""
-        types = {"delay": L, "error": S, "permanent": T}
+        types = {"delay": L, "error": S, "permanent": T, "free": T}
         self.channel.basic_publish(
             "amq.retry",
             str(tag),
