@@ -19,7 +19,7 @@ from harness import ROOT, Broker, Process, cases, check, until
 pytestmark = [pytest.mark.clients, pytest.mark.together]
 
 WAIT_S = 120
-APP_PATH = [os.path.join(ROOT, "conformance", name) for name in ("celery_app", "workers")]
+APP_PATH = os.path.join(ROOT, "conformance", "celery_app")
 
 
 class Bench:
@@ -196,7 +196,7 @@ def application(url):
     """Imports the worker's module for the sending side, and afterwards closes the connections that Celery keeps."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("AMQP_URL", url)
-        patch.setattr(sys, "path", APP_PATH + sys.path)
+        patch.setattr(sys, "path", [APP_PATH, *sys.path])
         tasks = importlib.import_module("conformance_tasks")
     try:
         yield tasks
@@ -216,7 +216,7 @@ def bench():
         with tasks.app.connection_for_write() as connection:
             bench.dead_queue(connection.channel())
         worker = Process(os.path.join(broker.dir, "worker.log"), {
-            "AMQP_URL": broker.url, "LEDGER": bench.ledger, "PYTHONPATH": os.pathsep.join(APP_PATH), "C_FORCE_ROOT": "1"})
+            "AMQP_URL": broker.url, "LEDGER": bench.ledger, "PYTHONPATH": APP_PATH, "C_FORCE_ROOT": "1"})
         # One process, so that the order of what it does is the order in which it was delivered.
         worker.spawn([sys.executable, "-m", "celery", "-A", "conformance_tasks", "worker", "-c", "1", "-n", "one@conformance",
                       "--without-mingle", "-l", "INFO"], cwd=broker.dir, start_new_session=True)

@@ -7,13 +7,12 @@ const {NestFactory} = require('@nestjs/core');
 const {handle} = require('./shop');
 
 class Orders {
-  async order({data}, message) {
-    const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
-    await handle(data, attempt);
+  order({data}, message) {
+    return handle(data.job, message);
   }
 
-  quote({data}) {
-    return handle(data, 1);
+  quote({data}, message) {
+    return handle(data.job, message);
   }
 }
 class AppModule {}

@@ -1,6 +1,5 @@
 'use strict';
-// An ordinary service on Nest's own transport. framework_pages.py inserts the example of docs/frameworks/nestjs.md at the mark.
-/* eslint no-unused-vars: ['error', {varsIgnorePattern: '^(NestFactory|Transport|tap)$'}] -- The example uses these. */
+// An ordinary service on Nest's own transport.
 require('reflect-metadata');
 const {Controller, Module} = require('@nestjs/common');
 const {NestFactory} = require('@nestjs/core');
@@ -9,27 +8,39 @@ const {tap} = require('rxjs');
 const {handle} = require('./shop');
 
 class Orders {
-  async order(name, context) {
-    const message = context.getMessage();
-    const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
-    await handle(name, attempt);
+  order({job}, context) {
+    return handle(job, context.getMessage());
   }
 
-  quote(name) {
-    return handle(name, 1);
+  quote({job}, context) {
+    return handle(job, context.getMessage());
   }
 }
 class AppModule {}
 
 // These calls are what TypeScript generates for the decorators.
-Payload()(Orders.prototype, 'order', 0);
-Ctx()(Orders.prototype, 'order', 1);
-EventPattern('order')(Orders.prototype, 'order', Object.getOwnPropertyDescriptor(Orders.prototype, 'order'));
-MessagePattern('quote')(Orders.prototype, 'quote', Object.getOwnPropertyDescriptor(Orders.prototype, 'quote'));
+for (const [method, pattern] of Object.entries({order: EventPattern(['charge', 'mail']), quote: MessagePattern('quote')})) {
+  Payload()(Orders.prototype, method, 0);
+  Ctx()(Orders.prototype, method, 1);
+  pattern(Orders.prototype, method, Object.getOwnPropertyDescriptor(Orders.prototype, method));
+}
 Controller()(Orders);
 Module({controllers: [Orders]})(AppModule);
 
 async function main() {
-  // EXAMPLES
+  const app = await NestFactory.createMicroservice(AppModule, {
+    transport: Transport.RMQ,
+    options: {
+      urls: [process.env.AMQP_URL], queue: 'orders', queueOptions: {durable: true},
+      noAck: false, prefetchCount: 10,  // in the transport's options
+    },
+  });
+  app.useGlobalInterceptors({intercept(context, next) {
+    const [message, channel] = context.switchToRpc().getContext().getArgs();
+    const error = () => channel.nack(message, false, !message.properties.replyTo);
+    return next.handle().pipe(tap({complete: () => channel.ack(message), error}));
+  }});
+  process.once('SIGTERM', () => app.close());
+  await app.listen();
 }
 main();

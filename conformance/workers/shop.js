@@ -1,9 +1,11 @@
 'use strict';
-// The business code of the Node.js workers. It appends "NAME ATTEMPT SECONDS" to the file $LEDGER for each call.
-const fs = require('fs');
+// The business code of the Node.js workers. It calls the bank, which the test plays (support/framework_rig.py).
+const net = require('net');
+const {text} = require('stream/consumers');
 
-exports.handle = async (name, attempt) => {
-  fs.appendFileSync(process.env.LEDGER, `${name} ${attempt} ${Number(process.hrtime.bigint()) / 1e9}\n`);
-  if (name.startsWith('hopeless') || (name === 'flaky' && attempt < 3)) throw new Error('the bank does not answer');
-  if (name.startsWith('stuck') && attempt === 1) await new Promise(() => {});
+exports.handle = async (job, message) => {
+  const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
+  const bank = net.connect(Number(process.env.BANK_PORT), '127.0.0.1');
+  bank.write(`${process.env.WORKER} ${job} ${attempt}\n`);
+  if (await text(bank) !== 'ok') throw new Error('the bank does not answer');
 };

@@ -1,16 +1,10 @@
-"""The business code of the Python workers. It appends "NAME ATTEMPT SECONDS" to the file $LEDGER for each call."""
+"""The business code of the Python workers. It calls the bank, which the test plays (support/framework_rig.py)."""
 import os
-import signal
-import time
+import socket
 
 
-def handle(name: str, attempt: int) -> None:
-    with open(os.environ["LEDGER"], "a") as ledger:
-        ledger.write(f"{name} {attempt} {time.monotonic():.6f}\n")
-    if name.startswith("hopeless") or (name == "flaky" and attempt < 3):
-        # The cause makes the traceback longer than the broker keeps.
-        raise ConnectionError("the bank does not answer") from OSError("\u00e4" * 3000)
-    if name.startswith("stuck") and attempt == 1:
-        signal.pause()
-    if name.startswith("fatal") and attempt == 1:
-        os.kill(os.getpid(), signal.SIGKILL)
+def handle(job: str, attempt: int) -> None:
+    with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
+        bank.sendall(f"{os.environ['WORKER']} {job} {attempt}\n".encode())
+        if (answer := bank.makefile(encoding="utf-8").read()) != "ok":
+            raise ConnectionError("the bank does not answer") from OSError(answer)

@@ -1,11 +1,9 @@
 <?php
-// An ordinary Symfony application. framework_pages.py puts messenger.yaml and the class of docs/frameworks/symfony-messenger.md beside
-// it. The handler appends "NAME ATTEMPT SECONDS" to the file $LEDGER for each call.
+// An ordinary Symfony application. "send JOB..." dispatches jobs, and other arguments go to Symfony's console.
 namespace App;
 
 require_once 'Symfony/Bundle/FrameworkBundle/autoload.php';
 require_once 'Symfony/Component/Messenger/autoload.php';
-require_once __DIR__.'/RequeueTransportFactory.php';
 
 use Symfony\Bundle\FrameworkBundle\Console\Application;
 use Symfony\Bundle\FrameworkBundle\FrameworkBundle;
@@ -14,20 +12,24 @@ use Symfony\Component\DependencyInjection\Loader\Configurator\ContainerConfigura
 use Symfony\Component\EventDispatcher\EventSubscriberInterface;
 use Symfony\Component\HttpKernel\Kernel;
 use Symfony\Component\Messenger\Bridge\Amqp\Transport\AmqpReceivedStamp;
+use Symfony\Component\Messenger\Bridge\Amqp\Transport\AmqpStamp;
 use Symfony\Component\Messenger\Event\WorkerMessageReceivedEvent;
 use Symfony\Component\Messenger\Exception\RecoverableMessageHandlingException;
 use Symfony\Component\Messenger\Exception\UnrecoverableMessageHandlingException;
 use Symfony\Component\Messenger\Handler\MessageHandlerInterface;
 
-final class Order
+abstract class Order
 {
-    public string $name;
+    public function __construct(public string $job) {}
 }
+
+final class Charge extends Order {}
+
+final class Mail extends Order {}
 
 final class OrderHandler implements MessageHandlerInterface, EventSubscriberInterface
 {
     private int $attempt;
-    private bool $hasRecovered = false;
 
     public static function getSubscribedEvents(): array
     {
@@ -41,32 +43,18 @@ final class OrderHandler implements MessageHandlerInterface, EventSubscriberInte
         $this->attempt = $attempt;
     }
 
+    // Calls the bank, which the test plays (support/framework_rig.py).
     public function __invoke(Order $order): void
     {
-        $name = $order->name;
-        file_put_contents(getenv('LEDGER'), sprintf("%s %d %.6F\n", $name, $this->attempt, hrtime(true) / 1e9), \FILE_APPEND);
-        if (str_starts_with($name, 'hopeless') || ('flaky' === $name && $this->attempt < 3)) {
-            throw new \RuntimeException('the bank does not answer');
-        }
-        if ('unrecoverable' === $name) {
-            throw new UnrecoverableMessageHandlingException('there is no such account');
-        }
-        if ('recoverable' === $name && !$this->hasRecovered) {
-            $this->hasRecovered = true;
-            throw new RecoverableMessageHandlingException('the bank is busy');
-        }
-        while (str_starts_with($name, 'stuck') && 1 === $this->attempt) {
-            sleep(60);
-        }
-    }
-}
-
-// A second handler for the same message, which always succeeds.
-final class OrderAuditor implements MessageHandlerInterface
-{
-    public function __invoke(Order $order): void
-    {
-        file_put_contents(getenv('LEDGER'), "audit-{$order->name} 1 0\n", \FILE_APPEND);
+        $bank = fsockopen('127.0.0.1', (int) getenv('BANK_PORT'));
+        stream_set_timeout($bank, 3600);
+        fwrite($bank, getenv('WORKER')." $order->job $this->attempt\n");
+        match (stream_get_contents($bank)) {
+            'ok' => null,
+            'unrecoverable' => throw new UnrecoverableMessageHandlingException('there is no such account'),
+            'recoverable' => throw new RecoverableMessageHandlingException('the bank is busy'),
+            default => throw new \RuntimeException('the bank does not answer'),
+        };
     }
 }
 
@@ -86,14 +74,24 @@ final class ShopKernel extends Kernel
 
     protected function configureContainer(ContainerConfigurator $container): void
     {
-        $container->extension('framework', ['secret' => 'test']);
-        $container->import(__DIR__.'/messenger.yaml');
+        $container->extension('framework', ['secret' => 'test', 'messenger' => [
+            'transports' => ['async' => ['dsn' => '%env(AMQP_URL)%/messages?confirm_timeout=60']],
+            'routing' => [Order::class => 'async'],
+        ]]);
+        $container->import(__DIR__.'/tarrymq.yaml');
         $services = $container->services()->defaults()->autoconfigure();
-        $services->set(OrderAuditor::class);
         $services->set(OrderHandler::class);
-        $services->set(RequeueTransportFactory::class);
     }
 }
 
-// Symfony caches its container for each environment, so each configuration gets an environment of its own.
-exit((new Application(new ShopKernel('c'.md5_file(__DIR__.'/messenger.yaml'), false)))->run());
+$kernel = new ShopKernel('prod', false);
+if ('send' !== $argv[1]) {
+    exit((new Application($kernel))->run());
+}
+$kernel->boot();
+$bus = $kernel->getContainer()->get('messenger.default_bus');
+foreach (\array_slice($argv, 2) as $job) {
+    [$kind, $tenant] = explode('.', $job);
+    $message = 'mail' === $kind ? new Mail($job) : new Charge($job);
+    $bus->dispatch($message, [new AmqpStamp(attributes: ['headers' => ['type' => $message::class, 'tenant' => $tenant]])]);
+}

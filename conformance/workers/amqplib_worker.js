@@ -1,0 +1,21 @@
+'use strict';
+// An ordinary amqplib worker.
+const amqp = require('amqplib');
+const {handle} = require('./shop');
+
+async function main() {
+  const connection = await amqp.connect(process.env.AMQP_URL);
+  const channel = await connection.createChannel();
+  await channel.assertQueue('orders', {durable: true});
+  await channel.prefetch(10);
+  await channel.consume('orders', async (message) => {
+    try {
+      await handle(message.content.toString(), message);
+      channel.ack(message);
+    } catch (error) {
+      console.error(error);
+      channel.nack(message);  // after a failure
+    }
+  });
+}
+main();
