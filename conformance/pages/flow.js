@@ -189,6 +189,7 @@ check('a retry rule has only flow settings, and names what it skips', {}, [], as
   await button(page, 'Add a retry rule').click();
   await dialog(page).getByLabel('Name', { exact: true }).fill('paced');
   await dialog(page).getByLabel('Pattern').fill('^flowing$');
+  await dialog(page).getByLabel('show all settings').check();
   await dialog(page).getByRole('checkbox', { name: 'retries' }).uncheck();
   await dialog(page).getByRole('checkbox', { name: 'flow settings' }).check();
   await dialog(page).getByLabel('Queue rate').fill('10/s');
@@ -198,6 +199,7 @@ check('a retry rule has only flow settings, and names what it skips', {}, [], as
   await page.getByRole('region', { name: 'Skipped queues' }).getByText('breaker_failures').waitFor();
   await button(page, 'Save the rule').click();
   await button(page, 'Change paced').click();
+  await dialog(page).getByLabel('show all settings').check();
   await dialog(page).getByLabel('Max probe pause').fill('1m');
   await button(dialog(page), 'Review').click();
   await button(page, 'Save the rule').click();
@@ -209,6 +211,37 @@ check('a retry rule has only flow settings, and names what it skips', {}, [], as
   await page.getByRole('row', { name: 'Queue rate 10/s rule' }).waitFor();
   await looks_right(page, 'flow-by-rule');
   await api.call('DELETE', 'retry-rules/%2F/paced');
+});
+
+check('a queue is protected after a preview, and the form keeps all of such a rule', {}, [], async ({ page, show, api }) => {
+  const rule = 'retry-rules/%2F/protect-flowing';
+  await show(HERE);
+  await button(page, 'Protect').click();
+  await dialog(page).getByText('is dead-lettered at once').waitFor();
+  await dialog(page).getByLabel('Framework').selectOption('celery');
+  await dialog(page).getByText('task_acks_late').waitFor();
+  await looks_right(page, 'flow-dialog-protect');
+  equal((await api.call('GET', HERE)).retry_rule, null, 'the rule after a preview');
+  await button(dialog(page), 'Protect').click();
+  await page.getByRole('link', { name: 'protect-flowing' }).waitFor();
+  await api.call('PUT', 'protect/%2F', { pattern: '^flowing$', job_deadline: '10m', except: ['a, b'], off: ['suspects'] });
+  const before = await api.call('GET', rule);
+  await show(`${HERE}?tab=flow`);
+  await page.getByRole('row', { name: 'Due time from header:eta rule' }).waitFor();
+  await show(`${HERE}?tab=retry`);
+  await page.getByRole('row', { name: 'List of delays' }).waitFor();
+  await looks_right(page, 'flow-protected-schedule');
+  await show('retries?tab=rules');
+  await button(page, 'Change protect-flowing').click();
+  await dialog(page).getByLabel('Jitter').fill('10');
+  equal(await dialog(page).getByLabel('Queue rate').count(), 0, 'fields that nobody asked for');
+  await looks_right(page, 'flow-dialog-protect-rule');
+  await button(dialog(page), 'Review').click();
+  await button(page, 'Save the rule').click();
+  await page.locator('tr', { hasText: '^flowing$' }).getByText('Jitter 10 %').waitFor();
+  equal(await api.call('GET', rule), { ...before, jitter: 10 }, 'the rule');
+  await api.call('DELETE', rule);
+  await api.call('DELETE', 'queues/%2F/failed-messages');
 });
 
 check('a user who may only read sees the pause, and is told that resuming is refused', STRICT, ['a'], async ({ browser, base, api, flow }) => {

@@ -145,7 +145,7 @@ check('a list of delays replaces the first delay, and a cap that defeats it is n
   await top_dialog(page).getByText('At most 3 deliveries, the last one at least 4s after the first').waitFor();
   await button(top_dialog(page), 'Apply').click();
   await page.getByText("The cap of 3s from the queue's arguments cuts the delay of 1m").waitFor();
-  await page.getByRole('row', { name: 'List of delays 1s,1m override' }).waitFor();
+  await page.getByRole('row', { name: 'List of delays 1s, 1m override' }).waitFor();
   await world.api.call('DELETE', here);
   none(troubles);
 });

@@ -100,3 +100,6 @@ export const value_text = (value) => (typeof value === 'string' ? value : JSON.s
 
 /** Returns how many messages of a queue, or of all queues, wait because they have failed. */
 export const retries_in = (q) => q.messages_delayed && q.messages_delayed - (q.messages_planned ?? 0);
+
+/** Returns a regular expression that matches this text, without anchors. */
+export const literal_pattern = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');

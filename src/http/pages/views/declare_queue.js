@@ -19,7 +19,8 @@ export const QUEUE_ARGUMENTS = {
   'x-delivery-limit': 'maximum number of redeliveries before a message is dead-lettered',
   'x-stream-source': 'stream that feeds this queue',
   'x-stream-offset': 'where the feed begins: first, last, next, an offset, or an age such as 2h',
-  ...Object.fromEntries(FLOW_KEYS.map(([key, , hint]) => [key === 'rate' ? 'x-rate-limit' : `x-${key.replaceAll('_', '-')}`, hint])),
+  ...Object.fromEntries(FLOW_KEYS.filter(([key]) => key !== 'retry_rejected')   // It is no argument.
+    .map(([key, , hint]) => [key === 'rate' ? 'x-rate-limit' : `x-${key.replaceAll('_', '-')}`, hint])),
 };
 
 const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quorum', 'quorum: stores every message'], ['stream', 'stream: keeps messages for many readers']];

@@ -1,5 +1,5 @@
 // One queue: what it holds, what waits and when it comes due, and everything one may do with it.
-import { del, path, query } from '../js/api.js';
+import { del, may, path, query } from '../js/api.js';
 import { ask, attempt, confirm, done } from '../js/dialog.js';
 import { bytes, count, duration, many, rate, retries_in } from '../js/format.js';
 import { sample_query } from '../js/history.js';
@@ -14,6 +14,7 @@ import { RecentChanges } from './audit.js';
 import { causes_path } from './causes.js';
 import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
+import { protect } from './protect.js';
 import { Publish } from './publish.js';
 import { QueueDead, QueueTrash, trash_warning } from './queue_dead.js';
 import { Held, QueueFlow, pause } from './queue_flow.js';
@@ -139,6 +140,7 @@ export function Queue({ of: [vhost, name] }) {
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button>`}
     ${stream ? html`<button onClick=${() => replay({})}>Replay …</button><button onClick=${() => trim(q).then(live.again)}>Trim …</button>` : html`
+      ${own && !q.exclusive && may().policymaker && html`<button onClick=${() => protect(q).then(changed)}>Protect …</button>`}
       ${own && html`<button onClick=${move}>Move …</button>`}
       ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
       <button onClick=${purge}>Purge …</button>`}

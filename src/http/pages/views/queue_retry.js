@@ -52,7 +52,7 @@ function Override({ close, here, data, policy_limit }) {
 const Value = ({ of, name }) => {
   const value = of?.[name] ?? null;
   if (value === null) return html`<span class="quiet">–</span>`;
-  return html`<span title=${['min', 'max', 'max_age'].includes(name) ? `${count(value)} ms` : undefined}>${setting_text(name, value)}</span>`;
+  return html`<span class=${name === 'delays' ? 'wraps' : undefined} title=${['min', 'max', 'max_age'].includes(name) ? `${count(value)} ms` : undefined}>${setting_text(name, value)}</span>`;
 };
 
 /** A table of where each of `keys` comes from. */

@@ -1,5 +1,6 @@
 // The page with the queues that have retries, the retry rules and a calculator of schedules.
 import { may, path } from '../js/api.js';
+import { literal_pattern } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html, useState } from '../js/lib.js';
 import { scope } from '../js/live.js';
@@ -25,7 +26,6 @@ const COLUMNS = [
   { key: 'postponed', label: 'Postponed', sort: 'retry_stats.postponed', num: true, wide: true, title: 'Retries that were due but delayed again because the queue was full', cell: (q) => html`<${Count} of=${q.retry_stats?.postponed ?? 0} />` },
 ];
 const PREFIX = '^amq\\.retry-';
-const escaped = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
 
 function Calculator() {
   const [texts, set] = useState({ min: '500', multiplier: '2', max: '30s', limit: '5' });
@@ -54,7 +54,7 @@ export function Retries() {
     ${tab === '' && html`
     <${List} what="queues with retries" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${COLUMNS} row_key=${(q) => q.vhost + ' ' + q.name}
       sort="messages_ready" reverse=${true}
-      name_pattern=${(text, regex) => ({ name: text ? `${PREFIX}.*(?:${regex ? text : escaped(text)})` : PREFIX, use_regex: true })}
+      name_pattern=${(text, regex) => ({ name: text ? `${PREFIX}.*(?:${regex ? text : literal_pattern(text)})` : PREFIX, use_regex: true })}
       empty=${html`No queue has retries. Turn them on with a <a href=${link(['retries'], { tab: 'rules' })}>retry rule</a>, on a queue's Retry schedule tab,
         or with the queue argument <span class="mono">x-delayed-retry-min</span>.`} />`}`;
 }

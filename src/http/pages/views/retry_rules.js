@@ -1,7 +1,7 @@
 // Retry rules: the list, and the form that shows a dry run before it saves a rule.
 import { del, get, may, path, put } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
-import { Check, Choice, Text, useForm } from '../js/form.js';
+import { Area, Check, Choice, Text, useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { Count, Name } from '../js/parts.js';
@@ -14,7 +14,11 @@ import { DEAD_LETTER_KEY, DeadLetterField, FLOW_KEYS, FlowFields, Preview, RETRY
 
 const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
 
-const APPLY_TO = [['queues', 'all queues'], ['classic_queues', 'classic queues'], ['quorum_queues', 'quorum queues']];
+const APPLY_TO = [['queues', 'all queues'], ['work_queues', 'work queues'], ['classic_queues', 'classic queues'], ['quorum_queues', 'quorum queues']];
+
+const LISTED_KEYS = [['except', 'Except'], ...RETRY_KEYS, DEAD_LETTER_KEY, ...FLOW_KEYS];
+/** The form begins with these settings and those that have a value. */
+const MAIN_KEYS = ['min', 'multiplier', 'max', 'limit'];
 
 const has_any = (rule, keys) => keys.some(([key]) => rule?.[key] !== undefined);
 
@@ -23,11 +27,11 @@ const dry_run = (rule) => put(rule_path(rule), { ...rule, skipped: undefined, dr
 
 const settings_of = (rule, keys, show) => keys.filter(([key]) => rule[key] !== undefined).map(([key, label]) => html`
   <li key=${key}><span class="key">${label}</span> ${show(key, rule[key])}</li>`);
-const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [['apply-to', 'Apply to']], (_, to) => to.replace('_', ' '))}${settings_of(of, [...RETRY_KEYS, DEAD_LETTER_KEY, ...FLOW_KEYS], setting_text)}</ul>`;
+const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [['apply-to', 'Apply to']], (_, to) => to.replace('_', ' '))}${settings_of(of, LISTED_KEYS, setting_text)}</ul>`;
 
 function Removed({ from, rule }) {
   const lost = Object.fromEntries(Object.entries(from).filter(([key]) => rule[key] === undefined));
-  return has_any(lost, [...RETRY_KEYS, DEAD_LETTER_KEY, ...FLOW_KEYS]) && html`
+  return has_any(lost, LISTED_KEYS) && html`
     <section class="queue-names caution" aria-label="Removed settings"><header><h3>The rule will lose these settings</h3></header><${Settings} of=${lost} /></section>`;
 }
 
@@ -48,8 +52,12 @@ function Edit({ close, vhost, rule }) {
   const [flow, change_flow] = useForm(flow_texts(rule));
   const [has, change_has] = useForm({ retries: !rule || has_any(rule, RETRY_KEYS), flow: has_any(rule, FLOW_KEYS) });
   const [dead, set_dead] = useState(rule?.dead_letter_queue ?? '');
+  const [except, set_except] = useState(rule?.except?.join('\n') ?? '');
+  const [all, set_all] = useState(false);
+  const shown = (keys) => keys.filter(([key]) => all || key in texts || key in flow || (MAIN_KEYS.includes(key) && !texts.delays));
   const review = async () => {
     const wanted = { ...v, priority: Number(v.priority), dead_letter_queue: dead.trim() || undefined,
+      except: except ? except.split('\n').filter(Boolean) : undefined,
       ...(has.retries && retry_values(texts)), ...(has.flow && filled_in(flow)) };
     const [coverage, rules] = await Promise.all([dry_run(wanted), get(path`retry-rules/${v.vhost}`)]);
     const replaced = rules.find((other) => other.name === v.name);
@@ -65,15 +73,21 @@ function Edit({ close, vhost, rule }) {
       <div class="row">
         <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })}
           hint="a regular expression such as ^orders; an empty one matches every queue" />
-        <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
+        <${DeadLetterField} value=${dead} onChange=${set_dead} />
       </div>
-      <${Choice} label="Apply to" value=${v['apply-to']} onChange=${(to) => change({ 'apply-to': to })} options=${APPLY_TO} />
-      <${DeadLetterField} value=${dead} onChange=${set_dead} />
-      <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
-      <${Check} label="flow settings" hint="order, turns, rates, a breaker and suspects" value=${has.flow} onChange=${(on) => change_has({ flow: on })} />
-      ${has.flow && html`<fieldset class="inset"><legend>Flow</legend><${FlowFields} values=${flow} change=${change_flow} /></fieldset>`}
+      <${Check} label="show all settings" value=${all} onChange=${set_all} />
+      ${all && html`
+        <div class="row">
+          <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
+          <${Choice} label="Apply to" value=${v['apply-to']} onChange=${(to) => change({ 'apply-to': to })} options=${APPLY_TO}
+            hint="work queues are all but reply, control, wait and dead-letter queues" />
+        </div>
+        <${Area} label="Except" rows="2" value=${except} onChange=${set_except} hint="queues to leave out, one name on each line" />
+        <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
+        <${Check} label="flow settings" hint="order, turns, rates, a breaker, suspects, due times and deadlines" value=${has.flow} onChange=${(on) => change_has({ flow: on })} />`}
+      ${has.flow && (all || !has.retries) && html`<fieldset class="inset"><legend>Flow</legend><${FlowFields} values=${flow} change=${change_flow} keys=${shown(FLOW_KEYS)} /></fieldset>`}
       ${has.retries && html`<fieldset class="inset"><legend>Retries</legend>
-        <${RetryFields} values=${texts} change=${change_texts} needs_min />
+        <${RetryFields} values=${texts} change=${change_texts} needs_min keys=${shown(RETRY_KEYS)} />
         <${Preview} texts=${texts} />
       </fieldset>`}
       <p class="quiet">A queue's own arguments and its override take precedence over the rule.</p>

@@ -44,7 +44,7 @@ export const RETRY_KEYS = [
 
 /** @type {[key: string, label: string, hint: string, kind?: 'duration' | string[]][]} A list is a choice. */
 export const FLOW_KEYS = [
-  ['group_by', 'Group by', 'header:NAME, routing-key, correlation-id, user-id or queue'],
+  ['group_by', 'Group by', 'header:NAME, json:PATH, type, routing-key, correlation-id, user-id, several with commas, or queue'],
   ['group_order', 'Group order', 'keep goes on after a dead letter; strict halts the group instead', ['none', 'keep', 'strict']],
   ['group_limit', 'Group limit', 'the most unacknowledged deliveries of one group'],
   ['group_rate', 'Group rate', 'for each group, such as 10/s or 300/15m'],
@@ -53,6 +53,9 @@ export const FLOW_KEYS = [
   ['breaker_failures', 'Breaker failures', 'so many different messages must fail in a row; 5 suits most queues'],
   ['breaker_probe_max', 'Max probe pause', 'while the breaker is open; by default 10s', 'duration'],
   ['breaker_hold_max', 'Max breaker hold', 'after this, failures count again; by default 24h', 'duration'],
+  ['retry_rejected', 'Retry all rejections', 'also those without requeue, which many frameworks send', ['true', 'false']],
+  ['job_due_by', 'Due time from', 'a message waits until the time in this header, such as header:eta'],
+  ['job_deadline', 'Deadline', 'a delivery that is not settled within this time is retried', 'duration'],
 ];
 
 const SETTING_KEYS = [...RETRY_KEYS, ...FLOW_KEYS];
@@ -71,6 +74,7 @@ export const SUGGESTED_RETRY = { min: '1s', multiplier: '2', max: '5m' };
 
 /** Returns the value of a setting as people read it. */
 export function setting_text(key, value) {
+  if (key === 'delays') return value.replaceAll(',', ', ');   // so that a long list wraps
   if (typeof value !== 'number') return visible(String(value));
   if (key === 'jitter') return `${value} %`;
   return SETTING_KEYS.some(([name, , , kind]) => name === key && kind === 'duration') ? duration(value) : count(value);
@@ -106,16 +110,16 @@ export const retry_values = (texts) => Object.fromEntries(Object.entries(filled_
 export const argument_of = (key) => (key === 'limit' ? 'x-delivery-limit' : `x-delayed-retry-${key.replaceAll('_', '-')}`);
 
 /** `inherited` holds the texts that apply where a field is left empty. They are shown as placeholders. */
-export const RetryFields = ({ values, change, inherited = {}, needs_min = false }) => html`
-  <div class="row three">${RETRY_KEYS.map(([key, label, hint]) => (key === 'type' ? html`
+export const RetryFields = ({ values, change, inherited = {}, needs_min = false, keys = RETRY_KEYS }) => html`
+  <div class="row three">${keys.map(([key, label, hint]) => (key === 'type' ? html`
     <${Choice} key=${key} label=${label} hint=${hint} value=${values.type ?? ''} onChange=${(type) => change({ type })}
       options=${[['', inherited.type ? `not set: ${inherited.type}` : 'not set: reject and nack'], ...TYPES]} />` : html`
     <${Text} key=${key} label=${label} hint=${hint} value=${is_replaced(values, key) ? '' : values[key] ?? ''} onChange=${(text) => change({ [key]: text })}
       placeholder=${inherited[key] ?? ''} disabled=${is_replaced(values, key)} required=${needs_min && key === 'min' && values.type !== 'disabled'} />`))}
   </div>`;
 
-export const FlowFields = ({ values, change, inherited = {} }) => html`
-  <div class="row">${FLOW_KEYS.map(([key, label, hint, kind]) => {
+export const FlowFields = ({ values, change, inherited = {}, keys = FLOW_KEYS }) => html`
+  <div class="row">${keys.map(([key, label, hint, kind]) => {
     const field = { label, hint, value: values[key] ?? '', onChange: (text) => change({ [key]: text }) };
     if (!Array.isArray(kind)) return html`<${Text} key=${key} ...${field} placeholder=${inherited[key] ?? ''} />`;
     const unset = inherited[key] ? `not set (${inherited[key]})` : 'not set';
