@@ -44,7 +44,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"\w+ /api/(shovels|federation-links|links).*", "policymaker"),
     (r"\w+ /api/auth/attempts.*", "monitoring"),
     (r"GET /metrics.*", "monitoring"),
-    (r"\w+ /api/((policies|retry-rules)/{vhost}/{name}|parameters.*|global-parameters.*)", "policymaker"),
+    (r"\w+ /api/((policies|retry-rules)/{vhost}/{name}|protect/.*|parameters.*|global-parameters.*)", "policymaker"),
     (r"\w+ /api/.*", "management"))]
 # Which tags may GET a route with a vhost in its path without permissions there. For all other routes, only administrator may.
 OPEN_TO_OUTSIDERS = [(re.compile(pattern + "$"), tags) for pattern, tags in (

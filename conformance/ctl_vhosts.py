@@ -37,6 +37,7 @@ set_operator_policy p ^b {"max-length":2}; clear_operator_policy p; set_vhost_li
 clear_vhost_limits; set_topic_permissions kim amq.topic b b; clear_topic_permissions kim; set_permissions kim b b b
 clear_permissions kim; set_parameter shovel move SHOVEL; list_parameters; import_definitions -
 retry_rule p; retry_rule_set p ^b --min 2; retry_rule_clear p; close_connection CONNECTION; close_all_connections
+protect ^none --no-dead-letter-queue
 flow_set chosen --group-by queue; flow chosen; list_groups chosen; group chosen *; group_set chosen * --paused
 group_clear chosen *; purge_group chosen *; breaker_close chosen; pause_queue chosen; resume_queue chosen
 flow_clear chosen; retry_messages --all; drop_messages --all; pause_shovel s; resume_shovel s; restart_shovel s

@@ -61,7 +61,7 @@ def test_closed_bodies_refuse_other_keys_and_name_their_own(broker: Broker) -> N
     for method, target, operation in closed:
         status, answer = broker.request(method, target, {"misspelt": 1})
         assert status == 400 and "unknown key 'misspelt'" in answer["reason"], f"{method} {target}"
-        assert set(body_schema(operation)["properties"]) <= set(re.findall(r"\w+", answer["reason"]))
+        assert set(body_schema(operation)["properties"]) <= set(re.findall(r"[\w-]+", answer["reason"]))
     assert broker.request("PUT", "/api/queues/%2F/q", {"misspelt": 1}).status == 201
 
 

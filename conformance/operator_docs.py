@@ -290,6 +290,7 @@ def settings_and_fields_exist(site: Site) -> None:
     output = site.shell("tarrymq --print-config; tarrymqctl help; tarrymqctl list_channels --help")
     output += site.shell(f"cat '{ROOT}'/docker/{{entrypoint,healthcheck}}")
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
+    output += site.shell("tarrymqctl --format json protect . --dry-run")
     site.shell(ADD_LINKS)
     output += site.shell(ADD_STREAM + "; tarrymqctl --format json read_stream kept")
     until(lambda: site.json("/api/federation-links"), "the queue is federated")

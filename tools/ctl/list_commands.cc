@@ -89,7 +89,7 @@ const List kLists[] = {
      ListScope::one_vhost,
      "name pattern priority min multiplier max limit jitter max_age queues "
      "without_dead_letter_exchange delays flow dead_letter_queue type",
-     "apply-to asking_for_no_limit dead_lettering_to_themselves skipped vhost "
+     "apply-to asking_for_no_limit dead_lettering_to_themselves except skipped vhost "
      "with_own_dead_letter_exchange"},
     {"list_parameters", "Lists runtime parameters", "parameters", ListScope::all_vhosts,
      "component vhost name value"},

@@ -109,7 +109,9 @@ class ProtectionDraft {
     int64_t ceiling = int64_t{INT32_MAX} + 1;
     each_sample([&](const RuledQueue& queue) {
       std::erase_if(broader, [&](const SharedRetryRule& other) {
-        if (other->covers(queue) || other->spares(queue.name)) return false;
+        if (other->covers({queue.name, queue.type, true}) || other->spares(queue.name) ||
+            other->excepts(queue.name))
+          return false;
         ceiling = std::min(ceiling, other->info.priority);
         return true;
       });
@@ -120,12 +122,21 @@ class ProtectionDraft {
       const int64_t floor = other->info.priority;
       if (ceiling - floor < 2 && !request_.priority) break;
       priority = floor + std::min(kProtectPriorityStep, (ceiling - floor) / 2);
-      if (is_from_protect(other->info)) values_ = {};
-      lay_values_over(values_, values_of(other->info));
-      if (other->info.settings.disables()) values_.erase("type");
-      out_.based_on.push_back(other->info.name);
+      inherit(other->info);
     }
     rule_.priority = std::max<int64_t>(priority, INT32_MIN);
+  }
+
+  void inherit(const RetryRuleInfo& broader) {
+    if (is_from_protect(broader)) values_ = {};
+    lay_values_over(values_, values_of(broader));
+    if (broader.settings.disables()) values_.erase("type");
+    const RetryRule own{rule_, pattern_, {}};
+    for (const std::string& name : broader.except) {
+      if (pattern_.matches(name) && !own.spells_out(name) && !own.excepts(name))
+        rule_.except.push_back(name);
+    }
+    out_.based_on.push_back(broader.name);
   }
 
   Result<void, PeerError> merge() {

@@ -32,7 +32,7 @@ class ProtectionTrial {
     const std::string kind(why_no_work_queue(entry_.identity(), entry_));
     if (!rule_->admits(queue_)) {
       return out_
-          .left_out[rule_->spares(name_)    ? "the rule's dead-letter queue"
+          .left_out[rule_->spares(name_)    ? Protection::kOwnTarget
                     : rule_->excepts(name_) ? "a target of dead letters, or excepted by hand"
                     : rule_->info.apply_to == kWorkQueues ? kind
                                                           : "of another type"]
@@ -85,6 +85,8 @@ class ProtectionTrial {
       std::erase_if(had.entries, [&](const auto& one) {
         return (one.first == kDeadLetterQueueKey) != (kind == &ChosenRules::letters);
       });
+      // An earlier release has made a policy for that rule's dead-letter queue.
+      if (had.empty()) had.set(kDeadLetterQueueKey, FieldValue::text(""));
       const std::string lost = keys_not_in(next ? values_of(next->info) : FieldTable(), had);
       if (!lost.empty())
         out_.warn(name_, "It loses these values of rule '" + old->info.name + "': " + lost + ".");
@@ -102,7 +104,8 @@ class ProtectionTrial {
     note(chosen_.letters, "the dead-letter queue");
     note(chosen_.flow, "the breaker and the other flow settings");
     for (const auto& [rival, text] : parts)
-      limit("Rule '" + rival + "' wins for " + text + ". To add to it, protect its own pattern.");
+      limit("Rule '" + rival + "' decides " + text +
+            ". To change that, protect that rule's pattern.");
   }
 
   void check_retries(const RetryInfo& info, const QueueSettings& settings) {
@@ -153,10 +156,13 @@ class ProtectionTrial {
 }  // namespace
 
 void survey_protection(const Core& core, const RetryRule& rule, Protection& out) {
-  // The limit is spelt out, so that any lower one counts as a deviation.
+  // The schedule is spelt out, so that a lower limit is a deviation and its own cap is none.
   RetryRule spelt = rule;
   RetryOverride& settings = spelt.info.settings;
   settings.limit = settings.limit.value_or(with_override({}, settings).default_limit());
+  if (const auto schedule = retry_schedule(with_override({}, settings), *settings.limit);
+      settings.delays && !schedule.delays_ms.empty())
+    settings.delays = RetryDelays(schedule.delays_ms);
   const auto tried = std::make_shared<const RetryRule>(std::move(spelt));
   RegistryReader reader(core);
   const auto vhost = core.registry.find_vhost(rule.info.vhost);

@@ -49,6 +49,7 @@ ProtectRequest read_request(const std::string& vhost, BodyReader& reader,
   if (reader.has("priority")) out.priority = reader.integer("priority", 0, INT32_MIN, INT32_MAX);
   out.apply_to = reader.optional_text("apply-to");
   if (reader.has("except")) out.except = reader.words("except");
+  if (!reader.has("off")) return out;
   for (std::string key : reader.words("off")) {
     std::ranges::replace(key, '-', '_');
     for (const auto& [part, setting] : {std::pair{"breaker", "breaker_failures"},
@@ -116,8 +117,9 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
                           rough_duration_text(schedule.total_ms) + ", first after " +
                           duration_text(schedule.delays_ms[0]) + "."};
   out[0] += flow.group_order == GroupOrder::strict ? " Then its group halts."
-            : target                               ? " Then it goes to the queue '" + *target + "'."
-                     : " Then it is dropped, unless its queue has a dead-letter exchange.";
+            : target
+                ? " Then it goes to the queue '" + *target + "'."
+                : " Then it is dropped, unless a dead-letter exchange or another rule keeps it.";
   if (flow.breaker_failures > 0) {
     out.push_back("After failures of " + counted(flow.breaker_failures, "message", "messages") +
                   " in a row, a breaker waits out the outage for up to " +
@@ -193,7 +195,7 @@ void put_coverage(Json& out, const Protection& plan) {
     for (const std::string& queue : queues.names)
       out["left_out"].push_back({{"queue", queue}, {"reason", reason}});
   }
-  if (!plan.left_out.empty())
+  if (plan.left_out.size() > plan.left_out.count(Protection::kOwnTarget))
     lines.emplace_back(
         "If one of those is a work queue, protect it by its whole name, as in '^name$'.");
   for (const std::string& rule : plan.based_on)

@@ -61,6 +61,7 @@ struct ProtectRequest {
 /// The rule that `protect` would write, and its effect.
 struct Protection {
   enum class Degree : uint8_t { none, partial, full };
+  static constexpr const char* kOwnTarget = "the rule's dead-letter queue";  // in `left_out`
   RetryRuleInfo rule;
   std::optional<RetryRuleInfo> before;
   std::vector<std::string> based_on;  // the broader rules whose values a new one has copied
