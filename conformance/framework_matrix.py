@@ -63,15 +63,17 @@ def broker_killed(rig: Rig) -> None:
 
 
 def partial_outage(rig: Rig) -> None:
+    """Mails succeed all the time, until a charge has failed more often than the schedule allows."""
     rig.protect()
-    rig.start()
+    rig.start(workers=1)
     rig.answer = lambda call: "down" if call.job.startswith("charge") else "ok" if call.age_s() > 0.02 else None
-    first, *_ = rig.send(10, "charge")
-    rig.until(lambda: rig.attempts(first), "a charge fails")
+    charges = rig.send(5, "charge")
     has_passed = schedule_timer(rig)
-    while not has_passed():
-        rig.send(1, "charge")
+
+    def outlasted() -> bool:
         rig.until_done(rig.send(10, "mail"))
+        return has_passed() and any(len(rig.attempts(job)) > len(rig.delays_ms) + 1 for job in charges)
+    rig.until(lambda: outlasted() or rig.dead_letters(), "the charges keep failing", 5 * DEADLINE_S)
     end_outage(rig)
 
 

@@ -24,8 +24,8 @@ QUEUES = {
     "spring": ("orders", "orders.dlq", "spring.gen-MRBv9sqISkuCiPfOYfpo4g"),
     "masstransit": ("submit-order", "submit-order_error", "submit-order_skipped", "web1_shop_bus_yryyyy"),
 }
-DECLARATIONS: dict[str, dict[str, object]] = {
-    "default.delay.5000": {"arguments": {
+DECLARATIONS: dict[str, object] = {
+    "default.delay.5000": {"durable": True, "arguments": {
         "x-message-ttl": 5000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "default"}},
     "web1_shop_bus_yryyyy": {"durable": False, "arguments": {"x-expires": 60_000}},
 }
@@ -54,7 +54,7 @@ def test_the_workers_have_the_lines_of_the_manual() -> None:
 def test_the_command_covers_only_the_work_queue(name: str, broker: Broker) -> None:
     broker.start()
     for queue in QUEUES[name]:
-        broker.api(f"queues/%2F/{queue}", {"durable": True, **DECLARATIONS.get(queue, {})}, "PUT")
+        broker.api(f"queues/%2F/{queue}", DECLARATIONS.get(queue, {"durable": True}), "PUT")
     shell(broker, from_manual("protect").replace("celery", name))
     assert [queue["name"] for queue in broker.api("queues") if queue.get("retry_rule")] == [QUEUES[name][0]]
 
