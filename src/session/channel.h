@@ -211,6 +211,10 @@ class Channel {
     if (!deadlines_) deadlines_ = std::make_unique<Deadlines>(connection_, *this, unacked_);
     deadlines_->watch(consumer, first_tag, count, ms);
   }
+  void watch_rejections(const QueueRef& queue) {
+    if (!rejections_ && Rejections::needed_for(queue.handle->figures(), connection_)) [[unlikely]]
+      rejections_ = std::make_unique<Rejections>(connection_, *this);
+  }
 
   // deliver.cc
   /// Pauses or resumes some consumers if channel.flow or the unacknowledged deliveries require it.

@@ -207,6 +207,7 @@ void Channel::get_answered(const std::shared_ptr<QueueHandle>& queue, const Queu
   } else {
     hold({tag, &ref, one, connection_.shard().steady_now()});
     watch_deadlines(ref, {}, tag, 1);
+    watch_rejections(ref);
   }
   connection_.queues().release(ref);
 }

@@ -52,7 +52,10 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     unacked_.count_retriable(batch.size());
     watch_deadlines(consumer.queue, consumer.id, delivery_tag_ + 1 - batch.size(), batch.size());
   }
-  if (!consumer.no_ack) limited_out_ += batch.size();
+  if (!consumer.no_ack) {
+    limited_out_ += batch.size();
+    watch_rejections(consumer.queue);
+  }
   if (consumer.granted > 0) {
     const uint32_t used = static_cast<uint32_t>(std::min<size_t>(consumer.granted, batch.size()));
     consumer.granted -= used;

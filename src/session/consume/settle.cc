@@ -5,9 +5,6 @@ namespace tarry {
 
 void Channel::hold(const UnackedRun& one) {
   if (unacked_.push(one)) ++one.queue->uses;
-  if (!rejections_ && Rejections::needed_for(one.queue->handle->figures(), connection_))
-      [[unlikely]]
-    rejections_ = std::make_unique<Rejections>(connection_, *this);
   if (consumer_timeouts_ ||
       one.queue->handle->figures().consumer_timeout_ms.load(std::memory_order_relaxed) != 0) {
     connection_.watch_timeouts(*this, one);
