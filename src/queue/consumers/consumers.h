@@ -89,6 +89,7 @@ class Consumers {
   /// The caller must make sure that an exclusive consumer is the only one.
   Consumer& add(ConsumeRequest request);
   Consumer* find(ConsumerId id);
+  bool is_hung(ConsumerId id) const { return by_id_.contains(id) && by_id_.at(id)->overdue.hung; }
   /// A single active consumer is succeeded by the oldest one of the highest priority. That happens
   /// only when all its deliveries are settled, or those that come back would be out of order.
   void remove(ConsumerId id);

@@ -8,9 +8,11 @@ namespace {
 
 constexpr uint64_t kIsolationMs = 5000;
 constexpr uint32_t kRoundSizeMax = 65536;
-// A message that is lost in orderly stops becomes a suspect at the first of these counts. If it
-// outlives its round, it looks like any long job, and is blamed only from the second on.
-constexpr int kStopsOfSuspect = 3, kStopsOfLongJob = 20;
+constexpr int kStopsOfSuspect = 3;
+// A worker that is already stopping may still be given a round, so the first stops prove nothing.
+constexpr int kStopsAlone = 3;
+// After its round, a suspect looks like any long job.
+constexpr int kStopsOfLongJob = 20;
 
 }  // namespace
 
@@ -73,7 +75,7 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
   if (contains(message)) {
     if (!joins_round) {
       held.room = std::exchange(next_round_size_, std::min(2 * next_round_size_, kRoundSizeMax));
-      if (!held.lone) held.lone = message;
+      if (!held.lone && !consumers_.is_hung(consumer)) held.lone = message;
     } else if (held.lone && held.round.find(*held.lone)) {
       held.lone.reset();
     }
@@ -112,18 +114,22 @@ bool Suspects::note_settled(uint64_t message, ConsumerId consumer, const Ending&
 }
 
 bool Suspects::note_loss(uint64_t message, const Held& held, bool orderly) {
-  const uint8_t* before = losses_.find(message);
-  const int losses = std::min(before ? *before + 1 : 1, kStopsOfLongJob);
+  const Losses* before = losses_.find(message);
+  Losses losses = before ? *before : Losses{};
+  const bool in_lone_round = held.lone == message && isolates(held) && held.round.find(message);
+  if (losses.all < kStopsOfLongJob) ++losses.all;
+  if (in_lone_round && losses.alone < kStopsAlone) ++losses.alone;
   losses_.erase(message);
-  losses_.add(message, static_cast<uint8_t>(losses));
+  losses_.add(message, losses);
   // It has outlived its own round. The later one may be to blame, and has to go first next time.
   if (contains(message) && isolates(held) && !held.round.find(message)) {
     all_.erase(message);
     return false;
   }
-  if (!orderly || losses >= kStopsOfSuspect) all_.add(message);
+  if (!orderly || losses.all >= kStopsOfSuspect) all_.add(message);
   if (contains(message)) next_round_size_ = 1;
-  return held.lone == message && (!orderly || isolates(held) || losses == kStopsOfLongJob);
+  return held.lone == message &&
+         (!orderly || losses.alone == kStopsAlone || losses.all == kStopsOfLongJob);
 }
 
 void Suspects::forget(uint64_t message) {
@@ -145,7 +151,7 @@ void Suspects::follow(const Lane& lane, const Position& position) {
 
 void Suspects::forget_purged(const Lanes& lanes) {
   ready_ = {};
-  SparseMap(losses_).for_each([&](uint64_t message, uint8_t) {
+  SparseMap(losses_).for_each([&](uint64_t message, Losses) {
     if (!lanes.find_live(lane_of_message(message), position_of_message(message))) forget(message);
   });
 }

@@ -55,6 +55,9 @@ class Suspects {
     ConnectionId connection;
     uint64_t deliveries = 0;
   };
+  struct Losses {
+    uint8_t all = 0, alone = 0;
+  };
   struct Held {
     uint64_t deliveries = 0;
     uint64_t idle_ms = 0;  // From then on the connection counts as idle, whatever it holds.
@@ -72,7 +75,7 @@ class Suspects {
   const QueueContext& queue_;
   const Consumers& consumers_;
   SparseMap<char> all_, ready_;  // by message_id()
-  SparseMap<uint8_t> losses_;    // in a row, also of messages that are no suspects
+  SparseMap<Losses> losses_;     // in a row, also of messages that are no suspects
   std::unordered_map<ConnectionId, Held> by_connection_;
   std::unordered_map<ConsumerId, Holder> by_consumer_;  // A consumer may leave before it settles.
   std::unordered_map<uint64_t, ConnectionId> gets_;     // by message_id()

@@ -10,7 +10,7 @@ namespace {
 using enum Option;
 
 constexpr int kFirstProbeMs = 100, kDefaultProbeMaxMs = 10'000, kRateSlackMs = 10, kBurstMax = 3;
-constexpr int kIsolationMs = 5000, kStopsOfSuspect = 3, kStopsOfLongJob = 20;
+constexpr int kIsolationMs = 5000, kStopsOfSuspect = 3, kStopsAlone = 3, kStopsOfLongJob = 20;
 
 /// Applies a changed rate to a wait that has begun, or to the part of it that is left.
 void change_rate(Gate& gate, int rate, int now) {
@@ -485,14 +485,16 @@ void Model::note_round(Copy& copy, int actor) {
 /// Notes a loss (flow-spec 26 and 29).
 bool Model::is_blamed(Copy& copy, bool orderly) {
   const bool during_round = has_round(copy.queue, copy.actor, now());
-  ++copy.losses;
+  if (++copy.losses == 1) copy.losses_alone = 0;
+  copy.losses_alone += copy.lone && during_round && copy.in_round;
   if (copy.suspect && during_round && !copy.in_round) {
     copy.suspect = 0;
     return false;
   }
   copy.suspect |= !orderly || copy.losses >= kStopsOfSuspect;
   if (copy.suspect) gate(copy.queue, kWhole).next_round = 1;
-  return copy.lone && (!orderly || during_round || copy.losses >= kStopsOfLongJob);
+  return copy.lone &&
+         (!orderly || copy.losses_alone >= kStopsAlone || copy.losses >= kStopsOfLongJob);
 }
 
 /// Tells the breakers how a delivery has ended, and returns true if a return is free.

@@ -44,7 +44,7 @@ struct Copy {
   int delivered = 0;  // it is out, and not merely for an inspection
   int hid_count = 0;  // it went out while its queue did not count
   int passed = 0;     // a redrive has read past it
-  int suspect = 0, losses = 0;
+  int suspect = 0, losses = 0, losses_alone = 0;
   int in_round = 0, lone = 0;  // see flow-spec 27 and 29
   int leads = 0;              // it has shown itself to be the oldest of its ordered group
   int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue

@@ -355,6 +355,17 @@ TEST_P(Suspected, F29_OnlyTheMessageThatEndsItsWorkerDiesHoweverLongThatTakes) {
   }
 }
 
+TEST_P(Suspected, F29_WorkersThatStopAtOnceBlameAMessageFromTheSixthOn) {
+  apply();
+  send("a1");
+  end(Outcome::stopped, gets());
+  for (int stop = 2; stop <= 6; ++stop) {
+    EXPECT_EQ(gets(), "a1/0");
+    end(Outcome::stopped, "a1");
+  }
+  EXPECT_EQ(gets(), "a1/1");
+}
+
 TEST_P(Suspected, F29_ATaskThatIsHeldThroughNineteenDeploymentsKeepsItsCounter) {
   apply();
   send("a1");
