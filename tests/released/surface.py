@@ -219,6 +219,8 @@ def retry_headers(broker: Broker) -> Object:
     for name, headers in {
         "no word": {},
         "delay": {"x-retry-delay": 12345678},
+        "snooze": {"x-retry-delay": 12345678, "x-retry-free": True},
+        "extend": {"x-retry-extend": 1000},
         "error": {"x-retry-error": "why"},
         "permanent": {"x-retry-permanent": True, "x-retry-error": "never"},
     }.items():

@@ -135,7 +135,8 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
     out.push_back("A message waits in the broker until the time in " + key->to_text() + ".");
   if (flow.job_deadline_ms > 0)
     out.push_back("A job that exceeds the deadline of " + duration_text(flow.job_deadline_ms) +
-                  " is retried, even if it still runs.");
+                  " is retried, even if it still runs. The broker cannot stop it, so workers also "
+                  "need a time limit or a liveness probe.");
   out.emplace_back(flow.retry_rejected ? "A rejection without requeue is retried too."
                                        : "A rejection without requeue is dead-lettered at once.");
   if (!flow.retry_rejected && !has_framework)

@@ -145,6 +145,8 @@ class StoredBytes : public BrokerTest {
     add("retry_rule-all", retry_rule_key("v", "r"),
         value_of(RetryRuleInfo{"v", "r", "^a", -3, all_retry_settings(), some_flow_values(),
                                "quorum_queues"}));
+    add("retry_rule-except", retry_rule_key("v", "r"),
+        value_of(RetryRuleInfo{"v", "r", "", 0, {}, {}, "work_queues", {"a"}}));
   }
 
   void add_parameters() {
