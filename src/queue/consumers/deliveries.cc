@@ -18,6 +18,7 @@ constexpr uint32_t kBurst = 16;
 constexpr uint64_t kGatedWhenShort = 1024;
 // One message must not make thousands of channels grant credit and take it back.
 constexpr uint64_t kCreditNotesMin = 32, kCreditNotesMax = 256;
+constexpr int64_t kCreditWaitMs = 2;  // A channel that is full does not answer.
 
 }  // namespace
 
@@ -337,10 +338,28 @@ void Deliveries::tend_credit() {
     answers_.note(consumer->request.from, RemoteBatch::Note::credit_returned, consumer->id(),
                   unused);
   }
-  if (!has_ready) return;
-  left = std::clamp<uint64_t>(lanes_.ready(), kCreditNotesMin, kCreditNotesMax);
+  if (has_ready) return ask_for_credit();
+  credit_timer_.cancel();
+  asks_all_ = false;
+}
+
+/// At first it asks only one consumer for each message. If it asked all, the quickest channel would
+/// get every message of a quiet queue, and every probe.
+void Deliveries::ask_for_credit() {
+  const uint64_t ready = queue_.flow && queue_.flow->probes() ? 1 : lanes_.ready();
+  const bool all = asks_all_ || ready >= kCreditNotesMin;
+  uint64_t left = all ? std::clamp(ready, kCreditNotesMin, kCreditNotesMax) : ready;
   while (Consumer* consumer = consumers_.next_in_need_of_credit()) {
-    if (left-- == 0) return queue_.schedule();
+    if (left-- == 0) {
+      if (all) return queue_.schedule();
+      if (credit_timer_.scheduled()) return;
+      Timer& timer = credit_timer_.get([this] {
+        asks_all_ = true;
+        queue_.schedule();
+      });
+      return queue_.shard.timers().schedule(timer,
+                                            queue_.shard.steady_now().plus_ms(kCreditWaitMs));
+    }
     consumer->credit_wanted = true;
     consumers_.refresh(*consumer);
     answers_.note(consumer->request.from, RemoteBatch::Note::credit_wanted, consumer->id());

@@ -50,7 +50,10 @@ class Deliveries {
   }
   /// The queue has ended. Cancels all consumers, in slices if there are many.
   void end();
-  void close() { memory_timer_.cancel(); }
+  void close() {
+    memory_timer_.cancel();
+    credit_timer_.cancel();
+  }
 
  private:
   bool has_deliverable() const {
@@ -70,6 +73,7 @@ class Deliveries {
   std::string_view error_of(Lane& lane, const Fetched& fetched);
   void send_batches();
   void tend_credit();
+  void ask_for_credit();
 
   QueueContext& queue_;
   Lanes& lanes_;
@@ -82,6 +86,8 @@ class Deliveries {
   AutoDeletion& auto_deletion_;
 
   LazyTimer memory_timer_;  // runs while deliveries wait for memory
+  LazyTimer credit_timer_;  // runs while only some channels have been asked for credit
+  bool asks_all_ = false;   // that has not been enough
   bool in_line_ = false;    // the next pass waits in the shard's line
   // These belong to the current pass.
   std::vector<ConsumerId> served_;  // have something in their batch

@@ -28,6 +28,10 @@ class Flow {
   bool has_groups() const { return settings().group_by.has_value(); }
   /// Returns true if a message with a key halts when its consumer sends it to its death.
   bool halts() const { return settings().group_order == GroupOrder::strict; }
+  /// Returns true while any breaker is open.
+  bool probes() const {
+    return breaker_.is_open() || (groups_ && groups_->turns().counts().breakers_open > 0);
+  }
   /// Returns true if a consumer with room takes whatever is published now.
   bool lets_all_pass() const;
   /// Returns true if this due retry must be found by its position.

@@ -318,6 +318,26 @@ TEST_F(Flow, ACreditedConsumerAsksForCreditAndGivesBackWhatItDoesNotUse) {
   EXPECT_EQ(sink_.bodies(), (Strings{"c"}));
 }
 
+TEST_F(Flow, CreditedConsumersOfAQuietQueueTakeTurnsUnlessTheirChannelIsFull) {
+  declare();
+  for (const uint64_t id : {1, 2}) {
+    ConsumeRequest request = consumer(id);
+    request.channel_limited = true;
+    consume(request);
+  }
+  const auto asked_for_one = [&] {
+    on_shard([&] { publish_here({.body = "a", .persistent = false}); });
+    return std::exchange(sink_.wanted, {});
+  };
+  for (const uint64_t id : {1, 2, 1, 2}) {
+    EXPECT_EQ(asked_for_one(), std::vector{ConsumerId(id)});
+    on_shard([&] { queue_->grant(ConsumerId(id), 5); });
+  }
+  EXPECT_EQ(asked_for_one(), std::vector{ConsumerId(1)});
+  advance(3);
+  EXPECT_EQ(sink_.wanted, std::vector{ConsumerId(2)});
+}
+
 TEST_F(Flow, HigherPrioritiesComeFirst) {
   identity_.max_priority = 5;
   declare();
