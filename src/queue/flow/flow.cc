@@ -245,20 +245,22 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
                           Ending ending, std::string_view error) {
   const uint64_t message = message_id(lane, position);
   const bool has_breaker = settings().breaker_failures > 0;
-  bool free = false;
+  bool free = false, delayed = ending.failure;
   if (settings().isolate_suspects) {
-    const bool blamed = suspects_.note_settled(message, consumer, ending);
-    free = ending.lost && !blamed;
+    using Blame = Suspects::Blame;
+    const Blame blame = suspects_.note_settled(message, consumer, ending);
+    free = ending.lost && blame != Blame::certain;
     if (free) ending.at_limit = false;
-    if (free && ending.orderly) ending.failure = false;
-    if (blamed && has_breaker) {
-      ending.failure = true;
+    if (free && ending.orderly) delayed = false;
+    if (blame == Blame::certain && has_breaker) {
+      delayed = true;
       suspects_.note_failure(message);
     }
+    ending.failure = delayed || blame != Blame::none;
   }
   if (has_breaker && weigh(message, ending, error) && ending.comes_back) free = true;
   queue_.counts.add(Figure::free_returns, free);
-  return {free, ending.failure, ending.lost && suspects_.contains(message)};
+  return {free, delayed, ending.lost && suspects_.contains(message)};
 }
 
 /// Returns true if an open breaker spares the message.

@@ -91,7 +91,8 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
   }
 }
 
-bool Suspects::note_settled(uint64_t message, ConsumerId consumer, const Ending& ending) {
+Suspects::Blame Suspects::note_settled(uint64_t message, ConsumerId consumer,
+                                       const Ending& ending) {
   std::optional<ConnectionId> connection;
   if (const auto get = gets_.extract(message)) {
     connection = get.mapped();
@@ -100,9 +101,9 @@ bool Suspects::note_settled(uint64_t message, ConsumerId consumer, const Ending&
     if (--holder->second.deliveries == 0) by_consumer_.erase(holder);
   }
   if (ending.by_consumer) forget(message);
-  if (!connection) return ending.lost && note_loss(message, {}, ending.orderly);
+  if (!connection) return ending.lost ? note_loss(message, {}, ending.orderly) : Blame::none;
   Held& held = by_connection_[*connection];
-  const bool blamed = ending.lost && note_loss(message, held, ending.orderly);
+  const Blame blame = ending.lost ? note_loss(message, held, ending.orderly) : Blame::none;
   if (held.lone == message) held.lone.reset();
   if (held.round.find(message)) {
     held.round.erase(message);
@@ -110,10 +111,10 @@ bool Suspects::note_settled(uint64_t message, ConsumerId consumer, const Ending&
     if (held.round.empty()) held.idle_ms = 0;  // What else it holds is older than the round.
   }
   if (--held.deliveries == 0) by_connection_.erase(*connection);
-  return blamed;
+  return blame;
 }
 
-bool Suspects::note_loss(uint64_t message, const Held& held, bool orderly) {
+Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, bool orderly) {
   const Losses* before = losses_.find(message);
   Losses losses = before ? *before : Losses{};
   const bool in_lone_round = held.lone == message && isolates(held) && held.round.find(message);
@@ -124,12 +125,14 @@ bool Suspects::note_loss(uint64_t message, const Held& held, bool orderly) {
   // It has outlived its own round. The later one may be to blame, and has to go first next time.
   if (contains(message) && isolates(held) && !held.round.find(message)) {
     all_.erase(message);
-    return false;
+    return Blame::none;
   }
   if (!orderly || losses.all >= kStopsOfSuspect) all_.add(message);
   if (contains(message)) next_round_size_ = 1;
-  return held.lone == message &&
-         (!orderly || losses.alone == kStopsAlone || losses.all == kStopsOfLongJob);
+  if (held.lone != message) return Blame::none;
+  if (!orderly || losses.alone == kStopsAlone || losses.all == kStopsOfLongJob)
+    return Blame::certain;
+  return in_lone_round ? Blame::likely : Blame::none;
 }
 
 void Suspects::forget(uint64_t message) {

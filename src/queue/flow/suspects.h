@@ -22,6 +22,12 @@ class Suspects {
     all,
   };
 
+  enum class Blame : uint8_t {
+    none,
+    likely,  // It was alone in its round, which a breaker notes, but the loss is still free.
+    certain,
+  };
+
   Suspects(const QueueContext& queue, const Consumers& consumers)
       : queue_(queue), consumers_(consumers) {}
 
@@ -43,8 +49,7 @@ class Suspects {
   uint64_t wake_ms() const { return wake_ms_; }
   /// A get has the consumer 0.
   void note_handed_out(uint64_t message, ConnectionId connection, ConsumerId consumer);
-  /// Returns true if the message was lost, and is to blame for that.
-  bool note_settled(uint64_t message, ConsumerId consumer, const Ending& ending);
+  Blame note_settled(uint64_t message, ConsumerId consumer, const Ending& ending);
   /// Call this for each record that its log reports as changed.
   void follow(const Lane& lane, const Position& position);
   /// A purge reports no changes.
@@ -69,7 +74,7 @@ class Suspects {
   bool is_idle(const Held& held) const { return queue_.now_ms() >= held.idle_ms; }
   bool isolates(const Held& held) const { return !held.round.empty() && !is_idle(held); }
   void choose_connection_to_drain();
-  bool note_loss(uint64_t message, const Held& held, bool orderly);
+  Blame note_loss(uint64_t message, const Held& held, bool orderly);
   void forget(uint64_t message);
 
   const QueueContext& queue_;

@@ -176,7 +176,7 @@ class Model {
   bool has_round(int queue, int actor, int at) const;
   void note_round(Copy& copy, int actor);
   bool is_blamed(Copy& copy, bool orderly);
-  bool note_flow_settlement(Copy& copy, const Settlement& settlement, bool& failure);
+  bool note_flow_settlement(Copy& copy, const Settlement& settlement, bool& delayed);
   void give_up(Copy& copy, int reason);
   FlowGauges flow_gauges(int queue) const;
 

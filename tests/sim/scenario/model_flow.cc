@@ -498,7 +498,7 @@ bool Model::is_blamed(Copy& copy, bool orderly) {
 }
 
 /// Tells the breakers how a delivery has ended, and returns true if a return is free.
-bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool& failure) {
+bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool& delayed) {
   const Verdict verdict = settlement.verdict;
   const int queue = copy.queue, group = key_of(copy);
   const int hold = flow_setting(queue, hold_max);
@@ -523,10 +523,12 @@ bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool&
   const bool orderly =
       settlement.orderly || (cancelled && (verdict == Verdict::reject || verdict == Verdict::nack ||
                                            verdict == Verdict::recovered));
+  bool failure = delayed;
   if (whole.isolates && (orderly || verdict == Verdict::closed)) {
     const bool blamed = is_blamed(copy, orderly);
     free |= !blamed;
-    failure = blamed ? failure || failures != kUnset : failure && !orderly;
+    delayed = blamed ? delayed || failures != kUnset : delayed && !orderly;
+    failure = delayed || (copy.lone && copy.in_round && has_round(queue, copy.actor, now()));
   } else if (verdict != Verdict::put_back) {
     copy.suspect = copy.losses = 0;
   }
