@@ -7,6 +7,7 @@ from urllib.parse import quote
 import pika
 import pytest
 from ctl_rig import FORBIDDEN, REFUSED, Rig, contains
+from harness.client import Client
 
 pytestmark = pytest.mark.clients
 
@@ -114,7 +115,29 @@ def test_nothing_is_silently_taken_from_another_rule(rig):
     flow = rig.api("GET", "queues/%2F/shop.a/flow")["effective"]
     assert (flow["group_by"], flow["group_order"], flow["breaker_failures"]) == ("header:order", "keep", 5)
     contains(warnings_about(rig.json("protect", ".*", "--priority", "5"), "shop.b"), "loses", "group_order")
-    contains(warnings_about(rig.json("protect", "^shop", "--name", "protect-all"), "mail"), "loses", "delays")
+    contains(warnings_about(rig.json("protect", "^shop", "--name", "protect-all"), "mail"), "no longer applies")
+
+
+def test_a_framework_is_not_lost_between_rules(rig, broker):
+    declare(rig, {"celery": {}, "q.failed": {}})
+    worker = Client(broker.amqp, product="py-amqp")
+    worker.qos(1, 4)
+    worker.consume(1, "celery")
+    narrow = rig.json("protect", "^celery$")
+    assert narrow["partly_protected"] == ["celery"]
+    contains(warnings_about(narrow, "celery"), "--framework celery")
+    contains(warnings_about(rig.json("protect", ".*", "--framework", "celery"), "celery"), "at once", "'^celery$'")
+    spelt = rig.json("protect", r"^q\.(a|failed)$")
+    assert spelt["protected"] == ["q.failed"] and spelt["retry_rejected"]
+
+
+def test_later_calls_keep_exceptions_and_good_values(rig):
+    declare(rig, {"old": {"x-message-ttl": 14 * 86400000, **dead_letters_to("grave")}, "grave": {}})
+    assert rig.json("protect", ".*", "--except", "a", "--off", "breaker")["queues"] == 1
+    rule = rig.json("protect", ".*", "--except", "b", "--breaker-failures", "3")
+    assert (rule["except"], rule["breaker_hold_max"]) == (["a", "grave", "b"], 7 * 86400000)
+    assert rig.json("protect", ".*", "--off", "except")["except"] == ["grave"]
+    assert "loses" not in warnings_about(rig.json("protect", "^old", "--limit", "30"), "old")
 
 
 def test_whatever_defeats_it_is_named(rig):

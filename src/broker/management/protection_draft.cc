@@ -53,7 +53,10 @@ class ProtectionDraft {
     if (!out_.before) rank();
     rule_.priority = request_.priority.value_or(rule_.priority);
     if (auto merged = merge(); !merged) return merged.error();
-    rule_.except = request_.except.value_or(rule_.except);
+    if (std::ranges::count(request_.off, "except") > 0) rule_.except.clear();
+    for (const std::string& name : request_.except) {
+      if (std::ranges::count(rule_.except, name) == 0) rule_.except.push_back(name);
+    }
     if (rule_.apply_to == kWorkQueues) except_dead_letter_queues();
     return std::move(out_);
   }
@@ -70,7 +73,7 @@ class ProtectionDraft {
       const bool is_plain = std::isalnum(static_cast<unsigned char>(c)) != 0 || c == '_';
       if (is_plain || stem.back() != '-') stem += is_plain ? c : '-';
     }
-    if (stem == kProtectPrefix) stem += "all";
+    if (stem == kProtectPrefix) stem += pattern_.matches("any") ? "all" : "queues";
     if (stem.back() == '-') stem.pop_back();
     name = stem;
     for (int n = 2; vhost_.retry_rules.find(name); ++n) name = stem + "-" + std::to_string(n);
@@ -101,7 +104,7 @@ class ProtectionDraft {
   void rank() {
     std::set<SharedRetryRule> rivals;
     each_sample([&](const RuledQueue& queue) {
-      const ChosenRules chosen = choose_rules(vhost_, queue);
+      const ChosenRules chosen = choose_rules(vhost_, {queue.name, queue.type, true});
       rivals.insert({chosen.retries, chosen.flow, chosen.letters});
     });
     rivals.erase(nullptr);
@@ -143,6 +146,8 @@ class ProtectionDraft {
     for (const auto& [key, value] : request_.suggested.entries) {
       if (!values_.find(key)) values_.set(key, value);
     }
+    if (request_.given.find("breaker_failures") && !values_.find("breaker_failures"))
+      values_.set("breaker_hold_max", *request_.defaults.find("breaker_hold_max"));
     for (const std::string& key : request_.off) {
       values_.erase(key);
       for (const SettingKey& row : kFlowRows) {
@@ -176,8 +181,9 @@ class ProtectionDraft {
       const DeadLetterWay way = dead_letter_way(entry);
       names.insert(way.queue());
       // The target of a wait queue is a work queue.
-      if (!way.exchange || !ruled_queue(entry).is_work || entry.definition.find("message-ttl") ||
-          dead_letters_to_itself(vhost_, entry, way))
+      const FieldValue* ttl = entry.definition.find("message-ttl");
+      if (!way.exchange || !ruled_queue(entry).is_work ||
+          (ttl && ttl->integer() <= kWaitTtlMsMax) || dead_letters_to_itself(vhost_, entry, way))
         return;
       if (!way.key) exchanges.insert(*way.exchange);
       VhostWalk lookup(vhost_);

@@ -80,6 +80,10 @@ class ProtectionTrial {
       const SharedRetryRule &old = now.*kind, &next = chosen_.*kind;
       if (!old || old == next || (old->info.name == rule_->info.name && rule_->covers(queue_)))
         continue;
+      if (!next) {
+        out_.warn(name_, "Rule '" + old->info.name + "' no longer applies to it.");
+        return;
+      }
       FieldTable had =
           kind == &ChosenRules::flow ? old->info.flow : retry_values_of(old->info.settings);
       std::erase_if(had.entries, [&](const auto& one) {
@@ -87,7 +91,7 @@ class ProtectionTrial {
       });
       // An earlier release has made a policy for that rule's dead-letter queue.
       if (had.empty()) had.set(kDeadLetterQueueKey, FieldValue::text(""));
-      const std::string lost = keys_not_in(next ? values_of(next->info) : FieldTable(), had);
+      const std::string lost = keys_not_in(values_of(next == rule_ ? out_.rule : next->info), had);
       if (!lost.empty())
         out_.warn(name_, "It loses these values of rule '" + old->info.name + "': " + lost + ".");
     }
@@ -106,6 +110,12 @@ class ProtectionTrial {
     for (const auto& [rival, text] : parts)
       limit("Rule '" + rival + "' decides " + text +
             ". To change that, protect that rule's pattern.");
+    if (flow_settings_of(rule_->info.flow).retry_rejected &&
+        !flow_settings_of(chosen_.flow->info.flow).retry_rejected)
+      limit(
+          "A rejection without requeue is dead-lettered at once. Give --framework to the pattern "
+          "'" +
+          chosen_.flow->info.pattern + "' too.");
   }
 
   void check_retries(const RetryInfo& info, const QueueSettings& settings) {
@@ -172,7 +182,7 @@ void survey_protection(const Core& core, const RetryRule& rule, Protection& out)
       *vhost, moves ? "" : rule.pattern.prefix(), [&](const QueueEntry& entry) {
         const QueueIdentity& queue = entry.identity();
         if (queue.type == QueueType::stream && rule.pattern.matches(queue.name))
-          out.left_out["a stream"].add(queue.name);
+          out.left_out[Protection::kStream].add(queue.name);
         if (queue.type != QueueType::stream && queue.type != QueueType::holding)
           ProtectionTrial(*vhost, entry, tried, out).run(core.registry);
       });

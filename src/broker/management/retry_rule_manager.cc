@@ -261,7 +261,12 @@ class RetryRuleManager final : public RetryRuleOperations {
     if (!plan) return plan;
     const auto rule = prepare_retry_rule(core_, plan->rule);
     if (!rule) return rule.error();
-    if (auto valid = check_target(login, **rule); !valid) return valid.error();
+    if (auto valid = check_target(login, **rule); !valid) {
+      PeerError error = valid.error();
+      if (error.code == reply::access_refused)
+        error.text += "; name a dead_letter_queue on which you have all permissions";
+      return error;
+    }
     survey_protection(core_, **rule, *plan);
     return plan;
   }

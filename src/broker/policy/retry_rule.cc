@@ -27,7 +27,8 @@ std::vector<std::string> words_of_pattern(std::string_view pattern) {
 
 bool RetryRule::spells_out(std::string_view queue) const {
   return info.pattern.starts_with('^') && info.pattern.ends_with('$') &&
-         std::ranges::count(words, queue) > 0;
+         (info.pattern.find_first_of("*+{") == std::string::npos ||
+          std::ranges::count(words, queue) > 0);
 }
 
 bool RetryRule::admits(const RuledQueue& queue) const {

@@ -34,7 +34,7 @@ struct RetryRule {
   /// A rule leaves its own dead-letter queue alone.
   bool spares(std::string_view queue) const { return info.settings.dead_letter_queue == queue; }
   bool excepts(std::string_view queue) const { return std::ranges::count(info.except, queue) > 0; }
-  /// Says whether the pattern has the whole name, as ^a$ and ^(a|b)$ do.
+  /// Says whether the pattern has the whole of a name that it matches, as ^a$ and ^a(b|c)$ do.
   bool spells_out(std::string_view queue) const;
   /// Says whether the rule is for this queue if its pattern matches.
   bool admits(const RuledQueue& queue) const;

@@ -8,8 +8,9 @@ std::string_view why_no_work_queue(std::string_view name) {
       {*Pattern::compile(R"(\.pidbox$|^celeryev(\.|$))"), "named like a control queue"},
       {*Pattern::compile(R"(\.DQ$|^celery_delayed_\d+$|^delay_.*_\d+(_delay|_retry)?$)"),
        "named like a wait queue"},
-      {*Pattern::compile(R"(\.XQ$|_(error|skipped)$|\.failed$|^(error|failed|failed-messages)$|)"
-                         R"((?i:(^|[._-])(dlq|dead[._-]?letters?)([._-]|$)|[._-]dead$))"),
+      {*Pattern::compile(
+           R"(\.XQ$|DLQ$|_(error|skipped)$|\.failed$|^(error|failed|failed-messages)$|)"
+           R"((?i:(^|[._-])(dlq|dead[._-]?letters?)([._-]|$)|[._-]dead$))"),
        "named like a dead-letter queue"}};
   for (const auto& [pattern, reason] : kinds) {
     if (pattern.matches(name)) return reason;
@@ -25,7 +26,8 @@ std::string_view why_no_work_queue(const QueueIdentity& identity, const QueueEnt
       *Pattern::compile(R"((?i)repl(y|ies)|response|_bus_|^[\da-f]{8}-[\da-f-]{27}$)");
   const QueueSettings& declared = *entry.declared;
   if (identity.exclusive) return "exclusive to one connection";
-  if (declared.dead_letter_exchange && declared.message_ttl_ms)
+  if (declared.dead_letter_exchange &&
+      declared.message_ttl_ms.value_or(UINT64_MAX) <= kWaitTtlMsMax)
     return "declared like a wait queue, with a TTL and a dead-letter exchange";
   if ((declared.dead_letter_exchange || entry.definition.find("dead-letter-exchange")) &&
       waits.matches(identity.name))

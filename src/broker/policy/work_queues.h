@@ -9,6 +9,9 @@
 
 namespace tarry {
 
+/// A longer TTL is taken for a limit on the age of jobs, and not for a delay.
+inline constexpr uint32_t kWaitTtlMsMax = 86'400'000;
+
 /// Returns why this is no work queue, such as "named like a wait queue", or "".
 std::string_view why_no_work_queue(const QueueIdentity& identity, const QueueEntry& entry);
 /// The same for a queue of which only the name is known.

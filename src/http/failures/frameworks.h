@@ -13,6 +13,8 @@ struct Framework {
   std::string_view lines;
 };
 
+inline constexpr std::string_view kClientOfCelery = "py-amqp";  // its property `product`
+
 // clang-format off
 inline constexpr Framework kFrameworks[] = {
     {"amqplib", "node nodejs", R"({"group_by": "type"})", "Use these calls in the worker:",
@@ -20,7 +22,7 @@ inline constexpr Framework kFrameworks[] = {
      "channel.nack(message);  // after a failure"},
     {"celery", "",
      R"({"group_by": "header:task", "job_due_by": "header:eta", "retry_rejected": true})",
-     "A caller that waits for a result still sees the first failure. Celery needs these settings:",
+     "Celery needs these settings, and even then reports the first failure to a waiting caller:",
      "app.conf.task_acks_late = True\n"
      "app.conf.task_acks_on_failure_or_timeout = False"},
     {"dramatiq", "", R"({"group_by": "json:actor_name", "retry_rejected": true})",

@@ -58,9 +58,7 @@ ProtectRequest read_request(const std::string& vhost, BodyReader& reader,
                                         {"groups", "group_by"}}) {
       if (key == part) key = setting;
     }
-    if (key == "except") {
-      out.except.emplace();
-    } else if (!find_setting(kRetryRows, key) && !find_setting(kFlowRows, key)) {
+    if (key != "except" && !find_setting(kRetryRows, key) && !find_setting(kFlowRows, key)) {
       reader.fail(
           "off: got '" + key +
           "', expected breaker, suspects, deadline, groups, except or a setting such as jitter");
@@ -74,14 +72,16 @@ ProtectRequest read_request(const std::string& vhost, BodyReader& reader,
 void check_consumers(Context& context, const std::vector<ConsumerView>& consumers,
                      Protection& plan) {
   struct Seen {
-    bool acks = false, no_ack = false, unlimited = false;
+    bool acks = false, no_ack = false, unlimited = false, celery = false;
   };
   std::map<std::string_view, Seen> seen;
   for (const auto& [vhost, queue, consumer] : consumers) {
     Seen& one = seen[queue];
     (consumer.no_ack ? one.no_ack : one.acks) = true;
-    if (consumer.no_ack || consumer.prefetch > 0) continue;
     const auto connection = context.broker.connections->find(consumer.connection);
+    const auto* product = connection ? connection->info.client_properties.find("product") : nullptr;
+    one.celery |= product && product->to_text() == kClientOfCelery;
+    if (consumer.no_ack || consumer.prefetch > 0) continue;
     const auto channel = connection ? connection->channel(consumer.channel) : nullptr;
     one.unlimited |= channel && channel->global_prefetch == 0;
   }
@@ -96,11 +96,17 @@ void check_consumers(Context& context, const std::vector<ConsumerView>& consumer
       plan.warn(queue,
                 "A consumer has no prefetch limit, so it takes the whole backlog before a breaker "
                 "or a group can hold it back. Set one, such as 10.");
-    if (!one.acks && !one.no_ack)
+    const bool gives_up = one.celery && !plan.rule.flow.find("retry_rejected");
+    if (gives_up)
       plan.warn(queue,
-                "It has no consumers to check. Repeat this when the workers run, unless they poll "
-                "with basic.get.");
-    if (one.no_ack || one.unlimited) degree = one.acks ? Degree::partial : Degree::none;
+                "A consumer looks like Celery, whose failed tasks are not retried without "
+                "--framework celery.");
+    if (!one.acks && !one.no_ack)
+      plan.warn(
+          queue,
+          "There are no consumers to check. Repeat this when the workers run, unless they poll "
+          "with basic.get.");
+    if (one.no_ack || one.unlimited || gives_up) degree = one.acks ? Degree::partial : Degree::none;
   }
 }
 
@@ -123,7 +129,8 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
   if (flow.breaker_failures > 0) {
     out.push_back("After failures of " + counted(flow.breaker_failures, "message", "messages") +
                   " in a row, a breaker waits out the outage for up to " +
-                  duration_text(flow.breaker_hold_max_ms) + ", which uses up no retries.");
+                  duration_text(flow.breaker_hold_max_ms) +
+                  ", and further failures cost no attempt.");
   }
   if (flow.isolate_suspects)
     out.emplace_back(
@@ -137,7 +144,7 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
     out.push_back("A job that exceeds the deadline of " + duration_text(flow.job_deadline_ms) +
                   " is retried, even if it still runs. The broker cannot stop it, so workers also "
                   "need a time limit or a liveness probe.");
-  out.emplace_back(flow.retry_rejected ? "A rejection without requeue is retried too."
+  out.emplace_back(flow.retry_rejected ? "A rejection without requeue is a failure too."
                                        : "A rejection without requeue is dead-lettered at once.");
   if (!flow.retry_rejected && !has_framework)
     out.back() += " Many frameworks fail that way, so name yours (--framework).";
@@ -196,7 +203,8 @@ void put_coverage(Json& out, const Protection& plan) {
     for (const std::string& queue : queues.names)
       out["left_out"].push_back({{"queue", queue}, {"reason", reason}});
   }
-  if (plan.left_out.size() > plan.left_out.count(Protection::kOwnTarget))
+  if (plan.left_out.size() >
+      plan.left_out.count(Protection::kOwnTarget) + plan.left_out.count(Protection::kStream))
     lines.emplace_back(
         "If one of those is a work queue, protect it by its whole name, as in '^name$'.");
   for (const std::string& rule : plan.based_on)
@@ -217,7 +225,8 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
     warnings.push_back(some_names(queues) + ": " + sentence);
   for (const auto& [key, value] : asked.suggested.entries) {
     const FieldValue* kept = plan.rule.flow.find(key);
-    if (kept && !kept->equivalent(value) && !asked.given.find(key))
+    if (kept && !(kept->to_text() + ",").starts_with(value.to_text() + ",") &&
+        !asked.given.find(key))
       warnings.push_back("The rule keeps " + key + " " + kept->to_text() +
                          ", although the framework's value is " + value.to_text() + ".");
   }

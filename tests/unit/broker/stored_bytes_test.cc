@@ -343,7 +343,7 @@ TEST_F(StoredBytes, OnlySomeFieldsRefuseAnUnknownValue) {
     });
   }
   EXPECT_EQ(refused,
-            (std::set<std::string>{"added_retries.type", "flow", "flow_override",
+            (std::set<std::string>{"added_retries.type", "except", "flow", "flow_override",
                                    "link.old_bindings", "rate", "replay.from", "replay.to",
                                    "retry_override.type", "settings.type", "state", "tags"}));
 }

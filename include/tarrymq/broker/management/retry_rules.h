@@ -55,13 +55,14 @@ struct ProtectRequest {
   std::vector<std::string> off{};  // the settings to remove
   std::optional<int64_t> priority{};
   std::optional<std::string> apply_to{};
-  std::optional<std::vector<std::string>> except{};
+  std::vector<std::string> except{};  // These are added to those of the rule.
 };
 
 /// The rule that `protect` would write, and its effect.
 struct Protection {
   enum class Degree : uint8_t { none, partial, full };
   static constexpr const char* kOwnTarget = "the rule's dead-letter queue";  // in `left_out`
+  static constexpr const char* kStream = "a stream";
   RetryRuleInfo rule;
   std::optional<RetryRuleInfo> before;
   std::vector<std::string> based_on;  // the broader rules whose values a new one has copied
