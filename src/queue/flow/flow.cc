@@ -256,7 +256,8 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
       delayed = true;
       suspects_.note_failure(message);
     }
-    ending.failure = delayed || blame != Blame::none;
+    // In a streak, new messages go first, so each worker that exits has different ones.
+    ending.failure = delayed || blame >= (streak_.empty() ? Blame::likely : Blame::possible);
   }
   if (has_breaker && weigh(message, ending, error) && ending.comes_back) free = true;
   queue_.counts.add(Figure::free_returns, free);

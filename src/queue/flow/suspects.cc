@@ -103,7 +103,8 @@ Suspects::Blame Suspects::note_settled(uint64_t message, ConsumerId consumer,
   if (ending.by_consumer) forget(message);
   if (!connection) return ending.lost ? note_loss(message, {}, ending.orderly) : Blame::none;
   Held& held = by_connection_[*connection];
-  const Blame blame = ending.lost ? note_loss(message, held, ending.orderly) : Blame::none;
+  Blame blame = ending.lost ? note_loss(message, held, ending.orderly) : Blame::none;
+  if (ending.lost && held.deliveries == 1) blame = std::max(blame, Blame::possible);
   if (held.lone == message) held.lone.reset();
   if (held.round.find(message)) {
     held.round.erase(message);

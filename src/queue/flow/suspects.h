@@ -24,7 +24,8 @@ class Suspects {
 
   enum class Blame : uint8_t {
     none,
-    likely,  // It was alone in its round, which a breaker notes, but the loss is still free.
+    possible,  // It stands for a connection that has lost all that it held.
+    likely,    // It was alone in its round, which a breaker notes, but the loss is still free.
     certain,
   };
 

@@ -528,7 +528,11 @@ bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool&
     const bool blamed = is_blamed(copy, orderly);
     free |= !blamed;
     delayed = blamed ? delayed || failures != kUnset : delayed && !orderly;
-    failure = delayed || (copy.lone && copy.in_round && has_round(queue, copy.actor, now()));
+    const bool is_last = std::none_of(copies_.begin(), copies_.end(), [&](const Copy& other) {
+      return is_member(other, queue, kWhole) && other.delivered && other.actor == copy.actor;
+    });
+    failure = delayed || (is_last && whole.streak > 0) ||
+              (copy.lone && copy.in_round && has_round(queue, copy.actor, now()));
   } else if (verdict != Verdict::put_back) {
     copy.suspect = copy.losses = 0;
   }

@@ -383,8 +383,8 @@ TEST_P(Suspected, F18_AWorkerThatExitsInAnOutageOpensTheBreaker) {
   uint64_t id = 0;
   for (const Outcome outcome : {Outcome::channel_closed, Outcome::stopped}) {
     for (const uint32_t prefetch : {1u, 3u, 0u}) {
-      send(many("a", 10));
-      for (int life = 0; life < 40; ++life) {
+      send(many("a", 100));
+      for (int life = 0; life < 25; ++life) {
         work(++id, prefetch);
         seen();
         lose(id, outcome);
@@ -392,7 +392,7 @@ TEST_P(Suspected, F18_AWorkerThatExitsInAnOutageOpensTheBreaker) {
       }
       EXPECT_EQ(figure(Figure::breaker_open) + figure(Figure::groups_breaker_open), 1u);
       EXPECT_EQ(dead(), "") << prefetch;
-      EXPECT_EQ(split(drain()).size(), 10u);
+      EXPECT_EQ(split(drain()).size(), 100u);
     }
   }
 }
