@@ -19,7 +19,7 @@ GroupKey::GroupKey(const GroupBy& by, const RecordView& record) {
     joined.append(value_of(source, record).substr(0, kGroupKeyBytesMax)).push_back(',');
   if (joined.size() == by.size()) return;  // No source has a value.
   joined.pop_back();
-  text_ = keep(std::move(joined)).substr(0, kGroupKeyBytesMax);
+  text_ = keep(joined.substr(0, kGroupKeyBytesMax));
 }
 
 std::string_view GroupKey::value_of(const KeySource& source, const RecordView& record) {
