@@ -53,9 +53,10 @@ def test_f46_a_message_that_its_worker_has_copied_is_not_retried(broker, order):
     assert client.depth(1, "q") == 6
     if order == "transaction":
         client.call(1, 90, 10, b"", (90, 11))
-    for key, body, headers in [("wait", b"job 0", None), ("wait", b"job 0", None), ("delay_messages__1000_retry", b"?", None),
-                               ("wait", b"O:49:RedeliveryStamp", None), ("wait", b"?", {"X-Message-Stamp-RedeliveryStamp": "[]"}),
-                               ("delay_messages__1000_delay", b"another job", None)]:
+    for key, body, headers in [
+            ("wait", b"job 0", None), ("wait", b"job 0", None), ("delay_messages__1000_retry", b"?", None),
+            ("wait", b"O:49:RedeliveryStamp", None), ("wait", b"?", {"X-Message-Stamp-RedeliveryStamp": "[]"}),
+            ("delay_messages__1000_delay", b"another job", None)]:
         tag = client.get("q", no_ack=False).tag
         if order != "copy first":
             client.nack(1, tag, requeue=False, flush=False)
@@ -74,7 +75,8 @@ def test_f46_a_message_that_its_worker_has_copied_is_not_retried(broker, order):
 
 
 def test_f47_what_pika_rejects_before_a_cancel_has_not_failed(broker):
-    client = start(broker, 10, "Pika Python Client Library", isolate_suspects=True, breaker_failures=5, retry_rejected=False)
+    client = start(broker, 10, "Pika Python Client Library", isolate_suspects=True, breaker_failures=5,
+                   retry_rejected=False)
     client.consume(1, "q")
     receive(client, 10)
     client.method(1, 60, 90, struct.pack(">QB", 1, 1))

@@ -146,9 +146,9 @@ TEST_F(Consume, AChannelsEndGivesEverythingBackInOrder) {
   expect(1, method_id::channel_close_ok);
   auto s = settled();
   ASSERT_EQ(s.size(), 3u);
-  EXPECT_EQ(s[1].outcome, Outcome::channel_closed);
+  EXPECT_EQ(s[1].outcome, Outcome::stopped);
   EXPECT_EQ(s[1].run.run.first.ordinal, 0u);
-  EXPECT_EQ(s[2].outcome, Outcome::channel_closed);
+  EXPECT_EQ(s[2].outcome, Outcome::stopped);
   EXPECT_EQ(s[2].run.run.first.ordinal, 2u);
   EXPECT_EQ(queue().cancelled.size(), 1u);
 }

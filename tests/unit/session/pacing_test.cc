@@ -88,7 +88,7 @@ TEST_F(Pacing, ChannelCloseOkComesAfterAllSlices) {
     ASSERT_LE(queue().cancelled.size() - before, 512U);
   }
   EXPECT_EQ(queue().cancelled.size(), kMany);
-  EXPECT_EQ(settled_as(Outcome::channel_closed), kMany);
+  EXPECT_EQ(settled_as(Outcome::stopped), kMany);
   expect(1, method_id::channel_close_ok);
 }
 
@@ -155,7 +155,7 @@ TEST_F(Pacing, AnAutoDeleteQueueHasItsDeliveriesBackBeforeItsConsumerGoes) {
   deliver_scattered(4 * kMany);
   say(1, method::ChannelClose{200, "", 0, 0});
   finish_turns();
-  EXPECT_EQ(settled_as(Outcome::channel_closed), 4 * kMany);
+  EXPECT_EQ(settled_as(Outcome::stopped), 4 * kMany);
   EXPECT_EQ(queue().order.back(), "cancel");
 }
 

@@ -49,7 +49,7 @@ export const FLOW_KEYS = [
   ['group_limit', 'Group limit', 'the most unacknowledged deliveries of one group'],
   ['group_rate', 'Group rate', 'for each group, such as 10/s or 300/15m'],
   ['rate', 'Queue rate', 'such as 10/s or 1000/h burst 50'],
-  ['isolate_suspects', 'Isolate suspects', 'messages that were lost with a worker go out alone', ['true', 'false']],
+  ['isolate_suspects', 'Isolate suspects', 'messages that were lost with a worker spend no attempt, except the one that ends it', ['true', 'false']],
   ['breaker_failures', 'Breaker failures', 'so many different messages must fail in a row; 5 suits most queues'],
   ['breaker_probe_max', 'Max probe pause', 'while the breaker is open; by default 10s', 'duration'],
   ['breaker_hold_max', 'Max breaker hold', 'after this, failures count again; by default 24h', 'duration'],
