@@ -95,7 +95,7 @@ inline constexpr SettingKey kFlow[] = {
     {"breaker_hold_max", "x-breaker-hold-max", {duration}, &FlowSettings::breaker_hold_max_ms,
      "How long an open breaker spares the messages, in ms or such as 1d", "breaker_failures"},
     {"isolate_suspects", "x-isolate-suspects", {boolean}, &FlowSettings::isolate_suspects,
-     "Deliver a message alone after it was lost with its consumer"},
+     "Count the loss of a worker only against the message that ends it"},
     {"job_due_by", "x-job-due-by", one_of(kHeaderOnly), &FlowSettings::job_due_by,
      "Hold a message until the time in this header, such as header:eta"},
     {"job_deadline", "x-job-deadline", {duration, 1000, UINT32_MAX}, &FlowSettings::job_deadline_ms,
