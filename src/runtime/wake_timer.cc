@@ -15,12 +15,19 @@ constexpr int64_t kWakeSecondNs = 1'000'000'000;
 
 }  // namespace
 
-WakeTimer::WakeTimer(boost::asio::io_context& io, const Clock& clock)
-    : clock_(clock), descriptor_(io) {
+WakeTimer::WakeTimer(boost::asio::io_context& io, const Clock& clock) : io_(io), clock_(clock) {
+  // A context without descriptors polls without a system call, and simulations never wait.
+  if (dynamic_cast<const ManualClock*>(&clock) == nullptr) descriptor();
+}
+
+boost::asio::posix::stream_descriptor& WakeTimer::descriptor() {
+  if (descriptor_) return *descriptor_;
+  boost::asio::posix::stream_descriptor opened(io_);
   const int fd = ::timerfd_create(CLOCK_BOOTTIME, TFD_NONBLOCK | TFD_CLOEXEC);
   if (fd < 0)
     throw boost::system::system_error(errno, boost::system::system_category(), "timerfd_create");
-  descriptor_.assign(fd);
+  opened.assign(fd);
+  return descriptor_.emplace(std::move(opened));
 }
 
 void WakeTimer::set(std::optional<SteadyTime> due) {
@@ -36,19 +43,20 @@ void WakeTimer::set(std::optional<SteadyTime> due) {
   } while (clock_.steady_now().ns - now.ns > kWakeSecondNs);
   if (reading_) return;
   reading_ = true;
-  descriptor_.async_read_some(boost::asio::buffer(&expirations_, sizeof expirations_),
-                              shard_handler([this](const boost::system::error_code& error, size_t) {
-                                if (error == boost::asio::error::operation_aborted) return;
-                                reading_ = false;
-                                due_.reset();
-                              }));
+  descriptor().async_read_some(
+      boost::asio::buffer(&expirations_, sizeof expirations_),
+      shard_handler([this](const boost::system::error_code& error, size_t) {
+        if (error == boost::asio::error::operation_aborted) return;
+        reading_ = false;
+        due_.reset();
+      }));
 }
 
 void WakeTimer::arm(int64_t in_ns) {
   itimerspec timeout{};
   timeout.it_value = {in_ns / kWakeSecondNs, in_ns % kWakeSecondNs};
   // This call fails only for a bad descriptor or a malformed time.
-  (void)::timerfd_settime(descriptor_.native_handle(), 0, &timeout, nullptr);
+  (void)::timerfd_settime(descriptor().native_handle(), 0, &timeout, nullptr);
 }
 
 }  // namespace tarry

@@ -18,13 +18,17 @@ class WakeTimer {
 
   /// Replaces the time to wake at. Setting the same time again makes no system call.
   void set(std::optional<SteadyTime> due);
-  void cancel() { descriptor_.cancel(); }
+  void cancel() {
+    if (descriptor_) descriptor_->cancel();
+  }
 
  private:
+  boost::asio::posix::stream_descriptor& descriptor();  // opens it if necessary
   void arm(int64_t in_ns);  // 0 disarms
 
+  boost::asio::io_context& io_;
   const Clock& clock_;
-  boost::asio::posix::stream_descriptor descriptor_;
+  std::optional<boost::asio::posix::stream_descriptor> descriptor_;
   std::optional<SteadyTime> due_;
   uint64_t expirations_ = 0;
   bool reading_ = false;

@@ -10,6 +10,18 @@ FileError io_error() { return errc::make_error_code(errc::io_error); }
 FileError no_such_file() { return errc::make_error_code(errc::no_such_file_or_directory); }
 std::string parent(const std::string& path) { return path.substr(0, path.rfind('/')); }
 
+/// Returns the first entry from `at` on that is directly in the directory `prefix`, which ends with
+/// a slash, or else the end.
+template <class Names>
+auto child_from(Names& names, typename Names::iterator at, const std::string& prefix) {
+  while (at != names.end() && at->first.starts_with(prefix)) {
+    const size_t slash = at->first.find('/', prefix.size());
+    if (slash == std::string::npos) return at;
+    at = names.lower_bound(at->first.substr(0, slash) + static_cast<char>('/' + 1));
+  }
+  return names.end();
+}
+
 uint32_t scramble(uint32_t x) {
   x ^= x >> 16;
   x *= 0x7feb352du;
@@ -470,10 +482,10 @@ Result<std::vector<DirectoryEntry>> FaultyFileSystem::list(const std::string& pa
   if (!names_.contains(path)) return no_such_file();
   if (FileError error = begin_read("list", path)) return error;
   std::vector<DirectoryEntry> out;
-  for (auto& [name, inode] : names_) {
-    if (parent(name) == path && name.size() > path.size())
-      out.push_back({name.substr(path.size() + 1), !inode});
-  }
+  const std::string prefix = path + "/";
+  for (auto it = child_from(names_, names_.lower_bound(prefix), prefix); it != names_.end();
+       it = child_from(names_, std::next(it), prefix))
+    out.push_back({it->first.substr(prefix.size()), !it->second});
   return out;
 }
 
@@ -482,17 +494,22 @@ FileError FaultyFileSystem::sync_directory(const std::string& path) {
   if (crashed_) return io_error();
   if (!path.empty() && path != "/" && !names_.contains(path)) return no_such_file();
   if (FileError error = begin("sync_dir", path)) return error;
-  auto in_directory = [&](const auto& entry) {
-    return parent(entry.first) == (path == "/" ? "" : path);
-  };
-  std::erase_if(durable_names_,
-                [&](const auto& e) { return in_directory(e) && !names_.contains(e.first); });
-  for (auto& entry : names_) {
-    if (in_directory(entry)) durable_names_[entry.first] = entry.second;
+  const std::string prefix = path == "/" ? path : path + "/";
+  auto now = child_from(names_, names_.lower_bound(prefix), prefix);
+  auto old = child_from(durable_names_, durable_names_.lower_bound(prefix), prefix);
+  while (now != names_.end() || old != durable_names_.end()) {
+    int order = now == names_.end() ? 1 : -1;
+    if (now != names_.end() && old != durable_names_.end()) order = now->first.compare(old->first);
+    if (order < 0) durable_names_.insert(*now);
+    if (order == 0) (old++)->second = now->second;
+    if (order > 0) old = durable_names_.erase(old);
+    if (order <= 0) now = child_from(names_, std::next(now), prefix);
+    old = child_from(durable_names_, old, prefix);
   }
   for (auto* pending : {&renames_, &directory_renames_}) {
-    std::erase_if(*pending,
-                  [&](const Rename& r) { return parent(r.to) == (path == "/" ? "" : path); });
+    std::erase_if(*pending, [&](const Rename& r) {
+      return r.to.starts_with(prefix) && r.to.rfind('/') < prefix.size();
+    });
   }
   return {};
 }

@@ -22,8 +22,11 @@ class JournalFileScan {
   /// `complete` says that the bytes end with the last record. Returns "" or the reason to refuse
   /// the start.
   std::string run(bool complete) {
+    // No head lies in the zeros that were written ahead of the records.
+    size_t zeros_at = bytes_.size();
+    while (zeros_at > 0 && bytes_[zeros_at - 1] == std::byte{0}) --zeros_at;
     size_t at = 0;
-    while (at + kJournalHeadBytes <= bytes_.size()) {
+    while (at < zeros_at && at + kJournalHeadBytes <= bytes_.size()) {
       std::byte* head = bytes_.data() + at;
       const auto offset = static_cast<uint32_t>(at);
       const auto is_intact = [&] {
