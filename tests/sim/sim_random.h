@@ -44,4 +44,8 @@ class Random {
   uint64_t state_;
 };
 
+/// Makes the broker's own random values follow from `seed`. Call it before each run. They name
+/// files, for example, and the names decide what survives a crash.
+void seed_entropy(uint64_t seed);
+
 }  // namespace tarry::sim

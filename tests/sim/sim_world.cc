@@ -18,6 +18,7 @@ constexpr size_t kSeats = 9;
 
 SimWorld::SimWorld(uint64_t seed, bool verbose)
     : seed_(seed), verbose_(verbose), random_(seed), model_(draw_queues(random_)) {
+  seed_entropy(seed);
   if (random_.one_in(5)) durability_ = Durability::os;
   shard_count_ = random_.between(1, 4);
   due_budget_ = random_.one_in(3) ? 4 : 100'000;
@@ -80,9 +81,8 @@ void SimWorld::advance(uint64_t ms) { clock_.advance_ms(static_cast<int64_t>(ms)
 
 bool SimWorld::run_turn(size_t shard) {
   const bool worked = shards_[shard]->run_turn_for_test();
-  turned_.insert(shard);
-  if (turned_.size() == shard_count_) {
-    turned_.clear();
+  if (turned_.set(shard).count() == shard_count_) {
+    turned_.reset();
     model_.shards_have_turned();
   }
   return worked;

@@ -1,8 +1,8 @@
 #pragma once
 
+#include <bitset>
 #include <functional>
 #include <memory>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -87,7 +87,7 @@ class SimWorld {
   SessionSettings session_;
   std::unique_ptr<Store> store_;
   std::vector<std::unique_ptr<Shard>> shards_;
-  std::set<size_t> turned_;  // the shards that have had a turn in this round
+  std::bitset<64> turned_;  // the shards that have had a turn in this round
   std::unique_ptr<Broker> broker_;
   uint32_t next_number_ = 1;
   uint64_t next_serial_ = 1;

@@ -1,7 +1,6 @@
 #include "storage/bodies/body_store.h"
 
 #include <algorithm>
-#include <random>
 #include <utility>
 
 #include "storage/files/file_calls.h"
@@ -19,10 +18,9 @@ std::shared_ptr<BodyFile> BodyStore::create(uint32_t size, Purpose purpose) {
   const uint64_t free_bytes_min =
       std::max(purpose.uncommitted ? mark : mark / 8 * 5, kFreeBytesMin);
 
-  static thread_local std::mt19937_64 engine{random_seed()};
   std::lock_guard lock(mutex_);
   uint64_t id = 0;
-  while (id == 0 || by_id_.contains(id)) id = engine() << 1 | uint64_t{purpose.persistent};
+  while (id == 0 || by_id_.contains(id)) id = random_seed() << 1 | uint64_t{purpose.persistent};
   auto body =
       std::make_shared<StoredBody>(shared_from_this(), BodyReference{id, size}, free_bytes_min);
   by_id_[id] = body;

@@ -1,7 +1,6 @@
 #include "storage/log/log_writer.h"
 
 #include <algorithm>
-#include <random>
 #include <utility>
 
 #include "tarrymq/runtime/log.h"
@@ -22,9 +21,8 @@ constexpr size_t kLargeRemovalsPerTick = 16;
 constexpr uint32_t kLargeSegmentBytes = 1u << 20;
 
 uint64_t random_incarnation() {
-  static thread_local std::mt19937_64 engine{random_seed()};
   for (;;) {
-    uint64_t value = engine();
+    const uint64_t value = random_seed();
     if (checksum_seed(value) != 0) return value;
   }
 }

@@ -7,6 +7,7 @@
 #include "sim/scenario/encoding.h"
 #include "sim/scenario/operator.h"
 #include "sim/sim_machine.h"
+#include "sim/sim_random.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/queues.h"
 
@@ -38,7 +39,9 @@ struct Looked {};
 
 class Player {
  public:
-  Player(const Scenario& scenario, History& history) : scenario_(scenario), history_(history) {}
+  Player(const Scenario& scenario, History& history) : scenario_(scenario), history_(history) {
+    sim::seed_entropy(0);
+  }
 
   void run() {
     start_broker();
