@@ -4,19 +4,12 @@
 // waits; queues are durable or not, with every kind of retry (sim_topology.cc); the broker crashes
 // and restarts. A model (sim_model.h) says what may be seen.
 //
-//     sim_test                        runs the 200 seeds of the test run, through GoogleTest
-//     sim_test --seed N               runs one seed and prints all that its clients see
-//     sim_test --seeds N [--from M]   runs seeds M to M+N-1, and stops at the first that fails
-//
-// With --seeds it prints one line for each hundred seeds.
-//
-// A failing seed prints itself; the same seed does the same again.
+// docs/internals/simulation.md describes its use.
 #include <gtest/gtest.h>
 
 #include <cstdio>
-#include <cstdlib>
-#include <cstring>
 
+#include "sim/seeds.h"
 #include "sim/sim_world.h"
 #include "tarrymq/runtime/log.h"
 
@@ -29,7 +22,7 @@ std::string report(uint64_t seed, const Outcome& outcome) {
   std::string text =
       "seed " + std::to_string(seed) + " fails at step " + std::to_string(outcome.steps) + ":\n";
   for (const auto& fault : outcome.faults) text += "  " + fault + "\n";
-  return text + "again: sim_test --seed " + std::to_string(seed);
+  return text;
 }
 
 Outcome run_seed(uint64_t seed, bool verbose = false) { return SimWorld(seed, verbose).run(); }
@@ -88,51 +81,19 @@ TEST(SimulationItself, AnUnansweredCommitDoesNotUndoWhatHappenedAfterIt) {
   }
 }
 
-int run_many(uint64_t from, uint64_t count) {
-  (void)set_log_level("off");
-  uint64_t deliveries = 0, retries = 0, deaths = 0, crashes = 0, recycled = 0;
-  for (uint64_t seed = from; seed < from + count; ++seed) {
-    Outcome outcome = run_seed(seed);
-    if (!outcome.faults.empty()) {
-      std::printf("%s\n", report(seed, outcome).c_str());
-      return 1;
-    }
-    deliveries += outcome.deliveries;
-    retries += outcome.retries;
-    deaths += outcome.deaths;
-    crashes += outcome.crashes;
-    recycled += outcome.recycled;
-    if ((seed - from) % 100 == 99 || seed + 1 == from + count) {
-      std::printf(
-          "%llu seeds: %llu deliveries, %llu retries, %llu dead letters, %llu crashes, "
-          "%llu files written over\n",
-          static_cast<unsigned long long>(seed + 1 - from),
-          static_cast<unsigned long long>(deliveries), static_cast<unsigned long long>(retries),
-          static_cast<unsigned long long>(deaths), static_cast<unsigned long long>(crashes),
-          static_cast<unsigned long long>(recycled));
-      std::fflush(stdout);
-    }
-  }
-  return 0;
+SeedResult play_seed(uint64_t seed, bool verbose) {
+  const Outcome outcome = run_seed(seed, verbose);
+  if (outcome.faults.empty()) return SeedResult::passed;
+  std::printf("%s", report(seed, outcome).c_str());
+  return SeedResult::failed;
 }
 
 }  // namespace
 }  // namespace tarry::sim
 
 int main(int argc, char** argv) {
-  uint64_t seed = 0, seeds = 0, from = 1;
-  for (int i = 1; i + 1 < argc; ++i) {
-    if (!std::strcmp(argv[i], "--seed")) seed = std::strtoull(argv[i + 1], nullptr, 10);
-    if (!std::strcmp(argv[i], "--seeds")) seeds = std::strtoull(argv[i + 1], nullptr, 10);
-    if (!std::strcmp(argv[i], "--from")) from = std::strtoull(argv[i + 1], nullptr, 10);
-  }
-  if (seeds > 0) return tarry::sim::run_many(from, seeds);
-  if (seed > 0) {
-    (void)tarry::set_log_level("off");
-    tarry::sim::Outcome outcome = tarry::sim::run_seed(seed, true);
-    if (!outcome.faults.empty()) std::printf("%s\n", tarry::sim::report(seed, outcome).c_str());
-    return outcome.faults.empty() ? 0 : 1;
-  }
-  testing::InitGoogleTest(&argc, argv);
-  return RUN_ALL_TESTS();
+  using tarry::sim::play_seed;
+  return tarry::sim::seeds_main({"sim_test", [](uint64_t seed) { return play_seed(seed, false); },
+                                 [](uint64_t seed) { return play_seed(seed, true); }},
+                                argc, argv);
 }

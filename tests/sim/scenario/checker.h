@@ -1,14 +1,16 @@
 #pragma once
 
 #include "sim/scenario/history.h"
+#include "sim/seeds.h"
 
 namespace tarry::scenario {
 
 constexpr size_t kStatesMax = 1'000'000;
 
 struct Judgement {
+  using enum sim::SeedResult;
   /// The search gives up as `undecided` after a fixed number of states.
-  enum Kind { passed, failed, undecided } kind = passed;
+  sim::SeedResult kind = passed;
   size_t round = 0;  // the first round that the model could not follow
 };
 

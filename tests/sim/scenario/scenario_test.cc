@@ -2,8 +2,7 @@
 // its use.
 #include <gtest/gtest.h>
 
-#include <charconv>
-#include <iostream>
+#include <csignal>
 
 #include "sim/scenario/checker.h"
 #include "sim/scenario/generator.h"
@@ -11,7 +10,6 @@
 #include "sim/scenario/player.h"
 #include "sim/scenario/runner.h"
 #include "sim/scenario/shrinker.h"
-#include "tarrymq/runtime/log.h"
 
 namespace tarry::scenario {
 namespace {
@@ -21,9 +19,7 @@ constexpr uint64_t kSeeds = 200, kSeedsPerTest = 50;
 class Scenarios : public testing::TestWithParam<uint64_t> {};
 
 TEST_P(Scenarios, AgreeWithTheModel) {
-  const Tally tally = run_seeds(GetParam(), kSeedsPerTest);
-  EXPECT_EQ(tally.failed, 0u);
-  EXPECT_EQ(tally.undecided, 0u);
+  EXPECT_EQ(sim::play_seeds(seed_player(), GetParam(), kSeedsPerTest), Judgement::passed);
 }
 INSTANTIATE_TEST_SUITE_P(Seeds, Scenarios, testing::Range<uint64_t>(1, kSeeds, kSeedsPerTest));
 
@@ -175,43 +171,25 @@ TEST(ScenarioShrinker, KeepsOnlyTheStepsThatMatter) {
   EXPECT_EQ(small.shards, 1u);
 }
 
-constexpr const char* kUsage =
-    "usage: scenario_test --seeds COUNT [--from N]   plays COUNT seeds, from 1 or from N\n"
-    "       scenario_test --seed N                   replays one seed and prints its history\n"
-    "       scenario_test [--gtest_...]              runs the tests\n";
-
-int exit_status(const Tally& tally) {
-  if (tally.failed > 0) return 1;
-  return tally.undecided > 0 ? 3 : 0;
-}
-
-int run_command(const std::vector<std::string>& words) {
-  std::map<std::string, uint64_t> flags{{"--seed", 0}, {"--seeds", 0}, {"--from", 1}};
-  bool valid = words.size() % 2 == 0;
-  for (size_t i = 0; valid && i < words.size(); i += 2) {
-    const char *begin = words[i + 1].data(), *end = begin + words[i + 1].size();
-    valid = flags.contains(words[i]) && std::from_chars(begin, end, flags[words[i]]) ==
-                                            std::from_chars_result{end, std::errc{}};
-  }
-  if (!valid || flags["--from"] == 0 || (flags["--seed"] == 0) == (flags["--seeds"] == 0)) {
-    std::cerr << kUsage;
-    return 2;
-  }
-  if (flags["--seed"] == 0) return exit_status(run_seeds(flags["--from"], flags["--seeds"]));
-  const Scenario scenario = generate(flags["--seed"]);
-  std::cout << "Seed " << flags["--seed"] << " has " << describe(scenario) << ":\n";
-  return exit_status(replay(scenario));
+TEST(SeedDriver, GoesOnAfterASeedThatFailsOrEndsItsProcess) {
+  using enum sim::SeedResult;
+  std::map<uint64_t, sim::SeedResult> found;
+  sim::SeedPlayer player;
+  player.play = [](uint64_t seed) {
+    if (seed == 4) (void)std::raise(SIGKILL);
+    if (seed == 6) return undecided;
+    return seed == 2 ? failed : passed;
+  };
+  player.explain = [&](uint64_t seed, sim::SeedResult result) { found[seed] = result; };
+  EXPECT_EQ(sim::play_seeds(player, 1, 7), failed);
+  EXPECT_EQ(found, (decltype(found){{2, failed}, {4, failed}, {6, undecided}}));
+  EXPECT_EQ(sim::play_seeds(player, 5, 2), undecided);
+  EXPECT_EQ(sim::play_seeds(player, 5, 1), passed);
 }
 
 }  // namespace
 }  // namespace tarry::scenario
 
 int main(int argc, char** argv) {
-  if (argc == 2 && std::string_view(argv[1]) == "--help") {
-    std::cout << tarry::scenario::kUsage;
-    return 0;
-  }
-  testing::InitGoogleTest(&argc, argv);
-  (void)tarry::set_log_level("off");
-  return argc == 1 ? RUN_ALL_TESTS() : tarry::scenario::run_command({argv + 1, argv + argc});
+  return tarry::sim::seeds_main(tarry::scenario::seed_player(), argc, argv);
 }
