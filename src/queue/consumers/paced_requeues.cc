@@ -32,10 +32,7 @@ void PacedRequeues::requeue(Lane& lane, const Run& run, uint32_t counter, uint64
 /// A requeue that was counted just before the store noticed the failure waits for a write that may
 /// take hours, and blocks the messages behind it. It continues with its previous counter instead.
 void PacedRequeues::pace_unstored_requeues(Lane& lane) {
-  const auto unstored = lane.requeued.take_if([this](const RequeuedRuns::Entry& entry) {
-    return entry.ticket != 0 && !queue_.store.passed(entry.ticket);
-  });
-  for (const RequeuedRuns::Entry& entry : unstored)
+  for (const RequeuedRuns::Entry& entry : lane.requeued.take_unstored(queue_.store))
     requeue(lane, entry.run, entry.counter - 1, entry.body_bytes);
 }
 

@@ -283,12 +283,8 @@ Ticket Settlement::store_counter(Lane& lane, const Run& run, uint32_t counter) {
 void Settlement::begin_counting() {
   uncounted_out_ = unacked_ > 0;
   for (Lane* lane : lanes_.all()) {
-    const auto returned =
-        lane->requeued.take_if([](const auto& entry) { return entry.counter > 0; });
-    for (RequeuedRuns::Entry entry : returned) {
-      entry.ticket = store_counter(*lane, entry.run, entry.counter);
-      lane->requeued.add(entry);
-    }
+    lane->requeued.store_counters(
+        [&](const Run& run, uint32_t counter) { return store_counter(*lane, run, counter); });
   }
 }
 

@@ -65,7 +65,7 @@ void Flow::configure() {
   const FlowSettings& now = settings();
   if (now.breaker_failures == 0) close_breaker();
   if (now.isolate_suspects != before.isolate_suspects) {
-    suspects_.ready().for_each([this](uint64_t message, char) {  // Their groups have to know.
+    suspects_.ready().for_each([this](uint64_t message) {  // Their groups have to know.
       lanes_.at(lane_of_message(message)).changes->push_back({position_of_message(message), 1});
     });
     suspects_.reset(now.isolate_suspects);
@@ -226,6 +226,7 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
   if (follow_changes() && may_deliver()) queue_.schedule();
   if (messages == planned && breaker_.is_open()) close_breaker();
   for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
+  if (groups_) lanes_.pack_requeued();
   uint64_t next_ms =
       std::min(paused() ? settings().paused_until_ms : UINT64_MAX, suspects_.wake_ms());
   if (const uint64_t held_ms = messages > 0 ? held_until_ms() : 0)

@@ -91,7 +91,7 @@ void Groups::update(Lane& lane, const Position& position, Ref ref) {
   Member& member = index_.member(ref);
   const bool held = found == RecordState::held;
   const bool returned = held && lane.returns.find(DueReturns::kByPosition, position);
-  const RequeuedRuns::Entry* requeued = held && !returned ? lane.find_requeued(position) : nullptr;
+  const auto requeued = held && !returned ? lane.find_requeued(position) : std::nullopt;
   Member::State state = found == RecordState::halted ? Member::halted : Member::waiting;
   const bool planned = held && !requeued && FailureLog(*lane.log).was_planned(position);
   if (planned) state = Member::planned;
@@ -149,7 +149,7 @@ Fetch Groups::next(Want want, Pick& pick) {
     const Position position = position_of_member(pick.member);
     Member& member = index_.member(pick.member);
     // Only this group has to wait until the message's raised counter is durable.
-    const auto* requeued = member.is_new ? nullptr : lane.requeued.find(position);
+    const auto requeued = member.is_new ? std::nullopt : lane.requeued.find(position);
     if (requeued && !queue_.store.passed(requeued->ticket) && turns_.wait_for_sync(member.group)) {
       turns_.review(member.group);
       continue;

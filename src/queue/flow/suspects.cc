@@ -8,11 +8,11 @@ namespace {
 
 constexpr uint64_t kIsolationMs = 5000;
 constexpr uint32_t kRoundSizeMax = 65536;
-constexpr int kStopsOfSuspect = 3;
+constexpr uint64_t kStopsOfSuspect = 3;
 // A worker that is already stopping may still be given a round, so the first stops prove nothing.
-constexpr int kStopsAlone = 3;
+constexpr uint64_t kStopsAlone = 3;
 // After its round, a suspect looks like any long job.
-constexpr int kStopsOfLongJob = 20;
+constexpr uint64_t kStopsOfLongJob = 20;
 
 }  // namespace
 
@@ -80,7 +80,7 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
       held.lone.reset();
     }
     --held.room;
-    held.round.add(message);
+    held.round.set(message);
     ready_.erase(message);
   }
   if (consumer == ConsumerId{}) {
@@ -116,23 +116,23 @@ Suspects::Blame Suspects::note_settled(uint64_t message, ConsumerId consumer,
 }
 
 Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, bool orderly) {
-  const Losses* before = losses_.find(message);
-  Losses losses = before ? *before : Losses{};
+  constexpr uint64_t kAloneUnit = 32;  // One number holds both counts.
+  static_assert(kStopsOfLongJob < kAloneUnit);
+  const uint64_t before = losses_.find(message).value_or(0);
+  uint64_t losses = before % kAloneUnit, alone = before / kAloneUnit;
   const bool in_lone_round = held.lone == message && isolates(held) && held.round.find(message);
-  if (losses.all < kStopsOfLongJob) ++losses.all;
-  if (in_lone_round && losses.alone < kStopsAlone) ++losses.alone;
-  losses_.erase(message);
-  losses_.add(message, losses);
+  if (losses < kStopsOfLongJob) ++losses;
+  if (in_lone_round && alone < kStopsAlone) ++alone;
+  losses_.set(message, alone * kAloneUnit + losses);
   // It has outlived its own round. The later one may be to blame, and has to go first next time.
   if (contains(message) && isolates(held) && !held.round.find(message)) {
     all_.erase(message);
     return Blame::none;
   }
-  if (!orderly || losses.all >= kStopsOfSuspect) all_.add(message);
+  if (!orderly || losses >= kStopsOfSuspect) all_.set(message);
   if (contains(message)) next_round_size_ = 1;
   if (held.lone != message) return Blame::none;
-  if (!orderly || losses.alone == kStopsAlone || losses.all == kStopsOfLongJob)
-    return Blame::certain;
+  if (!orderly || alone == kStopsAlone || losses == kStopsOfLongJob) return Blame::certain;
   return in_lone_round ? Blame::likely : Blame::none;
 }
 
@@ -146,7 +146,7 @@ void Suspects::follow(const Lane& lane, const Position& position) {
   const uint64_t message = message_id(lane.number, position);
   if (losses_.empty() || !losses_.find(message)) return;
   if (lane.returns.find(DueReturns::kByPosition, position) || lane.find_requeued(position)) {
-    if (contains(message)) ready_.add(message);
+    if (contains(message)) ready_.set(message);
     return;
   }
   ready_.erase(message);
@@ -155,7 +155,7 @@ void Suspects::follow(const Lane& lane, const Position& position) {
 
 void Suspects::forget_purged(const Lanes& lanes) {
   ready_ = {};
-  SparseMap(losses_).for_each([&](uint64_t message, Losses) {
+  losses_.for_each([&](uint64_t message) {
     if (!lanes.find_live(lane_of_message(message), position_of_message(message))) forget(message);
   });
 }

@@ -6,8 +6,8 @@
 
 #include "queue/consumers/consumers.h"
 #include "queue/core/queue_context.h"
-#include "queue/core/sparse_map.h"
 #include "queue/flow/terms.h"
+#include "tarrymq/runtime/sparse_map.h"
 
 namespace tarry {
 
@@ -36,9 +36,9 @@ class Suspects {
   void reset(bool isolate);
   uint64_t count() const { return all_.size(); }
   bool contains(uint64_t message) const { return !all_.empty() && all_.find(message); }
-  const SparseMap<char>& ready() const { return ready_; }
+  const SparseMap& ready() const { return ready_; }
   /// Returns the ready one that a queue without groups delivers next. There must be one.
-  uint64_t next() const { return ready_.key_from(last_failed_ + 1); }
+  uint64_t next() const { return ready_.key_from(last_failed_ + 1).value_or(*ready_.key_from(0)); }
   /// The others go first, so that an outage does not use up the attempts of this one.
   void note_failure(uint64_t message) { last_failed_ = message; }
 
@@ -61,13 +61,10 @@ class Suspects {
     ConnectionId connection;
     uint64_t deliveries = 0;
   };
-  struct Losses {
-    uint8_t all = 0, alone = 0;
-  };
   struct Held {
     uint64_t deliveries = 0;
     uint64_t idle_ms = 0;  // From then on the connection counts as idle, whatever it holds.
-    SparseMap<char> round;
+    SparseMap round;
     uint32_t room = 0;             // in that round
     std::optional<uint64_t> lone;  // the oldest suspect that had a round to itself
   };
@@ -80,8 +77,8 @@ class Suspects {
 
   const QueueContext& queue_;
   const Consumers& consumers_;
-  SparseMap<char> all_, ready_;  // by message_id()
-  SparseMap<Losses> losses_;     // in a row, also of messages that are no suspects
+  SparseMap all_, ready_;  // by message_id()
+  SparseMap losses_;       // in a row, also of messages that are no suspects
   std::unordered_map<ConnectionId, Held> by_connection_;
   std::unordered_map<ConsumerId, Holder> by_consumer_;  // A consumer may leave before it settles.
   std::unordered_map<uint64_t, ConnectionId> gets_;     // by message_id()

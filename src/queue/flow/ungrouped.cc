@@ -42,7 +42,7 @@ Fetch next_new(Lanes& lanes, Lane& lane, bool newest, Head& head) {
 Fetch next_besides_suspects(Lanes& lanes, Lane& lane, const Suspects& suspects, Head& head) {
   if (const auto due = lane.returns.first_by_due())
     return lanes.head_at(lane, position_of(due->position), head, 0, due->due_ms);
-  const RequeuedRuns::Entry* entry = lane.requeued.first_that([&](const RequeuedRuns::Entry& one) {
+  const auto entry = lane.requeued.first_that([&](const RequeuedRuns::Entry& one) {
     return !suspects.contains(message_id(lane.number, one.run.first));
   });
   return entry ? lanes.head_at(lane, entry->run.first, head) : Lanes::fresh_head_of(lane, head);

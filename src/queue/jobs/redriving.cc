@@ -140,12 +140,13 @@ void Redriving::open_lane(size_t number) {
   early_.clear();
   early_at_ = 0;
   early_nth_ = 0;
+  packed_from_ = 0;
   fresh_from_ = {};
   if (!lane_) return;
-  lane_->for_each_requeued([&](const RequeuedRuns::Entry& entry) {
+  lane_->for_each_unpacked_run([&](const RequeuedRuns::Entry& entry) {
     early_.push_back({entry.run, 0});
   });
-  lane_->returns.for_each([&](uint64_t due_ms, const DueReturns::Entry& entry) {
+  lane_->returns.for_each_unpacked([&](uint64_t due_ms, const DueReturns::Entry& entry) {
     early_.push_back({{entry.position, 1}, due_ms});
   });
   std::sort(early_.begin(), early_.end(),
@@ -159,6 +160,32 @@ bool Redriving::reaches(const Position& position) const {
   return end && position <= end->last;
 }
 
+/// Finds the lane's next message that has come back. A listed one may have been packed since.
+Fetch Redriving::next_early(Candidate& out) {
+  for (;;) {
+    const auto packed = lane_->packed_from(packed_from_);
+    const Early* early = early_at_ < early_.size() ? &early_[early_at_] : nullptr;
+    if (early && packed && packed->position < position_key(nth_of(early->run, early_nth_)))
+      early = nullptr;
+    if (!early && (!packed || !reaches(position_of(packed->position)))) break;
+    const Position position =
+        early ? nth_of(early->run, early_nth_) : position_of(packed->position);
+    const Fetch fetch = lane_->log->read(position, out.fetched);
+    if (fetch == Fetch::pending) return fetch;
+    out.fresh = false;
+    out.due_ms = early ? early->due_ms : packed->due_ms;
+    packed_from_ = position_key(position) + 1;
+    if (early && ++early_nth_ == early->run.count) {
+      ++early_at_;
+      early_nth_ = 0;
+    }
+    if (fetch == Fetch::ok && reaches(position)) return fetch;
+  }
+  early_at_ = early_.size();
+  packed_from_ = UINT64_MAX;
+  return Fetch::none;
+}
+
 /// Finds the next ready message and leaves it where it is.
 Fetch Redriving::next(Candidate& out) {
   for (;;) {
@@ -168,20 +195,7 @@ Fetch Redriving::next(Candidate& out) {
       continue;
     }
     out.lane = lane_;
-    if (early_at_ < early_.size()) {
-      const Early& early = early_[early_at_];
-      const Position position = nth_of(early.run, early_nth_);
-      const Fetch fetch = lane_->log->read(position, out.fetched);
-      if (fetch == Fetch::pending) return fetch;
-      out.fresh = false;
-      out.due_ms = early.due_ms;
-      if (++early_nth_ == early.run.count) {
-        ++early_at_;
-        early_nth_ = 0;
-      }
-      if (fetch == Fetch::none || !reaches(position)) continue;
-      return fetch;
-    }
+    if (const Fetch early = next_early(out); early != Fetch::none) return early;
     const Fetch fetch = lane_->log->next_fresh(fresh_from_, out.fetched);
     if (fetch == Fetch::pending) return fetch;
     const Position& position = out.fetched.position;
@@ -336,11 +350,11 @@ bool Redriving::take_out(Candidate& candidate, Flight& flight) {
     return true;
   }
   if (candidate.due_ms > 0) {
-    auto taken = lane.returns.take(candidate.due_ms, position);
+    auto taken = lane.returns.take(candidate.due_ms, position, flight.body_bytes);
     if (!taken) return false;
     flight.counter = taken->counter;
   } else {
-    auto taken = lane.take_requeued(position);
+    auto taken = lane.take_requeued(position, flight.body_bytes);
     if (!taken) return false;
     flight.counter = taken->counter;
     flight.redelivered = taken->redelivered;

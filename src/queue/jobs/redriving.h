@@ -55,6 +55,7 @@ class Redriving final : public QueueJob {
 
   void begin_walk();
   void open_lane(size_t number);
+  Fetch next_early(Candidate& out);
   Fetch next(Candidate& out);
   bool has_plan() const { return state_ == State::move || resumed_; }
   const RedrivePlan::End* planned_end(uint8_t lane) const;
@@ -101,6 +102,8 @@ class Redriving final : public QueueJob {
   std::vector<Early> early_;
   size_t early_at_ = 0;
   uint32_t early_nth_ = 0;
+  uint64_t packed_from_ =
+      0;  // Packed messages are not listed, but visited between those of early_.
   Position fresh_from_;
 
   uint64_t moved_ = 0;

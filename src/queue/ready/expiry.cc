@@ -56,12 +56,25 @@ void Expiry::watch_again() {
   if (came_back_index_) came_back_index_->clear();
   for (Lane* lane : lanes_.all()) {
     if (!applies_to(*lane)) continue;
-    lane->for_each_requeued(
+    lane->for_each_unpacked_run(
         [&](const RequeuedRuns::Entry& entry) { watch_requeued(*lane, entry.run); });
-    lane->returns.for_each([&](uint64_t due_ms, const DueReturns::Entry& entry) {
+    lane->returns.for_each_unpacked([&](uint64_t due_ms, const DueReturns::Entry& entry) {
       watch_returned(*lane, entry.position, due_ms);
     });
+    watch_packed(*lane, 0);
   }
+}
+
+void Expiry::watch_packed(Lane& lane, uint64_t from_key) {
+  constexpr int kAtOnce = 256;
+  for (int n = 0; n < kAtOnce; ++n) {
+    const auto next = lane.packed_from(from_key);
+    if (!next) return;
+    const DueKind kind = next->due_ms > 0 ? DueKind::expire_returned : DueKind::expire_requeued;
+    watch(lane, {position_of(next->position), 1}, kind, next->due_ms);
+    from_key = next->position + 1;
+  }
+  watch_requeued(lane, {position_of(from_key), 0});
 }
 
 // -- Finding out when messages expire
@@ -70,6 +83,11 @@ void Expiry::run_checks() {
   for (size_t n = 0; !checks_.empty(); ++n) {
     if (n >= kFreeExpiryChecks && !work_.may_step()) return;
     const Check check = checks_.front();
+    if (check.run.count == 0) {
+      checks_.pop_front();
+      watch_packed(lanes_.at(check.lane), position_key(check.run.first));
+      continue;
+    }
     Fetched fetched;
     const Fetch fetch = lanes_.at(check.lane).log->read(check.run.first, fetched);
     if (fetch == Fetch::pending) return;
@@ -192,12 +210,12 @@ void Expiry::expire_entry(const DueEntry& entry) {
   if (kind_of(entry) == DueKind::expire_fresh) {
     if (!lane->log->take_fresh(entry.position, entry.body_bytes)) return;
   } else if (kind_of(entry) == DueKind::expire_requeued) {
-    const auto taken = lane->take_requeued(entry.position);
+    const auto taken = lane->take_requeued(entry.position, entry.body_bytes);
     if (!taken) return;
     counter = taken->counter;
     lane->log->take_back(entry.position);
   } else {
-    const auto taken = lane->returns.take(entry.retry_due_ms, entry.position);
+    const auto taken = lane->returns.take(entry.retry_due_ms, entry.position, entry.body_bytes);
     if (!taken) return;
     counter = taken->counter;
     lane->log->take_back(entry.position);

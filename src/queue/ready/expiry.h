@@ -83,7 +83,7 @@ class Expiry {
  private:
   struct Check {
     uint8_t lane;
-    Run run;
+    Run run;  // An empty one stands for all packed messages from its position on.
     DueKind kind;
     uint64_t retry_due_ms;
   };
@@ -91,6 +91,7 @@ class Expiry {
   void watch(Lane& lane, const Run& run, DueKind kind, uint64_t retry_due_ms) {
     if (applies_to(lane)) checks_.push_back({lane.number, run, kind, retry_due_ms});
   }
+  void watch_packed(Lane& lane, uint64_t from_key);
   void run_checks();
   bool search_recovered(Lane& lane);
   void index(const Check& check, const Fetched& fetched);

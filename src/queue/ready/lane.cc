@@ -6,6 +6,13 @@
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
+namespace {
+
+bool has_passed(const StoreShard& store, Ticket ticket) {
+  return ticket == 0 || store.passed(ticket);
+}
+
+}  // namespace
 
 void RequeuedRuns::add(const Entry& entry) {
   TARRY_INVARIANT(entry.run.count > 0);
@@ -15,6 +22,8 @@ void RequeuedRuns::add(const Entry& entry) {
 }
 
 uint64_t RequeuedRuns::take_front(std::optional<uint64_t> body_bytes) {
+  if (packed_) [[unlikely]]
+    return take(front().run.first, body_bytes)->body_bytes;
   auto it = by_position_.begin();
   Entry entry = it->second;
   uint64_t bytes =
@@ -37,30 +46,69 @@ uint64_t RequeuedRuns::take_front(std::optional<uint64_t> body_bytes) {
   return bytes;
 }
 
-const RequeuedRuns::Entry* RequeuedRuns::find(const Position& position) const {
+std::optional<RequeuedRuns::Entry> RequeuedRuns::find(const Position& position) const {
   for (const bool urgent : {false, true}) {
     const auto behind = by_position_.upper_bound({!urgent, position_key(position)});
     if (behind == by_position_.begin()) continue;
     const Entry& entry = std::prev(behind)->second;
     if (entry.run.first.segment == position.segment &&
         position.ordinal - entry.run.first.ordinal < entry.run.count)
-      return &entry;
+      return entry;
   }
-  return nullptr;
+  return find_packed(position_key(position));
 }
 
-const RequeuedRuns::Entry* RequeuedRuns::first_that(const std::function<bool(const Entry&)>& wanted,
-                                                    bool backwards) const {
-  auto it = backwards ? by_position_.end() : by_position_.begin();
-  for (size_t left = std::min<size_t>(by_position_.size(), 128); left > 0; --left) {
-    const Entry& entry = (backwards ? --it : it++)->second;
-    if (wanted(entry)) return &entry;
+std::optional<RequeuedRuns::Entry> RequeuedRuns::find_packed(uint64_t key) const {
+  if (!packed_) return std::nullopt;
+  for (const bool normal : {true, false}) {
+    const auto one = packed_->messages[normal].find(key);
+    if (!one) continue;
+    const Run run{position_of(key), 1};
+    const Ticket ticket = one->counter > 0 ? packed_->ticket : 0;
+    return Entry{run, one->counter, one->redelivered, one->body_bytes, ticket, !normal};
   }
-  return nullptr;
+  return std::nullopt;
 }
 
-std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position) {
-  const Entry* found = find(position);
+std::optional<RequeuedRuns::Entry> RequeuedRuns::first_from(Key key) const {
+  const auto it = by_position_.lower_bound(key);
+  for (; packed_; key = {true, 0}) {
+    const auto found = packed_->messages[key.first].key_from(key.second);
+    if (found && (it == by_position_.end() || Key{key.first, *found} < it->first))
+      return find_packed(*found);
+    if (key.first) break;
+  }
+  return it == by_position_.end() ? std::nullopt : std::optional(it->second);
+}
+
+std::optional<RequeuedRuns::Entry> RequeuedRuns::first_that(
+    const std::function<bool(const Entry&)>& wanted, bool backwards) const {
+  size_t left = 128;
+  if (backwards) {
+    for (auto it = by_position_.rbegin(); it != by_position_.rend() && left > 0; ++it, --left) {
+      if (wanted(it->second)) return it->second;
+    }
+    if (!packed_) return std::nullopt;
+  }
+  for (auto entry = first_from({}); entry && left > 0; --left) {
+    if (wanted(*entry)) return entry;
+    entry = first_from({!entry->urgent, position_key(entry->run.first) + 1});
+  }
+  return std::nullopt;
+}
+
+std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position,
+                                                      std::optional<uint64_t> body_bytes) {
+  if (auto one = find_packed(position_key(position))) {
+    auto& messages = packed_->messages;
+    one->body_bytes =
+        messages[!one->urgent].take(position_key(position), body_bytes.value_or(one->body_bytes));
+    --count_;
+    body_bytes_ -= one->body_bytes;
+    if (messages[0].size() + messages[1].size() == 0) packed_.reset();
+    return one;
+  }
+  const auto found = find(position);
   if (!found) return std::nullopt;
   const Entry whole = *found;
   const uint32_t index = position.ordinal - whole.run.first.ordinal;
@@ -89,28 +137,66 @@ std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position) 
   return one;
 }
 
-std::vector<RequeuedRuns::Entry> RequeuedRuns::take_if(
-    const std::function<bool(const Entry&)>& wanted) {
+std::vector<RequeuedRuns::Entry> RequeuedRuns::take_unstored(const StoreShard& store) {
   std::vector<Entry> taken;
   for (const auto& [key, entry] : by_position_) {
-    if (wanted(entry)) taken.push_back(entry);
+    if (!has_passed(store, entry.ticket)) taken.push_back(entry);
   }
   for (const Entry& entry : taken) {
     by_position_.erase(key_of(entry));
     count_ -= entry.run.count;
     body_bytes_ -= entry.body_bytes;
   }
+  pack_after_ = 0;
+  if (!packed_ || has_passed(store, packed_->ticket)) return taken;
+  for (uint64_t key = 0; (key = packed_from(key)) != UINT64_MAX; ++key) {
+    if (find_packed(key)->counter > 0) taken.push_back(*take(position_of(key)));
+  }
+  if (packed_) packed_->ticket = 0;
   return taken;
 }
 
-const RequeuedRuns::Entry& RequeuedRuns::next_from(uint64_t key) const {
-  const auto it = by_position_.lower_bound({true, key});
-  return it == by_position_.end() ? front() : it->second;
+void RequeuedRuns::store_counters(const std::function<Ticket(const Run&, uint32_t)>& store) {
+  for (auto& [key, entry] : by_position_) {
+    if (entry.counter > 0) entry.ticket = store(entry.run, entry.counter);
+  }
+  for (uint64_t key = 0; (key = packed_from(key)) != UINT64_MAX;) {
+    Entry entry = *find_packed(key);
+    for (auto next = find_packed(++key); next && next->counter == entry.counter;
+         next = find_packed(++key))
+      ++entry.run.count;
+    if (entry.counter > 0) pack_after_ = packed_->ticket = store(entry.run, entry.counter);
+  }
 }
 
-void RequeuedRuns::clear() {
-  by_position_.clear();
-  count_ = body_bytes_ = 0;
+RequeuedRuns::Entry RequeuedRuns::next_from(uint64_t key) const {
+  const auto entry = first_from({true, key});
+  return entry ? *entry : front();
+}
+
+size_t RequeuedRuns::pack(const StoreShard& store) {
+  if (!has_passed(store, pack_after_)) return by_position_.size();
+  for (auto it = by_position_.begin(); it != by_position_.end();) {
+    const auto& [key, entry] = *it;
+    if (!has_passed(store, entry.ticket)) {
+      pack_after_ = std::max(pack_after_, entry.ticket);
+      ++it;
+      continue;
+    }
+    if (!packed_) packed_ = std::make_unique<Packed>();
+    for (uint32_t i = 0; i < entry.run.count; ++i) {
+      const uint64_t share = (entry.body_bytes + i) / entry.run.count;  // These add up exactly.
+      packed_->messages[key.first].add(key.second + i, {entry.counter, entry.redelivered, share});
+    }
+    it = by_position_.erase(it);
+  }
+  return by_position_.size();
+}
+
+uint64_t RequeuedRuns::packed_from(uint64_t key) const {
+  if (!packed_) return UINT64_MAX;
+  return std::min(packed_->messages[0].key_from(key).value_or(UINT64_MAX),
+                  packed_->messages[1].key_from(key).value_or(UINT64_MAX));
 }
 
 void PacedRuns::add(const RequeuedRuns::Entry& entry) {
@@ -128,9 +214,9 @@ void PacedRuns::allow_all() {
   cursor_ = 0;
 }
 
-void PacedRuns::take_next() {
+void PacedRuns::take_next(uint64_t body_bytes) {
   const Position position = next().run.first;
-  (void)runs_.take(position);
+  (void)runs_.take(position, body_bytes);
   out_.insert(position_key(position));
   if (!pacing_) return;
   --allowance_;
@@ -166,8 +252,9 @@ void Lane::add_requeued(RequeuedRuns::Entry entry) {
 /// them and is then requeued takes its old place among them (retry-spec 24).
 bool Lane::requeued_comes_first(bool by_age) const {
   if (requeued.empty()) return false;
-  if (requeued.front().urgent) return true;
-  const Position& first = requeued.front().run.first;
+  const RequeuedRuns::Entry front = requeued.front();
+  if (front.urgent) return true;
+  const Position& first = front.run.first;
   if (log->fresh_count() == 0 || log->cursor_has_passed(first)) return true;
   Fetched next;
   const Fetch fetch = log->peek(next);
@@ -175,19 +262,29 @@ bool Lane::requeued_comes_first(bool by_age) const {
   return (!by_age && !next.redelivered) || position_key(first) < position_key(next.position);
 }
 
-std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position) {
-  auto taken = requeued.take(position);
-  return taken || !paced ? taken : paced->runs().take(position);
+std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position,
+                                                       std::optional<uint64_t> body_bytes) {
+  auto taken = requeued.take(position, body_bytes);
+  return taken || !paced ? taken : paced->runs().take(position, body_bytes);
 }
 
-const RequeuedRuns::Entry* Lane::find_requeued(const Position& position) const {
-  const RequeuedRuns::Entry* found = requeued.find(position);
+std::optional<RequeuedRuns::Entry> Lane::find_requeued(const Position& position) const {
+  const auto found = requeued.find(position);
   return found || !paced ? found : paced->runs().find(position);
+}
+
+std::optional<DueReturns::Key> Lane::packed_from(uint64_t key) const {
+  const uint64_t retry = returns.packed_from(key);
+  const uint64_t first = std::min(
+      {retry, requeued.packed_from(key), paced ? paced->runs().packed_from(key) : UINT64_MAX});
+  if (first == UINT64_MAX) return std::nullopt;
+  return DueReturns::Key{first == retry ? DueReturns::kByPosition : 0, first};
 }
 
 bool Lane::drop_ready(const Position& position, uint32_t body_bytes) {
   const bool taken = log->take_fresh(position, body_bytes) ||
-                     returns.take(DueReturns::kByPosition, position) || take_requeued(position);
+                     returns.take(DueReturns::kByPosition, position, body_bytes) ||
+                     take_requeued(position, body_bytes);
   if (taken) log->settle({position, 1});
   return taken;
 }
@@ -205,8 +302,8 @@ void DueReturns::set_by_position(bool on) {
 void DueReturns::add(uint64_t due_ms, const Entry& entry) {
   const uint64_t key = position_key(entry.position);
   if (all_by_position_ || due_ms == kByPosition) [[unlikely]] {
-    if (!by_position_) by_position_ = std::make_unique<SparseMap<Brief>>();
-    by_position_->add(key, {entry.counter, entry.body_bytes});
+    if (!by_position_) by_position_ = std::make_unique<PackedMessages>();
+    by_position_->add(key, {.counter = entry.counter, .body_bytes = entry.body_bytes});
   } else {
     // Retries mostly come due in order, so the hint saves the search.
     by_due_.insert_or_assign(by_due_.end(), {due_ms, key}, entry);
@@ -229,38 +326,36 @@ std::optional<DueReturns::Key> DueReturns::first_that(
   return std::nullopt;
 }
 
-void DueReturns::take_front() {
+void DueReturns::take_front(std::optional<uint64_t> body_bytes) {
   if (by_position_) [[unlikely]]
-    return void(take(kByPosition, position_of(by_position_->first_key())));
+    return void(take(kByPosition, position_of(packed_from(0)), body_bytes));
   --count_;
   body_bytes_ -= by_due_.begin()->second.body_bytes;
   by_due_.erase(by_due_.begin());
 }
 
 std::optional<DueReturns::Entry> DueReturns::find(uint64_t due_ms, const Position& position) const {
-  if (const Brief* brief = by_position_ ? by_position_->find(position_key(position)) : nullptr)
-    return Entry{position, brief->counter, brief->body_bytes};
+  if (const auto one = by_position_ ? by_position_->find(position_key(position)) : std::nullopt)
+    return Entry{position, one->counter, static_cast<uint32_t>(one->body_bytes)};
   const auto it = by_due_.find({due_ms, position_key(position)});
   return it == by_due_.end() ? std::nullopt : std::optional(it->second);
 }
 
-std::optional<DueReturns::Entry> DueReturns::take(uint64_t due_ms, const Position& position) {
+std::optional<DueReturns::Entry> DueReturns::take(uint64_t due_ms, const Position& position,
+                                                  std::optional<uint64_t> body_bytes) {
   const auto entry = find(due_ms, position);
   if (!entry) return entry;
   --count_;
-  body_bytes_ -= entry->body_bytes;
-  if (by_due_.erase({due_ms, position_key(position)}) > 0) return entry;
-  by_position_->erase(position_key(position));
-  if (by_position_->empty()) by_position_.reset();
+  if (by_due_.erase({due_ms, position_key(position)}) > 0) {
+    body_bytes_ -= entry->body_bytes;
+    return entry;
+  }
+  body_bytes_ -= by_position_->take(position_key(position), body_bytes.value_or(entry->body_bytes));
+  if (by_position_->size() == 0) by_position_.reset();
   return entry;
 }
 
-void DueReturns::for_each(const std::function<void(uint64_t, const Entry&)>& see) const {
-  if (by_position_) {
-    by_position_->for_each([&](uint64_t key, const Brief& brief) {
-      see(kByPosition, {position_of(key), brief.counter, brief.body_bytes});
-    });
-  }
+void DueReturns::for_each_unpacked(const std::function<void(uint64_t, const Entry&)>& see) const {
   for (const auto& [key, entry] : by_due_) see(key.due_ms, entry);
 }
 

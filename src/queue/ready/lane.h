@@ -1,5 +1,6 @@
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -11,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "queue/core/sparse_map.h"
+#include "queue/ready/packed_messages.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/lazy_container.h"
 #include "tarrymq/storage/failure_log.h"
@@ -61,7 +62,7 @@ class OpenArrivals {
 };
 
 /// Keeps the runs that were requeued without a delay, in their old order, but the urgent ones
-/// first (retry-spec 24).
+/// first (retry-spec 24). A record that has been packed appears as a run of its own.
 class RequeuedRuns {
  public:
   struct Entry {
@@ -77,32 +78,50 @@ class RequeuedRuns {
   uint64_t body_bytes() const { return body_bytes_; }
   bool empty() const { return count_ == 0; }
   void add(const Entry& entry);
-  const Entry& front() const { return by_position_.begin()->second; }
+  Entry front() const { return packed_ ? *first_from({}) : by_position_.begin()->second; }
   /// Takes the first record of front(). `body_bytes` is that record's size, if it is known.
   /// Returns the bytes by which body_bytes() fell.
   uint64_t take_front(std::optional<uint64_t> body_bytes);
-  /// Returns the run that has this record, or null.
-  const Entry* find(const Position& position) const;
-  /// Returns the first run for which `wanted` is true, or null. It gives up after a few.
-  const Entry* first_that(const std::function<bool(const Entry&)>& wanted,
-                          bool backwards = false) const;
+  /// Returns the run that has this record.
+  std::optional<Entry> find(const Position& position) const;
+  /// Returns the first run for which `wanted` is true. It gives up after a few. Going `backwards`,
+  /// it visits the packed records last, and those from the front.
+  std::optional<Entry> first_that(const std::function<bool(const Entry&)>& wanted,
+                                  bool backwards = false) const;
   /// Takes one record out of any run. Returns nothing if it is not here.
-  std::optional<Entry> take(const Position& position);
-  /// Removes and returns the runs for which `wanted` is true.
-  std::vector<Entry> take_if(const std::function<bool(const Entry&)>& wanted);
+  std::optional<Entry> take(const Position& position, std::optional<uint64_t> body_bytes = {});
+  /// Removes and returns the runs whose tickets have not passed.
+  std::vector<Entry> take_unstored(const StoreShard& store);
+  /// Calls `store` for the runs that have a counter, which then wait for the ticket that it
+  /// returns.
+  void store_counters(const std::function<Ticket(const Run&, uint32_t counter)>& store);
   /// Returns the first normal run that starts at or after `key`, or front() if there is none.
-  const Entry& next_from(uint64_t key) const;
+  Entry next_from(uint64_t key) const;
+  void clear() { *this = {}; }
+
+  /// Packs the runs whose tickets have passed. Returns how many runs are left.
+  size_t pack(const StoreShard& store);
+  /// Returns the first position_key of a packed record from `key` on, or UINT64_MAX.
+  uint64_t packed_from(uint64_t key) const;
   template <class F>
-  void for_each(F&& see) const {
+  void for_each_unpacked(F&& see) const {
     for (const auto& [key, entry] : by_position_) see(entry);
   }
-  void clear();
 
  private:
   using Key = std::pair<bool, uint64_t>;  // whether it is normal, and its position_key
   static Key key_of(const Entry& entry) { return {!entry.urgent, position_key(entry.run.first)}; }
+  struct Packed {
+    std::array<PackedMessages, 2> messages;  // by Key::first
+    Ticket ticket = 0;                       // of all that have a counter; see store_counters()
+  };
+
+  std::optional<Entry> first_from(Key key) const;
+  std::optional<Entry> find_packed(uint64_t key) const;
 
   std::map<Key, Entry> by_position_;  // Runs do not overlap.
+  std::unique_ptr<Packed> packed_;    // null while it would be empty
+  Ticket pack_after_ = 0;             // saves looking at the same runs in each turn
   uint64_t count_ = 0;
   uint64_t body_bytes_ = 0;
 };
@@ -123,9 +142,9 @@ class PacedRuns {
   bool deliverable() const { return (!pacing_ || allowance_ > 0) && !runs_.empty(); }
 
   /// The first record of this run is the next to deliver. Requires deliverable().
-  const RequeuedRuns::Entry& next() const { return runs_.next_from(cursor_); }
+  RequeuedRuns::Entry next() const { return runs_.next_from(cursor_); }
   /// Removes that record, and remembers that it is out until forget() or put_back().
-  void take_next();
+  void take_next(uint64_t body_bytes);
   void forget(const Run& run);
   /// Undoes take_next() for one record. Returns false if the record did not come from here.
   bool put_back(const RequeuedRuns::Entry& one);
@@ -139,7 +158,7 @@ class PacedRuns {
 };
 
 /// Keeps the retries whose delay is over, in the order of their due times (retry-spec 24). Those
-/// that Flow chooses are kept by position instead, in a fraction of the memory, and come first.
+/// that Flow chooses are packed and kept by position instead, and come first.
 class DueReturns {
  public:
   /// Stands for the due time of a retry that is kept by position.
@@ -159,16 +178,17 @@ class DueReturns {
   size_t count() const { return count_; }
   uint64_t body_bytes() const { return body_bytes_; }
   bool empty() const { return count_ == 0; }
-  /// Returns its memory, in units of kEntryBytes.
-  size_t weight() const {
-    return by_due_.size() + (by_position_ ? by_position_->memory_bytes() / kEntryBytes : 0);
+  /// Returns how many are kept by due time. Each of them takes kEntryBytes.
+  size_t unpacked_count() const { return by_due_.size(); }
+  /// Returns the first position_key of a packed retry from `key` on, or UINT64_MAX.
+  uint64_t packed_from(uint64_t key) const {
+    return by_position_ ? by_position_->key_from(key).value_or(UINT64_MAX) : UINT64_MAX;
   }
   /// While this is on, all retries are kept by position.
   void set_by_position(bool on);
   void add(uint64_t due_ms, const Entry& entry);
   Entry front() const {
-    return by_position_ ? *find(kByPosition, position_of(by_position_->first_key()))
-                        : by_due_.begin()->second;
+    return by_position_ ? *find(kByPosition, position_of(packed_from(0))) : by_due_.begin()->second;
   }
   uint64_t front_due_ms() const {
     return by_position_ ? kByPosition : by_due_.begin()->first.due_ms;
@@ -177,19 +197,17 @@ class DueReturns {
   /// Returns the first one by due time for which `wanted` is true. It gives up after a few.
   std::optional<Key> first_that(const std::function<bool(const Entry&)>& wanted,
                                 bool backwards) const;
-  void take_front();
+  /// Pass `body_bytes` here and to take() if the size is known, because a packed retry has none.
+  void take_front(std::optional<uint64_t> body_bytes = {});
   std::optional<Entry> find(uint64_t due_ms, const Position& position) const;
-  std::optional<Entry> take(uint64_t due_ms, const Position& position);
-  void for_each(const std::function<void(uint64_t due_ms, const Entry&)>& see) const;
+  std::optional<Entry> take(uint64_t due_ms, const Position& position,
+                            std::optional<uint64_t> body_bytes = {});
+  void for_each_unpacked(const std::function<void(uint64_t due_ms, const Entry&)>& see) const;
   void clear();
 
  private:
-  struct Brief {
-    uint32_t counter, body_bytes;
-  };
-
   std::map<Key, Entry> by_due_;
-  std::unique_ptr<SparseMap<Brief>> by_position_;  // null while it would be empty
+  std::unique_ptr<PackedMessages> by_position_;  // null while it would be empty
   size_t count_ = 0;
   uint64_t body_bytes_ = 0;
   bool all_by_position_ = false;
@@ -259,13 +277,17 @@ struct Lane {
   bool drop_ready(const Position& position, uint32_t body_bytes);
 
   /// These three cover both `requeued` and `paced`.
-  const RequeuedRuns::Entry* find_requeued(const Position& position) const;
-  std::optional<RequeuedRuns::Entry> take_requeued(const Position& position);
+  std::optional<RequeuedRuns::Entry> find_requeued(const Position& position) const;
+  std::optional<RequeuedRuns::Entry> take_requeued(const Position& position,
+                                                   std::optional<uint64_t> body_bytes);
   template <class F>
-  void for_each_requeued(const F& see) const {
-    requeued.for_each(see);
-    if (paced) paced->runs().for_each(see);
+  void for_each_unpacked_run(const F& see) const {
+    requeued.for_each_unpacked(see);
+    if (paced) paced->runs().for_each_unpacked(see);
   }
+  /// Returns the first packed message from this position_key on. Its due time is kByPosition for a
+  /// retry, and 0 for a requeue. There may be millions, so walk them in steps and make no list.
+  std::optional<DueReturns::Key> packed_from(uint64_t key) const;
 };
 
 }  // namespace tarry

@@ -112,10 +112,18 @@ Lane* Lanes::find_live(uint8_t number, const Position& position) const {
   return lane && lane->log->live(position) ? lane : nullptr;
 }
 
-size_t Lanes::returns_weight() const {
+size_t Lanes::unpacked_returns() const {
   size_t count = 0;
-  for (const Lane* lane : existing_) count += lane->returns.weight();
+  for (const Lane* lane : existing_) count += lane->returns.unpacked_count();
   return count;
+}
+
+void Lanes::pack_requeued() {
+  constexpr size_t kRunsWorthATurn = 64;
+  for (Lane* lane : existing_) {
+    if (lane->requeued.pack(queue_.store) >= kRunsWorthATurn) queue_.schedule_after_barrier();
+    if (lane->paced) lane->paced->runs().pack(queue_.store);
+  }
 }
 
 void Lanes::publish_sizes() {
@@ -138,7 +146,7 @@ Fetch Lanes::head_of(Lane& lane, Head& out) {
     return fetch;
   }
   while (lane.requeued_comes_first()) {
-    const RequeuedRuns::Entry& entry = lane.requeued.front();
+    const RequeuedRuns::Entry entry = lane.requeued.front();
     if (waits_for_counter(entry)) return Fetch::pending;
     const Fetch fetch = lane.log->read(entry.run.first, out.fetched);
     if (fetch == Fetch::none) {
@@ -185,7 +193,7 @@ Fetch Lanes::head_at(Lane& lane, const Position& position, Head& out, uint32_t b
     return fetch == Fetch::ok && out.fetched.position != position ? Fetch::none : fetch;
   }
   const auto returned = lane.returns.find(due_ms, position);
-  const RequeuedRuns::Entry* requeued = returned ? nullptr : lane.find_requeued(position);
+  const auto requeued = returned ? std::nullopt : lane.find_requeued(position);
   if (!returned && !requeued) return Fetch::none;
   if (requeued && waits_for_counter(*requeued)) return Fetch::pending;
   const Fetch fetch = log.read_scattered(position, body_bytes, out.fetched);
@@ -195,7 +203,8 @@ Fetch Lanes::head_at(Lane& lane, const Position& position, Head& out, uint32_t b
       returned ? !lane.is_new(*returned) : requeued->redelivered || out.fetched.redelivered;
   out.due_ms = due_ms;
   // The record is damaged, and the log has reported it.
-  if (fetch == Fetch::none && !lane.returns.take(due_ms, position)) lane.take_requeued(position);
+  if (fetch == Fetch::none && !lane.returns.take(due_ms, position))
+    lane.take_requeued(position, std::nullopt);
   return fetch;
 }
 
@@ -223,7 +232,7 @@ void Lanes::take_head(Lane& lane, Head& head) {
     case Head::From::returned:
       lane.returns_out[position_key(head.fetched.position)] = lane.returns.front_due_ms();
       lane.uncounted_returns_out |= head.counter == 0;
-      lane.returns.take_front();
+      lane.returns.take_front(head.fetched.record.body.size());
       lane.log->take_back(head.fetched.position);
       return;
     case Head::From::requeued:
@@ -233,15 +242,15 @@ void Lanes::take_head(Lane& lane, Head& head) {
     case Head::From::among_returned:
       lane.returns_out[position_key(head.fetched.position)] = head.due_ms;
       lane.uncounted_returns_out |= head.counter == 0;
-      (void)lane.returns.take(head.due_ms, head.fetched.position);
+      (void)lane.returns.take(head.due_ms, head.fetched.position, head.fetched.record.body.size());
       lane.log->take_back(head.fetched.position);
       return;
     case Head::From::among_requeued:
-      (void)lane.take_requeued(head.fetched.position);
+      (void)lane.take_requeued(head.fetched.position, head.fetched.record.body.size());
       lane.log->take_back(head.fetched.position);
       return;
     case Head::From::paced:
-      lane.paced->take_next();
+      lane.paced->take_next(head.fetched.record.body.size());
       lane.log->take_back(head.fetched.position);
       return;
     case Head::From::fresh:

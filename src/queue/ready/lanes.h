@@ -90,8 +90,10 @@ class Lanes {
   uint64_t ready_bytes() const { return sum<&Lane::ready_bytes>(); }
   uint64_t unpaced() const { return sum<&Lane::unpaced>(); }
   uint64_t unpaced_bytes() const { return sum<&Lane::unpaced_bytes>(); }
-  /// Returns the memory of the due retries, in units of DueReturns::kEntryBytes.
-  size_t returns_weight() const;
+  /// Counts the due retries that need the shard's budget.
+  size_t unpacked_returns() const;
+  /// A queue with groups calls this in each turn, because its requeues may wait for a long time.
+  void pack_requeued();
   /// Updates the figures for disk and memory use. This visits every segment.
   void publish_sizes();
 

@@ -14,12 +14,24 @@ bool exceeds_limits(const QueueSettings& settings, const Lanes& lanes, uint64_t 
           lanes.unpaced_bytes() + more_bytes > *settings.max_length_bytes);
 }
 
+/// Only the record of a packed message tells its size. Returns false while that is being read.
+bool read_packed_size(Lane& lane, const Position& position, std::optional<uint64_t>& body_bytes) {
+  const auto packed = lane.packed_from(position_key(position));
+  if (!packed || packed->position != position_key(position)) return true;
+  Fetched fetched;
+  const Fetch fetch = lane.log->read(position, fetched);
+  if (fetch == Fetch::ok) body_bytes = fetched.record.body.size();
+  return fetch != Fetch::pending;
+}
+
 /// The victim is the oldest message of the lowest priority. Returned retries go last.
 bool kill_one_victim(Lanes& lanes, DeadLetterStage& dead_letters) {
+  std::optional<uint64_t> body_bytes;
   for (Lane* lane : lanes.all()) {
     if (lane->requeued_comes_first(true)) {
       const RequeuedRuns::Entry entry = lane->requeued.front();
-      (void)lane->requeued.take_front(std::nullopt);  // Sizes within a run are estimates.
+      if (!read_packed_size(*lane, entry.run.first, body_bytes)) return false;
+      (void)lane->requeued.take_front(body_bytes);  // Sizes within a run are estimates.
       lane->log->take_back(entry.run.first);
       dead_letters.kill_undelivered(*lane, entry.run.first, DeathReason::maxlen, entry.counter);
       return true;
@@ -34,7 +46,8 @@ bool kill_one_victim(Lanes& lanes, DeadLetterStage& dead_letters) {
   for (Lane* lane : lanes.all()) {
     if (lane->returns.empty()) continue;
     const DueReturns::Entry entry = lane->returns.front();
-    lane->returns.take_front();
+    if (!read_packed_size(*lane, entry.position, body_bytes)) return false;
+    lane->returns.take_front(body_bytes);
     lane->log->take_back(entry.position);
     dead_letters.kill_undelivered(*lane, entry.position, DeathReason::maxlen, entry.counter);
     return true;

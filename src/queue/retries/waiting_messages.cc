@@ -15,7 +15,8 @@ namespace {
 
 // This many due messages need no budget, so a queue with few retries is on time on a busy shard.
 constexpr size_t kFreeDrainCount = 16;
-// Due retries beyond these limits stay in the companion, which bounds their memory.
+// Due retries beyond these limits stay in the companion, which bounds their memory. Packed ones
+// do not count, so a group that is held back takes no room from the others.
 constexpr size_t kReturnsMax = size_t{64} << 10, kReturnsMin = 128;
 constexpr uint64_t kReadAgainMs = 10;
 constexpr uint64_t kPostponedPerSecondMax = 32 << 10;
@@ -154,8 +155,7 @@ void WaitingMessages::drain() {
   if (first_expiry_ms_ != UINT64_MAX) end_lap();
   std::array<DueEntry, 128> due;
   for (size_t wanted = kFreeDrainCount;; wanted = due.size()) {
-    if (const bool full = lanes_.returns_weight() >= returns_max();
-        full || !dead_letters_.has_room() || jobs_.companion_is_being_emptied()) {
+    if (const bool full = lanes_.unpacked_returns() >= returns_max(); full || !others_keep_up()) {
       companion_->pause();
       waits_for_room_ = true;
       returns_full_ = full;
@@ -177,7 +177,7 @@ void WaitingMessages::drain() {
     }
     if (count < wanted) break;
   }
-  report_returns(lanes_.returns_weight());
+  report_returns(lanes_.unpacked_returns());
   queue_.schedule();
 }
 
@@ -186,27 +186,33 @@ void WaitingMessages::resume() {
   if (has_due_times(queue_)) {
     for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
   }
-  report_returns(lanes_.returns_weight());
+  report_returns(lanes_.unpacked_returns());
   if (work_.is_served() && std::exchange(waits_for_budget_, false)) {
     companion_->resume();
     drain();
   }
   if (resting_ && !may_rest()) drain();
-  if (!waits_for_room_ || lanes_.returns_weight() >= returns_max() / 2) return;
-  if (!dead_letters_.has_room() || jobs_.companion_is_being_emptied()) return;
+  if (!waits_for_room_ || lanes_.unpacked_returns() >= returns_max() / 2) return;
+  if (!others_keep_up()) return;
   waits_for_room_ = false;
   // The time in which consumers left no room does not count as the broker's lag (retry-spec 40).
   if (std::exchange(returns_full_, false)) room_since_ms_ = queue_.now_ms();
   companion_->resume();
 }
 
+/// Returns false while draining has to wait for another part of the queue.
+bool WaitingMessages::others_keep_up() const {
+  constexpr size_t kUncheckedMax = 16 << 10;  // No other limit bounds the checks of packed retries.
+  return dead_letters_.has_room() && !jobs_.companion_is_being_emptied() &&
+         (!queue_.has_groups() || expiry_.unchecked_count() < kUncheckedMax);
+}
+
 /// The queues of a shard share one limit, but each may always hold a few returns.
 size_t WaitingMessages::returns_max() const {
   const uint64_t shard_max = process_memory.sizes.due_retry_bytes / DueReturns::kEntryBytes;
   const uint64_t others = queue_.home.impl().returns_count - returns_reported_;
-  // A group that is held back must not fill the places of the others.
-  const size_t most = std::max<size_t>(kReturnsMax, queue_.has_groups() ? shard_max / 2 : 0);
-  return std::clamp<size_t>(shard_max - std::min(shard_max, others), kReturnsMin, most);
+  const size_t least = std::clamp<size_t>(shard_max, 2, kReturnsMin);
+  return std::clamp<size_t>(shard_max - std::min(shard_max, others), least, kReturnsMax);
 }
 
 void WaitingMessages::report_returns(size_t count) {
@@ -292,9 +298,11 @@ void WaitingMessages::end_lap() {
 
 void WaitingMessages::note_all_admitted() {
   for (Lane* lane : lanes_.all()) {
-    lane->returns.for_each([&](uint64_t, const DueReturns::Entry& entry) {
+    lane->returns.for_each_unpacked([&](uint64_t, const DueReturns::Entry& entry) {
       lane->log->note_admitted(entry.position);
     });
+    for (uint64_t key = 0; (key = lane->returns.packed_from(key)) != UINT64_MAX; ++key)
+      lane->log->note_admitted(position_of(key));
     for (const auto& [key, due_ms] : lane->returns_out) lane->log->note_admitted(position_of(key));
   }
 }

@@ -134,6 +134,7 @@ class WaitingMessages {
   void plan(Lane& lane, const Position& position, const RecordView& record, uint32_t counter,
             uint64_t due_ms);
   void resume();
+  bool others_keep_up() const;
   size_t returns_max() const;
   void report_returns(size_t count);
   void note_recovered(const RecoveredPark& park);

@@ -16,46 +16,10 @@ Segment::~Segment() {
   if (rewrite) rewrite->cancelled = true;
 }
 
-void CounterMap::erase(OrdinalRun run) {
-  if (empty()) return;
-  auto& runs = runs_.get();
-  uint32_t end = run.first + run.count;
-  auto it = runs.upper_bound(run.first);
-  if (it != runs.begin()) --it;
-  while (it != runs.end() && it->first < end) {
-    uint32_t first = it->first, last = first + it->second.count, counter = it->second.counter;
-    if (last <= run.first) {
-      ++it;
-      continue;
-    }
-    it = runs.erase(it);
-    if (first < run.first) runs[first] = {run.first - first, counter};
-    if (last > end) it = runs.insert({end, {last - end, counter}}).first;
-  }
-}
-
-void CounterMap::set(OrdinalRun run, uint32_t counter) {
-  if (!run.count) return;
-  erase(run);
-  auto& runs = runs_.get();
-  auto it = runs.lower_bound(run.first);
-  if (it != runs.begin()) {
-    auto before = std::prev(it);
-    if (before->first + before->second.count == run.first && before->second.counter == counter) {
-      before->second.count += run.count;
-      return;
-    }
-  }
-  runs[run.first] = {run.count, counter};
-}
+void CounterMap::erase(OrdinalRun run) { map_.get().erase(run.first, run.count); }
 
 uint32_t CounterMap::get(uint32_t ordinal) const {
-  if (empty()) return 0;
-  const auto& runs = runs_.view();
-  auto it = runs.upper_bound(ordinal);
-  if (it == runs.begin()) return 0;
-  --it;
-  return ordinal < it->first + it->second.count ? it->second.counter : 0;
+  return static_cast<uint32_t>(map_.view().find(ordinal).value_or(0));
 }
 
 void Segment::mark_gone(OrdinalRun run) {

@@ -15,6 +15,7 @@
 #include "storage/segment/look_ups.h"
 #include "storage/segment/segment_files.h"
 #include "tarrymq/runtime/lazy_container.h"
+#include "tarrymq/runtime/sparse_map.h"
 
 namespace tarry {
 
@@ -23,20 +24,17 @@ class Compaction;
 class LogContext;
 struct ParkedKept;
 
-/// Raised counters of records, as runs.
+/// The raised counters of records.
 class CounterMap {
  public:
-  void set(OrdinalRun run, uint32_t counter);
+  void set(OrdinalRun run, uint32_t counter) { map_.get().set(run.first, counter, run.count); }
   void erase(OrdinalRun run);
   uint32_t get(uint32_t ordinal) const;  // 0 if none
-  bool empty() const { return runs_.empty(); }
-  size_t memory_bytes() const { return runs_.size() * 64; }
+  bool empty() const { return map_.empty(); }
+  size_t memory_bytes() const { return empty() ? 0 : map_.view().memory_bytes(); }
 
  private:
-  struct Value {
-    uint32_t count, counter;
-  };
-  LazyContainer<std::map<uint32_t, Value>> runs_;
+  LazyContainer<SparseMap> map_;
 };
 
 /// A segment as its shard knows it: what was appended, handed over, delivered and settled. Bitmaps

@@ -315,7 +315,7 @@ TEST_F(QueuePart, SettlementCountsARequeueButNotAMessageThatWasNeverDelivered) {
     parts.settlement.settle(Outcome::reject_requeue, std::span(&rejected, 1));
   });
   std::vector<uint32_t> counters;
-  lane().for_each_requeued([&](const auto& run) { counters.push_back(run.counter); });
+  lane().for_each_unpacked_run([&](const auto& run) { counters.push_back(run.counter); });
   EXPECT_EQ(counters, (std::vector<uint32_t>{0, 1}));
   EXPECT_EQ(parts.settlement.unacked(), 0U);
 }
