@@ -137,7 +137,7 @@ def test_S5_a_full_target_does_not_empty_the_source(here, there):
     client = there.consumer("out")
     until(lambda: here.let_pass(1) or here.status()["forwarded"] == 30, "the rest does not follow")
     client.close()
-    assert sorted(there.bodies("out", 30)) == sorted(numbered(30))
+    assert there.bodies("out", 30) == numbered(30)
 
 
 def test_S5_the_pause_after_a_nack_doubles_up_to_a_minute_and_the_oldest_goes_first(here, peer):

@@ -4,6 +4,8 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/frame_decoder.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/convoy.h"
 #include "tarrymq/runtime/printable.h"
 
 namespace tarry::links {
@@ -82,6 +84,8 @@ void AmqpClient::log_in(const method::ConnectionStart& start) {
     return fail("the server does not offer the login mechanism " + uri_.mechanisms.front());
   const std::string_view mechanism = *offered;
   external_ = mechanism == "EXTERNAL";
+  const auto offers = find_field(start.server_properties, "capabilities");
+  knows_convoys_ = offers && offers->type == 'F' && find_field(offers->value, kConvoyKey);
   FieldTable capabilities, properties;
   for (const char* name : {"publisher_confirms", "basic.nack", "consumer_cancel_notify",
                            "connection.blocked", "authentication_failure_close"})
@@ -94,6 +98,14 @@ void AmqpClient::log_in(const method::ConnectionStart& start) {
   append_method(
       out_, 0, method::ConnectionStartOk{as_bytes(properties.encode()), mechanism, login, "en_US"});
   state_ = State::tune;
+}
+
+void AmqpClient::begin_convoy() {
+  if (!knows_convoys_) return;
+  const std::string arguments =
+      FieldTable{{{std::string(kConvoyKey), FieldValue::boolean(true)}}}.encode();
+  send(method::QueueDeclare{
+      .queue = "", .passive = true, .no_wait = true, .arguments = as_bytes(arguments)});
 }
 
 void AmqpClient::on_connection_method(const Method& method, uint32_t id) {

@@ -40,6 +40,7 @@ void BrokerTarget::on_open() {
 void BrokerTarget::prepare_channel() {
   probing_ = false;
   published_ = 0;
+  client().begin_convoy();
   if (run_.definition.as_is) {
     const std::string arguments =
         FieldTable{{{std::string(kOnlyQueueArgument), FieldValue::boolean(true)}}}.encode();
@@ -237,9 +238,14 @@ void BrokerTarget::hold(MessagePtr message, bool stops_all, const std::string& w
 void BrokerTarget::tick(int64_t now_ms) {
   keep_alive(now_ms);
   if (!is_open() || run_.finishing) return;
-  if (!held_.empty() && now_ms >= next_attempt_ms_) {
-    // The oldest message tries alone, and each success lets one more be in flight.
-    if (std::exchange(stopped_, false)) in_flight_max_ = 1;
+  // A message that is refused late must get its place among the held ones first.
+  const bool awaits_answers = stopped_ && (!in_flight_.empty() || !client().has_room());
+  if (!held_.empty() && now_ms >= next_attempt_ms_ && !awaits_answers) {
+    if (std::exchange(stopped_, false)) {
+      // The oldest message tries alone, and each success lets one more be in flight.
+      in_flight_max_ = 1;
+      client().begin_convoy();
+    }
     run_.status.next_attempt_ms = 0;
     publish_first(std::exchange(held_, {}));
   }

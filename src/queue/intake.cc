@@ -52,6 +52,8 @@ void Intake::publish(const PublishRequest& request) {
   // A move is repeated if another of its targets had no room on the disk.
   if (request.origin && lanes_.holds_move(*request.origin)) [[unlikely]]
     return accept(request);
+  if (request.convoy != 0 && answers_.refuse_if_convoy_stopped(request)) [[unlikely]]
+    return;
   if (queue.ending()) [[unlikely]]
     return answers_.confirm(request, Answers::Verdict::refused);
   const Room room = refuses_when_full(queue.settings()) || comes_from_trash(request)

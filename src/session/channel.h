@@ -290,6 +290,7 @@ class Channel {
   bool coming_back_ = false;
   std::optional<SteadyTime> timed_out_at_;  // closing because of it
   bool consumer_timeouts_ = false;          // a consumer came with one of its own
+  uint32_t convoy_ = 0;                     // of its publishes with confirms (kConvoyKey)
   std::string last_queue_;
   std::string only_queue_;  // If it is set, all publishes go there (kOnlyQueueArgument).
   OwedReplies owed_;

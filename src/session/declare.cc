@@ -2,6 +2,7 @@
 #include "session/connection_impl.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/convoy.h"
 #include "tarrymq/runtime/only_queue.h"
 
 namespace tarry {
@@ -126,6 +127,10 @@ void Channel::on(const method::QueueDeclare& m) {
   // A link's owner chooses the arguments of its other declarations, but not of a passive one.
   if (connection_.login().of_link && m.passive && find_field(m.arguments, kOnlyQueueArgument)) {
     only_queue_ = m.queue;
+    return reply(0, m.no_wait, method::QueueDeclareOk{m.queue, 0, 0});
+  }
+  if (m.passive && find_field(m.arguments, kConvoyKey)) {
+    convoy_ = new_convoy();
     return reply(0, m.no_wait, method::QueueDeclareOk{m.queue, 0, 0});
   }
   QueueDeclare declare;

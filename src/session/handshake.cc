@@ -1,4 +1,5 @@
 #include "session/connection_impl.h"
+#include "tarrymq/runtime/convoy.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/version.h"
@@ -16,6 +17,7 @@ std::string server_properties() {
                            "authentication_failure_close", "per_consumer_qos", "direct_reply_to"}) {
     capabilities.set(name, FieldValue::boolean(true));
   }
+  capabilities.set(std::string(kConvoyKey), FieldValue::boolean(true));
   FieldTable properties;
   properties.set("capabilities", FieldValue::table(std::move(capabilities)));
   properties.set("product", FieldValue::text("TarryMQ"));

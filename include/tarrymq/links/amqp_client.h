@@ -54,6 +54,8 @@ class AmqpClient {
   }
   /// The header must fit into a frame.
   void publish(MessagePtr message, bool mandatory);
+  /// Does nothing if the server knows no convoys (kConvoyKey). It requires has_room() too.
+  void begin_convoy();
   void heartbeat() { append_heartbeat(out_); }
   void close();
   /// Frees the buffer if it is empty.
@@ -102,7 +104,7 @@ class AmqpClient {
   State state_ = State::start;
   std::string failure_;
   uint16_t close_code_ = 0;
-  bool external_ = false;
+  bool external_ = false, knows_convoys_ = false;
   uint32_t frame_max_ = kUsualFrameBytes;
   int64_t heartbeat_s_ = 0;
   std::optional<std::string> blocked_;

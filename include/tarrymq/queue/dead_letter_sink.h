@@ -31,6 +31,7 @@ struct DeadLetter {
   bool one_target_only = false;  // see DeadLetterResult::several_targets
   ByteSpan shown_route;          // exchange and routing key that consumers see; empty: as routed
   uint32_t counter = 0;          // of a redrive: deliveries before
+  uint32_t convoy = 0;           // as in PublishRequest
   Origin origin;  // origin.queue 0: no source record (a publish that was refused); publish without
   std::vector<std::string>
       cycle_queues;  // must not be entered: the cycle would be automatic (retry-spec 31)

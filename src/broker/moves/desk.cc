@@ -211,6 +211,8 @@ void ShardDesk::route(const DeadLetter& letter) {
   PublishRequest request;
   request.route = letter.shown_route.empty() ? as_bytes(route) : letter.shown_route;
   request.counter = letter.counter;
+  // The source does not keep a letter that another target took, so each must take what it can.
+  if (targets.all.size() == 1) request.convoy = letter.convoy;
   request.ttl_ms = targets.ttl_ms;
   request.header = as_bytes(letter.header);
   request.body = letter.body;

@@ -61,6 +61,19 @@ void send_note(QueueShard& home, Requester to, RemoteBatch::Note what, ConsumerI
   }
 }
 
+void Answers::stop_convoy(uint32_t convoy, Verdict verdict) {
+  using Cause = StoppedConvoys::Cause;
+  const Cause cause = verdict == Verdict::no_room ? Cause::disk : Cause::queue;
+  queue_.home.impl().stopped_convoys.add(queue_.id, convoy, cause);
+}
+
+bool Answers::refuse_if_convoy_stopped(const PublishRequest& publish) {
+  const auto cause = queue_.home.impl().stopped_convoys.find(queue_.id, publish.convoy);
+  if (!cause) return false;
+  confirm(publish, cause == StoppedConvoys::Cause::disk ? Verdict::no_room : Verdict::refused);
+  return true;
+}
+
 void Answers::send_turn_confirms() {
   // A sink may publish again while it is told, which adds to confirms_.
   std::vector<PendingConfirm> confirms;

@@ -42,11 +42,17 @@ class Answers {
   template <class Publish>
   void confirm(const Publish& publish, Verdict verdict, When when = When::turn_end) {
     if (publish.publish_number == 0) return;
+    if constexpr (requires { publish.convoy; }) {
+      if (verdict != Verdict::accepted && publish.convoy != 0) stop_convoy(publish.convoy, verdict);
+    }
     add_confirm(
         when == When::durable ? next_batch_.confirms : confirms_, publish.from,
         {publish.channel, publish.channel_serial, publish.publish_number, publish.publish_number,
          verdict != Verdict::accepted, verdict == Verdict::no_room});
   }
+  /// If the queue has refused an earlier message of its convoy, this gives the publish the same
+  /// answer and returns true.
+  bool refuse_if_convoy_stopped(const PublishRequest& publish);
   /// Confirms a settlement by a publish to amq.retry. An accepted one has to be durable first.
   void confirm_settlement(const OwnWord& word, Verdict verdict = Verdict::accepted) {
     confirm(word, verdict, when_stored(verdict == Verdict::accepted));
@@ -141,6 +147,7 @@ class Answers {
     }
     list.push_back({to, range});
   }
+  void stop_convoy(uint32_t convoy, Verdict verdict);
   void send_turn_confirms();
   void send(std::span<const PendingConfirm> confirms);
   void start_batch();

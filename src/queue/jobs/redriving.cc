@@ -393,6 +393,7 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
   letter.body = record.body;
   letter.persistent = record.persistent;
   letter.priority = priority;
+  letter.convoy = convoy_;
   letter.shown_route = as_bytes(route);
   if (!order_.reset_budget) {
     letter.counter =

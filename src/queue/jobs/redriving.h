@@ -9,6 +9,7 @@
 #include "queue/jobs/queue_job.h"
 #include "queue/jobs/redrive_planner.h"
 #include "queue/queue_parts.h"
+#include "tarrymq/runtime/convoy.h"
 
 namespace tarry {
 
@@ -109,6 +110,7 @@ class Redriving final : public QueueJob {
   uint64_t moved_ = 0;
   uint64_t left_ = 0;  // The scan after a restart counts the messages that are still here.
   Pace pace_{queue_, order_.rate};
+  const uint32_t convoy_ = new_convoy();
   std::map<uint64_t, Flight> flights_;
   uint64_t flying_bytes_ = 0;
 };

@@ -13,6 +13,7 @@
 #include "queue/shard/background_work.h"
 #include "queue/shard/publish_gate.h"
 #include "queue/shard/remote_batch.h"
+#include "queue/shard/stopped_convoys.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/scratch_pages.h"
@@ -40,6 +41,7 @@ struct QueueShard::Impl {
   Addresses addresses;
   PublishGate gate;
   BackgroundWork background;
+  StoppedConvoys stopped_convoys;
   uint64_t returns_count = 0;  // due retries that the queues of this shard hold in memory
   size_t ending_count = 0;     // deleted queues that still finish their moves
   Task paused_stop;            // a clean stop waits for those queues, or for late rejections

@@ -106,6 +106,7 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<ShardActor>& actor,
                              .header_bytes = static_cast<uint32_t>(request.header.size()),
                              .ttl_ms = request.ttl_ms,
                              .counter = request.counter,
+                             .convoy = request.convoy,
                              .channel_serial = request.channel_serial,
                              .route_bytes = static_cast<uint16_t>(request.route.size()),
                              .channel = request.channel,
@@ -248,6 +249,7 @@ void RemoteBatch::run(Publishes& entry) {
     request.priority = fields.priority;
     request.hops = fields.hops;
     request.counter = fields.counter;
+    request.convoy = fields.convoy;
     request.ttl_ms = fields.ttl_ms;
     request.has_delivery_count = fields.has_delivery_count;
     request.publish_number = fields.publish_number;

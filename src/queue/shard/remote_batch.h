@@ -110,7 +110,7 @@ class RemoteBatch {
  private:
   struct PublishFields {
     uint64_t publish_number;
-    uint32_t header_bytes, ttl_ms, counter, channel_serial;
+    uint32_t header_bytes, ttl_ms, counter, convoy, channel_serial;
     uint16_t route_bytes, channel;
     uint8_t priority, hops;
     bool persistent, has_delivery_count;

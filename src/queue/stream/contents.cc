@@ -62,6 +62,8 @@ void StreamContents::publish(const PublishRequest& request) {
   // A move is repeated if another of its targets had no room on the disk.
   if (request.origin && log_.files()->holds_move(*request.origin))
     return answers_.confirm(request, Answers::Verdict::accepted, Answers::When::durable);
+  if (request.convoy != 0 && answers_.refuse_if_convoy_stopped(request)) [[unlikely]]
+    return;
   queue_.refresh_time();
   header_.clear();
   append_with_number(header_, request.header, properties, kOffsetHeader, log_.next_offset());

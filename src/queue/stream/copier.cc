@@ -42,6 +42,7 @@ void Copier::send(const StreamRecord& message, const PropertiesView& properties,
   DeadLetter& letter = out.letter;
   letter.body = record.body;
   letter.persistent = true;
+  letter.convoy = convoy_;
   letter.priority = properties.priority;
   const Position at = position_for(message.offset);
   const bool fed = place_.kind == StreamPlaces::Kind::feed;
@@ -66,6 +67,7 @@ void Copier::take_result(StreamParts& parts, uint64_t token, DeadLetterResult re
   Flight& flight = self.flights_.begin()[static_cast<uint32_t>(token) - self.first_flight_];
   flight.result = result;
   --self.unanswered_;
+  if (result == DeadLetterResult::stored_in_part) ++self.in_part;
   self.flying_bytes_ -= flight.bytes;
   const bool no_route = result == DeadLetterResult::no_route || result == DeadLetterResult::cycle;
   if (has_arrived(result)) {
@@ -95,6 +97,7 @@ uint64_t Copier::rewind() {
   for (; !flights_.empty(); flights_.pop_front(), ++first_flight_)
     arrived += has_arrived(flights_.front().result) ? 1 : 0;
   failure.reset();
+  convoy_ = new_convoy();
   cursor = {place_.offset};
   return arrived;
 }

@@ -9,6 +9,7 @@
 #include "queue/dead_letters/outgoing_letter.h"
 #include "queue/stream/stream_job.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/runtime/convoy.h"
 
 namespace tarry {
 
@@ -46,6 +47,7 @@ class Copier {
   std::optional<Failure> failure;  // of the first copy that has not arrived
   /// If it is set, a copy without a route is counted here and is no failure.
   std::optional<uint64_t> unroutable;
+  uint64_t in_part = 0;  // copies that one queue took and another refused
 
  private:
   struct Flight {
@@ -57,6 +59,7 @@ class Copier {
   StreamParts& parts_;
   KeptPlace& place_;
   const uint32_t number_;
+  uint32_t convoy_ = new_convoy();
   Fifo<Flight> flights_;
   uint32_t first_flight_ = 0;  // the lower half of its token
   uint64_t unanswered_ = 0, flying_bytes_ = 0;

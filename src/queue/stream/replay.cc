@@ -40,11 +40,7 @@ bool Replay::step() {
   if (!planned_ && !outcome_) find_some();
   if (copier_) copy_some();
   if (!outcome_ || (copier_ && !copier_->landed())) return false;
-  if (copier_) count_arrived(copier_->rewind());
-  // Whatever else has not arrived had no route, or was dropped before its turn.
-  if (copier_ && outcome_->first == RedriveEnd::completed)
-    progress_->failed.store(matched_ - std::min(matched_, place()->count));
-  copier_.reset();
+  if (copier_) end_copying(outcome_->first, outcome_->second);
   events_.ended(outcome_->first, outcome_->second);
   // The place goes after the end is stored, because a start would otherwise begin again.
   if (KeptPlace* kept = order_.dry_run ? nullptr : place()) {
@@ -168,6 +164,24 @@ void Replay::copy_some() {
              ? "all matching messages that had a route were copied"
              : "all matching messages that the stream still had were copied");
   }
+}
+
+void Replay::end_copying(RedriveEnd how, std::string& reason) {
+  const uint64_t ahead = copier_->rewind();
+  count_arrived(ahead);
+  if (copier_->in_part > 0) {
+    reason +=
+        "; a full queue has missed " + std::to_string(copier_->in_part) + " that other queues took";
+  }
+  if (how == RedriveEnd::completed) {
+    // Whatever else has not arrived had no route, or was dropped before its turn.
+    progress_->failed.store(matched_ - std::min(matched_, place()->count));
+  } else if (place()->offset <= last_match_) {
+    reason += "; to continue, replay from " + std::to_string(place()->offset) + " to " +
+              std::to_string(last_match_);
+    if (ahead > 0) reason += ", which repeats " + std::to_string(ahead) + " that other queues took";
+  }
+  copier_.reset();
 }
 
 void Replay::send(const StreamRecord& message) {

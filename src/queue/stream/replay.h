@@ -39,6 +39,7 @@ class Replay final : public StreamJob {
   void find_some();
   void end_finding();
   void copy_some();
+  void end_copying(RedriveEnd how, std::string& reason);
   void send(const StreamRecord& message);
   void count_arrived(uint64_t count);
 

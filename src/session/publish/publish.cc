@@ -292,6 +292,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
   }
   if (confirms_) {
     request.publish_number = expect_confirm(static_cast<uint32_t>(targets.size()));
+    request.convoy = convoy_;
   } else if (tx_) {
     request.publish_number = ++tx_publish_number_;
     tx_->stores_left += targets.size();

@@ -76,6 +76,9 @@ bool Model::may_accept(int queue, const Copy& copy) const {
 }
 
 bool Model::may_refuse(int queue, const Copy& copy) const {
+  // No message of a redrive overtakes one that was refused (retry-spec 38).
+  if (copy.trip == Trip::redrive && (queues_[copy.queue].redrive_refusers >> queue & 1) != 0)
+    return true;
   if (!rejects_when_full(queue) || !exceeds_limit(queue, &copy)) return false;
   const std::vector<int> next = takers(queue);
   return next.empty() || had_flow(queue) || now() < definition(queue).paused_until ||
@@ -182,7 +185,10 @@ bool Model::refuse(int index, int queue) {
   from.targets &= ~(1 << queue);
   if (from.trip == Trip::publish && progress_[from.request].phase != Progress::kDone)
     ++progress_[from.request].failed;
-  if (from.trip == Trip::redrive) return true;
+  if (from.trip == Trip::redrive) {
+    queues_[from.queue].redrive_refusers |= 1 << queue;
+    return true;
+  }
   from.found_full = from.trip == Trip::release;
   const bool has_source = from.trip != Trip::publish && from.trip != Trip::refused;
   if (declared(queue)[Option::overflow] != kRejectPublishDlx || (has_source && !passes_on(queue)))

@@ -181,7 +181,7 @@ bool Model::redrive(int index, int) {
 bool Model::end_redrive(int number, int) {
   Queue& queue = queues_[number];
   queue.definition.redrive = {};
-  queue.redrive_left = queue.redrive_next = queue.redrive_may_end = 0;
+  queue.redrive_left = queue.redrive_next = queue.redrive_may_end = queue.redrive_refusers = 0;
   for (Copy& copy : copies_) {
     if (copy.queue != number || !alive(copy)) continue;
     if (moving(copy) && copy.trip == Trip::redrive) return false;

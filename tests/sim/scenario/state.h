@@ -92,6 +92,7 @@ struct Queue {
   int abandoned_by = kUnset;  // its last consumer or its owner has left
   int companion_removed = 0;
   int redrive_left = 0, redrive_next = 0, redrive_may_end = 0;
+  int redrive_refusers = 0;  // a bit for each queue that has refused a message of the redrive
   int publishes = 0;  // in this round
   Counters counters;
 };
