@@ -166,11 +166,11 @@ groups:
           summary: "The breakers of {{ $value }} groups of {{ or $labels.queue $labels.instance }} are open."
 
       - alert: TarryMQGroupsHalted
-        expr: tarrymq_queue_groups_halted > 0
+        expr: tarrymq_queue_messages_halted > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} groups of {{ or $labels.queue $labels.instance }} are halted and wait for an operator."
+          summary: "{{ $value }} messages of {{ or $labels.queue $labels.instance }} are halted and wait for an operator."
 
       - alert: TarryMQQueuePaused
         expr: tarrymq_queue_paused > 0

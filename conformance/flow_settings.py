@@ -329,6 +329,20 @@ def test_groups_are_listed_filtered_and_purged(api: Api) -> None:
         api("GET", "q/groups?" + query, status=400)
 
 
+def test_a_halt_has_a_metric_after_its_rule_is_gone(api: Api) -> None:
+    api.rule("strict", "^q$", min=60_000, group_by="header:k", group_order="strict")
+    api.declare("q")
+    with channel_of(api) as channel:
+        channel.basic_publish("", "q", b"m", pika.BasicProperties(delivery_mode=2, headers={"k": 1}))
+        channel.basic_reject(next(channel.consume("q"))[0].delivery_tag, requeue=False)
+        until(lambda: api("GET", "q")["messages_halted"] == 1, "the halt")
+    api("DELETE", "/retry-rules/%2F/strict", status=204)
+    api.broker.stop()
+    api.broker.start()
+    for path, labels in ("/metrics", ""), ("/metrics/per-object", '{vhost="/",queue="q"}'):
+        until(lambda: f"\ntarrymq_queue_messages_halted{labels} 1\n" in api.broker.request("GET", path).body, path)
+
+
 def test_the_routes_refuse_missing_internal_and_ungrouped_queues(api: Api) -> None:
     api.declare("q", RETRY)
     api("PUT", "/exchanges/%2F/later", {"type": "fanout", "arguments": {"x-delayed-exchange": True}}, 201)

@@ -252,7 +252,7 @@ tests:
   - name: TarryMQGroupsHalted
     interval: 1m
     input_series:
-      - {series: 'tarrymq_queue_groups_halted{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
+      - {series: 'tarrymq_queue_messages_halted{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
     promql_expr_test:
       - {eval_time: 15m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
       - eval_time: 25m
