@@ -141,12 +141,27 @@ def test_publish_properties_replace_those_of_the_message(here, there):
 
 
 def test_a_duration_ends_a_shovel_after_a_minute_at_least(own, peer):
-    here = own(LINK_SHIM_TIME_OF_DAY="1")
+    here = own(LINK_SHIM_BROKER_TIME="1")
     here.shovel(dest_uri=peer.uri(), dest_queue="out", src_delete_after_duration=1)
     here.status(state="running")
     here.let_pass(5)
     here.status(state="running")
     here.broker.skip(55)
+    here.ended()
+
+
+def test_a_step_of_the_clock_does_not_end_a_timed_shovel(own):
+    here, day_s = own(LINK_SHIM_BROKER_TIME="1"), 86400
+    here.shovel(dest_queue="out", src_delete_after_duration=3600)
+    since_ms = here.status(state="running")["connected_since"]
+    here.broker.step_clock(day_s)
+    here.let_pass(1)
+    assert here.status(state="running")["connected_since"] == pytest.approx(since_ms + day_s * 1000, abs=60_000)
+    here.broker.stop()
+    here.broker.start()
+    here.fill("q", [b"m"])
+    here.status(forwarded=1)
+    here.broker.skip(3600)
     here.ended()
 
 

@@ -44,7 +44,7 @@ class LinkBroker(Broker):
         self.skipped_ms = 0
         Path(self.dir, "hosts").mkdir()
         Path(self.dir, "connects").touch()
-        Path(self.dir, "skipped").write_bytes(bytes(8))
+        Path(self.dir, "skipped").write_bytes(bytes(16))
         self.environment = {**preload(self, "fault/link_shim.c"), "LINK_SHIM_DIR": self.dir,
                             "http_proxy": "", "https_proxy": "", **variables}
 
@@ -66,6 +66,11 @@ class LinkBroker(Broker):
         self.skipped_ms += round(seconds * 1000)
         with open(Path(self.dir, "skipped"), "r+b") as file:
             file.write(struct.pack("=q", self.skipped_ms))
+
+    def step_clock(self, seconds: int) -> None:
+        """Sets the broker's time of day ahead. Under libfaketime, links do not run after such a step."""
+        with open(Path(self.dir, "skipped"), "r+b") as file:
+            file.write(struct.pack("=qq", self.skipped_ms, seconds))
 
 
 class Site(contextlib.ExitStack):

@@ -226,7 +226,7 @@ void BrokerTarget::hold(MessagePtr message, bool stops_all, const std::string& w
   if (held_.empty()) {
     pause_ms_ = std::clamp(pause_ms_ * 2, kPauseMinMs, kPauseMaxMs);
     next_attempt_ms_ = monotonic_ms() + pause_ms_;
-    run_.status.next_attempt_ms = static_cast<uint64_t>(time_of_day_ms() + pause_ms_);
+    run_.status.next_attempt_ms = run_.shared.host.broker_ms() + static_cast<uint64_t>(pause_ms_);
     run_.note(why);
   }
   stopped_ = stopped_ || stops_all;

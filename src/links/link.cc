@@ -81,7 +81,7 @@ Link::~Link() = default;
 
 void Link::set_state(State state, std::string reason) {
   if (state != status_.state || status_.changed_ms == 0)
-    status_.changed_ms = static_cast<uint64_t>(time_of_day_ms());
+    status_.changed_ms = shared_.host.broker_ms();
   status_.state = state;
   status_.reason = std::move(reason);
   status_.waiting_for.clear();
@@ -209,7 +209,7 @@ void Link::advance(int64_t now_ms) {
     if (!wanted_.queue || status_.state == State::terminated)
       log_for("links")->info("{} is running", run.label());
     set_state(State::running);
-    status_.connected_since_ms = static_cast<uint64_t>(time_of_day_ms());
+    status_.connected_since_ms = shared_.host.broker_ms();
     if (wanted_.record.started_ms == 0) {
       wanted_.record.started_ms = status_.connected_since_ms;
       save();
@@ -219,7 +219,7 @@ void Link::advance(int64_t now_ms) {
   }
   const auto life_ms = run.definition.ends_after_ms;
   if (life_ms && ends_->announced &&
-      time_of_day_ms() >= static_cast<int64_t>(wanted_.record.started_ms) + *life_ms)
+      shared_.host.broker_ms() >= wanted_.record.started_ms + static_cast<uint64_t>(*life_ms))
     run.done = true;
   if (run.done || now_ms >= ends_->patience_end_ms) run.finishing = true;
   if (!run.finishing) return;
@@ -259,12 +259,12 @@ void Link::end_run(int64_t now_ms) {
       run.hurries ? backoff_ms(std::min(delay_ms, hurry_ms), 0) : backoff_ms(delay_ms, failures_);
   next_attempt_ms_ = delay_ms == 0 ? kNever : now_ms + wait_ms;
   if (delay_ms != 0 && !status_.paused)
-    status_.next_attempt_ms = static_cast<uint64_t>(time_of_day_ms() + wait_ms);
+    status_.next_attempt_ms = shared_.host.broker_ms() + static_cast<uint64_t>(wait_ms);
 }
 
 void Link::measure(int64_t now_ms) {
   if (std::exchange(seen_count_, status_.forwarded) != status_.forwarded)
-    status_.last_message_ms = static_cast<uint64_t>(time_of_day_ms());
+    status_.last_message_ms = shared_.host.broker_ms();
   if (now_ms < measured_ms_ + 1000) return;
   const uint64_t count = status_.forwarded - std::exchange(measured_count_, status_.forwarded);
   status_.rate = static_cast<double>(count) * 1000 /

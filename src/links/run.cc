@@ -30,7 +30,7 @@ void Run::note(const std::string& error) {
   std::string shown = printable(error, kErrorBytesMax);
   if (shown != status.last_error) shared.log.warn(label() + ": " + shown);
   status.last_error = std::move(shown);
-  status.last_error_ms = static_cast<uint64_t>(time_of_day_ms());
+  status.last_error_ms = shared.host.broker_ms();
 }
 
 std::string Run::label() const {

@@ -13,6 +13,7 @@
 
 namespace tarry::links {
 
+/// This is for instants that a peer reads or sends. It can step, so it measures no duration.
 int64_t time_of_day_ms();
 
 /// What all links share. Like everything in this namespace, it belongs to the links' thread.

@@ -72,6 +72,20 @@ def instants(broker: Broker, step_s: int, restart: bool) -> None:
     during_test("the time in x-death", receive(wire, 1)[0].headers["x-death"][0]["time"] * 1000)
 
 
+def timed_pause(broker: Broker) -> None:
+    clock = FakeClock(broker.dir)
+    broker.environment = clock.environment()
+    broker.start().api(QUEUE, {"durable": True}, "PUT")
+    broker.api(QUEUE + "/pause", {"duration": DELAY_MS}, "PUT")
+    end_ms = broker.api(QUEUE + "/flow")["pause"]["until"]
+    clock.set(DAY_S)
+    broker.stop()
+    pause = broker.start().api(QUEUE + "/flow")["pause"]
+    check(pause and abs(pause["until"] - end_ms - DAY_S * 1000) < 60_000, f"the pause is {pause}")
+    broker.api(QUEUE + "/pause", {"duration": 1}, "PUT")
+    until(lambda: not broker.api(QUEUE + "/flow")["paused"], "a pause that began after the step does not end")
+
+
 def suspend(broker: Broker) -> None:
     broker.environment = preload(broker, "crash/suspend_shim.c")
     wire = connect(broker.start())
@@ -91,6 +105,7 @@ def suspend(broker: Broker) -> None:
 CASES: dict[str, Callable[[Broker], None]] = {
     "instants after a step forward": lambda broker: instants(broker, DAY_S, False),
     "instants after a step back and a restart": lambda broker: instants(broker, -DAY_S, True),
+    "a step does not end a timed pause": timed_pause,
     "delays and TTLs run during a suspend": suspend,
 }
 

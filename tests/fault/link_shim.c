@@ -4,7 +4,8 @@
  *               the file is empty, lookups wait. Only localhost needs no file.
  *   connects    Gets the line "passed ADDRESS PORT" or "stopped ADDRESS PORT" for each connect().
  *   skipped     The milliseconds by which the links' steady clock is ahead, as a 64-bit number.
- * With LINK_SHIM_TIME_OF_DAY, their time of day is ahead by as much.
+ *               A second one has the seconds by which the time of day is ahead for all threads.
+ * With LINK_SHIM_BROKER_TIME, the links' broker time moves with their steady clock.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -25,7 +26,7 @@
 
 enum { kFirstTestPort = 10000, kLongestWaitNs = 20000000 };
 static const volatile int64_t* skipped_ms;
-static int moves_time_of_day;
+static int moves_broker_time;
 
 static int open_file(const char* folder, const char* name, int flags) {
   char path[1024];
@@ -91,7 +92,8 @@ static int runs_links(void) {
 
 int clock_gettime(clockid_t id, struct timespec* out) {
   int result = (int)syscall(SYS_clock_gettime, id, out);
-  int moves = id == CLOCK_MONOTONIC || (id == CLOCK_REALTIME && moves_time_of_day);
+  if (result == 0 && id == CLOCK_REALTIME && skipped_ms) out->tv_sec += skipped_ms[1];
+  int moves = id == CLOCK_MONOTONIC || (id == CLOCK_BOOTTIME && moves_broker_time);
   if (result == 0 && moves && runs_links()) {
     int64_t ns = out->tv_sec * 1000000000LL + out->tv_nsec + *skipped_ms * 1000000;
     *out = (struct timespec){ns / 1000000000, ns % 1000000000};
@@ -111,8 +113,8 @@ int timerfd_settime(int fd, int flags, const struct itimerspec* value, struct it
 
 __attribute__((constructor)) static void begin(void) {
   int file = open_file("", "skipped", O_RDONLY);
-  skipped_ms = mmap(NULL, sizeof *skipped_ms, PROT_READ, MAP_SHARED, file, 0);
-  moves_time_of_day = getenv("LINK_SHIM_TIME_OF_DAY") != NULL;
+  skipped_ms = mmap(NULL, 2 * sizeof *skipped_ms, PROT_READ, MAP_SHARED, file, 0);
+  moves_broker_time = getenv("LINK_SHIM_BROKER_TIME") != NULL;
   if (skipped_ms == MAP_FAILED) abort();
   close(file);
 }

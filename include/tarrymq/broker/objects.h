@@ -82,7 +82,7 @@ struct RetryRuleInfo {
 };
 /// Returns the retry and flow settings of a rule by their names.
 FieldTable values_of(const RetryRuleInfo& rule);
-/// The pause of a queue (flow-spec 38). Its instants are the time of day.
+/// The pause of a queue (flow-spec 38). It began at a time of day, and ends in broker time.
 struct Pause {
   std::string note{};
   uint64_t since_ms = 0;

@@ -33,6 +33,8 @@ struct WantedLink {
 class LinkHost {
  public:
   virtual ~LinkHost() = default;
+  /// Returns broker time, which does not follow steps of the system's clock.
+  virtual uint64_t broker_ms() = 0;
   /// Is cheap, and changes whenever wanted_links() may.
   virtual uint64_t link_changes() = 0;
   virtual std::vector<WantedLink> wanted_links() = 0;

@@ -27,7 +27,7 @@ struct LinkRecord {
   std::string owner{};
   std::string id{};  // It is random, and stays when the parameter is replaced.
   bool paused = false;
-  uint64_t started_ms = 0;              // the time of day at which it first ran, or 0
+  uint64_t started_ms = 0;              // the broker time at which it first ran, or 0
   std::optional<uint64_t> remaining{};  // messages, if it ends by itself
   bool held = false;      // It is paused because the data is a copy, whatever `paused` says.
   uint64_t revision = 0;  // It is not stored. It tells a parameter from the one that it replaced.

@@ -12,8 +12,8 @@ struct LinkPlace {
   bool operator==(const LinkPlace&) const = default;
 };
 
-/// What a link shows of itself. It holds no password. Instants are the time of day in milliseconds,
-/// and 0 stands for none.
+/// What a link shows of itself. It holds no password. Instants are broker time in milliseconds,
+/// which LinkOperations::list() converts to the time of day, and 0 stands for none.
 struct LinkStatus {
   /// A delivery to a URL is a shovel.
   enum class Kind : uint8_t { shovel, federation };

@@ -94,7 +94,7 @@ class FlowManager final : public FlowOperations {
              if (auto allowed = check_flow_format(core_); pause && !allowed) return allowed;
              const auto present = flow_info(entry, core_.clock).pause;
              if (pause && present) pause->since_ms = present->since_ms;
-             entry.changed_flow().set_pause(std::move(pause), core_.clock);
+             entry.changed_flow().set_pause(std::move(pause));
              definition::put_queue(entry, batch);
              return {};
            });

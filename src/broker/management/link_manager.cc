@@ -114,8 +114,17 @@ std::vector<LinkStatus> LinkManager::list(const Scope& scope) {
   RegistryReader(core_).each_vhost(scope, [&](const Vhost& vhost) { vhosts.insert(vhost.name); });
   std::vector<LinkStatus> all = links->list();
   std::erase_if(all, [&](const LinkStatus& link) { return !vhosts.contains(link.vhost); });
+  const TimeOfDay day = day_.read(core_.clock);
+  for (LinkStatus& link : all) {
+    for (uint64_t* ms : {&link.changed_ms, &link.last_error_ms, &link.next_attempt_ms,
+                         &link.connected_since_ms, &link.last_message_ms}) {
+      if (*ms != 0) *ms = day.from_broker_ms(*ms);
+    }
+  }
   return all;
 }
+
+uint64_t LinkManager::broker_ms() { return core_.clock.wall_now().floor_ms(); }
 
 bool LinkManager::restart(LinkStatus::Kind kind, const std::string& vhost,
                           const std::string& name) {

@@ -7,6 +7,7 @@
 #include "broker/core.h"
 #include "tarrymq/broker/management/links.h"
 #include "tarrymq/links/links.h"
+#include "tarrymq/runtime/time_of_day.h"
 
 namespace tarry {
 
@@ -35,6 +36,7 @@ class LinkManager final : public LinkOperations, private LinkHost {
                                            const std::optional<std::string>& reader) override;
 
  private:
+  uint64_t broker_ms() override;
   uint64_t link_changes() override;
   std::vector<WantedLink> wanted_links() override;
   void save_shovel(const WantedLink& shovel, Task stored) override;
@@ -50,6 +52,7 @@ class LinkManager final : public LinkOperations, private LinkHost {
   ParameterInfo* shovel_parameter(const std::string& vhost, const std::string& name);
 
   Core& core_;
+  TimeOfDayMeter day_;
   std::mutex mutex_;                    // guards the next two
   std::optional<LinkOptions> options_;  // between the start and the stop
   std::unique_ptr<Links> links_;

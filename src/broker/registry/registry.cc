@@ -13,7 +13,6 @@
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_memory.h"
 #include "tarrymq/runtime/invariant.h"
-#include "tarrymq/runtime/time_of_day.h"
 
 namespace tarry {
 namespace {
@@ -50,11 +49,9 @@ bool is_reserved_name(std::string_view name) { return name.starts_with("amq."); 
 
 bool is_system_exchange(std::string_view name) { return name.empty() || is_reserved_name(name); }
 
-void QueueFlow::set_pause(std::optional<Pause> given, const Clock& clock) {
+void QueueFlow::set_pause(std::optional<Pause> given) {
   pause = std::move(given);
-  pause_ends_ms = pause ? UINT64_MAX : 0;
-  if (pause && pause->until_ms)
-    pause_ends_ms = TimeOfDayMeter().read(clock).to_broker_ms(*pause->until_ms);
+  pause_ends_ms = pause ? pause->until_ms.value_or(UINT64_MAX) : 0;
   pause_claim.set(pause ? sizeof *this + pause->note.size() : 0);
 }
 

@@ -55,7 +55,7 @@ struct QueueFlow {
   MemoryClaim pause_claim{process_memory.definitions}, exceptions_claim{process_memory.definitions};
 
   FlowValues rule_values() const { return rule ? rule->info.flow : FlowValues(); }
-  void set_pause(std::optional<Pause> given, const Clock& clock);
+  void set_pause(std::optional<Pause> given);
   void set_exceptions(GroupExceptions all);
 };
 

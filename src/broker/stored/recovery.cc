@@ -341,9 +341,8 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   r.entry->retry_override = SharedValue(stored.retry_override);
   if (!stored.flow_override.empty()) r.entry->changed_flow().changes = stored.flow_override;
   const bool pause_has_ended = stored.pause && stored.pause->until_ms.value_or(UINT64_MAX) <=
-                                                   core_.clock.system_now().floor_ms();
-  if (stored.pause && !pause_has_ended)
-    r.entry->changed_flow().set_pause(stored.pause, core_.clock);
+                                                   core_.clock.wall_now().floor_ms();
+  if (stored.pause && !pause_has_ended) r.entry->changed_flow().set_pause(stored.pause);
   r.has_changed =
       pause_has_ended || (!stored.heeds_flow_arguments && !r.entry->ignores_flow_arguments &&
                           needs_flow_format(r.entry->arguments));

@@ -27,7 +27,8 @@ std::string time_in_words(uint64_t ms) {
 Json held_json(const FlowInfo& info, TimeOfDay day) {
   if (const auto& pause = info.pause) {
     return "The queue is paused" +
-           (pause->until_ms ? " until " + time_in_words(*pause->until_ms) : "") +
+           (pause->until_ms ? " until " + time_in_words(day.from_broker_ms(*pause->until_ms))
+                            : "") +
            (pause->note.empty() ? "." : ", with the note \"" + printable(pause->note) + "\".");
   }
   if (info.look.breaker.open) {
@@ -100,9 +101,10 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
   for (const auto& [key, reason] : info.skipped)
     out["skipped"].push_back({{"setting", key->name}, {"reason", key->name + (" " + reason)}});
   if (const auto& pause = info.pause) {
-    out["pause"] = {{"note", pause->note.empty() ? Json() : Json(pause->note)},
-                    {"since", pause->since_ms},
-                    {"until", pause->until_ms ? Json(*pause->until_ms) : Json()}};
+    out["pause"] = {
+        {"note", pause->note.empty() ? Json() : Json(pause->note)},
+        {"since", pause->since_ms},
+        {"until", pause->until_ms ? Json(day.from_broker_ms(*pause->until_ms)) : Json()}};
   }
   return out;
 }
@@ -169,6 +171,8 @@ void pause_queue(Context& context, std::shared_ptr<Request> request, Responder r
       reader.fail("'until' must be in the next 49 days: " + std::string(kInstantForm));
   }
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  if (pause.until_ms)
+    pause.until_ms = context.broker.node->time_of_day().to_broker_ms(*pause.until_ms);
   context.broker.flows->put_pause(queue_request(*request), std::move(pause),
                                   no_content(std::move(responder)));
 }
