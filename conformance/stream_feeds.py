@@ -236,7 +236,7 @@ def test_a_message_above_the_size_limit_keeps_its_turn(broker: Broker, writer: W
 
 def test_a_full_queue_gets_its_place_back_after_a_kill(broker: Broker, writer: Writer) -> None:
     writer.stream().add(numbered(range(3000))).queue("q", **FED)
-    shows(broker, "q", messages_ready=1000)
+    stands_at(broker, "q", 1000)
     broker.kill()
     stands_at(broker.start(), "q", 1000)
     gives(broker, range(3000))
