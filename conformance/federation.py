@@ -159,6 +159,22 @@ def test_F3_a_key_that_waits_does_not_hold_up_the_others(here, there):
     there.holds("q", 0, consumers=0)
 
 
+def test_F3_an_open_breaker_gets_a_new_message_to_probe_with(here, there):
+    there.fill("q", [*numbered(8), b"healthy"])
+    here.declare("q", keys(x_delayed_retry_min=1, x_delayed_retry_multiplier=1, x_breaker_failures=2,
+                           x_breaker_probe_max=50))
+    here.upstream("u", there.uri())
+    here.policy(federation_upstream="u")
+    client = here.consumer("q", 1)
+
+    def is_healthy():
+        delivery = client.next(Delivery)
+        client.nack(1, delivery.tag, requeue=True)
+        return delivery.body == b"healthy"
+
+    until(is_healthy, "the healthy message stays upstream")
+
+
 @pytest.mark.parametrize("limit, most", [({"x_max_length": 20}, 10), ({"x_max_length_bytes": 1000}, 5)], ids=str)
 def test_F3_what_is_fetched_behind_a_waiting_key_stays_below_a_length_limit(here, there, limit, most):
     behind_a_waiting_key(here, there, 50, **limit)

@@ -164,6 +164,62 @@ def test_a_key_that_waits_does_not_hold_up_the_keys_behind_it(broker: Broker, wr
     assert numbers(worker.take(1)) == [3500]
 
 
+def holds_back(broker: Broker, count: int) -> None:
+    until(lambda: broker.api(path("q", "flow"))["held_back"] == count, lambda: str(broker.api(path("q", "flow"))))
+
+
+@pytest.mark.parametrize("flow, held", [({}, 0), ({"group_order": "keep"}, 1199), ({"group_limit": 3}, 1197),
+                                        ({"group_rate": "1/h"}, 1199), ({"rate_limit": "1/h burst 5"}, 1196)], ids=str)
+def test_a_small_tenant_is_second(broker: Broker, writer: Writer, flow: dict[str, object], held: int) -> None:
+    writer.stream().queue("q", **FED, group_by="header:key", **flow)
+    writer.add(numbered(range(1200)), headers={"key": "large"}).add(numbered([1200]), headers={"key": "small"})
+    shows(broker, "q", messages_ready=1201)
+    until(lambda: broker.api(path("q", "flow"))["unsorted"] == 0, "the messages are not sorted")
+    holds_back(broker, held)
+    assert numbers([writer.get("q"), writer.get("q")]) == [0, 1200]
+
+
+def test_a_queue_that_is_full_of_a_paused_key_says_so_and_goes_on_with_room(broker: Broker, writer: Writer) -> None:
+    broker.api("policies/%2F/short", {"pattern": "^q$", "definition": {"max-length": 10}}, "PUT")
+    writer.stream().queue("q", **FED, group_by="header:key")
+    broker.api(path("q", "groups", "away"), {"paused": True}, "PUT")
+    writer.add(numbered(range(1200)), headers={"key": "away"}).add(numbered([1200, 1201]), headers={"key": "here"})
+    broker.logged("is full with 10 messages")
+    broker.api("policies/%2F/short", {"pattern": "^q$", "definition": {"max-length": 1201}}, "PUT")
+    assert numbers(until(lambda: writer.get("q"), "nothing is fed") for _ in range(2)) == [1200, 1201]
+    holds_back(broker, 1200)
+    broker.api(path("q", "groups", "away"), {"limit": 200}, "PUT")
+    holds_back(broker, 1000)
+
+
+@pytest.mark.parametrize("flow", [{}, {"group_by": "header:key", "group_order": "keep"}], ids=str)
+def test_a_probe_finds_the_healthy_message_in_the_stream(broker: Broker, writer: Writer, flow: dict[str, str]) -> None:
+    writer.stream().queue("q", **FED, delayed_retry_min=HOUR_MS, breaker_failures=2, breaker_probe_max=20, **flow)
+    for key in "abc":
+        writer.add([b"bad"] * 400, headers={"key": key})
+    worker = Reader(broker, queue="q", prefetch=1)
+    for _ in range(2):
+        worker.nack(1, worker.take(1)[0].tag)
+    [probe] = worker.take(1)
+    writer.add([b"good"], headers={"key": "d"})
+    shows(broker, "q", messages_ready=1198)
+    for _ in range(2):
+        if probe.body == b"bad":
+            worker.nack(1, probe.tag)
+            [probe] = worker.take(1)
+    assert probe.body == b"good"
+
+
+def test_suspects_do_not_keep_new_messages_from_other_workers(broker: Broker, writer: Writer) -> None:
+    writer.stream().queue("q", **FED, isolate_suspects=True, max_length=10).add(numbered(range(8)))
+    worker = Reader(broker, queue="q")
+    worker.take(8)
+    worker.close()
+    holds_back(broker, 7)
+    writer.add(numbered(range(8, 20)))
+    until(lambda: writer.depth(1, "q") >= 10, "nothing is fed")
+
+
 def test_priorities_order_what_has_been_fed(broker: Broker, writer: Writer) -> None:
     writer.stream()
     for number in range(9):
@@ -243,7 +299,7 @@ def test_a_full_queue_gets_its_place_back_after_a_kill(broker: Broker, writer: W
 
 
 def test_a_paused_queue_goes_on_where_it_was(broker: Broker, writer: Writer) -> None:
-    writer.stream().queue("q", **FED, group_by="routing-key")
+    writer.stream().queue("q", **FED)
     broker.api(path("q", "pause"), {}, "PUT")
     worker = Reader(broker, queue="q")
     writer.add(numbered(range(3000)))

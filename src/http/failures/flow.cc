@@ -82,6 +82,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
            {"groups_halted", info.numbers[Figure::groups_halted]},
            {"groups_breaker_open", info.numbers[Figure::groups_breaker_open]},
            {"without_key", info.look.without_key},
+           {"held_back", info.numbers[Figure::held_back]},
            {"unsorted", info.numbers[Figure::unsorted]},
            {"suspects", info.numbers[Figure::suspects]},
            {"exceptions", info.exceptions},

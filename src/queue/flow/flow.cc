@@ -25,7 +25,7 @@ void configure_lane(Lane& lane, const FlowSettings& settings) {
 
 struct FlowFigures {
   GroupTurns::Counts counts{};
-  uint64_t breaker_open = 0, paused = 0, unsorted = 0, suspects = 0;
+  uint64_t breaker_open = 0, paused = 0, unsorted = 0, suspects = 0, held_back = 0;
 };
 
 void publish(QueueFigures& figures, const FlowFigures& flow) {
@@ -36,6 +36,7 @@ void publish(QueueFigures& figures, const FlowFigures& flow) {
   figures.set(Figure::paused, flow.paused);
   figures.set(Figure::unsorted, flow.unsorted);
   figures.set(Figure::suspects, flow.suspects);
+  figures.set(Figure::held_back, flow.held_back);
 }
 
 }  // namespace
@@ -164,6 +165,33 @@ bool Flow::may_deliver() const {
   return groups_ ? groups_->may_deliver() : lanes_.highest_ready() || !suspects_.ready().empty();
 }
 
+Deliverable Flow::deliverable() const {
+  const uint64_t ready = lanes_.ready();
+  Deliverable now;
+  if (groups_) {
+    now.messages = std::min(ready, groups_->turns().counts().deliverable);
+    now.starved = !groups_->turns().has_turn_besides_suspects();
+  } else {
+    const uint64_t others = ready - std::min<uint64_t>(ready, suspects_.ready().size());
+    now.messages = std::min(ready, others + 1);
+    now.starved = others == 0;
+  }
+  if (breaker_.is_open()) {
+    now.messages = std::min<uint64_t>(now.messages, 1);
+    now.starved = !has_new_probe();
+  }
+  if (settings().rate) now.messages = std::min<uint64_t>(now.messages, settings().rate->burst);
+  if (!may_deliver()) now.messages = 0;
+  const auto is_queue = [](const KeySource& one) { return one.kind == KeySource::Kind::queue; };
+  // Nothing overtakes in a single group with order.
+  if (has_groups() && settings().group_order != GroupOrder::none &&
+      std::ranges::all_of(*settings().group_by, is_queue))
+    return {now.messages};
+  if (paused() || (groups_ && !groups_->all_sorted())) now.starved = false;
+  now.chooses = has_groups() || breaker_.is_open();
+  return now;
+}
+
 /// While the breaker is open, a suspect goes only if there is no other probe (flow-spec 28).
 bool Flow::suspect_waits() const {
   if (groups_) {
@@ -235,9 +263,9 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
   next_ms == UINT64_MAX ? timer_.cancel() : queue_.schedule_at(timer_, next_ms);
 
   const uint64_t sorted = !groups_ || groups_->all_sorted() ? messages : groups_->member_count();
-  publish(queue_.figures(),
-          {groups_ ? groups_->turns().counts() : GroupTurns::Counts{}, breaker_.is_open(), paused(),
-           messages - std::min(messages, sorted), suspects_.count()});
+  publish(queue_.figures(), {groups_ ? groups_->turns().counts() : GroupTurns::Counts{},
+                             breaker_.is_open(), paused(), messages - std::min(messages, sorted),
+                             suspects_.count(), lanes_.ready() - deliverable().messages});
 }
 
 // -- Settlements and the queue's breaker
@@ -313,6 +341,16 @@ void Flow::close_breakers() {
 void Flow::note_halt(std::string_view key) {
   warn("has halted " + group_in_log(*settings().group_by, printable(key)) +
        " until an operator redelivers, dead-letters or drops its oldest message");
+}
+
+void Flow::note_stopped_feed() {
+  constexpr uint64_t kHourMs = 3'600'000;
+  if (queue_.now_ms() < next_feed_warning_ms_) return;
+  next_feed_warning_ms_ = queue_.now_ms() + kHourMs;
+  queue_.home.impl().log->warn(
+      "{} is full with {} messages ({} bytes) that it holds back, so all others wait in its "
+      "stream; a higher max-length or max-length-bytes lets them in",
+      queue_.label(), lanes_.ready(), lanes_.ready_bytes());
 }
 
 FlowLook Flow::look() const {

@@ -51,10 +51,8 @@ class Flow {
   void prepare();
   /// Returns true if some connection could get a message now.
   bool may_deliver() const;
-  /// Returns true if each ready message waits for its own group, so that others could go.
-  bool waits_only_for_groups() const {
-    return groups_ && groups_->all_sorted() && !groups_->may_deliver() && held_until_ms() == 0;
-  }
+  /// Feeds, federation links and the figures all go by this.
+  Deliverable deliverable() const;
   /// Finds the message that this connection may get. After Fetch::pending, a turn follows.
   Fetch next(ConnectionId connection, Pick& pick);
   /// A get has the consumer 0.
@@ -65,6 +63,8 @@ class Flow {
   Return note_settled(uint8_t lane, const Position& position, ConsumerId consumer, Ending ending,
                       std::string_view error = {});
   void note_halt(std::string_view key);
+  /// The queue is starved, but has no room for more from its stream.
+  void note_stopped_feed();
   /// Sets the timer and the figures. `messages` are ready, unacknowledged or waiting.
   /// The `planned` ones among them keep no breaker open.
   void end_turn(uint64_t messages, uint64_t planned);
@@ -122,7 +122,7 @@ class Flow {
   std::unique_ptr<Groups> groups_;
   uint64_t index_number_ = 0;
   uint64_t loads_before_pass_ = 0;
-  uint64_t next_warning_ms_ = 0;
+  uint64_t next_warning_ms_ = 0, next_feed_warning_ms_ = 0;
   LazyTimer timer_;
 };
 

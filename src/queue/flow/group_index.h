@@ -51,9 +51,10 @@ struct Group {
   Ref first;                       // the first member of its first list
   std::array<Links, 2> links;      // The second is for Line::suspects.
   uint32_t streak;                 // names the present streak; 0 if there is none
+  uint16_t allowance;              // how many deliveries it may have now; UINT16_MAX for any number
   uint8_t failures;                // in that streak
-  uint8_t gate_rounds;             // how many syncs it has waited for in a row
-  bool gate_again, in_use : 1;
+  uint8_t gate_rounds : 3;         // how many syncs it has waited for in a row
+  bool gate_again : 1, in_use : 1;
   bool has_failed : 1;  // since its last success
   uint8_t key_bytes;  // 0 for the messages without a key
   std::array<char, 35> key;
@@ -65,6 +66,10 @@ struct Group {
     return count(Member::waiting) + count(Member::halted) + count(Member::planned);
   }
   uint32_t messages() const { return count(Member::ready) + count(Member::unacked) + delayed(); }
+  uint32_t deliverable() const {
+    const uint32_t ready = count(Member::ready);
+    return allowance == UINT16_MAX || ready < allowance ? ready : allowance;
+  }
   Line line() const { return links[0].line; }
 };
 

@@ -52,6 +52,7 @@ void GroupTurns::set_state(Member& member, Member::State state) {
   const auto tally = [&](uint64_t sign) {
     counts_.groups += sign * (group.key_bytes > 0 && group.messages() > 0);
     counts_.without_key += sign * (group.key_bytes == 0 ? group.messages() : 0);
+    counts_.deliverable += sign * group.deliverable();
     counts_.halted += sign * (group.key_bytes > 0 && group.count(Member::halted) > 0);
   };
   tally(UINT64_MAX);
@@ -67,23 +68,34 @@ GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
   const GroupException* exception = exception_of(group);
   if (exception && exception->paused) return {GroupState::paused};
   const uint32_t unacked = group.count(Member::unacked);
+  uint64_t allowance = UINT64_MAX;
   if (is_ordered(group)) {
     if (group.first && index_.see_member(group.first).state >= Member::waiting)
       return {GroupState::retrying};
     if (unacked > 0) return {GroupState::busy};
+    allowance = 1;
   } else if (group.key_bytes > 0) {
     const auto& limit = exception && exception->limit ? exception->limit : settings().group_limit;
     if (limit && unacked >= *limit) return {GroupState::busy};
+    if (limit) allowance = *limit - unacked;
   }
   if (group.first == 0 || purging_.contains(group.hash)) return {GroupState::idle};
   const auto& rate = rate_of(group);
   uint64_t until_ms = rate ? group.bucket.wait_until_ms(*rate, queue_.time()) : 0;
+  if (rate) allowance = std::min<uint64_t>(allowance, rate->burst);
   if (breaker_is_open(group)) {
+    allowance = 1;
     const Ref probe = next_of(group, Want::usual);
     const bool is_new = probe && index_.see_member(probe).is_new;
     until_ms = std::max(until_ms, group.breaker.wait_until_ms(settings(), queue_.now_ms(), is_new));
   }
-  return {until_ms == 0 ? GroupState::ready : GroupState::rate, until_ms};
+  return {until_ms == 0 ? GroupState::ready : GroupState::rate, until_ms, allowance};
+}
+
+void GroupTurns::allow(Group& group, uint64_t deliveries) {
+  counts_.deliverable -= group.deliverable();
+  group.allowance = static_cast<uint16_t>(std::min<uint64_t>(deliveries, UINT16_MAX));
+  counts_.deliverable += group.deliverable();
 }
 
 /// Returns the member that a group gives for `want`, or 0. Nothing may hold the group back.
@@ -114,7 +126,7 @@ void GroupTurns::review(Ref ref) {
     close_breaker(group);
   if (group.line() == Line::gated) {
     if (group.count(Member::ready) > 0) awaited_ = queue_.store.ticket();
-    return;
+    return allow(group, 0);
   }
   Hold hold = hold_of(group);
   Line line = Line::none;
@@ -128,6 +140,7 @@ void GroupTurns::review(Ref ref) {
   }
   if (line != Line::fresh || group.line() != Line::failed) index_.stand_in(ref, line);
   index_.stand_with_suspects(ref, with_suspects);
+  allow(group, line != Line::none ? hold.allowance : uint64_t{with_suspects});
   if (group.messages() == 0) {
     const auto& rate = rate_of(group);
     hold.until_ms = rate ? group.bucket.needed_until_ms(*rate, queue_.time()) : 0;
@@ -170,8 +183,8 @@ void GroupTurns::open_gates() {
     if (--gates_.front().groups == 0) gates_.pop_front();
     index_.stand_in(ref, Line::none);
     Group& group = index_.group(ref);
-    const bool again =
-        std::exchange(group.gate_again, false) && ++group.gate_rounds < kGateRoundsMax;
+    const bool again = group.gate_again && ++group.gate_rounds < kGateRoundsMax;
+    group.gate_again = false;
     if (!again || !wait_for_sync(ref)) group.gate_rounds = 0;
     review(ref);
     pages_.trim();

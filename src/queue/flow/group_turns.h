@@ -42,6 +42,7 @@ class GroupTurns {
   };
   struct Counts {
     uint64_t groups = 0, halted = 0, breakers_open = 0, without_key = 0;
+    uint64_t deliverable = 0;  // the ready messages that their groups would let go now
   };
 
   GroupTurns(QueueContext& queue, WorkShare& work, ScratchPages& pages, GroupIndex& index)
@@ -103,6 +104,7 @@ class GroupTurns {
   struct Hold {
     GroupState state = GroupState::ready;
     uint64_t until_ms = 0;  // 0 if it waits for an event
+    uint64_t allowance = 0;  // the deliveries that it may have once it is ready
   };
   struct Gate {
     Ticket ticket;
@@ -117,6 +119,7 @@ class GroupTurns {
   }
   void close_breaker(Group& group);
   Hold hold_of(const Group& group);
+  void allow(Group& group, uint64_t deliveries);
   Ref next_of(const Group& group, Want want);
   Ref next_with_new(Want want);
   Ref next_in_line(Want want);

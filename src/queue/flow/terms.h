@@ -31,6 +31,15 @@ struct Pick {
   uint64_t message() const { return message_id(lane->number, head.fetched.position); }
 };
 
+/// What a queue could deliver now, if its consumers had room for everything.
+struct Deliverable {
+  uint64_t messages = 0;  // A rate that lets one go counts with its whole burst.
+  /// A message that the queue does not have yet might go before all that are ready.
+  bool starved = false;
+  /// The queue chooses among all ready messages, so a late one may be next.
+  bool chooses = false;
+};
+
 /// What becomes of a message that comes back.
 struct Return {
   bool free = false, delayed = false;

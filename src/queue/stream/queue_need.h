@@ -8,6 +8,18 @@
 
 namespace tarry {
 
+/// How many ready messages a fed queue collects (docs/streams.md).
+struct FeedSizes {
+  struct Size {
+    uint64_t messages, bytes;
+  };
+  Size plain{1000, 8 << 20};
+  Size choosing{100'000, 256 << 20};           // Federation links stop there too.
+  Size starved{1'000'000, uint64_t{4} << 30};  // A length limit replaces it.
+};
+/// Only tests change it, before any shard runs.
+inline FeedSizes feed_sizes;
+
 /// The arguments of QueueHandle::await_need().
 struct NeedWaiter {
   uint64_t bytes;
