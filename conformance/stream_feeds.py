@@ -10,8 +10,8 @@ import pytest
 
 from harness import Broker, until
 from harness.client import Client, queue_declare
-from harness.streams import (Reader, Writer, arguments, number_of, numbered, numbers, offsets, path, places, shows,
-                             stands_at, timestamp)
+from harness.streams import (Reader, Writer, arguments, ended, number_of, numbered, numbers, offsets, path, places,
+                             shows, stands_at, timestamp)
 from harness.wire import Delivery, short
 
 pytestmark = pytest.mark.core
@@ -273,6 +273,18 @@ def test_a_retry_does_not_wait_for_room_behind_the_backlog(broker: Broker, write
     worker.nack(1, worker.take(1)[0].tag)
     worker.take(1)
     shows(broker, "q", messages_ready=2, messages_delayed=0)
+
+
+def test_a_full_queue_takes_returns_redrives_and_replays(broker: Broker, writer: Writer) -> None:
+    writer.stream().add(numbered(range(5))).queue("q", **FED, max_length=2).queue("dead")
+    writer.queue("wait", message_ttl=1, dead_letter_exchange="", dead_letter_routing_key="q")
+    shows(broker, "q", messages_ready=2)
+    writer.add(numbered([10, 11]), "wait").add(numbered([20, 21]), "dead")
+    shows(broker, "q", messages_ready=4)
+    for source, action in ("dead", "redrive"), ("s", "replay"):
+        assert ended(broker, broker.api(path(source, action), {"target": "q"})["id"])["state"] == "completed"
+    assert broker.kill() == ""
+    gives(broker.start(), [0, 1, 10, 11, 20, 21, *range(5), 2, 3, 4])
 
 
 def test_a_new_limit_drops_nothing(broker: Broker, writer: Writer) -> None:

@@ -118,8 +118,10 @@ void Intake::publish(const PublishRequest& request) {
 /// Applies the overflow settings reject-publish and reject-publish-dlx (retry-spec 25).
 Intake::Room Intake::check_room(const PublishRequest& request) {
   if (!would_overflow(queue_.settings(), lanes_, request.body.size())) return Room::enough;
-  // A feed sends only what the queue has asked for, and a refusal would break its order.
-  if (request.origin && request.origin->fed) return Room::enough;
+  // A feed sends only what the queue has asked for, and a refusal would break its order. It takes
+  // all room while its stream has a backlog, so no other move could ever find any.
+  if ((request.origin || request.hops > 0) && queue_.settings().overflow == Overflow::hold_feed)
+    return Room::enough;
   // The messages that a consumer takes at the end of this turn do not count.
   const bool may_hold_back = queue_.flow && !queue_.flow->lets_all_pass();
   const Consumer* consumer = may_hold_back ? nullptr : consumers_.next();

@@ -13,7 +13,7 @@ namespace tarry {
 
 struct FlowSettings;
 
-/// A fed queue has `hold_feed`, which is reject_publish except that due retries are let in.
+/// A fed queue has `hold_feed`, which is reject_publish but lets due retries and moves in.
 enum class Overflow : uint8_t { drop_head, reject_publish, reject_publish_dlx, hold_feed };
 
 /// The properties of a queue that are fixed when it is declared.

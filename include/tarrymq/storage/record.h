@@ -41,7 +41,6 @@ struct Origin {
   /// the source can go once it is found there. Dead letters have at least one hop. Not part of the
   /// identity.
   bool sole = false;
-  bool fed = false;         // A stream feeds it to its queue. This is not stored.
   uint32_t body_bytes = 0;  // Only recovery sets this. It is not part of the identity either.
   uint64_t birthmark = 0;   // of the source, for the new record. Comparisons leave it out too.
   friend bool operator==(const Origin& a, const Origin& b) { return (a <=> b) == 0; }
