@@ -141,6 +141,25 @@ def test_a_queue_is_not_fed_its_own_dead_letters(broker: Broker, writer: Writer)
     gives(broker, [0, 0, 1], "other")
 
 
+def test_queues_that_expire_into_their_stream_make_few_copies(broker: Broker, writer: Writer) -> None:
+    writer.stream()
+    for queue in "abcde":
+        writer.queue(queue, **FED, message_ttl=1, dead_letter_exchange="", dead_letter_routing_key="s")
+    writer.add(numbered([0]))
+    for queue in "abcde":
+        stands_at(broker, queue, 1 + 5 + 5 * 4)
+        shows(broker, queue, messages=0)
+    shows(broker, "s", messages=1 + 5 + 5 * 4)
+
+
+def test_queues_that_expire_into_their_fanout_make_few_copies(broker: Broker, writer: Writer) -> None:
+    writer.queue("all").bind("all", "amq.fanout", "")
+    for queue in "abcde":
+        writer.queue(queue, message_ttl=1, dead_letter_exchange="amq.fanout").bind(queue, "amq.fanout", "")
+    writer.add(numbered([0]), "", "amq.fanout")
+    gives(broker, [0] * (1 + 5 + 5 * 4), "all")
+
+
 def test_each_key_keeps_its_order_across_retries(broker: Broker, writer: Writer) -> None:
     writer.stream().queue("q", **FED, group_by="header:key", group_order="keep", delayed_retry_min=5)
     for number in range(300):

@@ -126,6 +126,33 @@ void ShardDesk::finish(Pending& pending) {
 
 // -- The dead-letter router
 
+namespace {
+
+/// Removes the targets that the cycle rule bars (retry-spec 31). Returns true if there were any.
+bool cut_cycles(const Registry& registry, const Vhost& vhost, const DeadLetter& letter,
+                std::vector<QueueId>& targets) {
+  if (letter.cycle_queues.empty()) return false;
+  const size_t cut = std::erase_if(targets, [&](QueueId id) {
+    const auto it = vhost.by_id.find(id);
+    return it != vhost.by_id.end() &&
+           std::ranges::count(letter.cycle_queues, it->second->identity.name) > 0;
+  });
+  const auto passes_on = [&](QueueId id) {
+    const auto it = vhost.by_id.find(id);
+    const auto entry =
+        it == vhost.by_id.end() ? nullptr : vhost.find_queue(it->second->identity.name);
+    if (!entry) return false;
+    const QueueSettings its = registry.effective(it->second->identity, *entry);
+    return its.dead_letter_exchange &&
+           (its.message_ttl_ms || its.max_length || its.max_length_bytes);
+  };
+  // Otherwise there would be a copy for each order in which a message can visit these queues.
+  if (cut >= 2 && std::ranges::count_if(targets, passes_on) >= 2) std::erase_if(targets, passes_on);
+  return cut > 0;
+}
+
+}  // namespace
+
 void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
   std::shared_lock lock(core_.registry.mutex);
   auto vhost = core_.registry.find_vhost(letter.source->identity.vhost);
@@ -157,16 +184,11 @@ void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
   }
   walk_route(lookup, query, walked_);
   out.exchange_missing = walked_.exchange_missing;
+  out.cycle = cut_cycles(core_.registry, *vhost, letter, walked_.queues);
   std::set<QueueId> other_holders(letter.already_in.begin(), letter.already_in.end());
   for (QueueId id : walked_.queues) {
     auto it = vhost->by_id.find(id);
     if (it == vhost->by_id.end()) continue;
-    const std::string& name = it->second->identity.name;
-    if (std::find(letter.cycle_queues.begin(), letter.cycle_queues.end(), name) !=
-        letter.cycle_queues.end()) {
-      out.cycle = true;
-      continue;
-    }
     out.all.push_back(it->second);
     const bool holds_it = other_holders.erase(id) > 0;
     if (!holds_it) out.to_publish.push_back(it->second);

@@ -11,15 +11,16 @@ namespace {
 
 constexpr uint64_t kFeedRetryMs = 1000, kNeedMs = 250;
 
-bool has_died_in(const PropertiesView& properties, std::string_view queue) {
+std::set<std::string_view> queues_of_deaths(const PropertiesView& properties) {
+  std::set<std::string_view> queues;
   const auto deaths = find_field(properties.headers, "x-death");
   FieldView death;
   for (ArrayReader all(deaths && deaths->type == 'A' ? deaths->value : ByteSpan());
        all.next(death);) {
     const auto name = death.type == 'F' ? find_field(death.value, "queue") : std::nullopt;
-    if (name && as_text(name->value) == queue) return true;
+    if (name) queues.insert(as_text(name->value));
   }
-  return false;
+  return queues;
 }
 
 }  // namespace
@@ -88,6 +89,20 @@ void StreamFeed::ask(QueueHandle& queue, uint64_t bytes) {
   });
 }
 
+/// A queue that got its own dead letters would try them for ever. Queues that got all those of the
+/// others would make a copy for each order in which a message can visit them.
+bool StreamFeed::would_loop(const PropertiesView& letter) {
+  constexpr size_t kPlacesPerStep = 16;
+  const auto queues = queues_of_deaths(letter);
+  if (queues.contains(place_.queue_name)) return true;
+  if (queues.size() < 2) return false;
+  parts_.work.count_steps(parts_.places.all().size() / kPlacesPerStep);
+  const auto has_died_there = [&](const auto& one) {
+    return queues.contains(one.second.queue_name);
+  };
+  return std::ranges::count_if(parts_.places.all(), has_died_there) >= 2;
+}
+
 /// Returns false if the feed has to wait.
 bool StreamFeed::send_next(QueueHandle& queue) {
   StreamCursor& cursor = copier_.cursor;
@@ -98,8 +113,7 @@ bool StreamFeed::send_next(QueueHandle& queue) {
   const RecordView& record = message.record;
   if (found_.erase(message.offset) > 0 || !order_.options.filter.passes(record.header)) return true;
   const auto properties = PropertiesView::parse(record.header);
-  // A queue that got its own dead letters would try them for ever.
-  if (!properties || (record.hops > 0 && has_died_in(*properties, place_.queue_name))) return true;
+  if (!properties || (record.hops > 0 && would_loop(*properties))) return true;
   const uint64_t bytes = record.body.size();
   if (need_.messages == 0 || (bytes > need_.bytes && !need_.is_empty)) {
     cursor.offset = message.offset;

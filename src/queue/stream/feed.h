@@ -26,6 +26,7 @@ class StreamFeed final : public StreamJob {
 
  private:
   void ask(QueueHandle& queue, uint64_t bytes);
+  bool would_loop(const PropertiesView& letter);
   bool send_next(QueueHandle& queue);
   bool waits_after_failure();
 
