@@ -426,3 +426,22 @@ def test_retention_does_not_wait_for_a_feed(broker: Broker, writer: Writer) -> N
     found = numbers(Reader(broker, queue="q").read_to(199))
     assert found == [0, 1, *range(202 - len(found), 200)] and len(found) <= 42
     broker.logged(r"warning .*retention")
+
+
+def test_a_restart_remembers_what_was_missed_until_a_move(broker: Broker, writer: Writer) -> None:
+    def missed() -> list[int]:
+        return [place["overtaken"] for place in places(broker).values()]
+
+    writer.stream(stream_max_segment_size_bytes=3000).queue("q", **FED, max_length=2).add(numbered(range(20), 1000))
+    stands_at(broker, "q", 2)
+    broker.api(path("s", "readers", "r"), {"offset": 0}, "PUT")
+    broker.api(path("s", "trim"), {"before": 10})
+    first = places(broker)["r"]["offset"]
+    writer.queue("stored after the places")
+    assert broker.kill() == ""
+    stands_at(broker.start(), "q", first)
+    assert missed() == [first - 2, first]
+    until(lambda: "before the fed queue" in str(broker.api("attention")), "nothing points it out")
+    gives(broker, [0, 1, *range(first, 20)])
+    broker.api(path("s", "feeds", "q"), {"offset": "next"}, "PUT")
+    assert missed() == [0, first]

@@ -83,6 +83,7 @@ enum class Figure : uint8_t {
   next_offset,
   first_stored_ms,
   reader_lag,
+  missed,
   overtaken,
   overtaken_ms,
 };
@@ -502,6 +503,10 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .needs_stream = true,
      .field = "reader_lag",
      .metric = "lag"},
+    {.figure = Figure::missed,
+     .help = "Messages that the present named readers and fed queues have lost to retention",
+     .needs_stream = true,
+     .metric = "messages_missed"},
     {.figure = Figure::overtaken,
      .kind = FigureKind::counter,
      .help = "Messages that retention dropped before a reader had them, once for each reader",

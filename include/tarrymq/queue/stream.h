@@ -81,8 +81,7 @@ struct StreamPlace {
   } kind = Kind::end;
   std::string name{};
   uint64_t offset = 0;  // of the first message that is not done
-  uint64_t count =
-      0;  // how often a feed was moved, what a replay has copied, or where the records end
+  uint64_t count = 0;   // Its meaning depends on the kind (src/storage/FORMAT_ROCKSDB.md).
 };
 
 /// Keeps a queue filled from a stream, from the queue's stored place or else from `options.from`.
@@ -104,7 +103,7 @@ struct StreamReaderInfo {
   bool connected = false;
   uint64_t offset = 0;  // of the first message that it has not acknowledged, or has not been fed
   uint64_t lag = 0;     // how many stored messages lie at and behind that offset
-  uint64_t overtaken = 0;  // how many it has lost to retention since the broker started
+  uint64_t overtaken = 0;  // how many it has lost to retention since an operator last moved it
 };
 
 /// An operator's change of a stream.

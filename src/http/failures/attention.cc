@@ -267,7 +267,7 @@ class Attention {
   void add_queue(const QueueSummary& queue) {
     const QueueNumbers& numbers = queue.numbers;
     if (queue.type == QueueType::stream) {  // Its messages are meant to stay.
-      if (numbers[Figure::overtaken] > 0 &&
+      if (numbers[Figure::overtaken] + numbers[Figure::missed] > 0 &&
           context_.broker.permissions->may_read(login_, queue.vhost, queue.name))
         overtaking_.push_back(
             {queue.vhost, std::string(queue.name), numbers[Figure::overtaken_ms]});

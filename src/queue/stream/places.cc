@@ -13,6 +13,8 @@ constexpr uint64_t kStoreWithMovesMs = 100;
 constexpr size_t kOpenMovesMax = 16'384;
 // The stored end is about a second old, so a jump by this much passes every offset that was given.
 constexpr uint64_t kOffsetJump = 1'000'000'000;
+// The count of a reader or a feed has its resets below this, and its missed messages above.
+constexpr uint64_t kOneMissed = 1 << 16;
 
 }  // namespace
 
@@ -22,6 +24,8 @@ uint8_t KeptPlace::lane() const {
                                   ? count % kLanes
                                   : kLanes + std::strtoull(name.c_str(), nullptr, 10) % kLanes);
 }
+
+uint64_t KeptPlace::missed() const { return count / kOneMissed; }
 
 std::string KeptPlace::label() const {
   return kind == Kind::feed ? "queue '" + queue_name + "'" : "reader '" + name + "'";
@@ -82,6 +86,18 @@ KeptPlace& StreamPlaces::add(Kind kind, const std::string& name, uint64_t offset
 
 void StreamPlaces::move(KeptPlace& place, uint64_t offset) {
   if (std::exchange(place.offset, offset) != offset) note_change(place);
+}
+
+void StreamPlaces::reset(KeptPlace& place, uint64_t offset) {
+  place.count = (place.count + 1) % kOneMissed;
+  place.offset = offset;
+  note_change(place);
+}
+
+void StreamPlaces::note_missed(KeptPlace& place, uint64_t messages) {
+  place.count += messages * kOneMissed;
+  note_change(place);
+  stored_ms_ = 0;  // A start could not count them again, so the store is due at once.
 }
 
 void StreamPlaces::note_change(KeptPlace& place) {

@@ -25,7 +25,6 @@ struct KeptPlace : StreamPlace {
   std::vector<ConsumerId> consumers{};  // of a named reader. Only the first one reads.
   ConsumerId leaver{};                  // It has left, but may still acknowledge.
   std::string queue_name{};             // of a feed
-  uint64_t overtaken = 0;               // messages that it has missed since the start
   bool durable = true;                  // The place of a transient queue is not stored.
   bool changed = false;
   MemoryClaim claim{process_memory.definitions, 2 << 10};
@@ -33,6 +32,8 @@ struct KeptPlace : StreamPlace {
   /// Returns the lane of its copies' origins. It tells them from those of other places, and from
   /// those before an operator moved a feed.
   uint8_t lane() const;
+  /// Returns how many messages a reader or a feed has lost to retention.
+  uint64_t missed() const;
   /// Returns "reader 'r'" or "queue 'q'".
   std::string label() const;
 };
@@ -56,6 +57,9 @@ class StreamPlaces {
   std::optional<PeerError> check_room() const;
   KeptPlace& add(Kind kind, const std::string& name, uint64_t offset);
   void move(KeptPlace& place, uint64_t offset);
+  /// Moves a reader or a feed for an operator. That gives it a new lane, and clears missed().
+  void reset(KeptPlace& place, uint64_t offset);
+  void note_missed(KeptPlace& place, uint64_t messages);
   void erase(KeptPlace& place);
 
   /// Notes a copy that its targets have. Without a place, the next store() closes the move.

@@ -22,7 +22,7 @@ uint64_t Retention::drop(size_t stretches) {
     if (missed == 0) return;
     queue_.counts.add(Figure::overtaken, missed);
     queue_.figures().set(Figure::overtaken_ms, queue_.now_ms());
-    if (place) place->overtaken += missed;
+    if (place) places_.note_missed(*place, missed);
     if (queue_.now_ms() < next_warning_ms_) return;
     next_warning_ms_ = queue_.now_ms() + kOvertakenWarningMs;
     queue_.home.impl().log->warn(
@@ -52,13 +52,16 @@ void Retention::end_turn() {
     return;
   }
   next_lag_ms_ = queue_.now_ms() + kLagMs;
-  uint64_t slowest = UINT64_MAX;
+  uint64_t slowest = UINT64_MAX, missed = 0;
   for (const StreamConsumer& reader : readers_.all()) {
     if (reader.active) slowest = std::min(slowest, reader.cursor.offset);
   }
   for (const auto& [key, place] : places_.all()) {
-    if (place.kind != StreamPlaces::Kind::replay) slowest = std::min(slowest, place.offset);
+    if (place.kind == StreamPlaces::Kind::replay) continue;
+    slowest = std::min(slowest, place.offset);
+    missed += place.missed();
   }
+  queue_.figures().set(Figure::missed, missed);
   queue_.figures().set(Figure::reader_lag, contents_.log().count_from(slowest));
 }
 

@@ -210,7 +210,7 @@ QueueLook StreamActor::look() {
   queue_.schedule();  // Feeds whose queues have ended leave in that turn.
   const auto add = [&](const std::string& name, const KeptPlace& place, bool connected) {
     look.readers.push_back({name, place.kind == StreamPlaces::Kind::feed, connected, place.offset,
-                            contents_.log().count_from(place.offset), place.overtaken});
+                            contents_.log().count_from(place.offset), place.missed()});
   };
   for (const auto& [key, place] : places_.all()) {
     if (place.kind == StreamPlaces::Kind::reader) add(place.name, place, !place.consumers.empty());

@@ -71,7 +71,7 @@ void StreamActor::change_at(const StreamChange& change, uint64_t offset, const D
     readers_.restart(*place);
     places_.erase(*place);
   } else if (place) {
-    places_.move(*place, offset);
+    places_.reset(*place, offset);
     readers_.restart(*place);
   } else {
     if (find_feed(change.name)) {
@@ -103,8 +103,7 @@ void StreamActor::move_feed(const std::string& queue, uint64_t offset, const Don
   }
   const auto old = std::static_pointer_cast<StreamFeed>(*slot);
   KeptPlace& place = old->place();
-  ++place.count;
-  places_.move(place, offset);
+  places_.reset(place, offset);
   places_.give_up_moves(place);
   const auto feed = std::make_shared<StreamFeed>(parts_, place, old->order());
   *slot = feed;

@@ -61,7 +61,7 @@ export function StreamReaders({ q }) {
     { key: 'name', label: 'Reader', sort: 'name', cell: (r) => (r.kind === 'queue' ? html`<${QueueLink} vhost=${q.vhost} name=${r.name} /> <${Badge}>fed queue<//>`
       : html`<${Name}>${r.name}<//> <${Badge} kind=${r.connected ? 'good' : ''}>${r.connected ? 'connected' : 'not connected'}<//>`) },
     number('offset', 'Offset', 'The first message that it has not finished'), number('lag', 'Lag', 'Stored messages that it has yet to finish'),
-    number('overtaken', 'Dropped unread', 'Messages that retention dropped before it had read them, since the broker started'),
+    number('overtaken', 'Dropped unread', 'Messages that retention dropped before it had read them, since it was last moved'),
     { key: 'actions', label: '', num: true, always: true, cell: (r) => html`<button class="small" onClick=${() => move(r)}>Move …</button>
       ${r.kind !== 'queue' && !r.connected && html` <button class="small" onClick=${() => forget(r)}>Forget …</button>`}` },
   ];
