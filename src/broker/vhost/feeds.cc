@@ -1,5 +1,7 @@
 #include "broker/vhost/feeds.h"
 
+#include <algorithm>
+
 #include "broker/vhost/declare.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/log.h"
@@ -26,7 +28,10 @@ std::vector<Feed> feeds_of(const Vhost& vhost, const QueueHandle& stream, bool i
   std::vector<Feed> feeds;
   const auto fed = vhost.fed_queues.find(stream.identity.name);
   if (fed == vhost.fed_queues.end()) return feeds;
-  for (QueueEntry* queue : fed->second) {
+  // The order of their addresses would keep a simulation from repeating itself.
+  std::vector<QueueEntry*> queues(fed->second.begin(), fed->second.end());
+  std::ranges::sort(queues, {}, [](const QueueEntry* queue) { return queue->handle->id.value; });
+  for (QueueEntry* queue : queues) {
     queue->is_older_than_stream = is_new || queue->handle->id.value < stream.id.value;
     feeds.emplace_back(vhost, *queue);
   }
