@@ -53,7 +53,9 @@ bool MessageLog::was_delivered(const Position& position) const {
 
 bool MessageLog::counter_was_shown(const Position& position) const {
   const Segment* segment = state_->find(position.segment);
-  return segment && segment->notes.shown.test(position.ordinal);
+  // A transient log has no notes, but it knows its free returns.
+  return segment && (segment->notes.shown.test(position.ordinal) ||
+                     segment->found_shown.test(position.ordinal));
 }
 
 void MessageLog::note_admitted(const Position& position) {
