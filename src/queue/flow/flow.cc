@@ -296,8 +296,10 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
 /// Returns true if an open breaker spares the message.
 bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error) {
   GroupTurns::Standing group{message};
+  // While their groups are unknown, the failures of one key would pass for those of many.
+  const bool sorted = !groups_ || groups_->deliveries_counted();
   with_groups([&](Groups& groups) {
-    group = groups.turns().note_settled(message, ending, breaker_.is_open());
+    if (sorted) group = groups.turns().note_settled(message, ending, breaker_.is_open());
   });
   if (ending.success) close_breaker();
   if (ending.failure && !error.empty()) last_error_ = error;
@@ -312,7 +314,7 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
                    1024));
   }
   const bool spared = group.spared || breaker_.spares(settings(), queue_.now_ms());
-  if (!ending.failure || group.under_breaker || breaker_.is_open()) return spared;
+  if (!ending.failure || !sorted || group.under_breaker || breaker_.is_open()) return spared;
   if (failed_.size() < settings().breaker_failures) {
     if (!has_failed(message)) failed_.push_back(message);
   } else if (ending.at_limit) {  // Without groups, the breaker would be open and spare it.

@@ -23,6 +23,7 @@ class Groups {
   uint64_t member_count() const { return member_count_; }
   /// Returns true if the latest sort() has reached the end of every log.
   bool all_sorted() const { return all_sorted_; }
+  bool deliveries_counted() const { return deliveries_counted_; }
   /// Returns true while the disk keeps the index from growing.
   bool stalled() const { return stalled_; }
   /// Limits and order hold only when the deliveries from before the index have been counted.
