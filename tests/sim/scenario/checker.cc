@@ -1,6 +1,7 @@
 #include "sim/scenario/checker.h"
 
 #include <algorithm>
+#include <bit>
 #include <unordered_set>
 
 #include "sim/scenario/model.h"
@@ -9,53 +10,102 @@
 namespace tarry::scenario {
 namespace {
 
-constexpr size_t kStatesPerAttempt = 500, kStatesPerRound = 10;
+constexpr size_t kStatesPerAttempt = 300, kStatesPerRound = 10, kStartsMax = 20'000;
 
-/// Searches depth first for one order of events that explains the whole history.
-Judgement search(Catalog& catalog, size_t states_max) {
-  states_max += kStatesPerRound * catalog.history.rounds.size();
-  Judgement judgement{Judgement::failed};
-  std::unordered_set<size_t> tried;
-  // A history can have thousands of rounds, so only the events within a round use the call stack.
-  std::vector<Model> starts{Model(catalog)};
-  size_t states = 0, round = 0, attempt_end = 0;
-  const Model::Visit visit = [&](Model& model) {
-    judgement.round = std::max(judgement.round, model.round_number());
-    if (judgement.round == catalog.history.rounds.size()) judgement.kind = Judgement::passed;
-    if (++states > states_max) judgement.kind = Judgement::undecided;
-    if (judgement.kind != Judgement::failed || states > attempt_end) return true;
-    const size_t hash = model.hash();
-    if (!tried.insert(hash).second) {
-      attempt_end += model.round_number() >
-                     round;  // a crash may have more outcomes than one attempt has states
-      return false;
+/// Searches for one order of events that explains the whole history. An *attempt* tries for a while
+/// to get from a start of one round to a new start of the next. Exhausted states are remembered, so
+/// the attempts add up to a complete search.
+class Search {
+ public:
+  Search(Catalog& catalog, size_t states_max)
+      : catalog_(catalog),
+        states_max_(states_max + kStatesPerRound * catalog.history.rounds.size()) {}
+
+  Judgement run() {
+    add_start(Model(catalog_));
+    while (!starts_.empty() && judgement_.kind == Judgement::failed) {
+      // A wrong choice may show only in a later round that has too many orders to refute it. So the
+      // latest round gets half of the effort, and all rounds share the rest.
+      const bool latest = states_ < 2 * (shared_states_ + kStatesPerAttempt) || open_ > kStartsMax;
+      const size_t first = latest ? starts_.rbegin()->first : least_tried_round(), before = states_;
+      std::deque<Model>& starts = starts_[first];
+      if (!latest) std::swap(starts.back(), starts[random_.below(starts.size())]);
+      catalog_.shuffle = states_ > kStatesPerAttempt && !random_.one_in(8) ? random_.next() : 0;
+      for (round_ = first; attempt(); ++round_) {
+        if (random_.one_in(2)) catalog_.shuffle = 0;
+      }
+      spent_[first] += states_ - before;
+      if (!latest) shared_states_ += states_ - before;
     }
-    if (model.round_number() > round) {
-      starts.push_back(model);
+    return judgement_;
+  }
+
+ private:
+  size_t least_tried_round() const {
+    return std::min_element(starts_.begin(), starts_.end(),
+                            [this](const auto& a, const auto& b) {
+                              return std::pair(spent_[a.first], b.first) <
+                                     std::pair(spent_[b.first], a.first);
+                            })
+        ->first;
+  }
+
+  void add_start(const Model& model) {
+    starts_[model.round_number()].push_back(model);
+    ++open_;
+  }
+
+  /// Returns true if it has found a start of the next round.
+  bool attempt() {
+    // Every second attempt that runs out is at least twice as long, every fourth four times, ...
+    attempt_end_ = states_ + (kStatesPerAttempt << std::countr_zero(cut_short_ + 1));
+    const size_t open_before = open_;
+    if (!explore(starts_[round_].back())) {
+      starts_[round_].pop_back();
+      --open_;
+      if (starts_[round_].empty()) starts_.erase(round_);
+    }
+    cut_short_ += open_ == open_before;
+    return open_ > open_before;
+  }
+
+  /// These two return false if the state is exhausted, and true if the attempt is over.
+  bool explore(const Model& model) {
+    return model.any_successor([this](Model& next) { return visit(next); });
+  }
+
+  bool visit(const Model& model) {
+    judgement_.round = std::max(judgement_.round, model.round_number());
+    if (++states_ > states_max_) judgement_.kind = Judgement::undecided;
+    if (judgement_.round == catalog_.history.rounds.size()) judgement_.kind = Judgement::passed;
+    if (judgement_.kind != Judgement::failed || states_ > attempt_end_) return true;
+    const size_t hash = model.hash();
+    if (!tried_.insert(hash).second) return false;
+    if (model.round_number() > round_) {
+      add_start(model);
       return true;
     }
-    if (!model.any_successor(visit)) return false;
-    tried.erase(hash);  // its other successors are still to be tried if the search comes back
+    if (!explore(model)) return false;
+    tried_.erase(hash);  // its other successors are still to be tried if the search comes back
     return true;
-  };
-  while (!starts.empty() && judgement.kind == Judgement::failed) {
-    const Model start = starts.back();
-    round = start.round_number();
-    // An early wrong choice can take long to refute, so a long attempt starts over in another
-    // order.
-    catalog.shuffle = states > attempt_end ? sim::Random(states).next() : 0;
-    attempt_end = states + kStatesPerAttempt + states / 256;
-    if (!start.any_successor(visit)) starts.pop_back();
   }
-  return judgement;
-}
+
+  Catalog& catalog_;
+  const size_t states_max_;
+  Judgement judgement_{Judgement::failed};
+  sim::Random random_{1};
+  std::unordered_set<size_t> tried_;
+  std::map<size_t, std::deque<Model>> starts_;  // those that are not exhausted, by round
+  std::vector<size_t> spent_ = std::vector<size_t>(catalog_.history.rounds.size());
+  size_t open_ = 0, states_ = 0, shared_states_ = 0, round_ = 0, attempt_end_ = 0, cut_short_ = 0;
+};
 
 }  // namespace
 
 Judgement check(const History& history, size_t states_max) {
   if (!history.fault.empty()) return {Judgement::failed, history.rounds.size() - 1};
   Catalog catalog{history};
-  return search(catalog, states_max);
+  return Search(catalog, states_max).run();
 }
 
 std::string explain(const History& history, const Judgement& judgement) {
@@ -66,7 +116,7 @@ std::string explain(const History& history, const Judgement& judgement) {
   text += "In the last round the model expected one of these:\n";
   Catalog catalog{history};
   catalog.explained_round = judgement.round;
-  search(catalog, kStatesMax);
+  Search(catalog, kStatesMax).run();
   constexpr size_t kLinesMax = 6;
   std::set<std::string> shown;
   for (const std::string& line : catalog.expected) {

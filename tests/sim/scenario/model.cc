@@ -88,7 +88,11 @@ bool Model::any_successor(const Visit& visit) const {
     if (Model next = *this; next.begin_next_round() && visit(next)) return true;
   }
   const bool may_end = round().ending && all_seen_is_explained();
-  if (may_end && any_restart(visit, kFirstCombinations)) return true;
+  // Attempts differ in how far they let the broker get before it ends.
+  const uint64_t patience = uint64_t{1} << (catalog_->shuffle % 7);
+  if (may_end && sim::Random(catalog_->shuffle ^ hash()).below(patience) == 0 &&
+      any_restart(visit, kFirstCombinations))
+    return true;
   for (const Event& event : possible) {
     if (Model next = *this; next.apply(event) && visit(next)) return true;
   }
@@ -133,6 +137,7 @@ Model::Events Model::events() const {
   };
   for (const Event& event : events) {
     if (stable && event.required && (event.run == &Model::route || event.run == &Model::end_move) &&
+        !has_unsure_count(copies_[event.first]) &&
         !(round().starts_broker && copies_[event.first].trip == Trip::forced))
       return {event};
     if (!calm || !event.required) continue;
@@ -148,7 +153,7 @@ Model::Events Model::events() const {
 
 bool Model::apply(const Event& event) {
   const std::optional<Model> before = at_risk_ ? std::optional(*this) : std::nullopt;
-  promised_ = false;
+  promised_ = before_sorting_ = false;
   if (!(this->*event.run)(event.first, event.second)) return false;
   std::erase_if(copies_, [](const Copy& copy) { return copy.place == Place::gone; });
   std::sort(copies_.begin(), copies_.end());

@@ -94,9 +94,11 @@ class Model {
   bool exceeds_limit(int queue, const Copy* added = nullptr) const;
   bool deliverable(const Copy& copy) const;
   void fix_rank(Copy& copy);
+  Message as_delivered(const Copy& copy) const;
   bool hand_out(Copy& copy, int actor, const Received* seen, bool inspects = false);
   bool deliver(int copy, int consumer);
   bool apply_settlements(int request, int queue);
+  bool apply_before_sorting(int request, int queue);
   void note_delivery(Copy& copy) const;
   void settle(Copy& copy);
   void park(Copy& copy);
@@ -115,6 +117,7 @@ class Model {
   bool may_accept(int queue, const Copy& copy) const;
   bool some_target_takes(const Copy& copy) const;
   bool has_lost_its_way(const Copy& copy) const;
+  bool forget_last_count(int copy, int);
   bool route(int copy, int);
   bool retry_held(int copy, int queue);
   Message rewritten(const Copy& copy) const;
@@ -187,6 +190,7 @@ class Model {
   void allow_version(int lineage);
   void note_unwritten(const Model& before);
   std::vector<Copy> on_disk(int lineage) const;
+  int likeness(const std::vector<Copy>& version) const;
   bool any_restart(const Visit& visit, size_t combinations_max) const;
   void restart();
 
@@ -212,6 +216,9 @@ class Model {
   }
   static bool moving(const Copy& copy) {
     return copy.place == Place::leaving || copy.place == Place::routed;
+  }
+  static bool has_unsure_count(const Copy& copy) {
+    return copy.was_uncounted && copy.last_shown > 0 && copy.last_shown == copy.counter;
   }
   bool had_flow(int queue) const { return definition(queue).had_flow != 0; }
   Gate& gate(int queue, int slot) { return gates_[queue * (kWhole + 1) + slot]; }
@@ -258,6 +265,7 @@ class Model {
   std::vector<Version> unwritten_;
   std::vector<Definition> unwritten_definitions_;
   bool promised_ = false;  // an answer says that the current event is on the disk
+  bool before_sorting_ = false;  // the current event adds to no streak
 };
 
 }  // namespace tarry::scenario

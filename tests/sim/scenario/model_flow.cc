@@ -545,7 +545,7 @@ bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool&
   if (failures != kUnset && (failure || verdict == Verdict::ack))
     gate(queue, group).may_have_failed = failure;
   for (int slot : {group, kWhole}) {  // flow-spec 19
-    if (!failure || open || failures == kUnset || slot == 0) continue;
+    if (!failure || open || before_sorting_ || failures == kUnset || slot == 0) continue;
     Gate& own = gate(queue, slot);
     const bool by_group = slot == kWhole && group != 0;
     int& marks = by_group ? own.failed_groups : copy.failed;

@@ -8,6 +8,8 @@ namespace tarry::scenario {
 void Model::offer_move(int index, Events& events) const {
   const Copy& copy = copies_[index];
   if (copy.place == Place::leaving) events.push_back({&Model::route, index});
+  if (copy.place == Place::leaving && has_unsure_count(copy))
+    events.push_back({&Model::forget_last_count, index, 0, false});
   if (copy.place == Place::leaving && copy.trip == Trip::forced && round().starts_broker &&
       copy.counter >= setting(copy.queue, Option::limit))
     events.push_back({&Model::route, index, kDeliveryLimit, false});
@@ -97,6 +99,12 @@ bool Model::some_target_takes(const Copy& copy) const {
 /// A delayed message that was held for a full queue is dropped once it is unroutable.
 bool Model::has_lost_its_way(const Copy& copy) const {
   return copy.trip == Trip::release && targets_of(copy) == 0;
+}
+
+/// A queue that does not count keeps no record of its deliveries (docs/dead-letters.md).
+bool Model::forget_last_count(int index, int) {
+  --copies_[index].last_shown;
+  return true;
 }
 
 /// A start may infer another reason for a waiting message that the operator has dead-lettered.

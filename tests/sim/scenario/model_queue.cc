@@ -39,8 +39,11 @@ void Model::offer_queue(int queue, Events& events) const {
   for (int i = 0; i < std::ssize(copies_); ++i) {
     const Copy& copy = copies_[i];
     if (copy.queue != queue || !alive(copy)) continue;
-    if (copy.place == Place::settling && !has_traffic(copy.actor, queue, copy.request))
+    if (copy.place == Place::settling && !has_traffic(copy.actor, queue, copy.request)) {
       events.push_back({&Model::apply_settlements, copy.request, queue});
+      if (grouped(queue) && gate(queue, kWhole).sorting)
+        events.push_back({&Model::apply_before_sorting, copy.request, queue});
+    }
     if (copy.place == Place::waiting && copy.request != kUnset)
       events.push_back({&Model::act_on, i});
     if (copy.place == Place::waiting && copy.due == kNever)
@@ -171,6 +174,13 @@ void Model::fix_rank(Copy& copy) {
   }
 }
 
+Message Model::as_delivered(const Copy& copy) const {
+  Message out = message(copy);
+  if (copy.error != 0) out.error = copy.error;
+  if (counts(copy.queue)) out.delivery_count = copy.counter;  // this hides the client's own count
+  return out;
+}
+
 /// `seen` is null if the delivery did not reach its client.
 bool Model::hand_out(Copy& copy, int actor, const Received* seen, bool inspects) {
   fix_rank(copy);
@@ -192,13 +202,9 @@ bool Model::hand_out(Copy& copy, int actor, const Received* seen, bool inspects)
       if (settlement.tag == seen->tag) return false;  // a settlement cannot precede its delivery
     }
   }
-  Received expected{message(copy), copy.redelivered != 0, seen->tag};
+  Received expected{as_delivered(copy), copy.redelivered != 0, seen->tag};
   if (seen->remaining != kUnset) expected.remaining = count(copy.queue, Place::ready);
-  if (copy.error != 0) expected.message.error = copy.error;
-  if (counts(copy.queue)) {
-    expected.message.delivery_count = copy.counter;  // this hides the client's own count
-    keep_counter(copy);
-  }
+  if (counts(copy.queue)) keep_counter(copy);
   return expected == *seen || contradicts([&] { return describe(expected); });
 }
 
@@ -246,7 +252,14 @@ bool Model::apply_settlements(int number, int queue) {
   }
 }
 
+/// See flow-spec 19.
+bool Model::apply_before_sorting(int number, int queue) {
+  before_sorting_ = true;
+  return apply_settlements(number, queue);
+}
+
 void Model::note_delivery(Copy& copy) const {
+  copy.was_uncounted &= copy.hid_count;
   copy.redelivered = 1;
   copy.last_shown = copy.counter;
 }
@@ -367,6 +380,8 @@ bool Model::remove_queue(int queue, int) {
   for (Copy& copy : copies_) {
     if (is_in(copy, queue, Place::waiting) && copy.due == kNever) kill(copy, copy.reason);
     if (copy.trip == Trip::refused) copy.reached &= ~(1 << queue);
+    // A queue that is being deleted refuses what is on its way to it.
+    copy.found_full |= copy.trip == Trip::release && (copy.targets >> queue & 1) != 0;
     copy.targets &= ~(1 << queue);
   }
   const int policy = definition(queue).policy;

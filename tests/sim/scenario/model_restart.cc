@@ -4,6 +4,7 @@
 #include <iterator>
 
 #include "sim/scenario/model.h"
+#include "sim/sim_random.h"
 
 namespace tarry::scenario {
 namespace {
@@ -109,6 +110,25 @@ std::vector<Copy> Model::on_disk(int lineage) const {
   return found;
 }
 
+/// Says how well a version fits what the queues hold after the start. It only orders the search.
+int Model::likeness(const std::vector<Copy>& version) const {
+  const auto& rounds = catalog_->history.rounds;
+  size_t next = round_;
+  while (rounds[next].ending && next + 1 < rounds.size()) ++next;
+  int sum = 0;
+  for (const Copy& copy : version) {
+    if (copy.queue == kHolding || expiry(copy) <= rounds[next].now) continue;
+    const std::vector<Received>& contents = rounds[next].contents[copy.queue];
+    if (contents.empty() && rounds[next].gauges[copy.queue].ready > 0) continue;
+    if (moving(copy) || copy.due > rounds[next].now) continue;
+    const bool is_there = std::any_of(contents.begin(), contents.end(), [&](const Received& seen) {
+      return seen.message == as_delivered(copy) && seen.redelivered == (copy.redelivered != 0);
+    });
+    sum += is_there ? 1 : -1;
+  }
+  return sum;
+}
+
 bool Model::any_restart(const Visit& visit, size_t combinations_max) const {
   if (!round().crashes()) {
     for (const Copy& copy : copies_) {
@@ -131,6 +151,21 @@ bool Model::any_restart(const Visit& visit, size_t combinations_max) const {
   for (const Definition& old : unwritten_definitions_) definitions[old.queue].push_back(old);
   std::vector<std::array<int, kRules>> rules{rules_};
   if (stored_rules_ != rules_) rules.push_back(stored_rules_);
+
+  // There may be too many combinations, so each attempt begins with another likely one.
+  sim::Random random(catalog_->shuffle);
+  const uint64_t rarity = uint64_t{1} << random.below(5);
+  for (auto& [lineage, list] : versions) {
+    std::stable_sort(list.begin(), list.end(), [this](int a, int b) {
+      return likeness(catalog_->versions[a]) > likeness(catalog_->versions[b]);
+    });
+    if (catalog_->shuffle != 0 && random.below(rarity) == 0)
+      std::swap(list[0], list[random.below(list.size())]);
+  }
+  for (std::vector<Definition>& list : definitions) {
+    if (catalog_->shuffle != 0) std::swap(list[0], list[random.below(list.size())]);
+  }
+  if (catalog_->shuffle != 0) std::swap(rules[0], rules[random.below(rules.size())]);
 
   for (size_t combination = 0; combination < combinations_max; ++combination) {
     size_t digits = combination;

@@ -109,6 +109,7 @@ bool Model::change_policy(int number) {
 /// for that, but a delivery that shows such a counter does.
 void Model::store_counters() {
   for (Copy& copy : copies_) {
+    copy.was_uncounted |= copy.counter > 0 && alive(copy) && !counts(copy.queue);
     if (copy.counter == copy.stored_counter || copy.place != Place::ready || !alive(copy) ||
         !counts(copy.queue))
       continue;

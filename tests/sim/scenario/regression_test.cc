@@ -238,6 +238,36 @@ TEST_F(Regression, AHeldLetterKeepsItsCountAcrossARestart) {
                     step(declare, 1), step(wait, 0, {{ms, 11'000}})});
 }
 
+TEST_F(Regression, ALetterOfATransientQueueShowsTheCountOfAFreeReturn) {
+  const Step fail = step(get, 0, {{count, 2}}, kOperator);
+  expect_agreement({step(declare, 0, {transient, {min, 1000}, {dead_letter, 1}, {breaker, 2}}),
+                    step(declare, 1), step(publish, 0, {{count, 2}}), fail,
+                    step(wait, 0, {{ms, 1500}}), fail, step(dead_letter_waiting)});
+}
+
+TEST_F(Regression, ARestartForgetsADeliveryThatShowedNoCount) {
+  const Step fail = step(get, 0, {}, kOperator);
+  expect_agreement({step(declare, 0, {{dead_letter, 1}}), step(declare, 1), step(publish),
+                    step(set_policy, 0, {{limit, 3}}), fail, step(set_policy), fail, step(stop),
+                    step(set_policy, 0, {{limit, 3}, {max_length, 0}})});
+}
+
+TEST_F(Regression, OneKeyDoesNotOpenTheQueuesBreakerWhileItsMessagesAreSorted) {
+  for (const Step& sorts : {step(purge, 0, {}, 1), step(set_flow, 0, {{group_by, kByQueue}})}) {
+    expect_agreement({step(declare, 0, {{min, 6000}, {group_by, kByHeader}, {breaker, 2}}),
+                      step(publish, 0, {{count, 3}, key}), step(consume), sorts,
+                      step(settle, 0, {{pick, 2}, multiple, Verdict::nack, after_turns})});
+  }
+}
+
+TEST_F(Regression, ADelayedMessageIsHeldIfItsTargetIsBeingDeleted) {
+  expect_agreement({step(declare, 0, {max_length, {dead_letter, 1}, at_least_once}),
+                    step(declare, 1), step(bind, 0, {{exchange, kDelayedFanout}}), step(publish),
+                    step(publish, 0, {{exchange, kDelayedFanout}, {delay, 1000}}),
+                    step(publish, 0, {when_due}), step(remove, 0, {{after_turns, 0}}, 1),
+                    step(wait, 0, {{ms, 11'000}})});
+}
+
 TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {
   expect_agreement({step(declare, 0, {{min, 6000}}), step(publish), step(get), step(settle),
                     step(remove_companion, 0, {if_empty})});

@@ -43,6 +43,7 @@ struct Copy {
   int taken = 0;      // it has been out since the broker started
   int delivered = 0;  // it is out, and not merely for an inspection
   int hid_count = 0;  // it went out while its queue did not count
+  int was_uncounted = 0;  // its queue has not counted at some time since its last delivery
   int passed = 0;     // a redrive has read past it
   int suspect = 0, losses = 0, losses_alone = 0;
   int in_round = 0, lone = 0;  // see flow-spec 27 and 29
