@@ -192,6 +192,62 @@ TEST(StorageScenario, SpaceOfWhatIsGoneIsGivenBack) {
       [](StorageWorld& w) { w.check(); });
 }
 
+/// Lets time pass while the syncs of files whose path contains `part` fail, and counts those.
+int compact_with_failing_syncs(FaultyFileSystem& fs, StorageWorld& w, const char* part) {
+  (void)set_log_level("off");
+  int failed = 0;
+  fs.set_fault([&](const std::string& call, const std::string& path) -> FileError {
+    if (call != "sync" || path.find(part) == std::string::npos) return {};
+    ++failed;
+    return make_error_code(boost::system::errc::io_error);
+  });
+  for (int i = 0; i < 100; ++i) w.pass_time(250);
+  fs.set_fault(nullptr);
+  return failed;
+}
+
+TEST(StorageScenario, AtLevelOsACompactionWhoseSyncFailsLosesNothing) {
+  const JournalSizes for_events{.write_bytes = 2000};
+  for (const auto& [part, journal] : {std::pair{"/journal/", for_events},
+                                      {".ack", kNoJournal},
+                                      {".seg", kNoJournal},
+                                      {"no file", for_events}}) {
+    SCOPED_TRACE(part);
+    FaultyFileSystem fs;
+    ASSERT_EQ(fs.make_directory("/d"), FileError{});
+    StorageWorld w(fs);
+    w.durability = Durability::os;
+    w.journal = journal;
+    ASSERT_TRUE(w.start());
+    ASSERT_TRUE(make_stragglers(w));
+    const int failed = compact_with_failing_syncs(fs, w, part);
+    EXPECT_EQ(failed == 0, std::string_view(part) == "no file");
+    EXPECT_EQ(failed == 0, fs.bytes_punched() > 0);
+    w.stop();
+    ASSERT_TRUE(w.start());
+    w.check();
+  }
+}
+
+TEST(StorageScenario, TheCompactionOfATransientLogRisksNoSync) {
+  FaultyFileSystem fs;
+  ASSERT_EQ(fs.make_directory("/d"), FileError{});
+  StorageWorld w(fs);
+  w.durable_logs = false;
+  w.tail_memory_bytes = 1000;
+  w.body_bytes = 3000;
+  ASSERT_TRUE(w.start());
+  for (uint32_t id = 1; id <= 24; ++id) w.append(id);
+  for (int i = 0; i < 100; ++i) w.pass_time(250);
+  const StorageWorld::Out kept = w.deliver();
+  for (uint32_t id = 2; id <= 24; ++id) w.settle(w.deliver());
+  EXPECT_EQ(compact_with_failing_syncs(fs, w, ".seg"), 0);
+  EXPECT_GT(fs.bytes_punched(), 0u);
+  Fetched fetched;
+  ASSERT_EQ(w.read(kept.position, fetched), Fetch::ok);
+  EXPECT_EQ(w.text_of(fetched), w.body(1));
+}
+
 // Found by the address sanitizer in the simulation: the end of the work wrote into a log that was
 // no more.
 TEST(StorageScenario, AQueueMayGoWhileItsSpaceIsGivenBack) {

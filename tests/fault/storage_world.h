@@ -54,6 +54,7 @@ class StorageWorld {
     options.data_dir = "/d";
     options.durability = durability;
     options.journal = journal;
+    options.tail_memory_bytes = tail_memory_bytes;
     options.record_memory_bytes = record_memory_bytes;
     // One start lists what is parked, the next reads it when it is asked for.
     options.parked_listed_max = ++starts_ % 2 == 0 ? 0 : 1024;
@@ -78,6 +79,7 @@ class StorageWorld {
     MessageLog::Options o;
     o.directory = store_->queue_directory(QueueId{i + 1}) + "/0";
     o.queue_id = i + 1;
+    o.durable = durable_logs;
     o.label = [] { return "test"; };
     o.in_batch = [this, i](const RecoveredPark&) { ++in_batches_[i]; };
     in_batches_[i] = 0;
@@ -361,9 +363,11 @@ class StorageWorld {
   std::map<uint32_t, Promise> promises;
   std::set<size_t> deleted;
   size_t body_bytes = 40;
+  uint64_t tail_memory_bytes = StoreOptions().tail_memory_bytes;
   uint64_t record_memory_bytes = UINT64_MAX;
   uint32_t segment_bytes = 0;  // of all; 0: as they are
   Durability durability = Durability::fsync;
+  bool durable_logs = true;
   JournalSizes journal = kNoJournal;
   // A cluster takes part through these.
   std::function<void(Store&)> on_opened = [](Store&) {};

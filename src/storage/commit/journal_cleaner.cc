@@ -21,21 +21,6 @@ constexpr size_t kSegmentsSyncedSinglyMax = 4;
 constexpr std::chrono::milliseconds kCleanerPause{100};
 constexpr std::chrono::seconds kCleanerWarningPause{10};
 
-/// At durability `os`, a file may have confirmed bytes that only the kernel holds. A sync that
-/// fails may drop them, so they are written again.
-FileError sync_without_losing(File& file) {
-  constexpr uint64_t kUnsyncedBytesMax = uint64_t{32} << 20;
-  const auto size = file.size();
-  if (!size) return size.error();
-  std::vector<std::byte> bytes(std::min(*size, kUnsyncedBytesMax));
-  const uint64_t offset = *size - bytes.size();
-  if (const auto read = file.pread(bytes, offset); !read) return read.error();
-  const FileError error = file.sync_data();
-  const ByteSpan again(bytes);
-  if (error) (void)file.pwritev({&again, 1}, offset);  // the caller reports the first error
-  return error;
-}
-
 }  // namespace
 
 void JournalCleaner::set_space(uint64_t free_bytes, bool scarce) {

@@ -37,6 +37,19 @@ FileError make_directories(FileSystem& files, const std::string& root, const std
   return {};
 }
 
+FileError sync_without_losing(File& file) {
+  constexpr uint64_t kUnsyncedBytesMax = uint64_t{32} << 20;
+  const auto size = file.size();
+  if (!size) return size.error();
+  std::vector<std::byte> bytes(std::min(*size, kUnsyncedBytesMax));
+  const uint64_t offset = *size - bytes.size();
+  if (const auto read = file.pread(bytes, offset); !read) return read.error();
+  const FileError error = file.sync_data();
+  const ByteSpan again(bytes);
+  if (error) (void)file.pwritev({&again, 1}, offset);  // the caller reports the first error
+  return error;
+}
+
 FileError write_file_header(File& file, const FileHeader& header) {
   std::array<std::byte, kFileHeaderBytes> bytes{};
   encode_file_header(bytes.data(), header);

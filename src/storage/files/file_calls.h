@@ -48,6 +48,9 @@ Result<std::vector<DirectoryEntry>> list_if_present(FileSystem& files, const std
   return file.pwritev({&bytes, 1}, offset);
 }
 [[nodiscard]] FileError write_file_header(File& file, const FileHeader& header);
+/// At durability `os`, a file may have confirmed bytes that only the kernel holds. A sync that
+/// fails may drop them, so they are written again. No other thread may write to the file meanwhile.
+[[nodiscard]] FileError sync_without_losing(File& file);
 
 /// Opens an existing file for writing, and returns `change(file)`.
 template <class Change>

@@ -59,6 +59,8 @@ class Journal {
     needs_sync_ = true;
     return commit();
   }
+  /// Syncs the records that were written, also at durability `os`.
+  [[nodiscard]] FileError sync();
   /// The action and the path of the last call that failed.
   const char* failed_action() const { return failed_action_; }
   const std::string& failed_path() const { return failed_path_; }
@@ -103,8 +105,6 @@ class Journal {
   uint64_t appended_bytes() const { return appended_bytes_; }
   /// Returns the name of each file and the end of what was written to it.
   Inventory::Sizes written_ends() const;
-  /// Returns the path of the only file that may have unsynced bytes, or "". Any thread may call it.
-  std::string last_path() const { return index_.last_path(); }
 
  private:
   [[nodiscard]] FileError begin_file();
@@ -120,7 +120,6 @@ class Journal {
   bool drop_dead_files();
   uint64_t reserve_bytes() const { return sizes_.file_bytes / 8; }
   std::string reserve_path() const { return directory_ + "/" + kJournalReserveName; }
-  [[nodiscard]] FileError sync();
   [[nodiscard]] FileError sync_names();
   void show_pending();
   void abandon_file();

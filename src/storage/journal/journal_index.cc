@@ -110,12 +110,6 @@ void JournalIndex::adopt(const std::shared_ptr<SegmentFiles>& owner) {
   entries_[owner->key()].owner = owner;
 }
 
-std::string JournalIndex::last_path() const {
-  const std::lock_guard lock(mutex_);
-  const auto* file = find_file(end_.file);
-  return file != nullptr ? (*file)->path() : "";
-}
-
 JournalPosition JournalIndex::end() const {
   const std::lock_guard lock(mutex_);
   return end_;

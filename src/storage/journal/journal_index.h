@@ -52,8 +52,6 @@ class JournalIndex {
   /// Registers the object through which the segment's bytes can be moved to its files.
   void adopt(const std::shared_ptr<SegmentFiles>& owner);
 
-  /// Returns the path of the file with the last committed record, or "".
-  std::string last_path() const;
   /// Returns the position after the last committed record.
   JournalPosition end() const;
 

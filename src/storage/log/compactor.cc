@@ -19,6 +19,18 @@ uint64_t needed_ack_bytes(const Segment& segment) {
          segment.errors.text_bytes() + segment.attempts().text_bytes();
 }
 
+/// Asks the barrier for the sync if it is needed, and reports whether that is over.
+bool events_are_synced(StoreContext& store, const std::shared_ptr<Compaction>& work) {
+  using EventSync = Compaction::EventSync;
+  if (store.options.durability == Durability::fsync || !work->files->durable) return true;
+  if (work->event_sync == EventSync::none) {
+    work->event_sync = EventSync::asked;
+    Barrier& barrier = *store.barrier;
+    (void)barrier.run([work, &barrier] { work->sync_events(barrier.journal()); });  // or it stops
+  }
+  return work->event_sync == EventSync::done;
+}
+
 /// The store thread calls it. A backup is begun on that thread too, so none begins meanwhile.
 Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
   Replicator* replicator = work.files->durable ? store.replicator : nullptr;
@@ -68,6 +80,7 @@ bool Compactor::compact_records(Segment& segment) {
       barrier.request_write_back(segment.files->key());
       return true;
     }
+    if (!events_are_synced(store, segment.compaction)) return true;
     begun.running = true;
     store.store_thread.run([this, work = segment.compaction, &shard = log_.shard.shard(), &store] {
       shard.post([this, work, punched = punch_unless_copied(store, *work)] {
@@ -96,7 +109,6 @@ bool Compactor::compact_records(Segment& segment) {
   auto work = std::make_shared<Compaction>(store.files);
   work->aim_at(segment.files, segment.end);
   work->ticket = log_.shard.ticket();
-  if (store.options.durability == Durability::os) work->sync_events_first(barrier.journal());
   work->passed = reader_.delivered_in(segment);
   work->gone_count = segment.gone_count;
   work->gone = segment.gone_runs(0, segment.count);

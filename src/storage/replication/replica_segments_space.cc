@@ -139,7 +139,7 @@ bool ReplicaSegments::punch(const SegmentKey& key, Punch& wanted) {
   }
   auto work = std::make_shared<Compaction>(disk_.files());
   work->aim_at(segment->files, segment->extent.records_end);
-  if (disk_.options().durability == Durability::os) work->sync_events_first(barrier.journal());
+  if (disk_.options().durability == Durability::os) work->sync_events(barrier.journal());
   work->gone = std::move(wanted.gone);
   ++segment->punches;
   ++*running_punches_;

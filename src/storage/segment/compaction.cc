@@ -13,6 +13,7 @@
 
 #include <algorithm>
 
+#include "storage/files/file_calls.h"
 #include "storage/format/segment_index.h"
 #include "storage/journal/journal.h"
 
@@ -85,19 +86,18 @@ void Compaction::aim_at(std::shared_ptr<SegmentFiles> sealed, uint32_t records_e
   path = LogStream::part_name(segment_base_name(files->directory(), segment), false, 0);
 }
 
-void Compaction::sync_events_first(const Journal& journal) {
+void Compaction::sync_events(Journal& journal) {
   LogStream& acks = files->acks();
-  if (acks.on_disk()) sync_first.push_back(acks.path());
-  if (acks.in_journal()) sync_first.push_back(journal.last_path());
+  FileError error;
+  if (acks.on_disk()) error = change_file(store_files, acks.path(), sync_without_losing);
+  if (is_absent(error)) error = {};  // On a full disk the last part may not have been created yet.
+  if (!error && acks.in_journal()) error = journal.sync();
+  event_sync_error = error;
+  event_sync = EventSync::done;
 }
 
 Result<uint64_t> Compaction::punch() {
-  for (const std::string& ack_path : sync_first) {
-    auto acks = store_files.open(ack_path, FileSystem::Open::write);
-    const FileError error = acks ? (*acks)->sync_data() : acks.error();
-    // On a full disk the last part may not have been created yet.
-    if (error && !is_absent(error)) return error;
-  }
+  if (event_sync_error) return event_sync_error;
   auto file = store_files.open(path, FileSystem::Open::write);
   if (!file) return file.error();
   auto size = (*file)->size();
@@ -125,7 +125,11 @@ Result<uint64_t> Compaction::punch() {
     const ByteSpan piece(head);
     if (FileError error = (*file)->pwritev({&piece, 1}, range.offset)) return error;
   }
-  if (FileError error = (*file)->sync_data()) return error;
+  if (files->durable) {  // No start reads the others.
+    const bool was_synced = event_sync == EventSync::none;
+    if (FileError error = was_synced ? (*file)->sync_data() : sync_without_losing(**file))
+      return error;
+  }
   for (const DeadRange& range : ranges) {
     if (FileError error = (*file)->punch(range.hole_start(), range.hole_end() - range.hole_start()))
       return error;

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -22,7 +23,8 @@ class Compaction {
   explicit Compaction(FileSystem& files_of_store) : store_files(files_of_store) {}
   void aim_at(std::shared_ptr<SegmentFiles> sealed, uint32_t records_end);
   /// At durability `os`, a power cut could forget the events that say "gone", but keep the holes.
-  void sync_events_first(const Journal& journal);
+  /// Only the barrier's thread may call it, because it alone can make up for a sync that fails.
+  void sync_events(Journal& journal);
   /// Bytes given back; 0 if it was not worth it. Store's thread.
   Result<uint64_t> punch();
 
@@ -36,7 +38,9 @@ class Compaction {
   bool lacks_footer = false;  // set by punch()
   bool was_being_copied = false;
   std::string path;
-  std::vector<std::string> sync_first;  // files that hold the events that say "gone"
+  enum class EventSync : uint8_t { none, asked, done };
+  std::atomic<EventSync> event_sync = EventSync::none;  // It stays `none` at durability `fsync`.
+  FileError event_sync_error;
   std::vector<OrdinalRun> gone;         // ascending; punch() leaves those that hold a block
   uint32_t passed = UINT32_MAX;  // The cursor is at this ordinal, and must not meet a hole.
   uint32_t gone_count = 0;       // of the segment, also from `passed` on
