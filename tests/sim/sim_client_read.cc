@@ -279,6 +279,8 @@ void SimClient::on_method(uint32_t id, ByteSpan payload) {
       return;
     case method_id::channel_close: {
       const auto& m = std::get<method::ChannelClose>(*parsed);
+      // The disk may refuse a commit that is under way, before the cut of its link takes effect.
+      if (m.reply_code == 406 && committing_ && model_.in_trouble()) return;
       return model_.fault(who() + ": its channel was closed: " + std::string(m.reply_text));
     }
     case method_id::connection_close: {

@@ -96,9 +96,16 @@ void Model::refused(const Publish& publish) {
 // -- Deliveries
 
 /// Where no counter is shown a delivery waits for no barrier: a crash may take back an error that
-/// was seen.
-bool Model::may_forget_errors(const CopyKey& key, const Copy& copy) const {
-  return copy.crashed_since && (copy.seen_in_trouble || !queues_[key.queue].shows_counter());
+/// was seen. Neither does a dead letter's first delivery, so its source may die anew from any place
+/// that the crash has put it back to.
+bool Model::crash_explains(const CopyKey& key, const Copy& copy, const std::string& error) const {
+  const QueueSpec& spec = queues_[key.queue];
+  if (!copy.crashed_since) return false;
+  if (copy.seen_in_trouble || !spec.shows_counter()) return true;
+  if (!spec.parent || copy.places.front().lowest > 0) return false;
+  const auto source = copies_.find({*spec.parent, key.number});
+  return source != copies_.end() && (error_fits(source->second, error) ||
+                                     crash_explains(source->first, source->second, error));
 }
 
 bool Model::fits(const CopyKey& key, const Copy& copy, const Place& place, const Seen& seen) {
@@ -110,7 +117,7 @@ bool Model::fits(const CopyKey& key, const Copy& copy, const Place& place, const
   }
   if (place.kind != Place::Kind::ready && place.kind != Place::Kind::waiting) return false;
   bool due = place.kind == Place::Kind::ready || seen.at_ms >= place.earliest_ms;
-  due = due && (seen.error == place.error || may_forget_errors(key, copy));
+  due = due && (seen.error == place.error || crash_explains(key, copy, seen.error));
   if (!queues_[key.queue].shows_counter()) return due;
   auto counter = static_cast<uint64_t>(seen.counter.value_or(0));
   return due && counter >= place.lowest && counter <= place.highest + unseen_since(key, copy);
@@ -183,7 +190,7 @@ void Model::check_death(const CopyKey& key, const CopyKey& from, const Copy& cop
   } else if (!may_have_died_of(from, copy, seen)) {
     fault(name(from) + " died of '" + seen.death_reason + "', it was " + describe(copy));
   }
-  if (!error_fits(copy, seen.error) && !may_forget_errors(from, copy)) {
+  if (!error_fits(copy, seen.error) && !crash_explains(from, copy, seen.error)) {
     fault(name(key) + " has the last error '" + seen.error + "', " + name(from) + " was " +
           describe(copy));
   }

@@ -164,6 +164,7 @@ class Model {
   /// The disk takes nothing for a while, or fails: publishes may be refused, and a rejected message
   /// may come back without its delay (retry-spec 28). Over: with the next checkpoint or crash.
   void disk_trouble(bool on);
+  bool in_trouble() const { return trouble_; }
   void crashed();
   /// Everything is quiet and durable.
   void checkpoint(uint64_t now_ms);
@@ -235,7 +236,7 @@ class Model {
   bool may_have_died_of(const CopyKey& key, const Copy& copy, const Seen& seen);
   void check_death(const CopyKey& key, const CopyKey& from, const Copy& copy, const Seen& seen);
   Copy* child_of_dead(const CopyKey& key, const Seen& seen);
-  bool may_forget_errors(const CopyKey& key, const Copy& copy) const;
+  bool crash_explains(const CopyKey& key, const Copy& copy, const std::string& error) const;
   bool error_fits(const Copy& copy, const std::string& error) const;
   void check_not_with_children(const CopyKey& key);
   void check_not_with_parent(const CopyKey& key, uint64_t now_ms);

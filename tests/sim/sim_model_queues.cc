@@ -103,7 +103,8 @@ void Model::acted_on(const CopyKey& key, Copy& copy, Act act) {
     // So may what was given back unseen, and what is due and was not taken yet.
     const bool due = place.kind == Place::Kind::ready &&
                      (by_close || place.highest + unseen_since(key, copy) > 0);
-    if (place.kind != Place::Kind::waiting && !due) continue;
+    // A retry whose return the disk refused is still parked there, and so is due after a start.
+    if (place.kind != Place::Kind::waiting && !due && !place.maybe_uncounted()) continue;
     if (act == Act::redeliver) place.earliest_ms = 0;
     if (act == Act::dead_letter) place.maybe_dead = true;
     if (act == Act::drop) may_vanish(key, copy);

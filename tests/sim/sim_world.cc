@@ -250,14 +250,13 @@ bool SimWorld::pump_once(bool lazily) {
 /// start nothing.
 void SimWorld::quiesce() {
   // What nobody waits for is on the disk some time after the last that happened.
-  uint64_t events = 0;
-  for (int round = 0, last = 0;
-       (round < 25 || (round < last + 25 && round < 300)) && !failed() && !fs_.crashed(); ++round) {
-    if (model_.events() != std::exchange(events, model_.events())) last = round;
+  for (int calm_rounds = 0; calm_rounds < 25 && !failed() && !fs_.crashed();) {
+    const uint64_t events = model_.events();
     int quiet = 0;
     for (int i = 0; i < 20'000 && quiet < 4 && !fs_.crashed(); ++i)
       quiet = pump_once(true) ? 0 : quiet + 1;
     if (quiet < 4 && !fs_.crashed()) return model_.fault("it does not come to rest: " + busy_);
+    calm_rounds = model_.events() == events ? calm_rounds + 1 : 0;
     advance(10);
   }
 }
