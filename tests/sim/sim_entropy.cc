@@ -1,5 +1,6 @@
 #include <sys/random.h>
 
+#include <array>
 #include <mutex>
 #include <span>
 
@@ -9,13 +10,15 @@ namespace tarry::sim {
 namespace {
 
 std::mutex entropy_mutex;
-uint64_t entropy_state = 0;
+// Each length has its own sequence, so that the salt which a process draws at its first login does
+// not shift the values that storage gets.
+std::array<uint64_t, 257> entropy_states{};
 
 }  // namespace
 
 void seed_entropy(uint64_t seed) {
   const std::lock_guard lock(entropy_mutex);
-  entropy_state = Random(seed).next();
+  entropy_states.fill(Random(seed).next());
 }
 
 }  // namespace tarry::sim
@@ -23,7 +26,8 @@ void seed_entropy(uint64_t seed) {
 /// Takes the place of the C library's function in the programs of the simulations.
 extern "C" ssize_t getrandom(void* buffer, size_t length, unsigned /*flags*/) {
   const std::lock_guard lock(tarry::sim::entropy_mutex);
-  tarry::sim::Random random(tarry::sim::entropy_state++);
+  auto& states = tarry::sim::entropy_states;
+  tarry::sim::Random random(states[length % states.size()]++);
   for (std::byte& byte : std::span(static_cast<std::byte*>(buffer), length))
     byte = static_cast<std::byte>(random.next());
   return static_cast<ssize_t>(length);
