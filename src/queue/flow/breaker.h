@@ -32,9 +32,14 @@ class Breaker {
     return next_ms > now_ms ? next_ms : 0;
   }
   bool probes_newest() const { return probes_ % 2 == 0; }
+  /// Without a new message, probes take turns among so many kinds of the others (flow-spec 23).
+  size_t kind_to_probe(size_t kinds) const { return turn_ % kinds; }
+  bool probes_suspect() const { return probe_was_old_ && !probe_was_suspect_; }
 
-  void note_delivery(uint64_t message, uint64_t now_ms, bool is_old) {
+  void note_delivery(uint64_t message, uint64_t now_ms, bool is_old, bool is_suspect) {
+    if (is_old && !is_suspect) ++turn_;  // A closed one counts for the probes of its queue.
     if (!is_open()) return;
+    probe_was_suspect_ = is_suspect;
     probe_ = message;
     probe_out_ = true;
     probe_was_old_ = is_old;
@@ -54,7 +59,8 @@ class Breaker {
   uint64_t since_ms_ = 0;  // when it opened, or when the latest probe was sent or settled
   uint64_t probe_ = 0;     // the message_id() of that probe
   uint32_t probes_ = 0;
-  bool probe_out_ = false, probe_was_old_ = false;
+  uint8_t turn_ = 0;
+  bool probe_out_ = false, probe_was_old_ = false, probe_was_suspect_ = false;
 };
 
 }  // namespace tarry

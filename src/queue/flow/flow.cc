@@ -192,14 +192,15 @@ Deliverable Flow::deliverable() const {
   return now;
 }
 
-/// While the breaker is open, a suspect goes only if there is no other probe (flow-spec 28).
+/// While the breaker is open, suspects take turns with the other old messages (flow-spec 23).
 bool Flow::suspect_waits() const {
+  const bool yields = breaker_.is_open() && (!breaker_.probes_suspect() || has_new_probe());
   if (groups_) {
     const GroupTurns& turns = groups_->turns();
-    return turns.has_suspect() && !(breaker_.is_open() && turns.has_turn_besides_suspects());
+    return turns.has_suspect() && !(yields && turns.has_turn_besides_suspects());
   }
   const size_t ready = suspects_.ready().size();
-  return ready > 0 && !(breaker_.is_open() && lanes_.unpaced() > ready);
+  return ready > 0 && !(yields && lanes_.unpaced() > ready);
 }
 
 Fetch Flow::next(ConnectionId connection, Pick& pick) {
@@ -221,13 +222,15 @@ Fetch Flow::next(ConnectionId connection, Pick& pick) {
   // A full disk cannot count a loss, so a message that kills the worker would block all others.
   Fetch fetch = queue_.disk_refuses() ? Fetch::none : find(Want::suspect, pick);
   // Only other messages can show whether one that has just failed met an outage.
-  if (fetch == Fetch::pending || (fetch == Fetch::ok && !has_failed(pick.message()))) return fetch;
+  if (fetch == Fetch::pending ||
+      (fetch == Fetch::ok && (breaker_.is_open() || !has_failed(pick.message()))))
+    return fetch;
   fetch = find(want, pick = {});
   return fetch == Fetch::none ? find(Want::suspect, pick) : fetch;
 }
 
 Fetch Flow::find(Want want, Pick& pick) {
-  if (!groups_) return next_ungrouped(lanes_, suspects_, want, pick);
+  if (!groups_) return next_ungrouped(lanes_, suspects_, breaker_, want, pick);
   Fetch fetch = Fetch::pending;
   with_groups([&](Groups& groups) { fetch = groups.next(want, pick); });
   return fetch;
@@ -236,7 +239,8 @@ Fetch Flow::find(Want want, Pick& pick) {
 void Flow::note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer) {
   const uint64_t message = pick.message();
   if (settings().rate) bucket_.spend(*settings().rate, queue_.time());
-  breaker_.note_delivery(message, queue_.now_ceil_ms(), pick.head.redelivered && !has_new_probe());
+  breaker_.note_delivery(message, queue_.now_ceil_ms(), pick.head.redelivered && !has_new_probe(),
+                         suspects_.contains(message));
   if (settings().isolate_suspects) suspects_.note_handed_out(message, connection, consumer);
   with_groups([&](Groups& groups) { groups.note_handed_out(pick); });
 }

@@ -104,6 +104,7 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
   if (want == Want::suspect) return index_.see_member(next).suspect ? next : 0;
   if (index_.see_member(next).suspect) next = index_.see_member(next).next_list;
   if (next == 0 || is_ordered(group)) return next;
+  const bool probe = is_probe(want) || breaker_is_open(group);
   if (breaker_is_open(group)) {
     want = group.breaker.probes_newest() ? Want::newest_new : Want::oldest_new;
   } else if (group.key_bytes > 0 && (want != Want::usual || group.streak != 0)) {
@@ -116,7 +117,17 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
     if (want == Want::new_first && first.rank / 4 != priority) break;
     if (is_rank_of_new(first.rank)) return want == Want::newest_new ? first.previous : list;
   }
-  return next;
+  return probe ? list_to_probe(group, next) : next;
+}
+
+/// The lists from `first` on take turns, or a bad message in the first would be every probe.
+Ref GroupTurns::list_to_probe(const Group& group, Ref first) {
+  const auto after = [this](Ref list) { return index_.see_member(list).next_list; };
+  size_t lists = 1;
+  for (Ref list = after(first); list != 0 && !index_.see_member(list).paced; list = after(list))
+    ++lists;
+  for (size_t n = group.breaker.kind_to_probe(lists); n > 0; --n) first = after(first);
+  return first;
 }
 
 void GroupTurns::review(Ref ref) {
@@ -135,8 +146,9 @@ void GroupTurns::review(Ref ref) {
     const Ref next = next_of(group, Want::usual), suspect = next_of(group, Want::suspect);
     if (const Member* one = next ? &index_.see_member(next) : nullptr; one && !one->away)
       line = one->paced ? Line::paced : one->is_new ? Line::fresh : Line::again;
-    with_suspects =
-        suspect && !index_.see_member(suspect).away && !(next && breaker_is_open(group));
+    const bool yields =
+        next && breaker_is_open(group) && (line == Line::fresh || !group.breaker.probes_suspect());
+    with_suspects = suspect && !index_.see_member(suspect).away && !yields;
   }
   if (line != Line::fresh || group.line() != Line::failed) index_.stand_in(ref, line);
   index_.stand_with_suspects(ref, with_suspects);
@@ -233,7 +245,7 @@ bool GroupTurns::has_turn_besides_suspects() const {
 
 Ref GroupTurns::next_with_new(Want want) {
   constexpr int kMovedMax = 256;  // keeps the step short
-  const bool probe = want == Want::newest_new || want == Want::oldest_new;
+  const bool probe = is_probe(want);
   if (!probe && index_.first_in(Line::failed)) return index_.first_in(Line::failed);
   for (int moved = 0; index_.first_in(Line::fresh); ++moved) {
     const Ref ref =
@@ -253,7 +265,9 @@ Ref GroupTurns::next_in_line(Want want) {
     return paced;
   const Ref again = index_.first_in(Line::again);
   const Ref fresh = next_with_new(want);
-  if (again && (!fresh || (want == Want::usual && again_is_next_))) return again;
+  // The backlogs of failing groups must not keep every probe from a group that has only retries.
+  const bool alternates = want == Want::usual || (is_probe(want) && !index_.first_in(Line::fresh));
+  if (again && (!fresh || (alternates && again_is_next_))) return again;
   return fresh ? fresh : paced;
 }
 
@@ -274,7 +288,7 @@ void GroupTurns::note_delivery(const Member& member, uint64_t message) {
   Group& group = index_.group(member.group);
   if (const auto& rate = rate_of(group)) group.bucket.spend(*rate, queue_.time());
   if (member.paced && queue_.disk_refuses()) pace_.spend(kPaceOnFullDisk, queue_.time());
-  group.breaker.note_delivery(message, queue_.now_ceil_ms(), !member.is_new);
+  group.breaker.note_delivery(message, queue_.now_ceil_ms(), !member.is_new, member.suspect);
   again_is_next_ = member.is_new;
   index_.stand_in(member.group, Line::none);
   index_.stand_with_suspects(member.group, false);

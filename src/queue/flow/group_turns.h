@@ -121,6 +121,7 @@ class GroupTurns {
   Hold hold_of(const Group& group);
   void allow(Group& group, uint64_t deliveries);
   Ref next_of(const Group& group, Want want);
+  Ref list_to_probe(const Group& group, Ref first);
   Ref next_with_new(Want want);
   Ref next_in_line(Want want);
   void wake_at(Ref ref, uint64_t time_ms);

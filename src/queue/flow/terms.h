@@ -22,6 +22,7 @@ enum class Want : uint8_t {
   newest_new,  // These two are probes (flow-spec 23).
   suspect,
 };
+constexpr bool is_probe(Want want) { return want == Want::oldest_new || want == Want::newest_new; }
 
 /// The message that may go next. It is still in its place.
 struct Pick {

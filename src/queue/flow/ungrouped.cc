@@ -38,32 +38,53 @@ Fetch next_new(Lanes& lanes, Lane& lane, bool newest, Head& head) {
   return has_fresh ? Lanes::fresh_head_of(lane, head) : Fetch::none;
 }
 
-/// Keeps the usual order, but passes over suspects. Due ones are among the returns by position.
-Fetch next_besides_suspects(Lanes& lanes, Lane& lane, const Suspects& suspects, Head& head) {
-  if (const auto due = lane.returns.first_by_due())
-    return lanes.head_at(lane, position_of(due->position), head, 0, due->due_ms);
-  const auto entry = lane.requeued.first_that([&](const RequeuedRuns::Entry& one) {
+auto first_requeued_besides(const Suspects& suspects, const Lane& lane) {
+  return lane.requeued.first_that([&](const RequeuedRuns::Entry& one) {
     return !suspects.contains(message_id(lane.number, one.run.first));
   });
+}
+
+/// Keeps the usual order, but passes over suspects. Due ones are among the returns by position.
+Fetch next_besides_suspects(Lanes& lanes, Lane& lane, const Suspects& suspects, Head& head) {
+  if (suspects.ready().empty()) return lanes.head_of(lane, head);
+  if (const auto due = lane.returns.first_by_due())
+    return lanes.head_at(lane, position_of(due->position), head, 0, due->due_ms);
+  const auto entry = first_requeued_besides(suspects, lane);
   return entry ? lanes.head_at(lane, entry->run.first, head) : Lanes::fresh_head_of(lane, head);
+}
+
+/// In the usual order, one bad message whose retry is always due would be every probe.
+Fetch next_old_probe(Lanes& lanes, const Suspects& suspects, const Breaker& breaker, Pick& pick) {
+  std::vector<std::pair<Lane*, std::optional<Position>>> kinds;
+  for (size_t i = lanes.all().size(); i-- > 0;) {
+    Lane* lane = lanes.all()[i];
+    if (!lane->returns.empty()) kinds.emplace_back(lane, std::nullopt);
+    if (const auto entry = first_requeued_besides(suspects, *lane))
+      kinds.emplace_back(lane, entry->run.first);
+  }
+  if (kinds.empty()) return Fetch::none;
+  const auto [lane, requeued] = kinds[breaker.kind_to_probe(kinds.size())];
+  pick.lane = lane;
+  return requeued ? lanes.head_at(*lane, *requeued, pick.head)
+                  : next_besides_suspects(lanes, *lane, suspects, pick.head);
 }
 
 }  // namespace
 
-Fetch next_ungrouped(Lanes& lanes, Suspects& suspects, Want want, Pick& pick) {
+Fetch next_ungrouped(Lanes& lanes, Suspects& suspects, const Breaker& breaker, Want want,
+                     Pick& pick) {
   if (want == Want::suspect) return next_suspect(lanes, suspects, pick);
-  const bool probe = want == Want::oldest_new || want == Want::newest_new;
   for (size_t i = lanes.all().size(); i-- > 0;) {
     Lane& lane = *(pick.lane = lanes.all()[i]);
     Fetch fetch = Fetch::none;
     if (want != Want::usual) fetch = next_new(lanes, lane, want == Want::newest_new, pick.head);
-    if (fetch == Fetch::none && !probe) {
-      fetch = suspects.ready().empty() ? lanes.head_of(lane, pick.head)
-                                       : next_besides_suspects(lanes, lane, suspects, pick.head);
-    }
+    if (fetch == Fetch::none && !is_probe(want))
+      fetch = next_besides_suspects(lanes, lane, suspects, pick.head);
     if (fetch != Fetch::none) return fetch;
   }
-  return probe ? next_ungrouped(lanes, suspects, Want::usual, pick) : Fetch::none;
+  if (!is_probe(want)) return Fetch::none;
+  const Fetch fetch = next_old_probe(lanes, suspects, breaker, pick);
+  return fetch != Fetch::none ? fetch : next_ungrouped(lanes, suspects, breaker, Want::usual, pick);
 }
 
 }  // namespace tarry

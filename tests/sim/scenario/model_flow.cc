@@ -194,6 +194,9 @@ Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) con
       return suspects ? Position() : position(c, requeued, streak && is_new(c));
     });
   }
+  const bool probe = own.opened != 0 || (whole.opened != 0 && asked == Asked::next);
+  if (probe && std::ranges::any_of(offers, [&](Offer o) { return !is_new(copies_[o.copy]); }))
+    offer_first(ready, [](const Copy&) { return 0; });  // The kinds of old messages take turns.
   return offers;
 }
 

@@ -392,6 +392,33 @@ TEST_P(EitherBreaker, F23_ProbesTakeTheNewestAndTheOldestByTurnsAndThenTheUsualO
   EXPECT_EQ(probes, "a7 a3 a6 a4 a5 a7/0 a3/0");
 }
 
+TEST_P(EitherBreaker, F23_ARetryThatIsAlwaysDueIsNotEveryProbe) {
+  flow_.breaker_probe_max_ms = 100;
+  for (const bool isolates : {false, true}) {
+    flow_.isolate_suspects = isolates;
+    open_before("a3 a4");
+    end(Outcome::channel_closed, probe(100));
+    std::string probes;
+    for (int n = 0; n < 3; ++n) {
+      const std::string one = probe(100);
+      append(probes, one);
+      tell(one, word("", 1));
+    }
+    EXPECT_NE(probes.find("a4/0"), std::string::npos) << probes;
+    purge();
+  }
+}
+
+TEST_F(Breakers, F23_TheBacklogsOfFailingGroupsDoNotSupplyEveryProbe) {
+  use_groups();
+  apply();
+  send("a1 b1 c1 a2 b2 a3 b3");
+  gets(3);
+  nack("a1 b1");
+  end(Outcome::channel_closed, "c1");
+  EXPECT_EQ(probe(100), "c1/0");
+}
+
 TEST_P(EitherBreaker, F23_APeekDoesNotChangeWhichMessageIsTheNewest) {
   open_before("a3 a4 a5");
   EXPECT_EQ(inspect(), "a3 a4 a5");

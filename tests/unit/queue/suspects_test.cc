@@ -202,7 +202,7 @@ TEST_P(Suspected, F28_OnlyTheSingleActiveConsumerCounts) {
   EXPECT_EQ(holder("a0"), 1u);
 }
 
-TEST_P(Suspected, F28_ASuspectIsAProbeOnlyIfNothingElseIsThere) {
+TEST_P(Suspected, F28_ASuspectIsAProbeOnlyIfNothingIsNew) {
   flow_.breaker_failures = 1;
   apply();
   send("a1 a2 a3");
