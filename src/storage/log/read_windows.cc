@@ -25,11 +25,16 @@ uint32_t window_bytes(bool at_cursor) {
 
 }  // namespace
 
-bool LongReads::admit(LogContext& log, uint32_t bytes) {
-  if (pool.used() < process_memory.read_windows.size()) return true;
-  if (!std::exchange(log.waits_for_long_read, true)) waiting_.push_back({&log, bytes});
+MemoryPool* LongReads::admit(LogContext& log, uint32_t bytes, bool at_cursor) {
+  if (pool.used() < process_memory.read_windows.size()) return &pool;
+  if (!at_cursor && reserve.used() == 0) return &reserve;
+  if (!std::exchange(log.waits_for_long_read, true)) {
+    waiting_.push_back({&log, bytes, at_cursor});
+  } else if (!at_cursor) {
+    std::ranges::find(waiting_, &log, &Waiter::log)->at_cursor = false;
+  }
   look_again_soon();
-  return false;
+  return nullptr;
 }
 
 void LongReads::forget(LogContext& log) {
@@ -45,6 +50,12 @@ void LongReads::wake() {
     promised += next.bytes;
     next.log->waits_for_long_read = false;
     next.log->wake();
+  }
+  const auto other = std::ranges::find(waiting_, false, &Waiter::at_cursor);
+  if (other != waiting_.end() && reserve.used() == 0) {
+    LogContext& log = *other->log;
+    forget(log);
+    log.wake();
   }
   look_again_soon();
 }
@@ -69,11 +80,11 @@ std::string read_records(SegmentFiles& files, uint64_t start, std::span<std::byt
 
 class ReadWindows::Reading final : public LogReading {
  public:
-  Reading(ReadWindows& windows, const Segment& of, uint32_t offset, uint32_t size, bool is_long)
+  Reading(ReadWindows& windows, const Segment& of, uint32_t offset, uint32_t size, MemoryPool* pool)
       : LogReading(Kind::window, of.number, offset, size),
         windows_(windows),
         files_(of.files),
-        is_long_(is_long) {}
+        pool_(pool) {}
 
   std::string run() override {
     auto data = std::make_unique<std::byte[]>(bytes);
@@ -83,9 +94,9 @@ class ReadWindows::Reading final : public LogReading {
   }
   void finish(LogContext& log, Segment* current) override {
     if (current != nullptr) {  // or else whoever waits for it asks again
-      ReadWindow window{std::move(data_), segment, static_cast<uint32_t>(start), bytes, is_long_};
+      ReadWindow window{std::move(data_), segment, static_cast<uint32_t>(start), bytes, pool_};
       release_memory();
-      const bool at_cursor = windows_.holds_cursor(window);
+      const bool at_cursor = pool_ != &LongReads::reserve && windows_.holds_cursor(window);
       windows_.keep(std::move(window), at_cursor);
     }
     log.wake();
@@ -95,8 +106,8 @@ class ReadWindows::Reading final : public LogReading {
  private:
   ReadWindows& windows_;
   const std::shared_ptr<SegmentFiles> files_;
-  const bool is_long_;
-  MemoryClaim claim_{is_long_ ? LongReads::pool : process_memory.read_windows, bytes};
+  MemoryPool* const pool_;
+  MemoryClaim claim_{*pool_, bytes};
   std::unique_ptr<std::byte[]> data_;
 };
 
@@ -146,13 +157,14 @@ Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t o
         if (!known) [[unlikely]] {
           if (unknown_in_record({p, there}, segment.files->seed()).empty()) return Fetch::none;
           // Another version wrote it. The request fails with that reason and raises the alarm.
-          return is_being_read(segment, offset) ? Fetch::pending
-                                                : request(segment, offset, head.length, false);
+          return is_being_read(segment, offset)
+                     ? Fetch::pending
+                     : request(segment, offset, head.length, &process_memory.read_windows);
         }
         if (!check_record({p, head.length}, segment.files->seed())) return Fetch::none;
         out = {p, head};
         window->served = true;
-        if (window->is_long) log_.list_sweep();
+        if (window->is_long()) log_.list_sweep();
         return Fetch::ok;
       }
       needed = head.length;
@@ -210,29 +222,31 @@ Fetch ReadWindows::load(Segment& segment, uint32_t offset, uint32_t needed, Use 
                                            : usual);
   const auto bytes =
       static_cast<uint32_t>(std::min<uint64_t>(std::max(needed, least), end - offset));
-  if (is_long && !log_.shard.long_reads().admit(log_, bytes)) return Fetch::pending;
+  MemoryPool* pool = is_long ? log_.shard.long_reads().admit(log_, bytes, use == Use::at_cursor)
+                             : &process_memory.read_windows;
+  if (pool == nullptr) return Fetch::pending;
   // Windows are freed only at the end of a turn, so a reader that holds many has to wait for one.
   if (process_memory.read_windows.left() == 0 && use != Use::walk) {
     const size_t requests =
         std::ranges::count_if(log_.readings.pending(), &LogReading::reads_records);
     if (windows_.size() + lent_.size() + requests >= kWindowsWhenPoolIsFull)
-      return requests == 0 ? request(segment, offset, bytes, is_long) : Fetch::pending;
+      return requests == 0 ? request(segment, offset, bytes, pool) : Fetch::pending;
   }
   if (stream.is_open(offset)) {
     auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
     auto n = stream.read_nowait({data.get(), bytes}, offset);
     // A part of it will do if that holds the record and is no mere scrap.
     if (n && (*n == bytes || (*n >= kPageBytes && load_head(data.get()).length <= *n))) {
-      keep({std::move(data), segment.number, offset, static_cast<uint32_t>(*n), is_long},
+      keep({std::move(data), segment.number, offset, static_cast<uint32_t>(*n), pool},
            use == Use::at_cursor);
       return Fetch::ok;
     }
   }
-  return request(segment, offset, bytes, is_long);
+  return request(segment, offset, bytes, pool);
 }
 
-Fetch ReadWindows::request(Segment& segment, uint32_t offset, uint32_t bytes, bool is_long) {
-  log_.readings.start(std::make_shared<Reading>(*this, segment, offset, bytes, is_long));
+Fetch ReadWindows::request(Segment& segment, uint32_t offset, uint32_t bytes, MemoryPool* pool) {
+  log_.readings.start(std::make_shared<Reading>(*this, segment, offset, bytes, pool));
   return Fetch::pending;
 }
 
@@ -266,9 +280,10 @@ void ReadWindows::sweep() {
   if (!lent_.empty()) lent_.get().clear();
   const bool all = std::exchange(ticked_, false);
   // Long windows are freed for other logs when they have done their job, and after a tick.
-  if (LongReads::scarce()) {
-    if (window_.is_long && (all || !holds_cursor(window_))) window_ = {};
-    std::erase_if(windows_, [all](const ReadWindow& w) { return w.is_long && (all || w.served); });
+  if (LongReads::scarce() || LongReads::reserve.used() > 0) {
+    if (window_.is_long() && (all || !holds_cursor(window_))) window_ = {};
+    std::erase_if(windows_,
+                  [all](const ReadWindow& w) { return w.is_long() && (all || w.served); });
   }
   if (windows_.size() > kOtherWindowsKept) windows_.resize(kOtherWindowsKept);
 }

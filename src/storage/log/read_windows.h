@@ -18,17 +18,21 @@ namespace tarry {
 class LongReads {
  public:
   static inline constinit MemoryPool pool;
+  /// Queues that keep looking at a long first message can fill the pool for ever. So there is room
+  /// for one more window, which is not a cursor's and is freed after its use.
+  static inline constinit MemoryPool reserve;
   static bool scarce() { return pool.used() >= process_memory.read_windows.size() / 2; }
 
   explicit LongReads(Shard& shard) : shard_(shard), timer_([this] { wake(); }) {}
-  /// If this returns false, the log's waker is called when it should ask again.
-  bool admit(LogContext& log, uint32_t bytes);
+  /// Returns the pool to use. After null, the log's waker is called when it should ask again.
+  MemoryPool* admit(LogContext& log, uint32_t bytes, bool at_cursor);
   void forget(LogContext& log);
 
  private:
   struct Waiter {
     LogContext* log;
     uint32_t bytes;
+    bool at_cursor;
   };
   void wake();
   void look_again_soon();
@@ -42,9 +46,10 @@ class LongReads {
 struct ReadWindow {
   std::unique_ptr<std::byte[]> data;
   uint32_t segment = 0, start = 0, bytes = 0;
-  bool is_long = false;  // it holds one long record
+  MemoryPool* pool = &process_memory.read_windows;
   bool served = false;
-  MemoryClaim claim{is_long ? LongReads::pool : process_memory.read_windows, bytes};
+  MemoryClaim claim{*pool, bytes};
+  bool is_long() const { return pool != &process_memory.read_windows; }  // it holds one record
   bool covers(uint32_t number, uint32_t offset, uint32_t needed) const {
     return data && number == segment && offset >= start && offset - start < bytes &&
            bytes - (offset - start) >= needed;
@@ -98,7 +103,7 @@ class ReadWindows {
     return cursor_.segment && window.covers(cursor_.segment->number, cursor_.offset, 1);
   }
   Fetch load(Segment& segment, uint32_t offset, uint32_t needed, Use use);
-  Fetch request(Segment& segment, uint32_t offset, uint32_t bytes, bool is_long);
+  Fetch request(Segment& segment, uint32_t offset, uint32_t bytes, MemoryPool* pool);
   void keep(ReadWindow window, bool at_cursor);
 
   LogContext& log_;
