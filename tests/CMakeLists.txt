@@ -74,9 +74,9 @@ if(TARRY_LONG_TESTS)
   target_sources(fault_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc)
   # The whole broker but its sockets on one thread, from a seed; it has a main of its own (sim_test --seed N).
   tarry_tests(sim_test sim OPTIMISED LABEL faults MODULES broker LINK tarry_faults)
-  target_sources(sim_test PRIVATE sim/sim_client.cc sim/sim_client_read.cc sim/sim_client_settle.cc sim/sim_link.cc
-    sim/sim_model.cc sim/sim_model_end.cc sim/sim_model_queues.cc sim/sim_operator.cc sim/sim_topology.cc
-    sim/seeds.cc sim/sim_world.cc sim/sim_world_start.cc sim/sim_entropy.cc)
+  file(GLOB sim_sources CONFIGURE_DEPENDS sim/*.cc sim/mix/*.cc)
+  list(FILTER sim_sources EXCLUDE REGEX "_test.cc$")
+  target_sources(sim_test PRIVATE ${sim_sources})
   # Random scenarios are checked against an exact model (docs/internals/simulation.md).
   tarry_tests(scenario_test sim/scenario OPTIMISED LABEL faults MODULES broker LINK tarry_faults)
   file(GLOB scenario_sources CONFIGURE_DEPENDS sim/scenario/*.cc)

@@ -49,7 +49,7 @@ void SimClient::frame(FrameType type, std::string_view payload) {
 }
 
 void SimClient::when_taken(std::function<void()> what) {
-  taken_callbacks_.emplace_back(written_, std::move(what));
+  taken_callbacks_.emplace_back(link_->written(), std::move(what));
 }
 
 /// As above, for a method that is answered: until then nothing else is written.
@@ -73,7 +73,6 @@ void SimClient::open(std::shared_ptr<SimLink> link) {
 }
 
 void SimClient::greet() {
-  written_ += kProtocolHeader.size();
   link_->write(std::string(as_text(as_bytes(kProtocolHeader))));
   FieldTable capabilities, properties;
   for (const char* name :

@@ -43,20 +43,18 @@ struct ClientsWorld {
 /// One connection with one channel. What it writes and reads it tells the model: what it asked for
 /// at the moment at which the broker took the bytes, what it got at the moment at which it reads
 /// it.
-class SimClient {
+class SimClient final : public SimPeer {
  public:
   SimClient(ClientsWorld& world, uint64_t serial, Role role);
 
   SimLink::Ends ends();
   void open(std::shared_ptr<SimLink> link);
-  SimLink& link() { return *link_; }
+  SimLink& link() override { return *link_; }
   Role role() const { return role_; }
-  uint64_t serial() const { return serial_; }
+  uint64_t serial() const override { return serial_; }
 
-  /// Perhaps writes something.
-  void act();
-  /// Reads what has come.
-  void read();
+  void act() override;
+  void read() override;
   /// The process at the other end is gone: reads what had come.
   void on_crash();
   bool over() const { return over_; }
@@ -84,10 +82,7 @@ class SimClient {
     append_method(sink, channel, m);
     send(sink.text);
   }
-  void send(const std::string& bytes) {
-    written_ += bytes.size();
-    link_->write(bytes);
-  }
+  void send(const std::string& bytes) { link_->write(bytes); }
   void frame(FrameType type, std::string_view payload);
   /// Runs `what` once the broker has taken all that was written until now.
   void when_taken(std::function<void()> what);
@@ -133,7 +128,6 @@ class SimClient {
   const uint64_t serial_;
   const Role role_;
   std::shared_ptr<SimLink> link_;
-  uint64_t written_ = 0;
   std::deque<std::pair<uint64_t, std::function<void()>>> taken_callbacks_;
 
   // What was read

@@ -30,7 +30,11 @@ class SimLink final : public OutboundPort,
   // -- The client's side, between turns
 
   void start();
-  void write(std::string_view bytes) { wire_ += bytes; }
+  void write(std::string_view bytes) {
+    wire_ += bytes;
+    written_ += bytes.size();
+  }
+  uint64_t written() const { return written_; }
   size_t on_the_wire() const { return wire_.size(); }
   /// Up to `most` bytes reach the broker's socket. False: nothing to do.
   bool arrive(size_t most);
@@ -83,8 +87,20 @@ class SimLink final : public OutboundPort,
   OutboundBuffer outbound_;
   std::string wire_, pending_, socket_;
   std::deque<std::pair<uint64_t, uint64_t>> stamps_;  // end offset, ms
-  uint64_t consumed_ = 0;
+  uint64_t written_ = 0, consumed_ = 0;
   bool reading_ = true, closing_ = false, failed_ = false, offer_wanted_ = false, ended_ = false;
+};
+
+/// The client at the other end of a link.
+class SimPeer {
+ public:
+  virtual ~SimPeer() = default;
+  virtual SimLink& link() = 0;
+  virtual uint64_t serial() const = 0;
+  /// Perhaps writes something.
+  virtual void act() = 0;
+  /// Reads what has come.
+  virtual void read() = 0;
 };
 
 }  // namespace tarry::sim

@@ -1,5 +1,5 @@
+#include "sim/retry_world.h"
 #include "sim/sim_topology.h"
-#include "sim/sim_world.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/retry_rules.h"
 
@@ -8,7 +8,7 @@
 
 namespace tarry::sim {
 
-void SimWorld::operate() {
+void RetryWorld::operate() {
   change_retry_rule();
   RetryOperations& operations = *broker_->management().retries;
   if (!random_.one_in(3)) return act_on_waiting(operations);
@@ -29,7 +29,7 @@ void SimWorld::operate() {
 }
 
 /// Sets or deletes a second rule with the same settings, which no client may notice.
-void SimWorld::change_retry_rule() {
+void RetryWorld::change_retry_rule() {
   const QueueSpec& spec = model_.queues()[random_.below(kQueueCount)];
   if (!spec.by_rule) return;
   RetryRuleOperations& rules = *broker_->management().retry_rules;
@@ -42,7 +42,7 @@ void SimWorld::change_retry_rule() {
 }
 
 /// It goes on over a crash, if it was durable before.
-void SimWorld::look_at_redrive() {
+void RetryWorld::look_at_redrive() {
   if (!model_.redriving(kDeadA) || redrive_asked_) return;
   for (const RedriveInfo& info : broker_->management().retries->redrives()) {
     if (info.state == "running") return;
@@ -50,7 +50,7 @@ void SimWorld::look_at_redrive() {
   model_.redrive_ended(kDeadA);
 }
 
-void SimWorld::act_on_waiting(RetryOperations& operations) {
+void RetryWorld::act_on_waiting(RetryOperations& operations) {
   const size_t queue = random_.below(kQueueCount);
   const QueueSpec& spec = model_.queues()[queue];
   if (spec.retry_min == 0 || model_.acting(queue)) return;

@@ -1,5 +1,7 @@
 #pragma once
 
+#include <algorithm>
+#include <bit>
 #include <cstddef>
 #include <cstdint>
 #include <vector>
@@ -25,6 +27,11 @@ class Random {
   /// lowest .. highest, both included.
   uint64_t between(uint64_t lowest, uint64_t highest) {
     return lowest + below(highest - lowest + 1);
+  }
+  /// As between(), but each order of magnitude is about as likely as the others; lowest >= 1.
+  uint64_t size(uint64_t lowest, uint64_t highest) {
+    const uint64_t from = lowest << below(std::bit_width(highest / lowest));
+    return between(from, std::min(highest, 2 * from - 1));
   }
   bool percent(uint64_t chance) { return below(100) < chance; }
   bool one_in(uint64_t n) { return below(n) == 0; }

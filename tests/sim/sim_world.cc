@@ -1,7 +1,6 @@
 #include "sim/sim_world.h"
 
 #include <boost/system/errc.hpp>
-#include <cstdio>
 
 #include "sim/sim_topology.h"
 #include "storage/store_impl.h"
@@ -9,52 +8,31 @@
 #include "tarrymq/runtime/as_shard.h"
 
 namespace tarry::sim {
-namespace {
-
-constexpr uint64_t kSteps = 5000;
-constexpr size_t kSeats = 9;
-
-}  // namespace
-
-SimWorld::SimWorld(uint64_t seed, bool verbose)
-    : seed_(seed), verbose_(verbose), random_(seed), model_(draw_queues(random_)) {
+SimWorld::SimWorld(uint64_t seed, bool verbose) : random_(seed), report_(clock_, verbose) {
   seed_entropy(seed);
-  if (random_.one_in(5)) durability_ = Durability::os;
-  shard_count_ = random_.between(1, 4);
-  due_budget_ = random_.one_in(3) ? 4 : 100'000;
-  parked_listed_max_ = random_.one_in(3) ? 1024 : static_cast<uint32_t>(random_.below(4));
-  // Small ones are often full, and their files written over by later ones.
-  segment_bytes_ =
-      random_.one_in(4) ? 64u << 10 : static_cast<uint32_t>(random_.between(500, 3000));
-  if (!random_.one_in(4)) {  // or else the journal keeps the sizes of a real broker
-    journal_.write_bytes = random_.one_in(4) ? 0 : uint32_t{256} << random_.below(6);
-    journal_.file_bytes = uint32_t{1024} << random_.below(6);
-    journal_.kept_bytes = uint64_t{journal_.file_bytes} * 3;
-  }
-  tail_memory_ = random_.one_in(3) ? 100'000 : 64 << 20;
-  session_.handshake_timeout_ms = 0x7fffffff;
-  session_.outbound_high_bytes = random_.one_in(3) ? 2000 : 1 << 20;
-  clients_world_ = std::make_unique<ClientsWorld>(
-      ClientsWorld{model_,
-                   random_,
-                   next_number_,
-                   [this](const std::string& line) { trace(line); },
-                   {},
-                   {kWork, kSplit, kPlain, kFleeting},
-                   kChurned,
-                   false,
-                   kSplit,
-                   false,
-                   false,
-                   false,
-                   [this](size_t queue) { return declare_arguments(model_.queues()[queue]); }});
-  for (size_t i = 0; i < model_.queues().size(); ++i) {
-    if (model_.queues()[i].published) clients_world_->published.push_back(i);
-  }
-  draw_weights();
 }
 
-SimWorld::~SimWorld() { take_down(); }
+void SimWorld::draw_machine() {
+  StoreOptions& store = store_options_;
+  store.defer_writing = true;
+  store.data_dir = "/d";
+  if (random_.one_in(5)) store.durability = Durability::os;
+  shard_count_ = random_.between(1, 4);
+  due_budget_ = random_.one_in(3) ? 4 : 100'000;
+  store.parked_listed_max = random_.one_in(3) ? 1024 : static_cast<uint32_t>(random_.below(4));
+  // Small ones are often full, and their files written over by later ones.
+  store.segment_bytes_min = store.segment_bytes_max =
+      random_.one_in(4) ? 64u << 10 : static_cast<uint32_t>(random_.between(500, 3000));
+  if (!random_.one_in(4)) {  // or else the journal keeps the sizes of a real broker
+    store.journal.write_bytes = random_.one_in(4) ? 0 : uint32_t{256} << random_.below(6);
+    store.journal.file_bytes = uint32_t{1024} << random_.below(6);
+    store.journal.kept_bytes = uint64_t{store.journal.file_bytes} * 3;
+  }
+  store.tail_memory_bytes = random_.one_in(3) ? 100'000 : 64 << 20;
+  session_.handshake_timeout_ms = 0x7fffffff;
+  session_.outbound_high_bytes = random_.one_in(3) ? 2000 : 1 << 20;
+  draw_weights();
+}
 
 // What a step is, drawn anew for each seed: some runs starve the disk, some the clients.
 void SimWorld::draw_weights() {
@@ -69,27 +47,14 @@ void SimWorld::draw_weights() {
   spoil_every_ = random_.one_in(3) ? random_.between(300, 2000) : 0;
 }
 
-void SimWorld::trace(const std::string& line) {
-  for (char c : line)
-    outcome_.trace_hash = (outcome_.trace_hash ^ static_cast<unsigned char>(c)) * 0x100000001b3ull;
-  if (verbose_) std::printf("%6llu %s\n", static_cast<unsigned long long>(step_), line.c_str());
-}
-
-// -- Running
-
-void SimWorld::advance(uint64_t ms) { clock_.advance_ms(static_cast<int64_t>(ms)); }
-
 bool SimWorld::run_turn(size_t shard) {
   const bool worked = shards_[shard]->run_turn_for_test();
-  if (turned_.set(shard).count() == shard_count_) {
-    turned_.reset();
-    model_.shards_have_turned();
-  }
+  after_turn(shard);
   return worked;
 }
 
 void SimWorld::step() {
-  SimClient& client = *seats_[random_.below(seats_.size())].client;
+  SimPeer& client = *seats_[random_.below(seats_.size())];
   switch (random_.weighted(weights_)) {
     case 0:
       run_turn(random_.below(shard_count_));
@@ -118,7 +83,8 @@ void SimWorld::step() {
       clock_.advance_ns(static_cast<int64_t>(random_.below(1'000'000)));
       advance(kJumps[random_.below(random_.one_in(4) ? 8 : 5)]);
       // An operator sets the machine's clock: nothing may come of it.
-      if (random_.one_in(10)) clock_.step_system_ms(random_.one_in(2) ? 86'400'000 : -86'400'000);
+      if (sets_clock_ && random_.one_in(10))
+        clock_.step_system_ms(random_.one_in(2) ? 86'400'000 : -86'400'000);
       break;
     }
     case 8:
@@ -129,32 +95,17 @@ void SimWorld::step() {
       client.link().cut();
       break;
   }
-  look_at_redrive();
-  if (mend_at_ == 0 && !store_->disk_alarm()) clients_world_->disk_trouble = false;
-  for (size_t i = 0; i < seats_.size(); ++i) {
-    SimClient* at = seats_[i].client.get();
-    if (at->over() && at->link().ended()) seat(i, draw_role(i));
-  }
+  on(Event::stepped);
 }
 
 void SimWorld::crash() {
   mend_disk();
-  ++outcome_.crashes;
   if (!fs_.crashed()) fs_.crash_at(1);
-  for (Seat& seat : seats_) seat.client->on_crash();
-  take_down();
-  auto way = durability_ == Durability::os
-                 ? FaultyFileSystem::Survives::everything
-                 : FaultyFileSystem::kAllWays[random_.below(std::size(FaultyFileSystem::kAllWays))];
-  trace("crash, survives " + std::to_string(static_cast<int>(way)));
-  fs_.reboot(way, static_cast<uint32_t>(random_.next()));
-  model_.crashed();
+  on(Event::crashing);
+  reboot();
   if (random_.one_in(2)) advance(random_.below(10'000));
-  start_until_it_stays();
-  if (!failed()) declare(false);
-  seats_.resize(kSeats);
-  if (failed()) return;
-  for (size_t i = 0; i < kSeats; ++i) seat(i, draw_role(i));
+  start_until_it_stays(true);
+  if (!failed()) set_up(false);
 }
 
 /// It is full, or fails, for a while.
@@ -163,13 +114,9 @@ void SimWorld::spoil_disk() {
   const uint64_t kind = random_.below(4);
   static const char* const kKinds[] = {"too little free", "full", "nearly full", "failing syncs"};
   trace(std::string("disk: ") + kKinds[kind]);
-  ++outcome_.spoilt;
-  mend_at_ = step_ + random_.between(10, 500);
-  clients_world_->disk_trouble = true;
-  model_.disk_trouble(true);
-  for (Seat& seat : seats_) {
-    if (seat.client->role() == Role::transactor) seat.client->link().cut();
-  }
+  report_.count("disk failures");
+  mend_at_ = report_.outcome.steps + random_.between(10, 500);
+  on(Event::disk_spoilt);
   if (kind == 0) {
     fs_.set_free_bytes(1000);
     store_->impl().barrier->check_free_space();
@@ -191,7 +138,7 @@ void SimWorld::mend_disk() {
   if (mend_at_ == 0) return;
   trace("disk: well again");
   mend_at_ = 0;
-  model_.disk_trouble(false);
+  on(Event::disk_mended);
   fs_.set_fault(nullptr);
   fs_.set_free_bytes(1ull << 40);
   store_->impl().barrier->check_free_space();
@@ -201,30 +148,24 @@ void SimWorld::mend_disk() {
 void SimWorld::restart() {
   leave_all();
   trace("restart");
-  ++outcome_.restarts;
+  report_.count("restarts");
   size_t flushed = 0;
   for (size_t i = 0; i < shard_count_; ++i) {
     run_as_shard(*shards_[i], [&] { broker_->queue_shard(i).flush([&flushed] { ++flushed; }); });
   }
   for (int i = 0; i < 100 && flushed < shard_count_; ++i) pump_once(false);
-  if (flushed < shard_count_) return model_.fault("the flush does not come to its end");
+  if (flushed < shard_count_) return report_.fault("the flush does not come to its end");
   take_down();
-  model_.restarted();
+  on(Event::stopped);
   if (random_.one_in(2)) advance(random_.below(10'000));
-  if (!start()) return;
-  declare(false);
-  seats_.resize(kSeats);
-  for (size_t i = 0; i < kSeats; ++i) seat(i, draw_role(i));
+  if (start()) set_up(false);
 }
 
 /// All clients are cut; what they held is back, and everything is quiet and durable.
 void SimWorld::leave_all() {
   mend_disk();
-  clients_world_->all_leave = true;
-  for (Seat& seat : seats_) seat.client->link().cut();
+  for (const auto& seat : seats_) seat->link().cut();
   quiesce();
-  clients_world_->all_leave = false;
-  if (!fs_.crashed()) model_.checkpoint(clock_.wall_now().floor_ms());
 }
 
 bool SimWorld::pump_once(bool lazily) {
@@ -237,75 +178,38 @@ bool SimWorld::pump_once(bool lazily) {
   for (size_t i = 0; i < shards_.size(); ++i) note("shard ", run_turn(i));
   note("store ", store_->impl().store_thread.run_queued());
   note("barrier ", store_->impl().barrier->run_round(lazily));
-  for (Seat& seat : seats_) {
-    if (!seat.client || seat.client->link().ended()) continue;
-    note("arrives ", seat.client->link().arrive(1 << 20));
-    note("leaves ", seat.client->link().readable());
-    seat.client->read();
+  for (const auto& seat : seats_) {
+    if (seat->link().ended()) continue;
+    note("arrives ", seat->link().arrive(1 << 20));
+    note("leaves ", seat->link().readable());
+    seat->read();
   }
   return any;
+}
+
+/// Turns until nothing happens, while the time stands still.
+void SimWorld::pump() {
+  int quiet = 0;
+  for (int i = 0; i < 20'000 && quiet < 4 && !fs_.crashed(); ++i)
+    quiet = pump_once(true) ? 0 : quiet + 1;
+  if (quiet < 4 && !fs_.crashed()) report_.fault("it does not come to rest: " + busy_);
 }
 
 /// Turns until nothing happens, some time passing so that what is only done lazily is done. Clients
 /// start nothing.
 void SimWorld::quiesce() {
   // What nobody waits for is on the disk some time after the last that happened.
-  for (int calm_rounds = 0; calm_rounds < 25 && !failed() && !fs_.crashed();) {
-    const uint64_t events = model_.events();
-    int quiet = 0;
-    for (int i = 0; i < 20'000 && quiet < 4 && !fs_.crashed(); ++i)
-      quiet = pump_once(true) ? 0 : quiet + 1;
-    if (quiet < 4 && !fs_.crashed()) return model_.fault("it does not come to rest: " + busy_);
-    calm_rounds = model_.events() == events ? calm_rounds + 1 : 0;
-    advance(10);
+  for (uint64_t calm_ms = 0; calm_ms < 250 && !failed() && !fs_.crashed();) {
+    const uint64_t before = events();
+    pump();
+    calm_ms = events() == before ? calm_ms + calm_step_ms_ : 0;
+    advance(calm_step_ms_);
   }
-}
-
-void SimWorld::check_quiet() {
-  for (Seat& seat : seats_) {
-    if (seat.client->over()) continue;
-    if (seat.client->unconfirmed() > 0) {
-      model_.fault(std::to_string(seat.client->unconfirmed()) +
-                   " publishes are never confirmed to " + std::to_string(seat.client->serial()));
-    }
-    if (seat.client->waiting())
-      model_.fault("an answer never comes to " + std::to_string(seat.client->serial()));
-  }
-}
-
-void SimWorld::drain() {
-  leave_all();
-  if (failed()) return;
-  // To the last instant that something waits for, and not beyond it: what is due must be there.
-  uint64_t now = clock_.wall_now().floor_ms(), last = model_.last_due_ms(),
-           longest = model_.longest_postponement_ms();
-  last = std::max(last, now + model_.longest_unseen_wait_ms());
-  if (last > now) advance(last - now + 1);
-  quiesce();
-  trace("drain");
-  Login login{"guest"};
-  if (auto vhost = broker_->access().open_vhost(login, "/")) {
-    clients_world_->churned_there = (*vhost)->find_queue(model_.queues()[kChurned].name) != nullptr;
-  }
-  model_.begin_drain();
-  seats_.clear();
-  seats_.resize(1);
-  seat(0, Role::drainer);
-  quiesce();
-  if (!failed()) model_.check_end(clock_.wall_now().floor_ms(), false);
-  // But where the queue was full: that waits for one more period, and for another.
-  for (int i = 0; i < 10 && longest > 0 && !failed(); ++i) {
-    advance(longest);
-    quiesce();
-  }
-  if (failed()) return;
-  model_.check_end(clock_.wall_now().floor_ms(), true);
-  check_quiet();
 }
 
 /// For who looks at a failing seed.
 void SimWorld::trace_queues() {
-  if (!verbose_ || !broker_) return;
+  if (!report_.verbose() || !broker_) return;
   for (const QueueInfo& info : broker_->management().queues->list({})) {
     const QueueNumbers& n = info.numbers;
     trace(info.name + ": " + std::to_string(n[Figure::ready]) + " ready, " +
@@ -319,14 +223,10 @@ void SimWorld::trace_queues() {
 
 Outcome SimWorld::run() {
   if (fs_.make_directory("/d") || fs_.sync_directory("/")) std::abort();
-  start_until_it_stays();
-  if (!failed()) declare(true);
-  if (!failed()) {
-    quiesce();
-    seats_.resize(kSeats);
-    for (size_t i = 0; i < kSeats; ++i) seat(i, draw_role(i));
-  }
-  for (step_ = 1; step_ <= kSteps && !failed(); ++step_) {
+  start_until_it_stays(false);
+  if (!failed()) set_up(true);
+  uint64_t& number = report_.outcome.steps;
+  for (number = 1; number <= steps_ && !failed(); ++number) {
     step();
     // Either at some later call of the disk, or here and now.
     if (crash_every_ > 0 && random_.one_in(crash_every_)) {
@@ -336,18 +236,14 @@ Outcome SimWorld::run() {
         fs_.crash_at(random_.between(1, 40));
     }
     if (fs_.crashed()) crash();
-    if (mend_at_ > 0 && step_ >= mend_at_) mend_disk();
+    if (mend_at_ > 0 && number >= mend_at_) mend_disk();
     if (mend_at_ == 0 && spoil_every_ > 0 && random_.one_in(spoil_every_)) spoil_disk();
     if (!failed() && random_.one_in(quiet_every_)) {
       mend_disk();
       trace("quiet");
       quiesce();
-      if (fs_.crashed()) {
-        crash();
-      } else if (!failed()) {
-        check_quiet();
-        model_.checkpoint(clock_.wall_now().floor_ms());
-      }
+      if (!fs_.crashed() && !failed()) at_rest();
+      if (fs_.crashed()) crash();
     }
     if (!failed() && random_.one_in(1200) && !fs_.crashed()) {
       fs_.crash_at(0);
@@ -357,14 +253,9 @@ Outcome SimWorld::run() {
   fs_.crash_at(0);
   if (!failed() && !fs_.crashed()) drain();
   if (failed()) trace_queues();
-  outcome_.recycled += store_ ? store_->impl().pool->taken() : 0;
-  outcome_.faults = model_.faults();
-  outcome_.steps = step_;
-  outcome_.deliveries = model_.deliveries();
-  outcome_.retries = model_.retries();
-  outcome_.deaths = model_.deaths();
-  outcome_.copies = model_.copies();
-  return outcome_;
+  on(Event::finished);
+  take_down();
+  return report_.outcome;
 }
 
 }  // namespace tarry::sim

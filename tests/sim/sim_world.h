@@ -1,105 +1,100 @@
 #pragma once
 
-#include <bitset>
-#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
 
-#include "sim/sim_client.h"
 #include "sim/sim_disk.h"
-#include "sim/sim_model.h"
+#include "sim/sim_link.h"
 #include "sim/sim_random.h"
+#include "sim/sim_report.h"
 #include "support/faulty_file_system.h"
 #include "tarrymq/broker/broker.h"
-#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry::sim {
 
-struct Outcome {
-  std::vector<std::string> faults;  // empty: all is well
-  uint64_t trace_hash = 0;          // of all that clients saw: the same seed gives the same
-  uint64_t steps = 0, deliveries = 0, retries = 0, deaths = 0, crashes = 0, restarts = 0,
-           copies = 0, spoilt = 0,
-           recycled = 0;  // files of segments that were written over by later ones
-};
-
-/// One simulated broker with its clients, disk and time, all on the calling thread; every choice
-/// comes from the seed.
+/// One simulated broker with its disk and time, all on the calling thread; every choice comes from
+/// the seed. A derived class is a workload: it brings the queues, the clients and the checks.
 class SimWorld {
  public:
-  SimWorld(uint64_t seed, bool verbose);
-  ~SimWorld();
+  virtual ~SimWorld() = default;
   Outcome run();
 
- private:
-  struct Seat {
-    std::unique_ptr<SimClient> client;
+ protected:
+  enum class Event : uint8_t {
+    started,
+    stepped,
+    disk_spoilt,
+    disk_mended,
+    crashing,  // The clients are still there.
+    going_down,
+    crashed,
+    stopped,
+    finished,
   };
-  void draw_weights();
+  SimWorld(uint64_t seed, bool verbose);
 
-  bool start();  // false: the disk crashed meanwhile
-  void start_until_it_stays();
-  void take_down();
-  void declare(bool all);
-  void seat(size_t index, Role role);
-  Role draw_role(size_t index);
+  /// Declares what a start lacks, and seats the clients.
+  virtual void set_up(bool first) = 0;
+  virtual void on(Event event) = 0;
+  virtual void after_turn(size_t shard) = 0;
+  virtual void operate() = 0;
+  /// The broker has nothing to do, and has stored everything.
+  virtual void at_rest() = 0;
+  /// Ends the run, and checks that nothing is missing.
+  virtual void drain() = 0;
+  virtual void leave_all();
+  /// Returns a number that changes with each event that quiesce() must wait to be stored.
+  virtual uint64_t events() const { return 0; }
+  virtual bool failed() const { return !report_.outcome.faults.empty(); }
 
-  bool run_turn(size_t shard);
-  void step();
-  void operate();
-  void act_on_waiting(RetryOperations& operations);
-  void change_retry_rule();
-  void look_at_redrive();
-  void spoil_disk();
-  void mend_disk();
-  uint64_t spoil_every_ = 0, mend_at_ = 0;  // 0: never; 0: it is well
-  void crash();
-  void restart();
-  void leave_all();
+  void draw_machine();
   bool pump_once(bool lazily);
+  void pump();
   void quiesce();
-  void check_quiet();
-  void drain();
-  bool failed() const { return !model_.faults().empty(); }
-  void trace(const std::string& line);
-  void trace_queues();
-  void advance(uint64_t ms);
+  void mend_disk();
+  bool disk_is_well() const { return mend_at_ == 0 && !store_->disk_alarm(); }
+  void trace(const std::string& line) { report_.trace(line); }
+  void advance(uint64_t ms) { clock_.advance_ms(static_cast<int64_t>(ms)); }
 
-  const uint64_t seed_;
-  const bool verbose_;
   Random random_;
-  Model model_;
   ManualClock clock_;
+  Report report_;
   FaultyFileSystem fs_;
-  DefinitionDisk definitions_;
-  SimDefinitionStore* definition_store_ = nullptr;  // of the present store
-  Durability durability_ = Durability::fsync;
-  size_t shard_count_ = 2;
-  size_t due_budget_ = 1000;
-  uint64_t tail_memory_ = 0;
-  JournalSizes journal_;
-  uint32_t parked_listed_max_ = 0;
-  uint32_t segment_bytes_ = 0;
+  StoreOptions store_options_;
   SessionSettings session_;
+  size_t shard_count_ = 2;
+  uint64_t steps_ = 5000, calm_step_ms_ = 10;
+  bool sets_clock_ = true;
   std::unique_ptr<Store> store_;
   std::vector<std::unique_ptr<Shard>> shards_;
-  std::bitset<64> turned_;  // the shards that have had a turn in this round
   std::unique_ptr<Broker> broker_;
-  uint32_t next_number_ = 1;
+  std::vector<std::unique_ptr<SimPeer>> seats_;
   uint64_t next_serial_ = 1;
-  std::unique_ptr<ClientsWorld> clients_world_;
-  std::vector<Seat> seats_;
+
+ private:
+  void draw_weights();
+  bool start();  // false: the disk crashed meanwhile
+  void start_until_it_stays(bool may_crash);
+  void take_down();
+  void reboot();
+  bool run_turn(size_t shard);
+  void step();
+  void spoil_disk();
+  void crash();
+  void restart();
+  void trace_queues();
+
+  DefinitionDisk definitions_;
+  SimDefinitionStore* definition_store_ = nullptr;  // of the present store
+  size_t due_budget_ = 1000;
   std::vector<uint32_t> weights_;
-  uint64_t boot_ = 0;           // answers of an earlier life are for nobody
-  bool redrive_asked_ = false;  // and not answered yet
   uint64_t crash_every_ = 0, quiet_every_ = 0;
-  Outcome outcome_;
-  uint64_t step_ = 0;
-  std::string busy_;  // who did something in the last pump
+  uint64_t spoil_every_ = 0, mend_at_ = 0;  // 0: never; 0: it is well
+  std::string busy_;                        // who did something in the last pump
 };
 
 }  // namespace tarry::sim

@@ -1,22 +1,18 @@
-// Deterministic simulation of the whole broker but its sockets: shards, sessions, queues, storage,
-// dead letters, recovery. Clients publish, consume, get, settle by ack, nack, reject and amq.retry,
-// run transactions, purge, unbind and bind, declare and delete; operators redrive and act on what
-// waits; queues are durable or not, with every kind of retry (sim_topology.cc); the broker crashes
-// and restarts. A model (sim_model.h) says what may be seen.
-//
-// docs/internals/simulation.md describes its use.
+// Long runs of the whole broker but its sockets, with crashes and a failing disk. Each seed has one
+// of two workloads (docs/internals/simulation.md).
 #include <gtest/gtest.h>
 
 #include <cstdio>
 
+#include "sim/mix/world.h"
+#include "sim/retry_world.h"
 #include "sim/seeds.h"
-#include "sim/sim_world.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {
 namespace {
 
-constexpr uint64_t kSeedsATest = 50;
+constexpr uint64_t kSeedsATest = 200;
 
 std::string report(uint64_t seed, const Outcome& outcome) {
   std::string text =
@@ -25,32 +21,33 @@ std::string report(uint64_t seed, const Outcome& outcome) {
   return text;
 }
 
-Outcome run_seed(uint64_t seed, bool verbose = false) { return SimWorld(seed, verbose).run(); }
+/// The workloads get about the same time, because a seed of retries takes three times as long.
+Outcome run_seed(uint64_t seed, bool verbose = false) {
+  return seed % 4 == 0 ? RetryWorld(seed, verbose).run() : mix::World(seed, verbose).run();
+}
 
 class Simulation : public testing::TestWithParam<uint64_t> {};
 
-TEST_P(Simulation, NothingIsLostDoubledEarlyOrForgotten) {
+TEST_P(Simulation, NothingIsLostDoubledEarlyOrStalled) {
   (void)set_log_level("off");  // damage is reported at each crash
-  uint64_t retries = 0, deaths = 0, crashes = 0, recycled = 0;
+  std::map<std::string_view, uint64_t> counts;
   for (uint64_t seed = GetParam(); seed < GetParam() + kSeedsATest; ++seed) {
-    Outcome outcome = run_seed(seed);
+    const Outcome outcome = run_seed(seed);
     ASSERT_TRUE(outcome.faults.empty()) << report(seed, outcome);
-    retries += outcome.retries;
-    deaths += outcome.deaths;
-    crashes += outcome.crashes;
-    recycled += outcome.recycled;
+    for (const auto& [what, count] : outcome.counts) counts[what] += count;
   }
-  // It does what it is for.
-  EXPECT_GT(retries, 200u);
-  EXPECT_GT(deaths, 100u);
-  EXPECT_GT(crashes, 10u);
-  EXPECT_GT(recycled, 10u);
+  for (const char* what :
+       {"crashes", "restarts", "disk failures", "files written over", "deliveries", "retries",
+        "dead letters", "fed copies", "replayed copies", "deliveries with a due time",
+        "overdue deliveries", "messages in the trash", "messages that an operator acted on",
+        "messages that were held up for a reason"})
+    EXPECT_GT(counts[what], 10U) << "The seeds reach too few " << what;
 }
-INSTANTIATE_TEST_SUITE_P(Seeds, Simulation, testing::Range<uint64_t>(1, 201, kSeedsATest));
+INSTANTIATE_TEST_SUITE_P(Seeds, Simulation, testing::Range<uint64_t>(1, 601, kSeedsATest));
 
 TEST(SimulationItself, TheSameSeedDoesTheSameAgain) {
   (void)set_log_level("off");
-  for (uint64_t seed : {7, 8}) {
+  for (uint64_t seed : {1, 2, 3, 4, 5, 6, 7, 8}) {
     Outcome first = run_seed(seed), second = run_seed(seed);
     EXPECT_EQ(first.trace_hash, second.trace_hash);
     EXPECT_EQ(first.steps, second.steps);

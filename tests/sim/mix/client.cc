@@ -1,0 +1,259 @@
+#include "sim/mix/client.h"
+
+#include "sim/text_sink.h"
+#include "tarrymq/amqp/frame_decoder.h"
+#include "tarrymq/amqp/frame_encoder.h"
+#include "tarrymq/amqp/properties.h"
+
+namespace tarry::sim::mix {
+namespace {
+
+constexpr uint32_t kFrameBytes = 4096;
+
+FieldValue integer(uint64_t value) { return FieldValue::int64(static_cast<int64_t>(value)); }
+
+}  // namespace
+
+void Client::trace(const std::string& text) const {
+  scene_.report.trace("client " + std::to_string(serial_) + " " + text);
+}
+
+template <class M>
+void Client::say(const M& method, uint16_t channel) {
+  TextSink sink;
+  append_method(sink, channel, method);
+  link_->write(sink.text);
+}
+
+void Client::send(const method::BasicPublish& method, const std::string& header,
+                  const std::string& body) {
+  say(method);
+  TextSink sink;
+  append_content(sink, 1, as_bytes(header), as_bytes(body), kFrameBytes);
+  link_->write(sink.text);
+}
+
+SimLink::Ends Client::ends() {
+  const auto taken = [this](uint64_t bytes) {
+    for (; !when_taken_.empty() && when_taken_.front().first <= bytes; when_taken_.pop_front())
+      when_taken_.front().second();
+  };
+  return {taken, [this] {
+            closing_ = true;
+            if (kind_ >= Kind::worker) scene_.ledger.worker_left(queue_, serial_);
+          }};
+}
+
+void Client::open(std::shared_ptr<SimLink> link) {
+  link_ = std::move(link);
+  link_->start();
+  link_->write(kProtocolHeader);
+  const std::string properties = FieldTable().encode();
+  say(method::ConnectionStartOk{as_bytes(properties), "PLAIN", {"\0guest\0guest", 12}, "en_US"}, 0);
+  say(method::ConnectionTuneOk{0, kFrameBytes, 0}, 0);
+  say(method::ConnectionOpen{"/"}, 0);
+  say(method::ChannelOpen{});
+  if (kind_ == Kind::publisher) return say(method::ConfirmSelect{});
+  if (kind_ != Kind::poller) subscribe();
+}
+
+void Client::subscribe() {
+  const bool reads = kind_ == Kind::reader;
+  const std::string queue = reads ? kStream : scene_.plan.queues[queue_].name;
+  const auto prefetch = static_cast<uint16_t>(random_.size(1, 12));
+  trace("consumes " + queue + " with a prefetch of " + std::to_string(prefetch));
+  say(method::BasicQos{0, prefetch,
+                       !reads && !scene_.plan.queues[queue_].quorum && random_.one_in(4)});
+  FieldTable table;
+  if (reads) {
+    table.set("x-stream-offset", FieldValue::text("first"));
+    table.set("x-stream-automatic-offset-tracking", FieldValue::boolean(true));
+  }
+  const std::string arguments = table.encode();
+  say(method::BasicConsume{queue, "reports", false, false, false, false, as_bytes(arguments)});
+}
+
+void Client::act() {
+  const Plan& plan = scene_.plan;
+  if (closing_) return;
+  if (kind_ == Kind::publisher) {
+    if (scene_.ledger.messages().size() >= plan.messages || !random_.one_in(1 + plan.burst / 8))
+      return;
+    std::optional<size_t> queue = random_.below(plan.queues.size());
+    if (plan.has_stream() && random_.percent(plan.queues[*queue].fed ? 85 : 30)) queue.reset();
+    const uint64_t key = random_.below(plan.keys + 1);
+    for (uint64_t n = random_.size(1, plan.burst); n > 0; --n)
+      publish(queue, random_.one_in(4) ? random_.below(plan.keys + 1) : key);
+    return;
+  }
+  if (kind_ == Kind::unreliable_worker && plan.has(Feature::hangs) && random_.one_in(10)) {
+    hangs_ = !hangs_;
+    trace(hangs_ ? "hangs" : "wakes up");
+  }
+  if (hangs_) return;
+  for (uint64_t n = random_.size(1, 8); n > 0 && !held_.empty(); --n) {
+    const size_t index = random_.one_in(4) ? random_.below(held_.size()) : 0;
+    Reply reply = Reply::ack;
+    if (kind_ != Kind::reader &&
+        (is_failing(held_[index]) || random_.percent(plan.failure_percent)))
+      reply = static_cast<Reply>(
+          random_.weighted({0, 6, 1, plan.queues[queue_].delay_ms > 0 ? 1U : 0U}));
+    settle(index, reply);
+  }
+  poll();
+}
+
+bool Client::is_failing(const Delivery& delivery) const {
+  return kind_ != Kind::reader &&
+         scene_.plan.failing_keys.contains(scene_.ledger.messages()[delivery.id.second].key);
+}
+
+bool Client::work() {
+  if (hangs_ || closing_ || held_.empty()) return false;
+  // Without retries, a message that is requeued would be back at once, for ever.
+  const Reply failure = scene_.plan.queues[queue_].delay_ms > 0 ? Reply::requeue : Reply::reject;
+  while (!held_.empty()) settle(0, is_failing(held_.front()) ? failure : Reply::ack);
+  poll();
+  return true;
+}
+
+void Client::poll() {
+  if (kind_ == Kind::poller && !std::exchange(polling_, true))
+    say(method::BasicGet{scene_.plan.queues[queue_].name, false});
+}
+
+void Client::publish(std::optional<size_t> queue, uint64_t key) {
+  const Plan& plan = scene_.plan;
+  Message message{scene_.ledger.messages().size(), key, serial_, 0, 0, queue};
+  message.padding = random_.size(1, random_.one_in(6) ? 12'000 : 200);
+  message.persistent = !plan.has(Feature::transient_messages) || random_.one_in(2);
+  PropertiesBuilder properties;
+  properties.delivery_mode = message.persistent ? 2 : 1;
+  if (plan.has(Feature::priorities)) properties.priority = static_cast<uint8_t>(random_.below(7));
+  FieldTable& headers = properties.headers.emplace();
+  if (key > 0) headers.set("key", integer(key));
+  if (plan.has(Feature::due_times) && random_.one_in(4)) {
+    message.due_ms = scene_.ledger.now_ms() + random_.size(1, kPlannedMaxMs);
+    headers.set("eta", integer(message.due_ms));
+  }
+  std::string target = queue ? plan.queues[*queue].name : kStream;
+  if (queue && plan.queues[*queue].wait_ms > 0 && random_.one_in(3)) target += ".wait";
+  const std::string body = message.body();
+  trace("publishes " + std::to_string(message.number) + " to " + target + ": key " +
+        std::to_string(key) + ", " + std::to_string(body.size()) + " bytes" +
+        (message.persistent ? "" : ", transient") +
+        (message.due_ms > 0 ? ", due in " + std::to_string(message.due_ms - scene_.ledger.now_ms())
+                            : ""));
+  scene_.ledger.published(message);
+  unconfirmed_[++publishes_] = message.number;
+  send({"", target}, properties.build(body.size()), body);
+}
+
+void Client::settle(size_t index, Reply reply) {
+  const Delivery delivery = held_[index];
+  held_.erase(held_.begin() + static_cast<ptrdiff_t>(index));
+  const uint64_t snooze_ms = reply == Reply::snooze ? random_.size(1, kDelayMaxMs) : 0;
+  if (reply == Reply::ack) {
+    say(method::BasicAck{delivery.tag, false});
+  } else if (reply == Reply::snooze) {
+    PropertiesBuilder properties;
+    FieldTable& headers = properties.headers.emplace();
+    headers.set("x-retry-delay", integer(snooze_ms));
+    headers.set("x-retry-free", FieldValue::boolean(true));
+    send({"amq.retry", std::to_string(delivery.tag)}, properties.build(0), "");
+  } else {
+    say(method::BasicReject{delivery.tag, reply == Reply::requeue});
+  }
+  if (kind_ == Kind::reader) return;
+  when_taken_.emplace_back(link_->written(), [=, this] {
+    constexpr std::array kVerbs{"acknowledges ", "requeues ", "rejects ", "snoozes "};
+    trace(kVerbs.at(static_cast<size_t>(reply)) + scene_.plan.queues[queue_].name + "/" +
+          std::to_string(delivery.id.second));
+    scene_.ledger.settled(delivery, reply, snooze_ms);
+  });
+}
+
+void Client::read() {
+  if (closing_) return;
+  if (link_->appended() > (sent_at_.empty() ? parsed_ : sent_at_.back().first))
+    sent_at_.emplace_back(link_->appended(), scene_.ledger.now_ms());
+  if (!link_->readable()) return;
+  input_ += link_->read();
+  ByteSpan rest = as_bytes(input_);
+  for (DecodedFrame frame = decode_frame(rest, kFrameBytes); frame.status != FrameStatus::need_more;
+       frame = decode_frame(rest, kFrameBytes)) {
+    if (frame.status != FrameStatus::frame) return scene_.report.fault("a frame is malformed");
+    rest = rest.subspan(frame.total_bytes);
+    parsed_ += frame.total_bytes;
+    while (sent_at_.front().first < parsed_) sent_at_.pop_front();
+    if (frame.type == FrameType::method) on_method(*parse_method(frame.payload));
+    if (frame.type == FrameType::header) on_header(frame.payload);
+    if (frame.type != FrameType::body) continue;
+    body_ += as_text(frame.payload);
+    if (body_.size() >= body_size_) on_message();
+  }
+  input_.erase(0, input_.size() - rest.size());
+}
+
+void Client::on_method(const Method& method) {
+  const auto begin = [this](uint64_t tag) {
+    incoming_ = {{queue_, 0}, serial_, tag, sent_at_.front().second, 0, {}};
+  };
+  const auto closed = [this](std::string_view reason) {
+    // A body file that cannot be written ends the publisher's channel.
+    if (kind_ != Kind::publisher || !scene_.disk_trouble)
+      scene_.report.fault("the broker closes a channel: " + std::string(reason));
+    closing_ = true;
+    link_->cut();
+  };
+  if (const auto* m = std::get_if<method::BasicDeliver>(&method)) begin(m->delivery_tag);
+  if (const auto* m = std::get_if<method::BasicGetOk>(&method)) begin(m->delivery_tag);
+  if (std::holds_alternative<method::BasicGetEmpty>(method)) polling_ = false;
+  if (const auto* m = std::get_if<method::BasicAck>(&method))
+    on_confirm(m->delivery_tag, m->multiple, true);
+  if (const auto* m = std::get_if<method::BasicNack>(&method))
+    on_confirm(m->delivery_tag, m->multiple, false);
+  if (const auto* m = std::get_if<method::ChannelClose>(&method)) closed(m->reply_text);
+  if (const auto* m = std::get_if<method::ConnectionClose>(&method)) closed(m->reply_text);
+}
+
+void Client::on_confirm(uint64_t tag, bool multiple, bool stored) {
+  if (!unconfirmed_.contains(tag)) scene_.report.fault("a confirm comes that is not owed");
+  std::erase_if(unconfirmed_, [&](const auto& entry) {
+    if (multiple ? entry.first > tag : entry.first != tag) return false;
+    trace((stored ? "has a confirm for " : "has a refusal for ") + std::to_string(entry.second));
+    if (stored) scene_.ledger.confirmed(entry.second);
+    return true;
+  });
+}
+
+void Client::on_header(ByteSpan payload) {
+  const PropertiesView view = *PropertiesView::parse(payload);
+  body_size_ = view.body_size;
+  body_.clear();
+  if (view.headers.empty()) return;
+  const FieldTable headers = *FieldTable::decode(view.headers);
+  if (const auto* count = headers.find("x-delivery-count")) incoming_.count = *count->integer();
+  if (const auto* offset = headers.find("x-stream-offset")) incoming_.offset = offset->integer();
+  incoming_.has_died = headers.find("x-death") != nullptr;
+}
+
+void Client::on_message() {
+  const uint64_t number = incoming_.id.second = std::strtoull(body_.c_str(), nullptr, 10);
+  const std::vector<Message>& messages = scene_.ledger.messages();
+  if (number >= messages.size() || messages[number].body() != body_)
+    return scene_.report.fault("a body has changed: " + body_.substr(0, 20));
+  polling_ = false;
+  held_.push_back(incoming_);
+  if (kind_ != Kind::reader) {
+    trace("gets " + scene_.plan.queues[queue_].name + "/" + std::to_string(number) + ": key " +
+          std::to_string(messages[number].key) + ", count " + std::to_string(incoming_.count));
+    return scene_.ledger.delivered(incoming_, hangs_);
+  }
+  const uint64_t offset = incoming_.offset.value_or(0);
+  trace("reads " + std::to_string(number) + " at the offset " + std::to_string(offset));
+  if (offset < std::exchange(next_offset_, offset + 1)) scene_.report.fault("a reader goes back");
+  scene_.ledger.read_from_stream(offset, number);
+}
+
+}  // namespace tarry::sim::mix

@@ -1,0 +1,183 @@
+#include "sim/mix/ledger.h"
+
+#include <algorithm>
+
+namespace tarry::sim::mix {
+namespace {
+
+constexpr uint64_t kStoredAfterMs = 240;
+
+}  // namespace
+
+void Ledger::fault(const CopyId& id, const std::string& text) {
+  report_.fault(plan_.queues[id.first].name + "/" + std::to_string(id.second) + " with the key " +
+                std::to_string(message_of(id).key) + " " + text);
+}
+
+void Ledger::change(Copy& copy, State state) const {
+  if (std::exchange(copy.state, state) == state) return;
+  copy.durable = false;
+  copy.changed_ms = now_ms();
+}
+
+void Ledger::published(const Message& message) {
+  messages_.push_back(message);
+  for (size_t i = 0; i < plan_.queues.size(); ++i) {
+    if (message.queue ? message.queue == i : plan_.queues[i].fed) expect({i, message.number});
+  }
+}
+
+void Ledger::confirmed(uint64_t number) {
+  const Message& message = messages_.at(number);
+  if (!message.queue && !offsets_.contains(number)) unread_.insert(number);
+  for (size_t i = 0; i < plan_.queues.size(); ++i) {
+    if (message.queue ? message.queue == i : plan_.queues[i].fed) promised({i, number});
+  }
+}
+
+void Ledger::expect(const CopyId& id) {
+  Copy& copy = copies_[id];
+  copy.arrived = message_of(id).queue.has_value();
+  copy.due_ms = plan_.queues[id.first].due_times ? message_of(id).due_ms : 0;
+  copy.departures_before = departures_[id.first];
+}
+
+void Ledger::promised(const CopyId& id) {
+  Copy& copy = copies_.at(id);
+  if (copy.state == State::expected) copy.state = State::present;
+  if (copy.state == State::present) copy.durable = true;
+}
+
+void Ledger::read_from_stream(uint64_t offset, uint64_t number) {
+  if (stream_.emplace(offset, number).first->second != number)
+    report_.fault("the offset " + std::to_string(offset) + " names two messages");
+  if (offsets_.emplace(number, offset).first->second != offset)
+    report_.fault("the stream has the message " + std::to_string(number) + " twice");
+  unread_.erase(number);
+}
+
+void Ledger::trimmed(uint64_t offset) {
+  for (auto& [id, copy] : copies_) {
+    const auto found = offsets_.find(id.second);
+    if (found != offsets_.end() && found->second < offset && copy.state != State::gone)
+      change(copy, State::unknown);
+  }
+}
+
+bool Ledger::may_be_overdue(const Delivery& delivery) const {
+  const uint64_t deadline_ms = plan_.queues[delivery.id.first].deadline_ms;
+  return deadline_ms > 0 && now_ms() >= delivery.at_ms + deadline_ms;
+}
+
+void Ledger::delivered(const Delivery& delivery, bool worker_hangs) {
+  const CopyId& id = delivery.id;
+  if (!copies_.contains(id)) return fault(id, "was never sent to this queue");
+  Copy& copy = copies_[id];
+  ++copy.attempts;
+  if (may_be_overdue(delivery)) return;  // It has been so long on its way that it proves nothing.
+  if (copy.state == State::gone) fault(id, "is delivered after its end");
+  if (copy.held && !may_be_overdue(*copy.held)) fault(id, "is with two workers");
+  if (now_ms() < copy.not_before_ms && !doubts(Doubt::delays, id)) fault(id, "is retried early");
+  if (now_ms() < copy.due_ms && !doubts(Doubt::due_times, id)) fault(id, "is not due yet");
+  // One worker may have been leaving when the message was published.
+  if (delivery.count > copy.attempts + departures_[id.first] - copy.departures_before)
+    fault(id, "has spent more attempts than it has had");
+  if (!doubts(Doubt::flow, id)) check_flow(delivery);
+
+  report_.count("deliveries");
+  if (copy.held) report_.count("overdue deliveries");
+  if (copy.due_ms > 0) report_.count("deliveries with a due time");
+  if (delivery.offset) report_.count(plan_.queues[id.first].fed ? "fed copies" : "replayed copies");
+  const bool nears_limit = plan_.has(Feature::rates) && delivery.count > copy.count;
+  if (copy.watch != watches_ || worker_hangs || nears_limit) progress_ms_ = now_ms();
+  change(copy, State::present);
+  copy.watch = watches_;
+  copy.count = delivery.count;
+  copy.arrived = true;
+  copy.held = delivery;
+  copy.not_before_ms = 0;
+}
+
+void Ledger::check_flow(const Delivery& delivery) {
+  const CopyId& id = delivery.id;
+  const QueuePlan& queue = plan_.queues[id.first];
+  const Message& message = message_of(id);
+  if (queue.pauses(message.key, now_ms())) fault(id, "is delivered during a pause");
+  const uint64_t limit = queue.flow.ordered ? 1 : queue.flow.group_limit;
+  if (message.key == 0 || limit == 0) return;
+  uint64_t out = 0;
+  for (auto it = copies_.lower_bound({id.first, 0});
+       it != copies_.end() && it->first.first == id.first; ++it) {
+    const auto& held = it->second.held;
+    if (held && message_of(it->first).key == message.key && !may_be_overdue(*held)) ++out;
+  }
+  if (out >= limit) fault(id, "exceeds the limit of its group");
+  if (!queue.flow.ordered || delivery.has_died) return;
+  const uint64_t position = delivery.offset.value_or(message.number);
+  uint64_t& last = positions_[{id.first, message.key, delivery.offset ? 0 : message.publisher}];
+  if (position < std::exchange(last, position)) fault(id, "has been overtaken");
+}
+
+void Ledger::settled(const Delivery& delivery, Reply reply, uint64_t snooze_ms) {
+  Copy& copy = copies_[delivery.id];
+  const bool late = may_be_overdue(delivery);
+  if (copy.state == State::gone || (late && copy.held && !may_be_overdue(*copy.held))) return;
+  if (copy.held == delivery) copy.held.reset();
+  if (reply == Reply::ack) {
+    progress_ms_ = now_ms();
+    return change(copy, late ? State::unknown : State::gone);
+  }
+  if (late || reply == Reply::reject) return;
+  const bool free = reply == Reply::snooze;
+  if (free) --copy.attempts;
+  copy.not_before_ms = now_ms() + (free ? snooze_ms : plan_.queues[delivery.id.first].delay_ms);
+}
+
+void Ledger::worker_left(size_t queue, uint64_t worker) {
+  ++departures_[queue];
+  for (auto& [id, copy] : copies_) {
+    if (copy.held && copy.held->worker == worker) copy.held.reset();
+  }
+}
+
+bool Ledger::doubts(Doubt what, const CopyId& id) const {
+  return doubts_.contains({what, id.first, std::nullopt}) ||
+         doubts_.contains({what, id.first, message_of(id).key});
+}
+
+void Ledger::end_doubts(bool redrives_run) {
+  if (doubts_.empty()) return;
+  for (auto& [id, copy] : copies_) {
+    if (copy.state != State::gone && doubts(Doubt::presence, id)) change(copy, State::unknown);
+    if (doubts(Doubt::delays, id)) copy.not_before_ms = 0;
+    if (doubts(Doubt::due_times, id)) copy.due_ms = 0;
+  }
+  std::erase_if(positions_, [this](const auto& entry) {
+    return doubts_.contains({Doubt::flow, std::get<0>(entry.first), std::nullopt});
+  });
+  std::erase_if(doubts_, [redrives_run](const auto& doubt) {
+    return !redrives_run || std::get<Doubt>(doubt) != Doubt::delays;
+  });
+}
+
+void Ledger::broker_ended() {
+  for (uint64_t& departures : departures_) ++departures;
+  for (auto& [id, copy] : copies_) {
+    const Message& message = message_of(id);
+    copy.held.reset();
+    copy.not_before_ms = 0;
+    copy.arrived = message.queue.has_value();
+    const bool transient = copy.state == State::present && message.queue && !message.persistent;
+    if (copy.state != State::expected && (!copy.durable || transient)) change(copy, State::unknown);
+  }
+  // A crash can bring back what a TTL or a length limit has removed (flow-spec 14).
+  std::erase_if(positions_, [this](const auto& entry) {
+    return plan_.queues[std::get<0>(entry.first)].removes_by_itself();
+  });
+}
+
+void Ledger::stored() {
+  for (auto& [id, copy] : copies_) copy.durable |= copy.changed_ms + kStoredAfterMs <= now_ms();
+}
+
+}  // namespace tarry::sim::mix

@@ -1,0 +1,116 @@
+#pragma once
+
+#include <array>
+#include <bitset>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "sim/sim_random.h"
+#include "tarrymq/amqp/field_table.h"
+#include "tarrymq/broker/management/retry_rules.h"
+
+namespace tarry::sim::mix {
+
+inline constexpr const char* kStream = "events";
+inline constexpr uint64_t kDelayMaxMs = 1000, kPlannedMaxMs = 60'000;
+
+/// What a seed turns on or off. With few features on, each of them gets far.
+enum class Feature : uint8_t {
+  feeds,
+  replays,
+  trims,
+  trash,
+  wait_queues,
+  groups,
+  order,
+  rates,
+  breakers,
+  suspects,
+  rules,
+  due_times,
+  deadlines,
+  length_limits,
+  expiry,
+  priorities,
+  transient_messages,
+  body_files,
+  little_memory,
+  outages,
+  hangs,
+  pauses,
+  purges,
+  actions,
+};
+inline constexpr std::array kFeatureNames{"feeds",
+                                          "replays",
+                                          "trims",
+                                          "trash",
+                                          "wait_queues",
+                                          "groups",
+                                          "order",
+                                          "rates",
+                                          "breakers",
+                                          "suspects",
+                                          "rules",
+                                          "due_times",
+                                          "deadlines",
+                                          "length_limits",
+                                          "expiry",
+                                          "priorities",
+                                          "transient_messages",
+                                          "body_files",
+                                          "little_memory",
+                                          "outages",
+                                          "hangs",
+                                          "pauses",
+                                          "purges",
+                                          "actions"};
+
+/// The settings that an operator may change while the queue is in use. 0 stands for none.
+struct FlowPlan {
+  bool grouped = false, ordered = false, strict = false, suspects = false;
+  uint64_t group_limit = 0, group_rate = 0, rate = 0, breaker_failures = 0;
+};
+
+/// A queue with workers. Its dead letters go to its trash or to NAME.dead, and NAME.wait leads
+/// into it.
+struct QueuePlan {
+  std::string name;
+  bool fed = false, quorum = false, priorities = false, by_rule = false, trash = false;
+  bool due_times = false, retry_rejected = false;
+  bool polled = false;  // Its reliable worker uses basic.get.
+  uint64_t delay_ms = 0, limit = 0, deadline_ms = 0, ttl_ms = 0, wait_ms = 0, max_length = 0;
+  std::string overflow;
+  FlowPlan flow;
+  uint64_t paused_until_ms = 0;
+  std::set<uint64_t> paused_keys;
+
+  bool removes_by_itself() const { return ttl_ms > 0 || max_length > 0; }
+  bool pauses(uint64_t key, uint64_t at_ms) const {
+    return at_ms < paused_until_ms || (flow.grouped && paused_keys.contains(key));
+  }
+  FieldTable arguments() const;
+  FieldTable wait_arguments() const;
+  RetryRuleInfo rule() const;
+};
+
+/// What a seed has drawn, and what the operator has made of it since.
+struct Plan {
+  explicit Plan(Random& random);
+  bool has(Feature feature) const { return features[static_cast<size_t>(feature)]; }
+  /// Draws whether one queue or message uses a feature.
+  bool uses(Feature feature, Random& random) const { return has(feature) && !random.one_in(3); }
+  bool has_stream() const { return has(Feature::feeds) || has(Feature::replays); }
+  FlowPlan draw_flow(const QueuePlan& queue, Random& random) const;
+  /// Returns how long the settings can keep all healthy messages from a free worker.
+  uint64_t bound_ms() const;
+
+  std::bitset<kFeatureNames.size()> features;
+  std::vector<QueuePlan> queues;
+  uint64_t keys = 0;  // Messages have the keys from 1 to this, or 0 for none.
+  uint64_t messages = 0, burst = 0, failure_percent = 0;
+  std::set<uint64_t> failing_keys;
+};
+
+}  // namespace tarry::sim::mix

@@ -1,0 +1,224 @@
+#include "sim/mix/world.h"
+
+#include <algorithm>
+
+#include "queue/stream/queue_need.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/runtime/process_memory.h"
+
+namespace tarry::sim::mix {
+namespace {
+
+constexpr std::array kPools{&process_memory.read_windows, &process_memory.attempts,
+                            &process_memory.causes};
+
+}  // namespace
+
+World::World(uint64_t seed, bool verbose) : SimWorld(seed, verbose), plan_(random_) {
+  draw_machine();
+  draw_memory();
+  steps_ = 400 + plan_.messages * random_.size(4, 15);
+  calm_step_ms_ = 40;
+  sets_clock_ = !plan_.has(Feature::due_times);  // Those are times of day.
+  roles_.assign(random_.between(1, 2), {Client::Kind::publisher, 0});
+  if (plan_.has_stream()) roles_.emplace_back(Client::Kind::reader, 0);
+  for (size_t i = 0; i < plan_.queues.size(); ++i) {
+    roles_.emplace_back(plan_.queues[i].polled ? Client::Kind::poller : Client::Kind::worker, i);
+    roles_.insert(roles_.end(), random_.below(3), {Client::Kind::unreliable_worker, i});
+  }
+  std::string names = "features:";
+  for (size_t i = 0; i < kFeatureNames.size(); ++i) {
+    if (plan_.features[i]) names += std::string(" ") + kFeatureNames.at(i);
+  }
+  trace(names);
+}
+
+World::~World() {
+  feed_sizes = {};
+  process_memory.sizes = {};
+  process_memory.level = MemoryLevel::normal;
+  for (MemoryPool* pool : kPools) pool->set_size(UINT64_MAX);
+}
+
+void World::draw_memory() {
+  feed_sizes.plain.messages = random_.size(2, 200);
+  feed_sizes.choosing.messages = feed_sizes.plain.messages * random_.size(1, 16);
+  if (plan_.has(Feature::body_files)) {
+    session_.large_message_bytes = random_.size(100, 8000);
+    if (random_.one_in(2)) store_options_.record_memory_bytes = random_.size(4000, 8000);
+  }
+  if (!plan_.has(Feature::little_memory)) return;
+  MemorySizes& sizes = process_memory.sizes;
+  sizes.due_retry_bytes = 128 * random_.size(1, 32);
+  sizes.scratch_bytes = 4096 * random_.size(2, 8);
+  sizes.spare_chunk_bytes = sizes.open_chunk_bytes = random_.size(1024, 1 << 20);
+  store_options_.tail_memory_bytes = random_.size(1024, 1 << 20);
+  for (MemoryPool* pool : kPools) pool->set_size(random_.size(1024, 1 << 20));
+  if (random_.one_in(3)) process_memory.level = MemoryLevel::shedding;
+  fs_.set_cold(random_.one_in(2));
+}
+
+void World::declare() {
+  const auto declare_one = [this](const std::string& name, const FieldTable& arguments) {
+    operator_.declare(name, arguments);
+    await_operator();
+  };
+  FieldTable stream;
+  stream.set("x-queue-type", FieldValue::text("stream"));
+  if (plan_.has_stream()) declare_one(kStream, stream);
+  for (size_t i = 0; i < plan_.queues.size(); ++i) {
+    const QueuePlan& queue = plan_.queues[i];
+    declare_one(queue.name, queue.arguments());
+    if (!queue.trash) declare_one(queue.name + ".dead", {});
+    if (queue.wait_ms > 0) declare_one(queue.name + ".wait", queue.wait_arguments());
+    if (queue.by_rule) operator_.put_rule(i);
+    await_operator();
+  }
+  ledger_.end_doubts(false);
+}
+
+void World::set_up(bool first) {
+  session_.body_files = &store_->bodies();
+  operator_.attach(&broker_->management());
+  if (first) declare();
+  fill_seats();
+}
+
+void World::fill_seats() {
+  seats_.resize(roles_.size());
+  for (size_t i = 0; i < roles_.size(); ++i) {
+    if (seats_[i] && !seats_[i]->link().ended()) continue;
+    const size_t home = random_.below(shard_count_);
+    auto made = std::make_unique<Client>(scene_, next_serial_++, roles_[i].first, roles_[i].second);
+    made->open(std::make_shared<SimLink>(*broker_, home, *shards_[home], session_, SIZE_MAX,
+                                         made->ends()));
+    seats_[i] = std::move(made);
+  }
+}
+
+void World::on(Event event) {
+  if (event == Event::stepped) fill_seats();
+  if (event == Event::going_down) operator_.attach(nullptr);
+  if (event == Event::stopped) ledger_.stored();
+  if (event == Event::crashed || event == Event::stopped) ledger_.broker_ended();
+  if (event != Event::disk_spoilt) return;
+  scene_.disk_trouble = true;
+  for (size_t i = 0; i < plan_.queues.size(); ++i) {
+    ledger_.doubt(Doubt::delays, i);                               // retry-spec 28
+    ledger_.doubt(Doubt::flow, i);                                 // flow-spec 14
+    if (plan_.queues[i].trash) ledger_.doubt(Doubt::presence, i);  // A full disk closes the trash.
+  }
+}
+
+void World::after_turn(size_t /*shard*/) {
+  for (const auto& seat : seats_) seat->read();
+}
+
+void World::await_operator() {
+  pump();
+  for (int i = 0; i < 300 && operator_.awaits_answer() && goes_on(); ++i) {
+    advance(1 + i / 2);
+    pump();
+  }
+  if (operator_.awaits_answer() && goes_on()) report_.fault("the operator gets no answer");
+}
+
+/// Lets the workers take and settle all that they can get at this instant.
+void World::work() {
+  pump();
+  for (size_t i = 0; i < seats_.size(); ++i) client(i).poll();
+  bool busy = true;
+  for (int round = 0; busy && goes_on(); ++round) {
+    if (round == 5000) report_.fault("messages go round without a delay");
+    pump();
+    busy = false;
+    for (size_t i = 0; i < seats_.size(); ++i) busy |= client(i).work();
+  }
+}
+
+void World::watch_progress() {
+  trace("watch");
+  ledger_.begin_watch();
+  work();
+  const uint64_t bound_ms = plan_.bound_ms(), end_ms = ledger_.now_ms() + 3'600'000;
+  while (goes_on() && ledger_.may_be_owed_something()) {
+    const uint64_t idle_ms = ledger_.now_ms() - ledger_.progress_ms();
+    if (idle_ms >= bound_ms) break;
+    if (ledger_.now_ms() > end_ms) report_.fault("the deliveries do not end");
+    advance(std::clamp<uint64_t>(idle_ms, 200, kDelayMaxMs + 1));
+    work();
+  }
+}
+
+std::vector<uint64_t> World::figures() const {
+  using enum Figure;
+  std::vector<uint64_t> all;
+  broker_->management().queues->each({}, [&all](const QueueSummary& queue) {
+    for (const Figure figure : {ready, delayed, published, dead_lettering, dead_lettered, dropped,
+                                retries_redelivered, retries_postponed, trash_messages})
+      all.push_back(queue.numbers[figure]);
+  });
+  return all;
+}
+
+/// A list is no snapshot, so it counts only if no message has moved meanwhile.
+void World::take_census() {
+  for (int attempt = 0; attempt < 10 && goes_on(); ++attempt) {
+    const std::vector<uint64_t> before = figures();
+    operator_.list_all(listed_);
+    await_operator();
+    if (goes_on() && figures() == before) return ledger_.check_census(listed_);
+  }
+}
+
+void World::at_rest() {
+  fill_seats();
+  await_operator();
+  operator_.repeat_change();
+  await_operator();
+  if (!goes_on()) return;
+  scene_.disk_trouble = false;
+  operator_.look_at_replay();
+  ledger_.stored();
+  ledger_.end_doubts(operator_.redrives_run());
+  watch_progress();
+  if (!goes_on()) return;
+  for (size_t i = 0; i < seats_.size(); ++i) {
+    if (client(i).awaits_answer())
+      report_.fault("the client " + std::to_string(client(i).serial()) + " gets no answer");
+  }
+  take_census();
+}
+
+/// All trouble ends, and the operator brings back what has failed.
+void World::drain() {
+  mend_disk();
+  quiesce();
+  at_rest();
+  if (failed()) return;
+  trace("drain");
+  plan_.failing_keys.clear();
+  leave_all();
+  advance(kPlannedMaxMs);
+  for (size_t i = 0; i < plan_.queues.size(); ++i) {
+    const QueuePlan& queue = plan_.queues[i];
+    if (queue.paused_until_ms > 0) operator_.pause(i, 0);
+    await_operator();
+    while (queue.flow.grouped && !queue.paused_keys.empty()) {
+      operator_.pause_key(i, *queue.paused_keys.begin(), false);
+      await_operator();
+    }
+    for (const MessageState state :
+         {MessageState::waiting, queue.trash ? MessageState::dropped : MessageState::dead}) {
+      operator_.act_on(i, state, {});
+      await_operator();
+    }
+  }
+  if (!failed()) at_rest();
+  for (const FoundMessage& found : listed_) {
+    if (!failed() && !plan_.queues.at(copy_of(found).first).removes_by_itself())
+      report_.fault(found.body + " is left in " + found.stored_in);
+  }
+}
+
+}  // namespace tarry::sim::mix

@@ -1,0 +1,42 @@
+#pragma once
+
+#include "sim/mix/operator.h"
+#include "sim/sim_world.h"
+
+namespace tarry::sim::mix {
+
+/// The workload that combines a random subset of the features. At each rest it checks that healthy
+/// messages are delivered, while outages, pauses and hangs go on.
+class World final : public SimWorld {
+ public:
+  World(uint64_t seed, bool verbose);
+  ~World() override;
+
+ private:
+  void set_up(bool first) override;
+  void on(Event event) override;
+  void after_turn(size_t shard) override;
+  void operate() override { operator_.act(); }
+  void at_rest() override;
+  void drain() override;
+
+  Client& client(size_t index) { return static_cast<Client&>(*seats_[index]); }
+  bool goes_on() const { return !failed() && !fs_.crashed(); }
+  void draw_memory();
+  void declare();
+  void fill_seats();
+  void await_operator();
+  void work();
+  void watch_progress();
+  std::vector<uint64_t> figures() const;
+  void take_census();
+
+  Plan plan_;
+  Ledger ledger_{plan_, clock_, report_};
+  Scene scene_{plan_, ledger_, random_, report_};
+  Operator operator_{scene_};
+  std::vector<std::pair<Client::Kind, size_t>> roles_;  // of each seat, with its queue
+  std::vector<FoundMessage> listed_;                    // by the last census
+};
+
+}  // namespace tarry::sim::mix
