@@ -39,12 +39,41 @@ class TemporaryDirectory {
   std::string path;
 };
 
-/// The machine's files, with as little room as a test wants.
+/// A real file whose pages are not in the kernel's cache while `cold` is set.
+class CooledFile final : public File {
+ public:
+  CooledFile(std::unique_ptr<File> real, const std::atomic<bool>& cold)
+      : real_(std::move(real)), cold_(cold) {}
+  Result<size_t> pread_nowait(std::span<std::byte> out, uint64_t offset) override {
+    if (cold_) return make_error_code(boost::system::errc::resource_unavailable_try_again);
+    return real_->pread_nowait(out, offset);
+  }
+  Result<size_t> pread(std::span<std::byte> out, uint64_t offset) override {
+    return real_->pread(out, offset);
+  }
+  FileError pwritev(std::span<const ByteSpan> pieces, uint64_t offset) override {
+    return real_->pwritev(pieces, offset);
+  }
+  FileError sync_data() override { return real_->sync_data(); }
+  FileError sync_file_system() override { return real_->sync_file_system(); }
+  FileError truncate(uint64_t size_bytes) override { return real_->truncate(size_bytes); }
+  FileError punch(uint64_t offset, uint64_t bytes) override { return real_->punch(offset, bytes); }
+  Result<uint64_t> size() override { return real_->size(); }
+  uint64_t block_bytes() override { return real_->block_bytes(); }
+
+ private:
+  const std::unique_ptr<File> real_;
+  const std::atomic<bool>& cold_;
+};
+
+/// The machine's files, with as little room and cache as a test wants.
 class ScarceFiles final : public FileSystem {
  public:
-  std::atomic<bool> full{false};
+  std::atomic<bool> full{false}, cold{false};
   Result<std::unique_ptr<File>> open(const std::string& path, Open how) override {
-    return real_.open(path, how);
+    auto file = real_.open(path, how);
+    if (file) *file = std::make_unique<CooledFile>(std::move(*file), cold);
+    return file;
   }
   FileError unlink(const std::string& path) override { return real_.unlink(path); }
   FileError rename(const std::string& from, const std::string& to) override {

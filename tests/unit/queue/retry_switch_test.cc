@@ -1,7 +1,5 @@
 // Retries that are turned on and off while the queue is in use (retry-spec 44 and 45).
-#include <fcntl.h>
 #include <gtest/gtest.h>
-#include <unistd.h>
 
 #include "support/queue_world.h"
 
@@ -14,17 +12,6 @@ class RetrySwitch : public QueueWorld {
     retry_queue(100);
     ++settings_.revision;
     on_shard([&] { queue_->apply(settings_); });
-  }
-  /// The store reads a record at once if the kernel has cached it.
-  void drop_cached_pages() const {
-    for (const auto& file :
-         std::filesystem::recursive_directory_iterator(directory_.path + "/queues")) {
-      const int descriptor = ::open(file.path().c_str(), O_RDONLY | O_CLOEXEC);
-      if (descriptor < 0) continue;
-      (void)::fsync(descriptor);
-      (void)::posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED);
-      ::close(descriptor);
-    }
   }
   Got take() {
     const auto got = get();
@@ -83,7 +70,7 @@ TEST_F(RetrySwitch, Rule45_ARejectionThatWaitsForARecordKeepsItsDelay) {
   restart();
   const SettleRun first = take().run();
   for (int i = 1; i < kMessages; ++i) settle(Outcome::ack, {take()});
-  drop_cached_pages();
+  files_.cold = true;
   QueueSettings off;
   off.message_ttl_ms = settings_.message_ttl_ms;
   on_shard([&] {
