@@ -111,8 +111,9 @@ void SimWorld::crash() {
 /// It is full, or fails, for a while.
 void SimWorld::spoil_disk() {
   namespace errc = boost::system::errc;
-  const uint64_t kind = random_.below(4);
-  static const char* const kKinds[] = {"too little free", "full", "nearly full", "failing syncs"};
+  const uint64_t kind = random_.below(fails_any_call_ ? 6 : 4);
+  static const char* const kKinds[] = {"too little free", "full",          "nearly full",
+                                       "failing syncs",   "failing calls", "failing reads"};
   trace(std::string("disk: ") + kKinds[kind]);
   report_.count("disk failures");
   mend_at_ = report_.outcome.steps + random_.between(10, 500);
@@ -120,6 +121,13 @@ void SimWorld::spoil_disk() {
   if (kind == 0) {
     fs_.set_free_bytes(1000);
     store_->impl().barrier->check_free_space();
+  } else if (kind >= 4) {
+    const auto fault = [this](const std::string& call, const std::string&) -> FileError {
+      // At durability os, a failed syncfs loses what only the kernel had (storage/ERRORS.md).
+      if (call == "syncfs" && store_options_.durability == Durability::os) return {};
+      return random_.one_in(4) ? errc::make_error_code(errc::io_error) : FileError();
+    };
+    kind == 4 ? fs_.set_fault(fault) : fs_.set_read_fault(fault);
   } else {
     fs_.set_fault([this, kind](const std::string& call, const std::string&) -> FileError {
       if (kind == 3) {
@@ -140,6 +148,7 @@ void SimWorld::mend_disk() {
   mend_at_ = 0;
   on(Event::disk_mended);
   fs_.set_fault(nullptr);
+  fs_.set_read_fault(nullptr);
   fs_.set_free_bytes(1ull << 40);
   store_->impl().barrier->check_free_space();
 }

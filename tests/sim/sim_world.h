@@ -68,7 +68,7 @@ class SimWorld {
   SessionSettings session_;
   size_t shard_count_ = 2;
   uint64_t steps_ = 5000, calm_step_ms_ = 10;
-  bool sets_clock_ = true;
+  bool sets_clock_ = true, fails_any_call_ = false;
   std::unique_ptr<Store> store_;
   std::vector<std::unique_ptr<Shard>> shards_;
   std::unique_ptr<Broker> broker_;

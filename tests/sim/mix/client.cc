@@ -200,10 +200,10 @@ void Client::on_method(const Method& method) {
     incoming_ = {{queue_, 0}, serial_, tag, sent_at_.front().second, 0, {}};
   };
   const auto closed = [this](std::string_view reason) {
-    // A body file that cannot be written ends the publisher's channel.
-    if (kind_ != Kind::publisher || !scene_.disk_trouble)
+    // A body that cannot be written ends a channel, and so does a get that cannot read.
+    if (!scene_.disk_trouble)
       scene_.report.fault("the broker closes a channel: " + std::string(reason));
-    closing_ = true;
+    ends().ended();
     link_->cut();
   };
   if (const auto* m = std::get_if<method::BasicDeliver>(&method)) begin(m->delivery_tag);

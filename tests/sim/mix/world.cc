@@ -19,6 +19,7 @@ World::World(uint64_t seed, bool verbose) : SimWorld(seed, verbose), plan_(rando
   draw_memory();
   steps_ = 400 + plan_.messages * random_.size(4, 15);
   calm_step_ms_ = 40;
+  fails_any_call_ = true;
   sets_clock_ = !plan_.has(Feature::due_times);  // Those are times of day.
   roles_.assign(random_.between(1, 2), {Client::Kind::publisher, 0});
   if (plan_.has_stream()) roles_.emplace_back(Client::Kind::reader, 0);
@@ -172,6 +173,12 @@ void World::take_census() {
 }
 
 void World::at_rest() {
+  // The broker pauses before it repeats a call that has failed.
+  for (int second = 0; scene_.disk_trouble && second < 6; ++second) {
+    advance(1000);
+    pump();
+  }
+  if (scene_.disk_trouble) quiesce();
   fill_seats();
   await_operator();
   operator_.repeat_change();
