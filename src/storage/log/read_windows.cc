@@ -282,8 +282,10 @@ void ReadWindows::sweep() {
   // Long windows are freed for other logs when they have done their job, and after a tick.
   if (LongReads::scarce() || LongReads::reserve.used() > 0) {
     if (window_.is_long() && (all || !holds_cursor(window_))) window_ = {};
+    // Its reader may wait for the record's error text or history, and then needs both at once.
+    const bool done = std::ranges::all_of(log_.readings.pending(), &LogReading::reads_records);
     std::erase_if(windows_,
-                  [all](const ReadWindow& w) { return w.is_long() && (all || w.served); });
+                  [=](const ReadWindow& w) { return w.is_long() && (all || (w.served && done)); });
   }
   if (windows_.size() > kOtherWindowsKept) windows_.resize(kOtherWindowsKept);
 }
