@@ -19,7 +19,9 @@ void Gets::refuse_all(const QueueReply& reply) {
 Fetch Gets::find(Request& request, Pick& pick) {
   if (Flow* flow = request.peek ? nullptr : queue_.flow) {
     const Fetch fetch = flow->next(request.from.connection, pick);
-    return fetch == Fetch::none && flow->get_should_wait(request.awaited) ? Fetch::pending : fetch;
+    return fetch == Fetch::none && flow->get_should_wait(request.awaited, request.syncs)
+               ? Fetch::pending
+               : fetch;
   }
   pick.lane = lanes_.highest_ready();
   return pick.lane ? lanes_.head_of(*pick.lane, pick.head) : Fetch::none;

@@ -17,7 +17,8 @@ class Gets {
     uint64_t token = 0;
     bool no_ack = false;
     bool peek = false;   ///< It does not count as a delivery, and Flow does not apply.
-    Ticket awaited = 0;  ///< Flow::get_should_wait() uses it.
+    uint8_t syncs = 0;   ///< Flow::get_should_wait() uses these two.
+    Ticket awaited = 0;
   };
 
   Gets(QueueContext& queue, Lanes& lanes, Answers& answers, Expiry& expiry,

@@ -246,11 +246,15 @@ void Flow::note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId
 }
 
 /// Otherwise a program that gets messages until none is left would stop too early.
-bool Flow::get_should_wait(Ticket& ticket) const {
+bool Flow::get_should_wait(Ticket& ticket, uint8_t& syncs) const {
+  constexpr uint8_t kSyncsMax = 4;  // Another settlement may come in during each.
   if (!groups_ || held_until_ms() != 0 || groups_->may_deliver()) return false;
   if (!groups_->all_sorted() && !groups_->stalled()) return true;
   const Ticket awaited = groups_->turns().awaited_ticket();
-  if (ticket == 0) ticket = awaited;
+  if (awaited != 0 && queue_.store.passed(ticket) && syncs < kSyncsMax) {
+    ticket = awaited;
+    ++syncs;
+  }
   return awaited != 0 && !queue_.store.passed(ticket);
 }
 
@@ -355,7 +359,8 @@ void Flow::note_stopped_feed() {
   next_feed_warning_ms_ = queue_.now_ms() + kHourMs;
   queue_.home.impl().log->warn(
       "{} is full with {} messages ({} bytes) that it holds back, so all others wait in its "
-      "stream; a higher max-length or max-length-bytes lets them in",
+      "stream; release those keys, or raise the length limit (a policy cannot raise a declared "
+      "one)",
       queue_.label(), lanes_.ready(), lanes_.ready_bytes());
 }
 

@@ -58,8 +58,8 @@ class Flow {
   /// A get has the consumer 0.
   void note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer);
   /// Returns true if a get that has found nothing should wait for sorting or for a sync. `ticket`
-  /// is 0 at first and belongs to the get.
-  bool get_should_wait(Ticket& ticket) const;
+  /// and `syncs` are 0 at first and belong to the get.
+  bool get_should_wait(Ticket& ticket, uint8_t& syncs) const;
   Return note_settled(uint8_t lane, const Position& position, ConsumerId consumer, Ending ending,
                       std::string_view error = {});
   void note_halt(std::string_view key);

@@ -236,7 +236,8 @@ void WaitingMessages::end_wait(DueEntry entry) {
   if (refuses && !admit(*lane, entry)) return postpone(*lane, entry);
   // The due time is the retry's place in the queue, which a restart has to keep.
   if (entry.postponed && !queue_.disk_refuses()) log_due_time(*lane, entry);
-  if (refuses) lane->log->note_admitted(entry.position);
+  // The queue may have lost its groups by the next start.
+  if (refuses_when_full(queue_.settings())) lane->log->note_admitted(entry.position);
   FailureLog(*lane->log).note_due(entry.position);
   uint64_t place = entry.retry_due_ms;
   if (queue_.flow && queue_.flow->chooses_by_position(*lane, entry.position)) [[unlikely]] {

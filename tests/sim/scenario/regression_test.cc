@@ -268,6 +268,22 @@ TEST_F(Regression, ADelayedMessageIsHeldIfItsTargetIsBeingDeleted) {
                     step(wait, 0, {{ms, 11'000}})});
 }
 
+TEST_F(Regression, ARetryStaysAdmittedWhenItsQueueLosesItsGroups) {
+  expect_agreement({step(declare, 0, {{min, 1000}, {max_length, 1}, {overflow, kRejectPublishDlx}}),
+                    step(set_flow, 0, {{group_by, kByHeader}}), step(publish), step(get),
+                    step(settle), step(publish), step(wait, 0, {{ms, 2000}}), step(set_flow),
+                    step(stop)});
+}
+
+TEST_F(Regression, AGetWaitsForTheSyncOfASecondRequeue) {
+  for (int turns = 0; turns < 4; ++turns) {
+    expect_agreement({step(declare, 0, {{limit, 2}, {group_by, kByHeader}}),
+                      step(publish, 0, {{count, 2}, key}), step(get), step(get),
+                      step(settle, 0, {{pick, 1}}), step(get, 0, {}, 3),
+                      step(settle, 0, {{after_turns, turns}})});
+  }
+}
+
 TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {
   expect_agreement({step(declare, 0, {{min, 6000}}), step(publish), step(get), step(settle),
                     step(remove_companion, 0, {if_empty})});
