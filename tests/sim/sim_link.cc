@@ -78,7 +78,7 @@ void SimLink::offer() {
 std::string SimLink::read() {
   std::string out;
   out.swap(socket_);
-  if (!ended_ && outbound_.unsent_bytes() > 0) {
+  if (!ended_ && !out.empty() && outbound_.unsent_bytes() > 0) {
     post([this] { request_flush(); });
   }
   return out;

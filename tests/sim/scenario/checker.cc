@@ -51,7 +51,11 @@ class Search {
   }
 
   void add_start(const Model& model) {
-    starts_[model.round_number()].push_back(model);
+    std::deque<Model>& starts = starts_[model.round_number()];
+    starts.push_back(model);
+    ++open_;
+    if (!catalog_.tries_in_order) return;
+    starts.emplace_back(model).keep_order();
     ++open_;
   }
 
@@ -102,9 +106,10 @@ class Search {
 
 }  // namespace
 
-Judgement check(const History& history, size_t states_max) {
+Judgement check(const History& history, size_t states_max, bool in_order_first) {
   if (!history.fault.empty()) return {Judgement::failed, history.rounds.size() - 1};
   Catalog catalog{history};
+  catalog.tries_in_order = in_order_first;
   return Search(catalog, states_max).run();
 }
 

@@ -38,7 +38,7 @@ Model::Model(Catalog& catalog) : catalog_(&catalog) {
 }
 
 size_t Model::hash() const {
-  size_t hash = round_ * 1024 + deliveries_left_;
+  size_t hash = (round_ * 1024 + deliveries_left_) * 2 + in_order_;
   add_to_hash(hash, queues_);
   add_to_hash(hash, rules_);
   add_to_hash(hash, stored_rules_);
@@ -114,6 +114,8 @@ Model::Events Model::events() const {
   }
   for (int number = 0; number < std::ssize(progress_); ++number) offer_request(number, events);
 
+  if (in_order_) events = first_in_line(events);
+
   // If the position of an event among the others cannot matter, the search takes it first.
   bool stable = !round().ending;  // no queue or binding comes or goes, and no move is undone
   bool calm = true;               // in addition, no client does anything
@@ -136,7 +138,8 @@ Model::Events Model::events() const {
            setting(queue, Option::max_bytes) == kNever;
   };
   for (const Event& event : events) {
-    if (stable && event.required && (event.run == &Model::route || event.run == &Model::end_move) &&
+    if ((stable || (in_order_ && !round().ending)) && event.required &&
+        (event.run == &Model::route || event.run == &Model::end_move) &&
         !has_unsure_count(copies_[event.first]) &&
         !(round().starts_broker && copies_[event.first].trip == Trip::forced))
       return {event};
@@ -151,11 +154,48 @@ Model::Events Model::events() const {
   return events;
 }
 
+Model::Events Model::first_in_line(const Events& events) const {
+  const auto arrives = [](const Event& e) {
+    return e.run == &Model::accept || e.run == &Model::refuse;
+  };
+  const auto precedes = [&](const Event& a, const Event& b) {
+    const bool arrivals = arrives(a) && arrives(b);
+    const bool departures = a.run == b.run && (a.run == &Model::die || a.run == &Model::redrive);
+    if ((!arrivals && !departures) || a.second != b.second) return false;
+    const Copy &x = copies_[a.first], &y = copies_[b.first];
+    if (x.queue != y.queue || x.trip != y.trip) return false;
+    if (arrivals) return x.departure < y.departure;
+    return x.order < y.order &&
+           std::tie(x.priority, x.due, x.taken) == std::tie(y.priority, y.due, y.taken) &&
+           message(x).ttl == message(y).ttl;
+  };
+  Events first;
+  for (const Event& event : events) {
+    if (std::ranges::none_of(events, [&](const Event& other) { return precedes(other, event); }))
+      first.push_back(event);
+  }
+  return first;
+}
+
+/// The copies that begin to move with one event share a number.
+void Model::number_departures() {
+  std::array<int, kQueues + 1> last{};
+  for (Copy& copy : copies_) {
+    if (!moving(copy)) copy.departure = 0;
+    if (copy.departure > 0) last[copy.queue] = std::max(last[copy.queue], copy.departure);
+  }
+  for (Copy& copy : copies_) {
+    if (moving(copy) && copy.queue != kUnset && copy.departure == 0)
+      copy.departure = last[copy.queue] + 1;
+  }
+}
+
 bool Model::apply(const Event& event) {
   const std::optional<Model> before = at_risk_ ? std::optional(*this) : std::nullopt;
   promised_ = before_sorting_ = false;
   if (!(this->*event.run)(event.first, event.second)) return false;
   std::erase_if(copies_, [](const Copy& copy) { return copy.place == Place::gone; });
+  if (in_order_) number_departures();
   std::sort(copies_.begin(), copies_.end());
   for (int queue = 0; queue < kQueues; ++queue) {
     choose_active_consumer(queue);
@@ -312,6 +352,7 @@ bool Model::begin_next_round() {
     --round_;
     return contradicts([&] { return "a delay or a TTL to end at " + std::to_string(deadline); });
   }
+  in_order_ = false;
   progress_.assign(round().requests.size(), {});
   for (const auto& [consumer, deliveries] : round().deliveries)
     deliveries_left_ += static_cast<int>(deliveries.size());

@@ -35,6 +35,9 @@ class Model {
   explicit Model(Catalog& catalog);
 
   size_t round_number() const { return round_; }
+  /// Leaves only those orders of this round in which each queue works first in, first out. They are
+  /// far fewer, and the broker's is usually among them.
+  void keep_order() { in_order_ = true; }
   size_t hash() const;
   /// Calls `visit` with each possible next state until it returns true.
   bool any_successor(const Visit& visit) const;
@@ -247,6 +250,8 @@ class Model {
   }
   int count(int queue, Place place) const;
   int consumer_count(int queue) const;
+  Events first_in_line(const Events& events) const;
+  void number_departures();
   int expiry(const Copy& copy) const;
   int unused_until(int queue) const;
 
@@ -264,6 +269,7 @@ class Model {
   bool at_risk_ = false;
   std::vector<Version> unwritten_;
   std::vector<Definition> unwritten_definitions_;
+  bool in_order_ = false;
   bool promised_ = false;  // an answer says that the current event is on the disk
   bool before_sorting_ = false;  // the current event adds to no streak
 };

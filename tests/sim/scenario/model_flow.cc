@@ -1,5 +1,6 @@
-// These are the rules for groups, order, rates, breakers, suspects and pauses (flow-spec).
+// These are the rules for groups, order, rates, probes and pauses (flow-spec).
 #include <algorithm>
+#include <sstream>
 #include <tuple>
 
 #include "sim/scenario/model.h"
@@ -9,8 +10,7 @@ namespace {
 
 using enum Option;
 
-constexpr int kFirstProbeMs = 100, kDefaultProbeMaxMs = 10'000, kRateSlackMs = 10, kBurstMax = 3;
-constexpr int kIsolationMs = 5000, kStopsOfSuspect = 3, kStopsAlone = 3, kStopsOfLongJob = 20;
+constexpr int kDefaultProbeMaxMs = 10'000, kRateSlackMs = 10, kBurstMax = 3;
 
 /// Applies a changed rate to a wait that has begun, or to the part of it that is left.
 void change_rate(Gate& gate, int rate, int now) {
@@ -91,6 +91,13 @@ bool Model::operate_flow(int number) {
       if (step.action != Action::purge_group || out) continue;
       note_sync(copy, true);
       copy.place = Place::gone;
+    }
+    if (step.action == Action::show_group && gate(queue, kWhole).sorting) {  // flow-spec 42
+      std::istringstream seen(request(number).answer.value_or(""));
+      seen.ignore(2);
+      for (int& all : counts) {
+        if (int sorted = 0; seen >> sorted) all = std::min(all, sorted);
+      }
     }
     if (step.action == Action::show_group)
       return answer(number, ok(counts[0], counts[1]) + " " + std::to_string(counts[2]));
@@ -239,7 +246,7 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
   Leave leave = gate_leave(queue, kWhole, at);
   std::array<int, kOperator + 1> holds{};
   for (const Copy& copy : copies_) {
-    if (!is_member(copy, queue, kWhole) || !copy.delivered) continue;
+    if (!is_member(copy, queue, kWhole) || !copy.delivered || copy.nobodys) continue;
     ++holds[copy.actor];
   }
   const Gate& whole = gate(queue, kWhole);
@@ -249,8 +256,10 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
   found = offers_in_turn(queue, at);
   // Under an open breaker, a suspect has no precedence, and a new message has (flow-spec 23).
   const auto has_new = [&](const Offers& some) {
-    return std::any_of(some.begin(), some.end(),
-                       [&](const Offer& o) { return is_new(copies_[o.copy]); });
+    return std::any_of(some.begin(), some.end(), [&](const Offer& o) {
+      const Copy& copy = copies_[o.copy];
+      return is_new(copy) && (!grouped(queue) || gate(queue, key_of(copy)).line == kNewLine);
+    });
   };
   Offers suspects;
   for (int group = 0; group < kWhole; ++group) {
@@ -385,7 +394,9 @@ void Model::update_gates(int queue, bool round_ends) {
   if (std::exchange(whole.isolates, isolates) != isolates) {
     whole.idle_at.fill(now() + kIsolationMs);
     for (Copy& copy : copies_) {
-      if (copy.queue == queue) copy.suspect = copy.losses = copy.in_round = copy.lone = 0;
+      if (copy.queue != queue) continue;
+      copy.suspect = copy.losses = copy.in_round = copy.lone = 0;
+      copy.nobodys = copy.delivered && copy.consumer == 0;
     }
   }
   const bool has_breaker = flow_setting(queue, breaker) != kUnset;
@@ -405,10 +416,13 @@ void Model::update_gates(int queue, bool round_ends) {
     if (!next.empty()) line = is_new(copies_[next[0].copy]) ? kNewLine : kRetryLine;
     own.may_stand_aside |= whole.opened != 0 && own.may_have_failed;
     const bool aside = own.may_stand_aside && line == kNewLine;
-    const bool certain = strongest(next) == Leave::owed && now() >= own.syncs_until && !aside;
+    // A raised counter may be known to be durable only when the queue asks, at the group's turn.
+    const bool syncs = now() < own.syncs_until ||
+                       (line == kRetryLine && counts(queue) && copies_[next[0].copy].due == 0);
+    const bool certain = strongest(next) == Leave::owed && !syncs && !aside;
     if (own.line != kUnset && line != own.line) own.firm = 0;
     if (line != own.line) stand_in(queue, group, line);
-    if ((!certain && own.firm) || now() < own.syncs_until || aside) doubt_place(queue, group);
+    if ((!certain && own.firm) || syncs || aside) doubt_place(queue, group);
     own.firm = certain && (own.firm || round_ends);
   }
   if (round_ends) whole.sorting = whole.syncs_again = 0;
@@ -424,148 +438,6 @@ void Model::forget_groups(int queue) {
   if (gate(queue, kWhole).opened == 0) end_streak(queue, kWhole);
   gate(queue, kWhole).line = kUnset;
   gate(queue, kWhole).sorting = 1;
-}
-
-// -- Breakers and suspects
-
-bool Model::end_streak(int queue, int slot) {
-  Gate& own = gate(queue, slot);
-  if (own.streak == 0) return true;
-  own.streak = own.failed_groups = own.opened = own.probed = own.probe_out = 0;
-  own.pause = own.probes = own.failed_messages = own.probe_was_old = 0;
-  for (Copy& copy : copies_) {
-    if (!is_member(copy, queue, slot)) continue;
-    copy.failed &= ~breaker_bit(slot);
-    copy.probe &= ~breaker_bit(slot);
-  }
-  return true;
-}
-
-/// See flow-spec 24.
-void Model::offer_flow(int queue, Events& events) const {
-  for (int slot = 1; slot <= kWhole && had_flow(queue); ++slot) {
-    const Gate& own = gate(queue, slot);
-    if ((slot == kWhole ? own.opened : own.streak) == 0) continue;
-    const auto stays = [&](const Copy& copy) {
-      return is_member(copy, queue, slot) && !moving(copy);
-    };
-    if (std::none_of(copies_.begin(), copies_.end(), stays))
-      events.push_back({&Model::end_streak, queue, slot, !has_members(queue, slot)});
-  }
-}
-
-bool Model::has_members(int queue, int slot) const {
-  return std::any_of(copies_.begin(), copies_.end(),
-                     [&](const Copy& copy) { return is_member(copy, queue, slot); });
-}
-
-bool Model::has_round(int queue, int actor, int at) const {
-  return at < gate(queue, kWhole).idle_at[actor] &&
-         std::any_of(copies_.begin(), copies_.end(), [&](const Copy& copy) {
-           return is_member(copy, queue, kWhole) && copy.actor == actor && copy.in_round;
-         });
-}
-
-/// See flow-spec 27.
-void Model::note_round(Copy& copy, int actor) {
-  Gate& whole = gate(copy.queue, kWhole);
-  if (!whole.isolates) return;
-  const bool joins = has_round(copy.queue, actor, now());
-  copy.in_round = copy.suspect;
-  copy.lone = copy.suspect && !joins;
-  for (Copy& other : copies_) {
-    if (!is_member(other, copy.queue, kWhole) || !other.delivered || other.actor != actor) continue;
-    copy.lone &= !other.lone;
-    other.in_round &= joins;
-    other.lone &= !other.in_round;
-  }
-  if (!joins) whole.idle_at[actor] = now() + kIsolationMs;
-  if (!joins && copy.suspect)
-    whole.room[actor] = std::exchange(whole.next_round, std::min(2 * whole.next_round, 1024));
-  whole.room[actor] -= copy.suspect;
-}
-
-/// Notes a loss (flow-spec 26 and 29).
-bool Model::is_blamed(Copy& copy, bool orderly) {
-  const bool during_round = has_round(copy.queue, copy.actor, now());
-  if (++copy.losses == 1) copy.losses_alone = 0;
-  copy.losses_alone += copy.lone && during_round && copy.in_round;
-  if (copy.suspect && during_round && !copy.in_round) {
-    copy.suspect = 0;
-    return false;
-  }
-  copy.suspect |= !orderly || copy.losses >= kStopsOfSuspect;
-  if (copy.suspect) gate(copy.queue, kWhole).next_round = 1;
-  return copy.lone &&
-         (!orderly || copy.losses_alone >= kStopsAlone || copy.losses >= kStopsOfLongJob);
-}
-
-/// Tells the breakers how a delivery has ended, and returns true if a return is free.
-bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool& delayed) {
-  const Verdict verdict = settlement.verdict;
-  const int queue = copy.queue, group = key_of(copy);
-  const int hold = flow_setting(queue, hold_max);
-  bool free = false, open = false;
-  for (int slot : {group, kWhole}) {
-    Gate& own = gate(queue, slot);
-    if ((copy.probe & breaker_bit(slot)) != 0 && slot != 0) {
-      own.probed = now();
-      own.probe_out = 0;
-    }
-    if (verdict == Verdict::ack) end_streak(queue, slot);
-    open |= own.opened != 0;
-    free |= own.opened != 0 && (hold == kUnset || now() - own.opened < hold);  // flow-spec 25
-  }
-  copy.probe = 0;
-  Gate& whole = gate(queue, kWhole);
-  const int failures = flow_setting(queue, breaker);
-  const bool cancelled = copy.consumer != 0 && std::none_of(consumers_.begin(), consumers_.end(),
-                                                            [&](const Consumer& consumer) {
-                                                              return consumer.id == copy.consumer;
-                                                            });
-  const bool orderly =
-      settlement.orderly || (cancelled && (verdict == Verdict::reject || verdict == Verdict::nack ||
-                                           verdict == Verdict::recovered));
-  bool failure = delayed;
-  if (whole.isolates && (orderly || verdict == Verdict::closed)) {
-    const bool blamed = is_blamed(copy, orderly);
-    free |= !blamed;
-    delayed = blamed ? delayed || failures != kUnset : delayed && !orderly;
-    const bool is_last = std::none_of(copies_.begin(), copies_.end(), [&](const Copy& other) {
-      return is_member(other, queue, kWhole) && other.delivered && other.actor == copy.actor;
-    });
-    failure = delayed || (is_last && whole.streak > 0) ||
-              (copy.lone && copy.in_round && has_round(queue, copy.actor, now()));
-  } else if (verdict != Verdict::put_back) {
-    copy.suspect = copy.losses = 0;
-  }
-  copy.lone = 0;
-  if (std::exchange(copy.in_round, 0)) {
-    whole.room[copy.actor] = 0;
-    if (!has_round(queue, copy.actor, now())) whole.idle_at[copy.actor] = 0;
-  }
-  if (verdict == Verdict::put_back) return false;
-  if (failures != kUnset && (failure || verdict == Verdict::ack))
-    gate(queue, group).may_have_failed = failure;
-  for (int slot : {group, kWhole}) {  // flow-spec 19
-    if (!failure || open || before_sorting_ || failures == kUnset || slot == 0) continue;
-    Gate& own = gate(queue, slot);
-    const bool by_group = slot == kWhole && group != 0;
-    int& marks = by_group ? own.failed_groups : copy.failed;
-    const int mark = by_group ? 1 << group : breaker_bit(slot);
-    own.streak += (marks & mark) == 0;
-    const bool saves = slot == kWhole && own.failed_messages >= failures && !free &&
-                       copy.counter >= setting(queue, limit);
-    if (own.failed_messages < failures)
-      own.failed_messages += (copy.failed & breaker_bit(slot)) == 0;
-    marks |= mark;
-    copy.failed |= breaker_bit(slot);
-    free |= saves;
-    if (own.streak < failures && !saves) continue;
-    own.opened = own.probed = now();
-    own.pause = kFirstProbeMs;
-  }
-  return free;
 }
 
 /// Ends a message that a consumer has given up, or halts it (flow-spec 13).

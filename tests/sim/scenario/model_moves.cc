@@ -40,7 +40,7 @@ void Model::kill(Copy& copy, int reason, Trip trip) {
   copy.place = Place::leaving;
   copy.trip = trip;
   copy.reason = reason;
-  if (!counts(copy.queue)) copy.last_shown = 0;
+  if (!counts(copy.queue)) copy.last_shown = copy.first_counter;
   copy.destination = declared(copy.queue)[Option::dead_letter];
   if (copy.destination != kUnset) return;
   copy.place = Place::gone;
@@ -155,7 +155,8 @@ Copy Model::arrival(const Copy& from, int queue) {
   Message content = rewritten(from);
   if (counts(queue)) content.delivery_count = 0;  // retry-spec 15
   const bool published = from.trip == Trip::publish;
-  queues_[queue].publishes += published;
+  queues_[queue].publishes +=
+      published || (in_order_ && queues_[queue].publishes < kOrdersPerRound / 4);
   Copy copy;
   copy.queue = queue;
   copy.life = definition(queue).life;
@@ -168,6 +169,7 @@ Copy Model::arrival(const Copy& from, int queue) {
   copy.automatic_deaths = forbidden_queues(from);
   copy.may_escape_redrive = definition(queue).redrive.step != 0;
   if (counts(queue)) copy.counter = copy.stored_counter = copy.last_shown = from.kept_counter;
+  copy.first_counter = copy.counter;
   copy.redelivered = copy.counter > 0;
   if (queue == kHolding) {
     copy.place = Place::waiting;

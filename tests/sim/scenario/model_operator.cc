@@ -115,7 +115,7 @@ RedrivePlan Model::find_for_redrive(int queue, int step) const {
       const bool within_limit = plan.matched != order[Option::limit];
       plan.matched += within_limit;
       // After a restart, a message that has come back may be chosen before older ones.
-      if (!within_limit && copy.counter == 0) continue;
+      if (!within_limit && copy.counter == 0 && !copy.redelivered) continue;
       plan.last_order[priority] = copy.order;
     }
   }

@@ -99,9 +99,9 @@ std::vector<Copy> Model::on_disk(int lineage) const {
     // A death is stored with the count that its letter shows.
     if (copy.place != Place::leaving) copy.last_shown = std::min(copy.last_shown, copy.counter);
     copy.taken = copy.passed = copy.delivered = copy.suspect = copy.failed = copy.probe =
-        copy.leads = copy.losses = copy.in_round = copy.lone = 0;
+        copy.leads = copy.losses = copy.in_round = copy.lone = copy.nobodys = 0;
     copy.actor = copy.request = kUnset;
-    copy.consumer = copy.targets = copy.found_full = 0;
+    copy.consumer = copy.targets = copy.found_full = copy.departure = 0;
     copy.may_escape_redrive = copy.place != Place::ready;
     copy.settlement = {};
     copy.try_by = kNever;

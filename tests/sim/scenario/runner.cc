@@ -19,10 +19,17 @@ constexpr size_t kQuickStates = 5'000;
 
 Judgement judge(const Scenario& scenario, History& history) {
   history = play(scenario);
-  if (const Judgement quick = check(history, kQuickStates); quick.kind != Judgement::undecided)
-    return quick;
+  Judgement judgement = check(history, kQuickStates);
+  if (judgement.kind != Judgement::undecided) return judgement;
   add_contents(scenario, history);
-  return check(history);
+  // Each way is a complete search, but they find different orders quickly.
+  for (const size_t states : {kStatesMax / 30, kStatesMax}) {
+    for (const bool in_order_first : {true, false}) {
+      judgement = check(history, states, in_order_first);
+      if (judgement.kind != Judgement::undecided) return judgement;
+    }
+  }
+  return judgement;
 }
 
 SeedResult result_of(const Scenario& scenario) {

@@ -35,6 +35,7 @@ struct Copy {
   Place place = Place::ready;
   int counter = 0, stored_counter = 0, redelivered = 0, error = 0;
   int last_shown = 0;        // the x-delivery-count of its last delivery
+  int first_counter = 0;     // with which a redrive has brought it
   int due = 0, period = 0;   // of its latest delay, which it keeps until it is settled
   int stored_due = 0;        // differs from `due` while it is postponed, and is 0 otherwise
   int admitted = 0;          // a queue that may postpone it has let it in (retry-spec 25)
@@ -47,6 +48,7 @@ struct Copy {
   int passed = 0;     // a redrive has read past it
   int suspect = 0, losses = 0, losses_alone = 0;
   int in_round = 0, lone = 0;  // see flow-spec 27 and 29
+  int nobodys = 0;             // it was got before suspects were isolated (flow-spec 42)
   int leads = 0;              // it has shown itself to be the oldest of its ordered group
   int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue
 
@@ -58,6 +60,7 @@ struct Copy {
   int reason = 0, destination = 0;
   int kept_counter = 0;          // of a redrive that keeps the budget
   int targets = 0, reached = 0;  // these have a bit for each queue
+  int departure = 0;  // its place among the moves of its queue, in a round that keeps their order
   int found_full = 0;            // a target has refused this delayed message
   int try_by = kNever;           // a held copy has to leave by then
 
@@ -105,6 +108,7 @@ enum Line { kNewLine, kRetryLine };
 
 /// A queue with flow settings has a gate for each key, and this one for itself.
 constexpr int kWhole = kKeys;
+constexpr int kFirstProbeMs = 100, kIsolationMs = 5000;
 
 struct Gate {
   int rate = kUnset, sent = 0;
@@ -170,6 +174,7 @@ struct Catalog {
   Interned<Message> messages{};
   Interned<std::vector<Copy>> versions{};
   uint64_t shuffle = 0;  // if set, events are tried in an order that it decides
+  bool tries_in_order = false;  // see Model::keep_order()
   size_t explained_round = SIZE_MAX;
   std::vector<std::string> expected{};  // what the model would have accepted in that round
 };
