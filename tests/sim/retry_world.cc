@@ -67,6 +67,8 @@ void RetryWorld::on(Event event) {
       return;
     case Event::crashed:
       return model_.crashed();
+    case Event::lost_power:
+      return;
     case Event::stopped:
       return model_.restarted();
     case Event::finished:

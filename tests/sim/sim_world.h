@@ -32,6 +32,7 @@ class SimWorld {
     crashing,  // The clients are still there.
     going_down,
     crashed,
+    lost_power,  // It follows `crashed`, unless the disk has kept everything.
     stopped,
     finished,
   };

@@ -63,6 +63,7 @@ void SimWorld::reboot() {
   trace("crash, survives " + std::to_string(static_cast<int>(way)));
   fs_.reboot(way, static_cast<uint32_t>(random_.next()));
   on(Event::crashed);
+  if (way != FaultyFileSystem::Survives::everything) on(Event::lost_power);
 }
 
 /// In the order in which the daemon does it.

@@ -80,6 +80,7 @@ TEST(SimulationItself, AnUnansweredCommitDoesNotUndoWhatHappenedAfterIt) {
 
 SeedResult play_seed(uint64_t seed, bool verbose) {
   const Outcome outcome = run_seed(seed, verbose);
+  if (outcome.faults.empty() && verbose) std::printf("The seed passes.\n");
   if (outcome.faults.empty()) return SeedResult::passed;
   std::printf("%s", report(seed, outcome).c_str());
   return SeedResult::failed;

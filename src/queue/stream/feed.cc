@@ -123,6 +123,13 @@ bool StreamFeed::send_next(QueueHandle& queue) {
   }
   need_ends_ms_ = std::min(need_ends_ms_, parts_.queue.now_ms() + kNeedMs);
   need_ = {need_.messages - 1, need_.bytes - std::min(need_.bytes, bytes), false};
+  if (found_.upper_bound(message.offset) != found_.end() &&
+      !std::exchange(warned_of_order_, true)) {
+    parts_.queue.home.impl().log->warn(
+        "{}: {} gets some of the offsets {} to {} out of order, because its disk has kept later "
+        "copies and lost earlier ones",
+        parts_.queue.label(), place_.label(), message.offset, *found_.rbegin());
+  }
   OutgoingLetter out;
   out.letter.routing_keys = {place_.queue_name};  // through the default exchange
   out.letter.shown_route = record.route;

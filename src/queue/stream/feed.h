@@ -37,7 +37,7 @@ class StreamFeed final : public StreamJob {
   QueueNeed need_;
   uint64_t need_ends_ms_ = 0;  // The queue may change, so its answer holds only for a while.
   bool waiting_ = true;  // for the first store, or for the queue's answer
-  bool warned_ = false;
+  bool warned_ = false, warned_of_order_ = false;
   uint64_t retry_ms_ = 0;
   LazyTimer retry_timer_;
 };

@@ -26,7 +26,8 @@ uint64_t Retention::drop(size_t stretches) {
     if (queue_.now_ms() < next_warning_ms_) return;
     next_warning_ms_ = queue_.now_ms() + kOvertakenWarningMs;
     queue_.home.impl().log->warn(
-        "{}: {} was overtaken by retention and misses {} messages; it continues at offset {}",
+        "{}: {} was overtaken by retention and misses {} messages; it continues at offset {}, and "
+        "the metrics count further losses",
         queue_.label(), place ? place->label() : "consumer '" + std::string(tag) + "'", missed,
         first);
   };

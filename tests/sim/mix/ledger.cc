@@ -89,7 +89,14 @@ void Ledger::delivered(const Delivery& delivery, bool worker_hangs) {
   if (copy.due_ms > 0) report_.count("deliveries with a due time");
   if (delivery.offset) report_.count(plan_.queues[id.first].fed ? "fed copies" : "replayed copies");
   const bool nears_limit = plan_.has(Feature::rates) && delivery.count > copy.count;
-  if (copy.watch != watches_ || worker_hangs || nears_limit) progress_ms_ = now_ms();
+  // Probes take due retries in turn, so this one may have stood before a healthy one.
+  const QueuePlan& queue = plan_.queues[id.first];
+  if (worker_hangs) hung_ms_ = now_ms();
+  const uint64_t healthy_due_ms =
+      std::max(watch_began_ms_, hung_ms_) + queue.deadline_ms + 3 * kDelayMaxMs;
+  const bool stood_ahead = queue.flow.breaker_failures > 0 && copy.delivered_ms <= healthy_due_ms;
+  if (copy.watch != watches_ || worker_hangs || nears_limit || stood_ahead) progress_ms_ = now_ms();
+  copy.delivered_ms = now_ms();
   change(copy, State::present);
   copy.watch = watches_;
   copy.count = delivery.count;
@@ -112,7 +119,7 @@ void Ledger::check_flow(const Delivery& delivery) {
     if (held && message_of(it->first).key == message.key && !may_be_overdue(*held)) ++out;
   }
   if (out >= limit) fault(id, "exceeds the limit of its group");
-  if (!queue.flow.ordered || delivery.has_died) return;
+  if (!queue.flow.ordered || delivery.has_died || copies_[id].may_be_late) return;
   const uint64_t position = delivery.offset.value_or(message.number);
   uint64_t& last = positions_[{id.first, message.key, delivery.offset ? 0 : message.publisher}];
   if (position < std::exchange(last, position)) fault(id, "has been overtaken");
@@ -176,8 +183,17 @@ void Ledger::broker_ended() {
   });
 }
 
+/// A copy from the stream that the disk has lost comes again, perhaps behind later ones.
+void Ledger::lost_power() {
+  for (auto& [id, copy] : copies_)
+    copy.may_be_late |= !message_of(id).queue && !copy.stored_in_queue;
+}
+
 void Ledger::stored() {
-  for (auto& [id, copy] : copies_) copy.durable |= copy.changed_ms + kStoredAfterMs <= now_ms();
+  for (auto& [id, copy] : copies_) {
+    copy.durable |= copy.changed_ms + kStoredAfterMs <= now_ms();
+    copy.stored_in_queue |= copy.arrived && copy.delivered_ms + kStoredAfterMs <= now_ms();
+  }
 }
 
 }  // namespace tarry::sim::mix

@@ -68,6 +68,7 @@ class Ledger {
     doubts_.emplace(what, queue, key);
   }
   void broker_ended();
+  void lost_power();
   /// The broker has had nothing to do for long enough to store everything.
   void stored();
   /// Nothing is under way that has caused a doubt, except perhaps redrives.
@@ -92,7 +93,8 @@ class Ledger {
     State state = State::expected;
     bool durable = false;  // A crash does not change the state.
     bool arrived = false;  // It cannot be only in the stream.
-    uint64_t changed_ms = 0, not_before_ms = 0, due_ms = 0;
+    bool stored_in_queue = false, may_be_late = false;
+    uint64_t changed_ms = 0, delivered_ms = 0, not_before_ms = 0, due_ms = 0;
     uint64_t attempts = 0, departures_before = 0, watch = 0, count = 0;
     std::optional<Delivery> held;
   };
@@ -119,6 +121,7 @@ class Ledger {
   /// The last delivery of an ordered group, by its queue, key and publisher.
   std::map<std::tuple<size_t, uint64_t, uint64_t>, uint64_t> positions_;
   uint64_t watches_ = 0, watch_began_ms_ = 0, progress_ms_ = 0;
+  uint64_t hung_ms_ = 0;  // the last delivery to a worker that hangs
 };
 
 }  // namespace tarry::sim::mix

@@ -102,6 +102,7 @@ void World::on(Event event) {
   if (event == Event::going_down) operator_.attach(nullptr);
   if (event == Event::stopped) ledger_.stored();
   if (event == Event::crashed || event == Event::stopped) ledger_.broker_ended();
+  if (event == Event::lost_power) ledger_.lost_power();
   if (event != Event::disk_spoilt) return;
   scene_.disk_trouble = true;
   for (size_t i = 0; i < plan_.queues.size(); ++i) {
