@@ -123,8 +123,10 @@ void SimWorld::spoil_disk() {
     store_->impl().barrier->check_free_space();
   } else if (kind >= 4) {
     const auto fault = [this](const std::string& call, const std::string&) -> FileError {
-      // At durability os, a failed syncfs loses what only the kernel had (storage/ERRORS.md).
-      if (call == "syncfs" && store_options_.durability == Durability::os) return {};
+      // At durability os, only a write can restore what a failed sync has dropped
+      // (storage/ERRORS.md).
+      if ((call == "sync" || call == "syncfs") && store_options_.durability == Durability::os)
+        return {};
       return random_.one_in(4) ? errc::make_error_code(errc::io_error) : FileError();
     };
     kind == 4 ? fs_.set_fault(fault) : fs_.set_read_fault(fault);
