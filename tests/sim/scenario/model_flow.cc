@@ -446,7 +446,7 @@ void Model::give_up(Copy& copy, int reason) {
     return kill(copy, reason);
   copy.place = Place::waiting;
   copy.due = kHalted;
-  copy.reason = 0;
+  copy.reason = copy.period = 0;  // A halt has no delay.
   copy.counter = copy.stored_counter = copy.last_shown + 1;  // even after a free return
 }
 
