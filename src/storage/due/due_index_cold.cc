@@ -35,7 +35,8 @@ void DueIndexImpl::add_cold(ColdEntries entries) {
 /// Entries of one delay that leave memory lie together in their segments, and come due together:
 /// they need no place in the table. `items` are in any order; what is kept is taken out of them.
 void DueIndexImpl::keep_cold(std::vector<DueItem>& items) {
-  if (!keeper_) return;
+  // A scan that waits for cold entries would read them again and again.
+  if (!keeper_ || !after_cold_.empty()) return;
   std::vector<DueItem> rest;
   for (size_t at = 0, end; at < items.size(); at = end) {
     end = at + 1;
@@ -124,7 +125,6 @@ void DueIndexImpl::cold_read(uint64_t id, ColdRead& read) {
   reading_cold_ = 0;
   const auto at =
       std::find_if(cold_.begin(), cold_.end(), [&](const Cold& cold) { return cold.id == id; });
-  const auto waiting = std::exchange(after_cold_, {});
   // Some may have vanished with where they were stored.
   size_ -= at->entries.count - read.entries.size() - read.left;
   const uint64_t first_sequence = at->sequence_base + 1;
@@ -137,7 +137,7 @@ void DueIndexImpl::cold_read(uint64_t id, ColdRead& read) {
     count_change(1);
   }
   tend_cold(now_ms());
-  for (const auto& task : waiting) task();
+  for (const auto& task : std::exchange(after_cold_, {})) task();
   if (std::exchange(wake_wanted_, false) && waker_) waker_();
 }
 
