@@ -256,10 +256,8 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
   found = offers_in_turn(queue, at);
   // Under an open breaker, a suspect has no precedence, and a new message has (flow-spec 23).
   const auto has_new = [&](const Offers& some) {
-    return std::any_of(some.begin(), some.end(), [&](const Offer& o) {
-      const Copy& copy = copies_[o.copy];
-      return is_new(copy) && (!grouped(queue) || gate(queue, key_of(copy)).line == kNewLine);
-    });
+    return std::any_of(some.begin(), some.end(),
+                       [&](const Offer& o) { return is_new(copies_[o.copy]); });
   };
   Offers suspects;
   for (int group = 0; group < kWhole; ++group) {
@@ -269,7 +267,7 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
         probes = group_offers(queue, group, at, Asked::next);
       const bool syncs = !found.empty() && now() < gate(queue, group).syncs_until;
       if (!probes.empty() || syncs) offer.leave = Leave::allowed;
-      if (!has_new(probes)) suspects.push_back(offer);
+      if (!has_new(probes) || whole.probe_was_old) suspects.push_back(offer);
     }
   }
   if (in_round) {
