@@ -124,8 +124,7 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
 Ref GroupTurns::list_to_probe(const Group& group, Ref first) {
   const auto after = [this](Ref list) { return index_.see_member(list).next_list; };
   size_t lists = 1;
-  for (Ref list = after(first); list != 0 && !index_.see_member(list).paced; list = after(list))
-    ++lists;
+  for (Ref list = after(first); list != 0; list = after(list)) ++lists;
   for (size_t n = group.breaker.kind_to_probe(lists); n > 0; --n) first = after(first);
   return first;
 }

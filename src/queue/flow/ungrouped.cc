@@ -61,6 +61,9 @@ Fetch next_old_probe(Lanes& lanes, const Suspects& suspects, const Breaker& brea
     if (!lane->returns.empty()) kinds.emplace_back(lane, std::nullopt);
     if (const auto entry = first_requeued_besides(suspects, *lane))
       kinds.emplace_back(lane, entry->run.first);
+    if (!lane->paced_deliverable()) continue;
+    const Position paced = lane->paced->next().run.first;
+    if (!suspects.contains(message_id(lane->number, paced))) kinds.emplace_back(lane, paced);
   }
   if (kinds.empty()) return Fetch::none;
   const auto [lane, requeued] = kinds[breaker.kind_to_probe(kinds.size())];
