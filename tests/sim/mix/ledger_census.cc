@@ -67,7 +67,11 @@ void Ledger::check_progress(const Places& places) {
   std::set<std::pair<size_t, uint64_t>> blocked_groups;
   for (const auto& [id, found] : places) {
     const QueuePlan& queue = plan_.queues[id.first];
-    if (!found || is_given_up(*found) || found->stored_in != queue.name) continue;
+    if (!found) continue;
+    // What has stood in the way until a moment ago is still an excuse.
+    const bool just_expired =
+        found->reason == "expired" && found->published_ms + kHeldLetterPauseMs > now_ms();
+    if (is_given_up(*found) ? !just_expired : found->stored_in != queue.name) continue;
     ++lengths[id.first];
     const Copy& copy = copies_[id];
     if ((is_healthy(id, copy) && !found->halted) || message_of(id).key == 0) continue;
