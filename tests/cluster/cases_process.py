@@ -96,7 +96,12 @@ def f44_flow_settings_wait_for_the_end_of_an_upgrade_and_survive_a_failover(clus
     before = [leader.get(path) for path in paths]
     leader.kill()
     successor = cluster.wait_for_election(without=leader)
-    check([successor.get(path) for path in paths] == before, "the new leader has other settings")
+    after = [successor.get(path) for path in paths]
+    # The end of a pause is in broker time, which a new leader takes over only to within the time of a message.
+    moved_ms = after[1]["pause"].pop("until") - before[1]["pause"].pop("until")
+    check(after[1].pop("held") and before[1].pop("held"), "the pause is not shown")
+    check(abs(moved_ms) < 60_000, f"the end of the pause has moved by {moved_ms} ms")
+    check(after == before, f"the new leader has {after} instead of {before}")
 
 
 def the_audit_record_survives_a_failover_and_a_hand_over(cluster: Cluster) -> None:
