@@ -25,7 +25,6 @@ class StoreShard {
   StoreShard(const StoreShard&) = delete;
   StoreShard& operator=(const StoreShard&) = delete;
 
-  Shard& shard();
   Store& store();
 
   /// Covers all that was appended, parked, settled, requeued or purged on this shard until now.

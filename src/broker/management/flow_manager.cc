@@ -55,7 +55,7 @@ FlowInfo flow_info(const QueueEntry& entry, const Clock& clock) {
           std::move(merged.values),
           flow.rule ? flow.rule->info.name : "",
           std::move(merged.skipped),
-          clock.wall_now().floor_ms() < flow.pause_ends_ms ? flow.pause : std::nullopt,
+          clock.wall_now().floor_ms() < flow.pause_ends_ms() ? flow.pause : std::nullopt,
           flow.exceptions ? flow.exceptions->size() : 0,
           paused_keys,
           {},

@@ -26,7 +26,7 @@ void merge_flow_settings(const QueueIdentity& identity, const QueueEntry& entry,
   if (!entry.own_flow) return;
   const QueueFlow& flow = entry.flow();
   FlowSettings settings = flow_settings_of(merge_flow(identity, entry).values), jobs;
-  settings.paused_until_ms = flow.pause_ends_ms;
+  settings.paused_until_ms = flow.pause_ends_ms();
   if (settings.group_by) settings.exceptions = flow.exceptions;
   std::swap(jobs.job_due_by, settings.job_due_by);
   std::swap(jobs.job_deadline_ms, settings.job_deadline_ms);

@@ -51,7 +51,6 @@ bool is_system_exchange(std::string_view name) { return name.empty() || is_reser
 
 void QueueFlow::set_pause(std::optional<Pause> given) {
   pause = std::move(given);
-  pause_ends_ms = pause ? pause->until_ms.value_or(UINT64_MAX) : 0;
   pause_claim.set(pause ? sizeof *this + pause->note.size() : 0);
 }
 

@@ -50,12 +50,13 @@ struct QueueFlow {
   FlowValues declared, changes;
   SharedRetryRule rule;  // It wins for this name among the rules with flow settings.
   std::optional<Pause> pause;
-  uint64_t pause_ends_ms = 0;                         // as FlowSettings::paused_until_ms
   std::shared_ptr<const GroupExceptions> exceptions;  // null if there are none
   MemoryClaim pause_claim{process_memory.definitions}, exceptions_claim{process_memory.definitions};
 
   FlowValues rule_values() const { return rule ? rule->info.flow : FlowValues(); }
   void set_pause(std::optional<Pause> given);
+  /// Returns the value for FlowSettings::paused_until_ms.
+  uint64_t pause_ends_ms() const { return pause ? pause->until_ms.value_or(UINT64_MAX) : 0; }
   void set_exceptions(GroupExceptions all);
 };
 

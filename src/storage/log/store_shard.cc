@@ -333,7 +333,6 @@ void StoreShard::Impl::on_lazy_timer() {
 
 StoreShard::StoreShard(Store& store, Shard& shard) : impl_(std::make_unique<Impl>(store, shard)) {}
 StoreShard::~StoreShard() = default;
-Shard& StoreShard::shard() { return impl_->shard(); }
 Store& StoreShard::store() { return impl_->store(); }
 Ticket StoreShard::ticket() const { return impl_->ticket(); }
 bool StoreShard::passed(Ticket ticket) const { return impl_->passed(ticket); }
