@@ -40,7 +40,9 @@ def waiting_errors(broker, count):
     return {item["last_error"] for item in broker.api("queues/%2F/q/delayed")["items"]}
 
 
-def test_one_waiting_message_keeps_only_its_own_space(broker):
+@pytest.mark.parametrize("durability", ["fsync", "os"])
+def test_one_waiting_message_keeps_only_its_own_space(broker, durability):
+    broker.flags += ["--durability", durability]
     wire, deliveries = deliver(broker.start(), 4000, b"x" * 1000)
     fail(wire, deliveries[-100], "the last one")
     wire.ack(1, deliveries[-1].tag, multiple=True)

@@ -1,6 +1,7 @@
 // The disk crashes at each of its calls while streams take publishes, begin and drop segments, feed
 // queues and replay. Nothing confirmed or read is lost, no offset names two messages, and each
 // queue gets each message once.
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -72,7 +73,8 @@ void publish_to_streams(Machine& machine, const std::string& body, StreamPromise
 /// The machine's next rounds add the stream's messages to `seen`.
 void look_into(Machine& machine, const std::string& stream, BodiesByOffset& seen) {
   StreamQuery query;
-  query.count = query.payload_bytes = 100;
+  query.count = 100;
+  query.payload_bytes = 1000;
   machine.management().streams->read(machine.login(), "/", stream, query, [&seen](auto page) {
     if (!page) return;
     for (const StreamMessage& message : page->messages) {
@@ -227,6 +229,59 @@ TEST(StreamCrash, OnOneShard) {
 TEST(StreamCrash, OnThreeShardsWithFilesAndLittleMemory) {
   (void)set_log_level("off");
   EXPECT_GT(crash_streams_everywhere({3, true}, {true, true}, 4), 20u);
+}
+
+/// Returns true if the queue "copies" has its messages out of order, which the log must then say.
+bool copies_are_reordered(MachineDisk& disk) {
+  const uint64_t line = last_log_line();
+  BodiesByOffset stored;
+  Machine machine(disk, {});
+  EXPECT_TRUE(machine.start({.small_segments = true}));
+  look_into(machine, "s", stored);
+  machine.run();
+  const Bodies all = bodies_of(stored);
+  const Bodies copies = take_all(machine, "copies", GetMode::ack_requeue_false);
+  EXPECT_THAT(copies, testing::UnorderedElementsAreArray(all));
+  const auto is_warning = [](const LogLine& one) {
+    return one.text.find("out of order") != std::string::npos;
+  };
+  EXPECT_EQ(std::ranges::any_of(recent_log_lines(line, 100, "warning"), is_warning), copies != all);
+  return copies != all;
+}
+
+TEST(StreamCrash, AKillKeepsTheOrderOfABurstOfCopiesAndAPowerCutThatChangesItIsLogged) {
+  (void)set_log_level("warning");
+  FieldTable fed;
+  fed.set("x-stream-source", FieldValue::text("s"));
+  uint32_t n = 0, reordered = 0;
+  for (bool crashed = true; crashed && !HasFailure();) {
+    StreamPromises promises;
+    MachineDisk used{std::make_unique<FaultyFileSystem>(), {}};
+    ASSERT_FALSE(used.files->make_directory("/d") || used.files->sync_directory("/"));
+    {
+      Machine machine(used, {});
+      ASSERT_TRUE(machine.start({.small_segments = true}));
+      machine.declare("s", stream_arguments());
+      machine.declare("copies", fed);
+      machine.publish("s", "first");
+      machine.slow_down_syncs();
+      used.files->crash_at(++n);
+      // The first copy ends a segment in the journal, and the others begin one in a file.
+      for (const size_t size : {10, 450, 451, 452})
+        publish_to_streams(machine, std::string(size, 'x'), promises);
+      machine.run();
+      crashed = used.files->crashed();
+    }
+    for (const Survives way : FaultyFileSystem::kAllWays) {
+      SCOPED_TRACE("call " + std::to_string(n) + ", way " + std::to_string(static_cast<int>(way)));
+      MachineDisk disk = used.copy();
+      disk.files->reboot(way, n);
+      if (!copies_are_reordered(disk)) continue;
+      EXPECT_NE(way, Survives::everything);
+      ++reordered;
+    }
+  }
+  EXPECT_GT(reordered, 0u);
 }
 
 Bodies digest_lines(FileSystem& files) {
