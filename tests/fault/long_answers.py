@@ -10,7 +10,7 @@ import pytest
 
 from disk_faults import broker_on
 from full_disk_retries import LONG_RETRY, Client, fill
-from harness import Broker, Http, check, until
+from harness import DEADLINE_S, Broker, Http, check, until
 from harness.small_machine import SmallMachine
 
 pytestmark = pytest.mark.faults
@@ -19,8 +19,9 @@ WAITING = "queues/%2F/q/delayed"
 
 
 def at_once(broker: Broker, count: int, path: str, body: object = None) -> List[Any]:
+    http = Http(broker.http, timeout=count * DEADLINE_S)   # A request may have to wait for all the others.
     with ThreadPoolExecutor(count) as pool:
-        return list(pool.map(lambda _: broker.api(path, body), range(count)))
+        return list(pool.map(lambda _: http.api(path, body), range(count)))
 
 
 def test_waiting_messages_in_128_mib(broker: Broker) -> None:
