@@ -103,7 +103,7 @@ def prepare(tree, folder):
     out = os.path.join(folder, "classes")
     os.makedirs(out)
     path = ":".join([out] + jars)
-    sources.run(["javac", "-nowarn", "-d", out, "-cp", path, "-sourcepath", root, *files,
+    sources.run(["javac", "-J-XX:TieredStopAtLevel=1", "-nowarn", "-d", out, "-cp", path, "-sourcepath", root, *files,
                  os.path.join(sources.HERE, "java", "Lines.java")], sources.BUILD_S)
     classes = []
     for path_of_class in files:
@@ -128,7 +128,8 @@ def test(report, folder, url):
             report.say("SKIP", pattern, reason)
         else:
             left_out.update((c + "." + method, reason) for c in fits)
-    command = ["java", "-Xmx256m", "-Damqp.port=%d" % url.port, "-cp", path, "Lines"]
+    command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
+               "-Damqp.port=%d" % url.port, "-cp", path, "Lines"]
     command += [PACKAGE.replace("/", ".") + "." + name for name in classes] + ["-"] + sorted(left_out)
     status, output = sources.run_suite(report, command)
     for name, reason in left_out.items():

@@ -8,7 +8,7 @@ const { log_in, open, visit } = require('./browser.js');
 const { LONG } = require('./seed.js');
 
 const AXE = fs.readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8');
-const FOLDER = process.env.SCREENSHOTS || path.join(ROOT, 'build', 'screenshots');
+const FOLDER = path.resolve(ROOT, process.env.SCREENSHOTS || 'build/screenshots');
 const at = (...parts) => parts.map(encodeURIComponent).join('/');
 
 /** name, address behind #/, what is there once it is drawn, more to do first. */
@@ -64,7 +64,7 @@ const PAGES = [
 const LOOKS = [['wide', 'light'], ['narrow', 'dark'], ['wide', 'dark'], ['narrow', 'light']];
 
 async function violations(page) {
-  await page.evaluate(AXE);
+  if (!await page.evaluate(() => 'axe' in globalThis)) await page.evaluate(AXE);
   const found = await page.evaluate(() => globalThis.axe.run(document, { resultTypes: ['violations'] }));
   return found.violations.map((v) => `axe ${v.id}: ${v.nodes.slice(0, 3).map((n) => `${n.target.join(' ')} (${(n.any[0] ?? n.all[0] ?? n.none[0])?.message ?? ''})`).join('; ')}`);
 }
@@ -77,7 +77,11 @@ const too_wide = (page) => page.evaluate(() => {
     .slice(0, 3).map((e) => `wider than the screen: ${e.tagName}.${e.className} ${e.textContent.slice(0, 40)}`);
 });
 
-async function shoot(page, name) {
+/** Waits until the page is painted. A screenshot is costly, so it is made only on request or after a failure. */
+async function shoot(page, name, failed = false) {
+  // The charts follow a change of size in the next frame.
+  await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))));
+  if (!process.env.SCREENSHOTS && !failed) return;
   fs.mkdirSync(FOLDER, { recursive: true });
   // Of a list that is longer than a few screens the first ones tell.
   const height = await page.evaluate(() => document.documentElement.scrollHeight);
@@ -103,7 +107,7 @@ async function look(world, size, scheme) {
     const alerts = await page.locator('.problem').allTextContents();
     const all = [...troubles.splice(0), ...alerts.map((t) => 'told: ' + t), ...await too_wide(page)];
     if (extra) all.push(...await violations(page));
-    await shoot(page, `${name}-${size}-${scheme}`);
+    await shoot(page, `${name}-${size}-${scheme}`, all.length > 0);
     found.push(...all.map((text) => `${name} ${size} ${scheme}: ${text}`));
   };
   const with_axe = (size === 'wide') === (scheme === 'light');
@@ -121,7 +125,7 @@ async function look(world, size, scheme) {
       await settle(name, with_axe);
     } catch (error) {
       found.push(`${name} ${size} ${scheme}: ${error.message.split('\n').slice(0, 2).join(' ')}`);
-      await shoot(page, `${name}-${size}-${scheme}`);
+      await shoot(page, `${name}-${size}-${scheme}`, true);
     }
   }
   if (size === 'narrow') {

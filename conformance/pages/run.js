@@ -1,5 +1,5 @@
-// The pages in a real browser, against a real broker. A line "PASS|FAIL pages: name" for each check; screenshots of every
-// page at two widths, light and dark, go to build/screenshots (or $SCREENSHOTS).
+// The pages in a real browser, against a real broker. A line "PASS|FAIL pages: name" for each check. If $SCREENSHOTS names
+// a folder, it gets screenshots of every page at two widths, light and dark.
 //   node conformance/pages/run.js [GROUP|WORD...]    only these groups (looks, overview, units, walks, acts, retry_rules, flow,
 //                                                    questions, message_lists, links, streams, cluster, guards), or the
 //                                                    checks with one of the words in their name

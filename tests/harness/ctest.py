@@ -1,5 +1,6 @@
 """Offers each test that CMake has registered as a case of pytest. Its label is its group."""
 import json
+import os
 import subprocess
 
 import pytest
@@ -7,6 +8,9 @@ import pytest
 from .broker import BUILD
 from .checks import Fail
 from .process import end_with_parent
+
+# A crash test starts thousands of brokers in one process. This keeps the memory of each for the next one.
+KEEP_MEMORY = {"GLIBC_TUNABLES": f"glibc.malloc.trim_threshold={256 << 20}:glibc.malloc.mmap_threshold={32 << 20}"}
 
 
 class CTestList(pytest.File):
@@ -27,8 +31,10 @@ class CTestCase(pytest.Item):
     def runtest(self):
         if not self.command:
             raise Fail("the program is not built")
+        environment = {**os.environ, **KEEP_MEMORY} if self.get_closest_marker("faults") else None
         done = subprocess.run(self.command, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, errors="replace", preexec_fn=end_with_parent)
+                              stderr=subprocess.STDOUT, text=True, errors="replace", preexec_fn=end_with_parent,
+                              env=environment)
         if done.returncode != 0:
             raise Fail(f"{' '.join(self.command)} ended with status {done.returncode}:\n{done.stdout[-8000:]}")
         if "[  SKIPPED ]" in done.stdout:
