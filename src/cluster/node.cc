@@ -114,6 +114,7 @@ class RunningNode final : public Node {
   std::list<std::shared_ptr<FeedLink>> guests_;  // links that have not greeted yet
   std::string route_, waiting_for_;
   std::optional<int64_t> unlogged_since_ms_;
+  int64_t unable_ms_ = kLongAgo;  // when it last could not follow
   uint64_t leader_changes_ = 0;
   bool stopping_ = false, closing_replica_ = false, replica_closed_ = false;
   bool has_followed_ = false;
@@ -247,7 +248,13 @@ void RunningNode::route_clients() {
     const bool announced = leader != nullptr && leader->role == NodeRole::leader &&
                            leader->instance == state_->version.instance && session_.reachable();
     const bool cannot_follow = !replica_.is_open() || !member_.error().empty();
-    if (follower_.leader_serves() || (cannot_follow && announced && !follower_.leader_gone()))
+    // Once it can, it keeps those clients while it waits for the leader's welcome.
+    if (cannot_follow) unable_ms_ = context_.now_ms();
+    if (follower_.follows()) unable_ms_ = kLongAgo;
+    const bool joins = route_ == state_->address &&
+                       context_.since_ms(unable_ms_) < context_.options.follower_timeout_ms;
+    if (follower_.leader_serves() ||
+        ((cannot_follow || joins) && announced && !follower_.leader_gone()))
       route = state_->address;
   }
   if (route == route_ || stopping_) return;

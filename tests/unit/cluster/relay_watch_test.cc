@@ -48,5 +48,18 @@ TEST_F(ClusterRelays, ANodeThatCannotFollowKeepsItsClientsWhileItRuns) {
   EXPECT_TRUE(sim.run_until(4000, [&] { return lost_at("b") == "a"; }));
 }
 
+TEST_F(ClusterRelays, ANodeKeepsItsClientsWhileItBeginsToFollow) {
+  form();
+  sim.cut_power("c");
+  ASSERT_TRUE(becomes("ab", 15'000));
+  sim["c"].disk.unreadable = true;
+  sim.start("c");
+  ASSERT_TRUE(sim.run_until(15'000, [&] { return sim["c"].process->route == "a"; }));
+  ASSERT_EQ(sim.status("c").role, NodeRole::waiting);
+  sim["c"].disk.unreadable = false;
+  ASSERT_TRUE(becomes("abc", 60'000));
+  EXPECT_EQ(sim["c"].process->times_clients_cut, 0);
+}
+
 }  // namespace
 }  // namespace tarry::cluster::sim

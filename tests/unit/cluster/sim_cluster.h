@@ -85,7 +85,10 @@ class SimProcess final : public NodeHost {
   void start_broker(bool after_recovery,
                     std::function<void(Result<Started, std::string>)> done) override;
   void set_broker_time(int64_t ahead_ns) override { time_ahead_ns = ahead_ns; }
-  void route_clients(const std::string& address) override { route = address; }
+  void route_clients(const std::string& address) override {
+    if (!route.empty()) ++times_clients_cut;
+    route = address;
+  }
   void close_clients_of(const std::string& name) override { lost_nodes += name; }
   void block_publishers(bool now_blocked) override { blocked = now_blocked; }
   void restart(const RestartNote& note, bool flush) override;
@@ -100,6 +103,7 @@ class SimProcess final : public NodeHost {
   uint64_t epoch = 0;  // in which the broker was started
   bool has_clients = false, blocked = false, has_replica = false;
   std::string route, lost_nodes;
+  int times_clients_cut = 0;
   std::optional<int64_t> time_ahead_ns;
   std::unique_ptr<Node> node;
 
