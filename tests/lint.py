@@ -19,8 +19,9 @@ def lower_the_session():
 
 @pytest.mark.parametrize("part, programs", [
     pytest.param(part, programs, id=part) for part, programs in {
-        "tree": ["clang++", "clang-tidy"], "tests": ["clang++", "clang-tidy"], "changed": ["clang++", "clang-tidy"],
-        "cppcheck": ["cppcheck"], "scripts": ["flake8", "mypy", "shellcheck", "npm"]}.items()])
+        "cppcheck": ["cppcheck"],   # It cannot keep two cores busy, so it runs while the other cases do.
+        "changed": ["clang++", "clang-tidy"], "tree": ["clang++", "clang-tidy"], "tests": ["clang++", "clang-tidy"],
+        "scripts": ["flake8", "mypy", "shellcheck", "npm"]}.items()])
 def test(part, programs, folder):
     need(*programs)
     lint = Process(folder + "/lint.log")
