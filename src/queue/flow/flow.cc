@@ -218,9 +218,11 @@ Fetch Flow::next(ConnectionId connection, Pick& pick) {
   if (access == Access::suspects) return find(Want::suspect, pick);
   Want want = streak_.empty() ? Want::usual : Want::new_first;
   if (breaker_.is_open()) want = breaker_.probes_newest() ? Want::newest_new : Want::oldest_new;
-  if (!suspect || access != Access::all) return find(want, pick);
+  if (access != Access::all || (!suspect && (groups_ || suspects_.ready().empty())))
+    return find(want, pick);
   // A full disk cannot count a loss, so a message that kills the worker would block all others.
-  Fetch fetch = queue_.disk_refuses() ? Fetch::none : find(Want::suspect, pick);
+  // Suspects that yield go last, because the search for others may give up among so many of them.
+  Fetch fetch = !suspect || queue_.disk_refuses() ? Fetch::none : find(Want::suspect, pick);
   // Only other messages can show whether one that has just failed met an outage.
   if (fetch == Fetch::pending ||
       (fetch == Fetch::ok && (breaker_.is_open() || !has_failed(pick.message()))))

@@ -44,9 +44,22 @@ auto first_requeued_besides(const Suspects& suspects, const Lane& lane) {
   });
 }
 
-/// Keeps the usual order, but passes over suspects. Due ones are among the returns by position.
+/// The returns by position are due suspects, and retries from a time when the queue had groups.
+/// The search gives up after a few.
+std::optional<Position> first_packed_return_besides(const Suspects& suspects, const Lane& lane) {
+  uint64_t key = lane.returns.packed_from(0);
+  for (int left = 128; key != UINT64_MAX && left > 0; --left) {
+    if (!suspects.contains(message_id(lane.number, position_of(key)))) return position_of(key);
+    key = lane.returns.packed_from(key + 1);
+  }
+  return std::nullopt;
+}
+
+/// Keeps the usual order, but passes over suspects.
 Fetch next_besides_suspects(Lanes& lanes, Lane& lane, const Suspects& suspects, Head& head) {
   if (suspects.ready().empty()) return lanes.head_of(lane, head);
+  if (const auto packed = first_packed_return_besides(suspects, lane))
+    return lanes.head_at(lane, *packed, head);
   if (const auto due = lane.returns.first_by_due())
     return lanes.head_at(lane, position_of(due->position), head, 0, due->due_ms);
   const auto entry = first_requeued_besides(suspects, lane);

@@ -275,6 +275,14 @@ TEST_F(Regression, ARetryStaysAdmittedWhenItsQueueLosesItsGroups) {
                     step(stop)});
 }
 
+TEST_F(Regression, ASuspectDoesNotHideTheRetriesOfAQueueThatHadGroups) {
+  expect_agreement({step(declare, 0, {{min, 1000}, {breaker, 2}, isolate}),
+                    step(publish, 0, {{count, 3}}), step(get), step(settle), step(get),
+                    step(settle), step(set_flow, 0, {{group_by, kByHeader}}),
+                    step(wait, 0, {{ms, 2000}}), step(set_flow), step(consume), step(cut),
+                    step(wait, 0, {{ms, 12'000}}), step(get, 0, {}, 1)});
+}
+
 TEST_F(Regression, AGetWaitsForTheSyncOfASecondRequeue) {
   for (int turns = 0; turns < 4; ++turns) {
     expect_agreement({step(declare, 0, {{limit, 2}, {group_by, kByHeader}}),
