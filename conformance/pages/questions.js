@@ -23,7 +23,7 @@ async function in_shop(browser, options, work) {
   }
 }
 
-/** Takes a screenshot, and checks the page as looks.js does. */
+/** Checks the page as looks.js does. */
 async function looks_right(page, name) {
   await page.waitForFunction(() => !document.querySelector('[aria-busy="true"]'));
   await shoot(page, name);

@@ -16,7 +16,7 @@ from typing import Callable, Iterator
 
 import pytest
 
-from harness import DEADLINE_S, ROOT, Broker, Process, cases, check, holds_within, until
+from harness import DEADLINE_S, ROOT, Broker, Process, cases, check, until
 from harness.client import connect
 from harness.shims import faulty_disk
 
@@ -102,10 +102,9 @@ def second_ctrl_c(broker: Broker) -> None:
 
         def ended() -> bool:
             terminal.process.send_signal(signal.SIGINT)
-            return holds_within(lambda: terminal.process.poll() is not None, 4)
+            return terminal.process.poll() is not None
 
-        # Bash itself may hang when signals follow each other faster than it runs their traps.
-        until(ended, "repeating Ctrl-C does not end the stop")
+        until(ended, "repeating Ctrl-C does not end the stop", pause_s=0.02)
         check(terminal.process.returncode == 1, f"the exit status is {terminal.process.returncode}")
         wire.close()
 
