@@ -47,6 +47,7 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   const QueueSettings settings = registry.effective(identity, entry);
   info.retry_enabled = settings.retry_enabled;
   info.delivery_limit = settings.delivery_limit;
+  info.flow = settings.flow;
   info.dead_letter_exchange = settings.dead_letter_exchange;
   info.dead_letter_queue = dead_letter_way(entry).queue();
   info.asks_for_no_limit = asks_for_no_limit(entry);

@@ -8,6 +8,7 @@
 #include "http/json/cluster_view.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/queue/flow.h"
 
 namespace tarry::http {
 namespace {
@@ -115,6 +116,15 @@ Json owner_json(Context& context, const QueueInfo& queue) {
   return Json{{"name", info.name}, {"peer_host", info.peer_host}, {"peer_port", info.peer_port}};
 }
 
+Json flow_features_json(const FlowSettings* flow) {
+  Json out = Json::array();
+  if (flow == nullptr) return out;
+  if (flow->group_by) out.push_back(flow->group_order == GroupOrder::none ? "groups" : "order");
+  if (flow->rate || flow->group_rate) out.push_back("rate");
+  if (flow->breaker_failures > 0) out.push_back("breaker");
+  return out;
+}
+
 }  // namespace
 
 Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const HistoryBook::View& view,
@@ -167,6 +177,7 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : no_limit);
   out.put("retry_enabled", queue.retry_enabled);
   out.put_name_or_null("retry_rule", queue.retry_rule);
+  out.lazy("flow_features", [&] { return flow_features_json(queue.flow.get()); });
   out.put("dead_letter_exchange",
           queue.dead_letter_exchange ? Json(*queue.dead_letter_exchange) : Json());
   out.put_name_or_null("dead_letter_queue", queue.dead_letter_queue);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <limits>
+#include <map>
 #include <memory_resource>
 #include <optional>
 
@@ -77,6 +78,31 @@ std::optional<SortKey> key_of_figure(Context& context, const FigureRow& row,
   return std::nullopt;
 }
 
+/// The findings are bounded, so figures decide among the other queues. Those fall into a few
+/// classes, which keeps a row in its place while its numbers change.
+SortKey key_of_trouble(const Json& findings) {
+  std::map<std::pair<std::string_view, std::string_view>, double> places;
+  double place = -static_cast<double>(findings.size());
+  for (const Json& item : findings) {
+    if (!item["queue"].is_string()) continue;
+    places.try_emplace(
+        {item["queue"].get_ref<const std::string&>(), item["vhost"].get_ref<const std::string&>()},
+        place++);
+  }
+  return {[places = std::move(places)](const QueueSummary& queue) -> double {
+    if (const auto found = places.find({queue.name, queue.vhost}); found != places.end())
+      return found->second;
+    const QueueNumbers& n = queue.numbers;
+    const bool deserted = queue.type != QueueType::stream && n[Figure::ready] > 0 &&
+                          n[Figure::consumers] == 0 && n[Figure::consumer_left_ms] != 0;
+    const uint64_t held = n[Figure::breaker_open] + n[Figure::groups_breaker_open] +
+                          n[Figure::halted] + n[Figure::trash_messages];
+    if (deserted || held > 0) return 0;
+    if (n[Figure::delayed] > n[Figure::planned] || n[Figure::paused] != 0) return 1;
+    return n[Figure::messages] + n[Figure::delayed] + n[Figure::consumers] > 0 ? 2 : 3;
+  }};
+}
+
 /// Returns nothing if only the rendered queue has the field.
 std::optional<SortKey> sort_key(Context& context, const std::string& path) {
   using Queue = const QueueSummary&;
@@ -138,6 +164,7 @@ class Candidates {
     const auto first = row_at((page - 1) * page_size), end = row_at(page * page_size);
     std::nth_element(rows_.begin(), end, rows_.end(), before);
     std::nth_element(rows_.begin(), first, end, before);
+    std::sort(first, end, before);
     omitted_.before_page = static_cast<size_t>(first - rows_.begin());
     omitted_.after_page = static_cast<size_t>(rows_.end() - end);
     rows_ = std::vector<Row>(first, end);
@@ -176,9 +203,10 @@ class Candidates {
 }  // namespace
 
 QueueSelection select_queues(Context& context, const Caller& caller, const std::string& vhost,
-                             ListQuery& query, bool hide_companions) {
+                             ListQuery& query, bool hide_companions, const Json& findings) {
   VhostFilter visible(context, caller);
-  const std::optional<SortKey> key = query.page ? sort_key(context, query.sort) : std::nullopt;
+  std::optional<SortKey> key = query.page ? sort_key(context, query.sort) : std::nullopt;
+  if (query.sort == kByTrouble) key = key_of_trouble(findings);
   if (!key && !query.filter) {
     std::vector<QueueInfo> all = context.broker.queues->list(visible.scope(vhost));
     std::erase_if(all, [&](const QueueInfo& queue) {
@@ -190,7 +218,8 @@ QueueSelection select_queues(Context& context, const Caller& caller, const std::
                         hide_companions);
   if (!visible.sees_all()) candidates.keep_visible(visible);
   if (query.filter) candidates.keep_matching(*query.filter);
-  if (key) candidates.keep_page(*query.page, query.page_size, query.sort_reverse);
+  const uint64_t page_size = query.page ? query.page_size : UINT64_MAX;
+  if (key) candidates.keep_page(query.page.value_or(1), page_size, query.sort_reverse);
   return candidates.fetch(context.broker);
 }
 

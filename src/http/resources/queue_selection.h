@@ -9,15 +9,19 @@
 
 namespace tarry::http {
 
+/// This value of `sort` names no field, so only select_queues() can apply it.
+inline constexpr std::string_view kByTrouble = "trouble";
+
 /// The queues that a list needs to render.
 struct QueueSelection {
-  std::vector<QueueInfo> queues;  // in no particular order
+  std::vector<QueueInfo> queues;  // They are in order only with kByTrouble.
   Omitted omitted;
 };
 
 /// Returns the queues of `vhost` ("" for all vhosts) that the caller may see. As far as possible it
 /// applies the query's filter and page first, so that it does not copy every queue for one page.
+/// `findings` are the items of /api/attention, which kByTrouble needs.
 QueueSelection select_queues(Context& context, const Caller& caller, const std::string& vhost,
-                             ListQuery& query, bool hide_companions);
+                             ListQuery& query, bool hide_companions, const Json& findings);
 
 }  // namespace tarry::http

@@ -26,21 +26,24 @@ const Fields& fields_without_stats(const Request& request) {
   return request.query_flag("enable_queue_totals") ? kTotals : kPlain;
 }
 
-void list_queues(Context& context, std::shared_ptr<Request> request, Responder responder) {
+void send_queues(Context& context, std::shared_ptr<Request> request, Responder responder,
+                 const Json& findings) {
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
   auto query = ListQuery::parse(*request);
   if (!query) return responder.send(Response::bad_request(query.error()));
   const auto all = std::make_shared<const QueueSelection>(
       select_queues(context, request->caller, request->scope_vhost, *query,
-                    request->query_flag("hide_companions")));
+                    request->query_flag("hide_companions"), findings));
   if (const auto failure = query->filter_failure())
     return responder.send(Response::bad_request(*failure));
   std::vector<const QueueInfo*> order;
   for (const QueueInfo& queue : all->queues) order.push_back(&queue);
-  std::sort(order.begin(), order.end(), [](const QueueInfo* a, const QueueInfo* b) {
-    return std::tie(a->vhost, a->name) < std::tie(b->vhost, b->name);
-  });
+  if (query->sort != kByTrouble) {
+    std::sort(order.begin(), order.end(), [](const QueueInfo* a, const QueueInfo* b) {
+      return std::tie(a->vhost, a->name) < std::tie(b->vhost, b->name);
+    });
+  }
   const bool plain = request->query_flag("disable_stats");
   const auto render = [&context, all, plain, request, range = *range](const QueueInfo* queue,
                                                                       const Fields& fields) {
@@ -50,6 +53,10 @@ void list_queues(Context& context, std::shared_ptr<Request> request, Responder r
   Listing listing = listing_of(std::move(order), &QueueInfo::name, render);
   listing.omitted = all->omitted;
   send_list(request, std::move(responder), std::move(listing));
+}
+
+void list_queues(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  send_queues(context, std::move(request), std::move(responder), Json::array());
 }
 
 /// The consumer that has the queue to itself, in RabbitMQ's fields. In lists they stay null: each
