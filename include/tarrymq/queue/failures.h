@@ -5,6 +5,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <tuple>
 #include <vector>
 
@@ -15,6 +16,9 @@
 // What an operator asks a queue about its failed messages (retry-spec 46 to 49). These are values,
 // because they cross threads. Instants are in broker time unless stated.
 namespace tarry {
+
+/// The cause of a plain rejection. Any other cause is a better lead.
+inline constexpr std::string_view kNoErrorText = "No error text";
 
 /// One delivery that has come back.
 struct Attempt {
@@ -32,6 +36,9 @@ struct CauseCount {
   std::string id;  // "" for the errors beyond the limit of distinct causes
   uint64_t count = 0;
   uint64_t first_ms = 0, last_ms = 0;  // 0 if unknown
+  uint64_t due = 0;               // of the count, those whose delay is over while a breaker is open
+  uint64_t breaker_since_ms = 0;  // is set in the one that explains the queue's open breakers
+  bool snoozed = false;
 };
 
 struct CauseCensus {

@@ -19,6 +19,8 @@ struct CauseRow {
   uint64_t waiting = 0, dead = 0, dropped = 0;
   std::map<std::string, uint64_t> reasons{}, stored_in{};  // of the dead letters
   uint64_t first_ms = 0, last_ms = 0, last_dead_ms = 0;  // in broker time; 0 if unknown
+  uint64_t due = 0, snoozed = 0;                         // of the waiting ones, as in CauseCount
+  uint64_t breaker_since_ms = 0;                         // as in CauseCount
 };
 
 struct CauseList {
