@@ -93,6 +93,7 @@ std::optional<Response> stranger_to_vhost(Context& context, const Route& route,
 
 Context::Context(Management& management, const HttpSettings& settings)
     : broker(management),
+      stuck_after_ms(settings.stuck_after_ms),
       node(settings.cluster == nullptr ? management.node->status().node
                                        : api_node_name(settings.cluster->status().node)),
       process(settings.process),

@@ -314,6 +314,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     http.process = operations_.get();
     http.lead_check = lead_check_of(*store_);
     http.plain = settings_.http_port != 0;
+    http.stuck_after_ms = settings_.stuck_after_ms;
     http.tls = https_tls_.get();
     http.tls_port = static_cast<uint16_t>(settings_.https_port);
     http.proxy_sources = &http_proxy_sources_;

@@ -96,7 +96,7 @@ void QueueNumbers::count_stream_apart() {
 
 void QueueNumbers::add(const QueueNumbers& more) {
   // Totals run this for every queue. Unrolled, it has no branch on the kind.
-#pragma GCC unroll 128
+#pragma GCC unroll 256
   for (size_t i = 0; i < kKindOfCell.size(); ++i)
     cells_[i] = combine_figures(kKindOfCell[i], cells_[i], more.cells_[i]);
   if (more.cells_[figure_cells::first(Figure::next_offset)] == 0) return;  // It is no stream.
@@ -141,7 +141,7 @@ template <class Cells>
 Cells QueueFigures::load_first() const {
   const AllCells* rare = rare_.load(std::memory_order_acquire);
   Cells cells;
-#pragma GCC unroll 128
+#pragma GCC unroll 256
   for (size_t i = 0; i < cells.size(); ++i) cells[i] = load(i, rare);
   return cells;
 }

@@ -309,6 +309,13 @@ const SettingRow kRows[] = {
      .default_text = "604800000",
      .min = 1000,
      .max = kHourMs * 24 * 3650},
+    {.name = "stuck_after_ms",
+     .unit = "ms",
+     .text = "How long a worker may spend on one message before it is reported as stuck. A queue "
+             "whose work has taken long before gets more time. 0 turns the report off.",
+     .field = &S::stuck_after_ms,
+     .default_text = "300000",
+     .max = kHourMs * 24 * 7},
     {.name = "goodbye_timeout_ms",
      .unit = "ms",
      .text =

@@ -37,6 +37,7 @@ struct HttpSettings {
   uint64_t body_bytes_max = 64ull << 20;    // of definitions and messages; more: 413
   uint64_t small_body_bytes_max = 1 << 20;  // of all else; more: 413
   uint32_t connections_max = 1024;          // more: who lets it wait the longest is closed
+  uint64_t stuck_after_ms = 300'000;        // as the setting
   uint32_t listings_max = 8;                // long answers of one kind at once; more wait
   uint32_t hang_up_check_ms = 1'000;        // how often it looks whether their clients have left
   uint32_t sample_interval_ms = 5'000;      // between two points of rates and charts

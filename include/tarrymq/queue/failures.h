@@ -63,6 +63,15 @@ struct MessageKey {
   }
 };
 
+/// Who has an unacknowledged message.
+struct MessageHolder {
+  std::string name;          // as in Attempt::consumer
+  std::string consumer_tag;  // "" for basic.get
+  ConnectionId connection;
+  uint16_t channel = 0;  // 0 if unknown
+  uint64_t delivered_ms = 0;
+};
+
 /// `delivery_count` is the number of failed attempts. `due_ms` means something only while it waits,
 /// and `rejected_ms` is 0 if no failure is known.
 struct FoundMessage : WaitingMessage {
@@ -73,6 +82,7 @@ struct FoundMessage : WaitingMessage {
   bool last_attempt = false;
   uint64_t published_ms = 0;
   std::vector<Attempt> attempts;  // oldest first
+  std::optional<MessageHolder> holder;
 
   /// Returns about the memory that it takes.
   uint64_t weight() const {
@@ -99,6 +109,7 @@ struct MatchCounts {
   uint64_t dead = 0, ready = 0, waiting = 0, dropped = 0;
   uint64_t last_attempt = 0;  // of the waiting ones, those whose next failure ends them
   uint64_t planned = 0;
+  uint64_t unacked = 0;  // They count as ready, unless the filter names their state.
 
   /// Returns how many an action takes.
   uint64_t taken() const { return waiting + planned + dead + dropped; }

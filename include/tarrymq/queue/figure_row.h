@@ -24,10 +24,16 @@ enum class FigureUnit : uint8_t {
   count,
   bytes,
   ratio,        // From 0 to 1.
-  duration_ms,  // Metrics show it in seconds.
+  duration_ms,  // Metrics show it in seconds. The API shows 0 as null.
+  age_ms,       // Broker time, which is shown as the duration since then. 0 is none.
   time_ms,      // Broker time. The API shows it as the time of day, and 0 as null.
   time_ns,      // Broker time.
 };
+
+/// Returns the age of a figure with the unit age_ms, or 0 if it has none.
+constexpr uint64_t figure_age_ms(uint64_t since_ms, uint64_t now_ms) {
+  return since_ms == 0 || since_ms > now_ms ? 0 : now_ms - since_ms;
+}
 
 /// What a queue stores for a figure.
 enum class FigureShape : uint8_t {

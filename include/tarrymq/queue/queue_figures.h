@@ -44,7 +44,9 @@ inline constexpr std::array kCommon{
     Figure::confirmed,   Figure::delivered,        Figure::delivered_no_ack,
     Figure::got,         Figure::got_no_ack,       Figure::got_empty,
     Figure::acked,       Figure::acked_manually,   Figure::redelivered,
-    Figure::rejected};
+    Figure::rejected,    Figure::ready_since_ms,   Figure::unacked_since_ms,
+    Figure::deliverable, Figure::work_time_ms,     Figure::worked,
+    Figure::worked_ms,   Figure::busy_since_ms,    Figure::longest_work_ms};
 
 struct Layout {
   std::array<uint16_t, kFigureTable.size()> first{};  // Indexed by Figure.

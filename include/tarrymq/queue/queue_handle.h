@@ -134,6 +134,8 @@ class QueueHandle {
   virtual void trim_trash() {}
   /// Tells a queue about its trash, for its figures and its log.
   virtual void note_trash(const TrashReport& /*report*/) {}
+  /// Tells a fed queue how many messages it has yet to read, and when the first one was stored.
+  virtual void note_feed_backlog(uint64_t /*count*/, uint64_t /*since_ms*/) {}
 
   // redrive.h describes the steps of a redrive.
   virtual void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,

@@ -25,7 +25,7 @@ struct Settings {
   uint64_t connections_max, frame_max, channel_max, heartbeat_s, max_message_bytes,
       handshake_timeout_ms;
   uint64_t outbound_high_bytes, tail_memory_bytes, memory_limit_bytes, disk_free_min_bytes;
-  uint64_t trash_max_bytes, trash_max_disk_percent, trash_max_age_ms;
+  uint64_t trash_max_bytes, trash_max_disk_percent, trash_max_age_ms, stuck_after_ms;
   uint64_t goodbye_timeout_ms, shutdown_timeout_ms, login_failure_delay_ms,
       login_failures_per_minute, https_hsts_s;
   uint64_t large_message_bytes, audit_entries_max;

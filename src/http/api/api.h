@@ -29,6 +29,7 @@ struct Context {
   Context(Management& management, const HttpSettings& settings);
 
   Management& broker;
+  uint64_t stuck_after_ms;
   HistoryBook history;
   std::string node;  // the name of this node in the API, such as "tarrymq@localhost"
   ProcessOperations* process = nullptr;  // null: there is none around the broker

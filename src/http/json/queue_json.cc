@@ -51,6 +51,9 @@ Json figure_json(Management& broker, const QueueNumbers& numbers, const FigureRo
       break;
   }
   const uint64_t value = numbers[row.figure];
+  if (row.unit == FigureUnit::age_ms)
+    return value == 0 ? Json() : Json(figure_age_ms(value, broker.node->now().floor_ms()));
+  if (row.unit == FigureUnit::duration_ms && value == 0) return {};
   if (row.unit != FigureUnit::time_ms) return value;
   return value == 0 ? Json() : Json(broker.node->time_of_day().from_broker_ms(value));
 }

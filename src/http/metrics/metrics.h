@@ -38,7 +38,7 @@ void add_client_series(Management& broker, const MetricSelection& selection,
 // The Prometheus metrics of queues. Their names and help texts are in figure_table.h.
 
 /// Writes the totals of all queues, under our names and RabbitMQ's.
-void put_queue_sums(MetricsText& out, const QueueNumbers& sums);
+void put_queue_sums(MetricsText& out, const QueueNumbers& sums, WallTime now);
 
 /// Writes those of RabbitMQ's rabbitmq_global_messages_* counters that are totals of all queues.
 void put_global_queue_counters(MetricsText& out, const QueueNumbers& sums);

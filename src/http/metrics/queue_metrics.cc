@@ -41,6 +41,12 @@ double metric_value(const FigureRow& row, uint64_t value) {
   return row.unit == FigureUnit::duration_ms ? as_double(value) / 1000 : as_double(value);
 }
 
+double value_at(WallTime now, const FigureRow& row, const QueueNumbers& numbers) {
+  if (row.shape == FigureShape::consumer_use) return numbers.consumer_capacity(now.ns);
+  if (row.unit != FigureUnit::age_ms) return metric_value(row, numbers[row.figure]);
+  return as_double(figure_age_ms(numbers[row.figure], now.floor_ms())) / 1000;
+}
+
 const std::vector<double>& histogram_bounds_s() {
   static const std::vector<double> kBounds = [] {
     std::vector<double> seconds;
@@ -58,7 +64,7 @@ std::vector<uint64_t> bucket_counts(const QueueNumbers& numbers, Figure histogra
 /// Other queues are left out of the retry metrics, which keeps a scrape of many queues small.
 bool has_retry_metrics(const QueueSummary& queue) {
   return queue.retry_enabled || queue.numbers[Figure::halted] > 0 ||
-         queue.numbers[Figure::retries_scheduled] > 0 ||
+         queue.numbers[Figure::planned] > 0 || queue.numbers[Figure::retries_scheduled] > 0 ||
          queue.numbers[Figure::retries_redelivered] > 0 ||
          queue.numbers[Figure::dead_lettered] > 0 || queue.numbers[Figure::dropped] > 0 ||
          queue.numbers[Figure::copies_dropped] > 0 ||
@@ -108,7 +114,7 @@ struct QueueSnapshot {
 
   QueueSnapshot(Management& broker, const MetricSelection& selection)
       : with_state(selection.wants(metric_group::kPerObject | metric_group::kQueueState)),
-        now_ns(broker.node->now().ns) {
+        now(broker.node->now()) {
     const size_t expected = selection.vhosts.empty() && !selection.queue_names
                                 ? broker.node->overview_without_totals().queues
                                 : 0;
@@ -142,9 +148,7 @@ struct QueueSnapshot {
       for (Column& column : columns) {
         const FigureRow& row = *column.row;
         if ((row.needs_flow && !queue.has_flow) || (row.needs_stream && !of_stream)) continue;
-        const double value = row.shape == FigureShape::consumer_use
-                                 ? numbers.consumer_capacity(now_ns)
-                                 : metric_value(row, numbers[row.figure]);
+        const double value = value_at(now, row, numbers);
         if (value == 0) continue;  // Many figures are 0 for all queues, and then take no memory.
         column.values.reserve(labels_of(row).capacity());
         column.values.resize(labels_of(row).size());
@@ -158,7 +162,7 @@ struct QueueSnapshot {
   }
 
   bool with_state;  // The scrape selects more than the counters of deliveries and publishes.
-  int64_t now_ns;
+  WallTime now;
   LabelList labels, flow_labels, stream_labels;
   std::vector<QueueType> types;
   std::vector<Column> columns;
@@ -221,7 +225,7 @@ MetricSeries queue_info_series(const std::shared_ptr<const QueueSnapshot>& queue
 }
 
 void put_queue_sum(MetricsText& out, const std::string& name, const FigureRow& row,
-                   const QueueNumbers& sums) {
+                   const QueueNumbers& sums, WallTime now) {
   if (row.shape == FigureShape::by_reason) {
     for (const DeathReason reason : kDeathReasons) {
       out.counter(name, row.help, as_double(sums.of_reason(row.figure, reason)),
@@ -233,21 +237,22 @@ void put_queue_sum(MetricsText& out, const std::string& name, const FigureRow& r
   } else if (row.kind == FigureKind::counter) {
     out.counter(name, row.help, metric_value(row, sums[row.figure]));
   } else {
-    out.gauge(name, row.help, metric_value(row, sums[row.figure]));
+    out.gauge(name, row.help, value_at(now, row, sums));
   }
 }
 
 }  // namespace
 
-void put_queue_sums(MetricsText& out, const QueueNumbers& sums) {
+void put_queue_sums(MetricsText& out, const QueueNumbers& sums, WallTime now) {
   const MetricSelection selection{metric_group::kAggregated};
   for (const FigureRow& row : kFigureTable) {
     // A sum of shares or offsets has no meaning.
     if (row.shape == FigureShape::consumer_use || row.kind == FigureKind::place) continue;
     for (const std::string& name : metric_names(row, selection))
-      put_queue_sum(out, name, row, sums);
+      put_queue_sum(out, name, row, sums, now);
     if (!row.delivery_metric.empty())
-      put_queue_sum(out, std::string("rabbitmq_channel_").append(row.delivery_metric), row, sums);
+      put_queue_sum(out, std::string("rabbitmq_channel_").append(row.delivery_metric), row, sums,
+                    now);
   }
 }
 

@@ -31,6 +31,10 @@ SortKey key_of_value(Context& context, const FigureRow& row, bool of_internal) {
   }
   return {[&row, of_internal](const QueueSummary& queue) {
     if (row.needs_stream && queue.type != QueueType::stream) return kAbsent;
+    if (row.unit == FigureUnit::age_ms) {
+      const uint64_t since_ms = queue.numbers[row.figure];
+      return since_ms == 0 ? kAbsent : -static_cast<double>(since_ms);
+    }
     if (row.unit == FigureUnit::time_ms && queue.numbers[row.figure] == 0) return kAbsent;
     return queue.internal && !of_internal ? kAbsent
                                           : static_cast<double>(queue.numbers[row.figure]);

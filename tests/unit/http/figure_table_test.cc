@@ -40,6 +40,8 @@ class FigureTable : public ManagementWorld {
       EXPECT_EQ(shown.at("count"), numbers[row.figure]);
     } else if (row.shape == FigureShape::consumer_use) {
       EXPECT_EQ(shown, 0.25);
+    } else if (row.unit == FigureUnit::age_ms) {
+      EXPECT_EQ(shown, broker.now().floor_ms() - numbers[row.figure]);
     } else if (row.unit == FigureUnit::time_ms) {
       EXPECT_EQ(shown, broker.time_of_day().from_broker_ms(numbers[row.figure]));
     } else {
@@ -70,8 +72,12 @@ class FigureTable : public ManagementWorld {
     } else if (!labels.empty()) {
       sample += "{" + labels + "}";
     }
-    const double expected =
-        row.shape == FigureShape::consumer_use ? 0.25 : static_cast<double>(value);
+    if (row.unit == FigureUnit::age_ms) value = broker.now().floor_ms() - value;
+    const bool in_seconds = row.shape == FigureShape::single &&
+                            (row.unit == FigureUnit::age_ms || row.unit == FigureUnit::duration_ms);
+    const double expected = row.shape == FigureShape::consumer_use
+                                ? 0.25
+                                : static_cast<double>(value) / (in_seconds ? 1000 : 1);
     EXPECT_EQ(sample_value(text, sample), expected) << sample;
   }
 
