@@ -83,9 +83,14 @@ void note_name(PropertiesView& out, std::string_view name) {
       break;
     case 16:
       out.has_delivery_count |= name == "x-delivery-count";
+      if (name == "MT-Fault-Message") out.has_fault = true;
+      break;
+    case 19:
+      if (name == "NServiceBus.FailedQ" || name == "x-exception-message") out.has_fault = true;
       break;
     case 22:
       out.has_deduplication |= name == "x-deduplication-header";
+      if (name == "x-exception-stacktrace") out.has_fault = true;
       break;
     default:
       break;
@@ -126,7 +131,7 @@ void reset(PropertiesView& out) {
     out.cluster_id.reset();
     out.timestamp.reset();
     out.has_cc = out.has_bcc = out.has_delivery_count = out.has_death = out.has_delay =
-        out.has_deduplication = false;
+        out.has_deduplication = out.has_fault = false;
   }
   out.body_size = 0;
   out.flags = 0;

@@ -89,8 +89,10 @@ void Intake::publish(const PublishRequest& request) {
   }
 
   lanes_.note_priority(*lane, request.priority);
-  if (request.hops > 0) [[unlikely]]
+  if (request.hops > 0 || request.has_fault) [[unlikely]] {
+    FailureLog(*lane->log).note_letter();
     lanes_.note_letter();
+  }
   if (request.origin) [[unlikely]] {
     // A crash loses a transient message in any case.
     if (request.persistent) lanes_.note_arrival(*lane, *position, *request.origin);

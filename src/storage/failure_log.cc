@@ -105,6 +105,8 @@ bool FailureLog::may_hold_letters() const {
   return std::ranges::any_of(log_.segments, &Segment::may_hold_letters);
 }
 
+void FailureLog::note_letter() const { log_.segments.back()->may_hold_letters = true; }
+
 uint64_t FailureLog::held_bytes() const { return log_.held_bytes(); }
 
 bool FailureLog::has_waited(const Position& position) const {

@@ -72,6 +72,19 @@ class DeadLetterSink {
   virtual bool is_limited_by_accident(const QueueIdentity& /*queue*/, std::string_view /*key*/) {
     return false;
   }
+  /// Returns the queues that a publish would reach now, or none if there are very many. A stream
+  /// has the name "".
+  virtual std::vector<std::string> queues_behind(const std::string& /*vhost*/,
+                                                 std::string_view /*exchange*/,
+                                                 std::string_view /*routing_key*/,
+                                                 ByteSpan /*header*/) {
+    return {};
+  }
+  /// Returns true if every user who may write to `exchange` may also read `queue` or publish to it.
+  virtual bool writers_may_use(const std::string& /*vhost*/, std::string_view /*exchange*/,
+                               std::string_view /*queue*/) {
+    return false;
+  }
   /// Returns null if queues have no trash.
   virtual TrashKeeper* trashes() { return nullptr; }
   /// Puts and erases places of a stream in one batch. `then` may be empty. It runs on this shard

@@ -103,6 +103,7 @@ struct SearchQuery {
   uint32_t payload_bytes = 0;  // how much of each body
   /// The search ends without a result once this is true. The queue's shard calls it.
   std::function<bool()> cancelled{};
+  std::optional<WaitingAct> act{};  // Only the dead letters that this action takes are matches.
 };
 
 struct MatchCounts {
@@ -122,6 +123,7 @@ struct SearchResult {
   MatchCounts counts;
   RedriveTargets origins;  // of the dead letters that were counted
   std::optional<PeerError> error;
+  FaultsLeft left{};
 };
 
 }  // namespace tarry

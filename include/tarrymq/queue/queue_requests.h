@@ -32,6 +32,7 @@ struct PublishRequest {
   uint32_t ttl_ms = kNoTtl;  // From the expiration property.
   /// The headers contain x-delivery-count, which a queue that counts removes (retry-spec 15).
   bool has_delivery_count = false;
+  bool has_fault = false;          // As in PropertiesView.
   uint32_t convoy = 0;             // From new_convoy(), or 0 if the message travels alone.
   const Origin* origin = nullptr;  // Set if the message moves here from another queue.
   // A publisher that wants a confirm sets the remaining fields. The numbers are then not 0.

@@ -28,6 +28,7 @@ struct RedrivePlan {
   };
   uint64_t matched = 0;
   std::vector<End> ends;
+  bool has_faults = false;  // Some are from a framework. The text then begins with a zero.
   bool covers(uint8_t lane, const Position& position) const;
   /// The text is "matched;" and then "lane-segment-ordinal;" for each position, in hexadecimal. A
   /// lane's first position is `last`. The others are its gaps, which older releases ignore.
@@ -57,6 +58,13 @@ enum class RedriveEnd : uint8_t {
   completed,
   stopped,  // a target is missing or refuses: the rest is untouched
   cancelled,
+};
+
+/// Counts the matches in frameworks' error queues that an action leaves there (retry-spec 51).
+struct FaultsLeft {
+  uint64_t unnamed = 0, without_origin = 0, doubtful = 0;
+  /// Says why they stay and how to take them, in sentences that each follow a space.
+  std::string text() const;
 };
 
 /// Queues by name, and how many would go there.

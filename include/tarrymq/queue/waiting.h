@@ -44,6 +44,7 @@ struct WaitingMessage {
   std::string header;       // content header payload
   std::string body;         // cut to what was asked for
   uint64_t body_bytes = 0;  // of the whole
+  std::string task;         // the name of its kind of job, or ""
   std::string last_error;   // of the consumer that rejected it, "" if it said none
   /// If set, `body` has its final length but still has to be read from this file.
   std::shared_ptr<BodyFile> body_file;

@@ -71,6 +71,8 @@ class FailureLog {
   /// Returns the latest segment up to this number that still has records.
   std::optional<SegmentView> latest_segment(uint32_t number_max = UINT32_MAX) const;
   bool may_hold_letters() const;
+  /// The record that was just appended may be a dead letter, although it has no hops.
+  void note_letter() const;
   /// Estimates the space from the first live record of each segment on, written or not.
   uint64_t held_bytes() const;
   /// Returns whether the record has ever been parked, and whether it was planned the last time.

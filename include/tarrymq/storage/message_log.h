@@ -180,6 +180,9 @@ class MessageLog {
     std::function<void(const RecoveredDying&)> see_dying;
     /// Sees each segment in the same way.
     std::function<void(const FoundSegment&)> see_segment;
+    /// Says whether a header may be that of a dead letter without hops. Up to two records of each
+    /// segment are shown to it while the log is opened.
+    bool (*is_letter)(ByteSpan header) = nullptr;
   };
 
   /// Opens what is there (nothing: an empty log). Cost: segments and their ack logs, not messages,

@@ -323,6 +323,7 @@ class ExchangeManager final : public ExchangeOperations {
       request.persistent = view->delivery_mode == 2 || routed->held_to_be_stored;
       request.priority = view->priority;
       request.has_delivery_count = view->has_delivery_count;
+      request.has_fault = view->has_fault;
       publish_to(*core_.desks[0], request, as_bytes(sent->header), std::move(targets),
                  std::move(done));
     };

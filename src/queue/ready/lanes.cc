@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/amqp/properties.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -63,6 +64,10 @@ Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked
   options.queue_ttl_ms = queue_.ttl_ms();
   options.in_batch = std::move(in_batch);
   options.see_dying = std::move(see_dying);
+  options.is_letter = [](ByteSpan header) {
+    const auto view = PropertiesView::parse(header);
+    return view && view->has_fault;
+  };
   return MessageLog::open(queue_.store, options);
 }
 

@@ -113,7 +113,7 @@ class RemoteBatch {
     uint32_t header_bytes, ttl_ms, counter, convoy, channel_serial;
     uint16_t route_bytes, channel;
     uint8_t priority, hops;
-    bool persistent, has_delivery_count;
+    bool persistent, has_delivery_count, has_fault;
     bool operator==(const PublishFields&) const = default;
   };
   /// A publish in the arena. It is followed by its origin if it has one, its route, header and

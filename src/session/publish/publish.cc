@@ -243,6 +243,7 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
   ++published_;
   request.priority = view.priority;
   request.has_delivery_count = view.has_delivery_count;
+  request.has_fault = view.has_fault;
   if (routed_.nowhere && mandatory) {
     asked_targets_.clear();
   } else if (routed_.deduplicates && is_duplicate(*targets, route, view)) {
@@ -269,6 +270,7 @@ void Channel::publish_to_only_queue(PublishRequest& request, bool mandatory,
   // A dead letter has lost its expiration, so a client has published this message again.
   request.hops = view.has_death && !view.expiration ? 1 : 0;
   request.has_delivery_count = view.has_delivery_count;
+  request.has_fault = view.has_fault;
   if (view.has_delivery_count) {
     const int64_t count = field_integer(*find_field(view.headers, "x-delivery-count")).value_or(0);
     request.counter = static_cast<uint32_t>(std::clamp<int64_t>(count, 0, INT32_MAX));

@@ -102,6 +102,12 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
   segment.sealed = segment.seal_handed = segment.has_files = true;
   segment.files->records().restore(opening.records.parts, segment.end, false);
   if (FileError error = read_acks(opening)) return error;
+  // A longer index would make a start pay for each message of a backlog.
+  constexpr uint32_t kSampledIndexBytesMax = 16 << 10;
+  const bool samples = options_.is_letter != nullptr && !segment.all_gone();
+  if (samples && opening.summary.index_bytes <= kSampledIndexBytesMax) {
+    if (FileError error = load_index(opening)) return error;
+  }
   if (FileError error = take_stock(opening)) return error;
   if (found.journal.incarnation == opening.records.incarnation) {
     segment.files->journaled = true;
@@ -111,13 +117,41 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
   }
   segment.keep_found_notes();
   segment.found_ttl = opening.summary.may_have_ttl;
-  segment.may_hold_letters = opening.summary.origins > 0 || opening.summary.refused_letters;
+  segment.may_hold_letters = opening.summary.origins > 0 || opening.summary.refused_letters ||
+                             (samples && sample_has_letter(opening));
+  if (opening.records.error()) return error_of(opening.records);
   if (segment.failures && segment.failures->attempts_claim.excessive()) segment.forget_attempts();
   log_.writer.publish_from(opening.summary.last_published_ms);
   if (options_.see_segment && !segment.all_gone()) {
     if (FileError error = show_segment(opening)) return error;
   }
   return shard_.context().replicator && segment.count > 0 ? tell_followers(opening) : FileError{};
+}
+
+/// Looks at the first fresh record and, if the index is at hand, at the one with the longest
+/// header, because a letter's header has a stack trace.
+bool LogRecovery::sample_has_letter(Opening& opening) {
+  const Segment& segment = *opening.segment;
+  const auto is_letter = [&](uint64_t at) {
+    std::vector<std::byte> bytes(kHeadBytes);
+    if (at + kHeadBytes > segment.end || !opening.records.read(bytes, at)) return false;
+    const RecordHead head = load_head(bytes.data());
+    at += head.fixed_bytes() + head.route_bytes;
+    if (head.kind != RecordKind::record || at + head.header_bytes > segment.end) return false;
+    bytes.resize(head.header_bytes);
+    return opening.records.read(bytes, at) && options_.is_letter(bytes);
+  };
+  uint32_t at = kFileHeaderBytes, longest_at = 0, longest = 0;
+  IndexReader index(opening.index);
+  while (const auto run = index.next()) {
+    const uint32_t bytes = run->bytes - (run->body_file ? 0 : run->body_bytes);
+    if (!run->skipped && at > segment.first_offset && bytes > longest) {
+      longest = bytes;
+      longest_at = at;
+    }
+    at += run->skipped ? run->bytes : run->count * run->bytes;
+  }
+  return is_letter(segment.first_offset) || (longest > 0 && is_letter(longest_at));
 }
 
 FileError LogRecovery::show_segment(Opening& opening) {

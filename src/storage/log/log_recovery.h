@@ -66,6 +66,7 @@ class LogRecovery {
 
   [[nodiscard]] FileError recover_segment(const ListedSegment& found);
   [[nodiscard]] FileError show_segment(Opening& opening);
+  bool sample_has_letter(Opening& opening);
   [[nodiscard]] FileError tell_followers(Opening& opening);
   [[nodiscard]] FileError read_trailer(Opening& opening);
   [[nodiscard]] FileError scan(Opening& opening);

@@ -64,6 +64,7 @@ struct FailureOutcome {
   std::vector<uint64_t> redrives;
   std::vector<std::string> problems;
   uint64_t unreadable = 0;  // as in CauseList
+  FaultsLeft left{};
 };
 
 /// Failed messages across queues (retry-spec 46 to 49). Each operation covers the queues that the
