@@ -99,6 +99,7 @@ struct SearchQuery {
   std::optional<MessageKey> after{};
   bool counts = true;  // Without it, the search ends as soon as the page is full.
   bool counts_last_attempts = false;  // It takes a look at the entry of each waiting message.
+  bool with_unacked = true;
   size_t limit = 0;
   uint32_t payload_bytes = 0;  // how much of each body
   /// The search ends without a result once this is true. The queue's shard calls it.
