@@ -172,12 +172,13 @@ std::string read_search(Context& context, const Request& request, SearchTask& ta
     query.after = MessageKey::parse(*cursor);
     if (!query.after) return "'cursor' must be the value of 'next' in an earlier answer";
   }
-  query.counts = !exports && !query.after;
+  query.counts = !exports && !query.after && !request.query_flag("skip_counts");
   query.limit = exports ? kExportedAtOnce : *limit;
   query.payload_bytes = static_cast<uint32_t>(*payload);
 
   FilterTerms terms;
   for (const auto& [key, value] : request.query) {
+    if (key == "skip_counts") continue;
     if (key != "limit" && key != "cursor" && key != "payload_bytes" && key != "format")
       terms.emplace_back(key, value);
   }
@@ -208,7 +209,7 @@ void add_search_routes(Router& router, Context& context) {
       "Lists, counts or exports the messages that match a filter")
       .on(Work::searching)
       .query(kFilterFields)
-      .query({{"limit payload_bytes", Field::integer}, "cursor format"})
+      .query({{"limit payload_bytes", Field::integer}, "cursor format", {"skip_counts", Field::flag}})
       .produces("application/json application/jsonl text/csv")
       .also("/api/messages/{vhost}");
 }
