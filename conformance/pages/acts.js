@@ -32,9 +32,11 @@ check('64-bit timestamps of a message are shown digit for digit', async (world) 
     body: `{"routing_key": "far-future", "payload": "m", "payload_encoding": "string", "properties": ${properties}}`,
   });
   await visit(page, base, 'queues/%2F/far-future?tab=messages');
+  await page.getByRole('link', { name: 'Get, remove or reject' }).click();
   await button(page, 'Get').click();
-  await page.locator('.card .pairs').getByText('18446744073709551615').waitFor();
-  await page.locator('.card .deaths').getByText('9223372036854775805').waitFor();
+  await page.locator('.found button').click();
+  await page.locator('dialog .pairs').getByText('18446744073709551615').waitFor();
+  await page.locator('dialog .deaths').getByText('9223372036854775805').waitFor();
   none(troubles, 'troubles');
   await page.close();
   await api.call('DELETE', 'queues/%2F/far-future');
@@ -62,13 +64,16 @@ check('a queue with retries is declared, its message rejected, seen waiting, and
   await page.getByText('Message published').waitFor();
 
   await visit(page, base, 'queues/%2F/by-hand?tab=messages');
+  await page.getByRole('link', { name: 'Get, remove or reject' }).click();
   await button(page, 'Get').click();
-  await page.locator('.card pre').getByText('"hand": "made"').waitFor();
+  await page.locator('.found button').click();
+  await page.locator('dialog pre').getByText('"hand": "made"').waitFor();
+  await page.keyboard.press('Escape');
   await until('the message back', async () => (await queue(api, 'by-hand')).messages_ready === 1);
   await page.getByLabel('Action').selectOption('reject_requeue_true');
   await button(page, 'Get …').click();
   await in_dialog(page, 'Reject them').click();
-  await page.locator('.tabs .number').getByText('1', { exact: true }).waitFor();
+  await page.locator('.tabs').getByRole('link', { name: 'Waiting 1', exact: true }).waitFor();
   equal((await queue(api, 'by-hand')).messages_delayed, 1, 'messages that wait');
 
   await button(page, 'Purge').click();

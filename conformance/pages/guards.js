@@ -63,8 +63,11 @@ check('what is stored cannot become script', async ({ browser, base, api }) => {
   await page.getByRole('link', { name }).click();
   await reached(page, name);
   await visit(page, base, `queues/%2F/${encodeURIComponent(name)}?tab=messages`);
+  await page.locator('.found').waitFor();
+  await page.getByRole('link', { name: 'Get, remove or reject' }).click();
   await page.getByRole('button', { name: 'Get', exact: true }).click();
-  await page.locator('.card').first().waitFor();
+  await page.locator('.found button').first().click();
+  await page.locator('dialog .details').waitFor();
   equal(await page.evaluate(() => globalThis.owned ?? 0), 0, 'it ran');
   await api.call('DELETE', `queues/%2F/${encodeURIComponent(name)}`);
   none(troubles);

@@ -25,11 +25,8 @@ const PAGES = [
   ['queue-waiting', at('queues', '/', 'orders') + '?tab=waiting', '.found', (page) => page.getByRole('button', { name: 'More filters' }).click()],
   ['queue-retry', at('queues', '/', 'orders') + '?tab=retry', '.schedule'],
   ['queue-retry-by-rule', at('queues', '/', 'legacy.jobs') + '?tab=retry', 'text=covers this queue'],
-  ['queue-messages', at('queues', '/', 'thumbnails') + '?tab=messages', 'text=Get messages', async (page) => {
-    await page.getByLabel('How many').fill('2');
-    await page.getByRole('button', { name: 'Get', exact: true }).click();
-    await page.locator('.card').first().waitFor();
-  }],
+  ['queue-messages', at('queues', '/', 'thumbnails') + '?tab=messages', '.found'],
+  ['queue-unacked', at('queues', '/', 'orders') + '?tab=unacked', '.found >> text=held by'],
   ['queue-dead', at('queues', '/', 'payments') + '?tab=dead', '.found'],
   ['queue-bindings', at('queues', '/', 'orders') + '?tab=bindings', 'text=order.#'],
   ['queue-companion', at('queues', '/', 'amq.retry-orders'), 'text=Rejected messages of'],

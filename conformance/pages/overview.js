@@ -80,6 +80,7 @@ check('the overview starts with what is wrong, in every look', async (world) => 
     await page.reload();
     await page.getByRole('heading', { name: '2 queues need action' }).waitFor();
     await tile(page, 'Dead letters', '3');
+    await tile(page, 'Ready', '2');
     await tile(page, 'Waiting for a retry', '13');
     equal(await page.locator('.subject').allTextContents(), ['payments', 'invoices', 'reports', ODD.replace('\u202e', '\\u202e')], 'queues');
     equal(await red_texts(page), ['2 queues need action', 'Failing', 'Dead letters', 'No consumer'], 'red');
@@ -136,6 +137,7 @@ check('an open breaker is listed, and so is a halted message whose settings are 
   equal(await red_texts(page), ['2 queues need action', 'Breaker open', 'Halted'], 'red');
   await page.locator('.finding', { hasText: 'Breaker open' }).click();
   await page.getByRole('button', { name: 'Close the breaker' }).waitFor();
+  await page.locator('.held.urgent .error-text').waitFor();
   await visit(page, base, 'queues');
   await page.getByText('1 message halted').waitFor();
   none(troubles);
@@ -164,7 +166,8 @@ check('lists hide amq.retry-* until asked, and count stored dead letters by orig
   await rows(6);
   await page.locator('tr', { hasText: 'payments' }).locator('a[href$="state=dead"]', { hasText: /^3$/ }).waitFor();
   await page.locator('tr', { hasText: 'failed' }).getByText('dead letters').waitFor();
-  equal(await red_texts(page), [], 'red');
+  await page.locator('.badge.bad').first().waitFor();
+  equal(await red_texts(page), ['failing', 'dead letters'], 'red');
   await page.getByLabel('show amq.retry-*').check();
   await rows(8);
   await page.getByLabel('show amq.retry-*').uncheck();
@@ -174,8 +177,55 @@ check('lists hide amq.retry-* until asked, and count stored dead letters by orig
   for (const [queue, note] of [['payments', 'from this queue'], ['failed', 'stored in this queue']]) {
     await visit(page, world.base, `queues/%2F/${queue}`);
     await tile(page, note, '3');
-    equal(await red_texts(page), [], `red on the page of ${queue}`);
+    await tile(page, 'Ready', '0');
+    equal(await red_texts(page), ['Purge …', 'Delete …'], `red on the page of ${queue}`);
   }
+  none(troubles);
+});
+
+check('the list of queues puts trouble first across its pages, and has no column of zeros', async (world) => {
+  const { api, base } = world;
+  await Promise.all(Array.from({ length: 25 }, (_, i) => api.call('PUT', `queues/%2F/a${10 + i}`, {})));
+  await bad_night(world);
+  await api.call('PUT', 'queues/%2F/reports/flow', { group_by: 'type', group_order: 'keep', rate: '5/s' });
+  const { page, troubles } = await open(world.browser, base);
+  await log_in(page, base);
+  await visit(page, base, 'queues?size=25');
+  await page.locator('tr', { hasText: 'payments' }).getByText('The bank is away').waitFor();
+  const names = () => page.locator('td.heading a').allTextContents();
+  equal((await names()).slice(0, 7), ['payments', 'invoices', 'reports', ODD.replace('\u202e', '\\u202e'), 'failed', 'wait', 'a10'], 'the order');
+  equal(await page.locator('tr', { hasText: 'reports' }).locator('.badge').allTextContents(), ['paused', 'ordered', 'rate limit'], 'badges');
+  equal(await page.locator('th', { hasText: /Unacked|Consumers/ }).count(), 0, 'columns of zeros');
+  await page.locator('.menu [href="#/"][data-count="2"]').waitFor();
+  await page.getByRole('button', { name: 'Next page' }).click();
+  await until('the second page', async () => String(await names()) === 'a29,a30,a31,a32,a33,a34');
+  none(troubles);
+});
+
+check('an empty broker leads to a rule, and a running job is listed by name', async ({ browser, base, broker, api }) => {
+  const { page, troubles } = await open(browser, base, { size: 'narrow' });
+  const press = (name) => page.getByRole('button', { name }).click();
+  await log_in(page, base);
+  await page.getByText(broker.url.replace(':guest', ':PASSWORD')).waitFor();
+  await press('Add a retry rule');
+  await page.getByLabel('Name', { exact: true }).fill('all');
+  for (const name of ['In order', 'Long outages', 'Review', 'Save the rule']) await press(name);
+  await page.getByText('Retry rule all was saved').waitFor();
+  const rule = await api.call('GET', 'retry-rules/%2F/all');
+  equal([rule.breaker_failures, rule.group_by, rule.dead_letter_queue], [5, undefined, 'failed-messages'], 'the rule');
+
+  const connection = await amqp.connect(broker.url, { clientProperties: { connection_name: 'worker 7' } });
+  const channel = await connection.createChannel();
+  await channel.assertQueue('jobs');
+  channel.sendToQueue('jobs', Buffer.from(`14711 ${'x'.repeat(900)} 4711`), { headers: { task: 'shop.charge', id: '1', tenant: ODD } });
+  await new Promise((got) => channel.consume('jobs', got));
+  for (const text of ['4711', '<img']) {
+    await visit(page, base, `queues/%2F/jobs?tab=unacked&text=${text}`);
+    await page.locator('.found:not([inert]) tr', { hasText: /shop.charge.*held by.*worker 7/s }).locator('mark', { hasText: text }).waitFor();
+  }
+  equal(await page.locator('.tabs a').evaluateAll((tabs) => new Set(tabs.map((tab) => tab.offsetTop)).size), 1, 'rows of tabs');
+  equal(await page.locator('img').count(), 0, 'images');
+  await connection.close();
   none(troubles);
 });
 

@@ -8,7 +8,7 @@ const { equal, none } = require('./walks.js');
 
 const STREAM = 'queues/%2F/events';
 const tab = (page, name) => page.locator('.tabs').getByRole('link', { name }).click();
-const shows = (page, offsets) => until(`the offsets ${offsets}`, async () => String(await page.locator('.card > header > b').allTextContents()) === String(offsets));
+const shows = (page, offsets) => until(`the offsets ${offsets}`, async () => String(await page.locator('.found .offset').allTextContents()) === String(offsets));
 const range = (from, count) => Array.from({ length: count }, (_, i) => from + i);
 
 async function declare(page, api, base) {
@@ -50,6 +50,10 @@ async function browse_and_replay(page, api) {
   await enter('Contains', 'm4');
   await shows(page, [4, ...range(40, 10)]);
   await looks_right(page, 'stream-messages');
+  equal(await page.locator('mark').allTextContents(), Array(11).fill('m4'), 'the marks');
+  await button(page, 'Message 40').click();
+  await page.locator('dialog pre').getByText(`m40 ${MARKUP}`).waitFor();
+  await page.keyboard.press('Escape');
 
   await api.call('PUT', 'queues/%2F/copies', { durable: true });
   await fill(page, 'Replay from here', { Until: '42', 'Target queue': 'copies' });

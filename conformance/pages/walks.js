@@ -111,7 +111,7 @@ check('a password that is changed meanwhile ends the session with a word', async
 });
 
 check('what the tags do not allow is not shown', async ({ browser, base }) => {
-  const all = ['Overview', 'Queues', 'Failures', 'Retries', 'Audit', 'Connections', 'Channels', 'Consumers', 'Exchanges', 'Policies', 'Links', 'Vhosts', 'Users', 'Cluster', 'Logs'];
+  const all = ['Overview', 'Timeline', 'Queues', 'Failures', 'Retries', 'Connections', 'Channels', 'Consumers', 'Exchanges', 'Policies', 'Links', 'Vhosts', 'Users', 'Cluster', 'Logs'];
   for (const [user, missing] of [['guest', []], ['maker', ['Users', 'Cluster', 'Logs']], ['watcher', ['Users']], ['tenant', ['Links', 'Users', 'Cluster', 'Logs']]]) {
     const { page, context, troubles } = await open(browser, base);
     await log_in(page, base, user, user === 'guest' ? 'guest' : 'secret');
@@ -151,7 +151,7 @@ check('a refresh keeps focus, selection, scroll and what is picked', async ({ br
   });
   const before = await page.locator('tr', { has: page.getByRole('link', { name: 'orders', exact: true }) }).textContent();
   await answers(page, 'queues?', 2);
-  await page.waitForFunction((text) => [...document.querySelectorAll('tr')].some((r) => r.querySelector('td.heading')?.textContent === 'orders' && r.textContent !== text), before);
+  await page.waitForFunction((text) => [...document.querySelectorAll('tr')].some((r) => r.querySelector('td.heading a')?.textContent === 'orders' && r.textContent !== text), before);
   const after = await page.evaluate(() => {
     const [focused, row, y] = globalThis.seen;
     const now = document.activeElement;
@@ -174,7 +174,8 @@ check('lists are sorted, filtered and paged by the API, and the address tells it
   await page.getByLabel('Filter queues').fill('shard.01');
   await page.getByText('10 of ').waitFor();
   equal((await names(page)).length, 10, 'queues that fit');
-  await page.locator('th .sort', { hasText: 'Queue' }).click();
+  await page.getByLabel('Sort by').selectOption('name');
+  await page.locator('th[aria-sort] .sort', { hasText: 'Queue' }).click();
   await page.waitForFunction(() => document.querySelector('tbody a').textContent === 'shard.019');
   equal(await page.locator('th[aria-sort]').getAttribute('aria-sort'), 'descending', 'aria-sort');
   const last = asked[asked.length - 1];

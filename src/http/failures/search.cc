@@ -209,7 +209,8 @@ void add_search_routes(Router& router, Context& context) {
       "Lists, counts or exports the messages that match a filter")
       .on(Work::searching)
       .query(kFilterFields)
-      .query({{"limit payload_bytes", Field::integer}, "cursor format", {"skip_counts", Field::flag}})
+      .query(
+          {{"limit payload_bytes", Field::integer}, "cursor format", {"skip_counts", Field::flag}})
       .produces("application/json application/jsonl text/csv")
       .also("/api/messages/{vhost}");
 }

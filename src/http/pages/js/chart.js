@@ -56,7 +56,7 @@ function options(width, lines, colours, { unit, bars, whole }) {
     ],
     series: [{}, ...lines.map((line, i) => ({
       label: line.label, stroke: colours.lines[i], width: 1.75, points: { show: false }, spanGaps: false,
-      dash: line.dash ? [6, 4] : undefined,
+      dash: line.dash ? [6, 4] : undefined, fill: whole ? colours.lines[i].replace(')', ', 0.1)') : undefined,
       ...(bars ? { paths: window.uPlot.paths.bars({ size: [0.92, 60], align: 1 }), fill: colours.lines[i], width: 0 } : {}),
     }))],
   };
@@ -116,4 +116,17 @@ export function Chart({ title, times, lines, unit = '', say, bars = false, whole
         <li key=${line.label}><span class="mark ${line.colour} ${line.dash ? 'dash' : ''}"></span>${line.label}
           <b>${enough ? said(line) : '–'}</b></li>`)}</ul>`}
     </figure>`;
+}
+
+/** A chart for a row of a table. `layers` are [colour, the API's ..._details], stacked from the bottom. */
+export function SmallChart({ layers }) {
+  let sums = [];
+  const stacked = layers.map(([colour, details]) => [colour, (details?.samples ?? []).filter((s) => s.timestamp >= details.since)])
+    .filter(([, samples]) => samples.length > 1 && samples.some((s) => s.sample > 0))
+    .map(([colour, samples]) => [colour, sums = samples.map((s, i) => s.sample + (sums[i] ?? 0))]);
+  const high = Math.max(10, ...sums);   // A few messages are no mountain.
+  const points = (values) => values.map((value, i) => `${100 - 100 * i / (values.length - 1)},${26 - 24 * value / high}`).join(' ');
+  return html`
+    <svg class="small-chart" viewBox="0 0 100 27" role="img" aria-label="from ${sums.at(-1) ?? 0} to ${sums[0] ?? 0} messages">${stacked.reverse().map(([colour, values]) => html`
+      <g key=${colour} class=${colour}><polygon points="100,27 ${points(values)} 0,27" /><polyline points=${points(values)} /></g>`)}</svg>`;
 }

@@ -4,7 +4,7 @@ import { html, useRef, useState } from './lib.js';
 export function useForm(initial) {
   const [values, set] = useState(initial);
   const change = (changes) => set((old) => ({ ...old, ...changes }));
-  return [values, change];
+  return [values, change, set];
 }
 
 let next_id = 1;

@@ -101,5 +101,20 @@ export const value_text = (value) => (typeof value === 'string' ? value : JSON.s
 /** Returns how many messages of a queue, or of all queues, wait because they have failed. */
 export const retries_in = (q) => q.messages_delayed && q.messages_delayed - (q.messages_planned ?? 0);
 
+/** Returns the ready messages of a queue, or of all queues, without the dead letters that are stored there. */
+export const ready_in = (q, dead = 0) => Math.max(0, q.messages_ready - dead);
+
 /** Returns a regular expression that matches this text, without anchors. */
 export const literal_pattern = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
+
+/** Returns a pattern with one group, which matches any of these texts. Like the broker's search, it takes a number as a whole. */
+export function search_pattern(...texts) {
+  const each = texts.flat().filter(Boolean).map((text) => (/^\d+$/.test(text) ? `(?<!\\d)${text}(?!\\d)` : literal_pattern(text)));
+  return new RegExp(`(${each.join('|') || '(?!)'})`);
+}
+
+/** Returns enough of a text for a row, beginning at most `lead` characters before the first match. */
+export function excerpt(text, pattern, lead) {
+  const from = Math.max(0, text.search(pattern) - lead);
+  return (from > 0 ? '…' : '') + text.slice(from, from + 400).replace(/^[\udc00-\udfff]/, '');
+}

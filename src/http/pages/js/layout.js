@@ -1,16 +1,17 @@
 // The frame of every page: name, menu, vhost, refresh, light or dark, who is logged in.
-import { log_out_everywhere, may, reach, session } from './api.js';
+import { log_out_everywhere, may, reach, session, vhost_header } from './api.js';
 import { Dialogs, ask } from './dialog.js';
-import { clock } from './format.js';
+import { clock, short_count } from './format.js';
+import { Icon, Logo } from './icons.js';
 import { html, useEffect, useState } from './lib.js';
-import { refresh, scope, useLive } from './live.js';
+import { latest, refresh, scope, useLive } from './live.js';
 import { link, route } from './route.js';
 import { choice } from './theme_switch.js';
 import { useNarrow, useStore } from './use.js';
 
 /** [heading, pages]. A page is [first part of the address, name, key after g, shown to whom]. */
 const MENU = [
-  ['', [['', 'Overview', 'o'], ['queues', 'Queues', 'q'], ['failures', 'Failures', 'f'], ['retries', 'Retries', 'r'], ['audit', 'Audit', 'a']]],
+  ['', [['', 'Overview', 'o'], ['timeline', 'Timeline', 'a'], ['queues', 'Queues', 'q'], ['failures', 'Failures', 'f'], ['retries', 'Retries', 'r']]],
   ['Clients', [['connections', 'Connections', 'c'], ['channels', 'Channels', 'h'], ['consumers', 'Consumers', 'n']]],
   ['Setup', [['exchanges', 'Exchanges', 'e'], ['policies', 'Policies', 'p'], ['links', 'Links', 'k', 'links'], ['vhosts', 'Vhosts', 'v'], ['users', 'Users', 'u', 'administrator']]],
   ['Broker', [['cluster', 'Cluster', 't', 'monitoring'], ['logs', 'Logs', 'l', 'monitoring']]],
@@ -54,14 +55,27 @@ function useKeys() {
   }, []);
 }
 
-function Menu({ here, folded }) {
+/** Returns the number beside each page of the menu. The overview's is that of the queues, and the broker, that need action. */
+function useCounts(vhost, totals) {
+  const options = { headers: vhost_header(vhost), least_s: 10 };
+  useLive('attention', options);
+  useLive('failures', options);
+  useEffect(() => () => Object.values(latest).forEach((answer) => answer.write(null)), [vhost]);
+  const urgent = useStore(latest.attention)?.items.filter((item) => item.level === 'action');
+  const failures = useStore(latest.failures);
+  return { ...totals, '': new Set(urgent?.map((item) => JSON.stringify([item.vhost, item.queue]))).size,
+    failures: failures && failures.waiting + failures.dead + failures.dropped };
+}
+
+function Menu({ here, folded, counts }) {
   return html`
     <nav class="menu" id="menu" aria-label="Pages" hidden=${folded}>
       ${MENU.map(([heading, pages]) => allowed(pages).length > 0 && html`
         <div key=${heading} role="group" aria-label=${heading || undefined}>
           ${heading && html`<span aria-hidden="true">${heading}</span>`}
           ${allowed(pages).map(([way, name]) => html`
-            <a key=${way} href=${link([way])} aria-current=${here === way ? 'page' : undefined}>${name}</a>`)}
+            <a key=${way} href=${link([way])} aria-current=${here === way ? 'page' : undefined}
+              data-count=${counts[way] ? short_count(counts[way]) : undefined}><${Icon} name=${way || 'overview'} />${name}</a>`)}
         </div>`)}
     </nav>`;
 }
@@ -108,7 +122,7 @@ function SearchBox() {
     event.preventDefault();
     if (text.trim()) location.hash = search_link(text.trim());
   };
-  return html`<form class="search" role="search" onSubmit=${submit}><input type="search" aria-label="Find a message" placeholder="Find a message by id, body or error"
+  return html`<form class="search" role="search" onSubmit=${submit}><${Icon} name="search" /><input type="search" aria-label="Find a message" placeholder="Find a message by id, body or error"
     value=${text} onInput=${(e) => set_text(e.target.value)} spellcheck=${false} autocomplete="off" autocapitalize="off" /></form>`;
 }
 
@@ -121,8 +135,7 @@ function Reach() {
 }
 
 /** What stops publishers is told on every page: who looks at a quiet queue has to know. The overview says more. */
-function Alarm() {
-  const { data } = useLive('overview?columns=disk_alarm,memory_alarm,read_alarm,login_warning');
+function Alarm({ data }) {
   const what = [data?.disk_alarm && 'the disk is nearly full or failing', data?.memory_alarm && 'memory is over its limit'].filter(Boolean);
   const said = [what.length > 0 && `Publishers are blocked: ${what.join(', and ')}.`, data?.read_alarm && 'Some messages cannot be read.',
     data?.login_warning && `The ${data.login_warning}.`].filter(Boolean);
@@ -154,24 +167,29 @@ export function Layout({ children }) {
   const narrow = useNarrow();
   const who = useStore(session);
   const [unfolded, unfold] = useState(false);
+  const vhost = useStore(scope);
+  const { data } = useLive('overview?columns=disk_alarm,memory_alarm,read_alarm,login_warning,object_totals', { headers: vhost_header(vhost) });
+  const counts = useCounts(vhost, data?.object_totals);
   useKeys();
   useEffect(() => unfold(false), [parts.join('/')]);
   return html`
     <a class="skip" href="#main" onClick=${(e) => { e.preventDefault(); document.getElementById('main').focus(); }}>Skip to content</a>
     <header class="top">
-      ${narrow && html`<button aria-expanded=${unfolded} aria-controls="menu" onClick=${() => unfold(!unfolded)}>Menu</button>`}
-      <a class="brand" href="#/">TarryMQ</a>
+      ${narrow && html`<button aria-label="Menu" aria-expanded=${unfolded} aria-controls="menu" data-count=${counts[''] || undefined}
+        onClick=${() => unfold(!unfolded)}><${Icon} name="menu" /></button>`}
+      <a class="brand" href="#/"><${Logo} />TarryMQ</a>
       <${SearchBox} />
-      <span class="spring" />
-      <${VhostChoice} key=${who.name} />
-      ${(!narrow || unfolded) && html`<span class="settings"><${RefreshChoice} /><${ThemeChoice} />
-        <button class="plain" onClick=${help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button></span>`}
-      <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${who.name}</span>
-        <button onClick=${log_out_everywhere}>Log out</button></span>
+      <span class="settings">
+        ${(!narrow || unfolded || vhost !== '') && html`<${VhostChoice} key=${who.name} />`}
+        ${(!narrow || unfolded) && html`<${RefreshChoice} /><${ThemeChoice} />
+          <button onClick=${help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button>
+          <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${who.name}</span>
+            <button onClick=${log_out_everywhere}>Log out</button></span>`}
+      </span>
     </header>
     <div class="body">
-      <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} />
-      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${parts.length > 0 && parts[0] !== 'cluster' && html`<${ClusterAlarm} />`}${children}<${OwnVhostsOnly} parts=${parts} /></main>
+      <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} counts=${counts} />
+      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} data=${data} />`}${parts.length > 0 && parts[0] !== 'cluster' && html`<${ClusterAlarm} />`}${children}<${OwnVhostsOnly} parts=${parts} /></main>
     </div>
     <${Dialogs} />`;
 }

@@ -12,6 +12,9 @@ refresh.watch((seconds) => keep.set(localStorage, 'refresh', String(seconds)));
 export const scope = store(keep.get(sessionStorage, 'vhost') ?? '');
 scope.watch((vhost) => keep.set(sessionStorage, 'vhost', vhost));
 
+/** The latest answers of these paths, whichever page has asked, so that the menu agrees with the page. */
+export const latest = { attention: store(null), failures: store(null) };
+
 /** After a slow answer a path is read less often, so that an open page does not keep the broker busy. */
 const PAUSE_FACTOR = 3;
 const PAUSE_MAX_MS = 15000;
@@ -19,9 +22,9 @@ const PAUSE_MAX_MS = 15000;
 /**
  * {data, error, at, path, busy, again()} of a GET; `path` null: nothing is read. While a new path is on its way the old data
  * stays, and after an error too: `error` tells that it is old. `busy` is true until a new path or again() has its answer. With
- * every: false it is read once.
+ * every: false it is read once, and `least_s` is the shortest pause.
  */
-export function useLive(path, { every = true, headers = {}, patience_ms = undefined } = {}) {
+export function useLive(path, { every = true, least_s = 0, headers = {}, patience_ms = undefined } = {}) {
   const seconds = useStore(refresh);
   const [state, set] = useState({ data: null, error: null, at: 0, path: null });
   const [asked, ask] = useState(0);
@@ -40,6 +43,7 @@ export function useLive(path, { every = true, headers = {}, patience_ms = undefi
       try {
         const data = await get(path, { signal: controller.signal, headers: extra.current, patience_ms });
         took_ms = performance.now() - began;
+        if (!ended) latest[path]?.write(data);
         if (!ended) set({ data, error: null, at: Date.now(), path, asked });
       } catch (error) {
         if (!ended && error.name !== 'AbortError') {
@@ -50,7 +54,7 @@ export function useLive(path, { every = true, headers = {}, patience_ms = undefi
     }
     function wait() {
       if (ended || !every || seconds === 0) return;
-      timer = setTimeout(() => (document.hidden ? wait() : look()), Math.max(seconds * 1000, Math.min(PAUSE_FACTOR * took_ms, PAUSE_MAX_MS)));
+      timer = setTimeout(() => (document.hidden ? wait() : look()), Math.max(seconds * 1000, least_s * 1000, Math.min(PAUSE_FACTOR * took_ms, PAUSE_MAX_MS)));
     }
     look();
     return () => {

@@ -1,6 +1,6 @@
 // Small things that every page is made of.
 import { DASH, bytes, clock, count, duration, from_now, rate, utc, value_text, visible } from './format.js';
-import { html } from './lib.js';
+import { html, useEffect, useRef } from './lib.js';
 import { link } from './route.js';
 import { useNow } from './use.js';
 
@@ -45,8 +45,8 @@ export const ExchangeLink = ({ vhost, name }) =>
   html`<${Name} to=${link(['exchanges', vhost, name === '' ? 'amq.default' : name])}>${name === '' ? '(default)' : name}<//>`;
 
 /** One figure with its name. `note` below it. */
-export const Figure = ({ label, value, note, to, kind = '', title }) => {
-  const inside = html`<span class="label">${label}</span><span class="value">${value}</span>
+export const Figure = ({ label, value, note, to, kind = '', state, title }) => {
+  const inside = html`<span class="label ${state ? `state ${state}` : ''}">${label}</span><span class="value">${value}</span>
     ${note !== undefined && html`<span class="note">${note}</span>`}`;
   return to ? html`<a class="figure ${kind}" href=${to} title=${title}>${inside}</a>`
     : html`<div class="figure ${kind}" title=${title}>${inside}</div>`;
@@ -70,7 +70,7 @@ export const Facts = ({ of }) => html`
 export const Table = ({ of, none = 'none' }) => {
   const pairs = Object.entries(of ?? {});
   if (!pairs.length) return html`<span class="quiet">${none}</span>`;
-  return html`<ul class="pairs">${pairs.map(([key, value]) => html`
+  return html`<ul class="pairs aligned">${pairs.map(([key, value]) => html`
     <li key=${key}><span class="key name">${visible(key)}</span> <span class="data name">${value === '' ? '""' : visible(value_text(value))}</span></li>`)}</ul>`;
 };
 
@@ -97,7 +97,9 @@ export const Bytes = ({ of }) => html`<span class=${of ? '' : 'zero'}>${bytes(of
 /** A queue has ready messages, and its last consumer has left. That is in order for one that stores dead letters. */
 export const lost_consumer = (queue, stored_dead) => Boolean(queue.type !== 'stream' && queue.messages_ready && queue.consumer_left_at && !stored_dead);
 
-/** What a queue is, in a few letters. */
+const FLOW_FEATURES = { groups: 'fair turns', order: 'ordered', rate: 'rate limit', breaker: 'breaker' };
+
+/** What a queue is, in a few letters. Without `all`, it leaves out what most queues have. */
 export function QueueFeatures({ queue, all = false }) {
   const a = queue.arguments ?? {};
   return html`<span class="badges">
@@ -107,8 +109,9 @@ export function QueueFeatures({ queue, all = false }) {
     ${queue.exclusive && html`<${Badge} title="Belongs to one connection and is deleted when it closes">exclusive<//>`}
     ${queue.type && queue.type !== 'classic' && html`<${Badge}>${queue.type}<//>`}
     ${a['x-stream-source'] !== undefined && html`<${Badge} title=${`Fed from the stream "${a['x-stream-source']}"`}>fed<//>`}
-    ${queue.retry_enabled && html`<${Badge} title=${`Rejected messages are redelivered after a delay${queue.retry_rule ? ` (retry rule "${queue.retry_rule}")` : ''}`}>retries<//>`}
-    ${a['x-dead-letter-exchange'] !== undefined && html`<${Badge} title=${`Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
+    ${queue.flow_features?.filter((name) => all || name !== 'breaker').map((name) => html`<${Badge} key=${name}>${FLOW_FEATURES[name]}<//>`)}
+    ${all && queue.retry_enabled && html`<${Badge} title=${`Rejected messages are redelivered after a delay${queue.retry_rule ? ` (retry rule "${queue.retry_rule}")` : ''}`}>retries<//>`}
+    ${all && a['x-dead-letter-exchange'] !== undefined && html`<${Badge} title=${`Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
     ${a['x-message-ttl'] !== undefined && html`<${Badge} title=${`Messages expire after ${a['x-message-ttl']} ms`}>TTL<//>`}
     ${a['x-max-priority'] !== undefined && html`<${Badge} title=${`Priorities 0 to ${a['x-max-priority']}`}>priorities<//>`}
     ${(a['x-max-length'] !== undefined || a['x-max-length-bytes'] !== undefined) && html`<${Badge} title="The queue has a length limit">limit<//>`}
@@ -117,10 +120,17 @@ export function QueueFeatures({ queue, all = false }) {
 }
 
 /** Parts of a page that one switches between; which one is in the address. */
-export const Tabs = ({ tabs, now, at, label = 'Sections of this page' }) => html`
-  <nav class="tabs" aria-label=${label}>
-    ${tabs.map(([key, label, number]) => html`
-      <a key=${key} href=${at(key)} aria-current=${now === key ? 'page' : undefined}>
-        ${label}${number !== undefined && html` <span class="number">${count(number)}</span>`}
-      </a>`)}
-  </nav>`;
+export function Tabs({ tabs, now, at, label = 'Sections of this page' }) {
+  const row = useRef(null);
+  useEffect(() => {   // The row scrolls if it is too long.
+    const tab = row.current.querySelector('[aria-current]');
+    if (tab) row.current.scrollLeft = tab.offsetLeft - (row.current.clientWidth - tab.clientWidth) / 2;
+  }, [now, tabs.length]);
+  return html`
+    <nav class="tabs" aria-label=${label} ref=${row}>
+      ${tabs.map(([key, name, number]) => html`
+        <a key=${key} href=${at(key)} aria-current=${now === key ? 'page' : undefined}>
+          ${name}${number > 0 && html` <span class="number">${count(number)}</span>`}
+        </a>`)}
+    </nav>`;
+}

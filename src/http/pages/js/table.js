@@ -15,13 +15,19 @@ export const ROWS_AT_ONCE = 500;
 /**
  * columns: {key, label, cell(row), sort?: dotted path, num?: right-aligned, title?}; on a narrow screen wide? ones are
  * left out, and of the others zeros, but for always? ones. The first column is a row's heading. `selected`: a Set of keys, with `onSelect(set)`.
+ * A column with has?(row) leaves the cells of other rows empty, and appears once a row has it or the table is sorted by it. It
+ * then stays, so that the table does not jump. `state` gives a column the dot of that state.
  * `total` is the number of rows that exist, if the API has returned only the first of them.
  */
 export function Rows({ label, columns, rows: given, total = given.length, row_key, row_name = row_key, sort, reverse, onSort, selected, onSelect }) {
   const [most, set_most] = useState(ROWS_AT_ONCE);
   const rows = given.slice(0, most);
   const narrow = useNarrow();
-  const shown = columns.filter((c) => !(narrow && c.wide));
+  const used = useRef(new Set()).current;
+  const is_sorted_by = (c) => c.sort && c.sort === sort;
+  for (const c of columns) if (!c.has || is_sorted_by(c) || rows.some(c.has)) used.add(c.key);
+  const shown = columns.filter((c) => used.has(c.key) && (!narrow || !c.wide || is_sorted_by(c)));
+  const label_of = (c) => (c.state ? html`<span class="state ${c.state}">${c.label}</span>` : c.label);
   const all = rows.length > 0 && selected !== undefined && rows.every((row) => selected.has(row_key(row)));
   const toggle = (keys, on) => {
     const next = new Set(selected);
@@ -36,10 +42,10 @@ export function Rows({ label, columns, rows: given, total = given.length, row_ke
               checked=${all} onChange=${(e) => toggle(rows.map(row_key), e.target.checked)} /></th>`}
           ${shown.map((c) => html`
             <th key=${c.key} role="columnheader" class=${c.num ? 'num' : ''} title=${c.title} scope="col"
-              aria-sort=${c.sort && sort === c.sort ? (reverse ? 'descending' : 'ascending') : undefined}>
+              aria-sort=${is_sorted_by(c) ? (reverse ? 'descending' : 'ascending') : undefined}>
               ${c.sort && onSort
-                ? html`<button class="sort" onClick=${() => onSort(c.sort, sort === c.sort ? !reverse : Boolean(c.num))}>${c.label}</button>`
-                : c.label || html`<span class="unseen">Actions</span>`}
+                ? html`<button class="sort" onClick=${() => onSort(c.sort, sort === c.sort ? !reverse : Boolean(c.num))}>${label_of(c)}</button>`
+                : label_of(c) || html`<span class="unseen">Actions</span>`}
             </th>`)}
         </tr></thead>
         <tbody role="rowgroup">
@@ -48,10 +54,10 @@ export function Rows({ label, columns, rows: given, total = given.length, row_ke
               ${selected && html`<td role="cell" class="pick"><input type="checkbox" aria-label="Select ${row_name(row)}"
                   checked=${selected.has(row_key(row))} onChange=${(e) => toggle([row_key(row)], e.target.checked)} /></td>`}
               ${shown.map((c, i) => {
-                const inside = c.cell(row);
+                const inside = !c.has || c.has(row) || is_sorted_by(c) ? c.cell(row) : '';
                 if (narrow && inside === '') return null;
                 return html`<td key=${c.key} role="cell" class="${c.num ? 'num' : ''} ${i === 0 ? 'heading' : ''} ${c.num && !c.always ? 'may-go' : ''}">
-                  ${narrow && i > 0 && html`<span class="in-row" aria-hidden="true">${c.label}</span>`}${inside}</td>`;
+                  ${narrow && i > 0 && html`<span class="in-row" aria-hidden="true">${label_of(c)}</span>`}${inside}</td>`;
               })}
             </tr>`)}
         </tbody>
@@ -103,10 +109,11 @@ function Filter({ search, change, what }) {
 
 /**
  * A list that the API pages. `path`: null while it is not known. `fixed`: more parameters of the query. `name_pattern`
- * (text, is_regex) -> {name, use_regex} for lists whose names the user does not type in full.
+ * (text, is_regex) -> {name, use_regex} for lists whose names the user does not type in full. `orders` are {sort, label} without
+ * a column. `empty` is a sentence, and `instead` replaces it.
  */
 export function List({ path, what, columns, row_key, sort: first_sort, reverse: first_reverse = false, fixed = {}, empty, tools,
-  selected, onSelect, name_pattern, filter = true, more_filters, live_out, headers }) {
+  selected, onSelect, name_pattern, filter = true, more_filters, live_out, headers, orders = [], instead }) {
   const narrow = useNarrow();
   const { search } = useStore(route);
   const sort = search.sort ?? first_sort;
@@ -122,7 +129,7 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
   }, [live.error]);
   const change = (changes) => search_for(changes, true);
   const on_sort = (by, down) => change({ sort: by, desc: down ? '1' : '', page: '' });
-  const sortable = columns.filter((c) => c.sort);
+  const sortable = [...orders, ...columns.filter((c) => c.sort)];
 
   // A list that is not paged is answered as a bare array.
   const body = Array.isArray(live.data)
@@ -132,10 +139,10 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
     ${(busy || tools) && html`<div class="toolbar">
       ${filter && busy && html`<${Filter} search=${search} change=${change} what=${what} />`}
       ${busy && more_filters}
-      ${narrow && busy && sortable.length > 0 && html`
+      ${(narrow || orders.length > 0) && busy && sortable.length > 0 && html`
         <select aria-label="Sort by" onChange=${(e) => on_sort(e.target.value, Boolean(sortable.find((c) => c.sort === e.target.value)?.num))}>
           ${!sortable.some((c) => c.sort === sort) && html`<option value="">sort by …</option>`}
-          ${sortable.map((c) => html`<option key=${c.key} value=${c.sort} selected=${c.sort === sort}>by ${c.label}</option>`)}
+          ${sortable.map((c) => html`<option key=${c.sort} value=${c.sort} selected=${c.sort === sort}>by ${c.label}</option>`)}
         </select>`}
       ${tools}
       <span class="spring" />
@@ -144,7 +151,7 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
     </div>`}
     <${Loaded} live=${{ ...live, data: body }}>
       ${() => body.items.length === 0
-        ? html`<${Empty}>${search.name ? html`No ${what} with "${search.name}" in the name. <button class="plain"
+        ? (!search.name && instead) || html`<${Empty}>${search.name ? html`No ${what} with "${search.name}" in the name. <button class="plain"
               onClick=${() => change({ name: '', page: '' })}>Show all</button>` : empty}<//>`
         : html`<${Rows} label=${what} columns=${columns} rows=${body.items} row_key=${row_key} sort=${sort} reverse=${reverse}
             onSort=${on_sort} selected=${selected} onSelect=${onSelect} />`}

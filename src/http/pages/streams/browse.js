@@ -2,11 +2,11 @@
 import { path, post } from '../js/api.js';
 import { count, parse_exactly } from '../js/format.js';
 import { html, useEffect, useState } from '../js/lib.js';
-import { Empty, Panel, Problem } from '../js/parts.js';
+import { Empty, Problem } from '../js/parts.js';
 import { route, search_for } from '../js/route.js';
 import { useStore } from '../js/use.js';
-import { MessageCard } from '../views/message.js';
 import { Condition, Filter, STORED_HIDDEN, filter_of } from '../views/message_filter.js';
+import { MessageTable } from '../views/message_table.js';
 import { POINT_HINT, point_of } from './point.js';
 
 const PAGE_SIZE = 20;
@@ -39,17 +39,17 @@ export function StreamMessages({ q, replay }) {
   }, [q.vhost, q.name, from, JSON.stringify(filter), asked]);
   const begin_at = (point) => (point === from ? ask_again(asked + 1) : search_for({ from: point }));
   return html`
-    <${Panel} title="Look into the stream">
+    <div class="columns conditions">
       <${Condition} label="From" placeholder="first" hint=${POINT_HINT} value=${from} onChange=${begin_at} />
       <${Filter} values=${filter} change=${search_for} brief hidden=${STORED_HIDDEN} state="dead" />
-    <//>
+    </div>
     <div class="toolbar">
       <button onClick=${() => begin_at('')}>Oldest</button><button onClick=${() => begin_at(`-${PAGE_SIZE}`)}>Newest</button>
       <button disabled=${page.busy || page.error || page.at_end} onClick=${() => begin_at(String(page.next))}>Next page</button>
       <button onClick=${() => replay({ from, filter })}>Replay from here …</button>
     </div>
     <${Problem} error=${page.error} />
-    ${page.messages.map((m) => html`<${MessageCard} key=${m.offset} m=${m} number=${m.offset} />`)}
+    <${MessageTable} messages=${page.messages} filter=${filter} />
     ${page.busy && html`<p class="quiet loading" role="status">Searching${page.next ? ` at offset ${count(page.next)}` : ''} …</p>`}
     ${page.at_end && html`<${Empty}>${page.messages.length > 0 ? 'This is the end of the stream.' : 'No message was found from here to the end of the stream.'}<//>`}`;
 }

@@ -63,7 +63,7 @@ export function StreamReaders({ q }) {
     number('offset', 'Offset', 'The first message that it has not finished'), number('lag', 'Lag', 'Stored messages that it has yet to finish'),
     number('overtaken', 'Dropped unread', 'Messages that retention dropped before it had read them, since it was last moved'),
     { key: 'actions', label: '', num: true, always: true, cell: (r) => html`<button class="small" onClick=${() => move(r)}>Move …</button>
-      ${r.kind !== 'queue' && !r.connected && html` <button class="small" onClick=${() => forget(r)}>Forget …</button>`}` },
+      ${r.kind !== 'queue' && !r.connected && html` <button class="small danger" onClick=${() => forget(r)}>Forget …</button>`}` },
   ];
   return html`<${List} what="readers" path=${path`queues/${q.vhost}/${q.name}/readers`} columns=${columns} row_key=${place} sort="lag" reverse live_out=${list}
     empty="The stream has no named readers or fed queues. A consumer with x-stream-automatic-offset-tracking is the first, and a queue with x-stream-source the second." />`;

@@ -28,6 +28,7 @@ const KINDS = {
   link: ['Link', ({ text }) => link(['links'], { tab: text.startsWith('The federation') && 'federation' })],
   breaker: ['Breaker open', queue_tab('flow')],
   halted: ['Halted', (item) => link(['failures'], { queue: item.queue, vhost: item.vhost, halted: true })],
+  stuck: ['Stuck worker', queue_tab('unacked')],
   overtaken: ['Overtaken', queue_tab('readers')],
   no_stream: ['No stream', queue_tab('')],
   lost: ['Lost', queue_tab('trash')],
@@ -38,6 +39,8 @@ const KINDS = {
   failing: ['Failing', cause_page],
   paused: ['Paused', queue_tab('')],
 };
+
+export const kind_label = (kind) => KINDS[kind][0];
 
 function Since({ at }) {
   const minutes = Math.floor((useNow() - at) / 60000);
@@ -88,7 +91,8 @@ function Findings({ items, more }) {
   const [all, show_all] = useState(false);
   const subjects = by_subject(items);
   const urgent = subjects.filter(([, [first]]) => first.level === 'action');
-  const shown = all ? subjects.length : Math.max(ROWS_WITH_NOTICES, Math.min(urgent.length, ACTIONS_SHOWN));
+  const fitting = Math.max(ROWS_WITH_NOTICES, Math.min(urgent.length, ACTIONS_SHOWN));
+  const shown = all || subjects.length <= fitting + 2 ? subjects.length : fitting;   // The button would take a row itself.
   const notices = subjects.slice(urgent.length, shown);
   const with_vhost = items.some((item) => item.vhost !== null && item.vhost !== '/');
   const calm = items.length > 0 ? 'Nothing needs action' : 'Nothing is wrong';

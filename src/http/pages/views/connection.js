@@ -32,7 +32,7 @@ export function Connection({ of: [name] }) {
   };
   const mine = may().administrator || live.data?.user === session.read().name;
   return html`
-    <${Title} note="connection" tools=${live.data && mine && html`<button onClick=${close}>Close …</button>`}>
+    <${Title} note="connection" tools=${live.data && mine && html`<button class="danger" onClick=${close}>Close …</button>`}>
       <span class="name">${name}</span><//>
     <${Loaded} live=${live} missing=${html`This connection is no longer open. <a href="#/connections">All connections</a>`}>${(c) => html`
       <${Figures}>

@@ -1,6 +1,6 @@
 // Declaring a queue, with its retries as fields rather than as names to remember.
 import { path, put } from '../js/api.js';
-import { Form } from '../js/dialog.js';
+import { Form, ask, done } from '../js/dialog.js';
 import { Check, Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
 import { html, useState } from '../js/lib.js';
 import { useVhosts } from './exchanges.js';
@@ -26,7 +26,7 @@ export const QUEUE_ARGUMENTS = {
 const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quorum', 'quorum: stores every message'], ['stream', 'stream: keeps messages for many readers']];
 const STREAM_ARGUMENTS = { 'x-max-length': 'number of messages to keep', 'x-stream-max-segment-size-bytes': 'size of the segments, which retention drops whole' };
 
-export function DeclareQueue({ close, vhost }) {
+function DeclareQueue({ close, vhost }) {
   const vhosts = useVhosts();
   const [v, change] = useForm({ vhost, name: '', type: '', age: '', mib: '', durable: true, auto_delete: false, dead: '', rows: [] });
   const [retries, set_retries] = useState(false);
@@ -66,4 +66,9 @@ export function DeclareQueue({ close, vhost }) {
         <${Preview} texts=${retry} /></fieldset>`}`}
       <${Pairs} label="More arguments" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${stream ? STREAM_ARGUMENTS : QUEUE_ARGUMENTS} />
     <//>`;
+}
+
+export async function declare_queue(vhost) {
+  const made = await ask('Declare a queue', (close) => html`<${DeclareQueue} close=${close} vhost=${vhost || '/'} />`);
+  if (made) done(`Queue ${made.name} was declared.`);
 }

@@ -37,7 +37,7 @@ export function Bindings({ live, vhost, end, none }) {
     { key: 'key', label: 'Key', cell: (b) => html`<span class="name mono">${b.routing_key}</span>` },
     { key: 'arguments', label: 'Arguments', cell: (b) => (Object.keys(b.arguments ?? {}).length ? html`<${Table} of=${b.arguments} />` : '') },
     { key: 'drop', label: '', num: true, cell: (b) => b.source !== '' && html`
-        <button class="small" aria-label="Remove the binding ${b.routing_key}" onClick=${() => drop(b)}>Remove …</button>` },
+        <button class="small danger" aria-label="Remove the binding ${b.routing_key}" onClick=${() => drop(b)}>Remove …</button>` },
   ];
   return html`<${Loaded} live=${live}>${(page) => page.items.length === 0 ? html`<${Empty}>${none}<//>`
     : html`<${Rows} label="Bindings" columns=${columns} rows=${page.items} total=${page.total_count}
@@ -90,7 +90,7 @@ export function Exchange({ of: [vhost, name] }) {
     <${Title} note="exchange in vhost ${vhost}" tools=${live.data && html`
         <button onClick=${publish} disabled=${live.data.internal}>Publish …</button>
         ${!is_default && html`<button onClick=${bind}>Bind …</button>`}
-        ${own && html`<button onClick=${remove}>Delete …</button>`}`}>
+        ${own && html`<button class="danger" onClick=${remove}>Delete …</button>`}`}>
       <span class="name">${is_default ? '(default)' : name}</span><//>
     <${Loaded} live=${live} missing=${html`This exchange does not exist. <a href="#/exchanges">All exchanges</a>`}>${(x) => html`
       <${Figures}>

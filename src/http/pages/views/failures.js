@@ -41,11 +41,11 @@ export function Failures() {
   const vhost = String(search.vhost || chosen);
   const filter = filter_of(search);
   const tab = search.tab === 'redrives' ? 'redrives' : search.tab === 'messages' || Object.keys(filter).length > 0 ? 'messages' : '';
-  const is_search = filter.state === 'any';
+  const is_search = ['any', 'ready', 'unacked'].includes(filter.state);
   const note = vhost && tab !== 'redrives' && html`
     ${filter.queue && html`of <${QueueLink} vhost=${vhost} name=${String(filter.queue)} /> `}in vhost <${Name}>${vhost}<//>`;
   return html`
-    <${Title} note=${note}>${is_search ? 'Search' : 'Failures'}<//>
+    <${Title} note=${note}>${filter.state === 'unacked' ? 'Running jobs' : is_search ? 'Search' : 'Failures'}<//>
     ${!is_search && html`<${Tabs} tabs=${[['', 'Causes'], ['messages', 'Messages'], ['redrives', 'Redrives']]} now=${tab} at=${(key) => link(['failures'], { tab: key })} />`}
     ${tab === '' && html`<${AllCauses} vhost=${vhost} />`}
     ${tab === 'messages' && html`<${MessageList} vhost=${vhost} with_causes=${!is_search && Boolean(filter.cause || filter.queue || filter.stored_in)} empty=${NO_FAILURES} />`}

@@ -64,7 +64,7 @@ const Below = ({ children }) => html`<div class="below">${children}</div>`;
 function State({ of: l }) {
   const state = l.state ?? l.status;
   const reason = !l.paused && (l.reason ?? l.error);
-  const [kind, word] = l.paused ? ['warn', 'paused'] : state === 'starting' ? ['', state] : state !== 'running' ? ['bad', 'down']
+  const [kind, word] = l.paused ? ['strong', 'paused'] : state === 'starting' ? ['', state] : state !== 'running' ? ['bad', 'down']
     : l.blocked_status === 'running' ? ['good', state] : ['warn', 'holding'];
   return html`
     <span class="badges"><${Badge} kind=${kind}>${word}<//>
@@ -149,7 +149,7 @@ export function Links() {
     if (await attempt(request, `The ${subject} was ${past}.`)) list.again?.();
   };
   const buttons = { key: 'act', label: '', num: true, cell: (row) => html`<span class="acts">${tab.actions(row).filter(Boolean).map((action) => html`
-    <button key=${action[0]} class="small" aria-label="${action[0]} ${tab.subject(row)}" onClick=${() => act(tab.subject(row), action)}>${action[0]}${action[3] && ' …'}</button>`)}</span>` };
+    <button key=${action[0]} class="small ${action[0] === 'Delete' ? 'danger' : ''}" aria-label="${action[0]} ${tab.subject(row)}" onClick=${() => act(tab.subject(row), action)}>${action[0]}${action[3] && ' …'}</button>`)}</span>` };
   return html`
     <${Title} tools=${may().policymaker && Object.values(FORMS).map((form) => html`<button key=${form.title} onClick=${() => add(form)}>${form.title} …</button>`)}>Links<//>
     <${Tabs} tabs=${Object.entries(TABS).filter(([, { tag }]) => !tag || may()[tag]).map(([key, { label }]) => [key, label])} now=${now} at=${(key) => link(['links'], { tab: key })} />

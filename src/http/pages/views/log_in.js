@@ -1,5 +1,6 @@
 // The log-in page.
 import { farewell, log_in } from '../js/api.js';
+import { Logo } from '../js/icons.js';
 import { html, useEffect, useRef, useState } from '../js/lib.js';
 import { useStore } from '../js/use.js';
 
@@ -28,7 +29,7 @@ export function LogIn() {
   return html`
     <main class="log-in">
       <form onSubmit=${submit}>
-        <h1>TarryMQ</h1>
+        <h1 class="brand"><${Logo} />TarryMQ</h1>
         ${why && html`<p class="note" role="status">${why}</p>`}
         <div class="field"><label for="user">User</label>
           <input id="user" ref=${first} name="username" autocomplete="username" autocapitalize="none" spellcheck=${false} required

@@ -3,10 +3,7 @@ import { bytes, count, parse_exactly, timestamp_text, value_text, visible } from
 import { html, useState } from '../js/lib.js';
 import { Badge, Name, Table, Time } from '../js/parts.js';
 
-/** The newest entry of x-death, or undefined. */
-const last_death = (m) => (Array.isArray(m.properties?.headers?.['x-death']) ? m.properties.headers['x-death'][0] : undefined);
-
-const Reason = ({ of }) => of ? html`<${Badge} kind="warn">${visible(of)}<//>` : null;
+const Reason = ({ of }) => of ? html`<${Badge} kind="dead">${visible(of)}<//>` : null;
 
 function pretty(text) {
   try { return JSON.stringify(parse_exactly(text), null, 2); } catch { return null; }
@@ -48,16 +45,8 @@ export function Details({ m, with_error = true }) {
     </div>`;
 }
 
-export const MessageCard = ({ m, number }) => {
-  const death = last_death(m);
-  return html`
-    <article class="card">
-      <header><b>${count(number)}</b>
-        <span>exchange <${Name}>${m.exchange || '(default)'}<//>, key <span class="name mono">${visible(m.routing_key)}</span></span>
-        ${m.stored_at && html`<span>stored <${Time} at=${m.stored_at} /></span>`}
-        ${m.redelivered && html`<${Badge} title="This message was delivered before">redelivered<//>`}
-        ${death && html`<${Reason} of=${death.reason} />`}
-      </header>
-      <${Details} m=${m} />
-    </article>`;
-};
+/** A message of a stream or a get, which has no page of its own. */
+export const ReadMessage = ({ m }) => html`
+  <p>From exchange <${Name}>${m.exchange || '(default)'}<//> with key <span class="name mono">${visible(m.routing_key)}</span>
+    ${m.stored_at && html`, stored <${Time} at=${m.stored_at} />`}${m.redelivered && ', delivered before'}</p>
+  <${Details} m=${m} />`;

@@ -52,7 +52,7 @@ function Action({ close, action, vhost, filter, matched }) {
         if (vhost || error.status !== 403) throw error;   // The list of vhosts may have some that the user cannot enter.
       }
     }
-    return answers.filter((a) => sum_of(a.matched) + a.problems.length > 0);
+    return answers.filter((a) => answers.length === 1 || sum_of(a.matched) + a.problems.length > 0);   // A summary says why none is taken.
   });
   const n = (dry.data ?? []).reduce((sum, a) => sum + sum_of(a.matched), 0);
   async function send() {
@@ -136,7 +136,7 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
     <div class="tools" role="group" aria-label="Actions on ${what}">
       ${button('retry', 'primary')}${button('postpone')}${button('dead-letter')}
       ${movable.length > 0 && html`<button onClick=${move} title="Send dead or dropped messages to another queue, or only some of them back">Move to …</button>`}
-      ${button('drop')}
+      ${button('drop', 'danger')}
       <button onClick=${() => ask(`Export ${what}`, (close) => html`<${Export} close=${close} ...${given} />`)}>Export …</button>
     </div>`;
 }

@@ -7,7 +7,8 @@ import { Ago, Countdown, Empty, ExchangeLink, Facts, Loaded, Name, Panel, QueueL
 import { link, route } from '../js/route.js';
 import { ActionsOn, messages_path } from './message_actions.js';
 import { REASONS } from './message_filter.js';
-import { ONCE, State, error_line, message_name } from './message_list.js';
+import { ONCE } from './message_list.js';
+import { Holder, State, error_line, message_name } from './message_table.js';
 import { Details } from './message.js';
 import { RedriveProgress } from './redrive.js';
 
@@ -43,13 +44,13 @@ function History({ m }) {
         : html`<${Step} at=${m.due_at} kind="next"><b>Attempt ${count(m.attempt + 1)}</b> is due <${Countdown} at=${m.due_at} />${m.last_attempt && ', and is the last'}<//>`)}
       ${m.state === 'planned' && html`<${Step} at=${m.due_at} kind="next"><b>Planned</b>, and due <${Countdown} at=${m.due_at} /><//>`}
       ${m.state === 'ready' && html`<${Step} kind="next"><b>Ready</b> for a consumer<//>`}
-      ${m.state === 'unacked' && html`<${Step} kind="next"><b>Delivered</b>, and not yet acknowledged<//>`}
+      ${m.state === 'unacked' && html`<${Step} at=${m.delivered_at} kind="next"><b>Delivered</b>${m.holder && html` to <${Holder} of=${m.holder} />`}, and not yet acknowledged<//>`}
       ${m.state === 'moving' && html`<${Step} kind="next"><b>On its way</b> to another queue<//>`}
     </ol>`;
 }
 
 function Found({ m }) {
-  const tab = { waiting: 'waiting', planned: 'planned', dead: 'dead', dropped: 'trash' }[m.state];
+  const tab = { ready: 'messages', unacked: 'unacked', waiting: 'waiting', planned: 'planned', dead: 'dead', dropped: 'trash' }[m.state];
   const death = (has_died(m) && m.properties.headers?.['x-death']?.[0]) || {};
   const related = m.properties?.correlation_id;
   return html`

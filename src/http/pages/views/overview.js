@@ -1,7 +1,7 @@
 // The broker as a whole: what is wrong, what it holds and what moves.
 import { call, may, path, query, vhost_header } from '../js/api.js';
 import { ask, attempt, confirm, done, failed, save_file } from '../js/dialog.js';
-import { bytes, count, duration, many, rate, retries_in, visible } from '../js/format.js';
+import { bytes, count, duration, many, rate, ready_in, retries_in, visible } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html, useRef } from '../js/lib.js';
@@ -10,40 +10,43 @@ import { Count, Empty, Facts, Figure, Figures, Loaded, Panel, QueueLink, Tally }
 import { Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { Attention } from './attention.js';
+import { FirstSteps } from './first_steps.js';
+import { dead_letter_counts } from './queues.js';
 import { ALL_RANGES, RateCharts, useRange } from './rates.js';
 
 const BACKLOG = [
   { key: 'name', label: 'Queue', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />` },
-  { key: 'ready', label: 'Ready', num: true, cell: (q) => html`<${Count} of=${q.messages_ready} />` },
+  { key: 'ready', label: 'Ready', num: true, cell: (q) => html`<${Count} of=${q.ready} />` },
   { key: 'consumers', label: 'Consumers', num: true, always: true, cell: (q) => html`<${Count} of=${q.consumers} />` }];
 
-function Backlog({ vhost }) {
+function Backlog({ vhost, failures }) {
+  const [, stored] = dead_letter_counts(failures);
   const title = 'Queues with the most ready messages';
-  const live = useLive(query(vhost ? path`queues/${vhost}` : 'queues', { page: 1, page_size: 12, sort: 'messages_ready', sort_reverse: true,
-    hide_companions: true, columns: 'name,vhost,internal,messages_ready,consumers' }));
+  const live = useLive(query(vhost ? path`queues/${vhost}` : 'queues', { page: 1, page_size: 200, sort: 'messages_ready', sort_reverse: true,
+    hide_companions: true, columns: 'name,vhost,type,internal,messages_ready,consumers' }));
   return html`
     <${Panel} title=${title}>
       <${Loaded} live=${live}>${(data) => {
-        const rows = data.items.filter((q) => !q.internal && q.messages_ready > 0).slice(0, 5);
+        const rows = data.items.map((q) => ({ ...q, ready: ready_in(q, stored(q)) }))
+          .filter((q) => !q.internal && q.type !== 'stream' && q.ready > 0).sort((a, b) => b.ready - a.ready).slice(0, 5);
         return rows.length === 0 ? html`<${Empty}>No queue has ready messages.<//>`
           : html`<${Rows} label=${title} columns=${BACKLOG} rows=${rows} row_key=${(q) => q.vhost + ' ' + q.name} />`;
       }}<//>
     <//>`;
 }
 
-function Totals({ overview: o, vhost }) {
-  const failures = useLive('failures', { headers: vhost_header(vhost) }).data;
+function Totals({ overview: o, failures }) {
   const queues_with = (key) => new Set(failures?.causes.filter((row) => row[key] > 0).map((row) => JSON.stringify([row.vhost, row.queue]))).size;
   const spread = (word, key) => (queues_with(key) > 0 ? `${word} ${many(queues_with(key), 'queue')}` : undefined);
   const per_second = (key) => rate(o.message_stats?.[key + '_details']?.rate) + '/s';
   const objects = (one) => [count(o.object_totals[one + 's']), o.object_totals[one + 's'] === 1 ? one : one + 's', `#/${one}s`];
   return html`
     <${Figures}>
-      <${Figure} label="Ready" value=${count(o.queue_totals.messages_ready)} note=${`${count(o.queue_totals.messages_unacknowledged)} unacked`}
-        to="#/queues?sort=messages_ready&desc=1" />
-      <${Figure} label="Waiting for a retry" value=${count(retries_in(o.queue_totals))} note=${spread('in', 'waiting')} to="#/failures?state=waiting" />
-      ${o.queue_totals.messages_planned > 0 && html`<${Figure} label="Planned" value=${count(o.queue_totals.messages_planned)} to="#/failures?state=planned" />`}
-      <${Figure} label="Dead letters" title="Dead letters that are stored" value=${count(failures?.dead)} note=${spread('from', 'dead')} to="#/failures?state=dead" />
+      <${Figure} label="Ready" state="ready" value=${count(ready_in(o.queue_totals, failures?.dead))} to="#/queues?sort=messages_ready&desc=1" />
+      <${Figure} label="Unacked" state="unacked" value=${count(o.queue_totals.messages_unacknowledged)} note="running jobs" to="#/failures?state=unacked" />
+      <${Figure} label="Waiting for a retry" state="waiting" value=${count(retries_in(o.queue_totals))} note=${spread('in', 'waiting')} to="#/failures?state=waiting" />
+      ${o.queue_totals.messages_planned > 0 && html`<${Figure} label="Planned" state="planned" value=${count(o.queue_totals.messages_planned)} to="#/failures?state=planned" />`}
+      <${Figure} label="Dead letters" state="dead" title="Dead letters that are stored" value=${count(failures?.dead)} note=${spread('from', 'dead')} to="#/failures?state=dead" />
       ${failures?.dropped > 0 && html`<${Figure} label="In the trash" title="Dropped messages that can still be retried" value=${count(failures.dropped)}
           note=${spread('from', 'dropped')} kind="bad" to="#/failures?state=dropped" />`}
       <${Figure} label="Published" value=${per_second('publish')} note=${`${per_second('deliver_get')} delivered`}
@@ -121,16 +124,18 @@ export function Overview() {
   const vhost = useStore(scope);
   const range = useRange(ALL_RANGES);
   const live = useLive(query('overview', sample_query(range)), { headers: vhost_header(vhost) });
+  const failures = useLive('failures', { headers: vhost_header(vhost) }).data;
   const nodes = useLive(may().monitoring ? 'nodes' : null);
   const node = nodes.data?.[0];
   return html`
     <${Title} note=${vhost ? `vhost ${vhost}` : ''}>Overview<//>
     <${Attention} vhost=${vhost} />
     <${Loaded} live=${live}>${(o) => html`
-      <${Totals} overview=${o} vhost=${vhost} />
+      ${o.object_totals.queues === 0 && html`<${FirstSteps} vhost=${vhost} changed=${live.again} />`}
+      ${o.object_totals.queues + o.object_totals.connections > 0 && html`<${Totals} overview=${o} failures=${failures} />`}
       <${RateCharts} id=${'overview ' + vhost} live=${live} range=${range} keys=${ALL_RANGES} totals />
       <div class="columns">
-        <div><${Backlog} vhost=${vhost} />${may().administrator && html`<${Definitions} />`}</div>
+        <div><${Backlog} vhost=${vhost} failures=${failures} />${may().administrator && html`<${Definitions} />`}</div>
         <${Node} node=${node} overview=${o} />
       </div>`}
     <//>`;

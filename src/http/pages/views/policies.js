@@ -71,7 +71,7 @@ export function Policies() {
         ${p.keys_without_effect && html`<div class="hint">Without effect on this broker: ${p.keys_without_effect.join(', ')}</div>`}` },
     { key: 'priority', label: 'Priority', sort: 'priority', num: true, cell: (p) => p.priority },
     { key: 'act', label: '', num: true, cell: (p) => writes && html`<span class="acts"><button class="small" aria-label="Change ${p.name}" onClick=${() => edit(p)}>Change …</button>
-        <button class="small" aria-label="Remove ${p.name}" onClick=${() => remove(p)}>Remove …</button></span>` },
+        <button class="small danger" aria-label="Remove ${p.name}" onClick=${() => remove(p)}>Remove …</button></span>` },
   ];
   return html`
     <${Title} tools=${writes && html`<button onClick=${() => edit(null)}>Add ${is_operator ? 'an operator policy' : 'a policy'} …</button>`}>Policies<//>

@@ -1,7 +1,7 @@
 // One queue: what it holds, what waits and when it comes due, and everything one may do with it.
 import { del, may, path, query } from '../js/api.js';
 import { ask, attempt, confirm, done } from '../js/dialog.js';
-import { bytes, count, duration, many, rate, retries_in } from '../js/format.js';
+import { bytes, count, duration, many, rate, ready_in, retries_in } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -14,12 +14,12 @@ import { RecentChanges } from './audit.js';
 import { causes_path } from './causes.js';
 import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
-import { protect } from './protect.js';
+import { protect } from '../rules/protect.js';
 import { Publish } from './publish.js';
 import { QueueDead, QueueTrash, trash_warning } from './queue_dead.js';
 import { Held, QueueFlow, pause } from './queue_flow.js';
 import { QueueGroups } from './queue_groups.js';
-import { QueueMessages } from './queue_messages.js';
+import { QueueMessages, QueueUnacked } from './queue_messages.js';
 import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueuePlanned, QueueWaiting } from './queue_waiting.js';
 import { QUEUE_RANGES, RateCharts, useRange } from './rates.js';
@@ -35,25 +35,31 @@ const is_holding = (q) => q.internal && q.name.startsWith('amq.delayed-');
 
 const PLACE_COLUMNS = [['offset', 'Offset'], ['lag', 'Lag']].map(([key, label]) => ({ key, label, num: true, always: true, cell: (c) => html`<${Count} of=${c[key]} />` }));
 
-function Now({ q, live, range, vhost, name }) {
+const oldest = (ms) => ms > 0 && `the oldest for ${duration(ms)}`;
+
+function Now({ q, live, range, vhost, name, failures, stored }) {
   const stats = q.message_stats ?? {};
   const per_second = (key) => rate(stats[key + '_details']?.rate ?? 0) + '/s';
   const moves = [['publish', 'published'], ['deliver_get', 'delivered'], ['ack', 'acked'], ...(q.retry_enabled ? [['retry_scheduled', 'retried']] : [])];
   const dropped = Object.entries(q.retry_stats?.dropped ?? {});
-  const failures = useLive(causes_path(vhost, { queue: name })).data;
-  const [own, top] = [failures?.dead, failures?.causes[0]];
-  const stored = useLive(causes_path(vhost, { stored_in: name })).data?.dead;
+  const own = failures?.dead;
+  const top = failures?.causes.find((row) => row.cause !== 'No error text') ?? failures?.causes[0];
+  const ready = ready_in(q, stored);
+  const failed = stats.reject > 0 ? [[`${rate(100 * stats.reject / (stats.reject + stats.ack))} %`, 'failed since the start']] : [];
   const tab_link = (tab) => link(['queues', vhost, name], { tab });
   const [stream, source] = [q.type === 'stream', q.arguments?.['x-stream-source']];
   return html`
     ${stream ? html`<${StreamFigures} q=${q} />` : html`<${Figures}>
-      <${Figure} label="Ready" value=${count(q.messages_ready)} note=${`${count(q.messages_unacknowledged)} unacked`} />
-      ${can_have_waiting(q) && html`<${Figure} label="Waiting for a retry" value=${count(retries_in(q))} to=${tab_link('waiting')}
+      <${Figure} label="Ready" state="ready" value=${count(ready)} to=${tab_link('messages')}
+        note=${ready > 0 && html`${oldest(q.oldest_ready_age_ms)}${q.messages_deliverable < ready && html`<div>${count(q.messages_deliverable)} deliverable now</div>`}`} />
+      <${Figure} label="Unacked" state="unacked" value=${count(q.messages_unacknowledged)} to=${tab_link('unacked')} note=${oldest(q.oldest_unacked_age_ms)} />
+      ${can_have_waiting(q) && html`<${Figure} label="Waiting for a retry" state="waiting" value=${count(retries_in(q))} to=${tab_link('waiting')}
           note=${q.next_due_at && !q.messages_planned ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
-      ${q.messages_planned > 0 && html`<${Figure} label="Planned" value=${count(q.messages_planned)} to=${tab_link('planned')} />`}
-      ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" value=${count(own)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
-      ${stored > 0 && html`<${Figure} label="Dead letters" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
+      ${q.messages_planned > 0 && html`<${Figure} label="Planned" state="planned" value=${count(q.messages_planned)} to=${tab_link('planned')} />`}
+      ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" state="dead" value=${count(own)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
+      ${stored > 0 && html`<${Figure} label="Dead letters" state="dead" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
       ${q.trash_messages > 0 && html`<${Figure} label="In the trash" value=${count(q.trash_messages)} note=${bytes(q.trash_bytes)} kind="bad" to=${tab_link('trash')} />`}
+      ${q.work_time_ms !== null && html`<${Figure} label="Work takes" value=${q.work_time_ms < 1 ? '<1ms' : duration(q.work_time_ms)} note="for each message" />`}
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${lost_consumer(q, stored) ? 'bad' : ''} to=${tab_link('consumers')}
         note=${q.consumer_left_at ? html`the last left <${Countdown} at=${q.consumer_left_at} />` : undefined} />
     <//>`}
@@ -61,7 +67,7 @@ function Now({ q, live, range, vhost, name }) {
     ${!stream && source && html`<${Feed} q=${q} stream=${source} />`}
     ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
       <span class="quiet">${count(top.waiting)} waiting, ${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
-    <${Tally} of=${moves.map(([key, what]) => [per_second(key), what])} />
+    <${Tally} of=${moves.map(([key, what]) => [per_second(key), what]).concat(failed)} />
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} stream=${stream} />
     <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
     ${q.messages_delayed > 0 && html`<${Due} vhost=${vhost} name=${name} />`}
@@ -115,6 +121,9 @@ export function Queue({ of: [vhost, name] }) {
   const own = q && !q.internal;
   const stream = q?.type === 'stream';
   const flow = useLive(own && !stream ? `${here}/flow` : null);
+  const group_by = flow.data?.effective.group_by ?? '';
+  const failures = useLive(own ? causes_path(vhost, { queue: name }) : null).data;
+  const stored = useLive(own ? causes_path(vhost, { stored_in: name }) : null).data?.dead;
   const changed = () => { live.again(); flow.again(); };
 
   const publish = () => ask(`Publish to ${name}`, (close) => html`<${Publish} close=${close} vhost=${vhost} queue=${name} />`).then(live.again);
@@ -139,33 +148,36 @@ export function Queue({ of: [vhost, name] }) {
   };
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button>`}
-    ${stream ? html`<button onClick=${() => replay({})}>Replay …</button><button onClick=${() => trim(q).then(live.again)}>Trim …</button>` : html`
+    ${stream ? html`<button onClick=${() => replay({})}>Replay …</button><button class="danger" onClick=${() => trim(q).then(live.again)}>Trim …</button>` : html`
       ${own && !q.exclusive && may().policymaker && html`<button onClick=${() => protect(q).then(changed)}>Protect …</button>`}
       ${own && html`<button onClick=${move}>Move …</button>`}
       ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
-      <button onClick=${purge}>Purge …</button>`}
-    ${!is_holding(q) && html`<button onClick=${remove}>Delete …</button>`}`;
+      <button class="danger" onClick=${purge}>Purge …</button>`}
+    ${!is_holding(q) && html`<button class="danger" onClick=${remove}>Delete …</button>`}`;
   const has_trash = q?.trash_messages > 0 || q?.retry_stats?.trash_lost > 0 || search.tab === 'trash';
   const trash = html`<${QueueTrash} vhost=${vhost} name=${name} q=${q} changed=${changed} />`;
-  const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', retries_in(q)]] : []),
+  const ready = q && ready_in(q, stored);
+  const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [['messages', 'Ready', ready], ['unacked', 'Unacked', q.messages_unacknowledged],
+    ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', retries_in(q)]] : []),
     ...(q.messages_planned > 0 || search.tab === 'planned' ? [['planned', 'Planned', q.messages_planned]] : []),
-    ['retry', 'Retry schedule'], ['flow', 'Flow'], ...(flow.data?.effective.group_by ? [['groups', 'Groups', flow.data.groups]] : []),
-    ['messages', 'Messages'], ['dead', 'Dead letters'], ...(has_trash ? [['trash', 'Trash', q.trash_messages]] : [])];
+    ['dead', 'Dead letters', failures?.dead || stored], ...(has_trash ? [['trash', 'Trash', q.trash_messages]] : []),
+    ['retry', 'Retry schedule'], ['flow', 'Flow'], ...(group_by ? [['groups', 'Groups', flow.data.groups]] : [])];
   const tabs = own ? [['', 'Status'], ...of_type, ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
   const other_tab = search.tab === 'groups' && !stream ? 'flow' : '';   // It says why there are no groups to show.
   const tab = tabs.some(([key]) => key === search.tab) ? search.tab : other_tab;
   return html`
     <${Title} note=${`${stream ? 'stream' : 'queue'} in vhost ${vhost}`} tools=${tools}><${Name}>${name}<//><//>
     <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a>`}>${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />${has_trash && trash}` : html`
-      ${!stream && html`<${Held} q=${q} flow=${flow} changed=${changed} />`}
+      ${!stream && html`<${Held} q=${q} failures=${failures} flow=${flow} changed=${changed} />`}
       <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
-      ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
-      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${flow.data?.effective.group_by} halted=${q.messages_halted} changed=${changed} />`}
-      ${tab === 'planned' && html`<${QueuePlanned} vhost=${vhost} name=${name} group_by=${flow.data?.effective.group_by} changed=${changed} />`}
+      ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} failures=${failures} stored=${stored} />`}
+      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${group_by} halted=${q.messages_halted} changed=${changed} />`}
+      ${tab === 'planned' && html`<${QueuePlanned} vhost=${vhost} name=${name} group_by=${group_by} changed=${changed} />`}
       ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} changed=${changed} />`}
       ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} changed=${changed} />`}
-      ${tab === 'messages' && (stream ? html`<${StreamMessages} q=${q} replay=${replay} />` : html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`)}
+      ${tab === 'messages' && (stream ? html`<${StreamMessages} q=${q} replay=${replay} />` : html`<${QueueMessages} q=${q} ready=${ready} view=${search.view} group_by=${group_by} changed=${changed} />`)}
+      ${tab === 'unacked' && html`<${QueueUnacked} q=${q} group_by=${group_by} changed=${changed} />`}
       ${tab === 'readers' && html`<${StreamReaders} q=${q} />`}
       ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'trash' && trash}

@@ -2,10 +2,12 @@
 import { del, path, put } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Text, useForm } from '../js/form.js';
-import { count } from '../js/format.js';
+import { count, visible } from '../js/format.js';
 import { html } from '../js/lib.js';
+import { latest } from '../js/live.js';
 import { Badge, Countdown, Facts, Loaded, Panel, Time } from '../js/parts.js';
 import { link } from '../js/route.js';
+import { useStore } from '../js/use.js';
 import { RuleLink, Settings, has_values } from './queue_retry.js';
 import { FLOW_KEYS, FlowFields, filled_in, flow_texts } from './schedule.js';
 
@@ -49,10 +51,17 @@ function remedy(q, data, changed) {
 }
 
 /** The broker's sentence on why the queue does not deliver, and what helps. */
-export const Held = ({ q, flow, changed }) => html`
-  <div role="status">${flow.data?.held && html`
-    <div class="held caution"><p>${flow.data.held}</p><div class="tools">${remedy(q, flow.data, changed)}</div></div>`}
-  </div>`;
+export function Held({ q, flow: { data }, failures, changed }) {
+  const stuck = useStore(latest.attention)?.items.find((item) => item.kind === 'stuck' && item.queue === q.name && item.vhost === q.vhost);
+  const is_urgent = data && !data.paused && (data.breaker.state === 'open' || (!data.rate_reached && data.groups_halted + data.groups_breaker_open > 0));
+  const cause = is_urgent && failures?.causes.find((row) => row.breaker_since)?.cause;
+  return html`
+    <div role="status">
+      ${data?.held && html`<div class="held ${is_urgent ? 'urgent' : ''}">
+        <div><p>${data.held}</p>${cause && html`<span class="error-text">${visible(cause)}</span>`}</div><div class="tools">${remedy(q, data, changed)}</div></div>`}
+      ${stuck && html`<div class="held urgent"><p>${visible(stuck.text)}</p><a href=${tab_link(q, { tab: 'unacked' })}>Show who holds what</a></div>`}
+    </div>`;
+}
 
 function Override({ close, q, data }) {
   const [texts, change] = useForm(flow_texts(data.override));
@@ -74,7 +83,7 @@ function State({ q, data }) {
     ['Breaker', effective.breaker_failures && (is_open ? html`<${Badge} kind="bad">open<//> since <${Time} at=${breaker.opened_at} />` : 'closed')],
     ['Probe due', breaker.next_probe_at && html`<${Countdown} at=${breaker.next_probe_at} />`],
     ['Failures', is_open && (breaker.spares ? 'do not count against the delivery limit' : 'count again, because the breaker has been open too long')],
-    ['Last error', breaker.last_error && html`<span class="error-text">${breaker.last_error}</span>`],
+    ['Last error', breaker.last_error && html`<span class="error-text">${visible(breaker.last_error)}</span>`],
     ['Groups with messages', effective.group_by && (groups(data.groups) || 0)],
     ['Halted groups', groups(data.groups_halted, 'halted')],
     ['Open group breakers', groups(data.groups_breaker_open, 'breaker')],

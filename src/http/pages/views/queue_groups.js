@@ -5,23 +5,23 @@ import { Check, Text, useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Badge, Count, Empty, Loaded } from '../js/parts.js';
-import { route, search_for } from '../js/route.js';
+import { Badge, Count, Empty, Loaded, Name } from '../js/parts.js';
+import { link, route, search_for } from '../js/route.js';
 import { Rows } from '../js/table.js';
 import { useSettled, useStore } from '../js/use.js';
 import { filled_in } from './schedule.js';
 
 const LISTED = 100;
 
-/** Each state with the kind of its badge and its meaning. */
+/** Each state with the kind of its badge, its meaning, and its words if its name does not say enough. */
 const STATES = {
-  paused: ['warn', 'An operator has paused this key'],
+  paused: ['strong', 'An operator has paused this key'],
   halted: ['bad', 'Its oldest message has failed for good, and waits for an operator'],
-  breaker: ['bad', 'Its breaker is open, so it delivers only probes'],
-  retrying: ['', 'Its oldest message waits for a retry'],
-  busy: ['', 'It has as many unacknowledged deliveries as it may'],
-  rate: ['', 'It has reached its rate'],
-  ready: ['good', 'It delivers when it has its turn'],
+  breaker: ['bad', 'Its breaker is open, so it delivers only probes', 'breaker open'],
+  retrying: ['waiting', 'Its oldest message waits for a retry'],
+  busy: ['unacked', 'It has as many unacknowledged deliveries as it may'],
+  rate: ['', 'It has reached its rate', 'at its rate limit'],
+  ready: ['ready', 'It delivers when it has its turn'],
   idle: ['', 'It has no ready messages'],
 };
 
@@ -68,22 +68,23 @@ export function QueueGroups({ vhost, name, flow, changed }) {
     if (sure && await attempt(() => del(address_of(group, '/contents')), (answer) => `${many(answer.message_count, 'message')} purged.`)) reload();
   };
   const columns = [
-    { key: 'key', label: 'Key', cell: (g) => html`<span class="name mono">${g.key}</span>${g.key_base64 && html` <${Badge} kind="given" title="The key is not UTF-8">base64 ${g.key_base64}<//>`}` },
-    { key: 'state', label: 'State', cell: (g) => html`<${Badge} kind=${STATES[g.state][0]} title=${STATES[g.state][1]}>${g.state}<//>` },
+    { key: 'key', label: 'Key', cell: (g) => html`<${Name} to=${!g.key_base64 && g.key && link(['failures'], { vhost, stored_in: name, group: g.key, state: 'any' })}>${g.key}<//>
+      ${g.key_base64 && html` <${Badge} kind="given" title="The key is not UTF-8">base64 ${g.key_base64}<//>`}` },
+    { key: 'state', label: 'State', cell: (g) => html`<${Badge} kind=${STATES[g.state][0]} title=${STATES[g.state][1]}>${STATES[g.state][2] ?? g.state}<//>` },
     { key: 'ready', label: 'Ready', num: true, always: true, cell: (g) => html`<${Count} of=${g.ready} />` },
     { key: 'unacked', label: 'Unacked', num: true, cell: (g) => html`<${Count} of=${g.unacked} />` },
     { key: 'waiting', label: 'Waiting', num: true, cell: (g) => html`<${Count} of=${g.delayed} />` },
     { key: 'exception', label: 'Exception', cell: (g) => exception_text(g.exception) },
     { key: 'act', label: '', num: true, cell: (g) => html`<span class="acts">
         <button class="small" aria-label="Pause or limit ${g.key}" onClick=${() => change(g)}>Pause or limit …</button>
-        <button class="small" aria-label="Purge ${g.key}" onClick=${() => purge(g)}>Purge …</button></span>` },
+        <button class="small danger" aria-label="Purge ${g.key}" onClick=${() => purge(g)}>Purge …</button></span>` },
   ];
   return html`
     <div class="toolbar">
       <div class="filter"><input type="search" data-filter aria-label="Look up a key" placeholder="Look up a whole key  ( / )" value=${search.key ?? ''}
         onInput=${(e) => search_for({ key: e.target.value }, true)} spellcheck=${false} autocomplete="off" /></div>
       <select aria-label="Filter by state" disabled=${key !== ''} onChange=${(e) => search_for({ state: e.target.value }, true)}>
-        ${['', ...Object.keys(STATES)].map((s) => html`<option key=${s} value=${s} selected=${s === state}>${s || 'every state'}</option>`)}
+        ${['', ...Object.keys(STATES)].map((s) => html`<option key=${s} value=${s} selected=${s === state}>${s ? STATES[s][2] ?? s : 'every state'}</option>`)}
       </select>
       <span class="quiet">grouped by <span class="mono name">${flow.effective.group_by}</span></span>
     </div>

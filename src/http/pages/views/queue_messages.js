@@ -1,11 +1,16 @@
-// Getting messages from a queue: to look at them, or to take them away.
+// The ready and the unacknowledged messages of a queue, and getting the oldest ones as a consumer would.
 import { path, post } from '../js/api.js';
 import { confirm, failed } from '../js/dialog.js';
 import { count } from '../js/format.js';
 import { Choice, Text, useForm } from '../js/form.js';
 import { html, useState } from '../js/lib.js';
 import { Empty, Panel } from '../js/parts.js';
-import { MessageCard } from './message.js';
+import { link } from '../js/route.js';
+import { MessageList } from './message_list.js';
+import { MessageTable } from './message_table.js';
+
+/** To count ready messages, a search reads them all. Above this number, the queue's own figure serves. */
+const COUNTED_MAX = 10000;
 
 const MODES = [
   ['ack_requeue_true', 'View: leave them in the queue'],
@@ -19,7 +24,7 @@ const ASKED = {
   reject_requeue_false: ['Dead-letter these messages?', 'They go to the dead-letter exchange, or are lost for good if the queue has none.', 'Dead-letter them'],
 };
 
-export function QueueMessages({ vhost, name, q, done }) {
+function Get({ vhost, name, q, done }) {
   const [v, change] = useForm({ count: '10', mode: 'ack_requeue_true', encoding: 'auto' });
   const [got, set_got] = useState(null);
   const [busy, set_busy] = useState(false);
@@ -47,5 +52,19 @@ export function QueueMessages({ vhost, name, q, done }) {
       <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready).${q.messages_delayed > 0 && ' Messages waiting for retry are in the Waiting tab.'}</p>
     <//>
     ${got && (got.length === 0 ? html`<${Empty}>No messages are ready.<//>`
-      : got.map((m, i) => html`<${MessageCard} key=${i} m=${m} number=${i + 1} />`))}`;
+      : html`<${MessageTable} messages=${got.map((m, i) => ({ ...m, id: i + 1 }))} />`)}`;
 }
+
+/** `ready` leaves out the dead letters that the queue stores. */
+export function QueueMessages({ q, ready, view, ...more }) {
+  const { vhost, name } = q;
+  const to = (search) => link(['queues', vhost, name], search);
+  if (view === 'get') return html`<${Get} vhost=${vhost} name=${name} q=${q} done=${more.changed} />`;
+  return html`
+    <p class="lead quiet">The newest come first. <a href=${to({ tab: 'messages', view: 'get' })}>Get, remove or reject the oldest</a></p>
+    <${MessageList} ...${more} vhost=${vhost} fixed=${{ queue: name, state: 'ready', unacked: 'false' }} with_causes=${false} known=${ready > COUNTED_MAX && { ready }}
+      empty=${ready < q.messages_ready ? html`This queue has only <a href=${to({ tab: 'dead', view: 'held' })}>dead letters</a>.` : 'No messages are ready.'} />`;
+}
+
+export const QueueUnacked = ({ q, ...more }) => html`
+  <${MessageList} ...${more} vhost=${q.vhost} fixed=${{ queue: q.name, state: 'unacked' }} with_causes=${false} empty="No consumer is working on a message." />`;

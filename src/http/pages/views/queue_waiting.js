@@ -14,7 +14,7 @@ const to_of = (row) => row.to ?? row.to_ms ?? from_of(row) + 1;
 /** The API gives rows of one width and leaves empty ones out; bars want all of them. */
 function bars_of(rows) {
   if (!rows?.length) return { times: [], values: [] };
-  const width = Math.max(1, to_of(rows[0]) - from_of(rows[0]));
+  const width = Math.max(1000, to_of(rows[0]) - from_of(rows[0]));
   const first = from_of(rows[0]);
   const steps = Math.min(400, Math.round((from_of(rows[rows.length - 1]) - first) / width) + 1);
   const values = new Array(steps).fill(0);
@@ -27,16 +27,16 @@ function bars_of(rows) {
 
 function DueChart({ data }) {
   const bars = useMemo(() => bars_of(data.histogram), [JSON.stringify(data.histogram)]);
-  return html`<${Chart} title=${`Messages coming due${bars.width ? `, per ${duration(bars.width)}` : ''}`} bars times=${bars.times}
-    lines=${[{ label: 'due', colour: 'c4', values: bars.values }]} say=${count} none="No messages are waiting." />`;
+  // One or two bars say no more than the due times in the list.
+  return bars.times.length > 2 && html`<${Panel}><${Chart} title="Messages coming due, per ${duration(bars.width)}" bars times=${bars.times}
+    lines=${[{ label: 'due', colour: 'waiting', values: bars.values }]} say=${count} /><//>`;
 }
 
 /** The histogram of due times. Read again every few seconds; a page of one row is enough for it. */
 export function Due({ vhost, name }) {
   const live = useLive(query(path`queues/${vhost}/${name}/delayed`, { page: 1, page_size: 1 }));
   if (live.error?.status === 404 || !live.data?.histogram) return null;
-  if (live.data.total_count > 0 && live.data.histogram.length === 0) return null;   // All of them are halted.
-  return html`<${Panel}><${DueChart} data=${live.data} /><//>`;
+  return html`<${DueChart} data=${live.data} />`;
 }
 
 export const QueuePlanned = ({ vhost, name, ...more }) => html`

@@ -41,7 +41,8 @@ export function RedriveFrom({ close, vhost, queue, filter, replay, children }) {
   const names = useLive(path`queues/${vhost}` + '?page=1&page_size=500&columns=name', { every: false });
   const here = path`queues/${vhost}/${queue}/${replay ? 'replay' : 'redrive'}`;
   const limit = Number(v.limit) || undefined;
-  const conditions = filter ?? filter_of(own);
+  // A redrive takes the messages of a framework's error queue only if its filter chooses them.
+  const conditions = { ...filter ?? filter_of(own), ...(!replay && !trash_of(filter) && { stored_in: queue }) };
   const source = html`${trash_of(filter)}<${Name}>${queue}<//>`;
   const target = v.where === 'exchange' ? { exchange: v.exchange, routing_key: v.key || undefined } : { target: v.where === 'origin' ? 'origin' : v.target };
   const body = { ...target, from: point_of(v.from), to: point_of(v.to), filter: conditions, limit };

@@ -9,7 +9,7 @@ import { go, link, route } from '../js/route.js';
 import { List } from '../js/table.js';
 import { Tabs } from '../js/parts.js';
 import { useStore } from '../js/use.js';
-import { RetryRules, edit_rule } from './retry_rules.js';
+import { RetryRules, edit_rule } from '../rules/retry_rules.js';
 import { Preview, RetryFields } from './schedule.js';
 
 // The list is that of the companions: one for each queue that has retries or waiting messages.

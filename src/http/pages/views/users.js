@@ -69,7 +69,7 @@ function Permissions({ user }) {
     { key: 'write', label: 'Write', cell: (p) => mono(p.write) },
     { key: 'read', label: 'Read', cell: (p) => mono(p.read) },
     { key: 'act', label: '', num: true, cell: (p) => html`<span class="acts"><button class="small" aria-label="Change in ${p.vhost}" onClick=${() => edit(p)}>Change …</button>
-        <button class="small" aria-label="Revoke in ${p.vhost}" onClick=${async () => { if (await confirm({ title: `Revoke permissions in ${p.vhost}?`, text: `${user} will lose all permissions in ${p.vhost}, including on open connections.`, action: 'Revoke' })) revoke(p); }}>Revoke …</button></span>` },
+        <button class="small danger" aria-label="Revoke in ${p.vhost}" onClick=${async () => { if (await confirm({ title: `Revoke permissions in ${p.vhost}?`, text: `${user} will lose all permissions in ${p.vhost}, including on open connections.`, action: 'Revoke' })) revoke(p); }}>Revoke …</button></span>` },
   ];
   return html`<${Loaded} live=${live}>${(list) => html`
     ${list.length === 0 ? html`<${Empty}>${user} has no permissions in any vhost.<//>` : html`<${Rows} label="Permissions" columns=${columns} rows=${list} row_key=${(p) => p.vhost} />`}
@@ -100,7 +100,7 @@ export function Users() {
     { key: 'password', label: 'Password', cell: (u) => (u.password_hash ? 'set' : html`<span class="quiet">none</span>`) },
     { key: 'act', label: '', num: true, cell: (u) => html`<span class="acts"><button class="small" aria-label="Permissions of ${u.name}" onClick=${() => rights(u)}>Permissions …</button>
         <button class="small" aria-label="Change ${u.name}" onClick=${() => edit(u)}>Change …</button>
-        <button class="small" aria-label="Delete ${u.name}" onClick=${() => remove(u)}>Delete …</button></span>` },
+        <button class="small danger" aria-label="Delete ${u.name}" onClick=${() => remove(u)}>Delete …</button></span>` },
   ];
   return html`
     <${Title} tools=${html`<button onClick=${() => edit(null)}>Add a user …</button>`}>Users<//>

@@ -66,7 +66,7 @@ export function Vhosts() {
     { key: 'out', label: 'Out /s', sort: 'message_stats.deliver_get_details.rate', num: true, cell: (v) => html`<${Rate} of=${v.message_stats?.deliver_get_details?.rate ?? 0} />` },
     { key: 'limits', label: 'Limits', cell: (v) => html`<span class="badges">${Object.entries(limits_of(v.name)).map(([key, n]) => html`<${Badge} key=${key}>${key} ${count(n)}<//>`)}</span>` },
     { key: 'act', label: '', num: true, cell: (v) => may().administrator && html`<span class="acts"><button class="small" aria-label="Change ${v.name}" onClick=${() => edit(v)}>Change …</button>
-        <button class="small" aria-label="Delete ${v.name}" onClick=${() => remove(v)}>Delete …</button></span>` },
+        <button class="small danger" aria-label="Delete ${v.name}" onClick=${() => remove(v)}>Delete …</button></span>` },
   ];
   return html`
     <${Title} tools=${may().administrator && html`<button onClick=${() => edit(null)}>Add a vhost …</button>`}>Vhosts<//>

@@ -6,11 +6,11 @@ import { count, many } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
-import { RecentChanges } from './audit.js';
-import { useVhosts } from './exchanges.js';
+import { RecentChanges } from '../views/audit.js';
+import { useVhosts } from '../views/exchanges.js';
 import { Coverage, Skipped } from './rule_coverage.js';
 import { DEAD_LETTER_KEY, DeadLetterField, FLOW_KEYS, FlowFields, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY,
-  filled_in, flow_texts, retry_texts, retry_values, setting_text } from './schedule.js';
+  filled_in, flow_texts, retry_texts, retry_values, setting_text } from '../views/schedule.js';
 
 const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
 
@@ -19,6 +19,15 @@ const APPLY_TO = [['queues', 'all queues'], ['work_queues', 'work queues'], ['cl
 const LISTED_KEYS = [['except', 'Except'], ...RETRY_KEYS, DEAD_LETTER_KEY, ...FLOW_KEYS];
 /** The form begins with these settings and those that have a value. */
 const MAIN_KEYS = ['min', 'multiplier', 'max', 'limit'];
+
+const PATIENT = { min: '5s', multiplier: '3', max: '6h', limit: '20', jitter: '20' };
+/** What a new rule can begin with: a name, what it is for, and the texts of its retry and flow settings. */
+const PRESETS = [
+  ['Brief faults', '8 attempts in 2 minutes', { ...SUGGESTED_RETRY, limit: '7' }, {}],
+  ['Long outages', '3 days, with a breaker', PATIENT, { breaker_failures: '5', isolate_suspects: 'true' }],
+  ['In order', 'one at a time for each key', SUGGESTED_RETRY, { group_by: 'routing-key', group_order: 'keep' }],
+  ['Fair turns', 'no tenant blocks the rest', SUGGESTED_RETRY, { group_by: 'header:tenant' }],
+];
 
 const has_any = (rule, keys) => keys.some(([key]) => rule?.[key] !== undefined);
 
@@ -48,13 +57,21 @@ function Edit({ close, vhost, rule }) {
   const vhosts = useVhosts();
   const [v, change] = useForm({ vhost: rule?.vhost ?? vhost, name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0),
     'apply-to': rule?.['apply-to'] ?? 'queues' });
-  const [texts, change_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
-  const [flow, change_flow] = useForm(flow_texts(rule));
+  const [texts, change_texts, set_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
+  const [flow, change_flow, set_flow] = useForm(flow_texts(rule));
   const [has, change_has] = useForm({ retries: !rule || has_any(rule, RETRY_KEYS), flow: has_any(rule, FLOW_KEYS) });
   const [dead, set_dead] = useState(rule?.dead_letter_queue ?? '');
   const [except, set_except] = useState(rule?.except?.join('\n') ?? '');
   const [all, set_all] = useState(false);
   const shown = (keys) => keys.filter(([key]) => all || key in texts || key in flow || (MAIN_KEYS.includes(key) && !texts.delays));
+  const [preset, set_preset] = useState('');
+  const begin_with = (name, retries, flows) => {
+    set_preset(name);
+    set_texts(retries);
+    set_flow(flows);
+    change_has({ retries: true, flow: has_any(flows, FLOW_KEYS) });
+    set_dead(dead || 'failed-messages');
+  };
   const review = async () => {
     const wanted = { ...v, priority: Number(v.priority), dead_letter_queue: dead.trim() || undefined,
       except: except ? except.split('\n').filter(Boolean) : undefined,
@@ -75,6 +92,8 @@ function Edit({ close, vhost, rule }) {
           hint="a regular expression such as ^orders; an empty one matches every queue" />
         <${DeadLetterField} value=${dead} onChange=${set_dead} />
       </div>
+      ${!rule && html`<div class="presets" role="group" aria-label="Presets">${PRESETS.map(([name, hint, retries, flows]) => html`
+        <button key=${name} type="button" aria-pressed=${name === preset} onClick=${() => begin_with(name, retries, flows)}><b>${name}</b> <span class="hint">${hint}</span></button>`)}</div>`}
       <${Check} label="show all settings" value=${all} onChange=${set_all} />
       ${all && html`
         <div class="row">
@@ -85,7 +104,7 @@ function Edit({ close, vhost, rule }) {
         <${Area} label="Except" rows="2" value=${except} onChange=${set_except} hint="queues to leave out, one name on each line" />
         <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
         <${Check} label="flow settings" hint="order, turns, rates, a breaker, suspects, due times and deadlines" value=${has.flow} onChange=${(on) => change_has({ flow: on })} />`}
-      ${has.flow && (all || !has.retries) && html`<fieldset class="inset"><legend>Flow</legend><${FlowFields} values=${flow} change=${change_flow} keys=${shown(FLOW_KEYS)} /></fieldset>`}
+      ${has.flow && (all || preset || !has.retries) && html`<fieldset class="inset"><legend>Flow</legend><${FlowFields} values=${flow} change=${change_flow} keys=${shown(FLOW_KEYS)} /></fieldset>`}
       ${has.retries && html`<fieldset class="inset"><legend>Retries</legend>
         <${RetryFields} values=${texts} change=${change_texts} needs_min keys=${shown(RETRY_KEYS)} />
         <${Preview} texts=${texts} />
@@ -138,7 +157,7 @@ export function RetryRules({ vhost, list }) {
     { key: 'skipped', label: 'Skipped', num: true, title: 'Matching queues on which the rule, or one of its settings, has no effect',
       cell: (r) => html`<${QueueCount} of=${r.skipped.length} label="skipped by ${r.name}" show=${() => show_skipped(r)} />` },
     { key: 'act', label: '', num: true, cell: (r) => writes && html`<span class="acts"><button class="small" aria-label="Change ${r.name}" onClick=${() => edit(r)}>Change …</button>
-        <button class="small" aria-label="Remove ${r.name}" onClick=${() => remove(r)}>Remove …</button></span>` },
+        <button class="small danger" aria-label="Remove ${r.name}" onClick=${() => remove(r)}>Remove …</button></span>` },
   ];
   return html`
     <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns} live_out=${list}
