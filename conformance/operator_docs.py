@@ -52,7 +52,7 @@ OTHER_NAMES = {
     "job_arguments", "job_override", "job_settings",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
-    "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "old_bindings",
+    "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "old_bindings", "error_queue",
     "close_breakers", "connection_name", "dead_letter", "finish_upgrade", "hand_over",
 }
 ADD_LINKS = """tarrymqctl add_shovel s --src-exchange amq.topic --src-exchange-key a --dest-queue b

@@ -29,6 +29,11 @@ void TableWriter::erase(std::string_view name) {
   entries_.erase(std::remove_if(entries_.begin(), entries_.end(), is_named), entries_.end());
 }
 
+void TableWriter::erase_prefixed(std::string_view prefix) {
+  const auto has_prefix = [prefix](const Entry& one) { return one.field.name.starts_with(prefix); };
+  entries_.erase(std::remove_if(entries_.begin(), entries_.end(), has_prefix), entries_.end());
+}
+
 size_t TableWriter::size() const {
   size_t bytes = sizeof(uint32_t);
   for (const auto& [field, number] : entries_) {

@@ -1,7 +1,7 @@
 #include <nlohmann/json.hpp>
 
 #include "fuzz/fuzz_support.h"
-#include "queue/flow/json_field.h"
+#include "queue/core/json_field.h"
 #include "tarrymq/runtime/value_range.h"
 #include "tarrymq/runtime/whole_number.h"
 

@@ -27,6 +27,7 @@ class TableWriter {
   }
   /// Removes every entry of that name.
   void erase(std::string_view name);
+  void erase_prefixed(std::string_view prefix);
 
   /// Returns how many bytes encode() appends.
   size_t size() const;

@@ -152,7 +152,8 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     round->queues = std::move(queues);
     round->ask = [this](const Handle& queue, auto done) {
       if (outcome_.at_ms == 0) set_limit_in_time();
-      queue->search({.filter = order_.filter, .counts_last_attempts = true}, std::move(done));
+      queue->search({.filter = order_.filter, .counts_last_attempts = true, .act = order_.act},
+                    std::move(done));
     };
     round->take = [this](const Handle& queue, const SearchResult& found) { plan(queue, found); };
     round->done = [self = shared_from_this()] {
@@ -181,6 +182,9 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     if (has_failed(*queue, found.error)) add_problem(outcome_.problems, found.error->text);
     if (found.error) return;
     add_counts(outcome_.matched, found.counts);
+    outcome_.left.unnamed += found.left.unnamed;
+    outcome_.left.without_origin += found.left.without_origin;
+    outcome_.left.doubtful += found.left.doubtful;
     const uint64_t waiting = found.counts.waiting + found.counts.planned;
     if (waiting > 0) steps_.push_back({queue, false, waiting});
     if (found.counts.dead > 0) steps_.push_back({queue, true, found.counts.dead, found.origins});

@@ -280,6 +280,41 @@ bool ShardDesk::is_limited_by_accident(const QueueIdentity& queue, std::string_v
   return entry && shares_limit_with_sources(*vhost, *entry, key);
 }
 
+std::vector<std::string> ShardDesk::queues_behind(const std::string& vhost_name,
+                                                  std::string_view exchange,
+                                                  std::string_view routing_key, ByteSpan header) {
+  constexpr size_t kNamedMax = 256;
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto vhost = core_.registry.find_vhost(vhost_name);
+  if (!vhost) return {};
+  const auto parsed = PropertiesView::parse(header);
+  const PropertiesView properties = parsed ? *parsed : PropertiesView();
+  std::vector<std::string_view> more;
+  (void)append_sender_keys(properties, false, more);
+  VhostWalk lookup(*vhost);
+  walk_route(lookup, {exchange, routing_key, more, properties.headers, &properties, true}, walked_);
+  if (walked_.queues.size() > kNamedMax) return {};
+  std::vector<std::string> names;
+  for (const QueueId id : walked_.queues) {
+    const auto found = vhost->by_id.find(id);
+    if (found == vhost->by_id.end()) continue;
+    const QueueIdentity& queue = found->second->identity;
+    names.push_back(queue.type == QueueType::stream ? "" : queue.name);
+  }
+  return names;
+}
+
+bool ShardDesk::writers_may_use(const std::string& vhost_name, std::string_view exchange,
+                                std::string_view queue) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto vhost = core_.registry.find_vhost(vhost_name);
+  return vhost && (exchange.empty() || std::ranges::all_of(vhost->rights, [&](const auto& user) {
+                     const Rights& may = user.second;
+                     return !may.write.matches(exchange) || may.write.matches("amq.default") ||
+                            may.read.matches(queue);
+                   }));
+}
+
 TrashKeeper* ShardDesk::trashes() { return core_.trashes.get(); }
 
 void ShardDesk::store_places(QueueId stream, std::vector<StreamPlace> changed,

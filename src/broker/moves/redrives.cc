@@ -173,7 +173,7 @@ void Redrives::count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
       return answer(deleted ? PeerError::not_found(reason) : PeerError::soft(506, reason));
     }
     RedriveStarted counted{0, progress->matched.load(), {}, {}};
-    if (counted.matched == 0) counted.reason = reason;
+    if (reason != "dry run") counted.reason = reason;
     {
       std::shared_lock lock(core_.registry.mutex);
       const auto found = core_.registry.find_vhost(vhost);
@@ -238,7 +238,8 @@ void Redrives::ended(uint64_t id, const std::string& state, std::string reason) 
     entry.info.finished_ms = core_.clock.system_now().floor_ms();
     copy = entry;
   }
-  log_for("broker")->info("redrive {} of {} {}: {} of {} moved: {}", id,
+  log_for("broker")->info("{} {} of {} {}: {} of {} moved: {}",
+                          copy.info.request.replay ? "replay" : "redrive", id,
                           queue_named(copy.info.queue, copy.info.vhost), state, copy.info.moved,
                           copy.info.matched, copy.info.reason);
   store(copy, [this, id] { end_stored(id); });

@@ -149,6 +149,7 @@ std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome)
   const std::string text =
       matches_text(matched) +
       places_text(outcome.failed_in, matched.planned > 0 ? "are or failed" : "failed");
+  if (matched.taken() == 0 && !outcome.left.text().empty()) return "No message is taken.";
   if (matched.taken() == 0) return text + why_no_match(order.filter, outcome.unreadable);
   if (order.act == WaitingAct::redeliver) return text + retry_text(order, matched);
   if (order.act == WaitingAct::postpone)
@@ -209,15 +210,16 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
                   Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
                   if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
                   if (matched.planned > 0) counts["planned"] = matched.planned;
-                  return Response::json({{"matched", std::move(counts)},
-                                         {"last_attempt", matched.last_attempt},
-                                         {"summary", summary_of(order, outcome)},
-                                         {"at", day.from_broker_ms(outcome.at_ms)},
-                                         {"affected", outcome.affected},
-                                         {"failed", outcome.failed},
-                                         {"queues", outcome.queues},
-                                         {"redrives", outcome.redrives},
-                                         {"problems", outcome.problems}});
+                  return Response::json(
+                      {{"matched", std::move(counts)},
+                       {"last_attempt", matched.last_attempt},
+                       {"summary", summary_of(order, outcome) + outcome.left.text()},
+                       {"at", day.from_broker_ms(outcome.at_ms)},
+                       {"affected", outcome.affected},
+                       {"failed", outcome.failed},
+                       {"queues", outcome.queues},
+                       {"redrives", outcome.redrives},
+                       {"problems", outcome.problems}});
                 }));
 }
 

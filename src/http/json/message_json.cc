@@ -116,6 +116,7 @@ ShownMessage shown_stored(WaitingMessage& message, bool base64) {
   out.erase("redelivered");
   out.erase("message_count");
   out["payload_bytes"] = message.body_bytes;
+  out["task"] = message.task.empty() ? Json() : Json(message.task);
   out["last_error"] = message.last_error.empty() ? Json() : Json(message.last_error);
   return shown;
 }

@@ -5,6 +5,7 @@
 #include "queue/failures/attempt_history.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/queue/dead_letter_sink.h"
 #include "tarrymq/retry/cause.h"
 
 namespace tarry {
@@ -45,13 +46,13 @@ Fetch MessageFacts::load(Lane& lane, const SegmentView& segment, Position positi
   return Fetch::ok;
 }
 
-void MessageFacts::describe_ready(Lane& lane, const Fetched& read) {
+void MessageFacts::describe_ready(Lane& lane, const Fetched& read, bool with_fault) {
   fetched = read;
   stored_error_ = read.has_error ? lane.log->park_error(read.position) : std::string();
-  describe(Standing::ready);
+  describe(Standing::ready, with_fault);
 }
 
-void MessageFacts::describe(Standing standing) {
+void MessageFacts::describe(Standing standing, bool with_fault) {
   const RecordView& record = fetched.record;
   std::string malformed;
   if (record.header.empty() || !PropertiesView::parse_into(record.header, properties, malformed))
@@ -78,8 +79,43 @@ void MessageFacts::describe(Standing standing) {
           : is_letter                     ? letter_state(home_)
           : standing == Standing::out     ? MessageState::unacked
                                           : MessageState::ready;
+  fault.reset();
+  // A framework publishes its faults, so one that the broker has moved here was sent on to work.
+  if (with_fault && properties.has_fault && record.birthmark == 0 && keeps_dead_letters(home_) &&
+      (state == MessageState::ready || state == MessageState::unacked))
+    describe_fault();
+  if (is_letter && error.empty() &&
+      (death.reason == "rejected" || death.reason == "delivery_limit"))
+    error = stored_error_ = dramatiq_trace(record);
   queue = has_died() ? death.queue : home_.identity.name;
   reason = has_died() ? death.reason : std::string_view();
+}
+
+void MessageFacts::describe_fault() {
+  fault = read_fault(home_, fetched.record, properties.headers);
+  if (!fault) return;
+  const std::string& origin = fault->origin.empty() ? home_.identity.name : fault->origin;
+  const RouteParts route = fault->route.value_or(RouteParts{"", fault->origin});
+  death = {origin, kFaultReason, route.exchange, route.routing_key, fault->retries};
+  error = fault->error;
+  state = MessageState::dead;
+}
+
+bool MessageFacts::stays(bool is_named, bool goes_to_origin, FaultsLeft& left) {
+  if (!fault || (is_named && !goes_to_origin)) return false;
+  if (!is_named || fault->origin.empty()) {
+    ++(is_named ? left.without_origin : left.unnamed);
+    return true;
+  }
+  // Otherwise anybody could have an operator's retry carry a message into any queue.
+  constexpr size_t kCredibleMax = 1000;
+  if (credible_.size() == kCredibleMax) credible_.clear();
+  const std::string_view exchange = split_route(fetched.record.route).exchange;
+  const auto [known, is_new] = credible_.try_emplace(make_route(exchange, fault->origin));
+  if (DeadLetterSink* sink = home_.letter_sink(); is_new && sink)
+    known->second = sink->writers_may_use(home_.identity.vhost, exchange, fault->origin);
+  if (!known->second) ++left.doubtful;
+  return !known->second;
 }
 
 /// Returns true if the message has died in this very queue before.
@@ -134,6 +170,10 @@ uint64_t MessageFacts::failed_attempts() const {
 }
 
 uint64_t MessageFacts::failed_ms() const {
+  if (fault && fault->time_of_day_ms) {
+    if (!day_) day_ = TimeOfDayMeter().read(home_.shard.clock());
+    return std::min(day_->to_broker_ms(*fault->time_of_day_ms), fetched.record.published_ms);
+  }
   if (has_died()) return fetched.record.published_ms;
   const uint64_t time_of_day_ms = last_attempt_time(attempts);
   if (time_of_day_ms == 0) return 0;

@@ -1,10 +1,12 @@
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
 
 #include "queue/core/queue_context.h"
+#include "queue/failures/frameworks.h"
 #include "queue/ready/lane.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/queue/failures.h"
@@ -30,11 +32,11 @@ class MessageFacts {
   Fetch load(Lane& lane, const SegmentView& segment, Position position, bool with_record,
              bool alone = false);
   /// Does the same for a ready message that the caller has read.
-  void describe_ready(Lane& lane, const Fetched& read);
+  void describe_ready(Lane& lane, const Fetched& read, bool with_fault);
   /// Does the same for a message of a stream.
   void describe_stored(const Fetched& read) {
     fetched = read;
-    describe(Standing::ready);
+    describe(Standing::ready, false);
   }
 
   bool has_died() const { return state == letter_state(home_); }
@@ -48,6 +50,8 @@ class MessageFacts {
   uint64_t failed_ms() const;
   /// Returns how many bytes were read, for the budget.
   uint64_t bytes() const;
+  /// Returns true, and counts it, if an action must leave this message because it is a fault.
+  bool stays(bool is_named, bool goes_to_origin, FaultsLeft& left);
 
   MessageState state = MessageState::ready;
   std::string_view queue, reason;  // of its death if it is dead; else the queue's name and ""
@@ -60,19 +64,22 @@ class MessageFacts {
     std::string_view queue, reason, exchange, routing_key;
     std::optional<int64_t> delivery_count;
   } death;
+  std::optional<Fault> fault;  // If it is set, `death` comes from it.
 
  private:
   struct Naming {
     std::string error, line, cause, id;
     std::string_view without_text;
   };
-  void describe(Standing standing);
+  void describe(Standing standing, bool with_fault = true);
+  void describe_fault();
   bool read_deaths(ByteSpan history);
   const Naming& name_cause();
 
   const QueueContext& home_;
   mutable std::optional<TimeOfDay> day_;
   std::string stored_error_;
+  std::map<std::string, bool> credible_;  // by the exchange and the origin of a fault
   Naming naming_;     // of the previous error, which is often the next one too
   Position next_{};   // the record after the one that was read last
   uint8_t lane_ = 0;  // of that record

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "queue/flow/json_field.h"
+#include "queue/core/json_field.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"

@@ -72,7 +72,7 @@ std::optional<MessageKey> MessageKey::parse(std::string_view text) {
 }
 
 std::string RedrivePlan::text() const {
-  std::string out;
+  std::string out = has_faults ? "0" : "";
   append_hex(out, matched, ';');
   for (const End& end : ends) {
     const auto append = [&](const Position& position) {
@@ -90,6 +90,7 @@ std::optional<RedrivePlan> RedrivePlan::parse(const std::string& text) {
   std::string_view rest = text;
   RedrivePlan plan;
   if (!take_hex(rest, ';', plan.matched)) return std::nullopt;
+  plan.has_faults = plan.matched > 0 && text.starts_with('0');
   while (!rest.empty()) {
     End end;
     if (!take_hex(rest, '-', end.lane) || !take_hex(rest, '-', end.last.segment) ||

@@ -158,9 +158,11 @@ bool facts_match(const MessageFilter& filter, const QueueContext& queue, Message
                    failed_ms > 0 ? failed_ms : record.published_ms);
 }
 
-MessageMatcher::MessageMatcher(const QueueParts& parts, const MessageFilter& filter)
+MessageMatcher::MessageMatcher(const QueueParts& parts, const MessageFilter& filter,
+                               std::optional<WaitingAct> act)
     : parts_(parts),
       filter_(filter),
+      act_(act),
       needs_content_(filter.header || filter.exchange || filter.routing_key || filter.message_id ||
                      filter.correlation_id || filter.group || filter.body || filter.text),
       facts_(parts.queue) {}
@@ -189,6 +191,7 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
         !is_equal(filter_.reason, cause->reason))
       return Fetch::none;
     origin_ = cause->queue;
+    with_record |= act_ && cause->reason == kFaultReason;
     if (!with_record && !needs_content_ && !filter_.error && (waits || !has_bounds(filter_)) &&
         filter_.allows(state) && is_equal(filter_.stored_in, queue.identity.name))
       return Fetch::ok;
@@ -202,7 +205,10 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
   const bool in_state = state == MessageState::ready
                             ? !facts_.has_died() && !is_in_companion(facts_.state)
                             : facts_.state == state;
-  return in_state && facts_match(filter_, queue, facts_) ? Fetch::ok : Fetch::none;
+  if (!in_state || !facts_match(filter_, queue, facts_)) return Fetch::none;
+  const bool stays =
+      act_ && facts_.stays(names_faults(filter_), act_ == WaitingAct::redeliver, left_);
+  return stays ? Fetch::none : Fetch::ok;
 }
 
 RecordWalk::Next WaitingSieve::enter(const SegmentView& segment) {

@@ -20,7 +20,8 @@ bool facts_match(const MessageFilter& filter, const QueueContext& queue, Message
 /// Checks messages against a filter, and reads as little of each as it can.
 class MessageMatcher {
  public:
-  MessageMatcher(const QueueParts& parts, const MessageFilter& filter);
+  MessageMatcher(const QueueParts& parts, const MessageFilter& filter,
+                 std::optional<WaitingAct> act = {});
 
   /// Returns `ok` if the message is in `state` and matches, and `none` if not. With `with_record`,
   /// facts() then has all about it.
@@ -31,10 +32,14 @@ class MessageMatcher {
   std::string_view origin() const { return origin_; }
   /// Returns true if entry_matches() is all that a waiting message needs.
   bool entry_decides() const;
+  /// Returns what did not match only because `act` would leave it.
+  const FaultsLeft& left() const { return left_; }
 
  private:
   const QueueParts parts_;
   const MessageFilter& filter_;
+  const std::optional<WaitingAct> act_;
+  FaultsLeft left_;
   const bool needs_content_;
   MessageFacts facts_;
   std::string_view origin_;

@@ -31,6 +31,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
       if (!result_.error) return false;
     }
     queue_.schedule();  // Other jobs may wait for their turn to scan.
+    result_.left = matcher_.left();
     done_(std::move(result_));
     return true;
   }
@@ -282,7 +283,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   const QueueParts parts_;
   const SearchQuery query_;
   const std::function<void(SearchResult)> done_;
-  MessageMatcher matcher_{parts_, query_.filter};
+  MessageMatcher matcher_{parts_, query_.filter, query_.act};
   Stage stage_ = Stage::dead;
   SearchResult result_;
   std::map<MessageKey, DueEntry> page_;  // Only a waiting message has more than its place there.

@@ -62,6 +62,7 @@ bool Redriving::step() {
       case State::last_barrier:
         if (!durable_) return false;
         state_ = State::done;
+        if (const std::string left = faults_left_.text(); !left.empty()) reason_ += "." + left;
         events_.ended(end_, reason_);
         return true;
       case State::done:
@@ -213,14 +214,29 @@ Fetch Redriving::next(Candidate& out) {
 bool Redriving::match(const Candidate& candidate) {
   if (!id_matches(order_.filter, queue_.id, candidate.lane->number, candidate.fetched.position))
     return false;
-  facts_.describe_ready(*candidate.lane, candidate.fetched);
+  // The plan of an older release has not counted any faults, whatever its filter.
+  facts_.describe_ready(*candidate.lane, candidate.fetched, !has_plan() || plan_.has_faults);
+  FaultsLeft left = faults_left_;
+  if (facts_.fault) {
+    const bool has_target = !order_.target.empty();
+    if (facts_match(order_.filter, queue_, facts_) &&
+        !facts_.stays(names_faults(order_.filter) || (has_target && order_.filter.terms().empty()),
+                      !has_target && !order_.discard, left)) {
+      plan_.has_faults = true;
+      return true;
+    }
+    // It may still match as an ordinary message.
+    facts_.describe_ready(*candidate.lane, candidate.fetched, false);
+  }
   // A redrive also takes messages that came with their x-death from another broker.
   facts_.queue = facts_.death.queue;
   facts_.reason = facts_.death.reason;
-  if (!facts_match(order_.filter, queue_, facts_)) return false;
-  if (queue_.is_trash()) return true;
   // A message that died in this very queue has nowhere to go back to.
-  return !order_.target.empty() || (!facts_.queue.empty() && facts_.queue != queue_.identity.name);
+  const bool has_way = queue_.is_trash() || !order_.target.empty() ||
+                       (!facts_.queue.empty() && facts_.queue != queue_.identity.name);
+  if (has_way && facts_match(order_.filter, queue_, facts_)) return true;
+  if (state_ == State::find) faults_left_ = left;
+  return false;
 }
 
 void Redriving::count_match(const Candidate& candidate) {
@@ -297,6 +313,7 @@ void Redriving::discard(Candidate& candidate) {
 std::string Redriving::why_nothing() const {
   if (progress_->skipped.load(std::memory_order_relaxed) == 0)
     return queue_.is_trash() ? "the trash is empty" : "the queue has no ready messages";
+  if (!faults_left_.text().empty()) return "there is nothing to move";
   if (!order_.filter.terms().empty()) return "no message matches the filter";
   return "no message has an x-death header from another queue, so none has an origin to go back "
          "to; name a target";
@@ -374,7 +391,11 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
     priority = view->priority;
     TableWriter headers(view->headers);
     headers.erase("x-delivery-count");
-    if (candidate.fetched.has_error && !facts_.error.empty())
+    // Any other target may only be a place to keep it.
+    if (facts_.fault && (facts_.fault->origin == flight.target ||
+                         (facts_.fault->origin.empty() && names_faults(order_.filter))))
+      erase_fault(headers, order_.reset_budget);
+    if (candidate.fetched.has_error && !facts_.error.empty() && !facts_.fault)
       headers.set_text("x-last-error", facts_.error);
     // The delay is over, so the exchange routes the message at once.
     if (!queue_.identity.holds_for.empty()) {
@@ -423,9 +444,11 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
   progress_->failed.fetch_add(1, std::memory_order_relaxed);
   const bool missing =
       result == DeadLetterResult::no_route || result == DeadLetterResult::no_exchange;
-  std::string why =
-      missing ? "does not exist" : "refuses the messages because it is full or the disk is full";
-  if (!missing && queue_.is_trash()) {
+  std::string why = missing ? "does not exist"
+                    : result == DeadLetterResult::no_room
+                        ? "refuses the messages because the disk is full"
+                        : "refuses the messages because it is full";
+  if (result == DeadLetterResult::refused && queue_.is_trash()) {
     why += "; make room or raise its limit, or move them to another queue with: " +
            trash_move_remedy(queue_.identity.vhost, queue_.identity.name);
   }

@@ -91,6 +91,7 @@ class Redriving final : public QueueJob {
   State state_ = State::find;
   bool cancel_waits_ = false;
   MessageFacts facts_{queue_};
+  FaultsLeft faults_left_;
   RedrivePlanner planner_;
   RedrivePlan plan_;
   RedriveTargets targets_;  // of a dry run

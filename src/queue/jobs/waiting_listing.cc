@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "queue/failures/frameworks.h"
 #include "tarrymq/amqp/route.h"
 
 namespace tarry {
@@ -30,6 +31,7 @@ void copy_content(const RecordView& record, uint64_t payload_bytes, WaitingMessa
   message.exchange = names.exchange;
   message.routing_key = names.routing_key;
   message.header = as_text(record.header);
+  message.task = task_name(record);
   message.body_bytes = record.body.size();
   const uint64_t shown = std::min<uint64_t>(payload_bytes, record.body.size());
   message.body = as_text(record.body.bytes()).substr(0, shown);

@@ -154,7 +154,10 @@ void Replay::copy_some() {
          (exchange ? "exchange '" + *exchange : "queue '" + failure->routing_key) + "' in vhost '" +
              parts_.queue.identity.vhost + "' " +
              (missing ? "does not exist"
-                      : "refuses the messages because a queue is full or the disk is full"));
+              : failure->result == DeadLetterResult::no_room
+                  ? "refuses the messages because the disk is full"
+              : exchange ? "refuses the messages because a queue is full"
+                         : "refuses the messages because it is full"));
   } else if (all_sent && copier_->landed()) {
     stop(RedriveEnd::completed,
          place()->count >= order_.limit.value_or(UINT64_MAX)

@@ -1,4 +1,4 @@
-#include "queue/flow/json_field.h"
+#include "queue/core/json_field.h"
 
 #include <nlohmann/json.hpp>
 

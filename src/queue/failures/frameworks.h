@@ -1,0 +1,41 @@
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "queue/core/queue_context.h"
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
+#include "tarrymq/amqp/table_writer.h"
+#include "tarrymq/queue/message_filter.h"
+
+// Reads what frameworks write into their messages (retry-spec 51).
+namespace tarry {
+
+inline constexpr std::string_view kFaultReason = "error_queue";
+
+/// What MassTransit, Spring or NServiceBus says about a message that it has published to an error
+/// queue. The views point into the record.
+struct Fault {
+  std::string origin;  // "" if it cannot be known
+  std::string error;
+  std::optional<RouteParts> route;  // by which it reached its origin
+  std::optional<uint64_t> time_of_day_ms;
+  std::optional<int64_t> retries;
+};
+
+/// Requires PropertiesView::has_fault. Returns nothing for a message that is at work again.
+std::optional<Fault> read_fault(const QueueContext& home, const RecordView& record,
+                                ByteSpan headers);
+/// Removes what a framework has added to `headers`, and with `counts` also its count of retries.
+void erase_fault(TableWriter& headers, bool counts);
+/// Returns true if an action with this filter takes faults. One that only sweeps by state, time or
+/// attempts does not, because other tools may be in charge of the error queues.
+bool names_faults(const MessageFilter& filter);
+
+/// These return "" if the message has none.
+std::string dramatiq_trace(const RecordView& record);
+std::string task_name(const RecordView& record);
+
+}  // namespace tarry
