@@ -111,6 +111,9 @@ def a_message_is_found_and_shown(shop: Shop) -> None:
     check(shop.run("-q", "find", "order-4")[0].split()[1:5] == ["pay", "dead", "dead", "1"], "the place")
     check(shop.names("find", "order-", "--state", "ready") == ["order-5"], "a narrowed search")
     check(shop.run("find", "absent") == ("", "no message matches\n") and shop.json("find", "absent") == [], "no match")
+    for command in "list_messages", "list_failures", "retry_messages":
+        contains(shop.run(command, "--queue", "pa")[1], "there is no queue 'pa'")
+    check(shop.run("list_messages", "--queue", "mail")[1] == "no message matches\n", "a queue that exists")
     check(not shop.channel.basic_get("mail")[0].redelivered, "the search counted a delivery")
     out, _ = shop.run("show_message", shop.one("order-3")["id"])
     contains(out, "state: waiting", "\n  KeyError: 'CHF'\n", 'File "worker.py"', "\n  body of order-3\n")

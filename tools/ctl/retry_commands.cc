@@ -195,6 +195,7 @@ void list_delayed(Session& session, const std::string& vhost, const DelayedOptio
   std::vector<std::string> columns{"id",         "due_at",      "attempt",
                                    "last_error", "routing_key", "payload"};
   if (session.format() == Format::table) {
+    add_task_column(rows, columns);
     for (Json& row : rows) {
       spell_out_times(row);
       if (row.value("halted", false)) row["due_at"] = "halted";

@@ -62,8 +62,8 @@ void confirm_action(Session& session, const std::string& vhost, const std::strin
   trial["dry_run"] = true;
   const Json plan = session.client().send("POST", path("messages", vhost, action), trial);
   const uint64_t count = matched_in(plan);
+  session.say(text_at(plan, "summary"));
   if (count > 0) {
-    session.say(text_at(plan, "summary"));
     say_problems(session, plan);
     session.confirm(
         [&] { return action + " " + counted(count, "message") + " in vhost '" + vhost + "'"; });
@@ -88,6 +88,7 @@ void act(Session& session, const std::string& vhost, const Action& action, const
               << "\n";
   }
   std::cout.flush();
+  if (matched_in(answer) == 0) name_unknown_queues(session, {vhost}, o.filter);
   if (action.takes_dropped && o.ids.empty() && matched_in(answer) == 0)
     point_to_trash(session, {vhost}, o.filter);
   const auto none_found = [&] {

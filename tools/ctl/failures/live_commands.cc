@@ -251,6 +251,7 @@ class Tail {
       if (number_at(failure, "time") <= since_ms_) continue;
       failure.emplace("event", "failed");
       failure["message_id"] = at_path(message, "properties.message_id");
+      failure["task"] = at_path(message, "task");
       for (const char* field : {"id", "queue", "payload"}) failure[field] = message.at(field);
       const Key key = key_of(message, failure);
       out[key].push_back(std::move(failure));
@@ -291,7 +292,9 @@ class Tail {
     }
     const std::string error = cell(at_path(failure, "error"));
     const std::string name =
-        cell(failure.at(failure.at("message_id").is_null() ? "payload" : "message_id"));
+        cell(failure.at(failure.at("task").is_string() && output_columns() ? "task"
+                        : failure.at("message_id").is_null()               ? "payload"
+                                                                           : "message_id"));
     std::cout << tarry::instant_text(failure.at("time")).substr(output_columns() ? 11 : 0) << "  "
               << cell(failure.at("id")) << "  "
               << (failure.at("queue") == options_.queue ? "" : cell(failure.at("queue")) + "  ")

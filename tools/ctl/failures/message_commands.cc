@@ -91,6 +91,7 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
   if (session.format() == Format::json) return print_object(rows, Format::json);
   if (rows.empty()) {
     session.say(o.filter.empty() ? "no failed messages" : "no failed message matches the filter");
+    name_unknown_queues(session, vhosts, o.filter);
     if (o.filter.contains("state")) point_to_trash(session, vhosts, o.filter);
     return;
   }
@@ -132,6 +133,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
       if (message["stored_in"] == message["queue"]) message["stored_in"] = nullptr;
       if (at_path(message, "halted") == true) message["state"] = "halted";
     }
+    if (shown == 0) add_task_column(messages, columns);
     print_with_errors(session, messages, columns,
                       !session.quiet && shown == 0 && !messages.empty());
     shown += messages.size();
@@ -145,6 +147,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   }
   std::cout.flush();
   if (shown == 0) session.say("no message matches");
+  if (shown == 0) name_unknown_queues(session, vhosts, o.filter);
   if (shown == 0 && !names_state(o.filter, "any")) point_to_trash(session, vhosts, o.filter);
   if (shown == limit && limit != 0 && matched > shown) {
     session.say("these are " + std::to_string(shown) + " of " + std::to_string(matched) +
@@ -174,7 +177,7 @@ void show_message(Session& session, const VhostFilter& vhosts, const ReadOptions
                      (at_path(message, "last_attempt") == true ? ", with one attempt left" : "");
   spell_out_times(message);
   for (const char* key :
-       {"id", "vhost", "queue", "state", "stored_in", "cause", "cause_id", "attempt",
+       {"id", "task", "vhost", "queue", "state", "stored_in", "cause", "cause_id", "attempt",
         "published_at", "failed_at", "due_at", "exchange", "routing_key"}) {
     if (!message[key].is_null()) std::cout << key << ": " << cell(message[key]) << "\n";
   }

@@ -54,6 +54,16 @@ Json find_redrive(Session& session, const VhostFilter& vhosts, const std::string
   return found;
 }
 
+/// The redrive itself can tell only at its end.
+void point_to_faults(Session& session, const std::string& vhost, const std::string& queue) {
+  if (session.quiet || session.format() == Format::json) return;
+  const Json found = session.client().try_get(
+      path("messages", vhost), {{"stored_in", queue}, {"reason", "error_queue"}, {"limit", "0"}});
+  if (const uint64_t count = number_at(found, "matched.dead"); count > 0)
+    session.say("this leaves " + counted(count, "message") +
+                " that a framework has put there, which --reason error_queue selects");
+}
+
 void redrive(Session& session, const std::string& vhost, const RedriveOptions& o, bool is_replay) {
   const std::string at = path("queues", vhost, o.queue) + (is_replay ? "/replay" : "/redrive");
   Json body{{"target", o.target}, {"reset_budget", !o.keep_budget}, {"dry_run", o.dry_run}};
@@ -70,6 +80,8 @@ void redrive(Session& session, const std::string& vhost, const RedriveOptions& o
     filter["stored_in"] = o.queue;
     point_to_trash(session, {vhost}, std::move(filter));
   }
+  if (ready > 0 && !is_replay && !o.dry_run && o.filter.empty() && o.target == "origin")
+    point_to_faults(session, vhost, o.queue);
   if (!o.dry_run) session.confirm([&] { return redrive_plan(session, vhost, o, at, body, ready); });
   const Json answer = session.client().send("POST", at, body);
   if (o.dry_run || !o.wait) return print_object(answer, session.format());
@@ -145,7 +157,9 @@ Json wait_for_redrive(Session& session, const Json& id, uint64_t expected) {
 void require_completed(const Json& redrive) {
   const std::string state = text_at(redrive, "state");
   if (state != "completed")
-    throw Failure{kExitRefused, "the redrive was " + state + ": " + text_at(redrive, "reason")};
+    throw Failure{kExitRefused,
+                  (redrive.contains("from") ? "the replay was " : "the redrive was ") + state +
+                      ": " + text_at(redrive, "reason")};
   if (const uint64_t failed = number_at(redrive, "failed"); failed > 0) {
     throw Failure{kExitRefused,
                   counted(failed, "message") + " did not arrive: " + text_at(redrive, "reason")};

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "ctl/retry_settings.h"
+#include "ctl/terminal.h"
 
 namespace ctl {
 namespace {
@@ -25,7 +26,8 @@ constexpr FilterOption kFilterOptions[] = {
     {"cause", FilterValue::texts,
      "An id or a whole name from list_failures; repeat it for several"},
     {"error", FilterValue::text, "Part of the last error"},
-    {"reason", FilterValue::text, "Why it is dead or dropped, such as rejected or delivery_limit"},
+    {"reason", FilterValue::text,
+     "Why it is dead or dropped, such as rejected, delivery_limit or error_queue"},
     {"attempt_min", FilterValue::number, "At least this many attempts have failed"},
     {"attempt_max", FilterValue::number, "At most this many attempts have failed"},
     {"age_min", FilterValue::duration, "It last failed at least this long ago, such as 30m"},
@@ -129,6 +131,28 @@ void say_problems(const Session& session, const Json& answer) {
 bool names_state(const Json& filter, const char* state) {
   const Json states = at_path(filter, "state");
   return std::find(states.begin(), states.end(), state) != states.end();
+}
+
+void add_task_column(const Json& messages, std::vector<std::string>& columns) {
+  const auto has_task = [](const Json& message) { return at_path(message, "task").is_string(); };
+  if (output_columns() && std::ranges::any_of(messages, has_task))
+    columns.insert(columns.begin() + 1, "task");
+}
+
+void name_unknown_queues(Session& session, const VhostFilter& vhosts, const Json& filter) {
+  if (session.quiet || session.format() == Format::json) return;
+  for (const char* key : {"queue", "stored_in"}) {
+    const std::string name = text_at(filter, key);
+    if (name.empty()) continue;
+    const Json page = session.client().try_get(
+        path_in(vhosts, "queues"), {{"name", name}, {"columns", "name"}, {"page", "1"}});
+    const Json similar = at_path(page, "items");
+    if (!similar.is_array() || number_at(page, "page_count") > 1 ||
+        std::ranges::any_of(similar, [&](const Json& one) { return text_at(one, "name") == name; }))
+      continue;
+    session.say("there is no queue '" + name + "'" +
+                (vhosts.name ? " in vhost '" + *vhosts.name + "'" : ""));
+  }
 }
 
 void point_to_trash(Session& session, const VhostFilter& vhosts, Json filter) {

@@ -51,6 +51,12 @@ std::string error_line(const Json& message);
 /// Returns the state with the reason of a dead or dropped message, as in "dead (expired)".
 std::string state_text(const Json& message);
 
+/// Puts the task after the id if a message has one. A script may count the columns, so only a
+/// terminal gets it.
+void add_task_column(const Json& messages, std::vector<std::string>& columns);
+/// Says so if a filter without matches names a queue that does not exist.
+void name_unknown_queues(Session& session, const VhostFilter& vhosts, const Json& filter);
+
 /// Shows a redrive's progress until it ends, and returns its last status.
 Json wait_for_redrive(Session& session, const Json& id, uint64_t expected);
 /// Throws Failure unless the redrive with this status has completed.
