@@ -168,7 +168,7 @@ check('retries are turned on and off for a queue, and what waits stays visible',
   await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'as-it-is', payload: 'm', payload_encoding: 'string', properties: {} });
   await api.call('POST', `${here}/get`, { count: 1, ackmode: 'reject_requeue_true', encoding: 'auto' });
   await until('the message waits', async () => (await api.call('GET', here)).messages_delayed === 1);
-  await visit(page, base, 'queues?name=as-it-is');
+  await visit(page, base, here);
   await page.locator('.badges').getByText('retries').waitFor();
 
   await visit(page, base, `${here}?tab=retry`);

@@ -38,12 +38,13 @@ function useTargets(vhost, way) {
 const listed = (counts) => Object.entries(counts ?? {}).map(([reason, n]) => `${count(n)} (${REASONS[reason] ?? reason})`).join(', ');
 
 /** Says where the dead letters of a queue go, and whether any were lost on the way. */
-function Way({ vhost, q }) {
+function Way({ vhost, q, causes }) {
   const way = dead_letter_way(q);
   const targets = useTargets(vhost, way);
   const is_direct = way?.exchange === '' && targets.length > 0;
   const target = useLive(is_direct ? path`queues/${vhost}/${targets[0]}?columns=name` : null, { every: false });
   const [sent, dropped] = [q.retry_stats?.dead_lettered, q.retry_stats?.dropped].map(listed);
+  if (!way && !dropped && causes.some((row) => row.reasons?.error_queue)) return html`<p class="quiet lead">The workers' framework has moved these messages to its own error queue.</p>`;
   const loss = !way ? 'This queue has no dead-letter exchange, so its dead letters are dropped. Name a dead-letter queue in a retry rule or an override to keep them.'
     : targets?.length === 0 ? 'No queue is bound to that exchange with a matching key, so dead letters are dropped. Bind a queue to keep them.'
       : is_direct && target.error?.status === 404 && `The queue ${visible(targets[0])} does not exist, so dead letters are ${q.dead_letter_queue ? 'held back' : 'dropped'}. Declare it to keep them.`;
@@ -63,7 +64,7 @@ export function QueueDead({ vhost, name, q, changed }) {
     return html`
       ${held.data.dead > 0 && died.data.dead > 0 && html`<${Tabs} label="Which dead letters" tabs=${[['died', 'Died in this queue'], ['held', 'Stored in this queue']]} now=${view}
         at=${(key) => link(['queues', vhost, name], { tab: 'dead', view: key })} />`}
-      ${view === 'held' ? html`<p class="quiet lead">These dead letters are stored in this queue.</p>` : html`<${Way} vhost=${vhost} q=${q} />`}
+      ${view === 'held' ? html`<p class="quiet lead">These dead letters are stored in this queue.</p>` : html`<${Way} vhost=${vhost} q=${q} causes=${died.data.causes} />`}
       <${MessageList} key=${view} vhost=${vhost} fixed=${{ [view === 'held' ? 'stored_in' : 'queue']: name, state: 'dead' }} changed=${changed}
         empty=${html`${view === 'held' ? 'This queue holds no dead letters.' : 'No dead letters of this queue are stored.'} ${q.messages_ready > 0
           && html`<a href=${link(['failures'], { stored_in: name, vhost, state: 'any' })}>Show all its messages</a>`}`} />`;

@@ -43,21 +43,23 @@ function Trouble({ q, findings, stored }) {
 function Subject({ q, attention, stored }) {
   const findings = attention?.items.filter((item) => item.level === 'action' && item.queue === q.name && item.vhost === q.vhost) ?? [];
   const cause = findings.find((item) => item.cause)?.cause;
+  const is_idle = findings.length + q.messages_ready + q.messages_unacknowledged + q.messages_delayed + q.consumers === 0;
   return html`
     <div class="tagged"><${QueueLink} vhost=${q.vhost} name=${q.name} /><${Trouble} q=${q} findings=${findings} stored=${stored} />
       ${q.state === 'paused' && html` <${Badge} kind="strong">paused<//>`}
       ${q.internal && html` <${Badge} title=${`Waiting messages of ${q.owner}`}>internal<//>`}
-      ${stored > 0 && html` <${Badge} kind="dead">stores ${many(stored, 'dead letter')}<//>`}<${QueueFeatures} queue=${q} /></div>
+      ${stored > 0 && html` <${Badge} kind="dead">stores ${many(stored, 'dead letter')}<//>`}<${QueueFeatures} queue=${q} />
+      <span class="below">${q.type === 'stream' ? `${count(q.messages_ready)} kept` : is_idle && 'idle'}</span></div>
     ${cause && html`<div class="below one-line name" title=${visible(cause)}>${visible(cause)}</div>`}`;
 }
 
-const failed_count = (q, state, n) => html`<a href=${link(['failures'], { queue: q.name, vhost: q.vhost, state })}>${count(n)}</a>`;
+const failed_count = (q, state, n) => html`<a class=${state} href=${link(['failures'], { queue: q.name, vhost: q.vhost, state })}>${count(n)}</a>`;
 const figure = (label, sort, say, value = (q) => q[sort]) => ({ key: label, label, sort, num: true, has: value, cell: (q) => say(value(q)) });
 const moved = (label, key) => figure(label, `message_stats.${key}_details.rate`, rate, (q) => q.message_stats?.[key + '_details']?.rate);
 const only_if_sorted = { has: () => false };
 
 function columns_of([dead, stored], attention) {
-  const ready = (q) => ready_in(q, stored(q));
+  const ready = (q) => (q.type === 'stream' ? 0 : ready_in(q, stored(q)));   // A stream's messages are no backlog.
   const layers = (q) => [[stored(q) > ready(q) ? 'dead' : 'ready', q.messages_ready_details], ['waiting', !q.messages_planned && q.messages_delayed_details]];
   return [
     { key: 'name', label: 'Queue', sort: 'name', cell: (q) => html`<${Subject} q=${q} attention=${attention} stored=${stored(q)} />` },
@@ -65,8 +67,7 @@ function columns_of([dead, stored], attention) {
     { key: 'policy', label: 'Policy', sort: 'policy', ...only_if_sorted, cell: (q) => html`<${Name}>${q.policy}<//>` },
     { key: 'chart', label: 'Backlog', title: 'Ready and waiting messages in the last ten minutes',
       has: (q) => q.type !== 'stream' && layers(q).some(([, details]) => details?.avg > 0), cell: (q) => html`<${SmallChart} layers=${layers(q)} />` },
-    { ...figure('Ready', 'messages_ready'), state: 'ready', has: (q) => q.type === 'stream' || ready(q),
-      cell: (q) => (q.type === 'stream' ? html`<span class="quiet" title="A stream keeps its messages, so they are no backlog">${count(q.messages_ready)} kept</span>` : count(ready(q))) },
+    { ...figure('Ready', 'messages_ready', count, ready), state: 'ready' },
     { ...figure('Oldest', 'oldest_ready_age_ms', duration), has: (q) => ready(q) && q.oldest_ready_age_ms, title: 'The age of the oldest ready message' },
     { ...figure('Unacked', 'messages_unacknowledged', count), state: 'unacked', title: 'Delivered but not yet acknowledged' },
     { ...figure('Waiting', 'messages_delayed'), state: 'waiting', title: 'Rejected and waiting for retry',
