@@ -23,7 +23,7 @@ NAMING = "add_vhost; enable_vhost_deletion_protection; disable_vhost_deletion_pr
 LISTING = """list_queues vhost; list_exchanges vhost; list_bindings vhost; list_consumers queue.vhost; list_connections
 list_channels vhost; list_vhosts; list_permissions; list_topic_permissions; list_policies vhost
 list_operator_policies vhost; list_vhost_limits; list_user_permissions kim; list_redrives; export_definitions -
-list_retry_rules vhost; audit; list_failures; list_messages; find m; export_messages; top
+list_retry_rules vhost; audit; timeline; list_failures; list_messages; find m; export_messages; top
 list_shovels; list_federation_upstreams; list_federation_links"""
 # These run in order, on objects that only the chosen vhost has or that the other vhosts must keep.
 ACTING = """move_from --remove-links

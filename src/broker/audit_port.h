@@ -39,6 +39,8 @@ class AuditPort {
   /// Entries are stored as parameters of this component in the vhost "", which cannot exist. An
   /// older release takes them for the rest of a deleted vhost, so it starts and erases them.
   static constexpr std::string_view kComponent = "tarry-audit";
+  /// The records of RecordOperations are stored in the same way.
+  static constexpr std::string_view kRecordComponent = "tarry-timeline";
 
   virtual ~AuditPort() = default;
   /// Records the change if it is worth an entry, and says whether the answer should wait for that.

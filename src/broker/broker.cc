@@ -18,6 +18,7 @@
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/policies.h"
 #include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/records.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/broker/management/users.h"
@@ -37,6 +38,7 @@ class BrokerImpl final : public Broker {
   BrokerImpl(BrokerOptions options, Store& store, const Clock& clock, std::vector<Shard*> shards)
       : core_(std::move(options), store, clock, std::move(shards)), access_(core_) {
     management_.audit = make_audit_manager(core_);
+    management_.records = make_record_manager(core_);
     management_.users = make_user_manager(core_, *links_);
     management_.permissions = make_permission_manager(core_, *links_);
     management_.vhosts = make_vhost_manager(core_);
@@ -127,6 +129,7 @@ void BrokerImpl::disk_alarm(bool on, const std::string& why) {
   else
     log_for("broker")->info("disk alarm is over");
   core_.connections.set_blocked(on, "low on disk");
+  if (on) management_.records->had_disk_alarm = true;
   if (!on) core_.shards[0]->post([this] { core_.audit->flush(); });
 }
 

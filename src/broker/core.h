@@ -4,6 +4,7 @@
 #include <chrono>
 #include <condition_variable>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -88,6 +89,7 @@ struct Core {
   LoginGuard login_guard{options.login_failures_per_minute};
   LoginBook login_book;
   std::shared_ptr<AuditPort> audit;
+  std::map<std::string, std::string> stored_records;  // until RecordOperations hands them over
 
   std::atomic<uint64_t> connections_opened{0}, connections_closed{0}, queues_created{0},
       queues_redeclared{0}, queues_deleted{0};

@@ -1,7 +1,6 @@
 #include "http/api/api.h"
 
 #include <boost/beast/core/string.hpp>
-#include <ctime>
 #include <utility>
 
 #include "http/api/common.h"
@@ -9,6 +8,7 @@
 #include "http/api/secret_login.h"
 #include "http/json/cluster_view.h"
 #include "http/node/cluster.h"
+#include "http/timeline/recorder.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
@@ -109,7 +109,8 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
       gets_(settings.listings_max),
       searches_(settings.listings_max),
       connections_max_(settings.connections_max),
-      lead_check_(settings.lead_check) {
+      lead_check_(settings.lead_check),
+      recorder_(std::make_unique<Recorder>(context_, settings)) {
   if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
   add_page_routes(router_, context_);
   add_overview_routes(router_, context_);
@@ -142,6 +143,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_permission_routes(router_, context_);
   add_limit_routes(router_, context_);
   add_audit_routes(router_, context_);
+  add_timeline_route(router_, context_, recorder_->incidents());
   add_log_routes(router_, context_);
   add_metrics_routes(router_, context_, Access::monitoring);
   add_process_routes(router_, context_);
@@ -216,37 +218,11 @@ void ManagementApi::admit(Request& head, Admitted done) {
       });
 }
 
-void ManagementApi::sample() {
-  constexpr int64_t kPauseFactor = 100;
-  // A round also waits for other readers and for writers, which is no reason for a longer pause.
-  const auto cpu_ns = [] {
-    timespec time{};
-    ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
-    return int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
-  };
-  const SteadyTime began = stats_now();
-  const int64_t cpu_before_ns = cpu_ns();
-  sample_everything(context_, began);
-  next_sample_ns_ = began.ns + kPauseFactor * (cpu_ns() - cpu_before_ns);
-}
-
-void ManagementApi::sample_in_background() {
-  if (stats_now().ns < next_sample_ns_) return;
-  next_sample_ns_ = INT64_MAX;  // Rounds must not overlap.
-  listing_workers_.post([this] {
-    try {
-      sample();
-    } catch (const std::exception&) {
-      next_sample_ns_ = 0;
-      throw;
-    }
-  });
-}
-
 void ManagementApi::stop_workers() {
   listing_workers_.stop();
   bulk_worker_.stop();
   auditor_.stop();
+  recorder_->stop();
 }
 
 Places* ManagementApi::places_for(Work work) {

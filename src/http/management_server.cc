@@ -2,8 +2,8 @@
 
 #include "http/api/api.h"
 #include "http/server/transport.h"
+#include "http/timeline/recorder.h"
 #include "tarrymq/broker/broker.h"
-#include "tarrymq/broker/management/node.h"
 
 namespace tarry {
 namespace {
@@ -52,13 +52,12 @@ Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
 Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
     HttpSettings settings, Management& management) {
   auto api = std::make_unique<http::ManagementApi>(management, settings);
-  // A sample visits every queue, and the first clients should not wait long for that.
-  constexpr uint64_t kQueuesSampledAtStartMax = 10'000;
-  if (management.node->overview_without_totals().queues <= kQueuesSampledAtStartMax) api->sample();
-  auto transport = http::Transport::start(settings, *api);
+  auto transport = settings.plain || settings.tls != nullptr
+                       ? http::Transport::start(settings, *api)
+                       : http::Transport::start_without_listeners(settings, *api);
   if (!transport) return transport.error();
   http::ManagementApi* const whole = api.get();
-  (*transport)->every(settings.sample_interval_ms, [whole] { whole->sample_in_background(); });
+  (*transport)->every(settings.sample_interval_ms, [whole] { whole->recorder().tick(); });
   auto impl = std::make_unique<Impl>(Impl{std::move(api), std::move(*transport), whole});
   return std::unique_ptr<ManagementServer>(new ManagementServer(std::move(impl)));
 }

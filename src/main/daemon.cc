@@ -9,6 +9,7 @@
 #include "main/machine_memory.h"
 #include "main/part_settings.h"
 #include "main/start_watch.h"
+#include "tarrymq/broker/management/records.h"
 #include "tarrymq/io/listening.h"
 #include "tarrymq/links/links.h"
 #include "tarrymq/runtime/log.h"
@@ -304,7 +305,7 @@ std::string Daemon::finish_import() {
 }
 
 std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
-  if (settings_.http_port != 0 || settings_.https_port != 0) {
+  {  // The server also records the timeline, so it runs even without a port.
     HttpSettings http;
     http.binds = settings_.bind_addresses;
     http.port = static_cast<uint16_t>(settings_.http_port);
@@ -321,6 +322,11 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     http.allowed_hosts = setting_items(settings_.http_allowed_hosts + "," + settings_.bind);
     if (lead_) set_cluster_access(http, settings_, *lead_->control);
     if (!http.plain) http.hsts_s = static_cast<uint32_t>(settings_.https_hsts_s);
+    http.incidents_max = settings_.incidents_max;
+    http.incident_quiet_ms = settings_.incident_quiet_ms;
+    http.incident_exchange = settings_.incident_exchange;
+    http.incident_vhost =
+        settings_.incident_vhost.empty() ? settings_.default_vhost : settings_.incident_vhost;
     auto management = ManagementServer::start(http, *broker_);
     if (!management) return management.error();
     management_ = std::move(*management);
@@ -480,7 +486,10 @@ Operations::Daemon Daemon::hooks() {
 
 void Daemon::watch_memory() {
   MemoryWatch::Hooks hooks;
-  hooks.set_alarm = [this](bool on) { broker_->connections().set_blocked(on, "memory"); };
+  hooks.set_alarm = [this](bool on) {
+    broker_->connections().set_blocked(on, "memory");
+    if (on) broker_->management().records->had_memory_alarm = true;
+  };
   hooks.shed = [this] {
     for (size_t i = 0; i < workers_.size(); ++i)
       workers_[i]->shard.post([this, i] { broker_->queue_shard(i).store().shed_memory(); });

@@ -30,6 +30,7 @@ MemorySizes sizes_for(const MemoryBudget& budget) {
   lower(sizes.http_uncounted_body_bytes, 8192);
   lower(sizes.http_json_values, 512);
   lower(sizes.history_changes, 1024);
+  lower(sizes.week_bytes, 32);
   return sizes;
 }
 

@@ -3,7 +3,7 @@ import contextlib
 import socket
 import time
 from pathlib import Path
-from typing import Callable
+from typing import Callable, Optional
 
 from clients import Client, Messages, publisher, read_all, with_client
 from cluster_rig import Cluster, hosts, in_sync
@@ -42,16 +42,23 @@ def row_02_a_replaced_leader_stops_delivering(cluster: Cluster) -> None:
     end_level(cluster, messages)
 
 
+def queue_digest(cluster: Cluster, node: Node) -> Optional[list[str]]:
+    """Leaves out the definitions, which the timeline changes at any time."""
+    digest = cluster.digest(node)
+    return digest and [line for line in digest if not line.startswith("definitions:")]
+
+
 def row_03_a_tail_that_only_the_old_leader_has_is_cut(cluster: Cluster) -> None:
     cluster.network.require()
     old, *others = cluster.form()
     messages = Messages().add(old)
     cluster.compare_stores()
-    before = cluster.digest(old)
+    before = queue_digest(cluster, old)
     with publisher(old) as client, cluster.network.black_hole(old.host, hosts(others)):
         for size in 100, 100_000:
             client.send(messages.queue, bytes(size))
-        cluster.wait_for(lambda: cluster.digest(old) not in (None, before), "the old leader has written its tail")
+        cluster.wait_for(lambda: queue_digest(cluster, old) not in (None, before),
+                         "the old leader has written its tail")
         old.kill()
         messages.add(cluster.leader(among=others))
     cluster.start()
@@ -67,14 +74,15 @@ def row_04_acknowledgements_that_only_the_old_leader_has_are_undone(cluster: Clu
     messages = Messages().add(old, 3)
     with Client(old) as client:
         cluster.compare_stores()
-        undelivered = cluster.digest(old)
+        undelivered = queue_digest(cluster, old)
         tags = [delivery.tag for delivery in read_all(client, messages.queue)]
-        cluster.wait_for(lambda: cluster.digest(old) not in (None, undelivered), "the deliveries are noted")
+        cluster.wait_for(lambda: queue_digest(cluster, old) not in (None, undelivered), "the deliveries are noted")
         cluster.compare_stores()
-        before = cluster.digest(old)
+        before = queue_digest(cluster, old)
         with cluster.network.black_hole(old.host, hosts(others)):
             client.ack(1, tags[0])
-            cluster.wait_for(lambda: cluster.digest(old) not in (None, before), "the acknowledgement is written")
+            cluster.wait_for(lambda: queue_digest(cluster, old) not in (None, before),
+                             "the acknowledgement is written")
             old.kill()
             new = cluster.leader(among=others)
             messages.add(new)

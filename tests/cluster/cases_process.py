@@ -104,6 +104,30 @@ def f44_flow_settings_wait_for_the_end_of_an_upgrade_and_survive_a_failover(clus
     check(after == before, f"the new leader has {after} instead of {before}")
 
 
+def incidents_and_figures_survive_a_failover_and_a_hand_over(cluster: Cluster) -> None:
+    cluster.form()
+    leader = cluster.wait_until_in_sync()
+    Messages("q").add(leader, 3)
+    leader.api("queues/%2F/q/pause", {}, "PUT")
+    cluster.wait_for(lambda: leader.get("timeline?kind=paused")["items"], "the pause is recorded")
+    leader.api("queues/%2F/q/pause", None, "DELETE")
+    # The round that ends the pause comes after the one that has stored it and the figures.
+    cluster.wait_for(lambda: leader.get("timeline?kind=paused")["items"][0]["ended"], "its end is recorded")
+    leader.api("queues/%2F/later", {"durable": True}, "PUT")
+    leader.kill()
+    successor = cluster.wait_for_election(without=leader)
+    leader.start()
+    cluster.wait_until_in_sync()
+    cluster.ctl_ok(successor, "cluster", "hand-over")
+    third = cluster.wait_for_election(without=successor)
+    planned, sudden = third.get("timeline?kind=failover")["items"]
+    check(sudden["level"] == "action" and f"from node {leader.name}, which had failed" in sudden["text"], sudden)
+    check(planned["level"] == "notice" and f"from node {successor.name}, which gave up" in planned["text"], planned)
+    check(len(third.get("timeline?kind=paused")["items"]) == 1, "the pause is not one incident")
+    stats = third.get("queues/%2F/q?msg_rates_age=3600&msg_rates_incr=3600")["message_stats"]
+    check([one["sample"] for one in stats["publish_details"]["samples"]] == [3, 0], stats)
+
+
 def the_audit_record_survives_a_failover_and_a_hand_over(cluster: Cluster) -> None:
     cluster.form()
     leader = cluster.wait_until_in_sync()

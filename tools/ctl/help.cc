@@ -22,7 +22,7 @@ Usage: tarrymqctl [--uri http://USER:PASSWORD@HOST:15672] [-p VHOST] COMMAND ...
   pause_queue     Stops the deliveries of a queue
   resume_queue    Starts them again
   protect         Gives queues retries, a dead-letter queue and a breaker
-  audit           Shows who changed what
+  timeline        Shows what has happened, and who changed what
 
 tarrymqctl COMMAND --help  shows the arguments of a command.
 tarrymqctl help WORD       lists the commands for a subject, such as user,

@@ -36,6 +36,12 @@ struct Management {
   std::shared_ptr<class FailureOperations> failures;
   std::shared_ptr<class LinkOperations> links;
   std::shared_ptr<class StreamOperations> streams;
+  std::shared_ptr<class RecordOperations> records;
 };
+
+/// Returns the scope of the vhosts in which a login has permissions.
+inline Scope scope_of(const Login& login, std::string vhost) {
+  return {std::move(vhost), login.unrestricted ? std::nullopt : std::optional(login.user)};
+}
 
 }  // namespace tarry

@@ -49,6 +49,9 @@ struct HttpSettings {
   std::vector<std::string> allowed_hosts{};  // These count as names of this machine.
   // The settings of these names also apply to wrong guesses of the cluster's secret.
   uint32_t login_failure_delay_ms = 200, login_failures_per_minute = 60;
+  // These are the daemon's settings of the same names.
+  uint64_t incidents_max = 2000, incident_quiet_ms = 300'000;
+  std::string incident_exchange{}, incident_vhost{};
 };
 
 /// The HTTP management API (RabbitMQ's paths and fields, and our own beside them) on a thread of
@@ -57,7 +60,7 @@ struct HttpSettings {
 class ManagementServer {
  public:
   /// Listens at every address, or nowhere: the error is one line that names the address and the
-  /// cause. `broker` outlives the server.
+  /// cause. `broker` outlives the server. Without `plain` and `tls`, it only records the timeline.
   static Result<std::unique_ptr<ManagementServer>, std::string> start(HttpSettings settings,
                                                                       Broker& broker);
   static Result<std::unique_ptr<ManagementServer>, std::string> start(HttpSettings settings,

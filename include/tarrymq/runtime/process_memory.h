@@ -20,6 +20,7 @@ struct MemorySizes {
   uint64_t http_uncounted_body_bytes = 1 << 20;  // a body up to this size is always accepted
   uint64_t http_json_values = UINT64_MAX;        // in one request body
   uint64_t history_changes = 3'000'000;
+  uint64_t week_bytes = 32 << 20;  // the stored figures
   bool keeps_synced_pages = true;  // in the kernel's page cache
 };
 

@@ -29,7 +29,7 @@ struct Login {
   std::string address{}, client{};
   bool over_http = false;
   bool of_link = false;       // It is the local end of a link.
-  bool unrestricted = false;  // The link was imported, so no user lends it rights.
+  bool unrestricted = false;  // It is the broker itself or an imported link, and so has no user.
 };
 
 /// Where a log-in comes from: some users may only come from this machine, and failures are counted

@@ -29,6 +29,8 @@ struct Settings {
   uint64_t goodbye_timeout_ms, shutdown_timeout_ms, login_failure_delay_ms,
       login_failures_per_minute, https_hsts_s;
   uint64_t large_message_bytes, audit_entries_max;
+  uint64_t incidents_max, incident_quiet_ms;
+  std::string incident_exchange, incident_vhost;
   std::string default_vhost, loopback_users, http_allowed_hosts, link_allowed_hosts;
   bool default_user_loopback_only;
   // cluster_settings.h parses these and fills in their defaults.

@@ -16,6 +16,7 @@ namespace tarry {
 struct DefinitionBatch {
   std::vector<std::pair<std::string, std::string>> puts;
   std::vector<std::string> erases;
+  bool is_expendable = false;  // A stop that cannot write it reports no loss.
   bool empty() const { return puts.empty() && erases.empty(); }
 };
 

@@ -307,7 +307,14 @@ class ExchangeManager final : public ExchangeOperations {
       std::vector<std::shared_ptr<QueueHandle>> targets;
       auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, view, targets);
       if (!routed) return done(routed.error());
-      if (auto alarm = publish_alarm(core_)) return done(std::move(*alarm));
+      const bool passes_alarm = sent->accepts_targets && !core_.store.refuses_appends();
+      if (auto alarm = publish_alarm(core_); alarm && !passes_alarm) return done(std::move(*alarm));
+      if (sent->accepts_targets) {
+        std::vector<std::string> names;
+        names.reserve(targets.size());
+        for (const auto& target : targets) names.push_back(target->identity.name);
+        if (!sent->accepts_targets(names)) return done(success(false));
+      }
       std::string noted;
       if (routed->deduplicates && !targets.empty() &&
           face.seen_before(sent->exchange, *view, noted)) {

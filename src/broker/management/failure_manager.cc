@@ -368,7 +368,7 @@ class FailureManager final : public FailureOperations {
   std::vector<Handle> queues_for(const Login& login, const std::string& vhost_name,
                                  const MessageFilter& filter, uint64_t& unreadable) {
     return gather<Handle>(core_, [&](RegistryReader& reader, std::vector<Handle>& out) {
-      reader.each_vhost({vhost_name, login.user}, [&](const Vhost& vhost) {
+      reader.each_vhost(scope_of(login, vhost_name), [&](const Vhost& vhost) {
         const auto visit = [&](const QueueIndex::Item& queue) {
           const bool itself = may_have_match(queue, filter);
           Handle trash =

@@ -33,6 +33,7 @@ std::shared_ptr<FlowOperations> make_flow_manager(Core& core);
 std::shared_ptr<StreamOperations> make_stream_manager(Core& core);
 /// It also sets Core::audit.
 std::shared_ptr<AuditOperations> make_audit_manager(Core& core);
+std::shared_ptr<RecordOperations> make_record_manager(Core& core);
 std::shared_ptr<FailureOperations> make_failure_manager(Core& core, RetryOperations& retries);
 
 /// Reads the payloads that are in files, from message `next` on, and then answers. Only a shard may

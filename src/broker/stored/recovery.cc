@@ -196,6 +196,12 @@ Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
     core_.audit->restore(key, object_from<ParameterInfo>(parsed.parts, table).value_json);
     return {};
   }
+  if (parsed.kind == Kind::parameter && parsed.parts[0] == AuditPort::kRecordComponent &&
+      parsed.parts[1].empty()) {
+    core_.stored_records[parsed.parts[2]] =
+        object_from<ParameterInfo>(parsed.parts, table).value_json;
+    return {};
+  }
   stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table), key});
   return {};
 }

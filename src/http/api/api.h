@@ -1,6 +1,7 @@
 #pragma once
 
-#include <atomic>
+#include <functional>
+#include <mutex>
 #include <string>
 #include <string_view>
 
@@ -22,6 +23,7 @@ struct HttpSettings;
 
 namespace tarry::http {
 
+class Recorder;
 class SecretLogin;
 
 /// What every controller has at hand. The server's thread and the workers share it.
@@ -34,6 +36,10 @@ struct Context {
   std::string node;  // the name of this node in the API, such as "tarrymq@localhost"
   ProcessOperations* process = nullptr;  // null: there is none around the broker
   ClusterControl* cluster = nullptr;     // null on a single node
+  /// Tells the recorder, if there is one. A copy may outlive the context.
+  std::function<void(const std::string&)> vhost_deleted;
+  std::mutex notification_mutex;     // guards what follows
+  std::string notification_problem;  // why incidents cannot be published, or ""
 };
 
 /// The management API: the table of routes, and who may pass.
@@ -43,10 +49,7 @@ class ManagementApi final : public Api {
   ~ManagementApi() override;
   void admit(Request& head, Admitted done) override;
   void serve(std::shared_ptr<Request> request, Responder responder) override;
-  /// Records a round of the history.
-  void sample();
-  /// Has a worker call sample(), unless sampling would then take more than a hundredth of the time.
-  void sample_in_background();
+  Recorder& recorder() { return *recorder_; }
   /// Waits for the work that is running, and drops the rest.
   void stop_workers();
   const std::vector<Route>& routes() const { return router_.routes(); }
@@ -60,12 +63,12 @@ class ManagementApi final : public Api {
   const LocalNames local_names_;
   Router router_;
   std::unique_ptr<SecretLogin> secret_login_;  // null on a single node
-  std::atomic<int64_t> next_sample_ns_{0};
   Places lists_, scrapes_, gets_, searches_, exports_{1};
   const size_t connections_max_;
   LeadCheck* const lead_check_;                                     // null on a single node
   const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
   Auditor auditor_{context_, router_};
+  const std::unique_ptr<Recorder> recorder_;
   WorkerPool listing_workers_{2},
       bulk_worker_{1};  // They use the members above, so they end first.
 };

@@ -1,6 +1,8 @@
 #include "http/api/history.h"
 
 #include <algorithm>
+#include <cmath>
+
 #include "tarrymq/runtime/process_memory.h"
 
 namespace tarry::http {
@@ -19,6 +21,7 @@ struct HistoryThing {
   std::vector<HistoryChange> changes;  // by index and time; a value is 0 before its first change
   uint16_t value_count = 0;
   Keep keep = Keep::minutes;
+  bool was_recorded = false;
 };
 
 namespace {
@@ -95,26 +98,50 @@ HistoryThing& HistoryBook::thing_in(Slot& slot, Values values, int64_t at_ms) co
   return *slot;
 }
 
-void HistoryBook::begin_round(SteadyTime now) {
+void HistoryBook::begin_round(SteadyTime now, WallTime broker_now) {
   const std::lock_guard lock(mutex_);
   // The nearest whole round: a timer that is a little late moves no sample.
   began_ms_ = now.ns / 1'000'000;
   round_ms_ = std::max((began_ms_ + kRoundMs / 2) / kRoundMs * kRoundMs, round_ms_);
   ++round_number_;
+  // Only a suspend changes the difference, and the noise of reading two clocks must not.
+  const int64_t ahead_ms = (broker_now.ns - now.ns) / 1'000'000;
+  if (std::abs(ahead_ms - broker_ahead_ms_) > kRoundMs) broker_ahead_ms_ = ahead_ms;
 }
 
-void HistoryBook::record(const std::string& name, Values values, Keep keep) {
+void HistoryBook::record(const std::string& name, Values values, Keep keep, Positions in_week) {
   const std::lock_guard lock(mutex_);
-  record_in(things_[name], values, keep);
+  record_in(things_[name], Week::key_of(name), values, keep, in_week);
 }
 
-void HistoryBook::record(uint64_t queue, Values values, Keep keep) {
+void HistoryBook::record(uint64_t queue, Values values, Keep keep, Positions in_week) {
   const std::lock_guard lock(mutex_);
-  record_in(queues_[queue], values, keep);
+  record_in(queues_[queue], queue, values, keep, in_week);
 }
 
-void HistoryBook::record_in(Slot& slot, Values values, Keep keep) {
+void HistoryBook::add_to_week(const HistoryThing& thing, uint64_t key, Values values,
+                              Positions positions) {
+  Week::Row row{key};
+  bool has_changed = false;
+  for (size_t column = 0; column < positions.size(); ++column) {
+    const bool is_gauge = column < Week::kGauges;
+    const int64_t value = values[positions[column]];
+    // A thing begins at 0, but the backlog that a start finds is no change.
+    const int64_t first = is_gauge && round_number_ == 1 ? value : 0;
+    const int64_t before =
+        thing.was_recorded ? value_at(thing, positions[column], INT64_MAX) : first;
+    row.values.at(column) =
+        static_cast<float>(is_gauge ? before : std::max<int64_t>(value - before, 0));
+    has_changed |= value != before;
+  }
+  if (has_changed) week.add(row);
+}
+
+void HistoryBook::record_in(Slot& slot, uint64_t week_key, Values values, Keep keep,
+                            Positions in_week) {
   HistoryThing& thing = thing_in(slot, values, round_ms_);
+  add_to_week(thing, week_key, values, in_week);
+  thing.was_recorded = true;
   thing.keep = keep;
   thing.seen_in_round = round_number_;
   for (size_t i = 0; i < values.size(); ++i) {
@@ -137,6 +164,7 @@ void HistoryBook::end_round() {
   if (rounds_.empty() || rounds_.back().label_ms != round_ms_)
     rounds_.push_back({round_ms_, began_ms_});
   rounds_.back().began_ms = began_ms_;
+  week.end_round(static_cast<uint64_t>(round_ms_ + broker_ahead_ms_));
   if (rounds_.size() > 2) rounds_.pop_front();
   const auto gone = [this](const auto& entry) {
     return entry.second->seen_in_round < round_number_;
@@ -147,11 +175,18 @@ void HistoryBook::end_round() {
     thin();
 }
 
+void HistoryBook::forget(const std::string& thing) {
+  const std::lock_guard lock(mutex_);
+  things_.erase(thing);
+  week.forget(Week::key_of(thing));
+}
+
 void HistoryBook::thin() {
   const uint64_t many = process_memory.sizes.history_changes;
   const bool full = changes_ > 2 * many;
   const int64_t fine = changes_ > many ? kFineWhenManyMs : kFineMs;
   changes_ = 0;
+  if (full) cut_ms_ = round_ms_ - kKeptWhenFullMs;
   for (auto& [name, thing] : things_) thin(*thing, full, fine);
   for (auto& [id, thing] : queues_) thin(*thing, full, fine);
 }
@@ -188,22 +223,27 @@ HistoryBook::Round HistoryBook::base_for(const HistoryThing& thing, int64_t now_
 
 HistoryBook::View HistoryBook::look(const std::string& name, Values values, SteadyTime now) {
   const std::lock_guard lock(mutex_);
-  return look_at(things_[name], values, now);
+  return look_at(things_[name], Week::key_of(name), values, now);
 }
 
 HistoryBook::View HistoryBook::look(uint64_t queue, Values values, SteadyTime now) {
   const std::lock_guard lock(mutex_);
-  return look_at(queues_[queue], values, now);
+  return look_at(queues_[queue], queue, values, now);
 }
 
-HistoryBook::View HistoryBook::look_at(Slot& slot, Values values, SteadyTime now) {
+HistoryBook::View HistoryBook::look_at(Slot& slot, uint64_t week_key, Values values,
+                                       SteadyTime now) {
   const int64_t now_ms = now.ns / 1'000'000;
   const HistoryThing& thing = thing_in(slot, values, now_ms);
   View view;
   view.book_ = this;
   view.thing_ = slot;
   view.now_values_.assign(values.begin(), values.end());
+  view.week_key_ = week_key;
   view.now_ms_ = now_ms;
+  view.broker_now_ms_ = now_ms + broker_ahead_ms_;
+  view.known_from_ms_ = std::max({thing.first_ms, round_ms_ - kept_ms(thing.keep),
+                                  thing.keep == Keep::day ? INT64_MIN : cut_ms_});
   view.base_ = base_for(thing, now_ms);
   return view;
 }
@@ -231,7 +271,38 @@ double HistoryBook::View::rate(size_t i) const {
   return rate_since(base_, *thing_, i, now_values_[i], now_ms_);
 }
 
-int64_t HistoryBook::View::age_ms() const { return now_ms_ - thing_->first_ms; }
+HistoryBook::View::Reach HistoryBook::View::add_week(Figure figure,
+                                                     std::vector<Sample>& samples) const {
+  const size_t column = Week::column_of(figure);
+  if (column == Week::kFigures.size() || samples.back().age_ms <= age_ms()) return {age_ms()};
+  const auto time_of = [this](const Sample& one) {
+    return static_cast<uint64_t>(broker_now_ms_ - one.age_ms);
+  };
+  const Week::Past past = book_->week.past(week_key_, column, time_of(samples.back()));
+  if (past.since_ms == UINT64_MAX) return {age_ms(), past.is_partial};
+  // This goes back from the present. A figure is taken to change evenly within a step.
+  const bool is_gauge = column < Week::kGauges;
+  auto value = static_cast<double>(samples.front().value);
+  auto step = past.steps.begin();
+  for (size_t i = 1; i < samples.size(); ++i) {
+    const uint64_t at_ms = time_of(samples[i]);
+    for (; step != past.steps.end() && step->begin_ms >= at_ms; ++step)
+      value = is_gauge ? step->value : value - step->value;
+    if (samples[i].age_ms <= age_ms()) continue;
+    double then = value;
+    if (step != past.steps.end() && step->end_ms > at_ms) {
+      const double share = static_cast<double>(step->end_ms - at_ms) /
+                           static_cast<double>(step->end_ms - step->begin_ms);
+      then -= share * (is_gauge ? value - step->value : step->value);
+    }
+    samples[i].value =
+        std::min<int64_t>(std::llround(then), is_gauge ? INT64_MAX : samples[i - 1].value);
+  }
+  const int64_t lift = std::max<int64_t>(-samples.back().value, 0);
+  for (Sample& sample : samples) sample.value += lift;
+  return {std::max(age_ms(), broker_now_ms_ - static_cast<int64_t>(past.since_ms)),
+          past.is_partial};
+}
 
 std::vector<HistoryBook::Sample> HistoryBook::View::samples(size_t i, HistoryRange range) const {
   std::vector<Sample> out;

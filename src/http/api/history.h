@@ -9,6 +9,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "http/api/week.h"
 #include "tarrymq/runtime/clock.h"
 
 namespace tarry::http {
@@ -37,6 +38,7 @@ class HistoryBook {
  public:
   static constexpr int64_t kRoundMs = 5'000;
   using Values = std::span<const int64_t>;
+  using Positions = std::span<const size_t>;
   struct Round {
     int64_t label_ms = 0;  // the mark that its samples stand at
     int64_t began_ms = 0;  // when it was, which rates are reckoned from
@@ -55,15 +57,23 @@ class HistoryBook {
     /// Newest first: at the last round, then every `incr_s` back; what is older than the thing is
     /// its first value.
     std::vector<Sample> samples(size_t i, HistoryRange range) const;
-    /// Returns how long before the look the thing was first seen.
-    int64_t age_ms() const;
+    /// Returns how long before the look the samples in memory begin.
+    int64_t age_ms() const { return now_ms_ - known_from_ms_; }
+    struct Reach {
+      int64_t age_ms = 0;
+      bool is_partial = false;
+    };
+    /// Replaces the samples before age_ms() with a figure's stored past, and says how far that
+    /// goes. A counter's samples are raised if need be, so that they keep growing across restarts.
+    Reach add_week(Figure figure, std::vector<Sample>& samples) const;
 
    private:
     friend class HistoryBook;
     const HistoryBook* book_ = nullptr;
     std::shared_ptr<const HistoryThing> thing_;
     std::vector<int64_t> now_values_;
-    int64_t now_ms_ = 0;
+    uint64_t week_key_ = 0;
+    int64_t now_ms_ = 0, known_from_ms_ = 0, broker_now_ms_ = 0;
     Round base_;
   };
 
@@ -71,12 +81,15 @@ class HistoryBook {
   ~HistoryBook();
 
   /// A round: begin, record what there is, end. What was not recorded in it is forgotten.
-  void begin_round(SteadyTime now);
-  /// `values`: as many each time, in one order.
-  void record(const std::string& thing, Values values, Keep keep);
+  void begin_round(SteadyTime now, WallTime broker_now = {});
+  /// `values`: as many each time, in one order. `in_week` has the positions of Week::kFigures in
+  /// them, or is empty for a thing that is not stored.
+  void record(const std::string& thing, Values values, Keep keep, Positions in_week = {});
   /// Queues are known by their ids, which are much quicker to look up than names.
-  void record(uint64_t queue, Values values, Keep keep);
+  void record(uint64_t queue, Values values, Keep keep, Positions in_week = {});
   void end_round();
+  /// Removes the whole past of a thing, whose name another may get.
+  void forget(const std::string& thing);
 
   View look(const std::string& thing, Values values, SteadyTime now);
   View look(uint64_t queue, Values values, SteadyTime now);
@@ -85,12 +98,15 @@ class HistoryBook {
   size_t size() const;
   size_t kept_changes() const;
 
+  Week week;
+
  private:
   using Slot = std::shared_ptr<HistoryThing>;
 
   HistoryThing& thing_in(Slot& slot, Values values, int64_t at_ms) const;
-  void record_in(Slot& slot, Values values, Keep keep);
-  View look_at(Slot& slot, Values values, SteadyTime now);
+  void record_in(Slot& slot, uint64_t week_key, Values values, Keep keep, Positions in_week);
+  void add_to_week(const HistoryThing& thing, uint64_t key, Values values, Positions positions);
+  View look_at(Slot& slot, uint64_t week_key, Values values, SteadyTime now);
   void thin();
   void thin(HistoryThing& thing, bool full, int64_t fine_ms);
   Round base_for(const HistoryThing& thing, int64_t now_ms) const;
@@ -100,6 +116,9 @@ class HistoryBook {
   std::unordered_map<uint64_t, Slot> queues_;
   std::deque<Round> rounds_;             // the last two
   int64_t round_ms_ = 0, began_ms_ = 0;  // of the round that is on, as in Round
+  int64_t broker_ahead_ms_ = 0;          // broker time minus steady time
+  int64_t cut_ms_ =
+      INT64_MIN;  // Before it, only the totals have samples, because memory was short.
   uint64_t round_number_ = 0;
   size_t changes_ = 0;
 };

@@ -43,7 +43,7 @@ Result<HistoryRange, std::string> parse_range(const Request& request, const std:
   HistoryRange range;
   for (const auto& [suffix, field] :
        {std::pair{"_age", &HistoryRange::age_s}, std::pair{"_incr", &HistoryRange::incr_s}}) {
-    const auto value = query_integer(request, kind + suffix, 0, 1, 86'400);
+    const auto value = query_integer(request, kind + suffix, 0, 1, Week::kKeptMs / 1000);
     if (!value) return value.error() + " (seconds)";
     range.*field = static_cast<uint32_t>(*value);
   }
@@ -147,13 +147,16 @@ Result<StatsRange, std::string> StatsRange::parse(const Request& request) {
   return out;
 }
 
-Json details_json(const HistoryBook::View& view, size_t value, HistoryRange range) {
+Json details_json(const HistoryBook::View& view, size_t value, HistoryRange range,
+                  std::optional<Figure> figure) {
   Json out{{"rate", view.rate(value)}};
   if (!range.wanted()) return out;
   const int64_t now_ms = static_cast<int64_t>(stats_clock().system_now().floor_ms());
   Json samples = Json::array();
   double sum = 0;
-  const auto found = view.samples(value, range);
+  auto found = view.samples(value, range);
+  const auto reach =
+      figure ? view.add_week(*figure, found) : HistoryBook::View::Reach{view.age_ms()};
   for (const HistoryBook::Sample& sample : found) {
     samples.push_back(Json{{"sample", sample.value}, {"timestamp", now_ms - sample.age_ms}});
     sum += static_cast<double>(sample.value);
@@ -162,13 +165,14 @@ Json details_json(const HistoryBook::View& view, size_t value, HistoryRange rang
   out["avg"] = sum / static_cast<double>(found.size());
   out["avg_rate"] =
       passed_s > 0 ? static_cast<double>(found.front().value - found.back().value) / passed_s : 0.0;
-  out["since"] = now_ms - view.age_ms();
+  out["since"] = now_ms - reach.age_ms;
+  if (reach.is_partial) out["partial"] = true;
   out["samples"] = std::move(samples);
   return out;
 }
 
 Json details_json(const HistoryBook::View& view, Figure figure, HistoryRange range) {
-  return details_json(view, history_position(figure), range);
+  return details_json(view, history_position(figure), range, figure);
 }
 
 std::string details_name(std::string_view field) { return std::string(field) + "_details"; }
@@ -188,15 +192,19 @@ Json message_stats_json(const QueueNumbers& numbers, const HistoryBook::View& vi
 
 void sample_everything(Context& context, SteadyTime now) {
   HistoryBook& book = context.history;
-  book.begin_round(now);
-  book.record(kOverviewThing, overview_values(context.broker.node->overview({})), Keep::day);
+  std::array<size_t, Week::kFigures.size()> in_week{};
+  std::ranges::transform(Week::kFigures, in_week.begin(), history_position);
+  book.begin_round(now, context.broker.node->now());
+  book.record(kOverviewThing, overview_values(context.broker.node->overview({})), Keep::day,
+              in_week);
   book.record(kNodeThing, node_values(context), Keep::day);
   for (const VhostInfo& vhost : context.broker.vhosts->list()) {
-    book.record(vhost_thing(vhost.name), queue_values(vhost.totals), Keep::day);
+    book.record(vhost_thing(vhost.name), queue_values(vhost.totals), Keep::day, in_week);
   }
   context.broker.queues->each({}, [&](const QueueSummary& queue) {
     if (!queue.internal) {
-      book.record(queue.id, queue_values(queue.numbers), Keep::hour);
+      book.record(queue.id, queue_values(queue.numbers), Keep::hour,
+                  queue.exclusive ? HistoryBook::Positions() : in_week);
     } else if (queue.type == QueueType::holding) {  // A companion shares the history of its owner.
       book.record(queue.id, internal_queue_values(queue.numbers), Keep::hour);
     }

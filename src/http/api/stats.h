@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <atomic>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -90,8 +91,10 @@ struct StatsRange {
 };
 
 /// `{"rate": 2.0}`, and with a range `samples` (newest first: {"sample", "timestamp"} with ms since
-/// 1970), `avg`, `avg_rate`, and `since` for the beginning of the history.
-Json details_json(const HistoryBook::View& view, size_t value, HistoryRange range);
+/// 1970), `avg`, `avg_rate`, and `since` for the beginning of the history. With a `figure`, that
+/// includes the stored week.
+Json details_json(const HistoryBook::View& view, size_t value, HistoryRange range,
+                  std::optional<Figure> figure = {});
 /// Returns the details of a queue figure that has a history.
 Json details_json(const HistoryBook::View& view, Figure figure, HistoryRange range);
 /// Returns "<field>_details".

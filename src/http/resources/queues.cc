@@ -1,6 +1,7 @@
 // Queues and their companions: list, look at, declare, delete, purge.
 #include "tarrymq/broker/management/queues.h"
 #include "http/api/common.h"
+#include "http/failures/concerns.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"
 #include "http/json/stream_json.h"
@@ -56,7 +57,11 @@ void send_queues(Context& context, std::shared_ptr<Request> request, Responder r
 }
 
 void list_queues(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  send_queues(context, std::move(request), std::move(responder), Json::array());
+  if (request->query_text("sort") != kByTrouble)
+    return send_queues(context, std::move(request), std::move(responder), Json::array());
+  with_attention(context, *request, responder, [&context, request, responder](const Json& found) {
+    send_queues(context, request, responder, found["items"]);
+  });
 }
 
 /// The consumer that has the queue to itself, in RabbitMQ's fields. In lists they stay null: each

@@ -107,7 +107,11 @@ Response get_vhost(Context& context, const Request& request) {
 }
 
 void delete_vhost(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  context.broker.vhosts->remove(request->capture(0), no_content(responder));
+  context.broker.vhosts->remove(request->capture(0), [deleted = context.vhost_deleted, request,
+                                                      responder](const auto& result) {
+    if (result && deleted) deleted(request->capture(0));
+    no_content(responder)(result);
+  });
 }
 
 Response start_vhost(Context& context, const Request& request) {

@@ -363,7 +363,8 @@ void RocksDefinitions::close() {
     db_.reset();  // no fingerprint may promise what is perhaps not on the disk
     return;
   }
-  const auto lost = std::ranges::count_if(writing_, [](auto& one) { return !one.batch.empty(); });
+  const auto lost = std::ranges::count_if(
+      writing_, [](auto& one) { return !one.batch.empty() && !one.batch.is_expendable; });
   if (lost == 0) return;
   log_for("storage")->critical("{} changes to definitions could not be written and are lost", lost);
 }

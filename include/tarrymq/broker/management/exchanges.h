@@ -34,6 +34,9 @@ struct PublishMessage {
   std::string vhost, exchange, routing_key;
   std::string header;  // content header payload (PropertiesBuilder::build)
   std::string body;
+  /// Only the broker's notifications have this, and they also pass an alarm while the disk takes
+  /// writes. A shard calls it with the queues of the route, and publishes only if it returns true.
+  std::function<bool(const std::vector<std::string>&)> accepts_targets{};
 };
 
 class ExchangeOperations {

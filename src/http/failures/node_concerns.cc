@@ -1,0 +1,162 @@
+// What is wrong with the node, its cluster and its links.
+#include <algorithm>
+#include <map>
+
+#include "http/api/common.h"
+#include "http/failures/concerns.h"
+#include "http/json/cluster_view.h"
+#include "http/json/filter_json.h"
+#include "http/json/link_view.h"
+#include "tarrymq/broker/management/links.h"
+
+namespace tarry::http {
+namespace {
+
+/// A link that holds messages needs action once it has moved none for this long.
+constexpr uint64_t kLinkHeldMs = 60'000;
+
+/// Returns the words for what is wrong with a link, or null. Its first attempt to connect is fine.
+const char* trouble_of(const LinkStatus& link, uint64_t time_of_day_ms) {
+  if (link.held) return nullptr;  // All of these are one concern.
+  if (link.paused) return "is paused";
+  if (is_down(link)) return link.reason.empty() && link.last_error.empty() ? nullptr : "is down";
+  if (is_holding(link)) return "holds messages that its target does not take";
+  const bool failed_lately = link.last_error_ms + kRecentFailureMs > time_of_day_ms;
+  return link.refused > 0 && failed_lately ? "has had messages refused by its target" : nullptr;
+}
+
+void find_alarms(const OverviewInfo& node, const TakeConcern& add) {
+  const auto alarm = [&add](const char* name, std::string text,
+                            Audience audience = Audience::anyone) {
+    add({.kind = ConcernKind::alarm,
+         .needs_action = true,
+         .text = std::move(text),
+         .subject = name,
+         .audience = audience});
+  };
+  if (node.disk_alarm) {
+    const std::string& why = node.disk_alarm_reason;
+    alarm("disk", "The disk is nearly full or failing" + (why.empty() ? "" : " (" + why + ")") +
+                      ". Publishers are blocked until it recovers, and nothing is lost.");
+  }
+  if (node.memory_alarm) {
+    alarm("memory",
+          "Memory use is over its limit, so publishers are blocked until it drops. Consumers keep "
+          "running, and adding more of them helps.");
+  }
+  if (!node.read_alarm.empty()) {
+    alarm("read", "Some messages cannot be read: " + node.read_alarm +
+                      ". They are kept, and the broker will try again.");
+  }
+  // Any other user could use an open login to become an administrator.
+  if (!node.login_warning.empty())
+    alarm("login", "The " + node.login_warning + ".", Audience::administrator);
+}
+
+void find_cluster_trouble(const ClusterStatus& status, const Caller& caller,
+                          const TakeConcern& add) {
+  const auto trouble = [&add](const std::string& subject, bool needs_action, std::string text) {
+    add({.kind = ConcernKind::cluster,
+         .needs_action = needs_action,
+         .text = std::move(text),
+         .subject = subject,
+         .audience = Audience::monitoring});
+  };
+  if (!status.confirming) {
+    Concern concern{ConcernKind::cluster, true,
+                    "The cluster cannot confirm messages, so publishers wait.", 1};
+    if (caller.monitoring()) {
+      concern.text += " " + why_not_confirming(status);
+      concern.audience = Audience::monitoring;
+    }
+    add(std::move(concern));
+  }
+  if (status.confirming && !status.waiting_for.empty())
+    trouble("waiting", true, status.waiting_for);
+  if (!status.coordinator_reachable)
+    trouble("etcd", true, "The leader cannot reach etcd, so a node that fails cannot be replaced.");
+  if (!status.etcd.problem.empty()) trouble("etcd", status.etcd.critical, status.etcd.problem);
+  for (const ClusterMember& member : status.members) {
+    const std::string node = "Node " + member.name;
+    if (!member.running) {
+      trouble(node, true, node + " is down.");
+    } else if (!member.trouble.empty()) {
+      trouble(node, true, node + " has a problem: " + member.trouble);
+    } else if (member.name != status.node && !member.connected) {
+      trouble(node, true, node + " is not connected to the leader.");
+    } else if (!member.in_sync) {
+      trouble(node, false, node + " is catching up.");
+    }
+  }
+}
+
+/// An upstream may have thousands of links, so those with the same trouble are one concern.
+void find_link_trouble(Context& context, const Caller& caller, const std::string& vhost,
+                       const TakeConcern& add) {
+  using Name = std::pair<std::string_view, std::string_view>;  // of a vhost and a link
+  const uint64_t time_ms = present_ms(context);
+  const Scope scope = VhostFilter::for_totals(context, caller).scope(vhost);
+  if (std::string held = context.broker.links->held_warning(scope); !held.empty()) {
+    add({.kind = ConcernKind::link,
+         .needs_action = true,
+         .text = std::move(held),
+         .audience = caller.monitoring() ? Audience::monitoring : Audience::links});
+  }
+  const std::vector<LinkStatus> links = context.broker.links->list(scope);
+  std::map<std::tuple<Name, bool, std::string_view>, std::vector<const LinkStatus*>> troubled;
+  for (const LinkStatus& link : links) {
+    if (const char* trouble = trouble_of(link, time_ms))
+      troubled[{{link.vhost, link.name}, is_federation(link), trouble}].push_back(&link);
+  }
+  for (const auto& [key, alike] : troubled) {
+    const LinkStatus& link = *alike.front();
+    std::string text = is_federation(link)
+                           ? "The federation link of queue '" + queue_of(link) + "' to upstream '"
+                       : is_webhook(link) ? "Webhook '"
+                                          : "Shovel '";
+    text.append(link.name).append("' ").append(std::get<2>(key));
+    const std::string& why = link.reason.empty() ? link.last_error : link.reason;
+    if (!link.paused && !why.empty()) text += ": " + why;
+    if (!text.ends_with('.')) text += '.';
+    if (alike.size() > 1)
+      text += " The same goes for " + counted(alike.size() - 1, "other link", "other links") +
+              " of this upstream.";
+    const bool urgent = std::ranges::any_of(alike, [time_ms](const LinkStatus* one) {
+      return is_down(*one) || (is_holding(*one) && idle_ms(*one, time_ms) > kLinkHeldMs);
+    });
+    add({.kind = ConcernKind::link,
+         .needs_action = urgent,
+         .text = std::move(text),
+         .size = alike.size(),
+         .subject = link.name,
+         .audience = Audience::links,
+         .vhost = link.vhost,
+         .link_queue = queue_of(link)});
+  }
+}
+
+}  // namespace
+
+bool is_among(Audience audience, const Caller& caller) {
+  if (audience == Audience::anyone || caller.administrator()) return true;
+  if (audience == Audience::links && caller.policymaker()) return true;
+  return audience != Audience::administrator && caller.monitoring();
+}
+
+void find_node_concerns(Context& context, const Caller& caller, const std::string& vhost,
+                        const OverviewInfo& node, const TakeConcern& take) {
+  const TakeConcern add = [&](Concern concern) {
+    if (is_among(concern.audience, caller)) take(std::move(concern));
+  };
+  find_alarms(node, add);
+  if (context.cluster != nullptr) find_cluster_trouble(context.cluster->status(), caller, add);
+  if (is_among(Audience::links, caller)) find_link_trouble(context, caller, vhost, add);
+  const std::lock_guard lock(context.notification_mutex);
+  if (context.notification_problem.empty()) return;
+  add({.kind = ConcernKind::notifications,
+       .needs_action = true,
+       .text = "Incidents cannot be published: " + context.notification_problem + ".",
+       .audience = Audience::monitoring});
+}
+
+}  // namespace tarry::http

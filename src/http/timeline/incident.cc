@@ -1,0 +1,96 @@
+#include "http/timeline/incident.h"
+
+#include "http/json/filter_json.h"
+
+namespace tarry::http {
+
+// These names are stored, so they must not change.
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Incident, id, topic, vhost, queue, subject, kind,
+                                                text, cause, cause_id, link_queue, kinds, severity,
+                                                audience, began_ms, ended_ms, episodes, queue_id,
+                                                cause_size, waited, failed, died, letters, is_open,
+                                                of_queues, told)
+
+namespace {
+
+std::string story_of_failures(const Incident& one) {
+  std::string story = one.cause.empty()           ? "Messages failed"
+                      : one.cause == kNoErrorText ? "Messages failed without an error text"
+                                                  : one.cause;
+  story += story.ends_with('.') ? " " : ". ";
+  if (one.ended_ms == 0) story += "So far, ";
+  const uint64_t dead = std::max(one.died, one.letters);
+  if (one.waited == 0) {
+    story += counted(dead, "message died.", "messages died.");
+  } else {
+    story += counted(one.waited, "message", "messages") + " waited, and " +
+             (dead == 0 ? "none died." : counted(dead, "died.", "died."));
+  }
+  if (one.kinds.contains("breaker")) story += " A breaker opened.";
+  if (one.kinds.contains("dropped")) story += " Messages went to the trash.";
+  if (one.kinds.contains("lost")) story += " Messages that the trash could not keep are lost.";
+  return story;
+}
+
+/// A concern's own text is in the present tense. This returns null if that has to do.
+const char* past_tense_of(const Incident& one) {
+  constexpr std::pair<std::string_view, const char*> kWords[] = {
+      {"stuck", "A worker was stuck."},
+      {"halted", "Messages were halted."},
+      {"no_stream", "The queue's stream did not exist."},
+      {"feed_stopped", "The queue was full, so its stream could not feed it."},
+      {"no_target", "Dead letters had no queue to go to."},
+      {"paused", "Deliveries were paused."},
+      {"no_consumer", "Nobody consumed."},
+      {"disk", "The disk was nearly full or failing, so publishers were blocked."},
+      {"memory", "Memory use was over its limit, so publishers were blocked."}};
+  for (const auto& [name, words] : kWords) {
+    if (name == (one.kind == "alarm" ? one.subject : one.kind)) return words;
+  }
+  return nullptr;
+}
+
+}  // namespace
+
+std::string Incident::story() const {
+  std::string story = topic == kFailuresTopic ? story_of_failures(*this) : text;
+  if (const char* past = past_tense_of(*this); past != nullptr && ended_ms != 0) {
+    story = past;
+    if (waited > 0) story += " " + counted(waited, "message waited.", "messages waited.");
+  }
+  if (episodes > 1) story += " This happened " + counted(episodes, "time.", "times.");
+  return story;
+}
+
+Json Incident::shown() const {
+  Json counts;
+  if (!queue.empty())
+    counts = {{"waited", waited}, {"failed", failed}, {"dead", std::max(died, letters)}};
+  return {{"type", "incident"},
+          {"id", id},
+          {"time", began_ms},
+          {"ended", ended_ms != 0 ? Json(ended_ms) : Json()},
+          {"kind", kind},
+          {"kinds", kinds},
+          {"level", level()},
+          {"vhost", text_or_null(vhost)},
+          {"queue", text_or_null(queue)},
+          {"cause", text_or_null(cause)},
+          {"cause_id", text_or_null(cause_id)},
+          {"counts", std::move(counts)},
+          {"episodes", episodes},
+          {"text", story()},
+          {"finding", text}};
+}
+
+std::string Incident::stored() const { return json_text(*this); }
+
+std::optional<Incident> Incident::from_stored(const std::string& text) {
+  try {
+    return Json::parse(text).get<Incident>();
+  } catch (const Json::exception&) {
+    return std::nullopt;
+  }
+}
+
+}  // namespace tarry::http

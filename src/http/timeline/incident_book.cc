@@ -1,0 +1,305 @@
+#include "http/timeline/incident_book.h"
+
+#include <algorithm>
+
+#include "http/api/common.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/utf8.h"
+
+namespace tarry::http {
+namespace {
+
+constexpr std::string_view kIncidentPrefix = "incident-";
+constexpr size_t kIncidentTextBytesMax = 512;
+/// Trouble that returns within so many surveys after its end was published may be caused by that.
+constexpr uint64_t kEchoSurveys = 3;
+
+std::string incident_name(uint64_t id) { return std::string(kIncidentPrefix) + std::to_string(id); }
+
+const char* topic_of(ConcernKind kind) {
+  using enum ConcernKind;
+  const bool fails =
+      kind == failing || kind == breaker || kind == dead_letters || kind == dropped || kind == lost;
+  return fails ? kFailuresTopic : name_of(kind);
+}
+
+/// The cause is left out, because those who may read the log need not have rights to the queue.
+void log_incident(const Incident& one) {
+  if (!one.needs_action()) return;
+  const std::string place =
+      one.queue.empty() ? "" : " in queue '" + one.queue + "' of vhost '" + one.vhost + "'";
+  log_for("broker")->info("incident {} ({}){} {}", one.id, one.kind, place,
+                          one.is_open ? "has begun" : "is over");
+}
+
+/// Lets an incident's words and counts follow a concern that is as severe as itself.
+void describe_by(const Concern& concern, Incident& one, bool is_first) {
+  // A breaker says more than the retries that it holds.
+  if (is_first || concern.kind == ConcernKind::breaker)
+    one.text = utf8_prefix(concern.text, kIncidentTextBytesMax);
+  if (one.kind.empty() || concern.kind == ConcernKind::breaker) one.kind = name_of(concern.kind);
+  if (concern.cause == nullptr) return;
+  const CauseRow& row = *concern.cause;
+  const uint64_t size = row.cause == kNoErrorText ? 1 : 2 + row.waiting;
+  if (size <= one.cause_size) return;
+  one.cause = row.cause;
+  one.cause_id = row.id;
+  one.cause_size = size;
+}
+
+}  // namespace
+
+void IncidentBook::open(const Records& stored, uint64_t alive_ms, uint64_t now_ms) {
+  const std::lock_guard lock(mutex_);
+  for (Part& part : parts_) part.surveyed_ms = std::min(alive_ms, now_ms);
+  for (const auto& [name, text] : stored) {
+    if (!name.starts_with(kIncidentPrefix)) continue;
+    const auto incident = Incident::from_stored(text);
+    if (!incident || name != incident_name(incident->id)) {
+      erased_.push_back(name);
+      continue;
+    }
+    Entry& entry = entries_[incident->id] = {*incident};
+    entry.seen_ms = now_ms;  // Workers need time to come back, and to fail again.
+    entry.unsaved = Unsaved::nothing;
+    entry.is_stored = true;
+    next_id_ = std::max(next_id_, entry.id + 1);
+    entry.is_open = entry.is_open && open_.emplace(entry.key(), &entry).second;
+    if (entry.is_open) ++open_count(entry.topic, entry.severity);
+  }
+}
+
+size_t& IncidentBook::open_count(std::string_view topic, Severity severity) {
+  return open_counts_.at((topic == kFailuresTopic ? 2U : 0U) +
+                         (severity == Severity::notice ? 0U : 1U));
+}
+
+std::optional<uint64_t> IncidentBook::growth_of(const Concern& concern) {
+  if (!concern.last_ms) return 0;
+  const Part& part = parts_[1];
+  const size_t hash = std::hash<std::string>()(concern.vhost + '\0' + concern.queue + '\0' +
+                                               concern.subject + name_of(concern.kind));
+  Trace before = std::exchange(traces_[hash], {concern.size, *concern.last_ms, part.surveys});
+  if (part.surveys == 0)
+    before = {concern.since_ms > part.surveyed_ms ? 0 : concern.size, part.surveyed_ms};
+  if (concern.size > before.size) return concern.size - before.size;
+  return *concern.last_ms > before.last_ms ? std::optional<uint64_t>(0) : std::nullopt;
+}
+
+Severity IncidentBook::severity_of(const Survey& survey, const Concern& concern) const {
+  // A deploy should wake nobody.
+  const bool may_come_back =
+      concern.kind == ConcernKind::no_consumer &&
+      concern.since_ms + std::min<uint64_t>(quiet_ms_ / 5, 60'000) > survey.now_ms;
+  if (!concern.needs_action || may_come_back) return Severity::notice;
+  return concern.last_ms ? Severity::deaths : Severity::outage;
+}
+
+void IncidentBook::see(const Survey& survey, const Concern& concern) {
+  const std::lock_guard lock(mutex_);
+  take(survey, concern);
+}
+
+void IncidentBook::take(const Survey& survey, const Concern& concern) {
+  const auto growth = growth_of(concern);
+  if (!growth) return;
+  const char* topic = topic_of(concern.kind);
+  const Severity severity = severity_of(survey, concern);
+  const auto found = open_.find({topic, concern.vhost, concern.queue, concern.subject});
+  Entry* entry = found == open_.end() ? nullptr : found->second;
+  const bool needs_room =
+      entry == nullptr || (!entry->needs_action() && severity > entry->severity);
+  if (needs_room && !concern.vhost.empty() && open_count(topic, severity) >= count_max_ / 10) {
+    ++parts_.at(survey.of_queues).unrecorded.at(severity != Severity::notice);
+    if (entry == nullptr) return;
+  } else if (entry == nullptr) {
+    entry = &begin(survey, concern, severity, topic);
+  } else if (severity > entry->severity && entry->opened_ms + quiet_ms_ < survey.now_ms) {
+    close(*entry, survey.day.from_broker_ms(survey.now_ms));
+    entry = &begin(survey, concern, severity, topic);
+  } else if (severity > entry->severity) {
+    --open_count(topic, std::exchange(entry->severity, severity));
+    ++open_count(topic, severity);
+    entry->kind = name_of(concern.kind);
+    entry->is_seen = false;
+    entry->unsaved = Unsaved::state;
+    if (needs_room) log_incident(*entry);
+  }
+  const Incident before = static_cast<const Incident&>(*entry);
+  entry->kinds.insert(name_of(concern.kind));
+  entry->queue_id = concern.queue_id;
+  if (concern.kind != ConcernKind::lost && entry->topic == kFailuresTopic)
+    entry->letters += *growth;
+  const bool only_retries = concern.kind == ConcernKind::failing && !concern.needs_action;
+  if (!concern.last_ms)
+    entry->waited = std::max(entry->waited, only_retries ? concern.size : concern.waiting);
+  if (severity >= entry->severity || concern.kind == ConcernKind::no_consumer) {
+    describe_by(concern, *entry, !std::exchange(entry->is_seen, true));
+    entry->seen_ms = survey.now_ms;
+    if (std::exchange(entry->ended_ms, 0) != 0) ++entry->episodes;
+  }
+  if (before != *entry) entry->unsaved = std::max(entry->unsaved, Unsaved::counts);
+}
+
+IncidentBook::Entry& IncidentBook::begin(const Survey& survey, const Concern& concern,
+                                         Severity severity, const char* topic) {
+  const Part& part = parts_.at(survey.of_queues);
+  // Only a stuck worker is noticed long after its trouble began.
+  const bool is_dated = concern.kind == ConcernKind::stuck || concern.since_ms > part.surveyed_ms;
+  const uint64_t began_ms = is_dated ? std::min(concern.since_ms, survey.now_ms) : survey.now_ms;
+  const uint64_t id = next_id_++;
+  Entry& entry = entries_[id] = {Incident{.id = id,
+                                          .topic = topic,
+                                          .vhost = concern.vhost,
+                                          .queue = concern.queue,
+                                          .subject = concern.subject,
+                                          .kind = name_of(concern.kind),
+                                          .link_queue = concern.link_queue,
+                                          .severity = severity,
+                                          .audience = concern.audience,
+                                          .began_ms = survey.day.from_broker_ms(began_ms),
+                                          .is_open = true,
+                                          .of_queues = survey.of_queues},
+                                 survey.now_ms};
+  for (const auto& [other_id, other] : entries_) {
+    if (other.end_told_in != 0 && other.end_told_in + kEchoSurveys > part.surveys &&
+        other.key() == entry.key())
+      entry.echoes = other.echoes + 1;
+  }
+  open_[entry.key()] = &entry;
+  ++open_count(topic, severity);
+  log_incident(entry);
+  return entry;
+}
+
+void IncidentBook::close(Entry& entry, uint64_t time_of_day_ms) {
+  if (entry.ended_ms == 0) entry.ended_ms = std::max(time_of_day_ms, entry.began_ms);
+  entry.is_open = false;
+  entry.unsaved = Unsaved::state;
+  if (entry.echoes >= 2) entry.told = Told::ended;  // The news would start it once more.
+  open_.erase(entry.key());
+  --open_count(entry.topic, entry.severity);
+  log_incident(entry);
+}
+
+void IncidentBook::finish(const Survey& survey, const Week::Slice& failures) {
+  const std::lock_guard lock(mutex_);
+  Part& part = parts_.at(survey.of_queues);
+  if (const auto [notices, others] = std::exchange(part.unrecorded, {}); notices + others > 0) {
+    const std::string what = survey.of_queues ? "queues" : "links";
+    take(survey, {.kind = ConcernKind::unrecorded,
+                  .needs_action = others > 0,
+                  .text = "Too many " + what + " have trouble at once, so " +
+                          counted(notices + others, "finding has", "findings have") +
+                          " no incident. A higher incidents_max makes room.",
+                  .subject = what,
+                  .audience = Audience::monitoring});
+  }
+  // What the first survey of a run does not find has ended with the run before it.
+  const uint64_t end_ms =
+      survey.day.from_broker_ms(part.surveys == 0 ? part.surveyed_ms : survey.now_ms);
+  for (auto next = open_.begin(); next != open_.end();) {
+    Entry& entry = *next++->second;
+    if (entry.of_queues != survey.of_queues) continue;
+    if (const Week::Row* row = failures.find(entry.queue_id)) {
+      entry.failed += row->failed();
+      entry.died += row->died();
+      entry.unsaved = std::max(entry.unsaved, Unsaved::counts);
+    }
+    if (std::exchange(entry.is_seen, false)) continue;
+    if (entry.ended_ms == 0) {
+      entry.ended_ms = std::max(end_ms, entry.began_ms);
+      entry.unsaved = Unsaved::state;
+    }
+    if (entry.seen_ms + quiet_ms_ <= survey.now_ms) close(entry, end_ms);
+  }
+  if (survey.of_queues)
+    std::erase_if(traces_, [&](const auto& one) { return one.second.survey != part.surveys; });
+  part.surveyed_ms = survey.now_ms;
+  ++part.surveys;
+  trim();
+}
+
+void IncidentBook::add(Incident incident) {
+  const std::lock_guard lock(mutex_);
+  const uint64_t id = incident.id = next_id_++;
+  entries_[id] = {std::move(incident)};
+  trim();
+}
+
+/// The vhost and level with the most closed incidents lose their oldest one, so that a flood of
+/// notices, a crash loop or one tenant does not push out the rest.
+void IncidentBook::trim() {
+  if (entries_.size() <= count_max_) return;
+  std::map<std::pair<bool, std::string>, std::vector<uint64_t>> lanes;
+  for (auto one = entries_.rbegin(); one != entries_.rend(); ++one) {
+    const Entry& entry = one->second;
+    if (!entry.is_open) lanes[{entry.needs_action(), entry.vhost}].push_back(entry.id);
+  }
+  while (entries_.size() > count_max_ && !lanes.empty()) {
+    const auto largest = std::ranges::max_element(lanes, {}, [](const auto& lane) {
+      return std::pair(lane.second.size(), ~lane.second.back());
+    });
+    const auto oldest = entries_.extract(largest->second.back());
+    if (oldest.mapped().is_stored) erased_.push_back(incident_name(oldest.key()));
+    largest->second.pop_back();
+    if (largest->second.empty()) lanes.erase(largest);
+  }
+}
+
+void IncidentBook::hide_vhost(const std::string& vhost, uint64_t time_of_day_ms) {
+  const std::lock_guard lock(mutex_);
+  for (auto& [id, entry] : entries_) {
+    if (entry.vhost != vhost) continue;
+    if (entry.is_open) close(entry, time_of_day_ms);
+    entry.audience = Audience::administrator;
+    entry.unsaved = Unsaved::state;
+  }
+}
+
+void IncidentBook::take_changes(Records& changes, bool all) {
+  const std::lock_guard lock(mutex_);
+  for (const std::string& name : std::exchange(erased_, {})) changes[name] = "";
+  for (auto& [id, entry] : entries_) {
+    if (entry.unsaved < (all ? Unsaved::counts : Unsaved::state)) continue;
+    changes[incident_name(id)] = entry.stored();
+    entry.unsaved = Unsaved::nothing;
+    entry.is_stored = true;
+  }
+}
+
+std::optional<Incident> IncidentBook::next_untold(uint64_t after) const {
+  const std::lock_guard lock(mutex_);
+  for (auto one = entries_.upper_bound(after); one != entries_.end(); ++one) {
+    const Incident& incident = one->second;
+    if (incident.told < incident.news()) return incident;
+  }
+  return std::nullopt;
+}
+
+void IncidentBook::set_told(uint64_t id, Told told, bool is_delivered) {
+  const std::lock_guard lock(mutex_);
+  const auto found = entries_.find(id);
+  if (found == entries_.end()) return;
+  Entry& entry = found->second;
+  entry.told = std::max(entry.told, told);
+  entry.unsaved = Unsaved::state;
+  if (told == Told::ended && is_delivered) entry.end_told_in = parts_.at(entry.of_queues).surveys;
+}
+
+std::vector<Incident> IncidentBook::list(size_t count,
+                                         const std::function<bool(const Incident&)>& fits) const {
+  const std::lock_guard lock(mutex_);
+  std::vector<const Incident*> all;
+  all.reserve(entries_.size());
+  for (const auto& [id, entry] : entries_) all.push_back(&entry);
+  std::ranges::sort(all, std::greater(),
+                    [](const Incident* one) { return std::pair(one->began_ms, one->id); });
+  std::vector<Incident> found;
+  for (const Incident* one : all) {
+    if (found.size() < count && fits(*one)) found.push_back(*one);
+  }
+  return found;
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,191 @@
+#include "http/timeline/recorder.h"
+
+#include <ctime>
+
+#include "http/json/filter_json.h"
+#include "tarrymq/broker/management/audit.h"
+#include "tarrymq/http/management_server.h"
+#include "tarrymq/runtime/cluster_control.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/process_memory.h"
+
+namespace tarry::http {
+namespace {
+
+constexpr const char* kRunRecord = "run";
+constexpr int64_t kHeartbeatMs = 30'000, kRecorderPauseMsMax = 60'000;
+/// Figures and counts are saved less often if they would take more than this.
+constexpr size_t kSavedBytesPerMs = 8;
+
+int64_t thread_cpu_ns() {
+  timespec time{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
+}
+
+}  // namespace
+
+Recorder::Recorder(Context& context, const HttpSettings& settings)
+    : context_(context),
+      records_(context.broker.records.get()),
+      incidents_(settings.incidents_max, settings.incident_quiet_ms),
+      notifier_(context, incidents_, settings, later_, [this] { save(); }) {
+  if (records_ != nullptr) {
+    const OverviewInfo node = context.broker.node->status();
+    run_ = {context.cluster ? context.cluster->status().node : "", node.version, node.now_ms};
+    Records stored = records_->take_stored();
+    context.history.week.open(stored, process_memory.sizes.week_bytes, node.now_ms);
+    const Json note = Json::parse(stored[kRunRecord], nullptr, false);
+    BodyReader reader(note);
+    // A dead letter has its time in whole seconds.
+    const auto before_ms = static_cast<int64_t>(node.now_ms) - 1000;
+    Run last{reader.text("node"), reader.text("version"),
+             static_cast<uint64_t>(reader.integer("alive_ms", before_ms, 0, INT64_MAX)),
+             reader.flag("has_stopped", true)};
+    incidents_.open(stored, last.alive_ms, node.now_ms);
+    incidents_.add(gap_after(last));
+    context.vhost_deleted = [this, later = later_](const std::string& vhost) {
+      later.go_on_later([this, vhost] {
+        context_.history.forget(vhost_thing(vhost));
+        incidents_.hide_vhost(vhost, present_ms(context_));
+        save();
+      });
+    };
+    save();
+  }
+  sample_if_small();
+}
+
+Incident Recorder::gap_after(const Run& last) const {
+  const TimeOfDay day = context_.broker.node->time_of_day();
+  Incident gap{.began_ms = day.from_broker_ms(last.alive_ms),
+               .ended_ms = day.from_broker_ms(run_.alive_ms)};
+  for (const Json& change : context_.broker.audit->list({.limit = 1}))
+    gap.began_ms = std::max(gap.began_ms, change.value("time", uint64_t{0}) + 1);
+  const auto call = [&gap](const char* kind, bool needs_action, std::string text) {
+    gap.kind = kind;
+    gap.kinds = {kind};
+    gap.severity = needs_action ? Severity::outage : Severity::notice;
+    gap.text = std::move(text);
+  };
+  const bool stays_clustered = !last.node.empty() && !run_.node.empty();
+  if (records_->is_copy()) {
+    call("restore", false, "The broker started on a copy of its data, such as a backup.");
+  } else if (last.version.empty()) {
+    call("start", false, "The broker started, and began this record.");
+    gap.began_ms = gap.ended_ms;
+  } else if (stays_clustered && last.node != run_.node) {
+    call("failover", !last.has_stopped,
+         "Node " + run_.node + " took over from node " + last.node +
+             (last.has_stopped ? ", which gave up the lead."
+                               : ", which had failed or lost the other nodes."));
+  } else if (last.has_stopped) {
+    call("restart", false, "The broker was stopped, and started again.");
+  } else {
+    call("crash", true,
+         stays_clustered ? "Node " + run_.node + " crashed or lost the lead, and led again."
+                         : "The broker crashed or was killed, and started again.");
+  }
+  if (!last.version.empty() && last.version != run_.version)
+    gap.text += " Its version changed from " + last.version + " to " + run_.version + ".";
+  gap.began_ms = std::min(gap.began_ms, gap.ended_ms);
+  if (gap.needs_action()) {
+    log_for("broker")->warn("the last run crashed, was killed or was cut off soon after {}",
+                            instant_text(static_cast<int64_t>(gap.began_ms)));
+  }
+  return gap;
+}
+
+/// A sample visits every queue, and neither a start nor a stop should wait long for that.
+void Recorder::sample_if_small() {
+  constexpr uint64_t kQueuesMax = 10'000;
+  if (context_.broker.node->overview_without_totals().queues <= kQueuesMax)
+    sample_everything(context_, stats_now());
+}
+
+void Recorder::tick() {
+  if (round_is_posted_.exchange(true)) return;
+  thread_.post([this] {
+    constexpr int64_t kPauseFactor = 100;
+    round_is_posted_ = false;
+    // A round also waits for other readers and for writers, which is no reason for a longer pause.
+    const SteadyTime began = stats_now();
+    const int64_t cpu_before_ns = thread_cpu_ns();
+    const bool samples = began >= next_round_;
+    if (samples) {
+      sample_everything(context_, began);
+      next_round_ = {began.ns + kPauseFactor * (thread_cpu_ns() - cpu_before_ns)};
+    }
+    if (records_ == nullptr) return;
+    survey_node();
+    if (samples && began >= next_queue_survey_ && queue_survey_.expired()) return survey_queues();
+    notifier_.publish_news();
+    save();
+  });
+}
+
+IncidentBook::Survey Recorder::survey(bool of_queues) const {
+  return {of_queues, context_.broker.node->now().floor_ms(), context_.broker.node->time_of_day()};
+}
+
+void Recorder::survey_node() {
+  const IncidentBook::Survey present = survey(false);
+  OverviewInfo node = context_.broker.node->status();
+  node.disk_alarm |= records_->had_disk_alarm.exchange(false);
+  node.memory_alarm |= records_->had_memory_alarm.exchange(false);
+  find_node_concerns(context_, {"", {"administrator"}}, "", node,
+                     [&](const Concern& concern) { incidents_.see(present, concern); });
+  incidents_.finish(present);
+}
+
+void Recorder::survey_queues() {
+  constexpr int64_t kPauseFactor = 20;  // The shards do much of this work.
+  const auto present = std::make_shared<IncidentBook::Survey>(survey(true));
+  queue_survey_ = present;
+  find_queue_concerns(
+      context_, {.user = "", .unrestricted = true}, "", thread_.adopt(Responder(nullptr)),
+      [this, present](const Concern& concern) { incidents_.see(*present, concern); },
+      [this, present, began = stats_now()] {
+        incidents_.finish(*present, context_.history.week.take_failures());
+        const int64_t took_ms = (stats_now().ns - began.ns) / 1'000'000;
+        next_queue_survey_ = began.plus_ms(std::min(kPauseFactor * took_ms, kRecorderPauseMsMax));
+        notifier_.publish_news();
+        save();
+      });
+}
+
+void Recorder::save() {
+  const bool is_first = next_heartbeat_.ns == 0, is_last = run_.has_stopped;
+  // A leader that is cut off should not make its data look newer than that of its followers.
+  if (!is_first && context_.cluster != nullptr && !context_.cluster->status().confirming) return;
+  if (!is_last && !records_->has_room()) return;
+  const OverviewInfo node = context_.broker.node->status();
+  const SteadyTime now = stats_now();
+  // The room that is left during a disk alarm is for messages.
+  const bool all = (is_last || now >= next_full_save_) && !node.disk_alarm;
+  Records changes;
+  incidents_.take_changes(changes, all);
+  if (all) {
+    context_.history.week.take_changes(changes);
+    size_t bytes = 0;
+    for (const auto& [name, value] : changes) bytes += value.size();
+    next_full_save_ =
+        now.plus_ms(std::min(static_cast<int64_t>(bytes / kSavedBytesPerMs), kRecorderPauseMsMax));
+  }
+  if (changes.empty() && !is_last && now < next_heartbeat_) return;
+  next_heartbeat_ = now.plus_ms(kHeartbeatMs);
+  changes[kRunRecord] = json_text({{"node", run_.node},
+                                   {"version", run_.version},
+                                   {"alive_ms", node.now_ms},
+                                   {"has_stopped", is_last}});
+  records_->write(changes, is_last);
+}
+
+void Recorder::stop() {
+  thread_.stop();
+  if (records_ == nullptr || std::exchange(run_.has_stopped, true)) return;
+  sample_if_small();
+  save();
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,56 @@
+#pragma once
+
+#include <atomic>
+#include <memory>
+
+#include "http/server/worker_pool.h"
+#include "http/timeline/incident_book.h"
+#include "http/timeline/notifier.h"
+
+namespace tarry::http {
+
+/// Samples the figures and surveys what is wrong every few seconds, and stores both. It works on a
+/// thread of its own, which never waits for a shard or for the disk.
+class Recorder {
+ public:
+  /// Reads the stored records, notes the start, and takes the first sample.
+  Recorder(Context& context, const HttpSettings& settings);
+  ~Recorder() { stop(); }
+
+  /// Starts a round, unless the rounds would then take more than a hundredth of the time.
+  void tick();
+  /// Ends the thread and notes the orderly stop. It may be called again.
+  void stop();
+  const IncidentBook& incidents() const { return incidents_; }
+
+ private:
+  /// The stored note about the present run.
+  struct Run {
+    std::string node, version;
+    uint64_t alive_ms = 0;  // broker time
+    bool has_stopped = false;
+  };
+
+  /// Returns the incident that covers the time between the last run and this one.
+  Incident gap_after(const Run& last) const;
+  void sample_if_small();
+  IncidentBook::Survey survey(bool of_queues) const;
+  void survey_node();
+  void survey_queues();
+  void save();
+
+  Context& context_;
+  RecordOperations* const records_;  // Without them, it only samples.
+  Run run_;
+  IncidentBook incidents_;
+  std::atomic<bool> round_is_posted_{false};
+  std::weak_ptr<void> queue_survey_;  // It lives while one is under way.
+  SteadyTime next_round_{}, next_queue_survey_{}, next_full_save_{}, next_heartbeat_{};
+  WorkerPool thread_{1};
+  const Responder later_ = thread_.adopt(Responder(nullptr));  // It may outlive the recorder.
+  Notifier notifier_;
+};
+
+void add_timeline_route(Router& router, Context& context, const IncidentBook& incidents);
+
+}  // namespace tarry::http

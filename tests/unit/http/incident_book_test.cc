@@ -1,0 +1,172 @@
+#include "http/timeline/incident_book.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <random>
+
+namespace tarry::http {
+namespace {
+
+/// Times are minutes, and the book looks once in each.
+class Incidents : public ::testing::Test {
+ protected:
+  using Lines = std::vector<std::string>;
+  static constexpr uint64_t kMinute = 60'000;
+
+  Incidents() { restart(0); }
+  void restart(uint64_t minutes) {
+    book = std::make_unique<IncidentBook>(50, 5 * kMinute);
+    book->open(disk, now_ms, now_ms + minutes * kMinute);
+    now_ms += minutes * kMinute;
+  }
+  Concern failing(uint64_t count, const std::string& queue = "q", const char* vhost = "/") {
+    return {.kind = ConcernKind::failing,
+            .needs_action = count >= 10,
+            .size = count,
+            .cause = &bank,
+            .vhost = vhost,
+            .queue = queue,
+            .waiting = count};
+  }
+  Concern dead(uint64_t count) {
+    return {.kind = ConcernKind::dead_letters,
+            .needs_action = true,
+            .size = count,
+            .cause = &bank,
+            .last_ms = now_ms,
+            .vhost = "/",
+            .queue = "q"};
+  }
+  void pass(uint64_t minutes, const std::vector<Concern>& concerns = {}) {
+    for (uint64_t i = 0; i < minutes; ++i) {
+      const IncidentBook::Survey survey{true, now_ms += kMinute};
+      for (const Concern& concern : concerns) book->see(survey, concern);
+      book->finish(survey);
+      for (auto one = book->next_untold(0); one; one = book->next_untold(one->id)) {
+        told.push_back(std::string(one->level()) + (one->is_open ? " began" : " ended"));
+        book->set_told(one->id, one->news(), true);
+      }
+      Records changes;
+      book->take_changes(changes, true);
+      for (const auto& [name, value] : changes) disk[name] = value;
+      std::erase_if(disk, [](const auto& one) { return one.second.empty(); });
+    }
+  }
+  std::vector<Incident> all() const {
+    return book->list(SIZE_MAX, [](const Incident&) { return true; });
+  }
+  Lines stories() const {
+    Lines lines;
+    for (const Incident& one : all()) {
+      lines.push_back(std::to_string(one.began_ms / kMinute) + "-" +
+                      std::to_string(one.ended_ms / kMinute) + " " + one.story());
+    }
+    return lines;
+  }
+
+  const CauseRow bank{"/", "q", "HTTP 503", "", "id"};
+  uint64_t now_ms = 0;
+  Records disk;
+  Lines told;
+  std::unique_ptr<IncidentBook> book;
+};
+
+TEST_F(Incidents, AFlappingQueueIsOneIncidentAlsoAcrossARestart) {
+  for (uint64_t i = 0; i < 20; ++i) {
+    pass(1, {failing(1204 - i)});
+    pass(3);
+    if (i == 10) restart(60);
+  }
+  pass(5);
+  EXPECT_EQ(stories(),
+            Lines{"1-138 HTTP 503. 1,204 messages waited, and none died. This happened 20 times."});
+  EXPECT_EQ(told, (Lines{"action began", "action ended"}));
+}
+
+TEST_F(Incidents, WhatARestartHasCuredEndedWithTheLastRun) {
+  pass(3, {failing(10)});
+  restart(60);
+  pass(1);
+  EXPECT_EQ(stories(), Lines{"1-3 HTTP 503. 10 messages waited, and none died."});
+}
+
+TEST_F(Incidents, ATrickleOfRetriesDoesNotHideTheTimesOfAnOutage) {
+  pass(100, {failing(1)});
+  pass(40, {failing(500)});
+  pass(100, {failing(2)});
+  EXPECT_EQ(stories(), (Lines{"146-0 HTTP 503. So far, 2 messages waited, and none died.",
+                              "101-141 HTTP 503. 500 messages waited, and none died.",
+                              "1-101 HTTP 503. 1 message waited, and none died."}));
+}
+
+TEST_F(Incidents, AnOutageIncludesItsFirstRetriesAndOnlyItsOwnDeadLetters) {
+  const Concern old = dead(380);
+  pass(10, {old});
+  pass(1, {failing(1), old});
+  pass(9, {failing(50), old});
+  const Concern more = dead(383);
+  pass(30, {more});
+  restart(1);
+  pass(30, {more});
+  EXPECT_EQ(stories(), Lines{"11-21 HTTP 503. 50 messages waited, and 3 died."});
+  EXPECT_EQ(told, (Lines{"notice began", "action began", "action ended"}));
+}
+
+TEST_F(Incidents, ConsumersGetAMinuteToComeBack) {
+  const Concern gone{.kind = ConcernKind::no_consumer,
+                     .needs_action = true,
+                     .since_ms = kMinute / 2,
+                     .vhost = "/",
+                     .queue = "q"};
+  pass(2, {gone});
+  EXPECT_EQ(told, (Lines{"notice began", "action began"}));
+}
+
+TEST_F(Incidents, TroubleThatEachNotificationCausesComesToAnEnd) {
+  pass(1, {failing(10)});
+  size_t handled = 0;
+  for (int minute = 0; minute < 200; ++minute) {
+    const bool has_news = std::exchange(handled, told.size()) < told.size();
+    pass(1, std::vector(has_news ? 1U : 0U, failing(10)));
+  }
+  EXPECT_EQ(told.size(), 5U);
+}
+
+TEST_F(Incidents, AFloodStaysWithinTheBoundAndSparesOtherVhosts) {
+  pass(1, {failing(10, "q", "quiet")});
+  std::seed_seq seed{1};
+  std::mt19937 random(seed);
+  for (int minute = 0; minute < 500; ++minute) {
+    std::vector<Concern> concerns(random() % 40);
+    for (Concern& one : concerns) one = failing(random() % 20, std::to_string(random() % 200));
+    pass(1, concerns);
+    const std::vector<Incident> before = all();
+    ASSERT_LE(before.size(), 50U);
+    ASSERT_EQ(disk.size(), before.size());
+    if (random() % 20 != 0) continue;
+    restart(0);
+    ASSERT_TRUE(all() == before);
+  }
+  EXPECT_EQ(all().back().vhost, "quiet");
+  EXPECT_THAT(stories(), ::testing::Contains(::testing::HasSubstr("Too many queues")));
+}
+
+TEST_F(Incidents, StoredOnesKeepOpeningAndBrokenOnesAreErased) {
+  const std::string stored = Json::parse(R"({"id": 7, "topic": "failures", "vhost": "/",
+      "queue": "q", "subject": "", "kind": "breaker", "kinds": ["breaker"], "text": "t",
+      "cause": "c", "cause_id": "i", "cause_size": 1, "link_queue": "", "severity": 2,
+      "audience": 0, "began_ms": 60000, "ended_ms": 120000, "episodes": 1, "queue_id": 3,
+      "waited": 4, "failed": 5, "died": 6, "letters": 2, "is_open": false, "of_queues": true,
+      "told": 3})")
+                                 .dump();
+  disk = {{"incident-7", stored}, {"incident-8", "{"}, {"incident-9", R"({"id": "9"})"}};
+  restart(0);
+  pass(1);
+  ASSERT_EQ(stories(), Lines{"1-2 c. 4 messages waited, and 6 died. A breaker opened."});
+  EXPECT_EQ(disk, (Records{{"incident-7", all().front().stored()}}));
+  EXPECT_TRUE(told.empty());
+}
+
+}  // namespace
+}  // namespace tarry::http
