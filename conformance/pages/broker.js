@@ -42,14 +42,14 @@ class Broker {
     });
   }
 
-  /** SIGTERM and the exit status. */
-  stop() {
+  /** Sends the signal, and gives the exit status. */
+  stop(signal = 'SIGTERM') {
     if (this.process.exitCode !== null) return Promise.resolve(this.process.exitCode);
     return new Promise((ended) => {
       const timer = setTimeout(() => this.process.kill('SIGKILL'), DEADLINE_MS);
       this.process.removeAllListeners('exit');
       this.process.on('exit', (status) => { clearTimeout(timer); ended(status); });
-      this.process.kill('SIGTERM');
+      this.process.kill(signal);
     });
   }
 

@@ -80,7 +80,7 @@ const QUESTIONS = {
     await entry.waitFor();
     all_match(await lines(entry), [/deploy purged 12 messages release script · 127\.0\.0\.1 · over AMQP/], 'the latest change');
     await look('queue-changes');
-    await page.getByRole('link', { name: 'Show all in the audit' }).click();
+    await page.getByRole('link', { name: 'Show all in the timeline' }).click();
     await page.locator('.with-subjects').getByText('purged 12 messages').waitFor();
     await look('audit');
   },

@@ -5,7 +5,7 @@ const KEPT = 900;   // looks of this tab
 const seen = new Map();
 
 /** The ranges one may choose: name, seconds back, seconds between two points. */
-export const RANGES = { '10m': ['10 min', 600, 5], '1h': ['1 h', 3600, 60], '24h': ['24 h', 86400, 600] };
+export const RANGES = { '10m': ['10 min', 600, 5], '1h': ['1 h', 3600, 60], '24h': ['24 h', 86400, 600], '7d': ['7 d', 604800, 3600] };
 
 /** Parameters that ask the API for samples of the range. */
 export function sample_query(range) {
@@ -25,18 +25,18 @@ function remember(key, at, values) {
   return list;
 }
 
-/** Ascending [{at, value}] of a `..._details` since its object has existed, or null if they are too few for a line of rates. */
+/** Ascending [{at, value}] of a `..._details` from the step in which its history begins, or null if they are too few for a line. */
 function samples_of(details) {
-  const samples = (details?.samples ?? []).filter((s) => s.timestamp >= details.since);
-  return samples.length < 3 ? null : samples.map((s) => ({ at: s.timestamp, value: s.sample })).sort((a, b) => a.at - b.at);
+  const samples = (details?.samples ?? []).filter((_, i, all) => all[Math.max(0, i - 1)].timestamp >= details.since);
+  return samples.length < 2 ? null : samples.map((s) => ({ at: s.timestamp, value: s.sample })).sort((a, b) => a.at - b.at);
 }
 
-/** Per second, from a counter that only grows but at a restart. */
+/** Per second, from a counter that only grows but at a restart. The first step gives two points, so that it has a line. */
 function rates_between(samples) {
-  return samples.slice(1).map((now, i) => {
-    const before = samples[i];
+  return samples.map(({ at }, i) => {
+    const [before, now] = samples.slice(Math.max(0, i - 1));
     const seconds = (now.at - before.at) / 1000;
-    return { at: now.at, value: seconds > 0 && now.value >= before.value ? (now.value - before.value) / seconds : null };
+    return { at, value: seconds > 0 && now.value >= before.value ? (now.value - before.value) / seconds : null };
   });
 }
 

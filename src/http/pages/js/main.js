@@ -5,7 +5,7 @@ import { html, render, useEffect, useState } from './lib.js';
 import { Empty } from './parts.js';
 import { route } from './route.js';
 import { useStore } from './use.js';
-import { Audit } from '../views/audit.js';
+import { Audit, Timeline } from '../views/timeline.js';
 import { Channels } from '../views/channels.js';
 import { Cluster } from '../views/cluster.js';
 import { Connection } from '../views/connection.js';
@@ -36,7 +36,8 @@ const PAGES = {
   queues: ['Queues', Queues, Queue, 2],
   retries: ['Retries', Retries],
   failures: ['Failures', Failures, MessagePage, 2],
-  audit: ['Audit', Audit],
+  timeline: ['Timeline', Timeline],
+  audit: ['Timeline', Audit],
   policies: ['Policies', Policies],
   links: ['Links', Links],
   users: ['Users', Users],

@@ -30,6 +30,8 @@ const KINDS = {
   halted: ['Halted', (item) => link(['failures'], { queue: item.queue, vhost: item.vhost, halted: true })],
   stuck: ['Stuck worker', queue_tab('unacked')],
   overtaken: ['Overtaken', queue_tab('readers')],
+  feed_stopped: ['Feed stopped', queue_tab('flow')],
+  notifications: ['Notifications', () => link(['exchanges'])],
   no_stream: ['No stream', queue_tab('')],
   lost: ['Lost', queue_tab('trash')],
   dropped: ['Dropped', queue_tab('trash')],

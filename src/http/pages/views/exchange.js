@@ -10,7 +10,7 @@ import { Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Panel, QueueLink, 
 import { go } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useSettled } from '../js/use.js';
-import { RecentChanges } from './audit.js';
+import { RecentChanges } from './timeline.js';
 import { ExchangeFeatures } from './exchanges.js';
 import { trash_warning } from './queue_dead.js';
 import { Publish } from './publish.js';

@@ -10,7 +10,7 @@ import { Ago, Badge, Count, Countdown, Name, QueueLink, Rate, Table, Tabs } from
 import { go, link, route } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
-import { RecentChanges } from './audit.js';
+import { RecentChanges } from './timeline.js';
 import { useVhosts } from './exchanges.js';
 
 const ACK_MODE = ['ack-mode', 'Acknowledge', { options: [['', 'when the target has confirmed'], ['on-publish', 'when sent (may lose messages)'], ['no-ack', 'at once (may lose messages)']] }];

@@ -12,7 +12,8 @@ import { useStore } from '../js/use.js';
 import { Attention } from './attention.js';
 import { FirstSteps } from './first_steps.js';
 import { dead_letter_counts } from './queues.js';
-import { ALL_RANGES, RateCharts, useRange } from './rates.js';
+import { RateCharts, useRange } from './rates.js';
+import { LastDay } from './timeline.js';
 
 const BACKLOG = [
   { key: 'name', label: 'Queue', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />` },
@@ -122,7 +123,7 @@ function Definitions() {
 
 export function Overview() {
   const vhost = useStore(scope);
-  const range = useRange(ALL_RANGES);
+  const range = useRange();
   const live = useLive(query('overview', sample_query(range)), { headers: vhost_header(vhost) });
   const failures = useLive('failures', { headers: vhost_header(vhost) }).data;
   const nodes = useLive(may().monitoring ? 'nodes' : null);
@@ -133,7 +134,8 @@ export function Overview() {
     <${Loaded} live=${live}>${(o) => html`
       ${o.object_totals.queues === 0 && html`<${FirstSteps} vhost=${vhost} changed=${live.again} />`}
       ${o.object_totals.queues + o.object_totals.connections > 0 && html`<${Totals} overview=${o} failures=${failures} />`}
-      <${RateCharts} id=${'overview ' + vhost} live=${live} range=${range} keys=${ALL_RANGES} totals />
+      <${LastDay} vhost=${vhost} />
+      <${RateCharts} id=${'overview ' + vhost} live=${live} range=${range} totals />
       <div class="columns">
         <div><${Backlog} vhost=${vhost} failures=${failures} />${may().administrator && html`<${Definitions} />`}</div>
         <${Node} node=${node} overview=${o} />

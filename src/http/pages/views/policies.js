@@ -9,7 +9,7 @@ import { Badge, Name, Table, Tabs } from '../js/parts.js';
 import { link, route } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
-import { RecentChanges } from './audit.js';
+import { RecentChanges } from './timeline.js';
 import { useVhosts } from './exchanges.js';
 
 const KNOWN = {

@@ -10,7 +10,7 @@ import { Badge, Count, Countdown, Empty, ExchangeLink, Facts, Figure, Figures, L
 import { go, link, route } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
-import { RecentChanges } from './audit.js';
+import { RecentChanges } from './timeline.js';
 import { causes_path } from './causes.js';
 import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
@@ -22,7 +22,7 @@ import { QueueGroups } from './queue_groups.js';
 import { QueueMessages, QueueUnacked } from './queue_messages.js';
 import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueuePlanned, QueueWaiting } from './queue_waiting.js';
-import { QUEUE_RANGES, RateCharts, useRange } from './rates.js';
+import { RateCharts, useRange } from './rates.js';
 import { Redrive, RedriveFrom } from './redrive.js';
 import { StreamMessages } from '../streams/browse.js';
 import { Feed, StreamFigures, StreamReaders, retention_of, trim } from '../streams/stream.js';
@@ -68,7 +68,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
     ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
       <span class="quiet">${count(top.waiting)} waiting, ${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what]).concat(failed)} />
-    <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} keys=${QUEUE_RANGES} stream=${stream} />
+    <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} stream=${stream} />
     <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
     ${q.messages_delayed > 0 && html`<${Due} vhost=${vhost} name=${name} />`}
     <div class="columns">
@@ -114,7 +114,7 @@ const Companion = ({ q, vhost }) => html`
 export function Queue({ of: [vhost, name] }) {
   const { search } = useStore(route);
   const here = path`queues/${vhost}/${name}`;
-  const range = useRange(QUEUE_RANGES);
+  const range = useRange();
   const live = useLive(query(here, { ...sample_query(range), consumer_details_max: ROWS_AT_ONCE }));
   const bindings = useBindings(search.tab === 'bindings' ? `${here}/bindings` : null);
   const q = live.data;

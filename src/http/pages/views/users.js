@@ -8,7 +8,7 @@ import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Badge, Empty, Loaded, Name } from '../js/parts.js';
 import { List, Rows } from '../js/table.js';
-import { RecentChanges } from './audit.js';
+import { RecentChanges } from './timeline.js';
 import { useVhosts } from './exchanges.js';
 
 const TAGS = [['administrator', 'full access'], ['monitoring', 'can view all connections and the totals of all vhosts; queues need permissions'], ['policymaker', 'can manage policies in the user\'s vhosts'],

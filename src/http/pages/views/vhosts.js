@@ -9,7 +9,7 @@ import { scope, useLive } from '../js/live.js';
 import { Badge, Count, Rate } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
-import { RecentChanges } from './audit.js';
+import { RecentChanges } from './timeline.js';
 import { trash_warning } from './queue_dead.js';
 
 const LIMITS = [['max-queues', 'Maximum queues'], ['max-connections', 'Maximum connections']];
