@@ -54,14 +54,16 @@ Json find_redrive(Session& session, const VhostFilter& vhosts, const std::string
   return found;
 }
 
-/// The redrive itself can tell only at its end.
-void point_to_faults(Session& session, const std::string& vhost, const std::string& queue) {
-  if (session.quiet || session.format() == Format::json) return;
+/// Says and returns how many a redrive without a filter leaves. It can tell that only at its end.
+uint64_t point_to_faults(Session& session, const std::string& vhost, const std::string& queue) {
+  if (session.quiet || session.format() == Format::json) return 0;
   const Json found = session.client().try_get(
       path("messages", vhost), {{"stored_in", queue}, {"reason", "error_queue"}, {"limit", "0"}});
-  if (const uint64_t count = number_at(found, "matched.dead"); count > 0)
+  const uint64_t count = number_at(found, "matched.dead");
+  if (count > 0)
     session.say("this leaves " + counted(count, "message") +
                 " that a framework has put there, which --reason error_queue selects");
+  return count;
 }
 
 void redrive(Session& session, const std::string& vhost, const RedriveOptions& o, bool is_replay) {
@@ -80,9 +82,10 @@ void redrive(Session& session, const std::string& vhost, const RedriveOptions& o
     filter["stored_in"] = o.queue;
     point_to_trash(session, {vhost}, std::move(filter));
   }
+  uint64_t taken = ready;
   if (ready > 0 && !is_replay && !o.dry_run && o.filter.empty() && o.target == "origin")
-    point_to_faults(session, vhost, o.queue);
-  if (!o.dry_run) session.confirm([&] { return redrive_plan(session, vhost, o, at, body, ready); });
+    taken -= std::min(ready, point_to_faults(session, vhost, o.queue));
+  if (!o.dry_run) session.confirm([&] { return redrive_plan(session, vhost, o, at, body, taken); });
   const Json answer = session.client().send("POST", at, body);
   if (o.dry_run || !o.wait) return print_object(answer, session.format());
   const Json end = wait_for_redrive(session, at_path(answer, "id"), ready);
