@@ -5,6 +5,7 @@
 
 #include "queue/core/json_field.h"
 #include "tarrymq/queue/dead_letter_sink.h"
+#include "tarrymq/queue/redrive.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/utf8.h"
 
