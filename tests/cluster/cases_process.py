@@ -110,7 +110,7 @@ def incidents_and_figures_survive_a_failover_and_a_hand_over(cluster: Cluster) -
     Messages("q").add(leader, 3)
     leader.api("queues/%2F/q/pause", {}, "PUT")
     cluster.wait_for(lambda: leader.get("timeline?kind=paused")["items"], "the pause is recorded")
-    leader.api("queues/%2F/q/pause", None, "DELETE")
+    leader.api("queues/%2F/q/resume", {}, "PUT")
     # The round that ends the pause comes after the one that has stored it and the figures.
     cluster.wait_for(lambda: leader.get("timeline?kind=paused")["items"][0]["ended"], "its end is recorded")
     leader.api("queues/%2F/later", {"durable": True}, "PUT")

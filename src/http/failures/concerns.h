@@ -58,6 +58,7 @@ struct Concern {
   uint64_t since_ms = 0;
   /// It is set if the concern is about the traces of past events, and is the time of the last one.
   std::optional<uint64_t> last_ms{};
+  const CauseRow* newest_cause = nullptr;  // An incident must not get the cause of an earlier one.
   std::string subject{};  // Tells it from others of its kind, as the name of a link or a node does.
   Audience audience = Audience::anyone;
   std::string vhost{}, queue{};

@@ -19,25 +19,30 @@ constexpr uint64_t kFailingMin = 10;
 
 /// Sums up the waiting messages or the dead letters of one queue.
 struct FailureSum {
-  uint64_t count = 0, top_count = 0, first_ms = 0, last_ms = 0;
-  const CauseRow* top = nullptr;
-  bool top_is_recent = false;
+  uint64_t count = 0, first_ms = 0, last_ms = 0;
+  bool is_recent = false;
+  const CauseRow *top = nullptr, *newest = nullptr;
+  std::tuple<bool, bool, uint64_t> top_rank{}, newest_rank{};
 
-  /// A cause that still occurs is a better lead than a larger one that has stopped, and one with a
-  /// text is better than one without.
+  /// A cause with a text is a better lead than one without, and one that still occurs is better
+  /// than a larger one that has stopped.
   void add(const CauseRow& row, uint64_t more, uint64_t latest_ms, uint64_t now_ms) {
+    constexpr uint64_t kNewMs = 60'000;
     if (more == 0) return;
     count += more;
     last_ms = std::max(last_ms, latest_ms);
     if (row.first_ms != 0 && (first_ms == 0 || row.first_ms < first_ms)) first_ms = row.first_ms;
     const bool recent = latest_ms != 0 && latest_ms + kRecentFailureMs > now_ms;
-    const bool top_has_text = top != nullptr && top->cause != kNoErrorText;
-    if (std::tuple(recent, row.cause != kNoErrorText, more) <=
-        std::tuple(top_is_recent, top_has_text, top_count))
-      return;
-    top = &row;
-    top_count = more;
-    top_is_recent = recent;
+    const bool has_text = row.cause != kNoErrorText;
+    is_recent |= recent;
+    if (const std::tuple rank(has_text, recent, more); rank > top_rank) {
+      top = &row;
+      top_rank = rank;
+    }
+    if (const std::tuple rank(latest_ms + kNewMs > now_ms, has_text, more); rank > newest_rank) {
+      newest = &row;
+      newest_rank = rank;
+    }
   }
 };
 
@@ -181,7 +186,7 @@ class QueueSurvey {
       const uint64_t last_ms = reader.empty() ? stream.weight : 0;
       add({stream.vhost, stream.stream}, 0,
           {ConcernKind::overtaken, recent, "Retention has dropped " + what + " had read them.",
-           count, nullptr, 0, last_ms, reader});
+           count, nullptr, 0, last_ms, nullptr, reader});
     };
     bool has_name = false;
     for (const StreamReaderInfo& reader : stream.readers) {
@@ -263,23 +268,23 @@ class QueueSurvey {
       const auto before = view.samples(history_position(Figure::acked), {60, 60}).back();
       return queue.numbers[Figure::acked] - static_cast<uint64_t>(before.value);
     };
-    const bool urgent = waiting.top_is_recent && count >= kFailingMin && count > acked_lately();
+    const bool urgent = waiting.is_recent && count >= kFailingMin && count > acked_lately();
     add(queue, {ConcernKind::failing, urgent,
                 counted(count, "message has failed and waits", "messages have failed and wait") +
                     " for a retry.",
-                count, waiting.top, waiting.first_ms});
+                count, waiting.top, waiting.first_ms, std::nullopt, waiting.newest});
   }
 
   void add_dead_letters(const Name& name, const QueueFailures& failures) {
     const FailureSum& dead = failures.dead;
     if (dead.count == 0) return;
     const bool intended = failures.is_wait_queue && !failures.loses_failed;
-    const char* rest = dead.top_is_recent ? " stored, with new ones in the last 15 minutes."
-                                          : " stored, with no new ones in the last 15 minutes.";
+    const char* rest = dead.is_recent ? " stored, with new ones in the last 15 minutes."
+                                      : " stored, with no new ones in the last 15 minutes.";
     add(name, failures.id,
-        {ConcernKind::dead_letters, dead.top_is_recent && !intended,
+        {ConcernKind::dead_letters, dead.is_recent && !intended,
          counted(dead.count, "dead letter is", "dead letters are") + rest, dead.count, dead.top,
-         dead.first_ms, dead.last_ms});
+         dead.first_ms, dead.last_ms, dead.newest});
   }
 
   void add_dropped(const Name& name, const QueueFailures& failures) {
@@ -292,7 +297,7 @@ class QueueSurvey {
              "message is in the trash, because no queue took it. Drop it, or bring it",
              "messages are in the trash, because no queue took them. Drop them, or bring them") +
              " back with: " + trash_remedy(name.first, name.second),
-         dropped.count, dropped.top, dropped.first_ms, dropped.last_ms});
+         dropped.count, dropped.top, dropped.first_ms, dropped.last_ms, dropped.newest});
   }
 
   void add_lost(const QueueSummary& queue) {

@@ -39,7 +39,7 @@ void describe_by(const Concern& concern, Incident& one, bool is_first) {
     one.text = utf8_prefix(concern.text, kIncidentTextBytesMax);
   if (one.kind.empty() || concern.kind == ConcernKind::breaker) one.kind = name_of(concern.kind);
   if (concern.cause == nullptr) return;
-  const CauseRow& row = *concern.cause;
+  const CauseRow& row = concern.newest_cause != nullptr ? *concern.newest_cause : *concern.cause;
   const uint64_t size = row.cause == kNoErrorText ? 1 : 2 + row.waiting;
   if (size <= one.cause_size) return;
   one.cause = row.cause;

@@ -13,7 +13,7 @@ namespace tarry::http {
 namespace {
 
 constexpr const char* kRunRecord = "run";
-constexpr int64_t kHeartbeatMs = 30'000, kRecorderPauseMsMax = 60'000;
+constexpr int64_t kHeartbeatMs = 30'000, kSavePauseMsMax = 60'000;
 /// Figures and counts are saved less often if they would take more than this.
 constexpr size_t kSavedBytesPerMs = 8;
 
@@ -148,7 +148,7 @@ void Recorder::survey_queues() {
       [this, present, began = stats_now()] {
         incidents_.finish(*present, context_.history.week.take_failures());
         const int64_t took_ms = (stats_now().ns - began.ns) / 1'000'000;
-        next_queue_survey_ = began.plus_ms(std::min(kPauseFactor * took_ms, kRecorderPauseMsMax));
+        next_queue_survey_ = began.plus_ms(std::min(kPauseFactor * took_ms, kHeartbeatMs));
         notifier_.publish_news();
         save();
       });
@@ -170,7 +170,7 @@ void Recorder::save() {
     size_t bytes = 0;
     for (const auto& [name, value] : changes) bytes += value.size();
     next_full_save_ =
-        now.plus_ms(std::min(static_cast<int64_t>(bytes / kSavedBytesPerMs), kRecorderPauseMsMax));
+        now.plus_ms(std::min(static_cast<int64_t>(bytes / kSavedBytesPerMs), kSavePauseMsMax));
   }
   if (changes.empty() && !is_last && now < next_heartbeat_) return;
   next_heartbeat_ = now.plus_ms(kHeartbeatMs);
