@@ -85,6 +85,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
     tell<&AwakeQueue::purge_group>(std::move(key), std::move(done));
   }
   void close_breakers() override { tell<&AwakeQueue::close_breakers>(); }
+  void note_feed_backlog(uint64_t count, uint64_t since_ms) override {
+    tell<&AwakeQueue::note_feed_backlog>(count, since_ms);
+  }
   void trim_trash() override { tell<&AwakeQueue::schedule>(); }
   void note_trash(const TrashReport& report) override { tell<&AwakeQueue::note_trash>(report); }
   void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,

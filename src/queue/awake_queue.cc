@@ -65,7 +65,7 @@ bool AwakeQueue::other_parts_idle() const {
   return answers_.idle() && queue_.idle() && lanes_.idle() && work_.idle() && !flow_ &&
          dead_letters_.idle() && expiry_.idle() && jobs_.idle() && waiting_.idle() &&
          retries_.idle() && settlement_.idle() && auto_deletion_.idle() && gets_.empty() &&
-         intake_.idle() && late_commands_.empty() && !need_waiter_;
+         intake_.idle() && late_commands_.empty() && !need_waiter_ && figures_.ages.idle();
 }
 
 SleepingQueue AwakeQueue::fall_asleep(std::function<void()> ask_for_turn) {

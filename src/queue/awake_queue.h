@@ -98,6 +98,9 @@ class AwakeQueue {
     queue_.schedule();
   }
   void await_need(NeedWaiter waiter);
+  void note_feed_backlog(uint64_t count, uint64_t since_ms) {
+    figures_.ages.note_feed_backlog(queue_, count, since_ms);
+  }
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done);
   void act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done);
   void park_given(std::span<const GivenMessage> messages, std::function<void(WaitingOutcome)> done);

@@ -24,6 +24,7 @@ void FigurePublisher::publish(const QueueParts& parts) {
   const uint64_t ready = parts.lanes.ready(), unacked = parts.settlement.unacked();
   const uint64_t delayed = parts.retries.waiting_count(), consumers = parts.consumers.count();
   const Companion* companion = parts.waiting.companion();
+  ages.end_turn(parts, ready);
   figures.set(Figure::ready, ready);
   figures.set(Figure::ready_bytes, parts.lanes.ready_bytes());
   figures.set(Figure::unacked, unacked);

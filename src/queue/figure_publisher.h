@@ -2,6 +2,7 @@
 
 #include <cstdint>
 
+#include "queue/age_survey.h"
 #include "queue/queue_parts.h"
 #include "tarrymq/queue/consumer_use.h"
 
@@ -19,6 +20,7 @@ class FigurePublisher {
   void publish(const QueueParts& parts);
 
   Marks marks;
+  AgeSurvey ages;
 
  private:
   void publish_consumer_use(const QueueContext& queue, const Consumers& consumers);

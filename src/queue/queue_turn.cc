@@ -77,7 +77,9 @@ void AwakeQueue::deliver_and_trim() {
 
 void AwakeQueue::report_need() {
   const auto need = queue_.gone() ? QueueNeed{} : need_of(parts(), need_waiter_->bytes);
-  if (need) std::exchange(need_waiter_, nullptr)->done(*need);
+  if (!need) return;
+  queue_.figures().set(Figure::feed_stalled_ms, 0);
+  std::exchange(need_waiter_, nullptr)->done(*need);
 }
 
 void AwakeQueue::run_late_commands() {
@@ -179,6 +181,7 @@ void AwakeQueue::end() {
 
 void AwakeQueue::close_parts() {
   turn_timer_.cancel();
+  figures_.ages.close();
   flow_.reset();
   deliveries_.close();
   auto_deletion_.close();

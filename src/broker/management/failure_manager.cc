@@ -64,6 +64,7 @@ bool may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) 
   if (filter.queue && queue.identity->name != *filter.queue) return false;
   return (filter.allows(MessageState::waiting) && figures[Figure::delayed] > 0) ||
          (filter.allows(MessageState::planned) && figures[Figure::planned] > 0) ||
+         (filter.allows(MessageState::unacked) && figures[Figure::unacked] > 0) ||
          (anything &&
           figures[Figure::ready] + figures[Figure::unacked] + figures[Figure::dead_lettering] > 0);
 }
@@ -93,7 +94,8 @@ void add_counts(MatchCounts& sum, const MatchCounts& more) {
          sum.waiting + more.waiting,
          sum.dropped + more.dropped,
          sum.last_attempt + more.last_attempt,
-         sum.planned + more.planned};
+         sum.planned + more.planned,
+         sum.unacked + more.unacked};
 }
 
 /// While memory is short, a count may lack its queue.

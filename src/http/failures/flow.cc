@@ -31,6 +31,11 @@ Json held_json(const FlowInfo& info, TimeOfDay day) {
                             : "") +
            (pause->note.empty() ? "." : ", with the note \"" + printable(pause->note) + "\".");
   }
+  if (info.numbers[Figure::feed_stalled_ms] != 0 && !info.look.breaker.open) {
+    return "The queue is full of messages that it holds back, so " +
+           counted(info.numbers[Figure::feed_backlog], "other waits", "others wait") +
+           " in its stream. Release their groups, or raise the length limit.";
+  }
   if (info.look.breaker.open) {
     return "The breaker has been open since " +
            time_in_words(day.from_broker_ms(info.look.breaker.opened_ms)) +

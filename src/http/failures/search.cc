@@ -4,6 +4,7 @@
 #include "http/api/common.h"
 #include "http/json/filter_json.h"
 #include "http/json/message_json.h"
+#include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/runtime/base64.h"
@@ -31,6 +32,18 @@ constexpr std::array kCsvColumns{"id",
                                  "payload_bytes",
                                  "payload_encoding",
                                  "payload"};
+
+/// The history of attempts shows the name to anyone who may read the queue. The rest is for those
+/// who may list the connection.
+Json holder_json(Management& broker, const Caller& caller, const MessageHolder& holder) {
+  const auto connection = broker.connections->find(holder.connection);
+  const bool shown = connection && (caller.monitoring() || connection->info.user == caller.user);
+  return {{"name", holder.name},
+          {"consumer_tag", shown ? text_or_null(holder.consumer_tag) : Json()},
+          {"connection", shown ? Json(connection->info.name) : Json()},
+          {"channel", shown && holder.channel != 0 ? Json(holder.channel) : Json()},
+          {"user", shown ? Json(connection->info.user) : Json()}};
+}
 
 ShownMessage shown_found(FoundMessage& message, TimeOfDay day) {
   ShownMessage shown = shown_waiting(message, day);
@@ -92,12 +105,20 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
       const auto page = std::make_shared<MessagePage>(std::move(found));
       self->format == "json" ? self->send_page(page, responder) : self->send_part(page, responder);
     };
-    operations->search(login, vhost, std::move(asked), answer_later<MessagePage>(responder, send));
+    broker->failures->search(login, vhost, std::move(asked),
+                             answer_later<MessagePage>(responder, send));
   }
 
   BodyWriter writer_of(const std::shared_ptr<MessagePage>& page, std::string end,
                        char between) const {
-    const auto show = [page, day = day](size_t i) { return shown_found(page->messages[i], day); };
+    const auto show = [page, day = day, broker = broker, caller = caller](size_t i) {
+      ShownMessage shown = shown_found(page->messages[i], day);
+      const auto& holder = page->messages[i].holder;
+      shown.fields["holder"] = holder ? holder_json(*broker, caller, *holder) : Json();
+      shown.fields["delivered_at"] =
+          holder ? Json(day.from_broker_ms(holder->delivered_ms)) : Json();
+      return shown;
+    };
     if (format != "csv")
       return messages_writer(page->messages.size(), show, std::move(end), between);
     return [show, count = page->messages.size(), next = size_t{0}](std::string& text) mutable {
@@ -118,6 +139,8 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
     if (query.counts && shows_dropped(query.filter, counts))
       about["matched"]["dropped"] = counts.dropped;
     if (query.counts && counts.planned > 0) about["matched"]["planned"] = counts.planned;
+    if (query.counts && std::ranges::count(query.filter.states, MessageState::unacked) > 0)
+      about["matched"]["unacked"] = counts.unacked;
     send_in_pieces(responder, Response::text(R"({"items":[)"),
                    writer_of(page, "]," + json_text(about).substr(1), ','));
   }
@@ -142,7 +165,8 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
                    writer_of(page, page->messages.empty() ? "" : "\n", '\n'));
   }
 
-  FailureOperations* operations = nullptr;
+  Management* broker = nullptr;
+  Caller caller;
   Login login;
   std::string vhost, format;
   SearchQuery query;
@@ -172,13 +196,16 @@ std::string read_search(Context& context, const Request& request, SearchTask& ta
     query.after = MessageKey::parse(*cursor);
     if (!query.after) return "'cursor' must be the value of 'next' in an earlier answer";
   }
+  const std::string unacked = request.query_text("unacked", "true");
+  if (unacked != "true" && unacked != "false") return "'unacked' must be true or false";
+  query.with_unacked = unacked == "true";
   query.counts = !exports && !query.after && !request.query_flag("skip_counts");
   query.limit = exports ? kExportedAtOnce : *limit;
   query.payload_bytes = static_cast<uint32_t>(*payload);
 
   FilterTerms terms;
   for (const auto& [key, value] : request.query) {
-    if (key == "skip_counts") continue;
+    if (key == "skip_counts" || key == "unacked") continue;
     if (key != "limit" && key != "cursor" && key != "payload_bytes" && key != "format")
       terms.emplace_back(key, value);
   }
@@ -194,7 +221,8 @@ void search_messages(Context& context, std::shared_ptr<Request> request, Respond
   const auto task = std::make_shared<SearchTask>();
   if (const std::string error = read_search(context, *request, *task); !error.empty())
     return responder.send(Response::bad_request(error));
-  task->operations = context.broker.failures.get();
+  task->broker = &context.broker;
+  task->caller = request->caller;
   task->login = login_of(*request);
   task->vhost = request->scope_vhost;
   task->day = context.broker.node->time_of_day();
@@ -209,8 +237,9 @@ void add_search_routes(Router& router, Context& context) {
       "Lists, counts or exports the messages that match a filter")
       .on(Work::searching)
       .query(kFilterFields)
-      .query(
-          {{"limit payload_bytes", Field::integer}, "cursor format", {"skip_counts", Field::flag}})
+      .query({{"limit payload_bytes", Field::integer},
+              "cursor format",
+              {"skip_counts unacked", Field::flag}})
       .produces("application/json application/jsonl text/csv")
       .also("/api/messages/{vhost}");
 }

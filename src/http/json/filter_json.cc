@@ -28,6 +28,10 @@ FilterTerms filter_terms(BodyReader& reader, bool skips_unset) {
       if (!value.is_string() && !value.is_number_integer() && !value.is_boolean())
         reader.fail("filter: '" + key +
                     "' must be a string, an integer, a boolean or a list of them");
+      if (key == "state" && value == "unacked")
+        reader.fail(
+            "filter: no action takes unacked messages; close their holder's connection, which "
+            "gives them back");
       terms.emplace_back(key, value.is_string() ? value.get<std::string>() : json_text(value));
     }
   }

@@ -49,7 +49,9 @@ void Consumers::remove(ConsumerId id) {
   unlist(*consumer);
   if (consumer->request.channel_limited) --channel_limited_count_;
   const uint32_t outstanding = consumer->outstanding;
-  if (outstanding > 0) leavers_.get()[id] = {std::move(consumer->request.name), outstanding};
+  if (outstanding > 0)
+    leavers_.get()[id] = {std::move(consumer->request.name), std::move(consumer->request.tag),
+                          consumer->request.channel, outstanding, std::move(consumer->workload)};
   by_id_.erase(it);
   all_.erase(consumer);
   if (!single_active_) return;
@@ -96,6 +98,42 @@ std::string_view Consumers::name_of(ConsumerId id) {
   if (id == ConsumerId{}) return "basic.get";
   if (const Consumer* consumer = find(id)) return consumer->request.name;
   return leavers_.contains(id) ? std::string_view(leavers_.get()[id].name) : std::string_view();
+}
+
+Workload* Consumers::other_workload(ConsumerId id) {
+  if (id != ConsumerId{}) return leavers_.contains(id) ? &leavers_.get()[id].workload : nullptr;
+  if (!gets_) gets_ = std::make_unique<Workload>(UINT64_MAX);  // A get waits in no buffer.
+  return gets_.get();
+}
+
+std::optional<MessageHolder> Consumers::holder_of(uint8_t lane, const Position& position) const {
+  std::optional<MessageHolder> found;
+  const auto look = [&](const Workload& workload, const auto& who) {
+    if (const auto* entry = found ? nullptr : workload.find(lane, position))
+      found = {who.name, who.tag, entry->connection, who.channel, entry->since_ms};
+  };
+  for (const Consumer& consumer : all_) look(consumer.workload, consumer.request);
+  for (const auto& [id, leaver] : leavers_.view()) look(leaver.workload, leaver);
+  if (const auto* entry = gets_ ? gets_->find(lane, position) : nullptr)
+    found = {"basic.get", "", entry->connection, 0, entry->since_ms};
+  return found;
+}
+
+Consumers::Ages Consumers::ages() const {
+  Ages ages;
+  const auto look = [&](const Workload& workload) {
+    ages = {std::min(ages.oldest_ms, workload.oldest_ms()),
+            std::min(ages.busy_since_ms, workload.busy_since_ms())};
+  };
+  for (const Consumer& consumer : all_) {
+    look(consumer.workload);
+    // Deadlines have taken its deliveries away, but it gets no others until it answers.
+    if (consumer.overdue.hung && consumer.room_in_prefetch() == 0)
+      ages.busy_since_ms = std::min(ages.busy_since_ms, consumer.workload.changed_ms());
+  }
+  for (const auto& [id, leaver] : leavers_.view()) look(leaver.workload);
+  if (gets_) look(*gets_);
+  return ages;
 }
 
 void Consumers::choose_active() {

@@ -12,6 +12,8 @@
 #include <unordered_map>
 #include <vector>
 
+#include "queue/consumers/workload.h"
+#include "tarrymq/queue/failures.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/connection_memory.h"
 #include "tarrymq/runtime/lazy_container.h"
@@ -25,6 +27,7 @@ struct Consumer {
   uint32_t credit = 0;         // deliveries that its channel has granted, if it is channel-limited
   bool credit_wanted = false;  // the channel has been asked for credit
   OverdueTags overdue;         // They are not in `outstanding`.
+  Workload workload;           // It stays empty without acknowledgements.
   bool paused = false;
   bool active = true;  // false while it stands by, or hands over to another single active one
   /// These bytes are on their way to a connection on another shard. Their limit bounds the mail of
@@ -71,9 +74,9 @@ struct Consumer {
 };
 
 /// Decides which consumer gets the next message. Those of the highest priority that have capacity
-/// take turns, unless the queue has a single active consumer. Only infos(), take_all(),
-/// report_room() and the callers of all() look at every consumer; any other step is O(1) or O(log
-/// n).
+/// take turns, unless the queue has a single active consumer. Only infos(), take_all(), ages(),
+/// holder_of(), report_room() and the callers of all() look at every consumer; any other step is
+/// O(1) or O(log n).
 class Consumers {
  public:
   /// With `preemptive`, a consumer of a higher priority takes over from the single active one.
@@ -100,6 +103,14 @@ class Consumers {
   void set_overdue(ConsumerId id, OverdueTags tags);
   /// Returns the name of a consumer that has unsettled deliveries, even if it has left.
   std::string_view name_of(ConsumerId id);
+  /// Returns the workload of basic.get for the id 0, or of a consumer that has left, or null.
+  Workload* other_workload(ConsumerId id);
+  std::optional<MessageHolder> holder_of(uint8_t lane, const Position& position) const;
+  /// The earliest times of all workloads.
+  struct Ages {
+    uint64_t oldest_ms = UINT64_MAX, busy_since_ms = UINT64_MAX;
+  };
+  Ages ages() const;
 
   /// Returns the consumer to serve, or null. It stays until it is rotated or loses its capacity.
   Consumer* next() const { return rings_.empty() ? nullptr : rings_.begin()->second; }
@@ -156,10 +167,13 @@ class Consumers {
   size_t channel_limited_count_ = 0;
   ConsumerId chosen_;  // the single active consumer, which may have left
   struct Leaver {
-    std::string name;
-    uint32_t unsettled;
+    std::string name, tag;
+    uint16_t channel = 0;
+    uint32_t unsettled = 0;
+    Workload workload;
   };
   LazyContainer<std::unordered_map<ConsumerId, Leaver>> leavers_;
+  std::unique_ptr<Workload> gets_;
   std::unique_ptr<std::vector<RoomWaiter>> room_waiters_;
 };
 

@@ -268,13 +268,15 @@ void Deliveries::kill_expired(Lane& lane, Head& head) {
   blocked_ = expiry_.kill_head(lane, head) != Expiry::Attempt::killed;
 }
 
-void Deliveries::count_delivered(const Consumer& consumer, uint32_t count, uint64_t bytes,
+void Deliveries::count_delivered(Consumer& consumer, uint32_t count, uint64_t bytes,
                                  uint64_t redelivered) {
   settlement_.note_delivered(count, bytes);
   if (consumer.request.no_ack) {
     queue_.counts.add(Figure::delivered_no_ack, count);
-  } else {
+  } else if (count > 0) {
     queue_.counts.add(Figure::delivered, count);
+    consumer.workload.add(std::span(consumer.batch).last(count), consumer.request.from.connection,
+                          queue_.now_ms(), has_due_times(queue_));
   }
   queue_.counts.add(Figure::redelivered, redelivered);
 }

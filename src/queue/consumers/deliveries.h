@@ -68,8 +68,7 @@ class Deliveries {
   bool take_chosen(Consumer& consumer, bool& refused);
   bool take_head(Lane& lane, Head& head, Consumer& consumer);
   void kill_expired(Lane& lane, Head& head);
-  void count_delivered(const Consumer& consumer, uint32_t count, uint64_t bytes,
-                       uint64_t redelivered);
+  void count_delivered(Consumer& consumer, uint32_t count, uint64_t bytes, uint64_t redelivered);
   std::string_view error_of(Lane& lane, const Fetched& fetched);
   void send_batches();
   void tend_credit();

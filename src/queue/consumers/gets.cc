@@ -60,7 +60,6 @@ void Gets::hand_out(const Request& request, Pick& pick) {
   const Fetched& fetched = head.fetched;
   lanes_.hand_out(lane, head, request.peek);
   if (queue_.flow && !request.peek) queue_.flow->note_handed_out(pick, request.from.connection, {});
-  settlement_.note_delivered(1, fetched.record.body.size());
   if (request.no_ack) {
     queue_.counts.add(Figure::got_no_ack);
   } else {
@@ -70,6 +69,7 @@ void Gets::hand_out(const Request& request, Pick& pick) {
   const std::string error = fetched.has_error ? lane.log->park_error(fetched.position) : "";
   const Delivery delivery{fetched.record,   fetched.position,           lane.number, head.counter,
                           head.redelivered, queue_.counts_deliveries(), error};
+  settlement_.note_got(delivery, request.from.connection);
   QueueReply reply;
   reply.got = &delivery;
   reply.message_count = lanes_.ready();

@@ -71,21 +71,35 @@ void Settlement::take_back(ConsumerId consumer, std::span<const Delivery> delive
   settle(Outcome::not_delivered, runs);
 }
 
+inline void Settlement::count_work(const WorkDone& done, Outcome outcome) {
+  if (outcome == Outcome::auto_ack || outcome > Outcome::drop) return;
+  queue_.counts.add(Figure::worked, done.count);
+  queue_.counts.add(Figure::worked_ms, done.work_ms);
+  work_done_.count += done.count;
+  work_done_.work_ms += done.work_ms;
+  if (outcome != Outcome::ack) return;  // A hang that ends in a failure must not become the norm.
+  work_done_.busy_ms = std::max(work_done_.busy_ms, done.busy_ms);
+  work_done_.held_ms = std::max(work_done_.held_ms, done.held_ms);
+}
+
 /// Updates the counts of the queue and of the consumer, and returns the run's lane.
-Lane& Settlement::count_settled(const SettleRun& settled) {
+Lane& Settlement::count_settled(const SettleRun& settled, Outcome outcome) {
   Lane* lane = lanes_.find(settled.lane);
   TARRY_INVARIANT(lane != nullptr && settled.run.count > 0);
   const uint32_t count = settled.run.count;
   unacked_ -= std::min<uint64_t>(unacked_, count);
   unacked_bytes_ =
       unacked_ == 0 ? 0 : unacked_bytes_ - std::min(unacked_bytes_, settled.body_bytes);
-  if (settled.consumer != ConsumerId{}) {
-    if (Consumer* consumer = consumers_.find(settled.consumer)) {
-      consumer->outstanding -= std::min(consumer->outstanding, count);
-      consumers_.refresh(*consumer);
-    } else {
-      consumers_.settled_after_leaving(settled.consumer, count);
-    }
+  if (Consumer* consumer = consumers_.find(settled.consumer)) {
+    if (!consumer->request.no_ack)
+      count_work(consumer->workload.settle(settled, queue_.now_ms()), outcome);
+    consumer->outstanding -= std::min(consumer->outstanding, count);
+    consumers_.refresh(*consumer);
+  } else if (Workload* workload = consumers_.other_workload(settled.consumer)) {
+    const WorkDone done = workload->settle(settled, queue_.now_ms());
+    // A consumer that has left hands back what it has not begun.
+    if (outcome == Outcome::ack || settled.consumer == ConsumerId{}) count_work(done, outcome);
+    consumers_.settled_after_leaving(settled.consumer, count);
   }
   return *lane;
 }
@@ -165,7 +179,7 @@ void Settlement::settle_with_flow(Outcome outcome, const SettleRun& settled) {
 
 void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return how) {
   if (outcome > Outcome::auto_ack) note_attempts(outcome, settled);
-  Lane& lane = count_settled(settled);
+  Lane& lane = count_settled(settled, outcome);
   if (outcome == Outcome::not_delivered || outcome == Outcome::put_back)
     return put_back(lane, settled);
   if (gives_back(outcome) && (how.free ? !how.delayed : !queue_.counts_deliveries()))
@@ -217,7 +231,7 @@ void Settlement::settle(OwnWord word) {
   const SettleRun& settled = word.delivery;
   const Position& position = settled.run.first;
   if (!word.free) note_attempts(attempt_kind_of(word), settled, word.error);
-  Lane& lane = count_settled(settled);
+  Lane& lane = count_settled(settled, word.overdue ? Outcome::timed_out : Outcome::reject_requeue);
   const bool counts = !word.permanent && !word.free;
   const Ending ending{.comes_back = counts,
                       .failure = counts && queue_.settings().retry_enabled,

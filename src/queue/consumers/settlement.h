@@ -2,6 +2,7 @@
 
 #include <cstdint>
 #include <span>
+#include <utility>
 
 #include "queue/consumers/consumers.h"
 #include "queue/consumers/paced_requeues.h"
@@ -34,6 +35,12 @@ class Settlement {
     unacked_ += count;
     unacked_bytes_ += body_bytes;
   }
+  void note_got(const Delivery& delivery, ConnectionId by) {
+    note_delivered(1, delivery.record.body.size());
+    consumers_.other_workload({})->add(std::span(&delivery, 1), by, queue_.now_ms(), true);
+  }
+  /// Returns what consumers have finished since the last call.
+  WorkDone take_work_done() { return std::exchange(work_done_, {}); }
 
   void settle(Outcome outcome, std::span<const SettleRun> runs);
   /// Settles one delivery as a publish to amq.retry asks.
@@ -54,7 +61,8 @@ class Settlement {
   void end() { unacked_ = unacked_bytes_ = 0; }
 
  private:
-  Lane& count_settled(const SettleRun& settled);
+  Lane& count_settled(const SettleRun& settled, Outcome outcome);
+  void count_work(const WorkDone& done, Outcome outcome);
   void note_attempts(Outcome outcome, const SettleRun& settled);
   void note_attempts(AttemptKind kind, const SettleRun& settled, std::string_view error = {});
   void store_attempts();
@@ -84,6 +92,7 @@ class Settlement {
   uint64_t unacked_ = 0, unacked_bytes_ = 0;
   bool uncounted_out_ = false;  // Deliveries from before begin_counting() may still be out.
   bool has_late_attempts_ = false;
+  WorkDone work_done_;
   PacedRequeues paced_;
 };
 

@@ -84,13 +84,13 @@ std::string add_state(MessageFilter& filter, const std::string& text) {
   bool is_known = false;
   filter.any_state |= text == "any";
   for (const auto state : {MessageState::waiting, MessageState::dead, MessageState::ready,
-                           MessageState::dropped, MessageState::planned}) {
-    if ((text != "any" || state >= MessageState::dropped) && text != message_state_name(state))
-      continue;
+                           MessageState::unacked, MessageState::dropped, MessageState::planned}) {
+    const bool in_any = state < MessageState::dropped && state != MessageState::unacked;
+    if ((text != "any" || !in_any) && text != message_state_name(state)) continue;
     is_known = true;
     if (std::ranges::count(filter.states, state) == 0) filter.states.push_back(state);
   }
-  return is_known ? "" : "must be waiting, dead, dropped, planned, ready or any";
+  return is_known ? "" : "must be waiting, dead, dropped, planned, ready, unacked or any";
 }
 
 std::string unknown_key() {
@@ -147,7 +147,9 @@ const char* message_state_name(MessageState state) {
 }
 
 bool MessageFilter::allows(MessageState state) const {
-  if (state == MessageState::unacked || state == MessageState::moving) state = MessageState::ready;
+  if (state == MessageState::moving ||
+      (state == MessageState::unacked && std::ranges::count(states, state) == 0))
+    state = MessageState::ready;
   if (!is_in_companion(state) && (due_before_ms || due_after_ms || halted.value_or(false)))
     return false;
   if (state >= MessageState::dropped && any_state) return true;

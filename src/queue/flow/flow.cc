@@ -272,10 +272,11 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
   if (groups_) next_ms = std::min(next_ms, groups_->turns().end_turn());
   next_ms == UINT64_MAX ? timer_.cancel() : queue_.schedule_at(timer_, next_ms);
 
+  deliverable_ = deliverable().messages;
   const uint64_t sorted = !groups_ || groups_->all_sorted() ? messages : groups_->member_count();
   publish(queue_.figures(), {groups_ ? groups_->turns().counts() : GroupTurns::Counts{},
                              breaker_.is_open(), paused(), messages - std::min(messages, sorted),
-                             suspects_.count(), lanes_.ready() - deliverable().messages});
+                             suspects_.count(), lanes_.ready() - deliverable_});
 }
 
 // -- Settlements and the queue's breaker
@@ -357,6 +358,9 @@ void Flow::note_halt(std::string_view key) {
 
 void Flow::note_stopped_feed() {
   constexpr uint64_t kHourMs = 3'600'000;
+  QueueFigures& figures = queue_.figures();
+  if (figures[Figure::feed_stalled_ms] == 0 && figures[Figure::feed_backlog] > 0)
+    figures.set(Figure::feed_stalled_ms, queue_.now_ms());
   if (queue_.now_ms() < next_feed_warning_ms_) return;
   next_feed_warning_ms_ = queue_.now_ms() + kHourMs;
   queue_.home.impl().log->warn(

@@ -53,6 +53,12 @@ class Flow {
   bool may_deliver() const;
   /// Feeds, federation links and the figures all go by this.
   Deliverable deliverable() const;
+  /// Returns its number at end_turn(), with the `outside` messages if they could follow at once.
+  uint64_t deliverable_with(uint64_t outside) const {
+    const bool follow =
+        outside > 0 && deliverable_ == lanes_.ready() && !paused() && !settings().rate && !probes();
+    return deliverable_ + (follow ? outside : 0);
+  }
   /// Finds the message that this connection may get. After Fetch::pending, a turn follows.
   Fetch next(ConnectionId connection, Pick& pick);
   /// A get has the consumer 0.
@@ -122,6 +128,7 @@ class Flow {
   std::unique_ptr<Groups> groups_;
   uint64_t index_number_ = 0;
   uint64_t loads_before_pass_ = 0;
+  uint64_t deliverable_ = 0;
   uint64_t next_warning_ms_ = 0, next_feed_warning_ms_ = 0;
   LazyTimer timer_;
 };

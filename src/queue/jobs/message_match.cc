@@ -202,6 +202,12 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
   constexpr uint64_t kStepsOfOwnRead = 16;
   parts_.work.count_steps(alone ? kStepsOfOwnRead : 1, facts_.bytes());
   origin_ = facts_.queue;
+  // A dead letter that a worker holds is unacknowledged too, for a search that asks only for that.
+  if (state == MessageState::ready && facts_.state == MessageState::dead &&
+      !filter_.allows(MessageState::ready) && !filter_.allows(MessageState::dead)) {
+    facts_.state = MessageState::unacked;
+    facts_.queue = queue.identity.name;
+  }
   const bool in_state = state == MessageState::ready
                             ? !facts_.has_died() && !is_in_companion(facts_.state)
                             : facts_.state == state;

@@ -82,7 +82,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   bool is_full() const { return page_.size() > query_.limit || query_.limit == 0; }
   bool is_wanted(MessageState state) const {
     const MessageFilter& filter = query_.filter;
-    const bool allowed = filter.allows(state) ||
+    const bool allowed = filter.allows(state) || (state == MessageState::ready && names_unacked_) ||
                          (state == MessageState::waiting && filter.allows(MessageState::planned));
     if (!allowed || (query_.after && query_.after->state > state)) return false;
     if (state != letter_state(queue_) && (queue_.is_trash() || filter.reason ||
@@ -128,6 +128,9 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     if (standing == Standing::waiting || standing == Standing::planned ||
         (standing == Standing::dying && state == MessageState::dead))
       return Next::record;
+    const bool is_out = standing == Standing::out;
+    if (is_out ? !query_.with_unacked : state == MessageState::ready && !allows_ready_)
+      return Next::record;
     const Fetch fetch = matcher_.match(lane, segment, position, state, !only_counts_);
     if (fetch != Fetch::ok) return fetch == Fetch::pending ? Next::wait : Next::record;
     if (!only_counts_) {
@@ -138,7 +141,8 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
       keep(key, {.position = fetched.position, .lane = lane.number});
     }
     MatchCounts& counts = result_.counts;
-    ++(stage_ == Stage::ready ? counts.ready : queue_.is_trash() ? counts.dropped : counts.dead);
+    uint64_t& living = is_out && names_unacked_ ? counts.unacked : counts.ready;
+    ++(stage_ == Stage::ready ? living : queue_.is_trash() ? counts.dropped : counts.dead);
     if (state == MessageState::dead && query_.counts) {
       const std::string origin(matcher_.origin());
       if (result_.origins.size() < kRedriveTargetsMax || result_.origins.contains(origin))
@@ -275,6 +279,12 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     message.cause_id = facts.cause_id();
     message.published_ms = facts.fetched.record.published_ms;
     message.attempts = attempts_of(facts.properties.headers, facts.attempts);
+    if (segment->standing(place.position.ordinal) == Standing::out) {
+      constexpr uint64_t kDeliveriesPerStep = 256;
+      message.holder = parts_.consumers.holder_of(place.lane, place.position);
+      parts_.work.count_steps((parts_.settlement.unacked() + 16 * parts_.consumers.count()) /
+                              kDeliveriesPerStep);
+    }
     weight_ += message.weight();
     parts_.work.count_steps(1, message.weight());
     return fetch;
@@ -284,6 +294,8 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   const SearchQuery query_;
   const std::function<void(SearchResult)> done_;
   MessageMatcher matcher_{parts_, query_.filter, query_.act};
+  const bool allows_ready_ = query_.filter.allows(MessageState::ready);
+  const bool names_unacked_ = std::ranges::count(query_.filter.states, MessageState::unacked) > 0;
   Stage stage_ = Stage::dead;
   SearchResult result_;
   std::map<MessageKey, DueEntry> page_;  // Only a waiting message has more than its place there.

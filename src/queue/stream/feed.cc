@@ -49,7 +49,22 @@ bool StreamFeed::step() {
   while (!waiting_ && send_next(*target)) {
   }
   copier_.advance();
+  report_backlog(*target);
   return false;
+}
+
+void StreamFeed::report_backlog(QueueHandle& queue) {
+  if (reported_ == 0 && !waiting_) return;  // The queue keeps up.
+  const uint64_t count =
+      unsent_since_ms_ == 0 ? 0 : parts_.contents.log().count_from(copier_.cursor.offset);
+  if (count == reported_) return;
+  if (count > 0 && parts_.queue.now_ms() < next_report_ms_) {
+    if (!report_timer_.scheduled()) parts_.queue.schedule_at(report_timer_, next_report_ms_);
+    return;
+  }
+  next_report_ms_ = parts_.queue.now_ms() + kNeedMs;
+  reported_ = count;
+  queue.note_feed_backlog(count, unsent_since_ms_);
 }
 
 bool StreamFeed::waits_after_failure() {
@@ -118,6 +133,7 @@ bool StreamFeed::send_next(QueueHandle& queue) {
   if (need_.messages == 0 || (bytes > need_.bytes && !need_.is_empty)) {
     cursor.offset = message.offset;
     cursor.place = message.position;
+    unsent_since_ms_ = record.published_ms;
     ask(queue, bytes);
     return false;
   }

@@ -14,6 +14,9 @@ class StreamFeed final : public StreamJob {
   StreamFeed(StreamParts& parts, KeptPlace& place, FeedOrder order);
 
   bool step() override;
+  void stream_gone() override {
+    if (const auto target = queue()) target->note_feed_backlog(0, 0);
+  }
   /// A start recognizes the copies that it finds by the stored place, so none is sent before that.
   void start_when_stored(Task then);
   /// Returns null once the queue has ended.
@@ -29,6 +32,7 @@ class StreamFeed final : public StreamJob {
   bool would_loop(const PropertiesView& letter);
   bool send_next(QueueHandle& queue);
   bool waits_after_failure();
+  void report_backlog(QueueHandle& queue);
 
   KeptPlace& place_;
   const FeedOrder order_;
@@ -39,7 +43,9 @@ class StreamFeed final : public StreamJob {
   bool waiting_ = true;  // for the first store, or for the queue's answer
   bool warned_ = false, warned_of_order_ = false;
   uint64_t retry_ms_ = 0;
-  LazyTimer retry_timer_;
+  uint64_t unsent_since_ms_ = 0;  // when the message was stored at which it last had to ask
+  uint64_t reported_ = UINT64_MAX, next_report_ms_ = 0;
+  LazyTimer retry_timer_, report_timer_;
 };
 
 }  // namespace tarry

@@ -56,6 +56,7 @@ uint64_t federation_need_of(const QueueParts& parts) {
 std::optional<QueueNeed> need_of(const QueueParts& parts, uint64_t bytes) {
   const QueueSettings& settings = parts.queue.settings();
   const Deliverable now = deliverable_in(parts);
+  if (!now.starved) parts.queue.figures().set(Figure::feed_stalled_ms, 0);
   // A copy frees nothing, so a large backlog would take the room that consumers need.
   const bool saves_disk = (now.chooses || now.starved) && parts.queue.store.store().disk_alarm();
   if (saves_disk) parts.queue.watch_disk();

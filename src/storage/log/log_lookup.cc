@@ -133,6 +133,37 @@ Fetch LogReader::pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset)
   return Fetch::pending;
 }
 
+Fetch LogReader::published_ms(const Position& position, uint64_t& out) {
+  Segment* segment = log_.find(position.segment);
+  if (!segment) return Fetch::none;
+  uint32_t offset = position.offset;
+  RecordHead head{};
+  Fetch fetch = offset == 0 ? resolve(*segment, position.ordinal, offset) : Fetch::ok;
+  if (fetch == Fetch::ok) fetch = windows_.locate_head(*segment, offset, head);
+  if (fetch != Fetch::ok) return fetch;
+  if (head.kind != RecordKind::record || head.ordinal != position.ordinal) return Fetch::none;
+  out = head.published_ms;
+  return fetch;
+}
+
+Fetch LogReader::first_fresh_ms(uint64_t& out) {
+  const uint32_t from = cursor_.segment ? cursor_.segment->number : 0;
+  for (auto it = std::ranges::lower_bound(log_.segments, from, {}, &Segment::number);
+       it != log_.segments.end(); ++it) {
+    const Segment& segment = **it;
+    const uint32_t begin = delivered_in(segment);
+    Position first{segment.number, segment.not_fresh.find(begin, segment.count, false), 0};
+    if (first.ordinal >= segment.count || segment.all_gone()) continue;
+    if (first.ordinal == begin)
+      first.offset = &segment == cursor_.segment ? cursor_.offset : segment.first_offset;
+    const Fetch fetch = first == first_fresh_ ? Fetch::ok : published_ms(first, first_fresh_ms_);
+    if (fetch == Fetch::ok) first_fresh_ = first;
+    out = first_fresh_ms_;
+    return fetch;
+  }
+  return Fetch::none;
+}
+
 bool LogReader::is_fresh(const Position& position) const {
   const Segment* segment = log_.find(position.segment);
   const uint32_t ordinal = position.ordinal;

@@ -43,6 +43,13 @@ class LogReader {
   Fetch next_fresh_in(Segment& segment, const Position& from, Fetched& out);
   Fetch next_recovered(TtlSearch& search, Fetched& out);
   Fetch peek_urgent(Fetched& out);
+  Fetch published_ms(const Position& position, uint64_t& out);
+  Fetch first_fresh_ms(uint64_t& out);
+  /// Recovery calls this, so that a start need not open each log again for its age.
+  void note_first_fresh(const Position& position, uint64_t published_ms) {
+    first_fresh_ = position;
+    first_fresh_ms_ = published_ms;
+  }
   std::string park_error(const Position& position) { return errors_.text_of(position); }
 
   // -- For an owner with an order of its own (log_selection.cc)
@@ -108,6 +115,8 @@ class LogReader {
   uint32_t peeked_bytes_ = 0, peeked_body_ = 0;
   Position urgent_from_;  // No urgent record before it is fresh.
   Position last_scattered_;
+  Position first_fresh_;  // the record that was last found to be that
+  uint64_t first_fresh_ms_ = 0;
   ReadWindows windows_;
   ErrorTexts errors_;
   LazyContainer<std::vector<Position>> doubted_;  // not found at the first look

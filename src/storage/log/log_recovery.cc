@@ -108,7 +108,16 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
   if (samples && opening.summary.index_bytes <= kSampledIndexBytesMax) {
     if (FileError error = load_index(opening)) return error;
   }
+  const bool had_fresh = log_.fresh_count > 0;
   if (FileError error = take_stock(opening)) return error;
+  if (!had_fresh && log_.fresh_count > 0) {
+    std::array<std::byte, kHeadBytes> bytes{};
+    const bool whole = opening.records.read(bytes, segment.first_offset);
+    if (opening.records.error()) return error_of(opening.records);
+    const RecordHead head = load_head(bytes.data());
+    if (whole && head_makes_sense(head))
+      log_.reader.note_first_fresh({segment.number, head.ordinal, 0}, head.published_ms);
+  }
   if (found.journal.incarnation == opening.records.incarnation) {
     segment.files->journaled = true;
     journal_.adopt(segment.files);

@@ -199,6 +199,22 @@ bool ReadWindows::locate_alone(Segment& segment, const Position& position, uint3
   return true;
 }
 
+Fetch ReadWindows::locate_head(Segment& segment, uint32_t offset, RecordHead& out) {
+  if (const Chunk* chunk = segment.find_chunk(offset)) {
+    out = load_head(chunk->data + (offset - chunk->start));
+    return Fetch::ok;
+  }
+  if (offset >= segment.published_offset) return Fetch::none;
+  if (!window_for(segment, offset, kHeadBytes, Use::alone)) {
+    if (const Fetch fetch = load(segment, offset, kHeadBytes, Use::alone); fetch != Fetch::ok)
+      return fetch;
+  }
+  const ReadWindow* window = window_for(segment, offset, kHeadBytes, Use::alone);
+  if (!window) return Fetch::none;
+  out = load_head(window->data.get() + (offset - window->start));
+  return Fetch::ok;
+}
+
 bool ReadWindows::is_being_read(const Segment& segment, uint32_t offset) const {
   return std::ranges::any_of(log_.readings.pending(), [&](const auto& one) {
     return one->reads_records() && one->segment == segment.number && !one->outdated &&

@@ -89,6 +89,8 @@ class ReadWindows {
   /// Reads only this record, if the kernel has it in memory. It is lent for this turn.
   bool locate_alone(Segment& segment, const Position& position, uint32_t body_bytes,
                     LocatedRecord& out);
+  /// Finds only the head of a record, which no checksum vouches for.
+  Fetch locate_head(Segment& segment, uint32_t offset, RecordHead& out);
   /// What was read of the segment is no longer to be relied on.
   void forget(Segment& segment);
   void sweep();

@@ -44,7 +44,7 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
     for (const char* key : {"waiting", "dead", "dropped"})
       row[key] = number_at(row, key) + number_at(cause, key);
   }
-  std::string columns = "vhost,name,type";
+  std::string columns = "vhost,name,type,messages_planned";
   for (const auto& figure : kTopFigures) columns += std::string(",") + figure.second;
   const auto add_figures = [](Json& row, const Json& queue) {
     for (const auto& [column, field] : kTopFigures) {
@@ -53,6 +53,8 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
                     : std::string_view(column).ends_with("/s") ? Json(0.0)
                                                                : Json(0);
     }
+    const uint64_t delayed = number_at(row, "waiting");
+    row["waiting"] = delayed - std::min(delayed, number_at(queue, "messages_planned"));
     if (at_path(queue, "type") == "stream") row["ready"] = 0;  // Its messages are no backlog.
   };
   for (const char* order : {"messages", "message_stats.publish_details.rate"}) {

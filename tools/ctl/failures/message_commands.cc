@@ -119,6 +119,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   const uint64_t limit = o.limit.value_or(output_columns() && !as_json ? kMessagesOnTerminal : 0);
   if (!as_json) add_vhost_column(session, vhosts, columns);
   if (names_state(o.filter, "planned")) columns.insert(columns.end() - 1, "due");
+  if (names_state(o.filter, "unacked")) columns.insert(columns.end() - 1, {"delivered", "holder"});
   uint64_t shown = 0;
   const auto print_json = [&](Json& messages) {
     for (const Json& message : messages)
@@ -128,6 +129,8 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
     for (Json& message : messages) {
       message["error"] = error_line(message);
       message["failed"] = time_text(message["failed_at"]);
+      message["delivered"] = time_text(message["delivered_at"]);
+      message["holder"] = at_path(message, "holder.name");
       message["due"] = time_text(message["due_at"]);
       message["message_id"] = at_path(message, "properties.message_id");
       if (message["stored_in"] == message["queue"]) message["stored_in"] = nullptr;
@@ -178,9 +181,10 @@ void show_message(Session& session, const VhostFilter& vhosts, const ReadOptions
   spell_out_times(message);
   for (const char* key :
        {"id", "task", "vhost", "queue", "state", "stored_in", "cause", "cause_id", "attempt",
-        "published_at", "failed_at", "due_at", "exchange", "routing_key"}) {
+        "published_at", "failed_at", "due_at", "delivered_at", "exchange", "routing_key"}) {
     if (!message[key].is_null()) std::cout << key << ": " << cell(message[key]) << "\n";
   }
+  if (message["holder"].is_object()) print_object({{"holder", message["holder"]}}, Format::table);
   if (at_path(message, "properties.headers").is_object()) {
     // The history and the error follow, and x-death tells all about the deaths.
     std::erase_if(message["properties"]["headers"].get_ref<Json::object_t&>(),

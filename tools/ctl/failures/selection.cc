@@ -67,7 +67,8 @@ CLI::Option* add_filter_option(CLI::App& command, Json& filter, const FilterOpti
           add_stored<std::vector<std::string>>(command, name, filter, row)->allow_extra_args(false);
       return row.value == FilterValue::texts
                  ? option
-                 : option->check(one_of({"waiting", "dead", "dropped", "planned", "ready", "any"}));
+                 : option->check(one_of(
+                       {"waiting", "dead", "dropped", "planned", "ready", "unacked", "any"}));
     }
     case FilterValue::number:
       return add_stored<int64_t>(command, name, filter, row);

@@ -1,0 +1,32 @@
+#pragma once
+
+#include <cstdint>
+
+#include "queue/queue_parts.h"
+
+namespace tarry {
+
+/// Publishes the figures of age and work. They cost a look at every consumer and lane, so a busy
+/// queue renews them only a few times a second.
+class AgeSurvey {
+ public:
+  void end_turn(const QueueParts& parts, uint64_t ready);
+  void note_feed_backlog(QueueContext& queue, uint64_t count, uint64_t since_ms);
+  bool idle() const { return feed_since_ms_ == UINT64_MAX; }
+  void close() { timer_.cancel(); }
+
+ private:
+  void survey(const QueueParts& parts);
+  uint64_t ready_since_ms(const QueueParts& parts);
+  void publish_work(const QueueContext& queue, const WorkDone& done);
+
+  LazyTimer timer_;
+  uint64_t next_ms_ = 0;
+  uint64_t feed_since_ms_ = UINT64_MAX;
+  uint64_t outside_ = 0;  // messages that wait for room, in the stream or in the companion
+  uint64_t first_packed_ = 0, first_packed_ms_ = 0;
+  uint64_t long_work_seen_ms_ = 0;
+  bool shows_ages_ = false;
+};
+
+}  // namespace tarry
