@@ -92,7 +92,7 @@ groups:
           or (
             tarrymq_dropped_total{reason!~"expired|maxlen"} > 0
             unless tarrymq_dropped_total offset 10m
-            and on (job, instance) tarrymq_uptime_seconds offset 10m
+            and on (job, cluster, namespace, service, instance) tarrymq_uptime_seconds offset 10m
           )
         labels: {severity: critical}
         annotations:
@@ -104,7 +104,7 @@ groups:
           or (
             tarrymq_dead_lettered_total{reason=~"delivery_limit|max_age"} > 0
             unless tarrymq_dead_lettered_total offset 10m
-            and on (job, instance) tarrymq_uptime_seconds offset 10m
+            and on (job, cluster, namespace, service, instance) tarrymq_uptime_seconds offset 10m
           )
         labels: {severity: warning}
         annotations:
@@ -123,7 +123,7 @@ groups:
           or (
             tarrymq_trash_lost_total > 0
             unless tarrymq_trash_lost_total offset 10m
-            and on (job, instance) tarrymq_uptime_seconds offset 10m
+            and on (job, cluster, namespace, service, instance) tarrymq_uptime_seconds offset 10m
           )
         labels: {severity: critical}
         annotations:
@@ -200,6 +200,17 @@ groups:
         annotations:
           summary: "Consumers of {{ or $labels.queue $labels.instance }} hold messages but do not acknowledge or reject any."
 
+      # Only /metrics/per-object can tell a dead-letter queue from one that has consumers.
+      - alert: TarryMQBacklogOld
+        expr: |
+          tarrymq_queue_oldest_ready_age_seconds{queue!=""} > 3600
+          and tarrymq_queue_consumers > 0
+          and tarrymq_queue_messages_deliverable > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A message of {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}, and its consumers are all busy."
+
       - alert: TarryMQBacklogGrowing
         expr: tarrymq_queue_messages_ready > 10000 and deriv(tarrymq_queue_messages_ready[15m]) > 0
         for: 15m
@@ -257,12 +268,12 @@ groups:
         annotations:
           summary: "A link of {{ or $labels.link $labels.instance }} has {{ $value }} pending messages and moves none."
 
-  # A single node has none of these metrics. The rules expect that the job scrapes the metrics_port of every node of one
-  # cluster. If it covers several clusters, add a label that tells them apart to each "by (job)".
+  # A single node has none of these metrics. The rules expect that the job scrapes the metrics_port of every node.
+  # The labels namespace and service tell clusters apart in Kubernetes. Elsewhere, give the targets a label named cluster.
   - name: tarrymq-cluster
     rules:
       - alert: TarryMQClusterNotConfirming
-        expr: max by (job) (tarrymq_cluster_confirming) == 0
+        expr: max by (job, cluster, namespace, service) (tarrymq_cluster_confirming) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -276,7 +287,7 @@ groups:
           summary: "The leader at {{ $labels.instance }} still confirms, but etcd has lost the state that a failover needs."
 
       - alert: TarryMQClusterNodeNotInSync
-        expr: max by (job, node) (tarrymq_cluster_follower_in_sync) == 0
+        expr: max by (job, cluster, namespace, service, node) (tarrymq_cluster_follower_in_sync) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -298,21 +309,21 @@ groups:
           summary: "The node at {{ $labels.instance }} cannot reach etcd, which every failover needs."
 
       - alert: TarryMQClusterEtcdAlarm
-        expr: max by (job) (tarrymq_cluster_etcd_alarms) > 0
+        expr: max by (job, cluster, namespace, service) (tarrymq_cluster_etcd_alarms) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "etcd has an alarm and refuses writes, so the next failure or restart of a node stops the cluster."
 
       - alert: TarryMQClusterEtcdMemberDown
-        expr: min by (job, member, url) (tarrymq_cluster_etcd_member_up) == 0
+        expr: min by (job, cluster, namespace, service, member, url) (tarrymq_cluster_etcd_member_up) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The etcd member {{ $labels.member }} at {{ $labels.url }} is down."
 
       - alert: TarryMQClusterEtcdHasTwoMembers
-        expr: max by (job) (tarrymq_cluster_etcd_members) == 2
+        expr: max by (job, cluster, namespace, service) (tarrymq_cluster_etcd_members) == 2
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -320,7 +331,7 @@ groups:
 
       # etcd's default quota is 2 GiB.
       - alert: TarryMQClusterEtcdFilling
-        expr: max by (job) (tarrymq_cluster_etcd_size_bytes) > 1.5 * 1024 * 1024 * 1024
+        expr: max by (job, cluster, namespace, service) (tarrymq_cluster_etcd_size_bytes) > 1.5 * 1024 * 1024 * 1024
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -328,7 +339,7 @@ groups:
 
       # A rolling upgrade of three nodes takes up to three elections.
       - alert: TarryMQClusterLeaderUnstable
-        expr: max by (job) (tarrymq_cluster_epoch) - max by (job) (tarrymq_cluster_epoch offset 30m) > 3
+        expr: max by (job, cluster, namespace, service) (tarrymq_cluster_epoch) - max by (job, cluster, namespace, service) (tarrymq_cluster_epoch offset 30m) > 3
         labels: {severity: warning}
         annotations:
           summary: "The cluster has elected a leader {{ $value }} times in 30 minutes."

@@ -486,3 +486,36 @@ tests:
       - eval_time: 35m
         expr: sum without (job, instance, node, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQClusterLeaderUnstable", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQBacklogOld
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_oldest_ready_age_seconds{queue="q"}', values: 0+60x80}
+      - {series: 'tarrymq_queue_consumers{queue="q"}', values: 1x80}
+      - {series: 'tarrymq_queue_messages_deliverable{queue="q"}', values: 5x77 0x3}
+    promql_expr_test:
+      - {eval_time: 60m, expr: ALERTS, exp_samples: []}
+      - eval_time: 77m
+        expr: sum without (severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQBacklogOld", alertstate="firing", queue="q"}', value: 1}]
+      - {eval_time: 79m, expr: ALERTS, exp_samples: []}
+
+  - name: A healthy cluster hides no alert of another
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_confirming{job="tarrymq", namespace="a"}', values: 0x40}
+      - {series: 'tarrymq_cluster_confirming{job="tarrymq", namespace="b"}', values: 1x40}
+      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", service="a", node="mq1"}', values: 0x40}
+      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", service="b", node="mq1"}', values: 1x40}
+      - {series: 'tarrymq_cluster_etcd_members{job="tarrymq", cluster="a"}', values: 2x40}
+      - {series: 'tarrymq_cluster_etcd_members{job="tarrymq", cluster="b"}', values: 3x40}
+      - {series: 'tarrymq_cluster_epoch{job="tarrymq", namespace="a"}', values: 1x30 5x10}
+      - {series: 'tarrymq_cluster_epoch{job="tarrymq", namespace="b"}', values: 50x40}
+    promql_expr_test:
+      - eval_time: 35m
+        expr: sum without (job, node, severity) (ALERTS)
+        exp_samples:
+          - {labels: '{alertname="TarryMQClusterNotConfirming", alertstate="firing", namespace="a"}', value: 1}
+          - {labels: '{alertname="TarryMQClusterNodeNotInSync", alertstate="firing", service="a"}', value: 1}
+          - {labels: '{alertname="TarryMQClusterEtcdHasTwoMembers", alertstate="firing", cluster="a"}', value: 1}
+          - {labels: '{alertname="TarryMQClusterLeaderUnstable", alertstate="firing", namespace="a"}', value: 1}
