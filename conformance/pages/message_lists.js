@@ -220,7 +220,7 @@ check('the audit is filtered, shows old and new values, and remembers a deleted 
   await show('queues/%2F/search');
   await page.getByText('This queue does not exist').waitFor();
   await page.locator('.changes').waitFor();
-  all_match(await lines(page.locator('.changes .deed')), [/^guest deleted/, /^deploy purged 12/], 'the changes of the queue');
+  all_match(await lines(page.locator('.changes li:not(.incident) .deed')), [/^guest deleted/, /^deploy purged 12/], 'the changes of the queue');
   await show('audit');
   await page.locator('.with-subjects').waitFor();
   await looks_right(page, 'shop-audit');

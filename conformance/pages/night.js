@@ -84,10 +84,10 @@ async function morning({ browser }) {
     equal(await page.locator('.audit img').count(), 0);
     await looks_right(page, 'morning-timeline');
     await rows(patterns[3]).getByRole('link', { name: 'Charts' }).click();
-    await page.getByRole('img', { name: /^Failures in/ }).waitFor();
+    await page.getByRole('img', { name: /^Failures per/ }).waitFor();
     await looks_right(page, 'morning-charts');
     await page.getByRole('button', { name: '7 d' }).click();
-    await page.getByRole('img', { name: /^Failures in 1h: rejected [1-9]/ }).waitFor();
+    await page.getByRole('img', { name: /^Failures per 1h: rejected [1-9]/ }).waitFor();
 
     const phone = await open(browser, broker.base, { size: 'narrow', scheme: 'dark' });
     await log_in(phone.page, broker.base, 'mailer', 'secret');

@@ -48,13 +48,13 @@ async function bad_night({ broker, api }) {
   });
 }
 
-/** The texts on the page that are red. */
+/** The texts on the page that are red, without the incidents, which are recorded at their own pace. */
 const red_texts = (page) => page.evaluate(() => {
   const probe = document.body.appendChild(document.createElement('i'));
   probe.className = 'bad';
   const red = getComputedStyle(probe).color;
   probe.remove();
-  return [...document.querySelectorAll('main *')].filter((e) => e.children.length === 0 && e.textContent && getComputedStyle(e).color === red).map((e) => e.textContent);
+  return [...document.querySelectorAll('main :not(.incident *)')].filter((e) => e.children.length === 0 && e.textContent && getComputedStyle(e).color === red).map((e) => e.textContent);
 });
 
 async function looks_right(page, name) {

@@ -76,7 +76,7 @@ const QUESTIONS = {
   async 'Who purged this queue?'({ page, menu, look }) {
     await menu('Queues');
     await page.getByRole('link', { name: 'search', exact: true }).click();
-    const entry = page.locator('.changes .audit > li').first();
+    const entry = page.locator('.changes .audit > li:not(.incident)').first();
     await entry.waitFor();
     all_match(await lines(entry), [/deploy purged 12 messages release script · 127\.0\.0\.1 · over AMQP/], 'the latest change');
     await look('queue-changes');

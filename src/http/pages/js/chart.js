@@ -1,5 +1,5 @@
 // Charts, drawn by uPlot. Colours come from the style sheet, so that light and dark are decided in one place.
-import { short_count } from './format.js';
+import { clock, short_count } from './format.js';
 import { html, useEffect, useLayoutEffect, useRef, useState } from './lib.js';
 import { theme } from './theme_switch.js';
 import { useStore } from './use.js';
@@ -63,8 +63,8 @@ function options(width, lines, colours, { unit, bars, whole }) {
 }
 
 /**
- * times: ms, ascending. lines: [{label, colour, values, dash?}], `colour` a name of the style sheet. `say(v)`: a value
- * as text. `whole`: the values are counts. Below it a legend with the value under the pointer, else the last one.
+ * times: ms, ascending. lines: [{label, colour, values, dash?, total?}], `colour` a name of the style sheet. `say(v)`: a value
+ * as text. `whole`: the values are counts. Below it a legend with the value under the pointer, else the total or the last one.
  */
 export function Chart({ title, times, lines, unit = '', say, bars = false, whole = false, none }) {
   const frame = useRef(null);
@@ -102,13 +102,13 @@ export function Chart({ title, times, lines, unit = '', say, bars = false, whole
 
   const shown = at !== null && at < times.length ? at : times.length - 1;
   const said = (line) => {
-    const value = line.values[shown];
+    const value = at === null && 'total' in line ? line.total : line.values[shown];
     return value === null || value === undefined ? '–' : say(value);
   };
-  const when = enough && at !== null && times[shown] !== undefined ? new Date(times[shown]).toLocaleTimeString('en-GB') : '';
+  const when = enough && at !== null && times[shown] !== undefined ? clock(times[shown]) : '';
   return html`
     <figure class="chart">
-      <figcaption><span>${title}</span> <span class="quiet">${bars && at === null ? '' : when}</span></figcaption>
+      <figcaption><span>${title}</span> <span class="quiet">${when || ('total' in lines[0] && 'with totals below')}</span></figcaption>
       ${enough ? html`<div ref=${frame} class="plot" role="img"
             aria-label="${title}: ${lines.map((l) => `${l.label} ${said(l)}`).join(', ')}"></div>`
         : html`<div class="plot waiting">${none ?? 'The first data will appear in a few seconds.'}</div>`}

@@ -70,6 +70,7 @@ export function useHistory(key, live, range, wanted) {
     let result;
     if (own.some((samples) => samples !== null)) {
       result = over_one_axis(own.map((samples, i) => (samples === null ? [] : wanted[i].rate ? rates_between(samples) : samples)));
+      result.times[0] = Math.max(result.times[0], wanted[0].details(live.data)?.since ?? 0);
     } else {
       const since = live.at - RANGES[range][1] * 1000;
       const recent = list.filter((s) => s.at >= since);

@@ -6,7 +6,7 @@ import { count, many } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
-import { RecentChanges } from '../views/audit.js';
+import { RecentChanges } from '../views/timeline.js';
 import { useVhosts } from '../views/exchanges.js';
 import { Coverage, Skipped } from './rule_coverage.js';
 import { DEAD_LETTER_KEY, DeadLetterField, FLOW_KEYS, FlowFields, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY,

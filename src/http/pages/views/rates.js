@@ -60,7 +60,8 @@ export function RateCharts({ id, live, range, totals = false, stream = false }) 
   // Three dead letters in an hour would be lost among rates, so these are counts.
   const [, , step_s] = RANGES[range];
   const failed = useHistory(id + ' fails', live, range, FAILURES);
-  const failures = lines_of(FAILURES, failed).map((one) => ({ ...one, values: one.values.map((value) => value && value * step_s) }));
+  const failures = lines_of(FAILURES, failed).map((one) => ({ ...one, values: one.values.map((value) => value && value * step_s),
+    total: one.values.slice(1).reduce((sum, value) => sum + value * step_s, 0) }));
   return html`
     <div class="section-head"><h2>Over time</h2><${RangeChoice} range=${range} /></div>
     <div class="columns even">
@@ -68,6 +69,6 @@ export function RateCharts({ id, live, range, totals = false, stream = false }) 
       <${Panel}><${Chart} title="Messages per second" times=${moves.times} lines=${lines_of(rates, moves)} say=${(v) => rate(v) + '/s'} /><//>
     </div>
     ${failures.some((one) => one.values.some(Boolean)) && html`
-      <${Panel}><${Chart} title="Failures in ${duration(step_s * 1000)}" times=${failed.times} lines=${failures} say=${count} whole /><//>`}
+      <${Panel}><${Chart} title="Failures per ${duration(step_s * 1000)}" times=${failed.times} lines=${failures} say=${count} whole /><//>`}
     ${stat(live.data, 'publish')?.partial && html`<p class="quiet">At times, more queues were active than the broker keeps figures for, so these charts may have gaps.</p>`}`;
 }

@@ -4,7 +4,7 @@ import { clock, duration, utc, value_text, visible } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html, useEffect } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Ago, Badge, Empty, ExchangeLink, Loaded, Name, Panel, QueueLink, Time } from '../js/parts.js';
+import { Ago, Badge, Empty, ExchangeLink, Loaded, Name, Panel, QueueLink, Tabs, Time } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { kind_label } from './attention.js';
@@ -22,7 +22,7 @@ const FIELDS = {
   until: { label: 'Until', is_time: true, placeholder: 'now' },
 };
 const LATEST = 5;
-const SHOWN = [['All', {}], ['Needed action', { level: 'action' }], ['Incidents', { type: 'incident' }], ['Changes', { type: 'change' }]];
+const SHOWN = [['', 'All'], ['action', 'Needed action'], ['incident', 'Incidents'], ['change', 'Changes']];
 /** The kinds of incident that the list of what is wrong does not have. */
 const EVENTS = { start: 'Start', restart: 'Restart', crash: 'Crash', failover: 'Failover', restore: 'Restore', unrecorded: 'Not recorded' };
 
@@ -56,17 +56,17 @@ function Incident({ entry: { time, ended, kind, level, vhost, queue, cause_id, c
     <li class="incident ${level} ${ended ? 'over' : ''}">
       <div class="when"><${Time} at=${time} />${ended > time && html` to <time title=${utc(ended)}>${end}</time>`}${!ended && ' until now'}
         ${' '}<div class="below">${ended > time ? `lasted ${duration(ended - time)}` : html`<${Ago} at=${time} />`}</div></div>
-      ${subjects && html`<div><${Subject} entry=${{ kind: queue ? 'queue' : vhost ? 'link' : 'the broker', vhost, name: queue }} /></div>`}
-      <div class="deed"><${Badge} kind=${level === 'action' && !ended ? 'bad' : ''}>${EVENTS[kind] ?? kind_label(kind)}<//> <${Name}>${text}<//>
-        ${queue && html`<div class="below"><a href=${link(['queues', vhost, queue], { range })}>Charts</a>
-          ${cause_id && (!ended || counts.dead > 0) && html` · <a href=${link(['failures'], { queue, vhost })}>Failed messages</a>`}</div>`}</div>
+      ${subjects && html`<div class="about"><${Subject} entry=${{ kind: queue ? 'queue' : vhost ? 'link' : 'the broker', vhost, name: queue }} /></div>`}
+      <div class="deed"><${Badge} kind=${level !== 'action' ? '' : ended ? 'warn' : 'bad'}>${EVENTS[kind] ?? kind_label(kind)}<//> <${Name}>${text}<//></div>
+      ${queue && html`<div class="below"><a href=${link(['queues', vhost, queue], { range })}>Charts</a>
+        ${cause_id && (!ended || counts.dead > 0) && html` · <a href=${link(['failures'], { queue, vhost })}>Failed messages</a>`}</div>`}
     </li>`;
 }
 
 const Change = ({ entry, subjects }) => html`
   <li>
     <div class="when"><${Time} at=${entry.time} /> <div class="below"><${Ago} at=${entry.time} /></div></div>
-    ${subjects && html`<div><${Subject} entry=${entry} /></div>`}
+    ${subjects && html`<div class="about"><${Subject} entry=${entry} /></div>`}
     <div class="deed"><b><${Name}>${entry.user ?? (entry.via === 'broker' ? 'The broker' : 'The cluster')}<//></b> <${Name}>${entry.text}<//>
       <div class="below">${entry.client && html`<${Name}>${/^Mozilla\//.test(entry.client) ? 'a browser' : entry.client}<//> · `}
         ${[entry.address, entry.via !== 'broker' && `over ${entry.via.toUpperCase()}`].filter(Boolean).join(' · ')}</div></div>
@@ -111,12 +111,13 @@ export function Timeline() {
   const change = (changes) => search_for({ ...changes, cursor: '' }, true);
   const turn = (cursor) => { search_for({ cursor }); scrollTo(0, 0); };
   const fields = Object.entries(FIELDS).filter(([key]) => search.type === 'change' || search[key] || ['name', 'since', 'until'].includes(key));
+  const shown = search.level === 'action' ? 'action' : search.type ?? '';
+  const tab_link = (key) => link(['timeline'], { ...search, cursor: '', level: key === 'action' && key, type: key !== 'action' && key });
   const chips = Object.keys(search).filter((key) => !FIELDS[key] && !['cursor', 'type', 'level'].includes(key))
     .map((key) => [key, key === 'vhost' ? 'Vhost' : visible(key), String(search[key])]);
   return html`
     <${Title} note="what went wrong and who changed what, the newest first">Timeline<//>
-    <div class="section-head"><span class="choice" role="group" aria-label="Show">${SHOWN.map(([name, { type = '', level = '' }]) => html`
-      <button key=${name} aria-pressed=${type === (search.type ?? '') && level === (search.level ?? '')} onClick=${() => change({ type, level })}>${name}</button>`)}</span></div>
+    <${Tabs} tabs=${SHOWN} now=${shown} at=${tab_link} />
     <div class="conditions" role="group" aria-label="Filter">
       <div class="usual">${fields.map(([key, field]) => html`
         <${Condition} key=${key} ...${field} value=${search[key]} onChange=${(value) => change({ [key]: value })} />`)}</div>
