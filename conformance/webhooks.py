@@ -174,6 +174,13 @@ def test_U2_the_error_has_the_start_of_the_body_but_no_secret(here, web):
     assert error.endswith("xxx...") and len(error) < 500
 
 
+def test_U2_the_error_has_the_exception_of_a_stack_trace(here, web):
+    trace = b"Traceback (most recent call last):\n" + b'  File "a.py", line 1\n' * 50 + b"KeyError: 'CHF'"
+    web.answer = lambda request: reply("422 No", body=trace)
+    hook(here, web.uri("/in"), [b"m"])
+    assert here.take("dead", 1)[0].headers["x-last-error"] == "HTTP/1.1 422 No: KeyError: 'CHF'"
+
+
 @pytest.mark.parametrize("host, error", [("127.0.0.1", "refused"), ("nowhere.test", "resolve")])
 def test_U2_an_unreachable_server_costs_an_attempt(here, host, error):
     hook(here, f"http://{host}:{free_port()}/", [b"m"], {"x-delivery-limit": 2})

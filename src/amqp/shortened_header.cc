@@ -7,6 +7,7 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/error_text.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry {
@@ -98,7 +99,7 @@ class BrokerHeaders {
     HeaderEntry* error = to_shorten(kErrorHeader, 'S');
     if (!error) return;
     const size_t fitting = error->value.size() - std::min(excess(), error->value.size());
-    error->value = utf8_prefix(error->value, std::max(fitting, bytes_min));
+    error->value = shortened_error_ = shortened_error(error->value, std::max(fitting, bytes_min));
     error->dropped = error->value.empty();
   }
 
@@ -134,7 +135,7 @@ class BrokerHeaders {
 
   HeaderEntries entries_;
   size_t room_ = 0;
-  std::string reduced_history_;
+  std::string reduced_history_, shortened_error_;
 };
 
 /// Drops the largest headers for as long as cutting texts would not be enough. Then it cuts the

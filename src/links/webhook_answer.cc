@@ -5,6 +5,7 @@
 #include <charconv>
 #include <ctime>
 
+#include "tarrymq/runtime/error_text.h"
 #include "tarrymq/runtime/printable.h"
 
 namespace tarry::links {
@@ -42,8 +43,14 @@ std::string answer_text(const HttpClient::Answer& answer, const LinkDefinition& 
   const size_t status_end = std::min(sizeof "HTTP/1.1 200" - 1, answer.first_line.size());
   std::string text = printable(answer.first_line.substr(0, status_end));
   append_start(text, answer.first_line.substr(status_end), kLineBytesMax, definition.hidden_texts);
-  if (answer.body.find_first_not_of(" \t\r\n") == std::string::npos) return text;
-  append_start(text += ": ", answer.body, kBodyBytesMax, definition.hidden_texts);
+  const size_t begin = answer.body.find_first_not_of(" \t\r\n");
+  if (begin == std::string::npos) return text;
+  // The start of a long body will do, unless it is a stack trace or JSON with the reason further
+  // on.
+  const std::string line = answer.body.size() > kLineBytesMax ? error_line(answer.body) : "";
+  const bool start_tells = line.empty() || answer.body.compare(begin, line.size(), line) == 0;
+  append_start(text += ": ", start_tells ? answer.body : line, kBodyBytesMax,
+               definition.hidden_texts);
   return text;
 }
 

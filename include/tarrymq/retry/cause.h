@@ -3,13 +3,10 @@
 #include <string>
 #include <string_view>
 
+#include "tarrymq/runtime/error_text.h"
+
 // Names the cause of an error, so that failures can be counted by it (retry-spec 46).
 namespace tarry {
-
-/// Returns the line of an error text that says what went wrong. For a stack trace of Python, Java,
-/// JavaScript, PHP or .NET, that is the line of its exception, and of the innermost one if there
-/// are several.
-std::string error_line(std::string_view error);
 
 /// Returns an error line with "*" in place of the ids, numbers and addresses that vary between
 /// messages. Status codes stay. The result has at most 160 bytes.

@@ -2,7 +2,7 @@
 
 #include "session/channel.h"
 #include "session/connection_impl.h"
-#include "tarrymq/runtime/utf8.h"
+#include "tarrymq/runtime/error_text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -29,7 +29,7 @@ std::string read_header(const std::string& name, const FieldValue& value, WordHe
     word.delay_ms = static_cast<uint64_t>(delay_ms);
   } else if (name == "x-retry-error") {
     if (!value.text()) return "expected a string";
-    word.error = utf8_prefix(*value.text(), kErrorBytesMax);
+    word.error = shortened_error(*value.text(), kErrorBytesMax);
   } else if (name == "x-retry-permanent" || name == "x-retry-free") {
     const auto flag = value.boolean();
     if (!flag) return "expected a boolean";

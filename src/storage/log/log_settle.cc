@@ -3,6 +3,7 @@
 
 #include "storage/log/log_state.h"
 #include "storage/log/parked.h"
+#include "tarrymq/runtime/error_text.h"
 
 namespace tarry {
 namespace {
@@ -85,7 +86,10 @@ void MessageLog::park(const Position& position, const ParkEvent& event) {
   // From now on the companion's entry carries the counter, or a million parked records would cost
   // memory here.
   if (!segment->counters.empty()) segment->counters.erase({position.ordinal, 1});
-  std::string_view error = event.error.substr(0, kErrorTextBytesMax);
+  std::string_view error = event.error;
+  std::string shortened;  // A message that is handed in over HTTP may have a text of any length.
+  if (error.size() > kErrorTextBytesMax)
+    error = shortened = shortened_error(error, kErrorTextBytesMax);
   if (!state_->writes_events()) return keep_error(*state_, *segment, position.ordinal, error);
   AckPark park;
   park.ordinal = position.ordinal;

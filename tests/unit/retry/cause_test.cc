@@ -3,13 +3,48 @@
 
 #include <gtest/gtest.h>
 
+#include <fstream>
 #include <random>
 #include <set>
+
+#include "support/source_tree.h"
 
 namespace tarry {
 namespace {
 
 std::string cause_of(std::string_view error) { return cause_of_line(error_line(error)); }
+
+TEST(Cause, Rule46_RealTracesKeepTheirCausesWhenTheyAreCut) {
+  std::ifstream causes(test::source_path("tests/traces/causes.tsv"));
+  size_t count = 0;
+  for (std::string name, cause; std::getline(std::getline(causes, name, '\t'), cause); ++count) {
+    std::ifstream file(test::source_path("tests/traces/texts/" + name));
+    std::string plain, windows, coloured;
+    for (std::string line; std::getline(file, line);) {
+      plain += line + "\n";
+      windows += line + "\r\n";
+      coloured += "\x1b[1;31m" + line + "\x1b[0m\n";
+    }
+    for (std::string text : {plain, windows, coloured}) {
+      for (const size_t bytes_max : {100'000U, 4096U, 1000U, 300U}) {
+        text = shortened_error(text, bytes_max);
+        EXPECT_LE(text.size(), bytes_max);
+        EXPECT_EQ(cause_of(text), cause) << name << " in " << bytes_max;
+      }
+    }
+  }
+  EXPECT_GE(count, 39u);
+}
+
+TEST(Cause, Rule46_ALongLineLosesItsEndUnlessItIsAChain) {
+  std::string steps;
+  for (int i = 0; i < 1000; ++i) steps += "call the next layer: ";
+  EXPECT_TRUE(cause_of(shortened_error(steps + "refused", 4096)).ends_with("layer: refused"));
+  for (const std::string& line : {"SqlException: " + steps, "no such column (" + steps + ")"}) {
+    EXPECT_EQ(cause_of(line), line.substr(0, 160));
+    EXPECT_EQ(shortened_error(line, 4096), line.substr(0, 4096));
+  }
+}
 
 TEST(Cause, Rule46_AnExceptionGroupIsNamedByItsFirstMember) {
   const std::string plain = "Traceback (most recent call last):\n  File \"a.py\"\nOSError: plain\n";

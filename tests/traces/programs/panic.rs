@@ -1,0 +1,3 @@
+fn main() {
+    "CHF".parse::<u32>().expect("no amount");
+}
