@@ -11,7 +11,9 @@ uint32_t SegmentView::begin() const { return segment_->gone_prefix; }
 uint32_t SegmentView::end() const { return segment_->count; }
 bool SegmentView::may_hold_letters() const { return segment_->may_hold_letters; }
 bool SegmentView::may_hold_waiting() const {
-  return segment_->failures && !segment_->failures->waiting.empty();
+  // A requeued record, which has only a history, may wait for a breaker.
+  return segment_->failures &&
+         (!segment_->failures->waiting.empty() || !segment_->attempts().empty());
 }
 uint64_t SegmentView::stamp() const { return uint64_t{segment_->revision} << 32 | segment_->count; }
 

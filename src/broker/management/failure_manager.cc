@@ -62,7 +62,10 @@ bool may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) 
   if (filter.stored_in) return queue.identity->name == *filter.stored_in;
   if (filter.allows(MessageState::dead) && figures.may_hold_letters) return true;
   if (filter.queue && queue.identity->name != *filter.queue) return false;
-  return (filter.allows(MessageState::waiting) && figures[Figure::delayed] > 0) ||
+  const bool has_retries = figures[Figure::delayed] + figures[Figure::breaker_open] +
+                               figures[Figure::groups_breaker_open] >
+                           0;
+  return (filter.allows(MessageState::waiting) && has_retries) ||
          (filter.allows(MessageState::planned) && figures[Figure::planned] > 0) ||
          (filter.allows(MessageState::unacked) && figures[Figure::unacked] > 0) ||
          (anything &&
@@ -114,6 +117,9 @@ void add_to_row(CauseRow& row, const QueueIdentity& holder, const CauseCount& co
     return;
   }
   (count.reason.empty() ? row.waiting : row.dead) += count.count;
+  row.due += count.due;
+  if (count.snoozed) row.snoozed += count.count;
+  row.breaker_since_ms = std::max(row.breaker_since_ms, count.breaker_since_ms);
   if (count.reason.empty()) return;
   row.reasons[count.reason] += count.count;
   row.stored_in[holder.name] += count.count;

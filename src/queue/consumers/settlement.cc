@@ -231,6 +231,7 @@ void Settlement::settle(OwnWord word) {
   const SettleRun& settled = word.delivery;
   const Position& position = settled.run.first;
   if (!word.free) note_attempts(attempt_kind_of(word), settled, word.error);
+  if (word.free && !word.overdue) note_attempts(AttemptKind::snooze, settled);
   Lane& lane = count_settled(settled, word.overdue ? Outcome::timed_out : Outcome::reject_requeue);
   const bool counts = !word.permanent && !word.free;
   const Ending ending{.comes_back = counts,

@@ -211,7 +211,7 @@ Rewritten rewrite_dead_letter(const Death& death) {
   set_first_and_last(headers, death, exchange);
   if (death.delivery_count > 0) headers.set_number("x-delivery-count", death.delivery_count);
   if (!death.last_error.empty()) headers.set_text("x-last-error", death.last_error);
-  if (!death.attempts.empty()) headers.set({kAttemptsHeader, 'A', as_bytes(attempts)});
+  if (!attempts.empty()) headers.set({kAttemptsHeader, 'A', as_bytes(attempts)});
   out.has_delivery_count = headers.has("x-delivery-count");
 
   if (death.new_routing_key) {

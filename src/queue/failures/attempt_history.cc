@@ -40,8 +40,28 @@ size_t count_attempts(std::string_view encoded) {
   return count;
 }
 
+std::string_view last_attempt(std::string_view encoded) {
+  std::string_view last;
+  for (std::string_view one; !(one = take_attempt(encoded)).empty();) last = one;
+  return last;
+}
+
+AttemptKind kind_of_attempt(std::string_view attempt) {
+  return static_cast<AttemptKind>(octet_at(attempt, kKindAt));
+}
+
+std::string_view without_snooze(std::string_view encoded) {
+  const std::string_view last = last_attempt(encoded);
+  if (last.empty() || kind_of_attempt(last) != AttemptKind::snooze) return encoded;
+  return encoded.substr(0, static_cast<size_t>(last.data() - encoded.data()));
+}
+
+std::string& append_attempts(std::string& encoded, std::string_view later) {
+  return encoded.erase(without_snooze(encoded).size()).append(later);
+}
+
 std::string_view latest_attempts(std::string_view encoded) {
-  for (size_t count = count_attempts(encoded); count > kAttemptsKept; --count)
+  for (size_t count = count_attempts(without_snooze(encoded)); count > kAttemptsKept; --count)
     take_attempt(encoded);
   return encoded;
 }
@@ -68,7 +88,7 @@ Fetch append_to_stored(Lane& lane, const Position& position, std::string_view at
   static thread_local std::string all;
   const Fetch fetch = segment->attempts(position.ordinal, all);
   if (fetch == Fetch::ok)
-    segment->set_attempts(position.ordinal, latest_attempts(all.append(attempts)));
+    segment->set_attempts(position.ordinal, latest_attempts(append_attempts(all, attempts)));
   return fetch;
 }
 
@@ -92,9 +112,9 @@ Attempt attempt_in_table(ByteSpan table) {
 
 std::string encode_attempt(uint32_t number, uint64_t time_of_day_ms, AttemptKind kind,
                            std::string_view consumer, std::string_view error) {
-  const std::string line = error_line(error);
+  const std::string line = shortened_line(error_line(error), kLineBytesMax);
   consumer = utf8_prefix(consumer, kConsumerBytesMax);
-  error = utf8_prefix(line, kLineBytesMax);
+  error = line;
   std::array<std::byte, kAttemptFixedBytes> fixed{};
   store_le(fixed.data(), time_of_day_ms);
   store_le(&fixed[kNumberAt], number);
@@ -120,7 +140,7 @@ bool add_attempt(Lane& lane, const Position& position, std::string_view attempt)
     return true;
   }
   std::string& late = lane.late_attempts.get()[position];
-  late = std::string(latest_attempts(late.append(attempt)));
+  late = std::string(latest_attempts(append_attempts(late, attempt)));
   return false;
 }
 
@@ -141,14 +161,28 @@ Fetch read_attempts(Lane& lane, const Position& position, std::string& encoded) 
   if (!segment || !segment->has_attempts(position.ordinal) || !lane.log->read_failure().empty())
     return Fetch::ok;
   const Fetch fetch = segment->attempts(position.ordinal, encoded);
-  if (lane.late_attempts.contains(position)) encoded += lane.late_attempts.get()[position];
+  if (lane.late_attempts.contains(position))
+    append_attempts(encoded, lane.late_attempts.get()[position]);
   return fetch;
 }
 
 uint64_t last_attempt_time(std::string_view encoded) {
-  std::string_view last;
-  for (std::string_view one; !(one = take_attempt(encoded)).empty();) last = one;
+  const std::string_view last = last_attempt(without_snooze(encoded));
   return last.empty() ? 0 : load_le<uint64_t>(as_bytes(last).data());
+}
+
+std::optional<AttemptKind> last_attempt_kind(ByteSpan headers, std::string_view encoded) {
+  if (const auto last = last_attempt(encoded); !last.empty()) return kind_of_attempt(last);
+  const auto field = find_field(headers, kAttemptsHeader);
+  if (!field || field->type != 'A') return std::nullopt;
+  ByteSpan last;
+  ArrayReader tables(field->value);
+  for (FieldView table; tables.next(table);) {
+    if (table.type == 'F') last = table.value;
+  }
+  const auto* name = std::ranges::find(kAttemptKindNames, attempt_in_table(last).kind);
+  if (name == kAttemptKindNames.end()) return std::nullopt;
+  return static_cast<AttemptKind>(name - kAttemptKindNames.begin());
 }
 
 std::vector<Attempt> attempts_of(ByteSpan headers, std::string_view encoded) {
@@ -161,7 +195,7 @@ std::vector<Attempt> attempts_of(ByteSpan headers, std::string_view encoded) {
 }
 
 std::string attempts_field(ByteSpan headers, std::string_view encoded) {
-  encoded = latest_attempts(encoded);
+  encoded = without_snooze(latest_attempts(encoded));
   const size_t count = count_attempts(encoded);
   std::vector<ByteSpan> earlier;
   if (const auto field = find_field(headers, kAttemptsHeader); field && field->type == 'A') {

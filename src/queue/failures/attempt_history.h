@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -20,7 +21,8 @@ enum class AttemptKind : uint8_t {
   permanent,
   channel_closed,
   timeout,
-  recover
+  recover,
+  snooze  // This is no attempt. It marks a message until its next return, and is never shown.
 };
 
 std::string encode_attempt(uint32_t number, uint64_t time_of_day_ms, AttemptKind kind,
@@ -35,6 +37,8 @@ Fetch read_attempts(Lane& lane, const Position& position, std::string& encoded);
 
 /// Returns the time of the last one of some encoded attempts, or 0.
 uint64_t last_attempt_time(std::string_view encoded);
+/// Returns the kind of the last one of the `encoded` attempts, or else of those in a header table.
+std::optional<AttemptKind> last_attempt_kind(ByteSpan headers, std::string_view encoded);
 /// Returns the latest attempts of those in a header table and the `encoded` ones that followed.
 std::vector<Attempt> attempts_of(ByteSpan headers, std::string_view encoded);
 /// Returns the same as the encoded elements of the array in the header kAttemptsHeader.

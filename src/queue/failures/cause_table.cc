@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "tarrymq/runtime/utf8.h"
+#include "tarrymq/runtime/error_text.h"
 
 namespace tarry {
 namespace {
@@ -15,12 +15,13 @@ constexpr size_t kExampleBytesMax = 200, kCauseClaimBytes = 768;
 }  // namespace
 
 const std::string& CauseTable::key_of(std::string_view queue, std::string_view reason,
-                                      std::string_view id) {
-  return key_.assign(id).append(1, ' ').append(reason).append(1, ' ').append(queue);
+                                      std::string_view id, bool snoozed) {
+  return key_.assign(id).append(1, snoozed ? '+' : ' ').append(reason).append(1, ' ').append(queue);
 }
 
 uint16_t CauseTable::label_for(MessageFacts& facts, uint64_t failed_ms) {
-  const auto known = by_key_.find(key_of(facts.queue, facts.reason, facts.cause_id()));
+  const bool snoozed = facts.is_snoozed();
+  const auto known = by_key_.find(key_of(facts.queue, facts.reason, facts.cause_id(), snoozed));
   uint16_t label = 0;
   if (known != by_key_.end()) {
     label = known->second;
@@ -29,13 +30,15 @@ uint16_t CauseTable::label_for(MessageFacts& facts, uint64_t failed_ms) {
     const bool full = by_key_.size() >= kCausesMax || (claim_.excessive() && by_key_.size() > 1);
     CauseCount cause{std::string(facts.queue), std::string(facts.reason), "Other errors", "", ""};
     if (full) {
-      if (!cause.reason.empty() && !by_key_.contains(key_of(cause.queue, cause.reason, "")))
+      if (!cause.reason.empty() &&
+          !by_key_.contains(key_of(cause.queue, cause.reason, "", snoozed)))
         cause.queue.clear();
     } else if (named == named_by_queue_.end() || named->second < kCausesOfQueueMax) {
       cause.cause = facts.cause();
       cause.id = facts.cause_id();
     }
-    cause.example = utf8_prefix(facts.error_line(), kExampleBytesMax);
+    cause.example = shortened_line(facts.error_line(), kExampleBytesMax);
+    cause.snoozed = snoozed;
     label = add(std::move(cause));
   }
   CauseCount& cause = causes_[label - kFirstLabel];
@@ -46,7 +49,8 @@ uint16_t CauseTable::label_for(MessageFacts& facts, uint64_t failed_ms) {
 }
 
 uint16_t CauseTable::add(CauseCount cause) {
-  const auto [entry, is_new] = by_key_.try_emplace(key_of(cause.queue, cause.reason, cause.id));
+  const auto [entry, is_new] =
+      by_key_.try_emplace(key_of(cause.queue, cause.reason, cause.id, cause.snoozed));
   if (!is_new) return entry->second;
   if (free_.empty()) {
     free_.push_back(static_cast<uint16_t>(kFirstLabel + causes_.size()));
@@ -64,9 +68,14 @@ std::vector<CauseCount> CauseTable::close_count(const std::map<uint16_t, uint64_
   std::vector<CauseCount> present;
   for (auto entry = by_key_.begin(); entry != by_key_.end();) {
     CauseCount& cause = causes_[entry->second - kFirstLabel];
-    if (const auto counted = counts.find(entry->second); counted != counts.end()) {
-      present.push_back(cause);
-      present.back().count = counted->second;
+    const auto counted = [&](bool due) {
+      const auto found = counts.find(count_key(entry->second, due));
+      return found == counts.end() ? 0 : found->second;
+    };
+    cause.due = counted(true);
+    cause.count = cause.due + counted(false);
+    if (cause.count > 0) {
+      if (!cause.snoozed || !cause.id.empty()) present.push_back(cause);
       ++entry;
       continue;
     }

@@ -24,14 +24,19 @@ class CauseTable {
   const CauseCount* find(uint16_t label) const {
     return label > kNoLetter ? &causes_[label - kFirstLabel] : nullptr;
   }
-  /// Takes the number of messages that have each label, and forgets the causes that have none.
+  /// Returns the key under which a message is counted. Its label stays when it becomes due.
+  static uint16_t count_key(uint16_t label, bool due) {
+    return static_cast<uint16_t>(2 * label + (due ? 1 : 0));
+  }
+  /// Takes the number of messages for each count_key(), and forgets the causes that have none.
   std::vector<CauseCount> close_count(const std::map<uint16_t, uint64_t>& counts);
 
   bool is_being_counted = false;
 
  private:
   static constexpr uint16_t kFirstLabel = 2;
-  const std::string& key_of(std::string_view queue, std::string_view reason, std::string_view id);
+  const std::string& key_of(std::string_view queue, std::string_view reason, std::string_view id,
+                            bool snoozed);
   uint16_t add(CauseCount cause);
 
   std::vector<CauseCount> causes_;

@@ -11,8 +11,6 @@
 namespace tarry {
 namespace {
 
-constexpr std::string_view kNoText = "No error text";
-
 std::string_view text_field(ByteSpan table, std::string_view name, std::string_view fallback = {}) {
   const auto field = find_field(table, name);
   return field && field->type == 'S' ? as_text(field->value) : fallback;
@@ -48,6 +46,7 @@ Fetch MessageFacts::load(Lane& lane, const SegmentView& segment, Position positi
 
 void MessageFacts::describe_ready(Lane& lane, const Fetched& read, bool with_fault) {
   fetched = read;
+  attempts.clear();
   stored_error_ = read.has_error ? lane.log->park_error(read.position) : std::string();
   describe(Standing::ready, with_fault);
 }
@@ -142,14 +141,26 @@ bool MessageFacts::read_deaths(ByteSpan history) {
   return here;
 }
 
+bool MessageFacts::is_snoozed() const {
+  return !has_died() && last_attempt_kind({}, attempts) == AttemptKind::snooze;
+}
+
+std::string_view MessageFacts::cause_without_text() const {
+  if (reason == "expired") return "Expired";
+  if (reason == "maxlen") return "Queue was full";
+  if (reason == "unroutable") return "No route";
+  const auto kind =
+      has_died() ? last_attempt_kind(properties.headers, {}) : last_attempt_kind({}, attempts);
+  if (kind == AttemptKind::snooze) return {};
+  if (kind == AttemptKind::channel_closed) return "The consumer crashed or closed its channel";
+  if (kind == AttemptKind::timeout) return "The consumer timeout has passed";
+  const bool waits = state == MessageState::waiting && !home_.serves_delayed_exchange();
+  return kind || waits || has_died() ? kNoErrorText : std::string_view();
+}
+
 const MessageFacts::Naming& MessageFacts::name_cause() {
-  const bool failed =
-      has_died() || (state == MessageState::waiting && !home_.serves_delayed_exchange());
-  const std::string_view without_text = reason == "expired"      ? "Expired"
-                                        : reason == "maxlen"     ? "Queue was full"
-                                        : reason == "unroutable" ? "No route"
-                                        : failed                 ? kNoText
-                                                                 : "";
+  if (error == naming_.error && !naming_.line.empty()) return naming_;
+  const std::string_view without_text = cause_without_text();
   if (error == naming_.error && without_text == naming_.without_text) return naming_;
   naming_.error = error;
   naming_.without_text = without_text;

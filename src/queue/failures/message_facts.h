@@ -40,7 +40,9 @@ class MessageFacts {
   }
 
   bool has_died() const { return state == letter_state(home_); }
-  /// Returns "" for a message that is not known to have failed.
+  bool is_snoozed() const;
+  /// Returns "" for a message that is not known to have failed. For a waiting one without an error
+  /// text, the caller has to read `attempts` first.
   const std::string& cause() { return name_cause().cause; }
   const std::string& cause_id() { return name_cause().id; }
   const std::string& error_line() { return name_cause().line; }
@@ -74,6 +76,7 @@ class MessageFacts {
   void describe(Standing standing, bool with_fault = true);
   void describe_fault();
   bool read_deaths(ByteSpan history);
+  std::string_view cause_without_text() const;
   const Naming& name_cause();
 
   const QueueContext& home_;

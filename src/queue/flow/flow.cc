@@ -6,6 +6,7 @@
 #include "queue/flow/group_key.h"
 #include "queue/flow/ungrouped.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/runtime/error_text.h"
 #include "tarrymq/runtime/printable.h"
 
 namespace tarry {
@@ -321,7 +322,7 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
             ? "its breaker"
             : "the breaker of " + group_in_log(*settings().group_by, *group.failed_first_probe);
     warn(printable("holds messages back, because " + whose + " is open and the first probe failed" +
-                       std::string(error.empty() ? "" : ": ").append(error),
+                       std::string(error.empty() ? "" : ": ").append(error_line(error)),
                    1024));
   }
   const bool spared = group.spared || breaker_.spares(settings(), queue_.now_ms());
@@ -368,6 +369,12 @@ void Flow::note_stopped_feed() {
       "stream; release those keys, or raise the length limit (a policy cannot raise a declared "
       "one)",
       queue_.label(), lanes_.ready(), lanes_.ready_bytes());
+}
+
+uint64_t Flow::breakers_since_ms() const {
+  if (breaker_.is_open() || !groups_) return breaker_.opened_ms();
+  const GroupTurns::Counts& counts = groups_->turns().counts();
+  return counts.breakers_open > 0 ? counts.breakers_since_ms : 0;
 }
 
 FlowLook Flow::look() const {

@@ -78,6 +78,8 @@ class Flow {
   // -- For operators
 
   FlowLook look() const;
+  /// Returns since when the queue's breaker has been open, or else that of some group, or 0.
+  uint64_t breakers_since_ms() const;
   /// Passes the groups to `use`. Returns false if there are none, or if their index had to start
   /// over, which index_number() then shows.
   template <class Use>

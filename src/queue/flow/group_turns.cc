@@ -318,7 +318,7 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
   if (std::exchange(member.streak, group.streak) != group.streak) ++group.failures;
   if (group.failures >= settings().breaker_failures) {
     group.breaker.open(queue_.now_ceil_ms());
-    ++counts_.breakers_open;
+    if (counts_.breakers_open++ == 0) counts_.breakers_since_ms = group.breaker.opened_ms();
   }
   review(member.group);
   return standing;

@@ -42,6 +42,7 @@ class GroupTurns {
   };
   struct Counts {
     uint64_t groups = 0, halted = 0, breakers_open = 0, without_key = 0;
+    uint64_t breakers_since_ms = 0;  // when `breakers_open` last rose from 0
     uint64_t deliverable = 0;  // the ready messages that their groups would let go now
   };
 

@@ -1,13 +1,36 @@
 #include "queue/jobs/cause_count.h"
 
+#include <algorithm>
 #include <map>
+#include <tuple>
 #include <utility>
 
 #include "queue/failures/attempt_history.h"
+#include "queue/flow/flow.h"
 #include "queue/jobs/record_walk.h"
+#include "tarrymq/retry/cause.h"
 
 namespace tarry {
 namespace {
+
+/// Marks the cause that best explains the open breakers. It comes from the messages, which know
+/// more than a breaker does after a restart or a plain rejection.
+void mark_breakers_cause(const QueueContext& queue, std::vector<CauseCount>& counts) {
+  constexpr uint64_t kStreakMs = 1000;  // The failures that open a breaker come just before that.
+  const uint64_t since_ms = queue.flow ? queue.flow->breakers_since_ms() : 0;
+  if (since_ms == 0) return;
+  const auto is_retry = [](const CauseCount& one) { return one.reason.empty() && !one.snoozed; };
+  if (std::ranges::none_of(counts, is_retry)) {  // They have expired or were removed.
+    std::string cause = cause_of_line(error_line(queue.flow->look().breaker.last_error));
+    if (cause.empty()) cause = kNoErrorText;
+    counts.push_back({queue.identity.name, "", cause, "", cause_id(cause)});
+  }
+  const auto rank = [&](const CauseCount& one) {
+    return std::tuple(is_retry(one), one.last_ms + kStreakMs >= since_ms, !one.example.empty(),
+                      one.cause != kNoErrorText, one.count, one.last_ms);
+  };
+  std::ranges::max_element(counts, {}, rank)->breaker_since_ms = since_ms;
+}
 
 class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
  public:
@@ -20,6 +43,7 @@ class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
     CauseCensus census;
     if (has_turn_ && walk_.advance(parts_, *this)) {
       census.counts = table_.close_count(counts_);
+      mark_breakers_cause(queue_, census.counts);
     } else {
       if (walk_.has_moved()) note_progress();
       census.error = stalled_by_disk();
@@ -39,15 +63,21 @@ class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
     if (!segment.may_hold_waiting() && !segment.may_hold_letters()) return Next::segment;
     // A policy can turn a queue into a wait queue and back.
     stamp_ = keeps_letters_ ? segment.stamp() : ~segment.stamp();
+    if (counts_due_) stamp_ ^= uint64_t{1} << 31;  // No segment has that many records.
     in_segment_.clear();
     if (segment.tally().stamp != stamp_) return Next::record;
-    for (const auto& [label, count] : segment.tally().counts) counts_[label] += count;
+    for (const auto& [key, count] : segment.tally().counts) counts_[key] += count;
     return Next::segment;
   }
 
   Next visit(Lane& lane, const SegmentView& segment, const Position& position,
              Standing standing) override {
-    const bool waits = standing == Standing::waiting;
+    const auto is_known = [&] {
+      return segment.has_attempts(position.ordinal) || segment.has_error(position.ordinal);
+    };
+    const bool due =
+        counts_due_ && (standing == Standing::ready || standing == Standing::out) && is_known();
+    const bool waits = due || standing == Standing::waiting;
     uint16_t label = segment.label(position.ordinal);
     if (!waits && (standing == Standing::dying || standing == Standing::planned ||
                    !segment.may_hold_letters() || !keeps_letters_)) {
@@ -57,20 +87,22 @@ class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
     }
     const CauseCount* cause = table_.find(label);
     if (label == 0 || waits != (cause && cause->reason.empty())) {
-      const bool is_blank =
-          waits && !segment.has_error(position.ordinal) && !segment.has_attempts(position.ordinal);
+      const bool is_blank = waits && !is_known();
       label = is_blank ? blank_label_ : 0;
-      if (label == 0 && read(lane, segment, position, label) == Fetch::pending) return Next::wait;
+      if (label == 0 && read(lane, segment, position, waits, label) == Fetch::pending)
+        return Next::wait;
       if (is_blank) blank_label_ = label;
       segment.set_label(position.ordinal, is_blank ? 0 : label);
     }
-    if (label >= in_segment_.size()) in_segment_.resize(label + 1);
-    ++in_segment_[label];
+    if (label <= CauseTable::kNoLetter) return Next::record;
+    const uint16_t key = CauseTable::count_key(label, due);
+    if (key >= in_segment_.size()) in_segment_.resize(key + 1);
+    ++in_segment_[key];
     return Next::record;
   }
 
-  Fetch read(Lane& lane, const SegmentView& segment, const Position& position, uint16_t& label) {
-    const bool waits = segment.standing(position.ordinal) == Standing::waiting;
+  Fetch read(Lane& lane, const SegmentView& segment, const Position& position, bool waits,
+             uint16_t& label) {
     Fetch fetch = facts_.load(lane, segment, position, !waits);
     if (fetch == Fetch::ok && waits) fetch = read_attempts(lane, position, facts_.attempts);
     if (fetch != Fetch::ok) return fetch;
@@ -82,10 +114,10 @@ class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
 
   void leave(const SegmentView& segment) override {
     SegmentTally& tally = segment.tally() = {stamp_, {}};
-    for (size_t label = CauseTable::kNoLetter + 1; label < in_segment_.size(); ++label) {
-      if (in_segment_[label] == 0) continue;
-      tally.counts.emplace_back(label, in_segment_[label]);
-      counts_[static_cast<uint16_t>(label)] += in_segment_[label];
+    for (size_t key = 0; key < in_segment_.size(); ++key) {
+      if (in_segment_[key] == 0) continue;
+      tally.counts.emplace_back(key, in_segment_[key]);
+      counts_[static_cast<uint16_t>(key)] += in_segment_[key];
     }
   }
 
@@ -93,10 +125,11 @@ class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
   const std::function<void(CauseCensus)> done_;
   CauseTable& table_ = parts_.jobs.causes();
   const bool keeps_letters_ = keeps_dead_letters(queue_);
+  const bool counts_due_ = queue_.flow && queue_.flow->breakers_since_ms() != 0;
   RecordWalk walk_;
   MessageFacts facts_{queue_};
-  std::map<uint16_t, uint64_t> counts_;  // by label
-  std::vector<uint32_t> in_segment_;     // by label
+  std::map<uint16_t, uint64_t> counts_;  // by count_key()
+  std::vector<uint32_t> in_segment_;     // likewise
   uint64_t stamp_ = 0;
   uint16_t blank_label_ = 0;  // of the waiting messages of which nothing is known
   bool has_turn_ = false;

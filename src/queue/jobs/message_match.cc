@@ -4,6 +4,7 @@
 #include <cctype>
 #include <cstring>
 
+#include "queue/failures/attempt_history.h"
 #include "queue/flow/group_key.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
@@ -197,7 +198,9 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
       return Fetch::ok;
   }
   with_record |= needs_content_ || (state == MessageState::planned ? has_bounds(filter_) : !waits);
-  const Fetch fetch = facts_.load(lane, segment, position, with_record, alone);
+  Fetch fetch = facts_.load(lane, segment, position, with_record, alone);
+  if (fetch == Fetch::ok && waits && !filter_.cause_ids.empty() && facts_.error_line().empty())
+    fetch = read_attempts(lane, position, facts_.attempts);
   if (fetch != Fetch::ok) return fetch;
   constexpr uint64_t kStepsOfOwnRead = 16;
   parts_.work.count_steps(alone ? kStepsOfOwnRead : 1, facts_.bytes());

@@ -66,6 +66,7 @@ Json count_causes(Session& session, const VhostFilter& vhosts, Json filter) {
   for_each_page(session, vhosts, filter, 0, 0, [&](Json& messages) {
     for (Json& message : messages) {
       if (std::ranges::count(kFailedStates, text_at(message, "state")) == 0) continue;
+      if (message["cause"].is_null()) continue;  // It is snoozed.
       const Json key{{"id", message["cause_id"]},
                      {"cause", message["cause"]},
                      {"vhost", message["vhost"]},
@@ -95,9 +96,10 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
     if (o.filter.contains("state")) point_to_trash(session, vhosts, o.filter);
     return;
   }
-  uint64_t dropped = 0;
+  uint64_t dropped = 0, due = 0;
   for (Json& row : rows) {
     dropped += number_at(row, "dropped");
+    due += number_at(row, "due");
     for (const char* key : {"first_seen", "last_seen"}) row[key] = time_text(row[key]);
   }
   std::vector<std::string> columns{"id",         "queue",     "waiting", "dead",
@@ -107,6 +109,10 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
   const bool shows_dropped = names_state(o.filter, "dropped") || (dropped > 0 && output_columns());
   if (shows_dropped) columns.insert(std::ranges::find(columns, "first_seen"), "dropped");
   print_with_errors(session, rows, columns, !session.quiet);
+  if (due > 0)
+    session.say(
+        "an open breaker holds " + std::to_string(due) +
+        " of the waiting messages beyond their delay, which list_messages --state ready shows");
   if (dropped > 0 && !shows_dropped)
     session.say("the trash has " + counted(dropped, "message") +
                 " with these causes, which --state dropped counts");
