@@ -33,7 +33,7 @@ struct FailureSum {
     last_ms = std::max(last_ms, latest_ms);
     if (row.first_ms != 0 && (first_ms == 0 || row.first_ms < first_ms)) first_ms = row.first_ms;
     const bool recent = latest_ms != 0 && latest_ms + kRecentFailureMs > now_ms;
-    const bool has_text = row.cause != kNoErrorText;
+    const bool has_text = !row.example.empty();
     is_recent |= recent;
     if (const std::tuple rank(has_text, recent, more); rank > top_rank) {
       top = &row;

@@ -40,7 +40,7 @@ void describe_by(const Concern& concern, Incident& one, bool is_first) {
   if (one.kind.empty() || concern.kind == ConcernKind::breaker) one.kind = name_of(concern.kind);
   if (concern.cause == nullptr) return;
   const CauseRow& row = concern.newest_cause != nullptr ? *concern.newest_cause : *concern.cause;
-  const uint64_t size = row.cause == kNoErrorText ? 1 : 2 + row.waiting;
+  const uint64_t size = row.example.empty() ? 1 : 2 + row.waiting;
   if (size <= one.cause_size) return;
   one.cause = row.cause;
   one.cause_id = row.id;
