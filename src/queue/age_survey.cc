@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "queue/flow/flow.h"
+#include "tarrymq/storage/failure_log.h"
 
 namespace tarry {
 namespace {
@@ -63,8 +64,8 @@ uint64_t AgeSurvey::ready_since_ms(const QueueParts& parts) {
     if (fetch != Fetch::none && ms != 0) oldest_ms = std::min(oldest_ms, ms);
   };
   for (Lane* lane : parts.lanes.all()) {
-    MessageLog& log = *lane->log;
-    if (log.fresh_count() > 0) see(log.first_fresh_ms(ms));
+    const FailureLog log(*lane->log);
+    if (lane->log->fresh_count() > 0) see(log.first_fresh_ms(ms));
     if (!lane->requeued.empty()) see(log.published_ms(lane->requeued.front().run.first, ms));
     if (lane->paced && !lane->paced->runs().empty())
       see(log.published_ms(lane->paced->runs().front().run.first, ms));

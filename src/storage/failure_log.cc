@@ -111,6 +111,12 @@ void FailureLog::note_letter() const { log_.segments.back()->may_hold_letters = 
 
 uint64_t FailureLog::held_bytes() const { return log_.held_bytes(); }
 
+Fetch FailureLog::published_ms(const Position& position, uint64_t& out) const {
+  return log_.reader.published_ms(position, out);
+}
+
+Fetch FailureLog::first_fresh_ms(uint64_t& out) const { return log_.reader.first_fresh_ms(out); }
+
 bool FailureLog::has_waited(const Position& position) const {
   const Segment* segment = log_.find(position.segment);
   return segment && segment->waited.test(position.ordinal);

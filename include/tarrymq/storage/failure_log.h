@@ -9,8 +9,8 @@
 
 #include "tarrymq/storage/message_log.h"
 
-// The side of a MessageLog that tells which records have failed, and how. Nothing here blocks or
-// changes the state of a record.
+// The side of a MessageLog that tells which records have failed and how, and how old they are.
+// Nothing here blocks or changes the state of a record.
 namespace tarry {
 
 struct Segment;
@@ -75,6 +75,9 @@ class FailureLog {
   void note_letter() const;
   /// Estimates the space from the first live record of each segment on, written or not.
   uint64_t held_bytes() const;
+  /// These tell when a live record and the first fresh one were published. They read only the head.
+  Fetch published_ms(const Position& position, uint64_t& out) const;
+  Fetch first_fresh_ms(uint64_t& out) const;
   /// Returns whether the record has ever been parked, and whether it was planned the last time.
   bool has_waited(const Position& position) const;
   bool was_planned(const Position& position) const;

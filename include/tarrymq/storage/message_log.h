@@ -337,9 +337,6 @@ class MessageLog {
 
   // -- Figures
 
-  /// These tell when a live record and the first fresh one were published. They read only the head.
-  Fetch published_ms(const Position& position, uint64_t& out);
-  Fetch first_fresh_ms(uint64_t& out);
   uint64_t damaged_count() const;
   uint64_t segment_count() const;
   uint64_t disk_bytes() const;

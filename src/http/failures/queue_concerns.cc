@@ -200,7 +200,9 @@ class QueueSurvey {
   }
 
   void add_source(const QueueSummary& queue) {
-    if (const uint64_t since_ms = queue.numbers[Figure::feed_stalled_ms]) {
+    // A full queue that still moves, for example at a rate, also stalls for moments.
+    const uint64_t since_ms = queue.numbers[Figure::feed_stalled_ms];
+    if (since_ms != 0 && since_ms + context_.stuck_after_ms <= now_ms_) {
       const uint64_t backlog = queue.numbers[Figure::feed_backlog];
       add_if_readable(queue,
                       {ConcernKind::feed_stopped, true,

@@ -144,8 +144,10 @@ void IncidentBook::take(const Survey& survey, const Concern& concern) {
 IncidentBook::Entry& IncidentBook::begin(const Survey& survey, const Concern& concern,
                                          Severity severity, const char* topic) {
   const Part& part = parts_.at(survey.of_queues);
-  // Only a stuck worker is noticed long after its trouble began.
-  const bool is_dated = concern.kind == ConcernKind::stuck || concern.since_ms > part.surveyed_ms;
+  // Only these two are noticed long after their trouble began.
+  const bool is_dated = concern.kind == ConcernKind::stuck ||
+                        concern.kind == ConcernKind::feed_stopped ||
+                        concern.since_ms > part.surveyed_ms;
   const uint64_t began_ms = is_dated ? std::min(concern.since_ms, survey.now_ms) : survey.now_ms;
   const uint64_t id = next_id_++;
   Entry& entry = entries_[id] = {Incident{.id = id,

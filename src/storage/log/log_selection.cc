@@ -89,10 +89,6 @@ Fetch MessageLog::read_scattered(const Position& position, uint32_t body_bytes, 
 bool MessageLog::cursor_is_at(const Position& position) const {
   return state_->reader.cursor_is_at(position);
 }
-Fetch MessageLog::published_ms(const Position& position, uint64_t& out) {
-  return state_->reader.published_ms(position, out);
-}
-Fetch MessageLog::first_fresh_ms(uint64_t& out) { return state_->reader.first_fresh_ms(out); }
 void MessageLog::advance_cursor() { state_->reader.advance_cursor(); }
 
 std::optional<Position> MessageLog::last_fresh() const {
