@@ -6,8 +6,8 @@
 
 namespace tarry::http {
 
-Result<AuditQuery, std::string> read_audit_query(Context& context, const Request& request,
-                                                 const std::vector<std::string>& others) {
+Result<AuditQuery, Response> read_audit_query(Context& context, const Request& request,
+                                              const std::vector<std::string>& others) {
   AuditQuery query;
   const std::map<std::string, std::string*> texts{{"vhost", &query.vhost},
                                                   {"kind", &query.kind},
@@ -22,18 +22,19 @@ Result<AuditQuery, std::string> read_audit_query(Context& context, const Request
       std::string expected = "vhost, kind, name, user, action, since, until, limit";
       for (const std::string& other : others)
         expected += (other == others.back() ? " or " : ", ") + other;
-      return ("unknown query parameter '" + key + "': expected ").append(expected);
+      return Response::bad_request(
+          ("unknown query parameter '" + key + "': expected ").append(expected));
     }
   }
   const auto limit = query_integer(request, "limit", query.limit, 1, 500);
   const auto before = query_integer(request, "before", query.before, 0, UINT64_MAX);
-  if (!limit || !before) return !limit ? limit.error() : before.error();
+  if (!limit || !before) return Response::bad_request(!limit ? limit.error() : before.error());
   std::string error;
   if (!query_instant(context, request, "since", Towards::past, query.since_ms, error) ||
       !query_instant(context, request, "until", Towards::past, query.until_ms, error))
-    return error;
+    return Response::bad_request(error);
   if (query.until_ms && query.since_ms > query.until_ms)
-    return std::string("'since' must not be later than 'until'");
+    return Response::bad_request("'since' must not be later than 'until'");
   query.limit = *limit;
   query.before = *before;
   if (!request.caller.administrator()) query.reader = request.caller.user;
@@ -44,7 +45,7 @@ namespace {
 
 Response list_audit(Context& context, const Request& request) {
   auto query = read_audit_query(context, request, {"before"});
-  if (!query) return Response::bad_request(query.error());
+  if (!query) return query.error();
   const size_t limit = query->limit++;  // The extra entry shows whether there is another page.
   Json::array_t items;
   if (context.broker.audit) items = context.broker.audit->list(*query);

@@ -9,8 +9,8 @@
 namespace tarry::http {
 
 /// Reads the filter that the audit and the timeline share. `others` are the route's own
-/// parameters, and the error is the reason for a 400.
-Result<AuditQuery, std::string> read_audit_query(Context& context, const Request& request,
-                                                 const std::vector<std::string>& others);
+/// parameters.
+Result<AuditQuery, Response> read_audit_query(Context& context, const Request& request,
+                                              const std::vector<std::string>& others);
 
 }  // namespace tarry::http

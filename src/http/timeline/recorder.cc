@@ -60,7 +60,9 @@ Incident Recorder::gap_after(const Run& last) const {
   const TimeOfDay day = context_.broker.node->time_of_day();
   Incident gap{.began_ms = day.from_broker_ms(last.alive_ms),
                .ended_ms = day.from_broker_ms(run_.alive_ms)};
-  for (const Json& change : context_.broker.audit->list({.limit = 1}))
+  AuditQuery newest;
+  newest.limit = 1;
+  for (const Json& change : context_.broker.audit->list(newest))
     gap.began_ms = std::max(gap.began_ms, change.value("time", uint64_t{0}) + 1);
   const auto call = [&gap](const char* kind, bool needs_action, std::string text) {
     gap.kind = kind;

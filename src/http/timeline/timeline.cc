@@ -32,7 +32,7 @@ bool is_asked_for(const AuditQuery& query, const Incident& one) {
 
 Response list_timeline(Context& context, const Request& request, const IncidentBook* book) {
   auto query = read_audit_query(context, request, {"type", "level", "cursor"});
-  if (!query) return Response::bad_request(query.error());
+  if (!query) return query.error();
   const std::string type = request.query_text("type"), level = request.query_text("level");
   if (!type.empty() && type != "incident" && type != "change")
     return Response::bad_request("'type' must be incident or change");
