@@ -16,7 +16,7 @@ from harness.http_client import Http
 pytestmark = pytest.mark.core
 
 RECIPE = dict(re.findall(r"^ +(url|valueLocation): (\S+)", Path(ROOT, "docs", "monitoring.md").read_text(), re.M))
-RETRIES = {"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000}
+RETRIES: dict[str, Any] = {"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000}
 
 
 @pytest.fixture(scope="module")
@@ -83,7 +83,7 @@ def test_keda_keeps_one_worker_for_a_probe_a_rate_or_an_ordered_group(rig: Rig) 
 
 def test_a_fed_queue_counts_its_stream_and_says_when_it_has_stalled(rig: Rig) -> None:
     channel = filled(rig, "log", 50, {"x-queue-type": "stream"}, key="a")
-    fed = {"x-stream-source": "log", "x-stream-offset": "first", "x-max-length": 5}
+    fed: dict[str, Any] = {"x-stream-source": "log", "x-stream-offset": "first", "x-max-length": 5}
     filled(rig, "fed", 0, fed)
     keda_sees(rig, "fed", 50)
     filled(rig, "stalls", 0, {**fed, **RETRIES, "x-group-by": "header:key", "x-group-order": "keep"})
@@ -135,3 +135,21 @@ def test_planned_messages_have_a_metric_and_do_not_wait_in_top(rig: Rig) -> None
     metric = 'tarrymq_queue_messages_planned{vhost="/",queue="later"} 2'
     until(lambda: metric in rig.broker.request("GET", "/metrics/per-object").text, "the metric")
     assert [row["waiting"] for row in rig.json("top", "--once")["queues"] if row["queue"] == "later"] == [0]
+
+
+def test_a_worker_that_hangs_is_stuck_and_one_that_holds_scheduled_tasks_is_not(rig: Rig) -> None:
+    # The hung ones come last, so the others would be listed by the time that they are.
+    etas = {"celery": "2099-01-01T00:00:00+00:00", "default.DQ": None, "hangs": None, "overdue": None}
+    for queue, eta in etas.items():
+        channel = filled(rig, queue, 3, {**RETRIES, "x-job-deadline": "1s"} if queue == "overdue" else None, eta=eta)
+        channel.basic_qos(prefetch_count=2)
+        channel.basic_consume(queue, print)
+
+    def stuck() -> set[str]:
+        return {item["queue"] for item in rig.api("GET", "attention")["items"] if item["kind"] == "stuck"} & set(etas)
+
+    until(lambda: shown(rig, "overdue")["retry_stats"]["overdue"], "the deadline")
+    until(lambda: stuck() == {"hangs", "overdue"}, lambda: str(stuck()))
+    assert all(one["holder"] for one in unacked(rig, "celery")["items"])
+    channel.close()
+    until(lambda: stuck() == {"hangs"}, lambda: str(stuck()))

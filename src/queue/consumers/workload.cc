@@ -124,6 +124,17 @@ inline void Workload::pass_time(uint64_t now_ms) {
 
 void Workload::add(std::span<const Delivery> deliveries, ConnectionId to, uint64_t now_ms,
                    bool are_due) {
+  alone_ = count_ == 0 && deliveries.size() == 1 && !scheduled_ && changed_ms_ != 0;
+  if (!alone_) return add_among_others(deliveries, to, now_ms, are_due);
+  const uint64_t id = message_id(deliveries[0].lane, deliveries[0].position);
+  count_ = 1;
+  busy_since_ms_ = changed_ms_ = now_ms;
+  open_work_ms_ = 0;
+  list_.add({id / 64, uint64_t{1} << id % 64, now_ms, to});
+}
+
+void Workload::add_among_others(std::span<const Delivery> deliveries, ConnectionId to,
+                                uint64_t now_ms, bool are_due) {
   // Each of Celery's tasks has this header, and it is a string in a scheduled one.
   if (changed_ms_ == 0 && has_encoded(deliveries.front(), "\3eta")) [[unlikely]]
     scheduled_ = std::make_unique<DeliveryList>();
@@ -147,7 +158,8 @@ void Workload::add(std::span<const Delivery> deliveries, ConnectionId to, uint64
   }
 }
 
-WorkDone Workload::settle(const SettleRun& settled, uint64_t now_ms) {
+WorkDone Workload::settle_among_others(const SettleRun& settled, uint64_t now_ms) {
+  alone_ = false;
   DeliveryList::Taken taken;
   now_ms = std::max(now_ms, changed_ms_);
   for_each_block(settled.lane, settled.run, [&](uint64_t block, uint64_t bits) {

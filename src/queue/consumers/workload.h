@@ -5,6 +5,7 @@
 #include <memory>
 #include <set>
 #include <span>
+#include <utility>
 #include <vector>
 
 #include "tarrymq/queue/delivery_sink.h"
@@ -27,6 +28,11 @@ class DeliveryList {
   };
 
   void add(const Entry& entry);
+  void clear() {
+    entries_.clear();
+    head_ = 0;
+    passed_.reset();
+  }
   /// Returns the bits that it did not have.
   uint64_t take(uint64_t block, uint64_t bits, uint64_t now_ms, Taken& taken);
   const Entry* find(uint64_t block, uint64_t bits) const;
@@ -64,7 +70,14 @@ class Workload {
   /// The deliveries are of one lane, and in its order. `are_due` says that the queue itself keeps
   /// scheduled tasks until their time.
   void add(std::span<const Delivery> deliveries, ConnectionId to, uint64_t now_ms, bool are_due);
-  WorkDone settle(const SettleRun& settled, uint64_t now_ms);
+  WorkDone settle(const SettleRun& settled, uint64_t now_ms) {
+    if (!alone_ || now_ms < changed_ms_) return settle_among_others(settled, now_ms);
+    const uint64_t ms = now_ms - std::exchange(changed_ms_, now_ms);
+    list_.clear();
+    count_ = 0;
+    alone_ = false;
+    return {1, ms, ms, ms};
+  }
 
   const DeliveryList::Entry* find(uint8_t lane, const Position& position) const;
   /// These two return UINT64_MAX for none. The second says when the oldest one became the oldest.
@@ -74,6 +87,9 @@ class Workload {
 
  private:
   void pass_time(uint64_t now_ms);
+  void add_among_others(std::span<const Delivery> deliveries, ConnectionId to, uint64_t now_ms,
+                        bool are_due);
+  WorkDone settle_among_others(const SettleRun& settled, uint64_t now_ms);
 
   DeliveryList list_;
   /// The tasks that a Celery worker holds until their `eta`. It is null for other consumers.
@@ -82,6 +98,7 @@ class Workload {
   uint64_t at_once_ = 1;
   uint64_t busy_since_ms_ = 0, changed_ms_ = 0;
   uint64_t open_work_ms_ = 0;  // that was spent on deliveries which are still out
+  bool alone_ = false;         // It has one delivery, and has had no other since that came.
 };
 
 }  // namespace tarry
