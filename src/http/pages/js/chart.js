@@ -72,7 +72,8 @@ export function Chart({ title, times, lines, unit = '', say, bars = false, whole
   const [at, set_at] = useState(null);
   const colours = useStore(theme);
   const names = lines.map((l) => l.label + l.colour).join();
-  const data = [times.map((t) => t / 1000), ...lines.map((l) => l.values)];
+  // Further lines of zeros would only cover the first one.
+  const data = [times.map((t) => t / 1000), ...lines.map((l, i) => (i === 0 || l.values.some(Boolean) ? l.values : times.map(() => null)))];
   const latest = useRef(data);
   latest.current = data;
   const enough = times.length > (bars ? 0 : 1);

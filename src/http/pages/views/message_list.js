@@ -22,7 +22,7 @@ function DueNote({ rows = [], filter, vhost }) {
   const due = rows.filter((row) => row.due > 0 && row.id && (!filter.cause || [filter.cause].flat().includes(row.id)));
   const n = due.reduce((sum, row) => sum + row.due, 0);
   const to = link(['failures'], { vhost, queue: filter.queue, state: 'ready', cause: [...new Set(due.map((row) => row.id))] });
-  return n > 0 && [filter.state].flat().includes('waiting') && html`<p class="lead"><a href=${to}>${many(n, 'retry is', 'retries are')} due</a> and listed as ready.</p>`;
+  return n > 0 && html`<p class="lead"><a href=${to}>${many(n, 'retry is', 'retries are')} due</a> and listed as ready.</p>`;
 }
 
 function Counts({ matched }) {
@@ -50,7 +50,8 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   const stopped = cancelled === target;
   const live = useLive(stopped ? null : target, { ...ONCE, every: filter.state === 'unacked' });   // A finished job must not seem to run on.
   const counts = useLive(search.cursor && !stopped && !skip_counts ? messages_path(vhost, { ...filter, limit: 0 }) : null, ONCE);   // Only a first page has them.
-  const causes_at = with_causes ? causes_path(vhost, filter) : null;
+  const has_waiting = [filter.state].flat().includes('waiting');
+  const causes_at = with_causes || has_waiting ? causes_path(vhost, filter) : null;
   const causes = useLive(causes_at);
   const [picked, pick] = useState(new Set());
   const [redrives, set_redrives] = useState([]);
@@ -82,13 +83,13 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   useEffect(() => { if (is_past_end) change({}); }, [is_past_end]);
   const is_empty = matched && !any && !is_filtered && data.problems.length === 0;
   useEffect(() => { if (is_empty) live.again(); }, [causes.data?.waiting, causes.data?.dead, causes.data?.dropped]);   // The first failure shows by itself.
-  const due = html`<${DueNote} rows=${causes.data?.causes} filter=${filter} vhost=${vhost} />`;
+  const due = has_waiting && html`<${DueNote} rows=${causes.data?.causes} filter=${filter} vhost=${vhost} />`;
   if (is_empty) {
     return html`${progress}${due}<${Empty}>${empty} <button class="plain" onClick=${again}>Refresh</button><//>`;
   }
   return html`
     ${progress}
-    ${causes.data && causes.path === causes_at && html`<${Causes} rows=${causes.data.causes} filter=${filter} />`}
+    ${with_causes && causes.data && causes.path === causes_at && html`<${Causes} rows=${causes.data.causes} filter=${filter} />`}
     ${due}${children}
     <section class="message-list" aria-label="Matching messages">
       <${Filter} values=${own} change=${change} hidden=${Object.keys(fixed ?? {})} state=${filter.state} names=${names} />

@@ -66,7 +66,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
     ${q.argument_hints?.map((hint) => html`<p key=${hint} class="caution">The ${hint}</p>`)}
     ${!stream && source && html`<${Feed} q=${q} stream=${source} />`}
     ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
-      <span class="quiet">${count(top.waiting)} waiting, ${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
+      <span class="quiet">${count(top.waiting - top.due)} waiting, ${top.due > 0 && `${count(top.due)} due, `}${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what]).concat(failed)} />
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} stream=${stream} />
     <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
