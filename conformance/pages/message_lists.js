@@ -253,7 +253,8 @@ check('odd texts stay text in every view and export', async ({ page, api, broker
     await show(`failures?queue=${encodeURIComponent(text)}&vhost=%2F`);
     await stays_text('.found', shown);
     await page.locator('.found tbody a').first().click();
-    await stays_text('.timeline', shown);
+    await stays_text('.exception', shown);
+    await stays_text('.timeline', shown.replace(/\\u001b\[\d+m/g, ''));   // The line of an attempt has no colour codes.
   }
   await looks_right(page, 'shop-odd-message');
 

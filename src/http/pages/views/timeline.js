@@ -1,6 +1,7 @@
 // What has happened: incidents and changes as a page, and the latest of them on other pages.
 import { query } from '../js/api.js';
 import { clock, duration, utc, value_text, visible } from '../js/format.js';
+import { RANGES } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html, useEffect } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
@@ -51,7 +52,7 @@ function Subject({ entry: { kind, vhost, name } }) {
 
 function Incident({ entry: { time, ended, kind, level, vhost, queue, cause_id, counts, text }, subjects }) {
   const end = new Date(time).toDateString() === new Date(ended).toDateString() ? clock(ended).slice(-8) : clock(ended);
-  const range = [['10m', 600], ['1h', 3600], ['24h', 86400]].find(([, age_s]) => time > Date.now() - age_s * 1000)?.[0] ?? '7d';
+  const range = Object.keys(RANGES).find((key) => time > Date.now() - RANGES[key][1] * 1000) ?? '7d';
   return html`
     <li class="incident ${level} ${ended ? 'over' : ''}">
       <div class="when"><${Time} at=${time} />${ended > time && html` to <time title=${utc(ended)}>${end}</time>`}${!ended && ' until now'}
