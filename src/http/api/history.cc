@@ -71,6 +71,17 @@ int64_t value_at(const HistoryThing& thing, size_t i, int64_t at_ms) {
   return after != thing.changes.begin() && after[-1].index == i ? after[-1].value : 0;
 }
 
+/// Most queues are idle and have few changes, so this is much quicker than a search for each value.
+bool is_unchanged(const HistoryThing& thing, HistoryBook::Values values) {
+  auto next = thing.changes.begin();
+  for (size_t i = 0; i < values.size(); ++i) {
+    int64_t last = 0;
+    for (; next != thing.changes.end() && next->index == i; ++next) last = next->value;
+    if (values[i] != last) return false;
+  }
+  return true;
+}
+
 double rate_since(HistoryBook::Round base, const HistoryThing& thing, size_t i, int64_t value,
                   int64_t now_ms) {
   const int64_t passed = now_ms - base.began_ms;
@@ -98,15 +109,19 @@ HistoryThing& HistoryBook::thing_in(Slot& slot, Values values, int64_t at_ms) co
   return *slot;
 }
 
-void HistoryBook::begin_round(SteadyTime now, WallTime broker_now) {
+void HistoryBook::set_broker_time(SteadyTime now, WallTime broker_now) {
+  const std::lock_guard lock(mutex_);
+  // Only a suspend changes the difference, and the noise of reading two clocks must not.
+  const int64_t ahead_ms = (broker_now.ns - now.ns) / 1'000'000;
+  if (std::abs(ahead_ms - broker_ahead_ms_) > kRoundMs) broker_ahead_ms_ = ahead_ms;
+}
+
+void HistoryBook::begin_round(SteadyTime now) {
   const std::lock_guard lock(mutex_);
   // The nearest whole round: a timer that is a little late moves no sample.
   began_ms_ = now.ns / 1'000'000;
   round_ms_ = std::max((began_ms_ + kRoundMs / 2) / kRoundMs * kRoundMs, round_ms_);
   ++round_number_;
-  // Only a suspend changes the difference, and the noise of reading two clocks must not.
-  const int64_t ahead_ms = (broker_now.ns - now.ns) / 1'000'000;
-  if (std::abs(ahead_ms - broker_ahead_ms_) > kRoundMs) broker_ahead_ms_ = ahead_ms;
 }
 
 void HistoryBook::record(const std::string& name, Values values, Keep keep, Positions in_week) {
@@ -140,10 +155,11 @@ void HistoryBook::add_to_week(const HistoryThing& thing, uint64_t key, Values va
 void HistoryBook::record_in(Slot& slot, uint64_t week_key, Values values, Keep keep,
                             Positions in_week) {
   HistoryThing& thing = thing_in(slot, values, round_ms_);
-  add_to_week(thing, week_key, values, in_week);
-  thing.was_recorded = true;
   thing.keep = keep;
   thing.seen_in_round = round_number_;
+  if (thing.was_recorded && is_unchanged(thing, values)) return;
+  add_to_week(thing, week_key, values, in_week);
+  thing.was_recorded = true;
   for (size_t i = 0; i < values.size(); ++i) {
     const auto place = behind(thing, i) - thing.changes.cbegin();
     const auto end = thing.changes.begin() + place;

@@ -80,8 +80,10 @@ class HistoryBook {
   HistoryBook();
   ~HistoryBook();
 
+  /// The week is kept in broker time, so a look at it needs this first.
+  void set_broker_time(SteadyTime now, WallTime broker_now);
   /// A round: begin, record what there is, end. What was not recorded in it is forgotten.
-  void begin_round(SteadyTime now, WallTime broker_now = {});
+  void begin_round(SteadyTime now);
   /// `values`: as many each time, in one order. `in_week` has the positions of Week::kFigures in
   /// them, or is empty for a thing that is not stored.
   void record(const std::string& thing, Values values, Keep keep, Positions in_week = {});

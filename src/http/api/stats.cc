@@ -194,7 +194,8 @@ void sample_everything(Context& context, SteadyTime now) {
   HistoryBook& book = context.history;
   std::array<size_t, Week::kFigures.size()> in_week{};
   std::ranges::transform(Week::kFigures, in_week.begin(), history_position);
-  book.begin_round(now, context.broker.node->now());
+  book.set_broker_time(now, context.broker.node->now());
+  book.begin_round(now);
   book.record(kOverviewThing, overview_values(context.broker.node->overview({})), Keep::day,
               in_week);
   book.record(kNodeThing, node_values(context), Keep::day);

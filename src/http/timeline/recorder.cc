@@ -34,6 +34,7 @@ Recorder::Recorder(Context& context, const HttpSettings& settings)
     const OverviewInfo node = context.broker.node->status();
     run_ = {context.cluster ? context.cluster->status().node : "", node.version, node.now_ms};
     Records stored = records_->take_stored();
+    context.history.set_broker_time(stats_now(), context.broker.node->now());
     context.history.week.open(stored, process_memory.sizes.week_bytes, node.now_ms);
     const Json note = Json::parse(stored[kRunRecord], nullptr, false);
     BodyReader reader(note);
@@ -116,7 +117,8 @@ void Recorder::tick() {
     const bool samples = began >= next_round_;
     if (samples) {
       sample_everything(context_, began);
-      next_round_ = {began.ns + kPauseFactor * (thread_cpu_ns() - cpu_before_ns)};
+      next_round_ = began.plus_ms(
+          std::min(kPauseFactor * (thread_cpu_ns() - cpu_before_ns) / 1'000'000, kHeartbeatMs));
     }
     if (records_ == nullptr) return;
     survey_node();

@@ -17,7 +17,7 @@ class Recorder {
   Recorder(Context& context, const HttpSettings& settings);
   ~Recorder() { stop(); }
 
-  /// Starts a round, unless the rounds would then take more than a hundredth of the time.
+  /// Starts a round, whose costly parts wait for up to 30 seconds on a large broker.
   void tick();
   /// Ends the thread and notes the orderly stop. It may be called again.
   void stop();

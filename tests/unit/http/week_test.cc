@@ -18,17 +18,18 @@ class StoredWeek : public ::testing::Test {
   StoredWeek() { restart(); }
   void restart(uint64_t bytes_max = 32 << 20) {
     book = std::make_unique<HistoryBook>();
+    book->set_broker_time(steady(), WallTime{steady().plus_ms(kWeekHourMs).ns});
     Records found = disk;
     book->week.open(found, bytes_max, now_ms);
     for (auto& [id, values] : queues) std::fill(values.begin() + Week::kGauges, values.end(), 0);
     round(0);
   }
-  SteadyTime steady() const { return {static_cast<int64_t>(now_ms) * 1'000'000}; }
+  SteadyTime steady() const { return {static_cast<int64_t>(now_ms - kWeekHourMs) * 1'000'000}; }
   int64_t& of(uint64_t queue, Figure figure) { return queues[queue].at(Week::column_of(figure)); }
   void round(uint64_t after_ms, bool erases = true) {
     static constexpr std::array<size_t, 12> kInOrder{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11};
     now_ms += after_ms;
-    book->begin_round(steady(), WallTime{steady().ns});
+    book->begin_round(steady());
     for (const auto& [id, values] : queues) book->record(id, values, Keep::hour, kInOrder);
     book->end_round();
     Records changes;
