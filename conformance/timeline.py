@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from examples import example, shell
 from harness import Broker, until
-from harness.client import Client, receive
+from harness.client import Client, queue_declare, receive
 from link_peers import Web, reply
 from link_rig import Site
 
@@ -90,6 +90,18 @@ def test_incidents_and_figures_outlast_a_stop_and_a_kill():
         Site(broker, "shop").user("mailer", "monitoring")
         until(lambda: {one["queue"] for one in incidents(broker, login=login)} == {None}, "the old vhost is hidden")
         assert growth(broker, "vhosts/shop", "reject") == 0 and incidents(broker, "name=mail")
+
+
+def test_a_large_broker_shows_its_week_before_its_first_sample():
+    with Broker(None, "--memory-limit-bytes", str(1 << 30)) as broker, Site(broker, "shop") as shop:
+        shop.fill("q", [b"m"] * 3)
+        assert broker.stop() == 0
+        client = Client(broker.start().amqp)
+        for number in range(10_001):
+            client.method(1, 50, 10, queue_declare(f"idle-{number}", flags=2 | 16), flush=False)   # durable, no-wait
+        client.declare(1, "last")
+        broker.kill()
+        assert growth(broker.start(), "queues/shop/q", "publish") == 3
 
 
 def test_the_recipe_tells_a_chat_and_a_failing_chat_does_not_feed_itself(tmp_path):
