@@ -13,11 +13,11 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string cause = cause_of_line(error_line(text));
   FUZZ_CHECK(cause.size() <= 160 && cause.find('\n') == std::string::npos);
   FUZZ_CHECK(!is_utf8(text) || is_utf8(cause));
-  const std::string line = error_line(text);
-  for (const size_t bytes_max : {size % 20, text.size() / 2, line.size() + 50}) {
+  const std::string named = error_line(text);
+  for (const size_t bytes_max : {size % 20, text.size() / 2, named.size() + 50}) {
     const std::string shortened = shortened_error(text, bytes_max);
     FUZZ_CHECK(shortened.size() <= bytes_max && (!is_utf8(text) || is_utf8(shortened)));
-    FUZZ_CHECK(bytes_max < line.size() + 50 || error_line(shortened) == line);
+    FUZZ_CHECK(bytes_max < named.size() + 50 || error_line(shortened) == named);
   }
 
   FUZZ_CHECK(attempts_of({}, text).size() <= 10);
