@@ -79,6 +79,10 @@ def test_keda_keeps_one_worker_for_a_probe_a_rate_or_an_ordered_group(rig: Rig) 
     filled(rig, "ordered", 20, {"x-group-by": "routing-key", "x-group-order": "keep"})
     for queue in "outage", "slow", "ordered":
         keda_sees(rig, queue, 1)
+    filled(rig, "brisk", 20, {"x-rate-limit": "12/s"})
+    filled(rig, "brisk-keys", 20, {"x-group-by": "routing-key", "x-group-rate": "12/s"})
+    for queue in "brisk", "brisk-keys":
+        keda_sees(rig, queue, 12)
 
 
 def test_a_fed_queue_counts_its_stream_and_says_when_it_has_stalled(rig: Rig) -> None:

@@ -193,6 +193,22 @@ Deliverable Flow::deliverable() const {
   return now;
 }
 
+uint64_t Flow::deliverable_with(uint64_t outside) const {
+  const FlowSettings& flow = settings();
+  const uint64_t ready = lanes_.ready();
+  if (paused() || probes()) return deliverable_;
+  if (deliverable_ == ready) return ready + (flow.rate ? 0 : outside);
+  if (deliverable_ == 0 || (!flow.rate && !flow.group_rate)) return deliverable_;
+  const auto in_a_second = [](const Rate& rate) {
+    return std::max<uint64_t>(rate.burst, uint64_t{1000} * rate.count / rate.period_ms);
+  };
+  uint64_t count = groups_ ? groups_->turns().counts().deliverable : ready;
+  if (flow.group_rate && !flow.group_limit && flow.group_order == GroupOrder::none &&
+      breakers_since_ms() == 0)
+    count *= in_a_second(*flow.group_rate) / flow.group_rate->burst;
+  return std::min({count, ready, flow.rate ? in_a_second(*flow.rate) : ready});
+}
+
 /// While the breaker is open, suspects take turns with the other old messages (flow-spec 23).
 bool Flow::suspect_waits() const {
   const bool yields = breaker_.is_open() && (!breaker_.probes_suspect() || has_new_probe());

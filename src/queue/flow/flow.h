@@ -54,11 +54,8 @@ class Flow {
   /// Feeds, federation links and the figures all go by this.
   Deliverable deliverable() const;
   /// Returns its number at end_turn(), with the `outside` messages if they could follow at once.
-  uint64_t deliverable_with(uint64_t outside) const {
-    const bool follow =
-        outside > 0 && deliverable_ == lanes_.ready() && !paused() && !settings().rate && !probes();
-    return deliverable_ + (follow ? outside : 0);
-  }
+  /// A rate with room counts with a second's worth, or a scaler would never add a worker for it.
+  uint64_t deliverable_with(uint64_t outside) const;
   /// Finds the message that this connection may get. After Fetch::pending, a turn follows.
   Fetch next(ConnectionId connection, Pick& pick);
   /// A get has the consumer 0.
