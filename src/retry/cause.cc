@@ -44,6 +44,7 @@ bool is_code(Text number, Text before, Text gap, Text after) {
                        "sqlstate", "signal"}))
     return true;
   if (number.size() != 3 || (number[0] != '4' && number[0] != '5')) return false;
+  if (before.empty() && gap.empty() && after.empty()) return true;
   if (is_one_of(word, {"error", "returned", "answered", "responded", "response", "got"}))
     return !after.starts_with(" ") || (after.size() > 1 && !is_lower(after[1])) ||
            after.starts_with(" from ");

@@ -157,7 +157,9 @@ ErrorLead ruby_lead(const Lines& lines) {
     if (!is_blank(line.front()) && !message(line).empty())
       (outer.empty() ? outer : inner) = trimmed(line);
   }
-  if (inner.empty()) return {outer.find("': ") > kPlaceBytesMax ? message(outer) : outer};
+  // A thread's exception is printed again where the thread is joined.
+  if (inner.empty() || inner == outer)
+    return {outer.find("': ") > kPlaceBytesMax ? message(outer) : outer};
   outer.remove_suffix(1);
   return {message(inner), outer.substr(outer.rfind('(') + 1)};
 }
@@ -171,7 +173,11 @@ Text outermost_line(const Lines& lines) {
   const auto named = std::find_if(lines.begin(), frame, [](Text line) {
     return names_exception(exception_name(without_preamble(line)));
   });
-  Text line = without_preamble(trimmed(frame == lines.end() || named == frame ? lines[0] : *named));
+  // Node.js first prints the place, the source line and a caret.
+  const bool has_caret =
+      lines.size() > 3 && trimmed(lines[2]) == "^" && lines.back().starts_with("Node.js v");
+  const Text first = lines[has_caret ? 3 : 0];
+  Text line = without_preamble(trimmed(frame == lines.end() || named == frame ? first : *named));
   if (frame != lines.end() && frame->starts_with("Stack trace:")) {
     // PHP adds the file and its line to the last line of the message.
     if (line.substr(0, line.find_last_not_of("0123456789") + 1).ends_with(':') &&

@@ -3,6 +3,7 @@ const { inspect } = require('node:util');
 const wrapped = new Error('no charge', { cause: new RangeError('amount 4711 is too large') });
 const forms = {
   plain: () => JSON.parse('null').amount,
+  text: () => require('node:vm').runInThisContext('throw "no currency"'),
   cause: () => Promise.reject(wrapped),
   aggregate: () => Promise.any([Promise.reject(new TypeError('no currency')), Promise.reject(wrapped)]),
   colour: () => console.log(inspect(wrapped, { colors: true })),

@@ -1,4 +1,5 @@
 # Fails in the way that its argument names.
+Thread.new { raise 'no charge' }.join if ARGV[0] == 'thread'
 begin
   { 'EUR' => 1 }.fetch('CHF')
 rescue KeyError => e
