@@ -103,16 +103,17 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   const std::string problems = joined(answer["problems"], "; ");
   const uint64_t dead = number_at(answer, "matched.dead"),
                  dropped = number_at(answer, "matched.dropped");
+  std::vector<Json> ends;
   for (const Json& id : answer["redrives"]) {
-    const Json end = o.wait ? wait_for_redrive(session, id, dead + dropped) : Json();
+    if (o.wait) ends.push_back(wait_for_redrive(session, id, dead + dropped));
     if (session.format() == Format::table) {
-      session.say(
-          o.wait ? "redrive " + cell(id) + " moved " +
-                       counted(number_at(end, "moved"), dropped > 0 ? "message" : "dead letter")
-                 : "tarrymqctl redrive_status " + cell(id) + " shows the progress");
+      session.say(o.wait ? "redrive " + cell(id) + " moved " +
+                               counted(number_at(ends.back(), "moved"),
+                                       dropped > 0 ? "message" : "dead letter")
+                         : "tarrymqctl redrive_status " + cell(id) + " shows the progress");
     }
-    if (o.wait) require_completed(end);
   }
+  for (const Json& end : ends) require_completed(end);
   if (!problems.empty()) throw Failure{kExitRefused, problems};
   if (!o.ids.empty() && matched_in(answer) == 0) throw none_found();
 }
