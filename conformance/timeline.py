@@ -92,6 +92,18 @@ def test_incidents_and_figures_outlast_a_stop_and_a_kill():
         assert growth(broker, "vhosts/shop", "reject") == 0 and incidents(broker, "name=mail")
 
 
+def test_an_outage_on_a_queue_without_retries_is_recorded():
+    with Broker() as broker, Site(broker, "shop") as shop:
+        shop.fill("plain", [b"m"] * 50)
+        worker = shop.consumer("plain", 1)
+        until(lambda: worker.nack(1, receive(worker, 1)[0].tag) or incidents(broker, "kind=failing&level=action"),
+              "the outage is recorded", pause_s=0.2)
+        shop.shows("queues/{}/plain", {"messages_unacknowledged": 1})
+        worker.ack(1, receive(worker, 1)[0].tag)
+        assert re.match(r"Deliveries failed. (49|50) messages waited, and none died.",
+                        recorded(broker, "kind=failing", lambda one: one["ended"])["text"])
+
+
 def test_a_large_broker_shows_its_week_before_its_first_sample():
     with Broker(None, "--memory-limit-bytes", str(1 << 30)) as broker, Site(broker, "shop") as shop:
         shop.fill("q", [b"m"] * 3)
@@ -124,8 +136,8 @@ def test_the_recipe_tells_a_chat_and_a_failing_chat_does_not_feed_itself(tmp_pat
         began, ended = (one for one in taken if one["incident"]["cause"])
         assert began["event"] == "began" and began["incident"]["id"] == ended["incident"]["id"]
         assert ended["incident"]["cause"] == "the bank says <!channel> @all" and not re.search("[<>@]", ended["text"])
-        assert re.fullmatch(r"Over after .*, pay in shop: the bank .* 12 messages waited, and none died.",
-                            ended["text"])
+        assert re.match(r"Over after .*, pay in shop: the bank .* 12 messages waited, and none died. A user removed",
+                        ended["text"])
 
 
 def test_a_crash_and_an_alarm_are_published_during_the_alarm_and_without_http():

@@ -64,7 +64,7 @@ struct Concern {
   std::string vhost{}, queue{};
   std::string link_queue{};  // the queue that a link serves
   uint64_t queue_id = 0;
-  uint64_t waiting = 0;  // the queue's messages that are ready or wait for a retry
+  uint64_t waiting = 0;  // the messages that it keeps waiting
 };
 using TakeConcern = std::function<void(Concern)>;
 

@@ -6,6 +6,8 @@
 #include "http/api/stream_looks.h"
 #include "http/failures/concerns.h"
 #include "http/failures/stuck.h"
+#include "http/json/link_view.h"
+#include "tarrymq/broker/management/links.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
@@ -16,6 +18,8 @@ namespace {
 
 /// Fewer waiting retries than this are never a reason to act.
 constexpr uint64_t kFailingMin = 10;
+/// Neither are ordered messages that have waited behind a retry for less than this.
+constexpr uint64_t kBlockedMs = 30'000;
 
 /// Sums up the waiting messages or the dead letters of one queue.
 struct FailureSum {
@@ -109,14 +113,10 @@ class QueueSurvey {
     take_(std::move(concern));
   }
 
-  void add(const QueueSummary& queue, Concern concern) {
-    concern.waiting = waiting_in(queue.numbers);
-    add({queue.vhost, queue.name}, queue.id, std::move(concern));
-  }
-
   void add_if_readable(const QueueSummary& queue, Concern concern) {
+    concern.waiting = waiting_in(queue.numbers);
     if (context_.broker.permissions->may_read(login_, queue.vhost, queue.name))
-      add(queue, std::move(concern));
+      add({queue.vhost, queue.name}, queue.id, std::move(concern));
   }
 
   void count_cause(const CauseRow& row) {
@@ -150,11 +150,12 @@ class QueueSurvey {
     QueueFailures& failures = found == failures_.end() ? none : found->second;
     failures.id = queue.id;
     add_holds(queue, failures.breaker != nullptr ? failures.breaker : failures.waiting.top);
-    if (auto stuck = stuck_worker(queue, now_ms_, context_.stuck_after_ms)) {
+    if (auto stuck = stuck_worker(queue, now_ms_, context_.stuck_after_ms);
+        stuck && !is_held_by_link(queue)) {
       add_if_readable(queue, {ConcernKind::stuck, true, std::move(stuck->text),
                               numbers[Figure::ready], nullptr, stuck->since_ms});
     }
-    if (failures.waiting.count > numbers[Figure::halted]) add_failing(queue, failures.waiting);
+    add_failing(queue, failures.waiting);
     if (numbers[Figure::consumers] > 0) return;
     const uint64_t ready = numbers[Figure::ready], left_ms = numbers[Figure::consumer_left_ms];
     // Messages are meant to expire in a wait queue, and to stay in a dead-letter queue.
@@ -262,19 +263,66 @@ class QueueSurvey {
     }
   }
 
+  uint64_t in_last_minute(const QueueSummary& queue, Figure counter) {
+    const auto view = context_.history.look(queue.id, queue_values(queue.numbers), stats_now());
+    const auto before =
+        static_cast<uint64_t>(view.samples(history_position(counter), {60, 60}).back().value);
+    return queue.numbers[counter] - std::min(before, queue.numbers[counter]);
+  }
+
+  /// Finds the outages in which few retries wait: one blocks each ordered group, or deliveries come
+  /// back at once. A deploy also redelivers, but not much more than the workers hold.
+  bool is_stalled(const QueueSummary& queue, uint64_t retries) {
+    const QueueNumbers& of = queue.numbers;
+    if (waiting_in(of) + of[Figure::unacked] < kFailingMin ||
+        of[Figure::paused] + of[Figure::breaker_open] > 0)
+      return false;
+    const bool is_blocked = of[Figure::groups] > 0 && retries >= of[Figure::groups] &&
+                            of[Figure::deliverable] == 0 &&
+                            figure_age_ms(of[Figure::ready_since_ms], now_ms_) >= kBlockedMs;
+    const uint64_t usual = 2 * of[Figure::unacked] + 2;
+    const auto comes_back = [&] {
+      return of[Figure::redelivered] > usual && of[Figure::snoozed] == 0 &&
+             std::min(in_last_minute(queue, Figure::redelivered),
+                      in_last_minute(queue, Figure::delivered)) > usual;
+    };
+    return (is_blocked || comes_back()) && in_last_minute(queue, Figure::acked) == 0;
+  }
+
   /// Retries are normal. They need action if more wait than the queue completes in a minute.
   void add_failing(const QueueSummary& queue, const FailureSum& waiting) {
-    const uint64_t count = waiting.count - queue.numbers[Figure::halted];
-    const auto acked_lately = [&] {
-      const auto view = context_.history.look(queue.id, queue_values(queue.numbers), stats_now());
-      const auto before = view.samples(history_position(Figure::acked), {60, 60}).back();
-      return queue.numbers[Figure::acked] - static_cast<uint64_t>(before.value);
-    };
-    const bool urgent = waiting.is_recent && count >= kFailingMin && count > acked_lately();
-    add(queue, {ConcernKind::failing, urgent,
-                counted(count, "message has failed and waits", "messages have failed and wait") +
-                    " for a retry.",
-                count, waiting.top, waiting.first_ms, std::nullopt, waiting.newest});
+    const uint64_t count = waiting.count - std::min(waiting.count, queue.numbers[Figure::halted]);
+    const bool are_many =
+        waiting.is_recent && count >= kFailingMin && count > in_last_minute(queue, Figure::acked);
+    const bool stalls = !are_many && is_stalled(queue, count);
+    if (count == 0 && !stalls) return;
+    std::string text = count == 0 ? "Deliveries keep coming back."
+                                  : counted(count, "message has failed and waits",
+                                            "messages have failed and wait") +
+                                        " for a retry.";
+    if (stalls)
+      text += " The queue has " +
+              counted(waiting_in(queue.numbers) + queue.numbers[Figure::unacked], "message",
+                      "messages") +
+              ", and none was acknowledged in the last minute.";
+    Concern concern{ConcernKind::failing, are_many || stalls, std::move(text), count,
+                    waiting.top,          waiting.first_ms,   std::nullopt,    waiting.newest};
+    // A backlog does not wait because of a few retries, unless they hold their groups back.
+    concern.waiting = concern.needs_action ? waiting_in(queue.numbers)
+                                           : count + (queue.numbers[Figure::groups] <= count
+                                                          ? queue.numbers[Figure::held_back]
+                                                          : 0);
+    if (count > 0 || context_.broker.permissions->may_read(login_, queue.vhost, queue.name))
+      add({queue.vhost, queue.name}, queue.id, std::move(concern));
+  }
+
+  /// A link whose target takes nothing has a concern of its own, which says why.
+  bool is_held_by_link(const QueueSummary& queue) {
+    if (!links_) links_ = context_.broker.links->list({});
+    return std::ranges::any_of(*links_, [&](const LinkStatus& link) {
+      return is_holding(link) && !is_federation(link) && link.vhost == queue.vhost &&
+             queue_of(link) == queue.name;
+    });
   }
 
   void add_dead_letters(const Name& name, const QueueFailures& failures) {
@@ -321,6 +369,7 @@ class QueueSurvey {
   const TakeConcern take_;
   std::map<Name, QueueFailures> failures_;
   std::vector<StreamReaders> overtaking_;
+  std::optional<std::vector<LinkStatus>> links_;
 };
 
 }  // namespace

@@ -9,12 +9,12 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Incident, id, topic, vhost, queu
                                                 text, cause, cause_id, link_queue, kinds, severity,
                                                 audience, began_ms, ended_ms, episodes, queue_id,
                                                 cause_size, waited, failed, died, letters, is_open,
-                                                of_queues, told)
+                                                of_queues, was_emptied, told)
 
 namespace {
 
 std::string story_of_failures(const Incident& one) {
-  std::string story = one.cause.empty()           ? "Messages failed"
+  std::string story = one.cause.empty()           ? "Deliveries failed"
                       : one.cause == kNoErrorText ? "Messages failed without an error text"
                                                   : one.cause;
   story += story.ends_with('.') ? " " : ". ";
@@ -57,8 +57,11 @@ std::string Incident::story() const {
   if (const char* past = past_tense_of(*this); past != nullptr && ended_ms != 0) {
     story = past;
     if (waited > 0) story += " " + counted(waited, "message waited.", "messages waited.");
+  } else if (ended_ms != 0 && !topic.empty() && topic != kFailuresTopic) {
+    story.insert(0, "At the time: ");
   }
-  if (episodes > 1) story += " This happened " + counted(episodes, "time.", "times.");
+  if (was_emptied) story += " A user removed messages or the queue.";
+  if (episodes > 1) story += " The trouble began " + counted(episodes, "time.", "times.");
   return story;
 }
 

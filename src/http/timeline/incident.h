@@ -35,6 +35,7 @@ struct Incident {
   uint64_t died = 0, letters = 0;
   bool is_open = false;    // It lasts, or has ended so lately that a relapse would continue it.
   bool of_queues = false;  // It comes from find_queue_concerns().
+  bool was_emptied = false;  // A user has removed messages, so its end may be no recovery.
   Told told = Told::nothing;
 
   friend bool operator==(const Incident&, const Incident&) = default;

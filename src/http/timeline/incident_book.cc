@@ -86,11 +86,16 @@ std::optional<uint64_t> IncidentBook::growth_of(const Concern& concern) {
   return *concern.last_ms > before.last_ms ? std::optional<uint64_t>(0) : std::nullopt;
 }
 
-Severity IncidentBook::severity_of(const Survey& survey, const Concern& concern) const {
-  // A deploy should wake nobody.
-  const bool may_come_back =
-      concern.kind == ConcernKind::no_consumer &&
-      concern.since_ms + std::min<uint64_t>(quiet_ms_ / 5, 60'000) > survey.now_ms;
+Severity IncidentBook::severity_of(const Survey& survey, const Concern& concern,
+                                   const Entry* open) const {
+  // A deploy, or the restart of a follower, should wake nobody.
+  const uint64_t since_ms = concern.since_ms != 0 ? concern.since_ms
+                            : open                ? open->opened_ms
+                                                  : survey.now_ms;
+  const bool is_absence = concern.kind == ConcernKind::no_consumer ||
+                          (concern.kind == ConcernKind::cluster && !concern.subject.empty());
+  const bool may_come_back = is_absence && (open == nullptr || !open->needs_action()) &&
+                             since_ms + std::min<uint64_t>(quiet_ms_ / 5, 60'000) > survey.now_ms;
   if (!concern.needs_action || may_come_back) return Severity::notice;
   return concern.last_ms ? Severity::deaths : Severity::outage;
 }
@@ -104,9 +109,9 @@ void IncidentBook::take(const Survey& survey, const Concern& concern) {
   const auto growth = growth_of(concern);
   if (!growth) return;
   const char* topic = topic_of(concern.kind);
-  const Severity severity = severity_of(survey, concern);
   const auto found = open_.find({topic, concern.vhost, concern.queue, concern.subject});
   Entry* entry = found == open_.end() ? nullptr : found->second;
+  const Severity severity = severity_of(survey, concern, entry);
   const bool needs_room =
       entry == nullptr || (!entry->needs_action() && severity > entry->severity);
   if (needs_room && !concern.vhost.empty() && open_count(topic, severity) >= count_max_ / 10) {
@@ -130,13 +135,11 @@ void IncidentBook::take(const Survey& survey, const Concern& concern) {
   entry->queue_id = concern.queue_id;
   if (concern.kind != ConcernKind::lost && entry->topic == kFailuresTopic)
     entry->letters += *growth;
-  const bool only_retries = concern.kind == ConcernKind::failing && !concern.needs_action;
-  if (!concern.last_ms)
-    entry->waited = std::max(entry->waited, only_retries ? concern.size : concern.waiting);
-  if (severity >= entry->severity || concern.kind == ConcernKind::no_consumer) {
+  if (!concern.last_ms) entry->waited = std::max(entry->waited, concern.waiting);
+  if (severity >= entry->severity) {
     describe_by(concern, *entry, !std::exchange(entry->is_seen, true));
     entry->seen_ms = survey.now_ms;
-    if (std::exchange(entry->ended_ms, 0) != 0) ++entry->episodes;
+    if (std::exchange(entry->ended_ms, 0) != 0 && !concern.last_ms) ++entry->episodes;
   }
   if (before != *entry) entry->unsaved = std::max(entry->unsaved, Unsaved::counts);
 }
@@ -184,7 +187,8 @@ void IncidentBook::close(Entry& entry, uint64_t time_of_day_ms) {
   log_incident(entry);
 }
 
-void IncidentBook::finish(const Survey& survey, const Week::Slice& failures) {
+void IncidentBook::finish(const Survey& survey, const Week::Slice& failures,
+                          const std::function<bool(const Incident&)>& was_emptied) {
   const std::lock_guard lock(mutex_);
   Part& part = parts_.at(survey.of_queues);
   if (const auto [notices, others] = std::exchange(part.unrecorded, {}); notices + others > 0) {
@@ -203,7 +207,8 @@ void IncidentBook::finish(const Survey& survey, const Week::Slice& failures) {
   for (auto next = open_.begin(); next != open_.end();) {
     Entry& entry = *next++->second;
     if (entry.of_queues != survey.of_queues) continue;
-    if (const Week::Row* row = failures.find(entry.queue_id)) {
+    const Week::Row* row = failures.find(entry.queue_id);
+    if (row != nullptr && (entry.is_seen || entry.topic == kFailuresTopic)) {
       entry.failed += row->failed();
       entry.died += row->died();
       entry.unsaved = std::max(entry.unsaved, Unsaved::counts);
@@ -211,6 +216,7 @@ void IncidentBook::finish(const Survey& survey, const Week::Slice& failures) {
     if (std::exchange(entry.is_seen, false)) continue;
     if (entry.ended_ms == 0) {
       entry.ended_ms = std::max(end_ms, entry.began_ms);
+      entry.was_emptied = entry.waited > 0 && was_emptied && was_emptied(entry);
       entry.unsaved = Unsaved::state;
     }
     if (entry.seen_ms + quiet_ms_ <= survey.now_ms) close(entry, end_ms);

@@ -29,7 +29,8 @@ class IncidentBook {
   void open(const Records& stored, uint64_t alive_ms, uint64_t now_ms);
   void see(const Survey& survey, const Concern& concern);
   /// Ends the incidents that the survey has not seen, and adds `failures` to their counts.
-  void finish(const Survey& survey, const Week::Slice& failures = {});
+  void finish(const Survey& survey, const Week::Slice& failures = {},
+              const std::function<bool(const Incident&)>& was_emptied = {});
   /// Adds something that is already over.
   void add(Incident incident);
   /// Leaves a deleted vhost's incidents to administrators, because another vhost may get its name.
@@ -66,7 +67,7 @@ class IncidentBook {
   void take(const Survey& survey, const Concern& concern);
   /// Returns by how much the traces of past events have grown, or nothing if there is no new event.
   std::optional<uint64_t> growth_of(const Concern& concern);
-  Severity severity_of(const Survey& survey, const Concern& concern) const;
+  Severity severity_of(const Survey& survey, const Concern& concern, const Entry* open) const;
   Entry& begin(const Survey& survey, const Concern& concern, Severity severity, const char* topic);
   void close(Entry& entry, uint64_t time_of_day_ms);
   /// Failures and other trouble, as notices and otherwise, each have their own share of the open

@@ -23,6 +23,18 @@ int64_t thread_cpu_ns() {
   return int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
 }
 
+/// Returns a function that says whether a user has removed messages of an incident's queue.
+auto emptied_queues(AuditOperations& audit) {
+  return [&audit](const Incident& incident) {
+    const AuditQuery query{incident.vhost, "queue",          incident.queue, "", "",
+                           UINT64_MAX,     incident.began_ms};
+    return std::ranges::any_of(audit.list(query), [](const Json& change) {
+      const std::string action = change.value("action", "");
+      return action == "purge" || action == "drop" || action == "delete";
+    });
+  };
+}
+
 }  // namespace
 
 Recorder::Recorder(Context& context, const HttpSettings& settings)
@@ -150,7 +162,8 @@ void Recorder::survey_queues() {
       context_, {.user = "", .unrestricted = true}, "", thread_.adopt(Responder(nullptr)),
       [this, present](const Concern& concern) { incidents_.see(*present, concern); },
       [this, present, began = stats_now()] {
-        incidents_.finish(*present, context_.history.week.take_failures());
+        incidents_.finish(*present, context_.history.week.take_failures(),
+                          emptied_queues(*context_.broker.audit));
         const int64_t took_ms = (stats_now().ns - began.ns) / 1'000'000;
         next_queue_survey_ = began.plus_ms(std::min(kPauseFactor * took_ms, kHeartbeatMs));
         notifier_.publish_news();

@@ -148,6 +148,28 @@ TEST_F(Attention, WhatExpiresInAWaitQueueNeedsNoAction) {
   EXPECT_THAT(said(), ElementsAre("action dead_letters slow", "notice dead_letters wait"));
 }
 
+TEST_F(Attention, RetriesThatBlockAllGroupsNeedAction) {
+  for (const auto& [name, groups] : {std::pair{"all", 3U}, {"some", 4U}}) {
+    queue(name, {{Figure::ready, 900},
+                 {Figure::consumers, 1},
+                 {Figure::groups, groups},
+                 {Figure::ready_since_ms, kAnHourAgoMs}});
+    cause(name, "bank", 3, 0);
+  }
+  EXPECT_THAT(said(), ElementsAre("action failing all", "notice failing some"));
+}
+
+TEST_F(Attention, AShovelWithAFullTargetIsNoStuckWorker) {
+  for (const char* name : {"shovelled", "worked"})
+    queue(name, {{Figure::consumers, 1}, {Figure::busy_since_ms, kAnHourAgoMs}});
+  LinkStatus& link = broker.link_list.emplace_back();
+  link.vhost = "/";
+  link.source.place.queue = "shovelled";
+  link.state = LinkStatus::State::running;
+  link.blocked_status = "flow";
+  EXPECT_THAT(said(), ElementsAre("action link", "action stuck worked"));
+}
+
 TEST_F(Attention, TheRestIsListedIfFailuresCannotBeCounted) {
   broker.cause_problems = {"a file cannot be read"};
   queue("held", {{Figure::paused, 1}});

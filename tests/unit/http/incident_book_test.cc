@@ -79,8 +79,9 @@ TEST_F(Incidents, AFlappingQueueIsOneIncidentAlsoAcrossARestart) {
     if (i == 10) restart(60);
   }
   pass(5);
-  EXPECT_EQ(stories(),
-            Lines{"1-138 HTTP 503. 1,204 messages waited, and none died. This happened 20 times."});
+  EXPECT_EQ(
+      stories(),
+      Lines{"1-138 HTTP 503. 1,204 messages waited, and none died. The trouble began 20 times."});
   EXPECT_EQ(told, (Lines{"action began", "action ended"}));
 }
 
@@ -123,6 +124,16 @@ TEST_F(Incidents, ConsumersGetAMinuteToComeBack) {
   EXPECT_EQ(told, (Lines{"notice began", "action began"}));
 }
 
+TEST_F(Incidents, AFollowerGetsAMinuteToComeBack) {
+  pass(2, {{.kind = ConcernKind::cluster,
+            .needs_action = true,
+            .text = "It is down.",
+            .subject = "b"}});
+  pass(1);
+  EXPECT_EQ(told, (Lines{"notice began", "action began"}));
+  EXPECT_EQ(stories(), Lines{"1-3 At the time: It is down."});
+}
+
 TEST_F(Incidents, TroubleThatEachNotificationCausesComesToAnEnd) {
   pass(1, {failing(10)});
   size_t handled = 0;
@@ -158,7 +169,7 @@ TEST_F(Incidents, StoredOnesKeepOpeningAndBrokenOnesAreErased) {
       "cause": "c", "cause_id": "i", "cause_size": 1, "link_queue": "", "severity": 2,
       "audience": 0, "began_ms": 60000, "ended_ms": 120000, "episodes": 1, "queue_id": 3,
       "waited": 4, "failed": 5, "died": 6, "letters": 2, "is_open": false, "of_queues": true,
-      "told": 3})")
+      "was_emptied": false, "told": 3})")
                                  .dump();
   disk = {{"incident-7", stored}, {"incident-8", "{"}, {"incident-9", R"({"id": "9"})"}};
   restart(0);

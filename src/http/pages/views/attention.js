@@ -38,7 +38,7 @@ const KINDS = {
   no_target: ['No target', queue_tab('dead')],
   dead_letters: ['Dead letters', cause_page],
   no_consumer: ['No consumer', queue_tab('')],
-  failing: ['Failing', cause_page],
+  failing: ['Failing', (item) => (item.cause ? cause_page(item) : queue_tab('')(item))],
   paused: ['Paused', queue_tab('')],
 };
 
