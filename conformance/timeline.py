@@ -68,6 +68,7 @@ def test_incidents_and_figures_outlast_a_stop_and_a_kill():
         assert broker.log_count("the last run crashed") == 1
         for path in "overview", "vhosts/shop":
             assert [growth(broker, path, stat) for stat in ("ack", "reject", "dead_lettered")] == [7, 15, 3]
+        assert broker.api("queues/shop/pay" + WEEK)["messages_delayed_details"]["samples"][1]["sample"] == 12
         assert growth(broker, "queues/shop/pay", "retry_scheduled") == 12
         recorded(broker, "name=work", lambda one: "no consumer has come back" in one["text"])
         assert [one["level"] for one in broker.api("attention")["items"] if one["queue"] == "work"] == ["action"]

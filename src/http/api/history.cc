@@ -21,7 +21,7 @@ struct HistoryThing {
   std::vector<HistoryChange> changes;  // by index and time; a value is 0 before its first change
   uint16_t value_count = 0;
   Keep keep = Keep::minutes;
-  bool was_recorded = false;
+  bool was_recorded = false, is_from_start = false;
 };
 
 namespace {
@@ -99,6 +99,7 @@ HistoryThing& HistoryBook::thing_in(Slot& slot, Values values, int64_t at_ms) co
   if (!slot || slot->value_count != values.size()) {
     slot = std::make_shared<HistoryThing>();
     slot->first_ms = at_ms;
+    slot->is_from_start = rounds_.empty();
     slot->value_count = static_cast<uint16_t>(values.size());
     for (size_t i = 0; i < values.size(); ++i) {
       if (values[i] != 0)
@@ -147,6 +148,7 @@ void HistoryBook::add_to_week(const HistoryThing& thing, uint64_t key, Values va
         thing.was_recorded ? value_at(thing, positions[column], INT64_MAX) : first;
     row.values.at(column) =
         static_cast<float>(is_gauge ? before : std::max<int64_t>(value - before, 0));
+    if (is_gauge) row.peaks.at(column) = static_cast<float>(std::max(before, value));
     has_changed |= value != before;
   }
   if (has_changed) week.add(row);
@@ -260,6 +262,7 @@ HistoryBook::View HistoryBook::look_at(Slot& slot, uint64_t week_key, Values val
   view.broker_now_ms_ = now_ms + broker_ahead_ms_;
   view.known_from_ms_ = std::max({thing.first_ms, round_ms_ - kept_ms(thing.keep),
                                   thing.keep == Keep::day ? INT64_MIN : cut_ms_});
+  view.is_whole_ = !thing.is_from_start && view.known_from_ms_ == thing.first_ms;
   view.base_ = base_for(thing, now_ms);
   return view;
 }
@@ -291,28 +294,33 @@ HistoryBook::View::Reach HistoryBook::View::add_week(Figure figure,
                                                      std::vector<Sample>& samples) const {
   const size_t column = Week::column_of(figure);
   if (column == Week::kFigures.size() || samples.back().age_ms <= age_ms()) return {age_ms()};
+  const bool is_gauge = column < Week::kGauges;
+  if (is_gauge && is_whole_) return {age_ms()};
   const auto time_of = [this](const Sample& one) {
     return static_cast<uint64_t>(broker_now_ms_ - one.age_ms);
   };
   const Week::Past past = book_->week.past(week_key_, column, time_of(samples.back()));
   if (past.since_ms == UINT64_MAX) return {age_ms(), past.is_partial};
-  // This goes back from the present. A figure is taken to change evenly within a step.
-  const bool is_gauge = column < Week::kGauges;
+  // This goes back from the present. A counter is taken to grow evenly within a step. A gauge shows
+  // its peak up to the next sample, so that a backlog of minutes is visible in a week.
   auto value = static_cast<double>(samples.front().value);
   auto step = past.steps.begin();
   for (size_t i = 1; i < samples.size(); ++i) {
     const uint64_t at_ms = time_of(samples[i]);
-    for (; step != past.steps.end() && step->begin_ms >= at_ms; ++step)
+    double peak = value, growth = 0;
+    for (; step != past.steps.end() && step->begin_ms >= at_ms; ++step) {
       value = is_gauge ? step->value : value - step->value;
-    if (samples[i].age_ms <= age_ms()) continue;
-    double then = value;
-    if (step != past.steps.end() && step->end_ms > at_ms) {
-      const double share = static_cast<double>(step->end_ms - at_ms) /
-                           static_cast<double>(step->end_ms - step->begin_ms);
-      then -= share * (is_gauge ? value - step->value : step->value);
+      peak = std::max(peak, step->peak);
     }
-    samples[i].value =
-        std::min<int64_t>(std::llround(then), is_gauge ? INT64_MAX : samples[i - 1].value);
+    if (samples[i].age_ms <= age_ms()) continue;
+    if (step != past.steps.end() && step->end_ms > at_ms) {
+      peak = std::max(peak, step->peak);
+      growth = step->value * static_cast<double>(step->end_ms - at_ms) /
+               static_cast<double>(step->end_ms - step->begin_ms);
+    }
+    samples[i].value = is_gauge
+                           ? std::llround(peak)
+                           : std::min<int64_t>(std::llround(value - growth), samples[i - 1].value);
   }
   const int64_t lift = std::max<int64_t>(-samples.back().value, 0);
   for (Sample& sample : samples) sample.value += lift;

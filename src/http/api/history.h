@@ -74,6 +74,7 @@ class HistoryBook {
     std::vector<int64_t> now_values_;
     uint64_t week_key_ = 0;
     int64_t now_ms_ = 0, known_from_ms_ = 0, broker_now_ms_ = 0;
+    bool is_whole_ = false;  // The memory has all of its life.
     Round base_;
   };
 

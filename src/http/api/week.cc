@@ -17,7 +17,7 @@ constexpr std::string_view kSlicePrefix = "figures-";
 struct SliceHead {
   uint64_t begin_ms, end_ms, is_partial;
 };
-static_assert(std::endian::native == std::endian::little && sizeof(Week::Row) == 56);
+static_assert(std::endian::native == std::endian::little && sizeof(Week::Row) == 72);
 
 std::string slice_name(uint64_t begin_ms) {
   return std::string(kSlicePrefix) + std::to_string(begin_ms);
@@ -54,6 +54,8 @@ void Week::Slice::append(const Slice& later) {
       both.push_back(row);
       continue;
     }
+    for (size_t i = 0; i < kGauges; ++i)
+      both.back().peaks[i] = std::max(both.back().peaks[i], row.peaks[i]);
     for (size_t i = kGauges; i < kFigures.size(); ++i) both.back().values[i] += row.values[i];
   }
   both.insert(both.end(), own, rows.end());
@@ -202,7 +204,9 @@ Week::Past Week::past(uint64_t key, size_t column, uint64_t from_ms) const {
     const Row* row = slice.find(key);
     if (row != nullptr) past.since_ms = begin_ms;
     if (slice.end_ms <= from_ms) continue;
-    if (row != nullptr) past.steps.push_back({begin_ms, slice.end_ms, row->values.at(column)});
+    if (row != nullptr)
+      past.steps.push_back({begin_ms, slice.end_ms, row->values.at(column),
+                            column < kGauges ? row->peaks.at(column) : 0});
     past.is_partial |= slice.is_partial && row == nullptr && key < kSumBit;
   }
   return past;

@@ -40,6 +40,7 @@ class Week {
   struct Row {
     uint64_t key = 0;
     std::array<float, kFigures.size()> values{};
+    std::array<float, kGauges> peaks{};
 
     uint64_t operator[](Figure figure) const {
       return static_cast<uint64_t>(values.at(column_of(figure)));
@@ -62,7 +63,7 @@ class Week {
   };
   struct Step {
     uint64_t begin_ms = 0, end_ms = 0;
-    double value = 0;
+    double value = 0, peak = 0;
   };
   struct Past {
     std::vector<Step> steps;  // the newest first

@@ -66,20 +66,23 @@ TEST_F(StoredWeek, EachHourIsExactAfterNineDaysWithCrashes) {
   std::vector<int64_t> died, ready;  // the newest first
   for (int hour = 0; hour < 9 * 24; ++hour) {
     died.insert(died.begin(), 0);
+    ready.insert(ready.begin(), of(1, Figure::ready));
     for (int minute = 0; minute < 60; minute += 2) {
       const auto more = static_cast<int64_t>(random() % 3 == 0 ? random() % 1000 : 0);
       died.front() += more;
       of(1, Figure::dead_lettered) += more;
       if (more > 0) of(1, Figure::ready) = more;
+      ready.front() = std::max(ready.front(), more);
       const bool crashes = random() % 100 == 0;
       round(2 * kWeekMinuteMs, !crashes);
       if (crashes) restart();
     }
-    ready.insert(ready.begin(), of(1, Figure::ready));
   }
+  restart();
   const auto counted = hourly(1, Figure::dead_lettered, 168);
   for (size_t hour = 0; hour < 168; ++hour)
     EXPECT_EQ(counted[hour] - counted[hour + 1], died[hour]) << hour;
+  ready.insert(ready.begin(), of(1, Figure::ready));
   ready.resize(169);
   EXPECT_EQ(hourly(1, Figure::ready, 168), ready);
   EXPECT_LE(disk.size(), 360U);
@@ -116,7 +119,7 @@ TEST_F(StoredWeek, TheStoredBytesStayTheSame) {
   of(7, Figure::acked) = 2;
   round(5000);
   std::string expected("\x01\x50\x5c\x18\xa3\x01\0\0\x88\x63\x5c\x18\xa3\x01\0\0", 16);
-  expected.resize(80);
+  expected.resize(96);
   expected[24] = 7;
   expected[59] = 0x40;
   EXPECT_EQ(disk, (Records{{"figures-1800000000001", expected}}));
