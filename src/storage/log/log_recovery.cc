@@ -110,9 +110,12 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
   }
   const bool had_fresh = log_.fresh_count > 0;
   if (FileError error = take_stock(opening)) return error;
-  if (!had_fresh && log_.fresh_count > 0) {
+  const bool has_first_fresh = !had_fresh && log_.fresh_count > 0;
+  if (has_first_fresh && segment.count == 1) {  // The summary has its time, which saves a read.
+    log_.reader.note_first_fresh({segment.number, 0, 0}, opening.summary.last_published_ms);
+  } else if (has_first_fresh) {
     std::array<std::byte, kHeadBytes> bytes{};
-    const bool whole = opening.records.read(bytes, segment.first_offset);
+    const bool whole = read_at(opening, segment.first_offset, bytes);
     if (opening.records.error()) return error_of(opening.records);
     const RecordHead head = load_head(bytes.data());
     if (whole && head_makes_sense(head))
@@ -141,14 +144,15 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
 /// header, because a letter's header has a stack trace.
 bool LogRecovery::sample_has_letter(Opening& opening) {
   const Segment& segment = *opening.segment;
-  const auto is_letter = [&](uint64_t at) {
+  const auto is_letter = [&](uint32_t at) {
     std::vector<std::byte> bytes(kHeadBytes);
-    if (at + kHeadBytes > segment.end || !opening.records.read(bytes, at)) return false;
+    if (!read_at(opening, at, bytes)) return false;
     const RecordHead head = load_head(bytes.data());
     at += head.fixed_bytes() + head.route_bytes;
-    if (head.kind != RecordKind::record || at + head.header_bytes > segment.end) return false;
+    if (head.kind != RecordKind::record || uint64_t{at} + head.header_bytes > segment.end)
+      return false;
     bytes.resize(head.header_bytes);
-    return opening.records.read(bytes, at) && options_.is_letter(bytes);
+    return read_at(opening, at, bytes) && options_.is_letter(bytes);
   };
   uint32_t at = kFileHeaderBytes, longest_at = 0, longest = 0;
   IndexReader index(opening.index);
