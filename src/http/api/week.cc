@@ -152,7 +152,7 @@ void Week::thin(uint64_t now_ms) {
   while (rows > rows_max_) {
     auto& [begin_ms, largest] = *std::ranges::max_element(
         slices_, {}, [](const auto& one) { return one.second.rows.size(); });
-    const size_t removed = largest.rows.size() / 8 + 1;
+    const size_t removed = largest.rows.size() / 4 + 1;
     largest.keep(largest.rows.size() - removed);
     rows -= removed;
     changed_.insert(begin_ms);
@@ -162,7 +162,8 @@ void Week::thin(uint64_t now_ms) {
 
 void Week::take_changes(Records& changes) {
   const std::lock_guard lock(mutex_);
-  for (size_t rows = 0; !changed_.empty() && rows < 4 * slice_rows_max();) {
+  // This leaves room for a new slice, a merged one, and those that thin() has cut for them.
+  for (size_t rows = 0; !changed_.empty() && rows < 6 * slice_rows_max();) {
     const uint64_t begin_ms = changed_.extract(std::prev(changed_.end())).value();
     const Slice& slice = slices_.at(begin_ms);
     const SliceHead head{begin_ms, slice.end_ms, slice.is_partial ? 1U : 0U};

@@ -18,6 +18,7 @@ class FigureTable : public ManagementWorld {
  protected:
   /// Every cell has its own value, so that a figure which shows in another one's place is noticed.
   FigureTable() {
+    broker.overview_info.now_ms = 100'000;  // Ages count up to this.
     uint64_t value = 1000;
     for (const FigureRow& row : kFigureTable) {
       for (uint64_t& cell : numbers.cells(row.figure)) cell = value += 7;

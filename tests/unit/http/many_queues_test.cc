@@ -21,6 +21,7 @@ class ManyQueues : public ManagementWorld {
  protected:
   /// The values are small, so that many queues are equal in each field.
   void add_queues(uint64_t count) {
+    broker.overview_info.now_ms = 10;  // Ages count up to this.
     std::minstd_rand random(1);
     for (uint64_t i = 0; i < count; ++i) {
       QueueInfo queue = make_queue(i % 2 ? "/" : "tenant", "q" + std::to_string(i / 2));
