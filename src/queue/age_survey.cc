@@ -15,7 +15,7 @@ uint64_t time_or_zero(uint64_t ms) { return ms == UINT64_MAX ? 0 : ms; }
 
 }  // namespace
 
-void AgeSurvey::end_turn(const QueueParts& parts, uint64_t ready) {
+void AgeSurvey::renew(const QueueParts& parts, uint64_t ready) {
   QueueContext& queue = parts.queue;
   if (queue.gone()) return;
   const bool none_out = parts.settlement.unacked() == 0, empty = none_out && ready == 0;

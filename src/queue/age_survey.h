@@ -10,12 +10,19 @@ namespace tarry {
 /// queue renews them only a few times a second.
 class AgeSurvey {
  public:
-  void end_turn(const QueueParts& parts, uint64_t ready);
+  void end_turn(const QueueParts& parts, uint64_t ready) {
+    // A plain queue at work only has to wait for its next survey.
+    if (!timer_.scheduled() || parts.queue.now_ms() >= next_ms_ || parts.queue.flow ||
+        parts.settlement.unacked() == 0)
+      return renew(parts, ready);
+    parts.queue.figures().set(Figure::deliverable, ready + outside_);
+  }
   void note_feed_backlog(QueueContext& queue, uint64_t count, uint64_t since_ms);
   bool idle() const { return feed_since_ms_ == UINT64_MAX; }
   void close() { timer_.cancel(); }
 
  private:
+  void renew(const QueueParts& parts, uint64_t ready);
   void survey(const QueueParts& parts);
   uint64_t ready_since_ms(const QueueParts& parts);
   void publish_work(const QueueContext& queue, const WorkDone& done);

@@ -5,8 +5,6 @@
 #include <cstring>
 #include <utility>
 
-#include "queue/flow/terms.h"
-
 namespace tarry {
 namespace {
 
@@ -120,17 +118,6 @@ uint64_t DeliveryList::oldest_ms() const {
 inline void Workload::pass_time(uint64_t now_ms) {
   if (now_ms <= changed_ms_) return;
   open_work_ms_ += std::min(count_, at_once_) * (now_ms - std::exchange(changed_ms_, now_ms));
-}
-
-void Workload::add(std::span<const Delivery> deliveries, ConnectionId to, uint64_t now_ms,
-                   bool are_due) {
-  alone_ = count_ == 0 && deliveries.size() == 1 && !scheduled_ && changed_ms_ != 0;
-  if (!alone_) return add_among_others(deliveries, to, now_ms, are_due);
-  const uint64_t id = message_id(deliveries[0].lane, deliveries[0].position);
-  count_ = 1;
-  busy_since_ms_ = changed_ms_ = now_ms;
-  open_work_ms_ = 0;
-  list_.add({id / 64, uint64_t{1} << id % 64, now_ms, to});
 }
 
 void Workload::add_among_others(std::span<const Delivery> deliveries, ConnectionId to,

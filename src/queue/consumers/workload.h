@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "queue/flow/terms.h"
 #include "tarrymq/queue/delivery_sink.h"
 #include "tarrymq/queue/queue_requests.h"
 
@@ -28,6 +29,7 @@ class DeliveryList {
   };
 
   void add(const Entry& entry);
+  void add_first(const Entry& entry) { entries_.push_back(entry); }
   void clear() {
     entries_.clear();
     head_ = 0;
@@ -69,7 +71,16 @@ class Workload {
 
   /// The deliveries are of one lane, and in its order. `are_due` says that the queue itself keeps
   /// scheduled tasks until their time.
-  void add(std::span<const Delivery> deliveries, ConnectionId to, uint64_t now_ms, bool are_due);
+  [[gnu::always_inline]] void add(std::span<const Delivery> deliveries, ConnectionId to,
+                                  uint64_t now_ms, bool are_due) {
+    alone_ = count_ == 0 && deliveries.size() == 1 && !scheduled_ && changed_ms_ != 0;
+    if (!alone_) return add_among_others(deliveries, to, now_ms, are_due);
+    const uint64_t id = message_id(deliveries[0].lane, deliveries[0].position);
+    count_ = 1;
+    busy_since_ms_ = changed_ms_ = now_ms;
+    open_work_ms_ = 0;
+    list_.add_first({id / 64, uint64_t{1} << id % 64, now_ms, to});
+  }
   WorkDone settle(const SettleRun& settled, uint64_t now_ms) {
     if (!alone_ || now_ms < changed_ms_) return settle_among_others(settled, now_ms);
     const uint64_t ms = now_ms - std::exchange(changed_ms_, now_ms);
