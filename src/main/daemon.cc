@@ -304,37 +304,40 @@ std::string Daemon::finish_import() {
   return {};
 }
 
+/// The server also records the timeline, so it runs even without a port.
 std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
-  {  // The server also records the timeline, so it runs even without a port.
-    HttpSettings http;
-    http.binds = settings_.bind_addresses;
-    http.port = static_cast<uint16_t>(settings_.http_port);
-    http.connections_max = static_cast<uint32_t>(budget_.http_connections);
-    http.body_bytes_max = memory_.http_body_bytes;
-    http.listings_max = memory_.http_listings;
-    http.process = operations_.get();
-    http.lead_check = lead_check_of(*store_);
-    http.plain = settings_.http_port != 0;
-    http.stuck_after_ms = settings_.stuck_after_ms;
-    http.tls = https_tls_.get();
-    http.tls_port = static_cast<uint16_t>(settings_.https_port);
-    http.proxy_sources = &http_proxy_sources_;
-    http.allowed_hosts = setting_items(settings_.http_allowed_hosts + "," + settings_.bind);
-    if (lead_) set_cluster_access(http, settings_, *lead_->control);
-    if (!http.plain) http.hsts_s = static_cast<uint32_t>(settings_.https_hsts_s);
-    http.incidents_max = settings_.incidents_max;
-    http.incident_quiet_ms = settings_.incident_quiet_ms;
-    http.incident_exchange = settings_.incident_exchange;
-    http.incident_vhost =
-        settings_.incident_vhost.empty() ? settings_.default_vhost : settings_.incident_vhost;
-    auto management = ManagementServer::start(http, *broker_);
-    if (!management) return management.error();
-    management_ = std::move(*management);
-    if (http.plain) listeners.push_back({"http", settings_.bind_addresses, management_->port()});
-    if (https_tls_)
-      listeners.push_back({"https", settings_.bind_addresses, management_->tls_port(),
-                           https_tls_->valid_until_s()});
-  }
+  HttpSettings http;
+  http.binds = settings_.bind_addresses;
+  http.port = static_cast<uint16_t>(settings_.http_port);
+  http.connections_max = static_cast<uint32_t>(budget_.http_connections);
+  http.body_bytes_max = memory_.http_body_bytes;
+  http.listings_max = memory_.http_listings;
+  http.process = operations_.get();
+  http.lead_check = lead_check_of(*store_);
+  http.plain = settings_.http_port != 0;
+  http.stuck_after_ms = settings_.stuck_after_ms;
+  http.tls = https_tls_.get();
+  http.tls_port = static_cast<uint16_t>(settings_.https_port);
+  http.proxy_sources = &http_proxy_sources_;
+  http.allowed_hosts = setting_items(settings_.http_allowed_hosts + "," + settings_.bind);
+  if (lead_) set_cluster_access(http, settings_, *lead_->control);
+  if (!http.plain) http.hsts_s = static_cast<uint32_t>(settings_.https_hsts_s);
+  http.incidents_max = settings_.incidents_max;
+  http.incident_quiet_ms = settings_.incident_quiet_ms;
+  http.incident_exchange = settings_.incident_exchange;
+  http.incident_vhost =
+      settings_.incident_vhost.empty() ? settings_.default_vhost : settings_.incident_vhost;
+  auto management = ManagementServer::start(http, *broker_);
+  if (!management) return management.error();
+  management_ = std::move(*management);
+  if (http.plain) listeners.push_back({"http", settings_.bind_addresses, management_->port()});
+  if (https_tls_)
+    listeners.push_back(
+        {"https", settings_.bind_addresses, management_->tls_port(), https_tls_->valid_until_s()});
+  return {};
+}
+
+std::string Daemon::listen_metrics(std::vector<ListenerInfo>& listeners) {
   if (settings_.metrics_port == 0) return {};
   HttpSettings http;
   http.binds = settings_.bind_addresses;
@@ -388,6 +391,7 @@ std::string Daemon::listen() {
   std::vector<ListenerInfo> amqp, all;
   std::string error = listen_amqp(amqp);
   if (error.empty()) error = listen_http(all);
+  if (error.empty()) error = listen_metrics(all);
   if (!error.empty()) return error;
   all.insert(all.end(), amqp.begin(), amqp.end());
   {

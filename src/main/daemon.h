@@ -106,6 +106,7 @@ class Daemon {
   std::string open_tls();
   std::string listen();
   std::string listen_http(std::vector<ListenerInfo>& listeners);
+  std::string listen_metrics(std::vector<ListenerInfo>& listeners);
   std::string listen_amqp(std::vector<ListenerInfo>& listeners);
   void start_links();
   size_t connections_max() const;

@@ -255,7 +255,7 @@ void drop_urllib3_wrapping(std::string& line) {
   }
   if (reason.starts_with('\'')) reason.remove_prefix(1);
   reason = reason.substr(0, reason.find_last_of("'\""));
-  if (!reason.empty()) line = line.substr(0, at).append(reason);
+  if (!reason.empty()) line.replace(at, std::string::npos, reason);
 }
 
 /// Reports whether the last part of a line is the reason for the others, as Go and Rust print them.
