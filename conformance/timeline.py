@@ -93,6 +93,16 @@ def test_incidents_and_figures_outlast_a_stop_and_a_kill():
         assert growth(broker, "vhosts/shop", "reject") == 0 and incidents(broker, "name=mail")
 
 
+def test_dead_letters_from_just_before_a_stop_are_recorded_after_it():
+    with Broker() as broker, Site(broker, "shop") as shop:
+        shop.declare("dead")
+        shop.declare("mail", TO_DEAD)
+        fail(shop, "mail", 1, "no such address", **{"x-retry-permanent": True})
+        shop.holds("dead", 1)
+        assert broker.stop() == 0
+        assert recorded(broker.start(), "kind=dead_letters")["counts"]["dead"] == 1
+
+
 def test_an_outage_on_a_queue_without_retries_is_recorded():
     with Broker() as broker, Site(broker, "shop") as shop:
         shop.fill("plain", [b"m"] * 50)

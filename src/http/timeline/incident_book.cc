@@ -49,9 +49,9 @@ void describe_by(const Concern& concern, Incident& one, bool is_first) {
 
 }  // namespace
 
-void IncidentBook::open(const Records& stored, uint64_t alive_ms, uint64_t now_ms) {
+void IncidentBook::open(const Records& stored, uint64_t surveyed_ms, uint64_t now_ms) {
   const std::lock_guard lock(mutex_);
-  for (Part& part : parts_) part.surveyed_ms = std::min(alive_ms, now_ms);
+  for (Part& part : parts_) part.surveyed_ms = std::min(surveyed_ms, now_ms);
   for (const auto& [name, text] : stored) {
     if (!name.starts_with(kIncidentPrefix)) continue;
     const auto incident = Incident::from_stored(text);

@@ -25,8 +25,8 @@ class IncidentBook {
 
   IncidentBook(size_t count_max, uint64_t quiet_ms) : count_max_(count_max), quiet_ms_(quiet_ms) {}
 
-  /// Takes the stored incidents. `alive_ms` is the broker time up to which they are complete.
-  void open(const Records& stored, uint64_t alive_ms, uint64_t now_ms);
+  /// Takes the stored incidents. `surveyed_ms` is the broker time up to which they are complete.
+  void open(const Records& stored, uint64_t surveyed_ms, uint64_t now_ms);
   void see(const Survey& survey, const Concern& concern);
   /// Ends the incidents that the survey has not seen, and adds `failures` to their counts.
   void finish(const Survey& survey, const Week::Slice& failures = {},

@@ -50,12 +50,12 @@ Recorder::Recorder(Context& context, const HttpSettings& settings)
     context.history.week.open(stored, process_memory.sizes.week_bytes, node.now_ms);
     const Json note = Json::parse(stored[kRunRecord], nullptr, false);
     BodyReader reader(note);
-    // A dead letter has its time in whole seconds.
-    const auto before_ms = static_cast<int64_t>(node.now_ms) - 1000;
+    const auto now_ms = static_cast<int64_t>(node.now_ms);
     Run last{reader.text("node"), reader.text("version"),
-             static_cast<uint64_t>(reader.integer("alive_ms", before_ms, 0, INT64_MAX)),
+             static_cast<uint64_t>(reader.integer("alive_ms", now_ms, 0, INT64_MAX)),
              reader.flag("has_stopped", true)};
-    incidents_.open(stored, last.alive_ms, node.now_ms);
+    surveyed_ms_ = static_cast<uint64_t>(reader.integer("surveyed_ms", now_ms, 0, INT64_MAX));
+    incidents_.open(stored, surveyed_ms_, node.now_ms);
     incidents_.add(gap_after(last));
     context.vhost_deleted = [this, later = later_](const std::string& vhost) {
       later.go_on_later([this, vhost] {
@@ -164,6 +164,7 @@ void Recorder::survey_queues() {
       [this, present, began = stats_now()] {
         incidents_.finish(*present, context_.history.week.take_failures(),
                           emptied_queues(*context_.broker.audit));
+        surveyed_ms_ = context_.broker.node->now().floor_ms();
         const int64_t took_ms = (stats_now().ns - began.ns) / 1'000'000;
         next_queue_survey_ = began.plus_ms(std::min(kPauseFactor * took_ms, kHeartbeatMs));
         notifier_.publish_news();
@@ -194,6 +195,7 @@ void Recorder::save() {
   changes[kRunRecord] = json_text({{"node", run_.node},
                                    {"version", run_.version},
                                    {"alive_ms", node.now_ms},
+                                   {"surveyed_ms", surveyed_ms_},
                                    {"has_stopped", is_last}});
   records_->write(changes, is_last);
 }

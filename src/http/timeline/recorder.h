@@ -42,6 +42,7 @@ class Recorder {
   Context& context_;
   RecordOperations* const records_;  // Without them, it only samples.
   Run run_;
+  uint64_t surveyed_ms_ = 0;  // Dead letters after this broker time are news, also to the next run.
   IncidentBook incidents_;
   std::atomic<bool> round_is_posted_{false};
   std::weak_ptr<void> queue_survey_;  // It lives while one is under way.
