@@ -268,8 +268,9 @@ void Deliveries::kill_expired(Lane& lane, Head& head) {
   blocked_ = expiry_.kill_head(lane, head) != Expiry::Attempt::killed;
 }
 
-void Deliveries::count_delivered(Consumer& consumer, uint32_t count, uint64_t bytes,
-                                 uint64_t redelivered) {
+[[gnu::always_inline]] inline void Deliveries::count_delivered(Consumer& consumer, uint32_t count,
+                                                               uint64_t bytes,
+                                                               uint64_t redelivered) {
   settlement_.note_delivered(count, bytes);
   if (consumer.request.no_ack) {
     queue_.counts.add(Figure::delivered_no_ack, count);

@@ -74,8 +74,9 @@ void Settlement::take_back(ConsumerId consumer, std::span<const Delivery> delive
 inline void Settlement::count_work(const WorkDone& done, Outcome outcome) {
   if (outcome == Outcome::auto_ack || outcome > Outcome::drop) return;
   queue_.counts.add(Figure::worked, done.count);
-  queue_.counts.add(Figure::worked_ms, done.work_ms);
   work_done_.count += done.count;
+  if ((done.work_ms | done.busy_ms | done.held_ms) == 0) return;
+  queue_.counts.add(Figure::worked_ms, done.work_ms);
   work_done_.work_ms += done.work_ms;
   if (outcome != Outcome::ack) return;  // A hang that ends in a failure must not become the norm.
   work_done_.busy_ms = std::max(work_done_.busy_ms, done.busy_ms);
