@@ -308,10 +308,10 @@ class QueueSurvey {
     Concern concern{ConcernKind::failing, are_many || stalls, std::move(text), count,
                     waiting.top,          waiting.first_ms,   std::nullopt,    waiting.newest};
     // A backlog does not wait because of a few retries, unless they hold their groups back.
-    concern.waiting = concern.needs_action ? waiting_in(queue.numbers)
-                                           : count + (queue.numbers[Figure::groups] <= count
-                                                          ? queue.numbers[Figure::held_back]
-                                                          : 0);
+    const uint64_t held =
+        queue.numbers[Figure::groups] <= count ? queue.numbers[Figure::held_back] : 0;
+    concern.waiting = waiting_in(queue.numbers);
+    if (!concern.needs_action) concern.waiting = std::min(concern.waiting, count + held);
     if (count > 0 || context_.broker.permissions->may_read(login_, queue.vhost, queue.name))
       add({queue.vhost, queue.name}, queue.id, std::move(concern));
   }
