@@ -19,6 +19,7 @@ SNOOZE = {"x-retry-free": True, "x-retry-delay": HOUR_MS}
 class Worker:
     def __init__(self, broker, arguments):
         self.broker = broker
+        broker.flags += ["--workers", "1"]  # crash() needs both queues on one shard.
         self.start()
         self.channel.queue_declare("failed", durable=True)
         self.channel.queue_declare("q", durable=True, arguments={"x-delayed-retry-min": HOUR_MS, **arguments})
