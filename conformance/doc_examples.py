@@ -281,7 +281,8 @@ def links(s: Session) -> None:
 @pytest.mark.core
 def test_every_example_is_tested() -> None:
     scripts = ""
-    for name in ("doc_examples.py", "own_word.py", "retry_rules.py", "move_in.py", "timeline.py", "amqplib/own_word.js"):
+    for name in ("doc_examples.py", "own_word.py", "retry_rules.py", "move_in.py", "timeline.py",
+                 "amqplib/own_word.js"):
         with open(os.path.join(ROOT, "conformance", name), encoding="utf-8") as script:
             scripts += script.read()
     for line_before in re.findall(r"^(.*)\n```\w+$", pages(), re.M):
