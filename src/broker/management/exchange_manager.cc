@@ -15,6 +15,7 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/storage/store.h"
 
 namespace tarry {
 namespace {
