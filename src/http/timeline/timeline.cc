@@ -1,4 +1,6 @@
 // Lists the incidents and the audit's entries in one order.
+#include <fmt/core.h>
+
 #include <sstream>
 
 #include "http/api/common.h"
