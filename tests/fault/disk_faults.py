@@ -311,6 +311,28 @@ def write_back_fails(folder):
             after_kill(broker, publisher, ())
 
 
+def timeline_fails(folder):
+    """The timeline cannot be saved. Publishers go on until a declaration has to wait too."""
+    with broker_on(folder) as (broker, disk):
+        publisher = prepare(broker)
+        disk.say(b"W")
+
+        def reported():
+            publisher.settle_one("plain", publisher.tag, "the timeline holds a publisher up")
+            return "could not write definitions" in broker.log()
+
+        until(reported, "the log does not report the failed write", pause_s=0.2)
+        publisher.settle_one("plain", publisher.tag, "the timeline holds a publisher up")
+        check("disk alarm" not in broker.log(), "the timeline has raised the disk alarm")
+        definer = Wire(broker.amqp)
+        ch = definer.open()
+        definer.method(ch, 50, 10, b"\0\0" + short("meanwhile") + bytes([2]) + table(None))
+        until(lambda: "disk alarm" in broker.log(), "a declaration waits without an alarm")
+        disk.say(b"0")
+        definer.expect(ch, 50, 11, timeout=DEADLINE_S)
+        after_kill(broker, publisher, ())
+
+
 def flood(folder):
     """A publisher without confirms that is much faster than the disk is read no further; consumers go on."""
     mib, size, count = 1 << 20, 16384, 5120
@@ -388,6 +410,7 @@ CASES_FOR_EACH_PLACE = (
 )
 CASES = [("%s (%s)" % (name, place.name), partial(run, place)) for name, run in CASES_FOR_EACH_PLACE for place in PLACES] + [
     ("a failed write-back loses nothing", write_back_fails),
+    ("a timeline that cannot be saved blocks no publisher", timeline_fails),
     ("a publisher faster than a slow disk waits for it", flood),
 ]
 

@@ -241,6 +241,38 @@ TEST_F(RocksErrors, AFailedWriteLeavesTheStoreThreadFreeAndPausesLongerEachTime)
   EXPECT_EQ(keys(), "abc");
 }
 
+TEST_F(RocksErrors, AFailedExpendableWriteRaisesTheAlarmOnlyIfSomebodyWaitsOrTheDiskIsFull) {
+  const auto alarm = std::make_shared<std::string>();
+  options_.on_write_failure = [alarm](const std::string& why) { *alarm = why; };
+  ASSERT_EQ(start(), "");
+  const auto fill_disk = [this] {
+    fs_.set_fault(
+        [](auto&, auto&) { return make_error_code(boost::system::errc::no_space_on_device); });
+  };
+  const std::vector<std::pair<std::string, std::function<void()>>> reasons = {
+      {"a", [this] { put("z"); }},
+      {"b", [this] { stores_.definitions->write({}, [] {}); }},
+      {"c", [this] { EXPECT_FALSE(stores_.definitions->next_queue_id()); }},
+      {"d", [this] { EXPECT_FALSE(stores_.snapshot()); }},
+      {"e", fill_disk}};
+  for (const auto& [key, give_reason] : reasons) {
+    SCOPED_TRACE(key);
+    fs_.set_fault([](auto&, auto&) { return io_error(); });
+    stores_.definitions->write({.puts = {{key, "x"}}, .erases = {}, .is_expendable = true}, {});
+    run_tasks();
+    end_pauses();
+    EXPECT_TRUE(pausing());
+    EXPECT_EQ(*alarm, "");
+    give_reason();
+    end_pauses();
+    EXPECT_NE(*alarm, "");
+    fs_.set_fault(nullptr);
+    end_pauses();
+    EXPECT_EQ(*alarm, "");
+  }
+  EXPECT_EQ(keys(), "abcdez");
+}
+
 TEST_F(RocksErrors, AHoleInWhatWasNeverSyncedEndsTheLog) {
   options_.durability = Durability::os;
   ASSERT_EQ(start(), "");

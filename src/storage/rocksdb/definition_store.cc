@@ -95,7 +95,7 @@ class RocksDefinitions final : public DefinitionStore,
   void report_out_of_room();
   void schedule();
   void want_ids();
-  void log_outcome(const std::string& failure);
+  void log_outcome(const std::string& failure, bool is_awaited = true);
 
   const RocksOptions options_;
   const bool created_, has_format_;
@@ -222,7 +222,9 @@ bool RocksDefinitions::write_group() {
   if (batch.Count() > 0) {
     std::unique_lock lock(db_mutex_);
     const std::string failure = commit(batch, sync);
-    log_outcome(failure);
+    log_outcome(failure, ids_until > 0 || std::ranges::any_of(writing_, [](const auto& one) {
+                           return !one.batch.is_expendable;
+                         }));
     if (!failure.empty()) {
       lock.unlock();
       if (means_out_of_room(failure)) report_out_of_room();
@@ -296,9 +298,11 @@ std::string RocksDefinitions::open_if_closed(bool create) {
   return {};
 }
 
-void RocksDefinitions::log_outcome(const std::string& failure) {
+void RocksDefinitions::log_outcome(const std::string& failure, bool is_awaited) {
   constexpr uint32_t kSayAgain = 20;  // attempts, which take about half a minute
-  if (!failure.empty() || failures_ > 0) options_.on_write_failure(failure);
+  // The alarm blocks publishers. A write that nobody waits for justifies that only on a full disk.
+  if (failure.empty() ? failures_ > 0 : is_awaited || means_out_of_room(failure))
+    options_.on_write_failure(failure);
   if (failure.empty()) {
     if (std::exchange(failures_, 0) > 0)
       log_for("storage")->warn("definitions can be written again");
@@ -330,7 +334,11 @@ std::string RocksDefinitions::checkpoint(const std::string& directory) {
 Result<DefinitionList, std::string> RocksDefinitions::snapshot() {
   std::unique_lock db_lock(db_mutex_);
   const std::shared_ptr<RocksDb> db = db_;
-  if (!db) return std::string("the definitions cannot be read while their writes fail");
+  if (!db) {
+    std::lock_guard lock(mutex_);
+    want_ids();  // A follower waits. This write opens the database again, or raises the alarm.
+    return std::string("the definitions cannot be read while their writes fail");
+  }
   DefinitionList all;
   const auto read = visit_replicated_definitions(
       *db, [&](std::string_view key, std::string_view value) { all.emplace_back(key, value); },
