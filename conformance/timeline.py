@@ -115,6 +115,29 @@ def test_an_outage_on_a_queue_without_retries_is_recorded():
                         recorded(broker, "kind=failing", lambda one: one["ended"])["text"])
 
 
+def test_snoozes_are_no_outage_and_hide_none():
+    with Broker() as broker, Site(broker, "shop") as shop:
+        def failing():
+            return [one for one in broker.api("attention")["items"] if one["kind"] == "failing"]
+
+        # With this type, a nack returns the message at once.
+        shop.declare("jobs", {"x-delayed-retry-min": 1000, "x-delayed-retry-type": "failed", "x-delivery-limit": 1000})
+        shop.fill("jobs", [b"m"] * 12)
+        assert not failing()
+        worker = shop.consumer("jobs", 1)
+        snooze = {"x-retry-delay": 1, "x-retry-free": True}
+
+        def has_snoozed_for_a_round():
+            worker.publish(1, "amq.retry", str(receive(worker, 1)[0].tag), b"", snooze, flush=True)
+            assert not failing()
+            return growth(broker, "queues/shop/jobs", "redeliver") > 20
+
+        until(has_snoozed_for_a_round, "the history has the redeliveries", pause_s=0.1)
+        [outage] = until(lambda: worker.nack(1, receive(worker, 1)[0].tag) or failing(), "the outage is listed",
+                         pause_s=0.1)
+        assert outage["text"].startswith("Deliveries keep coming back.")
+
+
 def test_a_large_broker_shows_its_week_before_its_first_sample():
     with Broker(None, "--memory-limit-bytes", str(1 << 30)) as broker, Site(broker, "shop") as shop:
         shop.fill("q", [b"m"] * 3)

@@ -23,9 +23,10 @@ namespace tarry::http {
 
 struct Context;
 
-/// HistoryBook keeps the figures that the API shows with `_details`.
+/// HistoryBook keeps the figures that the API shows with `_details`, and the snoozes, which explain
+/// redeliveries that are no failures.
 constexpr bool has_history(const FigureRow& row) {
-  return row.details || !row.message_stat.empty();
+  return row.details || !row.message_stat.empty() || row.figure == Figure::snoozed;
 }
 inline constexpr size_t kQueueValues = std::ranges::count_if(kFigureTable, has_history);
 /// The figures with a history of a queue, a vhost or all queues, in the order of the table.
