@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/queue/stream.h"

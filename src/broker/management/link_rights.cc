@@ -1,6 +1,7 @@
 #include "broker/management/link_rights.h"
 
 #include "broker/auth/access.h"
+#include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"
 

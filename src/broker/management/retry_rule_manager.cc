@@ -15,6 +15,7 @@
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/formats.h"
 #include "broker/wording.h"
+#include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/queue/setting_table.h"
 
