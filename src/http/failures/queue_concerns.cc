@@ -282,9 +282,10 @@ class QueueSurvey {
                             figure_age_ms(of[Figure::ready_since_ms], now_ms_) >= kBlockedMs;
     const uint64_t usual = 2 * of[Figure::unacked] + 2;
     const auto comes_back = [&] {
-      return of[Figure::redelivered] > usual && std::min(in_last_minute(queue, Figure::redelivered),
-                                                         in_last_minute(queue, Figure::delivered)) >
-                                                    usual + in_last_minute(queue, Figure::snoozed);
+      if (of[Figure::redelivered] <= usual) return false;
+      const uint64_t repeated = std::min(in_last_minute(queue, Figure::redelivered),
+                                         in_last_minute(queue, Figure::delivered));
+      return repeated > usual + in_last_minute(queue, Figure::snoozed);
     };
     return (is_blocked || comes_back()) && in_last_minute(queue, Figure::acked) == 0;
   }
