@@ -263,6 +263,7 @@ TEST_F(RocksErrors, AFailedExpendableWriteRaisesTheAlarmOnlyIfSomebodyWaitsOrThe
     end_pauses();
     EXPECT_TRUE(pausing());
     EXPECT_EQ(*alarm, "");
+    EXPECT_PRED_FORMAT2(IsSubstring, "Input/output error", stores_.checkpoint("/d/copy"));
     give_reason();
     end_pauses();
     EXPECT_NE(*alarm, "");
@@ -271,6 +272,7 @@ TEST_F(RocksErrors, AFailedExpendableWriteRaisesTheAlarmOnlyIfSomebodyWaitsOrThe
     EXPECT_EQ(*alarm, "");
   }
   EXPECT_EQ(keys(), "abcdez");
+  EXPECT_PRED_FORMAT2(testing::IsNotSubstring, "at the moment", stores_.checkpoint("/d/copy"));
 }
 
 TEST_F(RocksErrors, AHoleInWhatWasNeverSyncedEndsTheLog) {

@@ -120,6 +120,7 @@ class RocksDefinitions final : public DefinitionStore,
 
   std::mutex db_mutex_;          // guards what follows; it is taken before mutex_
   std::shared_ptr<RocksDb> db_;  // null before begin_writing() and after a failed write
+  std::string failure_;          // why the last write failed, or ""
   /// The definitions as the start found them, until it takes them or they are out of date.
   std::optional<DefinitionList> at_start_;
 };
@@ -300,6 +301,7 @@ std::string RocksDefinitions::open_if_closed(bool create) {
 
 void RocksDefinitions::log_outcome(const std::string& failure, bool is_awaited) {
   constexpr uint32_t kSayAgain = 20;  // attempts, which take about half a minute
+  failure_ = failure;
   // The alarm blocks publishers. A write that nobody waits for justifies that only on a full disk.
   if (failure.empty() ? failures_ > 0 : is_awaited || means_out_of_room(failure))
     options_.on_write_failure(failure);
@@ -323,6 +325,7 @@ std::string RocksDefinitions::fingerprint() {
 
 std::string RocksDefinitions::checkpoint(const std::string& directory) {
   std::lock_guard db_lock(db_mutex_);
+  if (!failure_.empty()) return "the definitions cannot be written at the moment: " + failure_;
   if (std::lock_guard lock(mutex_); !writable_ || !writing_.empty())
     return "the definitions cannot be written at the moment";
   if (std::string failure = open_if_closed(); !failure.empty()) return failure;
