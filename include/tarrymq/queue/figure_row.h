@@ -60,6 +60,8 @@ enum class Figure : uint8_t {
   retries_postponed,
   snoozed,
   overdue,
+  replaced,
+  cancelled,
   retry_lag,
   dead_lettered,
   dropped,

@@ -20,7 +20,16 @@ inline constexpr size_t kGroupsListedMax = 1000;
 
 /// Says where in a message a value is.
 struct KeySource {
-  enum class Kind : uint8_t { header, json, type, routing_key, correlation_id, user_id, queue };
+  enum class Kind : uint8_t {
+    header,
+    json,
+    type,
+    routing_key,
+    correlation_id,
+    user_id,
+    queue,
+    message_id
+  };
   Kind kind = Kind::queue;
   std::string header{};             // The name, if the source is a header.
   std::vector<std::string> path{};  // The names and indexes that lead to a field of a JSON body.
@@ -30,6 +39,8 @@ struct KeySource {
 using GroupBy = std::vector<KeySource>;
 
 enum class GroupOrder : uint8_t { none, keep, strict };
+/// Which of two messages with one id stays.
+enum class JobKeep : uint8_t { last, first };
 
 /// What an operator has set for one key. An unset value is that of the queue's other groups.
 struct GroupException {
@@ -55,6 +66,9 @@ struct FlowSettings {
   std::optional<KeySource> job_due_by{};  // It is a header.
   uint32_t job_deadline_ms = 0;           // 0 means that there is no deadline.
   bool retry_rejected = false;
+  std::optional<KeySource> job_id_by{};  // It is a header, the message id or the correlation id.
+  JobKeep job_keep = JobKeep::last;
+  uint32_t job_window_ms = 0;  // 0 means that there is no window.
   friend bool operator==(const FlowSettings&, const FlowSettings&) = default;
 };
 

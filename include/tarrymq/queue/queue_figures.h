@@ -189,6 +189,9 @@ class QueueFigures {
   std::atomic<bool> isolates_suspects{false}, retries_rejected{false};
   std::atomic<bool> limits_bytes{false};         // max-length-bytes is set.
   std::atomic<bool> retry_enabled{false};
+  std::atomic<bool> has_job_ids{false};
+  /// Many publishes wait in its memory until it has read its ids, so connections must pause.
+  std::atomic<bool> holds_up_publishers{false};
   std::atomic<bool> has_flow{false};             // It has flow settings or a pause.
   std::atomic<bool> may_hold_letters{false};     // It has had one since it was last empty.
   std::atomic<bool> gone{false};                 // The queue has been deleted.

@@ -66,6 +66,8 @@ class QueueHandle {
   virtual void publish(const PublishRequest& request) = 0;
   virtual void settle(Outcome outcome, std::span<const SettleRun> runs) = 0;
   virtual void settle_by_word(OwnWord word) = 0;
+  /// Only a queue whose figures have shown `has_job_ids` answers this.
+  virtual void cancel_job(CancelRequest /*request*/) {}
 
   virtual void consume(ConsumeRequest request, uint64_t token) = 0;
   /// With `last_deliveries`, the consumer still gets the ready messages that it has room for before

@@ -137,4 +137,15 @@ struct OwnWord {
   Requester from;
 };
 
+/// Withdraws the messages that have an id (job-spec 16).
+struct CancelRequest {
+  std::string id;  // It is not empty. An integer is given in its decimal form.
+  // As in PublishRequest. The confirm comes when the cancel is durable. It is a refusal if the
+  // queue is gone, has no ids any more, or cannot read them.
+  uint64_t publish_number = 0;
+  uint16_t channel = 0;
+  uint32_t channel_serial = 0;
+  Requester from{};
+};
+
 }  // namespace tarry

@@ -173,6 +173,7 @@ class MessageLog {
     /// Names the vhost and the queue, for log lines. It is called on the log's shard.
     std::function<std::string()> label = [] { return std::string("a queue"); };
     uint64_t queue_ttl_ms = UINT64_MAX;  // of the queue, for when waits end that recovery finds
+    uint32_t window_ms = 0;              // see JobLog::set_window()
     /// If given, segments with many parked records (StoreOptions::parked_listed_max) are told as
     /// batches, each of their records once to this while the log is opened.
     std::function<void(const RecoveredPark&)> in_batch;
@@ -353,6 +354,7 @@ class MessageLog {
 
  private:
   friend class FailureLog;
+  friend class JobLog;
   friend class StreamLog;
   MessageLog();
   std::unique_ptr<LogState> state_;

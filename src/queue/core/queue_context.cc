@@ -48,6 +48,7 @@ void QueueContext::set_settings(QueueSettings settings) {
                                     std::memory_order_relaxed);
   figures().retries_rejected.store(jobs && jobs->retry_rejected, std::memory_order_relaxed);
   figures().job_deadline_ms.store(jobs ? jobs->job_deadline_ms : 0, std::memory_order_relaxed);
+  figures().has_job_ids.store(jobs && jobs->job_id_by, std::memory_order_relaxed);
   figures().limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
   figures().consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
                                       std::memory_order_relaxed);
