@@ -21,11 +21,12 @@ else()
   include(cmake/dependencies.cmake)
 endif()
 include(cmake/modules.cmake)
+include(cmake/zones.cmake)
 
 # The modules, lowest first, but io comes after those that are optimised more (see tarrymq below).
 # What each may include is in tools/check_layers; src/README.md is the map.
 # Ninja compiles them in this order, so small ones at the end keep every core busy.
-tarry_module(runtime LINK tarry_version spdlog::spdlog Boost::headers Threads::Threads)
+tarry_module(runtime LINK tarry_version tarry_zones spdlog::spdlog Boost::headers Threads::Threads)
 tarry_module(amqp MODULES runtime)
 tarry_module(storage MODULES runtime LINK RocksDB::rocksdb-shared isal::isal)
 tarry_module(routing MODULES runtime amqp)
