@@ -9,19 +9,24 @@ AckRewrite::AckRewrite(FileSystem& files, const std::string& data_dir, const Seg
                        Replicator* replicator)
     : staged(std::make_unique<StagedAcks>(files, data_dir, segment.files, replicator)),
       old_end(segment.events_offset),
-      live_records(segment.count - segment.gone_count),
+      live_records(segment.records_with_events()),
       replicator_(replicator) {
   // The log does not name the records that were never written, or that a start has dropped.
   state_->count = segment.count;
   state_->gone = segment.gone;
   state_->gone_prefix = segment.gone_prefix;
+  if (segment.parked) in_batch_ = segment.parked->ordinals;
 }
 
 bool AckRewrite::write() {
   SegmentFiles& files = *staged->segment();
   old_log_.emplace(files.acks().snapshot());
   AckScan scan;
-  scan.on_event = [this](const AckEvent& event, uint64_t at) { replay_.apply(*state_, event, at); };
+  scan.on_event = [this](const AckEvent& event, uint64_t at) {
+    replay_.apply(*state_, event, at);
+    if (event.kind == AckKind::park && in_batch_.test(event.first))
+      replay_.last_park.set(event.first, at);
+  };
   scan.on_damage = [this](uint64_t, uint64_t) { found_damage = true; };
   scan.is_cancelled = [this] { return cancelled.load(); };
   if (scan.run(*old_log_, old_end, files.seed())) {
@@ -30,8 +35,8 @@ bool AckRewrite::write() {
       put_gone(events_, run);
       flush(StagedAcks::kPieceBytes);
     }
-    for (uint32_t i = state_->gone_prefix; i < state_->count && !error; ++i) {
-      if (!state_->is_gone(i)) put_record(i);
+    for (uint32_t i = 0; i < state_->count && !error; ++i) {
+      if (!state_->is_gone(i) || in_batch_.test(i)) put_record(i);
     }
     // The histories lie elsewhere in the old log, so a pass of their own needs fewer reads.
     for (uint32_t i = state_->gone_prefix; i < state_->count && !error; ++i) put_attempts(i);
@@ -91,7 +96,8 @@ void AckRewrite::put_record(uint32_t ordinal) {
   if (!text.empty())
     errors.set(ordinal, {staged->end() + events_.size() - text.size(), old_place.bytes});
   const uint32_t counter = state_->counters.get(ordinal);
-  if (counter > 0 || (park_at != 0 && !is_dying && !replay_.parked.test(ordinal)))
+  const bool has_returned = park_at != 0 && !is_dying && !replay_.parked.test(ordinal);
+  if (!state_->is_gone(ordinal) && (counter > 0 || has_returned))
     put_raise(events_, {ordinal, 1}, counter);
   flush(StagedAcks::kPieceBytes);
 }

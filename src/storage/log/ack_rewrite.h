@@ -50,6 +50,7 @@ class AckRewrite {
   Replicator* const replicator_;
   std::unique_ptr<Segment> state_ = std::make_unique<Segment>();
   AckReplay replay_;
+  Bitmap in_batch_;  // A ParkedReading will look for these records, even if they are gone.
   std::optional<StreamReader> old_log_;
   std::vector<std::byte> read_, events_;
 };

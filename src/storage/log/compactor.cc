@@ -5,6 +5,7 @@
 
 #include "storage/files/file_calls.h"
 #include "storage/log/ack_rewrite.h"
+#include "storage/log/parked.h"
 #include "storage/segment/compaction.h"
 #include "tarrymq/runtime/log.h"
 
@@ -15,8 +16,18 @@ constexpr ptrdiff_t kRewritesAtOnce = 4;   // for each log
 constexpr int64_t kRewritePauseMs = 5000;  // after a failure
 
 uint64_t needed_ack_bytes(const Segment& segment) {
-  return uint64_t{segment.count - segment.gone_count} * segment.ack_bytes_per_record +
+  return uint64_t{segment.records_with_events()} * segment.ack_bytes_per_record +
          segment.errors.text_bytes() + segment.attempts().text_bytes();
+}
+
+/// Reports whether MessageLog::read_parked() may still read the head of a record that is gone.
+bool batch_needs_gone_records(const Segment& segment) {
+  if (!segment.parked || !segment.parked->needs_heads) return false;
+  const Bitmap& batch = segment.parked->ordinals;
+  for (uint32_t i = 0; (i = batch.find(i, segment.count, true)) < segment.count; ++i) {
+    if (segment.is_gone(i)) return true;
+  }
+  return false;
 }
 
 /// Asks the barrier for the sync if it is needed, and reports whether that is over.
@@ -56,7 +67,8 @@ bool Compactor::worth_compacting(const Segment& segment, bool pressing) const {
          segment.end >= Compaction::kWorthBytes &&
          segment.gone_count > segment.compacted_gone + (pressing ? rest / 8 : usual) &&
          (pressing || reader_.delivered_in(segment) >= segment.count || log_.changes) &&
-         segment.files->records().single_part();
+         segment.files->records().single_part() && !log_.is_young(segment) &&
+         !batch_needs_gone_records(segment);
 }
 
 bool Compactor::may_compact(const Segment& segment) const {

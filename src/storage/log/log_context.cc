@@ -29,6 +29,17 @@ Segment* LogContext::find(uint32_t number) const {
   return it != segments.end() && (*it)->number == number ? it->get() : nullptr;
 }
 
+Segment* LogContext::first_stored_from(uint32_t number) const {
+  const auto it = std::ranges::lower_bound(segments, number, {}, &Segment::number);
+  Segment* kept = window ? window->first_from(number) : nullptr;
+  return it == segments.end() || (kept && kept->number < (*it)->number) ? kept : it->get();
+}
+
+void LogContext::set_window(uint32_t window_ms) {
+  if (!window && window_ms > 0 && options.durable) window = std::make_unique<LogWindow>(*this);
+  if (window) window->set_length(window_ms);
+}
+
 Position LogContext::end_position() const {
   if (segments.empty()) return {};
   return {segments.back()->number, segments.back()->count, 0};
@@ -41,14 +52,8 @@ LogBodies& LogContext::make_bodies() {
 
 uint64_t LogContext::disk_bytes() const {
   uint64_t bytes = bodies ? bodies->disk_bytes() : 0;
-  for (const auto& segment : segments) {
-    if (!segment->has_files) continue;
-    // Holes also cover records that were settled before they had to be written.
-    const uint64_t holes = segment->hole_bytes;
-    bytes +=
-        (holes > 0 ? segment->end - holes : segment->published_offset) + segment->events_offset;
-  }
-  return bytes;
+  for (const auto& segment : segments) bytes += segment->disk_bytes();
+  return bytes + (window ? window->disk_bytes() : 0);
 }
 
 uint64_t LogContext::held_bytes() const {
@@ -92,7 +97,7 @@ void LogContext::settle(const Run& run) {
   gone(*segment, {first, end - first});
   active = true;
   if (writes_events()) {
-    // What was not handed over yet is simply not written, unless it was moved here.
+    // What was not handed over yet is left to the hand-over, unless it was moved here.
     if (first < segment->handed_ordinal) {
       segment->put_gone_event({first, std::min(end, segment->handed_ordinal) - first});
       touch(*segment, true);

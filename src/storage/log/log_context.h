@@ -7,6 +7,7 @@
 
 #include "storage/log/log_bodies.h"
 #include "storage/log/log_readings.h"
+#include "storage/log/log_window.h"
 #include "storage/log/store_shard_impl.h"
 #include "tarrymq/runtime/lazy_container.h"
 
@@ -34,6 +35,10 @@ class LogContext {
 
   Segment* new_segment(uint32_t number, uint64_t incarnation, bool body_files);
   Segment* find(uint32_t number) const;
+  /// Returns the first segment with at least this number, even if only the window keeps it.
+  Segment* first_stored_from(uint32_t number) const;
+  void set_window(uint32_t window_ms);
+  bool is_young(const Segment& segment) const { return window && window->is_young(segment); }
   Position end_position() const;
   LogBodies& make_bodies();
   uint64_t disk_bytes() const;
@@ -67,6 +72,7 @@ class LogContext {
   LazyContainer<std::map<Origin, Position>> open_moves;
   LogReadings readings{*this};
   std::unique_ptr<LogBodies> bodies;  // null until the first large message
+  std::unique_ptr<LogWindow> window;  // null until it has had one
   std::vector<Run>* changes = nullptr;  // the owner's list, if it has asked for them
   LogListPlace listed_dirty, listed_spillable, listed_sweep, listed_lazy;
   bool urgent = false;  // what is unhanded goes at this turn's end

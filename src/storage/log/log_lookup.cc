@@ -55,8 +55,10 @@ Fetch LogReader::find_record(Segment& segment, const Position& position, uint32_
 
 /// Finds where a record starts when only its ordinal is known: walks from the nearest place known
 /// to be at or before it (a chunk in memory, an earlier look-up, the cursor, the segment's first
-/// record). One look-up after the other in ascending order costs one step each.
-Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
+/// record). One look-up after the other in ascending order costs one step each. `reached` gets the
+/// place where a complete walk has ended, which is behind the record if that is missing.
+Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset,
+                         LookUps::Place* reached) {
   uint32_t at_ordinal = segment.first_ordinal, at_offset = segment.first_offset;
   const auto start_from = [&](uint32_t from_ordinal, uint32_t from_offset) {
     if (from_ordinal <= ordinal && from_ordinal >= at_ordinal && from_offset >= kFileHeaderBytes) {
@@ -113,6 +115,7 @@ Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
       at_offset += at.head.length;
     }
   }
+  if (reached) *reached = {at_ordinal, at_offset};
   if (at_ordinal != ordinal) return Fetch::none;  // inside of what was never written
   segment.look_ups.get().keep(place, {at_ordinal, at_offset});
   offset = at_offset;

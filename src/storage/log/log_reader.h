@@ -76,6 +76,10 @@ class LogReader {
                 uint32_t& behind);
   ErrorTexts& texts() { return errors_; }
 
+  // -- For job ids (storage/job_log.cc)
+
+  Fetch next_remembered_in(Segment& segment, Position& from, Fetched& out);
+
   // -- What it has read
 
   void forget(Segment& segment) { windows_.forget(segment); }
@@ -106,7 +110,9 @@ class LogReader {
 
   Fetch find_record(Segment& segment, const Position& position, uint32_t& offset, LocatedRecord& at,
                     Use use = Use::elsewhere);
-  Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset);
+  Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset,
+                LookUps::Place* reached = nullptr);
+  Fetch pass_missing(Segment& segment, Position& from);
   Fetch pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset);
   void hide_from_cursor(Segment& segment, uint32_t ordinal, uint32_t body_bytes);
 

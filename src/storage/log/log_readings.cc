@@ -45,7 +45,8 @@ void LogReadings::send(const std::shared_ptr<LogReading>& reading) {
 void LogReadings::take_back(const std::shared_ptr<LogReading>& reading,
                             const std::string& failure) {
   reading->running_ = false;
-  Segment* segment = log_.find(reading->segment);
+  Segment* segment = log_.first_stored_from(reading->segment);
+  if (segment != nullptr && segment->number != reading->segment) segment = nullptr;
   if (segment != nullptr) adopt_ack_log(*segment, log_.shard);
   if (reading->outdated) segment = nullptr;
   reading->acks_replaced = segment != nullptr && reading->ack_replacements &&

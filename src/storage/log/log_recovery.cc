@@ -31,6 +31,7 @@ LogRecovery::LogRecovery(LogState& log, const MessageLog::Options& options)
       inventory_(log.store().inventory.of(options.directory)) {}
 
 FileError LogState::recover(const MessageLog::Options& given, std::string& why) {
+  set_window(given.window_ms);
   LogRecovery recovery(*this, given);
   const FileError error = recovery.run();
   if (!error) store().repair(std::move(recovery.repairs));
@@ -128,6 +129,7 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
     forget_in_journal(found.key);  // these events are about another segment with the same number
   }
   segment.keep_found_notes();
+  if (opening.summary.persistent > 0) segment.persistent_ms = opening.summary.last_published_ms;
   segment.found_ttl = opening.summary.may_have_ttl;
   segment.may_hold_letters = opening.summary.origins > 0 || opening.summary.refused_letters ||
                              (samples && sample_has_letter(opening));

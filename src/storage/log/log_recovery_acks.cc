@@ -199,9 +199,12 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   if (!opening.acks.read_buffered(event, place, segment.events_offset)) return;
   const AckPark park = load_park(event.data());
   const uint64_t queue_ttl_ms = options_.queue_ttl_ms;
-  RecoveredPark out =
-      park_of(park, {segment.number, ordinal, offset}, run, queue_ttl_ms,
-              [&](uint32_t at, std::span<std::byte> head) { return read_at(opening, at, head); });
+  bool needs_head = false;
+  RecoveredPark out = park_of(park, {segment.number, ordinal, offset}, run, queue_ttl_ms,
+                              [&](uint32_t at, std::span<std::byte> head) {
+                                needs_head = true;
+                                return read_at(opening, at, head);
+                              });
   // It was out, so it may be in an interrupted move, which gets its counter from the log.
   if (segment.notes.shown.test(ordinal)) segment.counters.set({ordinal, 1}, out.counter);
   segment.held.set(ordinal);
@@ -215,6 +218,7 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   if (!segment.parked) segment.parked = std::make_unique<ParkedKept>();
   ParkedKept& kept = *segment.parked;
   kept.ordinals.set(ordinal);
+  kept.needs_heads |= needs_head;
   kept.last_due_ms = std::max(kept.last_due_ms, out.due_ms);
   ParkedBatch& batch = opening.batch;
   const uint64_t ends_ms = out.ends_ms(queue_ttl_ms);

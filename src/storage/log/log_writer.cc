@@ -72,7 +72,9 @@ uint32_t LogWriter::next_segment_bytes() const {
   const SteadyTime now = log_.shard.shard().steady_now();
   const bool backlog =
       log_.segments.size() > kSegmentsWithoutBacklogMax || log_.segments.back()->gone_count == 0;
-  if (backlog || now < segment_opened_.plus_ms(kShortLifeMs))
+  const bool young = log_.is_young(*log_.segments.back());
+  if (backlog ||
+      now < segment_opened_.plus_ms(young ? log_.window->segment_life_ms() : kShortLifeMs))
     return std::min(segment_bytes_ * kStep, sizes.segment_bytes_max);
   if (now < segment_opened_.plus_ms(kLongLifeMs)) return segment_bytes_;
   return std::max(segment_bytes_ / kStep, sizes.segment_bytes_min);
@@ -82,6 +84,19 @@ void LogWriter::seal_last() {
   if (log_.segments.empty() || std::exchange(log_.segments.back()->sealed, true)) return;
   log_.touch(*log_.segments.back(), false);
   log_.list_sweep();
+}
+
+void LogWriter::seal_by_age() {
+  if (log_.segments.empty()) return;
+  const Segment& last = *log_.segments.back();
+  // Records that stay for long must not each get a segment.
+  const bool frees_space = last.all_gone() || (last.gone_count > last.count / 8 &&
+                                               last.end >= log_.store().options.segment_bytes_min);
+  if (last.sealed || !frees_space || !log_.is_young(last) ||
+      log_.shard.shard().steady_now() < segment_opened_.plus_ms(log_.window->segment_life_ms()))
+    return;
+  seal_last();
+  log_.list_dirty(false);
 }
 
 /// The segment that takes the next record; closes the last one if it is full.
@@ -167,6 +182,7 @@ Result<Position> LogWriter::append(const RecordParts& parts) {
   if (!segment->dirty) log_.touch(*segment, false);
   if (log_.options.durable) {
     log_.urgent |= unhanded_bytes_ >= kUnhandedBytesMax;
+    if (parts.persistent) segment->persistent_ms = last_published_ms_;
     if (parts.persistent || log_.urgent) {
       log_.list_dirty(parts.persistent);
     } else {
@@ -186,6 +202,9 @@ void LogWriter::hand_over_records(Segment& segment, Submission& submission) {
     uint32_t first = segment.handed_ordinal, count = chunk.end_ordinal - first;
     std::vector<OrdinalRun> dead =
         segment.gone_runs(first, chunk.end_ordinal, segment.unhanded_origins.view());
+    if (chunk.data && log_.is_young(segment)) {
+      for (const OrdinalRun& run : std::exchange(dead, {})) segment.put_gone_event(run);
+    }
     if (!chunk.data || (dead.size() == 1 && dead[0].count == count)) {
       note_dead(segment, chunk);
       log_.list_sweep();
@@ -220,8 +239,8 @@ bool LogWriter::hand_over_segment(Segment& segment, Submission& submission) {
   segment.last_note_end = 0;
   hand_over_records(segment, submission);
   if (segment.done_with()) {
-    log_.list_sweep();  // its files go; there is nothing to add to them
-    return false;
+    log_.list_sweep();
+    if (!stays_on_disk(segment)) return false;  // its files go; there is nothing to add to them
   }
   if (!segment.has_files) {
     segment.take_events();  // about records that were never written
@@ -305,10 +324,24 @@ bool LogWriter::note_dead(Segment& segment, Chunk& chunk) {
   return true;
 }
 
+bool LogWriter::stays_on_disk(const Segment& segment) const {
+  return log_.is_young(segment) && (segment.has_files || segment.handed_ordinal < segment.count);
+}
+
+/// Asks for what is missing. Another sweep follows when that is done.
+bool LogWriter::is_all_written(Segment& segment) {
+  if (!segment.seal_handed || !segment.events.empty()) {
+    log_.touch(segment, true);
+    return false;
+  }
+  return !segment.compaction && !segment.rewrite &&
+         std::ranges::none_of(segment.chunks, [](const Chunk* c) { return c->barrier_refs > 0; });
+}
+
 /// Frees what is no longer needed in memory; returns true if the whole segment is done with.
 /// `kept`: bytes that are kept for the cursor in the segments before it, and with this one.
 bool LogWriter::sweep_segment(Segment& segment, uint64_t& kept) {
-  if (segment.done_with()) return true;
+  if (segment.done_with() && (!stays_on_disk(segment) || is_all_written(segment))) return true;
   uint32_t delivered = reader_.delivered_in(segment);
   bool open = &segment == log_.segments.back().get() && !segment.sealed;
   for (size_t i = 0; i < segment.chunks.size();) {
@@ -330,8 +363,8 @@ bool LogWriter::sweep_segment(Segment& segment, uint64_t& kept) {
         free_chunk(segment, i);
         continue;
       }
-    } else if (!tail && chunk.barrier_refs == 0 && behind && segment.unhanded_origins.empty() &&
-               chunk_dead(segment, chunk)) {
+    } else if (!tail && chunk.barrier_refs == 0 && chunk_dead(segment, chunk) &&
+               segment.unhanded_origins.empty() && !log_.is_young(segment)) {
       reader_.leave_chunk(chunk);
       // The barrier is told of the range when what follows is written.
       log_.shard.free_chunk_data(chunk);
@@ -385,7 +418,7 @@ void LogWriter::sweep() {
     }
     reader_.leave_segment(i);
     if (segment.handed_offset < segment.end) unhanded_bytes_ -= segment.end - segment.handed_offset;
-    log_.shard.remove_files(segment);
+    stays_on_disk(segment) ? log_.window->keep(segment) : log_.shard.remove_files(segment);
     while (!segment.chunks.empty()) free_chunk(segment, segment.chunks.size() - 1);
     std::erase(log_.dirty_segments, &segment);
     log_.segments.erase(log_.segments.begin() + static_cast<ptrdiff_t>(i));
@@ -400,7 +433,8 @@ bool LogWriter::rest() {
   if (log_.segments.empty()) return false;
   Segment& last = *log_.segments.back();
   // An empty queue at rest keeps neither file nor memory.
-  if (!last.sealed && last.count > 0 && last.all_gone() && last.open_moves == 0) {
+  if (!last.sealed && last.count > 0 && last.all_gone() && last.open_moves == 0 && !last.parked &&
+      !log_.is_young(last)) {
     last.sealed = true;
     segment_bytes_ = log_.store().options.segment_bytes_min;
   }

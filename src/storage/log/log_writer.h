@@ -24,6 +24,8 @@ class LogWriter {
   Result<Position> append(const RecordParts& parts);
   /// Makes the next record begin a segment.
   void seal_last();
+  /// Does so if new records would make the window keep settled ones for much too long.
+  void seal_by_age();
   /// Adds what is not handed over yet. Returns true if it owes durability.
   bool hand_over(Submission& submission);
   void sweep();
@@ -43,6 +45,8 @@ class LogWriter {
   void hand_over_records(Segment& segment, Submission& submission);
   void put_mark(Segment& segment);
   bool note_dead(Segment& segment, Chunk& chunk);
+  bool stays_on_disk(const Segment& segment) const;
+  bool is_all_written(Segment& segment);
   bool sweep_segment(Segment& segment, uint64_t& kept);
   uint64_t keep_newest_chunks();
   void free_chunk(Segment& segment, size_t index);

@@ -20,6 +20,10 @@ bool LogState::lazy_tick() {
   compactor.tick(idle);
   bool more = !idle || (bodies && bodies->releasing());
   more |= writer.release_removals();
+  if (window) {
+    more |= window->tick();
+    writer.seal_by_age();
+  }
   for (auto& segment : segments) {
     const uint32_t delivered = reader.delivered_in(*segment);
     if (writes_events() && segment->has_files && segment->marked < delivered &&
@@ -121,7 +125,9 @@ const std::vector<RecoveredOrigin>& MessageLog::recovered_origins() const {
 }
 void MessageLog::forget_recovered() { state_->recovered.clear(); }
 uint64_t MessageLog::damaged_count() const { return state_->damaged; }
-uint64_t MessageLog::segment_count() const { return state_->segments.size(); }
+uint64_t MessageLog::segment_count() const {
+  return state_->segments.size() + (state_->window ? state_->window->segment_count() : 0);
+}
 uint64_t MessageLog::disk_bytes() const { return state_->disk_bytes(); }
 
 uint64_t MessageLog::memory_bytes() const {
@@ -129,11 +135,13 @@ uint64_t MessageLog::memory_bytes() const {
   uint64_t bytes =
       sizeof log + log.reader.memory_bytes() + (log.bodies ? log.bodies->memory_bytes() : 0);
   for (const auto& segment : log.segments) bytes += segment->memory_bytes();
+  if (log.window) bytes += log.window->segment_count() * sizeof(Segment);
   return bytes;
 }
 
 void MessageLog::destroy() {
   LogState& log = *state_;
+  if (log.window) log.window->remove_all();
   log.writer.destroy();
   if (log.bodies) log.bodies->release_all();
   log.reader.skip_all();

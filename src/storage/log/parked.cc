@@ -67,6 +67,7 @@ class ParkedReading final : public LogReading {
       if (read_.left == 0) {
         current->parked.reset();
         if (current->all_gone()) log.list_sweep();
+        log.list_lazy();
       }
     }
     if (unreadable_ > 0) {
@@ -208,6 +209,8 @@ bool MessageLog::keep_parked(uint32_t number, std::span<const uint32_t> ordinals
   Segment* segment = state_->find(number);
   if (!segment || !state_->writes_events()) return false;
   if (segment->parked && !segment->parked->live) return false;
+  // The event of a record that is gone may not have been written, or not have survived a rewrite.
+  if (std::ranges::any_of(ordinals, [&](uint32_t i) { return segment->is_gone(i); })) return false;
   if (!segment->parked) {
     segment->parked = std::make_unique<ParkedKept>();
     segment->parked->live = true;

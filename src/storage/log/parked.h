@@ -24,6 +24,7 @@ struct ParkedKept {
   std::shared_ptr<const std::vector<std::byte>> index;
   uint64_t queue_ttl_ms = UINT64_MAX;
   uint64_t last_due_ms = 0;
+  bool needs_heads = false;  // Some event does not say when its record expires.
   bool live = false;   // kept while running: the ends are those at the time of a read
   Bitmap ordinals;     // still to be read
   uint32_t count = 0;  // of these

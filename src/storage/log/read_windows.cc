@@ -149,9 +149,11 @@ Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t o
       if (known && head.kind == RecordKind::record && head.length > kCopiedOutBytesMin &&
           head.body_bytes() > log_.store().options.record_memory_bytes) [[unlikely]] {
         out = {p, head, true};
-        // Callers only step over a record that is gone, and they verify the one behind it.
-        if (segment.is_gone(ordinal)) return Fetch::ok;
-        return log_.make_bodies().copy_out(segment, offset, head, out.bytes);
+        if (!segment.is_gone(ordinal))
+          return log_.make_bodies().copy_out(segment, offset, head, out.bytes);
+        // Callers need at most the header of a record that is gone, and verify the one behind it.
+        head.length -= head.body_bytes();
+        if (there >= head.length) return Fetch::ok;
       }
       if (there >= head.length) {
         if (!known) [[unlikely]] {

@@ -129,6 +129,10 @@ void Segment::mark_found_delivered(uint32_t ordinal) {
   found_undelivered.reset(ordinal);
 }
 
+uint32_t Segment::records_with_events() const {
+  return std::max(count - gone_count, parked ? parked->count : 0);
+}
+
 size_t Segment::memory_bytes() const {
   size_t bytes = sizeof *this + gone.memory_bytes() + held.memory_bytes() +
                  not_fresh.memory_bytes() + counters.memory_bytes() + events.capacity() +

@@ -47,6 +47,7 @@ struct Segment {
   uint32_t number = 0;
   uint32_t target_bytes = 0;
   std::shared_ptr<SegmentFiles> files;
+  uint64_t persistent_ms = 0;  // No persistent record was published later. 0: no window keeps it.
 
   // Appended so far; handed over to the barrier; on disk. What is below published_offset never
   // changes, so that a window that was read from there may be kept.
@@ -126,7 +127,7 @@ struct Segment {
   /// Call this when recovery has replayed the ack log.
   void keep_found_notes();
   bool all_gone() const { return gone_count == count; }
-  /// Its files may go: nobody asks for anything in it any more.
+  /// Its files may go unless a window keeps them: nobody asks for anything in it any more.
   bool done_with() const {
     return sealed && all_gone() && open_moves == 0 && !parked && !removal_deferred;
   }
@@ -154,6 +155,12 @@ struct Segment {
   std::vector<std::byte> take_events() { return std::exchange(next_event(), {}); }
   Chunk* find_chunk(uint32_t offset) const;
   size_t memory_bytes() const;
+  uint64_t disk_bytes() const {
+    // Holes also cover records that were settled before they had to be written.
+    return has_files ? (hole_bytes > 0 ? end - hole_bytes : published_offset) + events_offset : 0;
+  }
+  /// Returns about how many records need their events.
+  uint32_t records_with_events() const;
 };
 
 }  // namespace tarry
