@@ -14,6 +14,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   using RoutedHandle::RoutedHandle;
 
   void settle_by_word(OwnWord word) override { tell<&AwakeQueue::settle_by_word>(std::move(word)); }
+  void cancel_job(CancelRequest request) override {
+    tell<&AwakeQueue::cancel_job>(std::move(request));
+  }
   void consume(ConsumeRequest request, uint64_t token) override {
     tell<&AwakeQueue::consume>(std::move(request), token);
   }

@@ -59,13 +59,15 @@ AwakeQueue::AwakeQueue(QueueShard& home, TurnHook& turn, QueueId id,
   auto_deletion_.set_last_use(sleeping.last_use);
   if (sleeping.waits_for_definition) answers_.wait_for_definition();
   make_flow();
+  configure_ids();
 }
 
 bool AwakeQueue::other_parts_idle() const {
   return answers_.idle() && queue_.idle() && lanes_.idle() && work_.idle() && !flow_ &&
          dead_letters_.idle() && expiry_.idle() && jobs_.idle() && waiting_.idle() &&
          retries_.idle() && settlement_.idle() && auto_deletion_.idle() && gets_.empty() &&
-         intake_.idle() && late_commands_.empty() && !need_waiter_ && figures_.ages.idle();
+         intake_.idle() && late_commands_.empty() && !need_waiter_ && figures_.ages.idle() &&
+         (!ids_ || ids_->idle());
 }
 
 SleepingQueue AwakeQueue::fall_asleep(std::function<void()> ask_for_turn) {
@@ -101,14 +103,22 @@ void AwakeQueue::start() {
 bool AwakeQueue::hand_over_all() {
   dead_letters_.log_all_deaths();
   for (Lane* lane : lanes_.all()) lane->log->hand_over_all();
-  return !retries_.has_undecided();
+  return !retries_.has_undecided() && (!ids_ || ids_->all_stored());
 }
 
 void AwakeQueue::close() {
   queue_.mark_gone();
   jobs_.close();
   close_parts();
+  if (ids_) ids_->close();
   lanes_.release();
+}
+
+void AwakeQueue::cancel_job(const CancelRequest& request) {
+  queue_.schedule();
+  if (!ids_ || queue_.gone()) return answers_.confirm(request, Answers::Verdict::refused);
+  queue_.refresh_time();
+  ids_->cancel(request);
 }
 
 void AwakeQueue::consume(ConsumeRequest request, uint64_t token) {
@@ -139,6 +149,7 @@ void AwakeQueue::stat(bool is_use, Requester from, uint64_t token) {
 
 void AwakeQueue::purge(Requester from, uint64_t token,
                        const std::function<void(uint64_t)>& report) {
+  if (holds_commands()) return ids_->hold([=, this] { purge(from, token, report); });
   const uint64_t purged = message_count();
   if (report && !queue_.gone()) report(purged);
   lanes_.purge();
@@ -151,6 +162,7 @@ void AwakeQueue::purge(Requester from, uint64_t token,
 }
 
 void AwakeQueue::sync(Requester from, uint64_t token) {
+  if (holds_commands()) return ids_->hold([=, this] { sync(from, token); });
   retries_.reply_when_durable({from, token});
   queue_.schedule();
 }
@@ -168,14 +180,16 @@ void AwakeQueue::apply(QueueSettings settings) {
   const bool counted_before = queue_.counts_deliveries();
   const uint64_t ttl_before_ms = queue_.ttl_ms();
   const bool refused_before = refuses_when_full(queue_.settings());
-  const bool grouped_before = queue_.has_groups();
+  const bool logged_deaths = queue_.has_groups() || ids_;
   queue_.set_settings(std::move(settings));
   make_flow();
   if (flow_) {
     queue_.refresh_time();
     flow_->configure();
   }
-  if (queue_.has_groups() && !grouped_before) dead_letters_.log_all_deaths();
+  configure_ids();
+  if (ids_) queue_.schedule();
+  if ((queue_.has_groups() || ids_) && !logged_deaths) dead_letters_.log_all_deaths();
   if (queue_.counts_deliveries() && !counted_before) settlement_.begin_counting();
   if (!needs_turn) return;
   if (refuses_when_full(queue_.settings()) && !refused_before) waiting_.note_all_admitted();
@@ -190,6 +204,11 @@ void AwakeQueue::apply(QueueSettings settings) {
 void AwakeQueue::make_flow() {
   if (!queue_.settings().flow) return flow_.reset();
   if (!flow_) flow_ = std::make_unique<Flow>(queue_, lanes_, work_, consumers_);
+}
+
+void AwakeQueue::configure_ids() {
+  if (ids_) return ids_->known().configure();
+  if (queue_.has_ids()) ids_ = std::make_unique<JobIds>(parts(), answers_);
 }
 
 QueueLook AwakeQueue::look() {
@@ -224,6 +243,7 @@ void AwakeQueue::act_on_waiting(WaitingOrder order, std::function<void(WaitingOu
 void AwakeQueue::park_given(std::span<const GivenMessage> messages,
                             std::function<void(WaitingOutcome)> done) {
   if (queue_.gone()) return done(gone_answer<WaitingOutcome>(queue_));
+  if (ids_) ids_->known().expect_unread();
   park_given_messages(parts(), messages, std::move(done));
 }
 

@@ -9,6 +9,7 @@
 #include "queue/consumers/deliveries.h"
 #include "queue/consumers/gets.h"
 #include "queue/figure_publisher.h"
+#include "queue/ids/job_ids.h"
 #include "queue/intake.h"
 #include "queue/queue_parts.h"
 #include "queue/stream/queue_need.h"
@@ -52,7 +53,7 @@ class AwakeQueue {
   /// Starts x-expires and asks for the first turn.
   void start();
   /// Gives the store everything that is still in memory, for a clean stop. Returns false if
-  /// rejections still wait for a read, so that it has to be called again.
+  /// something still waits for the disk, so that it has to be called again.
   bool hand_over_all();
   /// Releases logs, indexes and timers without answering, because the shard is closing.
   void close();
@@ -75,6 +76,7 @@ class AwakeQueue {
     settlement_.settle(outcome, runs);
   }
   void settle_by_word(OwnWord word) { settlement_.settle(std::move(word)); }
+  void cancel_job(const CancelRequest& request);
   void consume(ConsumeRequest request, uint64_t token);
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
   void get(bool no_ack, Requester from, uint64_t token, bool peek);
@@ -136,9 +138,12 @@ class AwakeQueue {
   QueueShard& home() { return queue_.home; }
   bool other_parts_idle() const;
   void make_flow();
+  void configure_ids();
+  bool holds_commands() const { return ids_ && ids_->holds_commands(); }
 
   // The turn (queue_turn.cc)
   void deliver_and_trim();
+  void end_turn_of_ids();
   void report_need();
   void run_late_commands();
   void run_remove(const LateCommand& command);
@@ -172,6 +177,7 @@ class AwakeQueue {
   Intake intake_{queue_, lanes_, work_, answers_, dead_letters_, expiry_, waiting_, consumers_};
   FigurePublisher figures_;
   std::unique_ptr<Flow> flow_;  // It uses only the parts down to consumers_.
+  std::unique_ptr<JobIds> ids_;
 
   Fifo<LateCommand> late_commands_;
   LazyTimer turn_timer_;

@@ -1,6 +1,7 @@
 #include "queue/intake.h"
 
 #include "queue/flow/flow.h"
+#include "queue/ids/job_ids.h"
 #include "queue/ready/length_limits.h"
 #include "tarrymq/amqp/properties.h"
 
@@ -56,6 +57,8 @@ void Intake::publish(const PublishRequest& request) {
     return;
   if (queue.ending()) [[unlikely]]
     return answers_.confirm(request, Answers::Verdict::refused);
+  if (queue.ids && !passes_ids(request)) [[unlikely]]
+    return;
   const Room room = refuses_when_full(queue.settings()) || comes_from_trash(request)
                         ? check_room(request)
                         : Room::enough;
@@ -110,11 +113,25 @@ void Intake::publish(const PublishRequest& request) {
     if (const uint64_t due_ms = due_time_of(queue, request.header); due_ms > queue.now_ms())
       waiting_.plan_appended(*lane, *position, parts, due_ms);
   }
+  if (queue.ids && room == Room::enough && !queue.ids->note_stored(*lane, *position, parts))
+      [[unlikely]]
+    return answers_.confirm(request, Answers::Verdict::no_room);
   accept(request);
   if (room == Room::to_die) [[unlikely]] {
     (void)lane->log->take_fresh(*position, static_cast<uint32_t>(request.body.size()));
     dead_letters_.kill_and_log(*lane, *position, DeathReason::maxlen, 0);
   }
+}
+
+/// Returns false if the publish has been answered, or waits until the queue knows its ids.
+[[gnu::noinline]] bool Intake::passes_ids(const PublishRequest& request) {
+  const JobIds::Check check = queue_.ids->check(request, has_been_in_a_queue(request));
+  if (check == JobIds::Check::wait) {
+    queue_.ids->hold(
+        [this, copy = std::make_shared<OwnedPublish>(request)] { publish(copy->request); },
+        request.header.size() + request.body.size());
+  }
+  return check == JobIds::Check::store;
 }
 
 /// Applies the overflow settings reject-publish and reject-publish-dlx (retry-spec 25).

@@ -28,6 +28,7 @@ class Intake {
     to_die,  // it is stored only to be dead-lettered at once
   };
 
+  bool passes_ids(const PublishRequest& request);
   Room check_room(const PublishRequest& request);
   void accept(const PublishRequest& request) {
     answers_.confirm(request, Answers::Verdict::accepted, answers_.when_stored(request.persistent));

@@ -48,7 +48,8 @@ bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,
   const auto logged = parts.dead_letters.claim_recovered(origin.lane, position);
   if (!logged && !lane->log->take_fresh(position, origin.body_bytes)) {
     lane->log->take_back(position);
-    remove_from_waiting(parts, origin.lane, position);
+    parts.waiting.mark_moving(origin.lane, position);
+    tidy_waiting(parts);
   }
   // A message of a delayed exchange also has no hops, but it may have several targets.
   if ((origin.sole && !parts.queue.serves_delayed_exchange()) ||

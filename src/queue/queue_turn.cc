@@ -22,6 +22,8 @@ void AwakeQueue::run_turn() {
   if (queue_.serves_delayed_exchange()) park_delayed_messages(queue_, lanes_, waiting_);
   retries_.begin_turn();
   settlement_.begin_turn();
+  if (ids_) [[unlikely]]
+    ids_->begin_turn();
 
   // 2. Serve clients. A consume-ok has to precede the first delivery. A client that has cancelled
   // the last consumer of an auto-delete queue expects the queue to be gone with the cancel-ok.
@@ -46,6 +48,8 @@ void AwakeQueue::run_turn() {
 
   // 5. Confirm, and prepare the next turn.
   if (!queue_.identity.durable) answers_.hold_replies_for_sources(lanes_);
+  if (ids_) [[unlikely]]
+    end_turn_of_ids();
   answers_.ask_barrier();
   answers_.send_confirms();
   work_.end_turn();
@@ -75,7 +79,13 @@ void AwakeQueue::deliver_and_trim() {
     drop_overflow(queue_, lanes_, work_, dead_letters_);
 }
 
+void AwakeQueue::end_turn_of_ids() {
+  ids_->end_turn(message_count() + settlement_.unacked() + jobs_.move_count());
+  if (!queue_.has_ids() && ids_->idle()) ids_.reset();
+}
+
 void AwakeQueue::report_need() {
+  if (holds_commands()) return;  // The queue has more than it counts.
   const auto need = queue_.gone() ? QueueNeed{} : need_of(parts(), need_waiter_->bytes);
   if (!need) return;
   queue_.figures().set(Figure::feed_stalled_ms, 0);
@@ -116,7 +126,8 @@ void AwakeQueue::run_remove(const LateCommand& command) {
   QueueReply reply;
   if (command.if_unused && consumers_.count() > 0) {
     reply.error = PeerError::precondition_failed(queue_.label(" in use"));
-  } else if (command.if_empty && (message_count() > 0 || would_lose_letters())) {
+  } else if (command.if_empty &&
+             (message_count() > 0 || holds_commands() || would_lose_letters())) {
     reply.error = PeerError::precondition_failed(queue_.label(" not empty"));
   } else {
     reply.message_count = message_count();
@@ -149,11 +160,13 @@ void AwakeQueue::begin_ending() {
 
 /// Replaces the usual turn while the queue is ending.
 void AwakeQueue::continue_ending() {
+  if (ids_) ids_->begin_turn();
   retries_.begin_turn();
   if (Companion* companion = waiting_.companion()) companion->pause();
   if (!dead_letters_.holds_refused_letters()) dead_letters_.try_held();
   dead_letters_.send_letters();
   if (has_unfinished_moves()) {
+    if (ids_) end_turn_of_ids();
     answers_.ask_barrier();
     answers_.send_confirms();
     return queue_.watch_disk();
@@ -176,6 +189,10 @@ void AwakeQueue::end() {
   release_lanes();
   if (DeadLetterSink* broker = queue_.letter_sink()) broker->queue_removed(queue_.handle());
   answers_.reply_after_removal(succeeded, std::nullopt);
+  if (ids_) {
+    ids_->begin_turn();  // This refuses the commands that it holds.
+    ids_->close();
+  }
   refuse_commands();
 }
 

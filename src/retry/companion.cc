@@ -112,6 +112,18 @@ size_t Companion::drain(uint64_t now_ms, std::span<DueEntry> out) {
   return count;
 }
 
+void Companion::mark_stale(const DueEntry& like) {
+  stale_ = {stale_.count + 1, stale_.body_bytes + like.body_bytes, stale_.halted + is_halted(like),
+            stale_.planned + like.planned};
+}
+
+/// The entry's size may be an estimate, and its message may have been damaged instead.
+void Companion::forget_stale(const DueEntry& entry) {
+  stale_ = {less(stale_.count, 1), less(stale_.body_bytes, entry.body_bytes),
+            less(stale_.halted, is_halted(entry)), less(stale_.planned, entry.planned)};
+  if (stale_.count == 0) stale_ = {};
+}
+
 void Companion::pause() { paused_ = true; }
 
 void Companion::resume() {
@@ -124,7 +136,7 @@ uint64_t Companion::gated_next_ms() const { return std::min(asked_due_min_, unas
 std::optional<uint64_t> Companion::next_due_ms() const {
   const uint64_t next_ms = std::min(index_->next_due_ms().value_or(UINT64_MAX),
                                     gated_.empty() ? UINT64_MAX : gated_next_ms());
-  return next_ms < kHaltedMs && halted_ != count() ? std::optional(next_ms) : std::nullopt;
+  return next_ms < kHaltedMs && halted() != count() ? std::optional(next_ms) : std::nullopt;
 }
 
 std::optional<uint64_t> Companion::last_due_ms() const {
@@ -140,6 +152,7 @@ void Companion::clear() {
   gated_.clear();
   asked_due_min_ = unasked_due_min_ = UINT64_MAX;
   body_bytes_ = halted_ = planned_ = 0;
+  stale_ = {};
   waits_for_page_ = false;
   timer_.cancel();
   armed_ms_ = UINT64_MAX;

@@ -87,8 +87,9 @@ bool ScratchPages::write(Id id) {
   if (!error) error = write_at(*file_, {page.data.get(), kPageBytes}, uint64_t{id} * kPageBytes);
   if (error) {
     no_writes_until_ns_ = shard_.steady_now().plus_ms(kScratchPauseMs).ns;
-    log_for("storage")->warn("cannot write the index of groups below {}, so sorting waits: {}",
-                             store_.options().data_dir, error.message());
+    log_for("storage")->warn(
+        "cannot write the index of groups and job ids below {}, so it cannot grow: {}",
+        store_.options().data_dir, error.message());
     return false;
   }
   page.checksum = checksum_of_page(page.data.get());

@@ -72,11 +72,17 @@ class Companion {
   void pause();
   void resume();
 
-  /// Waiting messages, and the sum of their bodies. Stale entries count until they are drained.
-  uint64_t count() const { return index_->size() + gated_.size(); }
-  uint64_t body_bytes() const { return body_bytes_; }
-  uint64_t halted() const { return halted_; }
-  uint64_t planned() const { return planned_; }
+  /// The message of an entry like this one has been withdrawn. The entry stays, but does not count.
+  void mark_stale(const DueEntry& like);
+  /// Call this for a drained or erased entry whose message is no longer there.
+  void forget_stale(const DueEntry& entry);
+  uint64_t stale() const { return stale_.count; }
+
+  /// Waiting messages, and the sum of their bodies.
+  uint64_t count() const { return less(index_->size() + gated_.size(), stale_.count); }
+  uint64_t body_bytes() const { return less(body_bytes_, stale_.body_bytes); }
+  uint64_t halted() const { return less(halted_, stale_.halted); }
+  uint64_t planned() const { return less(planned_, stale_.planned); }
   /// Broker time in ms; none if nothing waits. Halted messages do not count, except that their
   /// expiry may show while a retry waits beside them.
   std::optional<uint64_t> next_due_ms() const;
@@ -109,6 +115,11 @@ class Companion {
     Ticket ticket;
   };
 
+  struct Stale {
+    uint64_t count = 0, body_bytes = 0, halted = 0, planned = 0;
+  };
+
+  static uint64_t less(uint64_t a, uint64_t b) { return a > b ? a - b : 0; }
   void arm();
   void arm_at(uint64_t due_ms);
   void wake();
@@ -137,6 +148,7 @@ class Companion {
   uint64_t gated_due_max_ = 0;  // at or above
   uint64_t body_bytes_ = 0;
   uint64_t halted_ = 0, planned_ = 0;
+  Stale stale_;
   bool waits_for_page_ = false;  // the index reads from disk and will wake us
   bool paused_ = false;
   bool waking_ = false;             // within on_due_

@@ -55,8 +55,8 @@ void count_word(QueueCounters& counts, const OwnWord& word) {
 void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   if (queue_.gone()) return;
   queue_.refresh_time();
-  if (queue_.flow) [[unlikely]] {
-    for (const SettleRun& run : runs) settle_with_flow(outcome, run);
+  if (queue_.flow || queue_.ids) [[unlikely]] {
+    for (const SettleRun& run : runs) settle_each(outcome, run);
   } else {
     const Return how{.delayed = retries_.delays(outcome)};
     for (const SettleRun& run : runs) settle_run(outcome, run, how);
@@ -146,7 +146,7 @@ void Settlement::store_attempts() {
 }
 
 /// Splits the run where the fate of its messages changes.
-void Settlement::settle_with_flow(Outcome outcome, const SettleRun& settled) {
+void Settlement::settle_each(Outcome outcome, const SettleRun& settled) {
   const bool undone = outcome == Outcome::not_delivered || outcome == Outcome::put_back;
   // Clients hand back what they have prefetched after they have cancelled (flow-spec 26).
   const bool orderly = outcome == Outcome::stopped ||
@@ -161,21 +161,44 @@ void Settlement::settle_with_flow(Outcome outcome, const SettleRun& settled) {
                       .by_consumer = !lost && !undone,
                       .orderly = orderly,
                       .at_limit = has_reached_limit(settled)};
+  const Lane& lane = lanes_.at(settled.lane);
+  const auto fate_of = [&](const Position& position) -> Return {
+    if (lane.is_withdrawn(position)) return {.withdrawn = true};
+    if (!queue_.flow) return {.delayed = ending.failure};
+    return queue_.flow->note_settled(settled.lane, position, settled.consumer, ending);
+  };
+  const auto settle_part = [&](const SettleRun& part, Return fate) {
+    fate.withdrawn ? end_withdrawn(outcome, part) : settle_run(outcome, part, fate);
+  };
   SettleRun rest = settled;
   Return how;
   for (uint32_t i = 0, same = 0; i < settled.run.count; ++i, ++same) {
     const Position position = nth_of(settled.run, i);
-    const Return before = std::exchange(
-        how, queue_.flow->note_settled(settled.lane, position, settled.consumer, ending));
+    const Return before = std::exchange(how, fate_of(position));
     if (same == 0 || how == before) continue;
     SettleRun part = rest;
     part.run.count = std::exchange(same, 0);
     part.body_bytes = rest.body_bytes / rest.run.count * part.run.count;
     rest.run = {position, rest.run.count - part.run.count};
     rest.body_bytes -= part.body_bytes;
-    settle_run(outcome, part, before);
+    settle_part(part, before);
   }
-  settle_run(outcome, rest, how);
+  settle_part(rest, how);
+}
+
+/// This only ends the deliveries, and is neither a failure nor a success (job-spec 10).
+void Settlement::end_withdrawn(Outcome outcome, const SettleRun& settled) {
+  Lane& lane = count_settled(settled, outcome);
+  forget_former_places(lane, settled);
+  for (uint32_t i = 0; i < settled.run.count; ++i) {
+    const Position position = nth_of(settled.run, i);
+    if (queue_.flow)
+      queue_.flow->note_settled(lane.number, position, settled.consumer, {.by_consumer = true});
+    lane.release_withdrawn(position);
+  }
+  // A worker that replaces its own job before it acknowledges must not look stalled.
+  if (outcome == Outcome::ack) queue_.counts.add(Figure::acked_manually, settled.run.count);
+  if (outcome <= Outcome::auto_ack) queue_.counts.add(Figure::acked, settled.run.count);
 }
 
 void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return how) {
@@ -231,9 +254,14 @@ void Settlement::settle(OwnWord word) {
   queue_.refresh_time();
   const SettleRun& settled = word.delivery;
   const Position& position = settled.run.first;
+  const Outcome outcome = word.overdue ? Outcome::timed_out : Outcome::reject_requeue;
+  if (lanes_.at(settled.lane).is_withdrawn(position)) [[unlikely]] {
+    end_withdrawn(outcome, settled);
+    return answers_.confirm_settlement(word);
+  }
   if (!word.free) note_attempts(attempt_kind_of(word), settled, word.error);
   if (word.free && !word.overdue) note_attempts(AttemptKind::snooze, settled);
-  Lane& lane = count_settled(settled, word.overdue ? Outcome::timed_out : Outcome::reject_requeue);
+  Lane& lane = count_settled(settled, outcome);
   const bool counts = !word.permanent && !word.free;
   const Ending ending{.comes_back = counts,
                       .failure = counts && queue_.settings().retry_enabled,

@@ -67,7 +67,8 @@ class Settlement {
   void note_attempts(AttemptKind kind, const SettleRun& settled, std::string_view error = {});
   void store_attempts();
   void settle_run(Outcome outcome, const SettleRun& settled, Return how);
-  void settle_with_flow(Outcome outcome, const SettleRun& settled);
+  void settle_each(Outcome outcome, const SettleRun& settled);
+  void end_withdrawn(Outcome outcome, const SettleRun& settled);
   void give_back(Lane& lane, Outcome outcome, const SettleRun& settled, Return how);
   bool may_halt() const;
   bool cannot_count() const { return queue_.counts_deliveries() && queue_.disk_refuses(); }

@@ -113,8 +113,8 @@ bool Answers::has_unreported_drops() {
   return drops(next_batch_) || std::any_of(batches_.begin(), batches_.end(), drops);
 }
 
-void Answers::start_batch() {
-  batches_.push_back(std::exchange(next_batch_, {}));
+void Answers::start_batch(Batch&& batch) {
+  batches_.push_back(std::move(batch));
   queue_.store.when_durable(queue_.while_alive([this] { on_batch_durable(); }));
 }
 
@@ -129,8 +129,9 @@ void Answers::on_batch_durable() {
       on_batch_durable();
     }));
   }
-  const Batch batch = std::move(batches_.front());
+  Batch batch = std::move(batches_.front());
   batches_.pop_front();
+  if (std::exchange(batch.waits_twice, false)) return start_batch(std::move(batch));
   finish(batch);
   queue_.schedule();  // The figures have changed.
 }

@@ -29,6 +29,7 @@ class Answers {
  public:
   enum class Verdict : uint8_t {
     accepted,
+    missed,   ///< A cancel was accepted, but came too late or found nothing.
     refused,  ///< The queue is full or gone.
     no_room,  ///< The disk accepts nothing at present.
   };
@@ -38,7 +39,7 @@ class Answers {
 
   // -- Confirms
 
-  /// Queues the confirm for a PublishRequest or an OwnWord, if its sender wants one.
+  /// Queues the confirm for a PublishRequest, an OwnWord or a CancelRequest that wants one.
   template <class Publish>
   void confirm(const Publish& publish, Verdict verdict, When when = When::turn_end) {
     if (publish.publish_number == 0) return;
@@ -48,7 +49,7 @@ class Answers {
     add_confirm(
         when == When::durable ? next_batch_.confirms : confirms_, publish.from,
         {publish.channel, publish.channel_serial, publish.publish_number, publish.publish_number,
-         verdict != Verdict::accepted, verdict == Verdict::no_room});
+         verdict >= Verdict::refused, verdict == Verdict::no_room, verdict == Verdict::missed});
   }
   /// If the queue has refused an earlier message of its convoy, this gives the publish the same
   /// answer and returns true.
@@ -93,8 +94,10 @@ class Answers {
   /// A transient queue stores nothing. Its purges and commits are final only when other queues have
   /// durably dropped the messages that they moved here, so this holds the replies until then.
   void hold_replies_for_sources(const Lanes& lanes);
+  /// This turn's answers also wait for what the queue writes when their barrier has passed.
+  void wait_twice() { next_batch_.waits_twice = !next_batch_.empty(); }
   void ask_barrier() {
-    if (!next_batch_.empty()) start_batch();
+    if (!next_batch_.empty()) start_batch(std::exchange(next_batch_, {}));
   }
   void send_confirms() {
     if (!confirms_.empty()) send_turn_confirms();
@@ -126,6 +129,7 @@ class Answers {
     std::vector<PendingConfirm> confirms;
     std::vector<PendingReply> replies;
     std::vector<uint64_t> dropped_moves;
+    bool waits_twice = false;
     bool empty() const { return confirms.empty() && replies.empty() && dropped_moves.empty(); }
   };
   struct HeldReplies {
@@ -140,7 +144,7 @@ class Answers {
       ConfirmRange& last = list.back().range;
       if (last.last + 1 == range.first && last.channel == range.channel &&
           last.channel_serial == range.channel_serial && last.refused == range.refused &&
-          last.no_room == range.no_room && list.back().to == to) {
+          last.no_room == range.no_room && last.missed == range.missed && list.back().to == to) {
         ++last.last;
         return;
       }
@@ -150,7 +154,7 @@ class Answers {
   void stop_convoy(uint32_t convoy, Verdict verdict);
   void send_turn_confirms();
   void send(std::span<const PendingConfirm> confirms);
-  void start_batch();
+  void start_batch(Batch&& batch);
   void on_batch_durable();
   void finish(const Batch& batch);
   void release_first_held();

@@ -48,7 +48,7 @@ void QueueContext::set_settings(QueueSettings settings) {
                                     std::memory_order_relaxed);
   figures().retries_rejected.store(jobs && jobs->retry_rejected, std::memory_order_relaxed);
   figures().job_deadline_ms.store(jobs ? jobs->job_deadline_ms : 0, std::memory_order_relaxed);
-  figures().has_job_ids.store(jobs && jobs->job_id_by, std::memory_order_relaxed);
+  figures().has_job_ids.store(has_ids(), std::memory_order_relaxed);
   figures().limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
   figures().consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
                                       std::memory_order_relaxed);
@@ -88,6 +88,7 @@ MessageLog::Options QueueContext::log_options(uint8_t lane) const {
   options.durable = identity.durable;
   options.queue_id = id.value;
   options.lane = lane;
+  options.window_ms = window_ms();
   options.small_segments = is_trash();
   options.label = [&names = identity] { return queue_label(names); };
   return options;

@@ -16,6 +16,7 @@
 namespace tarry {
 
 class Flow;
+class JobIds;
 class ShardActor;
 
 /// A queue that waits for the disk looks at it this often.
@@ -45,6 +46,7 @@ class QueueContext {
   const QueueId id;
   const QueueIdentity& identity;
   Flow* flow = nullptr;  // It exists while the settings have a `flow`.
+  JobIds* ids = nullptr;
   QueueCounters counts;
   const std::shared_ptr<QueueProfile>& profile() const { return profile_; }
   QueueFigures& figures() const { return profile_->figures; }
@@ -72,6 +74,8 @@ class QueueContext {
   bool serves_delayed_exchange() const { return identity.type == QueueType::holding; }
   bool is_trash() const { return identity.type == QueueType::trash; }
   bool has_groups() const { return settings_.flow && settings_.flow->group_by; }
+  bool has_ids() const { return settings_.jobs && settings_.jobs->job_id_by; }
+  uint32_t window_ms() const { return has_ids() ? settings_.jobs->job_window_ms : 0; }
   bool is_limited_by_accident(std::string_view key) const {
     return letter_sink() != nullptr && letter_sink()->is_limited_by_accident(identity, key);
   }

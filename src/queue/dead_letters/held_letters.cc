@@ -72,7 +72,8 @@ std::vector<HeldLetters::Letter> HeldLetters::take_due(bool stage_has_room) {
   std::vector<Letter> batch;
   for (size_t i = 0; i < count; ++i) {
     const Letter letter = round_->take_first();
-    if (lanes_.find_live(letter.lane, letter.position)) batch.push_back(letter);
+    const Lane* lane = lanes_.find(letter.lane);
+    if (lane && lane->log->live(letter.position)) batch.push_back(letter);
   }
   if (round_->count() == 0) round_.reset();
   trying_ = static_cast<uint32_t>(batch.size());

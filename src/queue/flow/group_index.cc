@@ -4,16 +4,10 @@
 #include <cstring>
 #include <utility>
 
-#include "tarrymq/runtime/random.h"
-
 namespace tarry {
 
-/// The hash has a secret, so that a publisher cannot choose keys that collide.
-GroupIndex::GroupIndex(ScratchPages& pages)
-    : pages_(pages), secret_{random_seed(), random_seed()} {}
-
 void GroupIndex::clear() {
-  for (const auto& [first, page] : std::exchange(member_pages_, {})) pages_.remove(page);
+  members_.clear();
   for (Cells* cells : {&group_cells_, &key_cells_}) {
     for (const ScratchPages::Id page : std::exchange(*cells, {}).pages) pages_.remove(page);
   }
@@ -26,11 +20,11 @@ Ref GroupIndex::allocate(Cells& cells, uint32_t bytes) {
     return ref;
   }
   const uint32_t size = bytes / kCellBytes;
-  if (cells.pages.empty() || cells.taken + size > kCells) {
+  if (cells.pages.empty() || cells.taken + size > kPageCells) {
     cells.pages.push_back(pages_.add());
     cells.taken = 0;
   }
-  return cells.pages.back() * kCells + std::exchange(cells.taken, cells.taken + size);
+  return cells.pages.back() * kPageCells + std::exchange(cells.taken, cells.taken + size);
 }
 
 void GroupIndex::release(Cells& cells, Ref ref) {
@@ -41,28 +35,13 @@ void GroupIndex::release(Cells& cells, Ref ref) {
 // -- Members
 
 Ref GroupIndex::find_member(uint64_t message) {
-  const auto page = member_pages_.find(message + 1 - cell_of(message));
-  if (page == member_pages_.end()) return 0;
-  const Ref ref = page->second * kCells + cell_of(message);
-  return read<Member>(ref).state == Member::absent ? 0 : ref;
-}
-
-Ref GroupIndex::add_member(uint64_t message) {
-  const uint64_t first = message + 1 - cell_of(message);
-  ScratchPages::Id& page = member_pages_[first];
-  if (page == 0) page = pages_.add();
-  PageHead& head = edit<PageHead>(page * kCells);
-  head = {first, head.count + 1};
-  return page * kCells + cell_of(message);
+  const Ref ref = members_.find(message);
+  return ref == 0 || read<Member>(ref).state == Member::absent ? 0 : ref;
 }
 
 void GroupIndex::remove_member(Ref ref) {
   unlink(ref);
-  member(ref) = {};
-  PageHead& head = edit<PageHead>(page_start(ref));
-  if (--head.count > 0) return;
-  member_pages_.erase(head.first);
-  pages_.remove(ref / kCells);
+  members_.remove(ref);
 }
 
 /// Returns the pointer to the list of the member's rank, or to the list before which it belongs.
@@ -106,20 +85,6 @@ void GroupIndex::unlink(Ref ref) {
 }
 
 // -- Groups
-
-uint64_t GroupIndex::hash_of(std::string_view key) const {
-  const auto fold = [](uint64_t a, uint64_t b) {
-    const auto product = static_cast<__uint128_t>(a) * b;
-    return static_cast<uint64_t>(product) ^ static_cast<uint64_t>(product >> 64);
-  };
-  uint64_t hash = secret_[0];
-  for (size_t at = 0; at < key.size(); at += 8) {
-    uint64_t word = 0;
-    std::memcpy(&word, key.data() + at, std::min<size_t>(8, key.size() - at));
-    hash = fold(hash ^ word, secret_[1] | 1);
-  }
-  return fold(hash + key.size(), 0x9E3779B97F4A7C15);
-}
 
 Ref GroupIndex::find_group(std::string_view key, uint64_t hash) {
   return keys_.find(static_cast<uint32_t>(hash), [&](Ref ref) {

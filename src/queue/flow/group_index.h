@@ -1,21 +1,18 @@
 #pragma once
 
 #include <array>
-#include <boost/unordered/unordered_flat_map.hpp>
 #include <cstdint>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "queue/flow/breaker.h"
-#include "queue/flow/key_table.h"
 #include "queue/flow/rate_bucket.h"
 #include "queue/flow/terms.h"
+#include "queue/index/key_table.h"
+#include "queue/index/keyed_hash.h"
 
 namespace tarry {
-
-/// The address of a record in the scratch pages: its page and its cell of 32 bytes. 0 is none.
-using Ref = uint32_t;
 
 /// A message in the index. Its address follows from its position.
 struct Member {
@@ -78,7 +75,7 @@ struct Group {
 /// pages and may throw ScratchPages::Lost. References stay valid until ScratchPages::trim().
 class GroupIndex {
  public:
-  explicit GroupIndex(ScratchPages& pages);
+  explicit GroupIndex(ScratchPages& pages) : pages_(pages) {}
   ~GroupIndex() { clear(); }
   GroupIndex(const GroupIndex&) = delete;
   GroupIndex& operator=(const GroupIndex&) = delete;
@@ -94,16 +91,16 @@ class GroupIndex {
   /// Returns 0 if the message is not in the index.
   Ref find_member(uint64_t message);
   /// The caller must give the member a state.
-  Ref add_member(uint64_t message);
+  Ref add_member(uint64_t message) { return members_.add(message); }
   void remove_member(Ref ref);
-  uint64_t message_of(Ref ref) { return read<PageHead>(page_start(ref)).first + ref % kCells - 1; }
+  uint64_t message_of(Ref ref) { return members_.message_of(ref); }
   /// Adds a member to its group's list of this rank, at the end or else in the order of the log.
   void link(Ref ref, uint16_t rank, bool at_end);
   void unlink(Ref ref);
 
   // -- Groups
 
-  uint64_t hash_of(std::string_view key) const;
+  uint64_t hash_of(std::string_view key) const { return hash_(key); }
   Ref find_group(std::string_view key, uint64_t hash);
   Ref add_group(std::string_view key, uint64_t hash);
   /// The group must have no members and stand in no line. The last one frees all pages.
@@ -112,7 +109,7 @@ class GroupIndex {
   /// A walk over all groups visits these slots, some of which are not in use.
   size_t slot_count() const { return group_cells_.pages.size() * kGroupsPerPage; }
   Ref slot(size_t n) const {
-    return group_cells_.pages[n / kGroupsPerPage] * kCells +
+    return group_cells_.pages[n / kGroupsPerPage] * kPageCells +
            static_cast<Ref>(n % kGroupsPerPage * (sizeof(Group) / kCellBytes));
   }
 
@@ -125,14 +122,8 @@ class GroupIndex {
   void stand_with_suspects(Ref ref, bool yes) { move(ref, 1, yes ? Line::suspects : Line::none); }
 
  private:
-  static constexpr uint32_t kCellBytes = 32, kCells = ScratchPages::kPageBytes / kCellBytes;
   static constexpr uint32_t kGroupsPerPage = ScratchPages::kPageBytes / sizeof(Group);
   static_assert(sizeof(Member) == kCellBytes && sizeof(Group) % kCellBytes == 0);
-  /// The first cell of a page of members. The others are for consecutive messages.
-  struct PageHead {
-    uint64_t first;
-    uint32_t count;
-  };
   struct KeyPart {
     Ref next;
     std::array<char, kCellBytes - sizeof(Ref)> text;
@@ -146,15 +137,12 @@ class GroupIndex {
 
   template <class T>
   T& edit(Ref ref) {
-    return *reinterpret_cast<T*>(pages_.edit(ref / kCells) + size_t{ref % kCells} * kCellBytes);
+    return edit_cell<T>(pages_, ref);
   }
   template <class T>
   const T& read(Ref ref) {
-    return *reinterpret_cast<const T*>(pages_.read(ref / kCells) +
-                                       size_t{ref % kCells} * kCellBytes);
+    return read_cell<T>(pages_, ref);
   }
-  static Ref page_start(Ref ref) { return ref - ref % kCells; }
-  static uint32_t cell_of(uint64_t message) { return (message & 0xffffff) % (kCells - 1) + 1; }
   Ref allocate(Cells& cells, uint32_t bytes);
   void release(Cells& cells, Ref ref);
   Ref& list_of(const Member& member);
@@ -162,12 +150,12 @@ class GroupIndex {
   void clear();
 
   ScratchPages& pages_;
-  boost::unordered_flat_map<uint64_t, ScratchPages::Id> member_pages_;  // by PageHead::first
+  MessageCells members_{pages_};
   Cells group_cells_, key_cells_;
   KeyTable keys_{pages_};
   uint64_t group_count_ = 0;
   std::array<Ref, 7> firsts_{};  // by Line
-  const std::array<uint64_t, 2> secret_;
+  const KeyedHash hash_;
 };
 
 }  // namespace tarry

@@ -30,8 +30,14 @@ std::string_view GroupKey::value_of(const KeySource& source, const RecordView& r
     lacks_body_ = record.body.in_file();
     return keep(json_field(as_text(record.body.bytes()), source.path));
   }
-  const auto view = PropertiesView::parse(record.header);
+  return property_of(source, record.header);
+}
+
+std::string_view GroupKey::property_of(const KeySource& source, ByteSpan header) {
+  using Kind = KeySource::Kind;
+  const auto view = PropertiesView::parse(header);
   if (!view) return {};
+  if (source.kind == Kind::message_id) return view->message_id.value_or("");
   if (source.kind == Kind::type) return view->type.value_or("");
   if (source.kind != Kind::header)
     return (source.kind == Kind::user_id ? view->user_id : view->correlation_id).value_or("");

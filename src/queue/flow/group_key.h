@@ -12,6 +12,8 @@ namespace tarry {
 class GroupKey {
  public:
   GroupKey(const GroupBy& by, const RecordView& record);
+  /// Reads a job id, which is not cut.
+  GroupKey(const KeySource& source, ByteSpan header) : text_(property_of(source, header)) {}
   GroupKey(const GroupKey&) = delete;
   GroupKey& operator=(const GroupKey&) = delete;
 
@@ -21,8 +23,9 @@ class GroupKey {
   bool lacks_body() const { return lacks_body_; }
 
  private:
-  /// The results of these two last until the next call.
+  /// The results of these last until the next call.
   std::string_view value_of(const KeySource& source, const RecordView& record);
+  std::string_view property_of(const KeySource& source, ByteSpan header);
   std::string_view keep(std::string text) { return kept_ = std::move(text); }
 
   std::string kept_;

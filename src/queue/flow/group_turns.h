@@ -14,9 +14,6 @@
 
 namespace tarry {
 
-/// Reading a scratch page counts as this much background work.
-inline constexpr uint64_t kStepsPerScratchLoad = 16;
-
 // The lists of a group without order, first to last (flow-spec 8): suspects, then for each priority
 // due retries, due planned messages, requeued ones and new ones, and paced ones. An ordered group
 // has one list.

@@ -89,6 +89,10 @@ void Groups::update(Lane& lane, const Position& position, Ref ref) {
   const RecordState found = lane.log->state_of(position);
   if (found == RecordState::ended) return remove(ref);
   Member& member = index_.member(ref);
+  // A crash may still bring a replaced message back, so the successors in an ordered group wait.
+  if (lane.withdrawal_of(position) == Lane::kUnstored && member.state != Member::absent &&
+      !turns_.is_ordered(index_.see_group(member.group)))
+    return remove(ref);
   const bool held = found == RecordState::held;
   const bool returned = held && lane.returns.find(DueReturns::kByPosition, position);
   const auto requeued = held && !returned ? lane.find_requeued(position) : std::nullopt;

@@ -2,17 +2,11 @@
 
 #include <cstdint>
 
+#include "queue/index/message_cells.h"
 #include "queue/ready/lanes.h"
 
 // The values that the parts of a queue's flow exchange.
 namespace tarry {
-
-/// Names a message of any lane in one word. A segment has fewer than 2^24 records.
-constexpr uint64_t message_id(uint8_t lane, const Position& position) {
-  return position_key(position) | uint64_t{lane} << 24;
-}
-constexpr uint8_t lane_of_message(uint64_t id) { return static_cast<uint8_t>(id >> 24); }
-constexpr Position position_of_message(uint64_t id) { return position_of(id & ~0xff000000ULL); }
 
 /// The kind of message that a delivery is looking for.
 enum class Want : uint8_t {
@@ -45,6 +39,7 @@ struct Deliverable {
 struct Return {
   bool free = false, delayed = false;
   bool suspect = false;  // A run of requeued messages has only suspects, or none.
+  bool withdrawn = false;
   friend bool operator==(const Return&, const Return&) = default;
 };
 

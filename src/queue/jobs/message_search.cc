@@ -64,8 +64,8 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
           query_.counts && (query_.counts_last_attempts || has_entry_conditions(query_.filter));
       if (query_.counts && !counts_entries_) {
         result_.counts.planned = sieve_ ? sieve_->planned() : 0;
-        result_.counts.waiting = sieve_ ? sieve_->left() - sieve_->planned()
-                                        : parts_.waiting.companion()->histogram().count();
+        result_.counts.waiting =
+            sieve_ ? sieve_->left() - sieve_->planned() : parts_.waiting.count();
       }
       // The next step comes only when no other job holds a scan.
       stage_ = Stage::scan;
@@ -212,7 +212,8 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     const DueEntry& entry = found.entry;
     const MessageKey key = key_of(MessageState::waiting, entry.due_ms, entry.lane, entry.position);
     if (found.sequence > last_sequence_ || (sieve_ && !sieve_->take(entry)) ||
-        !entry_matches(query_.filter, entry) || (query_.after && !(*query_.after < key)))
+        parts_.waiting.is_stale(entry) || !entry_matches(query_.filter, entry) ||
+        (query_.after && !(*query_.after < key)))
       return Fetch::none;
     if (!sieve_ && (entry.planned || !matcher_.entry_decides())) {
       Lane& lane = lanes_.at(entry.lane);

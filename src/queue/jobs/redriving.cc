@@ -459,6 +459,7 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
 
 void Redriving::put_back(const Flight& flight) {
   Lane& lane = lanes_.at(flight.lane);
+  if (lane.release_withdrawn(flight.position)) return;
   const Run one{flight.position, 1};
   if (flight.fresh && lane.log->restore_fresh(flight.position, flight.body_bytes))
     return parts_.expiry.watch_fresh(lane, flight.position);

@@ -28,8 +28,8 @@ void retime_waiting(const QueueParts& parts) {
   parts.jobs.start(std::make_shared<WaitingAction>(parts, WaitingOrder{WaitingAct::retime}, done));
 }
 
-void remove_from_waiting(const QueueParts& parts, uint8_t lane, const Position& position) {
-  if (!parts.waiting.mark_moving(lane, position)) return;
+void tidy_waiting(const QueueParts& parts) {
+  if (!parts.waiting.begin_tidying()) return;
   const auto done = [&waiting = parts.waiting](const WaitingOutcome&) { waiting.end_tidying(); };
   parts.jobs.start(std::make_shared<WaitingAction>(parts, WaitingOrder{WaitingAct::tidy}, done));
 }
@@ -192,7 +192,7 @@ bool WaitingAction::scan() {
 bool WaitingAction::wanted(const DueFound& found) const {
   if (found.sequence > last_sequence_) return false;
   const DueEntry& entry = found.entry;
-  if (order_.act == WaitingAct::tidy) return parts_.waiting.is_moving(entry);
+  if (order_.act == WaitingAct::tidy) return parts_.waiting.is_stale(entry);
   if (order_.act == WaitingAct::retime) {
     const Lane* lane = lanes_.find(entry.lane);
     return kind_of(entry) == DueKind::expire_waiting || (lane && parts_.expiry.applies_to(*lane));
@@ -309,8 +309,7 @@ void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Read>& recor
     const DueEntry& entry = found.entry;
     ids_.erase(waiting_id_of(entry));
     if (sieve_) sieve_->take(entry);
-    if (found.gone || parts_.waiting.forget_moving(entry)) continue;
-    Lane* lane = lanes_.find_live(entry.lane, entry.position);
+    Lane* lane = found.gone ? nullptr : parts_.waiting.lane_of_taken(entry);
     if (!lane) continue;
     switch (order_.act) {
       case WaitingAct::redeliver:
@@ -413,6 +412,7 @@ void WaitingAction::move_done(uint64_t token, DeadLetterResult result) {
   // The operator did not ask to lose the message, so it goes on waiting. The log still says so.
   ++outcome_.failed;
   outcome_.reason = dead_letter_failure(result);
+  if (lanes_.at(entry.lane).release_withdrawn(entry.position)) return again();
   lanes_.at(entry.lane).log->requeue({entry.position, 1}, entry.counter, false);
   parts_.waiting.park_at_once(entry);
   again();

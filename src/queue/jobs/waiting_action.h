@@ -97,7 +97,7 @@ class WaitingAction final : public QueueJob {
 /// Recomputes when each waiting message leaves, after the queue's TTL has changed (retry-spec 26).
 void retime_waiting(const QueueParts& parts);
 
-/// Removes the companion's entry of a message that recovery has found on its way to another queue.
-void remove_from_waiting(const QueueParts& parts, uint8_t lane, const Position& position);
+/// Removes the companion's stale entries, unless a job is doing that.
+void tidy_waiting(const QueueParts& parts);
 
 }  // namespace tarry

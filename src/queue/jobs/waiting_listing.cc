@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "queue/failures/frameworks.h"
+#include "queue/jobs/waiting_action.h"
 #include "tarrymq/amqp/route.h"
 
 namespace tarry {
@@ -47,7 +48,7 @@ PeerError unreadable_waiting_error() {
 WaitingListing::WaitingListing(const QueueParts& parts, WaitingQuery query,
                                std::function<void(WaitingPage)> done)
     : QueueJob(parts.queue, parts.lanes),
-      waiting_(parts.waiting),
+      parts_(parts),
       query_(query),
       done_(std::move(done)),
       payload_bytes_(query.from ? query.from->payload_bytes : 0) {}
@@ -62,7 +63,7 @@ bool WaitingListing::step() {
 }
 
 bool WaitingListing::advance() {
-  Companion* companion = waiting_.companion();
+  Companion* companion = parts_.waiting.companion();
   for (;;) {
     switch (state_) {
       case State::start:
@@ -72,9 +73,10 @@ bool WaitingListing::advance() {
           break;
         }
         state_ = State::barrier;
+        if (companion && companion->stale() > 0 && !query_.id && !lanes_.disk_error()) tidy();
         break;
       case State::barrier:
-        if (!sees_latest_rejections(waiting_)) return false;
+        if (!sees_latest_rejections(parts_.waiting)) return false;
         state_ = companion && query_.due_before_ms ? State::count : State::place;
         break;
       case State::count: {
@@ -85,6 +87,7 @@ bool WaitingListing::advance() {
         scan({below.start_ms, 0}, 0, below.count);
         break;
       }
+      case State::tidy:
       case State::scanning:
         return false;
       case State::place: {
@@ -119,6 +122,17 @@ bool WaitingListing::advance() {
   }
 }
 
+/// The histogram counts the entries of withdrawn messages, which would leave gaps in the pages.
+void WaitingListing::tidy() {
+  state_ = State::tidy;
+  const auto done = [this, alive = weak_from_this()](const WaitingOutcome&) {
+    if (alive.expired()) return;
+    state_ = State::barrier;
+    again();
+  };
+  parts_.jobs.start(std::make_shared<WaitingAction>(parts_, WaitingOrder{WaitingAct::tidy}, done));
+}
+
 void WaitingListing::scan_part(DueKey from, uint64_t skip, uint64_t count) {
   wanted_ = count;
   // The entry after the part tells where the next one begins.
@@ -127,7 +141,7 @@ void WaitingListing::scan_part(DueKey from, uint64_t skip, uint64_t count) {
 
 void WaitingListing::scan(DueKey from, uint64_t skip, uint64_t count) {
   state_ = State::scanning;
-  waiting_.companion()->scan(
+  parts_.waiting.companion()->scan(
       from, skip, count, [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
         if (alive.expired()) return;
         found_ = std::move(found);
@@ -174,7 +188,7 @@ bool WaitingListing::read_some() {
       page_.rest->from = {found.entry.due_ms, found.sequence, payload_bytes_};
       break;
     }
-    Lane* lane = lanes_.find(found.entry.lane);
+    Lane* lane = lanes_.find_live(found.entry.lane, found.entry.position);
     Fetched fetched;
     const Fetch fetch = lane ? lane->log->read(found.entry.position, fetched) : Fetch::none;
     if (fetch == Fetch::pending) return false;
@@ -205,10 +219,10 @@ void WaitingListing::show(const DueFound& found, const Fetched& fetched, Lane& l
 void WaitingListing::finish() {
   state_ = State::done;
   if (!whole_) page_.error = unreadable_waiting_error();
-  if (waiting_.companion() && !query_.from) {
-    page_.next_due_ms = waiting_.companion()->next_due_ms();
-    page_.last_due_ms = waiting_.companion()->last_due_ms();
-    page_.histogram = waiting_.companion()->histogram().rows(kHistogramRows);
+  if (parts_.waiting.companion() && !query_.from) {
+    page_.next_due_ms = parts_.waiting.companion()->next_due_ms();
+    page_.last_due_ms = parts_.waiting.companion()->last_due_ms();
+    page_.histogram = parts_.waiting.companion()->histogram().rows(kHistogramRows);
   }
   done_(std::move(page_));
 }

@@ -36,17 +36,18 @@ class WaitingListing final : public QueueJob {
   bool holds_scan() const override { return state_ == State::scanning; }
 
  private:
-  enum class State : uint8_t { start, barrier, count, place, scanning, pick, read, done };
+  enum class State : uint8_t { start, tidy, barrier, count, place, scanning, pick, read, done };
   bool advance();
   void scan(DueKey from, uint64_t skip, uint64_t count);
   void scan_part(DueKey from, uint64_t skip, uint64_t count);
+  void tidy();
   void pick();
   bool asks_by_message_id() const { return query_.id->due_ms == queue_.id.value; }
   bool read_some();
   void show(const DueFound& found, const Fetched& fetched, Lane& lane);
   void finish();
 
-  const WaitingMessages& waiting_;
+  const QueueParts parts_;
   const WaitingQuery query_;
   const std::function<void(WaitingPage)> done_;
   State state_ = State::start, after_scan_ = State::read;

@@ -4,6 +4,7 @@
 #include <iterator>
 
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/storage/job_log.h"
 
 namespace tarry {
 namespace {
@@ -289,6 +290,30 @@ bool Lane::drop_ready(const Position& position, uint32_t body_bytes) {
   return taken;
 }
 
+void Lane::set_withdrawn(const Position& position, uint64_t reasons) {
+  const bool live = log->live(position);
+  if (reasons == 0 || !live) {
+    if (!withdrawn.empty()) withdrawn.get().erase(position_key(position));
+    if (live) log->settle({position, 1});
+    return;
+  }
+  withdrawn.get().set(position_key(position), reasons);
+  if (reasons == kOut) JobLog(*log).store_end(position);
+  if (changes) changes->push_back({position, 1});
+}
+
+bool Lane::release_withdrawn(const Position& position, uint64_t reason) {
+  const uint64_t reasons = withdrawal_of(position);
+  if (reasons != 0) set_withdrawn(position, reasons & ~reason);
+  return reasons != 0;
+}
+
+void Lane::forget_settled_withdrawals() {
+  withdrawn.view().for_each([this](uint64_t key) {
+    if (!log->live(position_of(key))) withdrawn.get().erase(key);
+  });
+}
+
 void DueReturns::set_by_position(bool on) {
   all_by_position_ = on;
   if (!on || by_due_.empty()) return;
@@ -307,9 +332,22 @@ void DueReturns::add(uint64_t due_ms, const Entry& entry) {
   } else {
     // Retries mostly come due in order, so the hint saves the search.
     by_due_.insert_or_assign(by_due_.end(), {due_ms, key}, entry);
+    if (due_times_) [[unlikely]] {
+      (*due_times_)[key] = due_ms;
+      if (due_times_->size() > 2 * by_due_.size()) due_times_.reset();
+    }
   }
   count_ = by_due_.size() + (by_position_ ? by_position_->size() : 0);
   body_bytes_ += entry.body_bytes;
+}
+
+uint64_t DueReturns::due_ms_of(const Position& position) {
+  if (!due_times_) {
+    due_times_ = std::make_unique<std::unordered_map<uint64_t, uint64_t>>();
+    for (const auto& [key, entry] : by_due_) (*due_times_)[key.position] = key.due_ms;
+  }
+  const auto it = due_times_->find(position_key(position));
+  return it == due_times_->end() ? kByPosition : it->second;
 }
 
 std::optional<DueReturns::Key> DueReturns::first_by_due() const {
@@ -361,6 +399,7 @@ void DueReturns::for_each_unpacked(const std::function<void(uint64_t, const Entr
 
 void DueReturns::clear() {
   by_due_.clear();
+  due_times_.reset();
   by_position_.reset();
   count_ = body_bytes_ = 0;
 }

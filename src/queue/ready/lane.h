@@ -194,6 +194,8 @@ class DueReturns {
     return by_position_ ? kByPosition : by_due_.begin()->first.due_ms;
   }
   std::optional<Key> first_by_due() const;
+  /// Returns the due time under which find() and take() have this retry, if it is here.
+  uint64_t due_ms_of(const Position& position);
   /// Returns the first one by due time for which `wanted` is true. It gives up after a few.
   std::optional<Key> first_that(const std::function<bool(const Entry&)>& wanted,
                                 bool backwards) const;
@@ -208,6 +210,8 @@ class DueReturns {
  private:
   std::map<Key, Entry> by_due_;
   std::unique_ptr<PackedMessages> by_position_;  // null while it would be empty
+  /// By position_key. Only due_ms_of() makes it, and it may also have retries that have left.
+  std::unique_ptr<std::unordered_map<uint64_t, uint64_t>> due_times_;
   size_t count_ = 0;
   uint64_t body_bytes_ = 0;
   bool all_by_position_ = false;
@@ -229,6 +233,11 @@ struct Lane {
 
   /// These attempts wait until the earlier ones of their messages have been read.
   LazyContainer<std::map<Position, std::string>> late_attempts;
+
+  /// Says by position_key why a withdrawn message is not settled yet. Its log counts it as out.
+  LazyContainer<SparseMap> withdrawn;
+  static constexpr uint64_t kOut = 1;       // A consumer, a rejection or a move still has it.
+  static constexpr uint64_t kUnstored = 2;  // The message that replaces it is not durable yet.
 
   /// A message with its own expiration has come since the queue was last empty.
   bool own_ttl_seen = false;
@@ -275,6 +284,17 @@ struct Lane {
 
   /// Removes a ready message for good. Returns false if it is not ready.
   bool drop_ready(const Position& position, uint32_t body_bytes);
+
+  uint64_t withdrawal_of(const Position& position) const {
+    return withdrawn.empty() ? 0 : withdrawn.view().find(position_key(position)).value_or(0);
+  }
+  bool is_withdrawn(const Position& position) const { return withdrawal_of(position) != 0; }
+  /// Ends a message that is out, as far as `reasons` allow.
+  void set_withdrawn(const Position& position, uint64_t reasons);
+  /// Whoever would put a message back calls this first, and does nothing more if it returns true.
+  bool release_withdrawn(const Position& position, uint64_t reason = kOut);
+  /// A move or a purge settles its messages without asking whether they are withdrawn.
+  void forget_settled_withdrawals();
 
   /// These three cover both `requeued` and `paced`.
   std::optional<RequeuedRuns::Entry> find_requeued(const Position& position) const;

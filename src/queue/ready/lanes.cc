@@ -114,7 +114,7 @@ void Lanes::wake(SleepingLanes lanes) {
 
 Lane* Lanes::find_live(uint8_t number, const Position& position) const {
   Lane* lane = find(number);
-  return lane && lane->log->live(position) ? lane : nullptr;
+  return lane && lane->log->live(position) && !lane->is_withdrawn(position) ? lane : nullptr;
 }
 
 size_t Lanes::unpacked_returns() const {

@@ -58,7 +58,7 @@ class Lanes {
   }
   /// Returns the lane of a message that is known to be in this queue.
   Lane& at(uint8_t number) const { return *by_number_[number]; }
-  /// Returns the lane if it still has a record at `position`, and null otherwise.
+  /// Returns the lane if it has a record at `position` that is not withdrawn, and null otherwise.
   Lane* find_live(uint8_t number, const Position& position) const;
   /// Returns null, and logs why, if the lane's log cannot be opened.
   Lane* for_priority(uint8_t priority) {

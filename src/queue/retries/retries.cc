@@ -40,6 +40,12 @@ bool Retries::delays(Outcome outcome) const {
   return false;
 }
 
+bool Retries::is_undecided(uint8_t lane, const Position& position) {
+  return std::any_of(undecided_.begin(), undecided_.end(), [&](const Rejection& one) {
+    return one.lane == lane && one.position == position;
+  });
+}
+
 void Retries::reject(Lane& lane, const SettleRun& settled, Kind kind) {
   const auto each = static_cast<uint32_t>(settled.body_bytes / settled.run.count);
   for (uint32_t i = 0; i < settled.run.count; ++i)
@@ -167,7 +173,11 @@ void Retries::decide_again() {
     Rejection rejection = std::move(undecided_.front());
     undecided_.pop_front();
     Lane& lane = lanes_.at(rejection.lane);
-    decide(lane, std::move(rejection));
+    if (!lane.release_withdrawn(rejection.position)) {
+      decide(lane, std::move(rejection));
+    } else if (rejection.word) {
+      answers_.confirm_settlement(*rejection.word);
+    }
     if (undecided_.empty()) queue_.home.impl().resume_stop();
   }
   if (waiting_replies_.empty()) return;

@@ -35,6 +35,7 @@ class Retries {
   bool has_undecided_from(uint64_t time_ms) {
     return !undecided_.empty() && undecided_.front().rejected_ms <= time_ms;
   }
+  bool is_undecided(uint8_t lane, const Position& position);
 
   enum class Kind : uint8_t {
     counted,

@@ -221,9 +221,16 @@ void WaitingMessages::report_returns(size_t count) {
   shard_count += count;
 }
 
-void WaitingMessages::end_wait(DueEntry entry) {
+Lane* WaitingMessages::lane_of_taken(const DueEntry& entry) {
+  if (!moving_.empty() && moving_.get().erase(place_of(entry)) > 0) return nullptr;
   Lane* lane = lanes_.find_live(entry.lane, entry.position);
-  if (!lane || forget_moving(entry)) return;
+  if (!lane) companion_->forget_stale(entry);
+  return lane;
+}
+
+void WaitingMessages::end_wait(DueEntry entry) {
+  Lane* lane = lane_of_taken(entry);
+  if (!lane) return;
   if (queue_.serves_delayed_exchange()) {
     lane->log->take_back(entry.position);
     return dead_letters_.release_delayed(*lane, entry.position);
@@ -387,11 +394,6 @@ bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
 }
 
 // -- Recovery, and entries that stay in the ack log
-
-bool WaitingMessages::mark_moving(uint8_t lane, const Position& position) {
-  moving_.get().insert({lane, position_key(position)});
-  return !std::exchange(tidying_, true);
-}
 
 void WaitingMessages::note_recovered(const RecoveredPark& park) {
   note_expiry(park.expires_ms(queue_.ttl_ms()));

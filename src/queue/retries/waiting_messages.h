@@ -98,16 +98,19 @@ class WaitingMessages {
   DueEntry retimed(DueEntry entry, const RecordView& record) const;
   void park_retimed(Lane& lane, const DueEntry& entry);
 
-  // -- Recovery may find a message both waiting and moving. A job removes its entry.
+  // -- A job removes the entries of withdrawn messages, and of those that recovery finds moving.
 
-  /// Returns true if the caller must start that job.
-  bool mark_moving(uint8_t lane, const Position& position);
-  void end_tidying() { tidying_ = false; }
-  bool is_moving(const DueEntry& entry) const { return moving_.contains(place_of(entry)); }
-  /// Returns true if the entry, which has left the companion, belongs to such a message.
-  bool forget_moving(const DueEntry& entry) {
-    return !moving_.empty() && moving_.get().erase(place_of(entry)) > 0;
+  void mark_moving(uint8_t lane, const Position& position) {
+    moving_.get().insert({lane, position_key(position)});
   }
+  /// Returns true if the caller must start that job.
+  bool begin_tidying() { return !std::exchange(tidying_, true); }
+  void end_tidying() { tidying_ = false; }
+  bool is_stale(const DueEntry& entry) const {
+    return moving_.contains(place_of(entry)) || !lanes_.find_live(entry.lane, entry.position);
+  }
+  /// Returns the lane of an entry that has left the companion, or null if it was stale.
+  Lane* lane_of_taken(const DueEntry& entry);
 
   // -- Recovery
 

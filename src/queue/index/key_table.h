@@ -2,7 +2,7 @@
 
 #include <array>
 #include <cstdint>
-#include <map>
+#include <vector>
 
 #include "tarrymq/storage/scratch_pages.h"
 
@@ -21,7 +21,7 @@ class KeyTable {
   template <class Matches>
   uint32_t find(uint32_t hash, const Matches& matches) {
     if (ranges_.empty()) return 0;
-    const auto& slots = *reinterpret_cast<const Slots*>(pages_.read(range_of(hash)->second.page));
+    const auto& slots = *reinterpret_cast<const Slots*>(pages_.read(range_of(hash).page));
     for (size_t i = hash % kSlots; slots[i].value != 0; i = (i + 1) % kSlots) {
       if (slots[i].hash == hash && matches(slots[i].value)) return slots[i].value;
     }
@@ -40,16 +40,18 @@ class KeyTable {
   using Slots = std::array<Slot, kSlots>;
   struct Range {
     ScratchPages::Id page = 0;
-    uint32_t count = 0;
+    uint16_t count = 0;
+    uint8_t bits = 0;  // Its hashes agree in this many leading bits.
   };
-  using Ranges = std::map<uint32_t, Range>;  // by their greatest hash
 
-  Ranges::iterator range_of(uint32_t hash) { return ranges_.lower_bound(hash); }
+  size_t prefix_of(uint32_t hash) const { return uint64_t{hash} * directory_.size() >> 32; }
+  Range& range_of(uint32_t hash) { return ranges_[directory_[prefix_of(hash)]]; }
   Slots& slots_of(const Range& range) { return *reinterpret_cast<Slots*>(pages_.edit(range.page)); }
-  void split(Ranges::iterator range);
+  void split(uint32_t hash);
 
   ScratchPages& pages_;
-  Ranges ranges_;
+  std::vector<Range> ranges_;
+  std::vector<uint32_t> directory_;  // the index of the range for each prefix of a hash
 };
 
 }  // namespace tarry

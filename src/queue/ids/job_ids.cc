@@ -1,0 +1,123 @@
+#include "queue/ids/job_ids.h"
+
+#include <utility>
+
+#include "queue/shard/queue_shard_impl.h"
+
+namespace tarry {
+
+JobIds::JobIds(const QueueParts& parts, Answers& answers)
+    : queue_(parts.queue),
+      answers_(answers),
+      known_(parts.queue, parts.lanes, parts.work),
+      withdrawals_(parts, answers) {
+  queue_.ids = this;
+}
+
+JobIds::Check JobIds::check(const PublishRequest& request, bool moved) {
+  const auto id = arriving_ = known_.id_in(request.header);
+  // A message without an id must not overtake the earlier ones of its channel.
+  if (!moved && (id ? must_wait() : holds_commands())) return Check::wait;
+  if (!id) return Check::store;
+  replaces_ = !moved && queue_.settings().jobs->job_keep == JobKeep::last;
+  if (known_.may_grow()) return moved || replaces_ ? Check::store : check_duplicate(request, *id);
+  if (moved) {
+    known_.expect_unread();
+    return Check::store;
+  }
+  answers_.confirm(request, Answers::Verdict::no_room);
+  return Check::answered;
+}
+
+JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHash& id) {
+  const auto judge = [this](const IdIndex::Entry& entry) {
+    const bool counts = known_.is_in_window(entry) || known_.is_live(entry);
+    return counts ? IdIndex::Verdict::stop : IdIndex::Verdict::remove;
+  };
+  bool persistent = false, transient = false;
+  const bool looked = known_.with_index([&](IdIndex& index) {
+    persistent = index.walk(id, true, judge);
+    transient = !persistent && !request.persistent && index.walk(id, false, judge);
+  });
+  if (looked && !persistent && !transient) return Check::store;
+  queue_.counts.add(Figure::duplicates_dropped, looked);
+  // The first copy may not be on the disk yet.
+  answers_.confirm(request, looked ? Answers::Verdict::accepted : Answers::Verdict::no_room,
+                   answers_.when_stored(persistent));
+  return Check::answered;
+}
+
+bool JobIds::note_stored(const Lane& lane, const Position& position, const RecordParts& record) {
+  if (!arriving_ || !known_.complete()) return true;
+  const IdHash id = *arriving_;
+  const IdIndex::Entry entry{message_id(lane.number, position), record.published_ms,
+                             static_cast<uint32_t>(record.body.size()), record.persistent};
+  const bool added = known_.add(id, entry);
+  return !replaces_ || (added && withdraw(id, &entry));
+}
+
+void JobIds::cancel(const CancelRequest& request) {
+  if (must_wait()) return hold([this, request] { cancel(request); }, request.id.size());
+  std::optional<Withdrawn> done;
+  if (queue_.has_ids() && !queue_.gone() && !queue_.ending() && known_.complete())
+    done = withdraw(known_.hash_of(request.id), nullptr);
+  if (!done) return answers_.confirm(request, Answers::Verdict::refused);
+  // A message that was not found may have ended so lately that a crash would bring it back.
+  const bool hit = done->count > 0 && done->all_in_time;
+  answers_.confirm(request, hit ? Answers::Verdict::accepted : Answers::Verdict::missed,
+                   answers_.when_stored(true));
+}
+
+std::optional<JobIds::Withdrawn> JobIds::withdraw(const IdHash& id,
+                                                  const IdIndex::Entry* successor) {
+  Withdrawn done;
+  const auto judge = [&](const IdIndex::Entry& entry) {
+    if (successor && successor->message == entry.message) return IdIndex::Verdict::keep;
+    if (known_.is_live(entry)) {
+      const bool after_barrier = successor && entry.persistent && queue_.identity.durable;
+      done.all_in_time &= withdrawals_.withdraw(entry.message, entry.body_bytes, after_barrier);
+      ++done.count;
+    }
+    return known_.is_in_window(entry) ? IdIndex::Verdict::keep : IdIndex::Verdict::remove;
+  };
+  const bool whole = known_.with_index([&](IdIndex& index) {
+    index.walk(id, false, judge);
+    if (!successor || successor->persistent) index.walk(id, true, judge);
+  });
+  queue_.counts.add(Figure::replaced, successor ? done.count : 0);
+  queue_.counts.add(Figure::cancelled, successor ? 0 : done.count);
+  return whole ? std::optional(done) : std::nullopt;
+}
+
+void JobIds::hold(std::function<void()> command, uint64_t bytes) {
+  constexpr uint64_t kCommandBytes = 512, kHeldBytesMax = 256 << 10;
+  held_.push_back(std::move(command));
+  held_bytes_ += kCommandBytes + bytes;
+  if (held_bytes_ > kHeldBytesMax)
+    queue_.figures().holds_up_publishers.store(true, std::memory_order_relaxed);
+}
+
+void JobIds::begin_turn() {
+  const bool refuses = queue_.gone() || queue_.ending() || !known_.read();
+  if (held_.empty()) return;
+  releasing_ = true;
+  for (; !held_.empty() && (refuses || known_.complete()); held_.pop_front()) held_.front()();
+  releasing_ = false;
+  if (!held_.empty()) return;
+  held_bytes_ = 0;
+  queue_.figures().holds_up_publishers.store(false, std::memory_order_relaxed);
+  queue_.home.impl().resume_stop();
+}
+
+void JobIds::end_turn(uint64_t messages) {
+  known_.sweep(messages);
+  withdrawals_.end_turn();
+}
+
+void JobIds::close() {
+  held_.clear();
+  known_.clear();
+  withdrawals_.close();
+}
+
+}  // namespace tarry

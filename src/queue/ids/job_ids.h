@@ -1,0 +1,79 @@
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+
+#include "queue/ids/known_ids.h"
+#include "queue/ids/withdrawals.h"
+
+namespace tarry {
+
+/// Decides what a publish or a cancel does to the messages with its id (job-spec 9 to 19). It
+/// exists while the queue has ids or unfinished withdrawals. Other parts reach it through
+/// QueueContext::ids.
+class JobIds {
+ public:
+  /// For a queue without lanes, this may run on any thread.
+  JobIds(const QueueParts& parts, Answers& answers);
+  ~JobIds() { queue_.ids = nullptr; }
+  JobIds(const JobIds&) = delete;
+  JobIds& operator=(const JobIds&) = delete;
+
+  KnownIds& known() { return known_; }
+
+  // -- Publishes and cancels
+
+  enum class Check : uint8_t {
+    store,     ///< Call note_stored() right after the record has been appended.
+    answered,  ///< It was a duplicate, or has been refused.
+    wait,      ///< Pass it to hold().
+  };
+  /// `moved` says that the message has been in a queue before (job-spec 15).
+  Check check(const PublishRequest& request, bool moved);
+  /// Returns false if the publish must not be confirmed, because it may have replaced too little.
+  bool note_stored(const Lane& lane, const Position& position, const RecordParts& record);
+  void cancel(const CancelRequest& request);
+
+  // -- Commands that wait until the ids are known
+
+  /// Returns true if a command that must follow the earlier publishes has to go to hold().
+  bool holds_commands() const { return !held_.empty() && !releasing_; }
+  void hold(std::function<void()> command, uint64_t bytes = 0);
+
+  // -- The turn
+
+  void begin_turn();
+  /// Call this right before Answers::ask_barrier(). `messages` are all that may be live.
+  void end_turn(uint64_t messages);
+  /// Returns false if a clean stop has to wait.
+  bool all_stored() const { return held_.empty() && withdrawals_.all_stored(); }
+  bool idle() const { return held_.empty() && withdrawals_.idle() && known_.idle(); }
+  void close();
+
+ private:
+  struct Withdrawn {
+    uint64_t count = 0;
+    bool all_in_time = true;
+  };
+
+  bool must_wait() const { return holds_commands() || (!known_.complete() && !releasing_); }
+  Check check_duplicate(const PublishRequest& request, const IdHash& id);
+  /// Returns nothing if the index has failed. `successor` is null for a cancel.
+  std::optional<Withdrawn> withdraw(const IdHash& id, const IdIndex::Entry* successor);
+
+  QueueContext& queue_;
+  Answers& answers_;
+  KnownIds known_;
+  Withdrawals withdrawals_;
+
+  // What check() has found for note_stored().
+  std::optional<IdHash> arriving_;
+  bool replaces_ = false;
+
+  Fifo<std::function<void()>> held_;
+  uint64_t held_bytes_ = 0;
+  bool releasing_ = false;
+};
+
+}  // namespace tarry

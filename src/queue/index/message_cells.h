@@ -1,0 +1,74 @@
+#pragma once
+
+#include <boost/unordered/unordered_flat_map.hpp>
+#include <cstdint>
+#include <vector>
+
+#include "queue/ready/lane.h"
+#include "tarrymq/storage/scratch_pages.h"
+
+namespace tarry {
+
+/// Names a message of any lane in one word. A segment has fewer than 2^24 records.
+constexpr uint64_t message_id(uint8_t lane, const Position& position) {
+  return position_key(position) | uint64_t{lane} << 24;
+}
+constexpr uint8_t lane_of_message(uint64_t id) { return static_cast<uint8_t>(id >> 24); }
+constexpr Position position_of_message(uint64_t id) { return position_of(id & ~0xff000000ULL); }
+
+/// Reading a scratch page from its file counts as this much background work.
+inline constexpr uint64_t kStepsPerScratchLoad = 16;
+
+/// The address of a record in the scratch pages: its page and its cell. 0 is none.
+using Ref = uint32_t;
+inline constexpr uint32_t kCellBytes = 32, kPageCells = ScratchPages::kPageBytes / kCellBytes;
+
+template <class T>
+T& edit_cell(ScratchPages& pages, Ref ref) {
+  return *reinterpret_cast<T*>(pages.edit(ref / kPageCells) +
+                               size_t{ref % kPageCells} * kCellBytes);
+}
+/// This saves writing the page again.
+template <class T>
+const T& read_cell(ScratchPages& pages, Ref ref) {
+  return *reinterpret_cast<const T*>(pages.read(ref / kPageCells) +
+                                     size_t{ref % kPageCells} * kCellBytes);
+}
+
+/// Gives messages one cell each. Its address follows from the position, so neighbours in a log
+/// share a page, and only about two bits for each message have to be in memory. An unused cell has
+/// zeros.
+class MessageCells {
+ public:
+  static constexpr uint32_t kPerPage = kPageCells - 1;
+
+  explicit MessageCells(ScratchPages& pages) : pages_(pages) {}
+  ~MessageCells() { clear(); }
+  MessageCells(const MessageCells&) = delete;
+  MessageCells& operator=(const MessageCells&) = delete;
+
+  /// Returns the message's cell, which may be unused, or 0 if it has no page.
+  Ref find(uint64_t message) const;
+  /// The message's cell must be unused.
+  Ref add(uint64_t message);
+  void remove(Ref ref);
+  uint64_t message_of(Ref ref) const {
+    return read_cell<PageHead>(pages_, ref - ref % kPageCells).first + ref % kPageCells - 1;
+  }
+  /// Lists the message of the first cell of each page, in no order.
+  std::vector<uint64_t> page_starts() const;
+  void clear();
+
+ private:
+  /// The first cell of a page. The others are for consecutive messages.
+  struct PageHead {
+    uint64_t first;
+    uint32_t count;
+  };
+  static uint32_t cell_of(uint64_t message) { return (message & 0xffffff) % kPerPage + 1; }
+
+  ScratchPages& pages_;
+  boost::unordered_flat_map<uint64_t, ScratchPages::Id> by_first_;
+};
+
+}  // namespace tarry
