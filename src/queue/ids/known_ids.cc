@@ -35,7 +35,7 @@ void KnownIds::configure() {
 void KnownIds::start_over() {
   clear();
   unread_.clear();
-  complete_ = !source_;
+  expect_unread();
   queue_.schedule();
 }
 
@@ -73,16 +73,11 @@ bool KnownIds::is_live(const IdIndex::Entry& entry) const {
 bool KnownIds::add(const IdHash& id, const IdIndex::Entry& entry) {
   newest_ms_ = std::max(newest_ms_, entry.arrived_ms);
   owed_cells_ += kSweepFactor;
+  if (complete_) unread_[lane_of_message(entry.message)] = position_of_message(entry.message + 1);
   return with_index([&](IdIndex& index) { index.add(id, entry); });
 }
 
 // -- Reading
-
-void KnownIds::expect_unread() {
-  if (!source_ || !std::exchange(complete_, false)) return;
-  unread_.assign(size_t{queue_.identity.max_priority} + 1, {});
-  for (const Lane* lane : lanes_.all()) unread_[lane->number] = lane->log->end_position();
-}
 
 bool KnownIds::read() {
   if (complete_) return true;
@@ -98,8 +93,7 @@ bool KnownIds::read() {
 }
 
 bool KnownIds::read_lane(Lane& lane) {
-  for (const Position end = lane.log->end_position(); unread_[lane.number] < end;) {
-    if (!pages_.trim() || !work_.may_step()) return false;
+  while (pages_.trim()) {
     Fetched fetched;
     const Fetch fetch = JobLog(*lane.log).next_remembered(unread_[lane.number], fetched);
     if (fetch != Fetch::ok) return fetch == Fetch::none;
@@ -111,8 +105,9 @@ bool KnownIds::read_lane(Lane& lane) {
       return false;
     work_.count_steps(1 + (pages_.loads() - loads) * kStepsPerScratchLoad,
                       record.header.size() + record.body.bytes().size());
+    if (!work_.may_step()) break;
   }
-  return true;
+  return false;
 }
 
 // -- Sweeping

@@ -49,7 +49,7 @@ class KnownIds {
   /// Adds the record that has just been appended to a complete index.
   bool add(const IdHash& id, const IdIndex::Entry& entry);
   /// Call this before appending records without add().
-  void expect_unread();
+  void expect_unread() { complete_ = !source_; }
 
   /// Does a bounded part, and asks for a turn if there is more. Returns false if the disk stops it.
   bool read();
