@@ -12,8 +12,10 @@ from harness import Broker, until
 
 pytestmark = pytest.mark.core
 
-JOBS = {"x-job-due-by": "header:eta", "x-job-deadline": "10m"}
-SETTINGS: dict[str, Any] = {"job_due_by": "header:eta", "job_deadline": 600_000, "retry_rejected": True}
+JOBS = {"x-job-due-by": "header:eta", "x-job-deadline": "10m", "x-job-id-by": "message-id", "x-job-keep": "first",
+        "x-job-window": "1h"}
+SETTINGS: dict[str, Any] = {"job_due_by": "header:eta", "job_deadline": 600_000, "retry_rejected": True,
+                            "job_id_by": "message-id", "job_keep": "first", "job_window": 3_600_000}
 NEST = '{"pattern":"order.paid","data":{"items":[{"tenant":"no"}],"tenant":"acme"},"id":"5"}'
 DRAMATIQ = '{"queue_name":"default","actor_name":"charge","args":[1],"kwargs":{},"options":{}}'
 CELERY = '[[1, {"tenant": "no"}], {"tenant": 42}, {"callbacks": null, "errbacks": null, "chain": null, "chord": null}]'
@@ -83,21 +85,45 @@ def test_f5_a_body_in_a_file_gives_no_key_and_a_warning(api: Api) -> None:
 
 def test_j1_wrong_values_and_streams_are_refused_but_other_names_are_not(api: Api) -> None:
     for name, value, words in [("x-job-due-by", "eta", "header:NAME"), ("x-job-due-by", "json:eta", "header:NAME"),
-                               ("x-job-deadline", 999, "1000 to 4294967295"), ("x-job-deadline", 2**32, "1000 to")]:
+                               ("x-job-deadline", 999, "1000 to 4294967295"), ("x-job-deadline", 2**32, "1000 to"),
+                               ("x-job-id-by", "type", "message-id"), ("x-job-keep", "all", "first"),
+                               ("x-job-keep", "last", "requires x-job-id-by"), ("x-job-window", "25h", "86400000")]:
         contains(refusal(api, {**RETRY, name: value}), name, words)
     for name, value in JOBS.items():
         assert name in refusal(api, {"x-queue-type": "stream", name: value})
     api.declare("stream", {"x-queue-type": "stream"})
     api.refused("stream/flow", job_due_by="header:eta")
-    api.declare("q", {"x-job-id-by": 1, "x-job-keep": 1, "x-retry-rejected": True, "x": 1, "": True})
+    api.declare("q", {"x-job-id": 1, "x-job-name": 1, "x-retry-rejected": True, "x": 1, "": True})
     assert api.in_effect("q") == {} and not api("GET", "q").get("argument_hints")
     assert "requires retries" in api.refused("q/flow", job_deadline=1000)
     assert "requires retries" in api.refused("q/flow", retry_rejected=True)
     api.put("q/flow", job_due_by="header:eta")
 
 
+def test_j1_a_window_needs_first_and_deduplication_excludes_ids(api: Api) -> None:
+    assert "first for x-job-keep" in refusal(api, {"x-job-id-by": "message-id", "x-job-window": 1})
+    assert "x-message-deduplication" in refusal(api, {"x-job-id-by": "message-id", "x-message-deduplication": True})
+    api.declare("q", {"x-message-deduplication": True})
+    assert "x-message-deduplication" in api.refused("q/flow", job_id_by="message-id")
+    api.rule("r", "q", job_id_by="message-id")
+    assert api.in_effect("q") == {}
+
+
+def test_j1_a_broad_rule_gives_ids_only_to_work_queues(api: Api) -> None:
+    rig, others = Rig(api.broker), ["orders_error", "orders.dlq", "celery_delayed_3", "a.reply.b"]
+    for name in "orders", *others:
+        api.declare(name)
+    said = rig.run("retry_rule_set", "all", ".*", "--job-id-by", "message-id", "--job-keep", "first")
+    contains("".join(said), "orders_error", "spells out", "named like a wait queue")
+    assert api.in_effect("orders") and not any(map(api.in_effect, others))
+    api.put("orders.dlq/flow", job_id_by="message-id")
+    api.rule("one", "^orders_error$", priority=1, job_id_by="message-id")
+    assert api.in_effect("orders.dlq") and api.in_effect("orders_error")
+
+
 def test_j3_the_settings_of_each_source_outlast_a_crash_and_an_export(api: Api) -> None:
     rig, options = Rig(api.broker), ["--job-due-by", "header:eta", "--job-deadline", "10m", "--retry-rejected"]
+    options += ["--job-id-by", "message-id", "--job-keep", "first", "--job-window", "1h"]
     api.declare("declared", {**RETRY, **JOBS})
     api.declare("rule")
     api.declare("override", RETRY)

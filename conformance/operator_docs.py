@@ -49,7 +49,7 @@ OTHER_NAMES = {
     "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id", "key_base64",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target",
-    "job_arguments", "job_override", "job_settings",
+    "job_arguments", "job_ids", "job_override", "job_settings",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
     "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "old_bindings", "error_queue",

@@ -17,6 +17,7 @@
 // structs (flow-spec 1 and 2).
 namespace tarry {
 
+struct QueueIdentity;
 struct SettingKey;
 
 /// The flow settings of one source, by their names. read_setting() has checked each value.
@@ -57,7 +58,8 @@ struct SkippedSetting {
 };
 /// Removes the settings that have no effect on such a queue, and turns `strict` into `keep` if it
 /// has no retries. The reasons name other settings by their `naming`.
-std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, bool has_priorities,
+std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries,
+                                         const QueueIdentity& queue,
                                          const char* SettingKey::*naming);
 
 }  // namespace tarry

@@ -25,7 +25,8 @@ struct SettingKey {
   std::variant<OfRetry<std::optional<uint64_t>>, OfRetry<std::optional<std::string>>,
                OfRetry<RetryDelays>, OfFlow<std::optional<uint64_t>>, OfFlow<uint64_t>,
                OfFlow<uint32_t>, OfFlow<bool>, OfFlow<std::optional<Rate>>,
-               OfFlow<std::optional<GroupBy>>, OfFlow<std::optional<KeySource>>, OfFlow<GroupOrder>>
+               OfFlow<std::optional<GroupBy>>, OfFlow<std::optional<KeySource>>, OfFlow<GroupOrder>,
+               OfFlow<JobKeep>>
       member;
   const char* help;
   const char* needs = nullptr;  // an earlier flow setting, without which this one has no effect
@@ -41,12 +42,15 @@ constexpr ValueRange one_of(std::span<const std::string_view> words) {
 }
 
 inline constexpr std::string_view kTypes[] = {"all", "failed", "returned", "disabled"};
-/// These two are in the order of their enums.
+/// These three are in the order of their enums.
 inline constexpr std::string_view kOrders[] = {"none", "keep", "strict"};
-inline constexpr std::string_view kSources[] = {
-    "header:NAME", "json:PATH", "type", "routing-key", "correlation-id", "user-id", "queue"};
+inline constexpr std::string_view kKeeps[] = {"last", "first"};
+inline constexpr std::string_view kSources[] = {"header:NAME", "json:PATH",      "type",
+                                                "routing-key", "correlation-id", "user-id",
+                                                "queue",       "message-id"};
 inline constexpr ValueRange kSourceList{.type = word_list, .max = 8, .words = kSources};
 inline constexpr std::string_view kHeaderOnly[] = {"header:NAME"};
+inline constexpr std::string_view kIdSources[] = {"message-id", "correlation-id", "header:NAME"};
 
 // clang-format off
 /// Definitions are stored in this order, so a new row goes to the end.
@@ -78,7 +82,8 @@ inline constexpr SettingKey kRetry[] = {
 inline constexpr SettingKey kFlow[] = {
     {"group_by", "x-group-by", kSourceList, &FlowSettings::group_by,
      "Where the key of a group comes from: header:NAME, json:PATH, type, routing-key, "
-     "correlation-id, user-id, a list such as type,json:data.tenant, or queue for a single group"},
+     "message-id, correlation-id, user-id, a list such as type,json:data.tenant, or queue for a "
+     "single group"},
     {"group_order", "x-group-order", one_of(kOrders), &FlowSettings::group_order,
      "none, keep (one message of a group at a time, in order) or strict (a group also halts "
      "instead of dead-lettering)", "group_by"},
@@ -102,6 +107,14 @@ inline constexpr SettingKey kFlow[] = {
      "Retry a delivery that is not settled within this time, in ms or such as 10m"},
     {"retry_rejected", "", {boolean}, &FlowSettings::retry_rejected,
      "Also retry a message that is rejected without requeue"},
+    {"job_id_by", "x-job-id-by", one_of(kIdSources), &FlowSettings::job_id_by,
+     "Where the id of a job comes from: message-id, correlation-id or header:NAME"},
+    {"job_keep", "x-job-keep", one_of(kKeeps), &FlowSettings::job_keep,
+     "last (a publish replaces the job with its id) or first (it is dropped, even if a worker "
+     "sends it as a retry)", "job_id_by"},
+    {"job_window", "x-job-window", {duration, 1, 86'400'000}, &FlowSettings::job_window_ms,
+     "With first, drop duplicates for this long even if the job has ended, in ms or such as 10m",
+     "job_id_by"},
 };
 
 /// What an operator may set for one group. The rows name no member of GroupException.

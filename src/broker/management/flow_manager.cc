@@ -34,7 +34,7 @@ Result<void, PeerError> check_has_groups(const QueueEntry& entry) {
 Result<void, PeerError> check_flow_override(const QueueEntry& entry, const FlowValues& changes) {
   const bool retries = has_retries(entry.identity(), entry, *entry.retry_override);
   const MergedFlow merged =
-      merge_flow(entry.identity(), entry, retries, changes, entry.flow().rule_values());
+      merge_flow(entry.identity(), entry, retries, changes, entry.flow().rule.get());
   for (const auto& [key, reason] : merged.skipped) {
     if (changes.find(key->name))
       return bad_request("on " + queue_of(entry) + ", " + key->name + " " + reason);

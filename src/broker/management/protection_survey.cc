@@ -143,7 +143,7 @@ class ProtectionTrial {
   void check_flow() {
     FlowValues wanted = rule_->info.flow;
     const MergedFlow merged =
-        merge_flow(entry_.identity(), entry_, true, entry_.flow().changes, wanted);
+        merge_flow(entry_.identity(), entry_, true, entry_.flow().changes, rule_.get());
     for (const auto& [key, reason] : merged.skipped) {
       limit("The setting " + (key->name + (" " + reason)) + ".");
       wanted.erase(key->name);

@@ -120,6 +120,7 @@ class SummaryBuffer {
     copy.exclusive = identity.exclusive;
     copy.auto_delete = identity.auto_delete;
     copy.retry_enabled = queue.figures->retry_enabled.load(std::memory_order_relaxed);
+    copy.has_job_ids = queue.figures->has_job_ids.load(std::memory_order_relaxed);
     copy.has_flow = queue.figures->has_flow.load(std::memory_order_relaxed);
     copy.with_companion = has_companion(queue);
     copy.numbers = queue.figures->read();
@@ -136,7 +137,7 @@ class SummaryBuffer {
     std::string vhost, name, owner, policy, stream_source;
     QueueType type = QueueType::classic;
     bool durable = false, exclusive = false, auto_delete = false, retry_enabled = false;
-    bool with_companion = false, has_flow = false;
+    bool with_companion = false, has_flow = false, has_job_ids = false;
     QueueNumbers numbers;
     uint64_t id = 0;
   };
@@ -147,7 +148,7 @@ class SummaryBuffer {
     if (holding) show_delayed_as_ready(queue.numbers, queue.numbers);
     visit_({queue.vhost, queue.name, queue.owner, queue.policy, queue.type, queue.durable,
             queue.exclusive, queue.auto_delete, holding, queue.retry_enabled, queue.numbers,
-            queue.id, queue.has_flow, queue.stream_source});
+            queue.id, queue.has_flow, queue.stream_source, queue.has_job_ids});
     if (!queue.with_companion) return;
     companion_name_.assign(kCompanionPrefix).append(queue.name);
     visit_({queue.vhost, companion_name_, queue.name, kNoPolicy, QueueType::classic, queue.durable,

@@ -36,9 +36,9 @@ struct RuleEffect {
   bool covers() const { return gives_retries || withholds_retries || gives_flow || gives_target; }
 };
 
-/// `flow` has the flow settings with which the rule wins. `for_retries` is the rule that wins
+/// `for_flow` is the rule if it wins with its flow settings. `for_retries` is the rule that wins
 /// with its retry settings, or null.
-RuleEffect effect_on(const QueueEntry& entry, bool wins_retries, const FlowValues& flow,
+RuleEffect effect_on(const QueueEntry& entry, bool wins_retries, const RetryRule* for_flow,
                      const RetryRule* for_retries) {
   const QueueIdentity& identity = entry.identity();
   const std::string_view obstacle = retry_rule_obstacle(identity, entry);
@@ -51,11 +51,12 @@ RuleEffect effect_on(const QueueEntry& entry, bool wins_retries, const FlowValue
     out.gives_retries = out.skipped.empty();
     out.asks_for_no_limit = out.gives_retries && asks_for_no_limit(entry);
   }
-  if (flow.empty()) return out;
+  if (!for_flow) return out;
+  const FlowValues& flow = for_flow->info.flow;
   const bool retries = !is_off && (has_own_retries(identity, entry, *entry.retry_override) ||
                                    (has_rule_retries && obstacle.empty()));
   const QueueFlow& own = entry.flow();
-  const MergedFlow merged = merge_flow(identity, entry, retries, own.changes, flow);
+  const MergedFlow merged = merge_flow(identity, entry, retries, own.changes, for_flow);
   for (const auto& setting : flow.entries)
     out.gives_flow |= merged.values.find(setting.first) != nullptr;
   for (const auto& [key, reason] : merged.skipped) {
@@ -98,9 +99,8 @@ RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std
   const bool wins_retries = has_rule_name(entry.retry_rule, name);
   const bool wins_flow = has_rule_name(entry.flow().rule, name);
   if (!wins_retries && !wins_flow && entry.rule_target->rule != name) return {};
-  RuleEffect out =
-      effect_on(entry, wins_retries, wins_flow ? entry.flow().rule_values() : FlowValues(),
-                entry.retry_rule.get());
+  RuleEffect out = effect_on(entry, wins_retries, wins_flow ? entry.flow().rule.get() : nullptr,
+                             entry.retry_rule.get());
   add_dead_letter_effect(vhost, entry, name, *entry.rule_target, out);
   return out;
 }
@@ -137,7 +137,7 @@ RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const Re
   const bool wins_flow = gives_flow(rule) && wins_over(best_other(gives_flow));
   const SharedRetryRule other = best_other(decides_retries);
   const bool wins_retries = decides_retries(rule) && wins_over(other);
-  out.effect = effect_on(entry, wins_retries, wins_flow ? rule.info.flow : FlowValues(),
+  out.effect = effect_on(entry, wins_retries, wins_flow ? &rule : nullptr,
                          wins_retries ? &rule : other.get());
   add_dead_letter_effect(vhost, entry, rule.info.name, target, out.effect);
   if (out.effect.gives_target) out.effect.dead_letter_obstacle.clear();  // It would be declared.

@@ -14,9 +14,9 @@ struct MergedFlow {
   FlowValues values;  // They are in effect.
   std::vector<SkippedSetting> skipped;
 };
-/// Returns what would be in effect on the queue with this override and these settings of a rule.
+/// Returns what would be in effect on the queue with this override and this rule, if any.
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bool has_retries,
-                      const FlowValues& changes, const FlowValues& of_rule);
+                      const FlowValues& changes, const RetryRule* rule);
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry);
 /// Sets `flow` and `jobs` to the settings that are in effect.
 void merge_flow_settings(const QueueIdentity& identity, const QueueEntry& entry,

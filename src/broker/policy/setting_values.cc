@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "tarrymq/queue/queue_settings.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/spaces.h"
@@ -48,6 +49,10 @@ void store(const FieldValue& value, RetryDelays& out) {
 void store(const FieldValue& value, GroupOrder& out) {
   using setting_table::kOrders;
   out = static_cast<GroupOrder>(std::ranges::find(kOrders, *value.text()) - kOrders);
+}
+void store(const FieldValue& value, JobKeep& out) {
+  using setting_table::kKeeps;
+  out = static_cast<JobKeep>(std::ranges::find(kKeeps, *value.text()) - kKeeps);
 }
 void store(const FieldValue& value, std::optional<KeySource>& out) {
   out = key_source_of(*value.text());
@@ -201,7 +206,8 @@ RetryOverride with_fallback(RetryOverride settings, RetryOverride fallback) {
   return settings;
 }
 
-std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, bool has_priorities,
+std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries,
+                                         const QueueIdentity& queue,
                                          const char* SettingKey::*naming) {
   std::vector<SkippedSetting> skipped;
   for (const SettingKey& key : kFlowRows) {
@@ -215,7 +221,7 @@ std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, b
     const bool is_order = name == "group_order" && *value->text() != "none";
     if (key.needs && !values.find(key.needs)) {
       drop("requires " + std::string(find_setting(kFlowRows, key.needs)->*naming));
-    } else if (is_order && has_priorities) {
+    } else if (is_order && queue.max_priority > 0) {
       drop("cannot be combined with x-max-priority");
     } else if (is_order && *value->text() == "strict" && !has_retries) {
       skipped.push_back({&key, "requires retries for the value strict"});
@@ -223,6 +229,11 @@ std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries, b
     } else if (!has_retries &&
                (name == "breaker_failures" || name == "job_deadline" || name == "retry_rejected")) {
       drop("requires retries");
+    } else if (name == "job_id_by" && queue.deduplication) {
+      drop("cannot be combined with x-message-deduplication");
+    } else if (name == "job_window" && flow_settings_of(values).job_keep != JobKeep::first) {
+      drop("requires the value first for " +
+           std::string(find_setting(kFlowRows, "job_keep")->*naming));
     }
   }
   return skipped;

@@ -65,6 +65,7 @@ struct QueueEntry {
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
   bool ignores_flow_arguments = false;  // An older release stored them (stored/flow_format.h).
   bool ignores_stream_source = false;   // The same is true of x-stream-source.
+  bool ignores_id_arguments = false;    // It is also true of those for job ids.
   bool has_older_arguments = false;     // They were stored without the mark of format 12.
   bool has_older_override = false;      // The same is true of the flow override.
   bool is_older_than_stream = false;    // So that stream feeds it from its first message.
@@ -89,6 +90,10 @@ struct QueueEntry {
   const QueueIdentity& identity() const { return handle->identity; }
   /// Returns the name of the stream that feeds the queue, or null.
   const std::string* stream_source() const;
+  bool ignores_some_arguments() const {
+    return ignores_flow_arguments || ignores_stream_source || ignores_id_arguments ||
+           has_older_arguments;
+  }
   const QueueFlow& flow() const;
   QueueFlow& changed_flow();
   bool stored() const { return handle->identity.durable; }  // it has a definition on disk

@@ -134,6 +134,7 @@ void fields(StoredQueue& queue, Visitor& visit) {
   visit({"flow_arguments", queue.heeds_flow_arguments}, queue.heeds_flow_arguments);
   visit({"stream_source", queue.heeds_stream_source}, queue.heeds_stream_source);
   visit({"job_arguments", queue.has_job_arguments}, queue.has_job_arguments);
+  visit({"job_ids", queue.heeds_id_arguments}, queue.heeds_id_arguments);
   visit({"job_override", queue.has_job_override}, queue.has_job_override);
   visit({"flow_override", !queue.flow_override.empty(), are_flow_values}, queue.flow_override);
   Pause pause = queue.pause.value_or(Pause());
@@ -420,6 +421,7 @@ std::string queue_value(const QueueEntry& entry) {
   queue.adds_retries = !entry.declared->retry_enabled;
   queue.heeds_flow_arguments = !entry.ignores_flow_arguments && needs_flow_format(entry.arguments);
   queue.heeds_stream_source = entry.stream_source() != nullptr;
+  queue.heeds_id_arguments = !entry.ignores_id_arguments && has_id_arguments(entry.arguments);
   queue.flow_override = entry.flow().changes;
   queue.has_job_arguments =
       !entry.has_older_arguments && arguments_need_job_format(entry.arguments);

@@ -82,7 +82,7 @@ struct StoredQueue {
   QueueDeclare declare{.name = "", .durable = true, .arguments = {}};
   RetryOverride retry_override;
   bool adds_retries = false;  // It was declared without them. Only the writing needs this.
-  bool heeds_flow_arguments = false, heeds_stream_source = false;
+  bool heeds_flow_arguments = false, heeds_stream_source = false, heeds_id_arguments = false;
   bool has_job_arguments = false, has_job_override = false;  // They need format 12.
   FlowValues flow_override;
   std::optional<Pause> pause;

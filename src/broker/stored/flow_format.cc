@@ -9,8 +9,12 @@
 namespace tarry {
 namespace {
 
+bool is_id_setting(const SettingKey* key) {
+  return key && key >= find_setting(kFlowRows, "job_id_by");
+}
+
 bool is_job_setting(const SettingKey* key) {
-  return key && key >= find_setting(kFlowRows, "job_due_by");
+  return key && key >= find_setting(kFlowRows, "job_due_by") && !is_id_setting(key);
 }
 
 bool has_job_settings(const FieldTable& table, const char* SettingKey::*naming) {
@@ -18,8 +22,17 @@ bool has_job_settings(const FieldTable& table, const char* SettingKey::*naming) 
     const SettingKey* key = find_setting(kFlowRows, given.first, naming);
     const std::string* text = given.second.text();
     if (key != find_setting(kFlowRows, "group_by") || !text) return is_job_setting(key);
-    return *text == "type" || text->starts_with("json:") || key->values.words_in(*text).size() > 1;
+    return *text == "type" || *text == "message-id" || text->starts_with("json:") ||
+           key->values.words_in(*text).size() > 1;
   });
+}
+
+bool needs_id_format(const FlowValues& values) {
+  const GroupBy by = flow_settings_of(values).group_by.value_or(GroupBy());
+  return std::ranges::count(by, KeySource::Kind::message_id, &KeySource::kind) > 0 ||
+         std::ranges::any_of(values.entries, [](const auto& given) {
+           return is_id_setting(find_setting(kFlowRows, given.first));
+         });
 }
 
 }  // namespace
@@ -30,6 +43,8 @@ Result<void, PeerError> check_flow_format(const Core& core) {
 
 Result<void, PeerError> check_flow_format(const Core& core, const FlowValues& values) {
   if (values.empty()) return {};
+  if (needs_id_format(values))
+    return check_format(core, kJobIdFormat, "job ids and keys from message-id");
   if (!needs_job_format(values)) return check_flow_format(core);
   return check_format(
       core, kJobFormat,
@@ -48,9 +63,18 @@ bool is_job_argument(std::string_view argument) {
   return is_job_setting(find_setting(kFlowRows, argument, &SettingKey::argument));
 }
 
+bool is_id_argument(std::string_view argument) {
+  return is_id_setting(find_setting(kFlowRows, argument, &SettingKey::argument));
+}
+
+bool has_id_arguments(const FieldTable& arguments) {
+  return std::ranges::any_of(arguments.entries,
+                             [](const auto& entry) { return is_id_argument(entry.first); });
+}
+
 bool needs_flow_format(std::string_view argument) {
   const SettingKey* key = find_setting(kFlowRows, argument, &SettingKey::argument);
-  return argument == kRetryDelaysArgument || (key && !is_job_setting(key));
+  return argument == kRetryDelaysArgument || (key && !is_job_setting(key) && !is_id_setting(key));
 }
 
 bool needs_flow_format(const FieldTable& arguments) {
@@ -63,6 +87,7 @@ FieldTable heeded_arguments(const QueueEntry& entry) {
   std::erase_if(heeded.entries, [&entry](const auto& given) {
     return (entry.ignores_flow_arguments && needs_flow_format(given.first)) ||
            (entry.has_older_arguments && is_job_argument(given.first)) ||
+           (entry.ignores_id_arguments && is_id_argument(given.first)) ||
            (entry.ignores_stream_source && given.first == kStreamSource);
   });
   return heeded;

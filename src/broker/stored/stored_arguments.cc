@@ -14,7 +14,8 @@ namespace {
 bool must_ignore_flow_arguments(const Core& core, const std::string& vhost, QueueDeclare declare) {
   saturate_amounts(declare.arguments);
   std::erase_if(declare.arguments.entries, [](const auto& given) {
-    return given.first == kStreamSource || is_job_argument(given.first);
+    return given.first == kStreamSource || is_job_argument(given.first) ||
+           is_id_argument(given.first);
   });
   const auto checked = check_queue(vhost, declare);
   auto usable = checked ? check_flow_format(core) : checked.error();
@@ -47,16 +48,18 @@ Result<CheckedQueue, PeerError> check_stored_queue(const Core& core, const std::
   entry.has_older_override = !stored.has_job_override;
   entry.has_older_arguments =
       !stored.has_job_arguments && arguments_need_job_format(declare.arguments);
+  entry.ignores_id_arguments = !stored.heeds_id_arguments && has_id_arguments(declare.arguments);
   for (const auto& [argument, value] : declare.arguments.entries) {
-    if (!entry.has_older_arguments || !is_job_argument(argument)) continue;
+    const bool is_ignored = (entry.has_older_arguments && is_job_argument(argument)) ||
+                            (entry.ignores_id_arguments && is_id_argument(argument));
+    if (!is_ignored) continue;
     log_for("broker")->warn(
         "the {} that an older release stored for {} has no effect; a rule or an override can set "
         "it",
         argument, queue_named(declare.name, vhost));
   }
   const auto check = [&] {
-    if (!entry.ignores_flow_arguments && !entry.ignores_stream_source && !entry.has_older_arguments)
-      return check_queue(vhost, declare, RetriesFrom::anywhere);
+    if (!entry.ignores_some_arguments()) return check_queue(vhost, declare, RetriesFrom::anywhere);
     entry.arguments = declare.arguments;
     QueueDeclare heeded = declare;
     heeded.arguments = heeded_arguments(entry);

@@ -74,7 +74,7 @@ std::optional<std::string> argument_complaint(const QueueArgument& row, const Fi
   return std::nullopt;
 }
 
-/// Needs the queue's retry settings and priorities in `queue` (flow-spec 1 and 2).
+/// Needs the queue's retry settings and identity in `queue` (flow-spec 1 and 2).
 std::optional<ArgumentComplaint> check_flow_arguments(const FieldTable& arguments,
                                                       RetriesFrom retries, CheckedQueue& queue) {
   auto values = read_settings(kFlowRows, arguments, &SettingKey::argument);
@@ -82,7 +82,7 @@ std::optional<ArgumentComplaint> check_flow_arguments(const FieldTable& argument
   queue.flow = std::move(*values);
   const auto skipped =
       drop_skipped(queue.flow, queue.settings.retry_enabled || retries == RetriesFrom::anywhere,
-                   queue.identity.max_priority > 0, &SettingKey::argument);
+                   queue.identity, &SettingKey::argument);
   if (skipped.empty()) return std::nullopt;
   return {{skipped[0].key->argument, skipped[0].reason}};
 }
@@ -139,13 +139,13 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
     if (row.store) row.store(*value, out);
   }
   if (auto complaint = check_retry_arguments(declare, out.settings)) return refuse(*complaint);
-  if (auto complaint = check_flow_arguments(declare.arguments, retries, out))
-    return refuse(*complaint);
-  if (auto complaint = check_feed_arguments(declare)) return refuse(*complaint);
   auto deduplication = deduplication_of(declare.arguments);
   if (!deduplication) return refuse(deduplication.error());
   if (*deduplication)
     out.identity.deduplication = std::make_shared<Deduplication>(std::move(**deduplication));
+  if (auto complaint = check_flow_arguments(declare.arguments, retries, out))
+    return refuse(*complaint);
+  if (auto complaint = check_feed_arguments(declare)) return refuse(*complaint);
   if (is_holding_name(declare.name)) {
     out.identity.type = QueueType::holding;
     out.identity.holds_for = declare.name.substr(kHoldingPrefix.size());

@@ -207,8 +207,7 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
   saturate_amounts(declare.arguments, &entry->arguments);
   // The arguments that the queue ignores may be repeated or left out, as misspelt ones may.
   FieldTable heeded;
-  const bool ignores_some =
-      entry->ignores_flow_arguments || entry->ignores_stream_source || entry->has_older_arguments;
+  const bool ignores_some = entry->ignores_some_arguments();
   if (ignores_some) {
     heeded = heeded_arguments(*entry);
     std::erase_if(declare.arguments.entries, [&](const auto& given) {

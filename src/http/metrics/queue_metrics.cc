@@ -63,13 +63,14 @@ std::vector<uint64_t> bucket_counts(const QueueNumbers& numbers, Figure histogra
 
 /// Other queues are left out of the retry metrics, which keeps a scrape of many queues small.
 bool has_retry_metrics(const QueueSummary& queue) {
-  return queue.retry_enabled || queue.numbers[Figure::halted] > 0 ||
+  return queue.retry_enabled || queue.has_job_ids || queue.numbers[Figure::halted] > 0 ||
          queue.numbers[Figure::planned] > 0 || queue.numbers[Figure::retries_scheduled] > 0 ||
          queue.numbers[Figure::retries_redelivered] > 0 ||
          queue.numbers[Figure::dead_lettered] > 0 || queue.numbers[Figure::dropped] > 0 ||
          queue.numbers[Figure::copies_dropped] > 0 ||
-         queue.numbers[Figure::duplicates_dropped] > 0 ||
-         queue.numbers[Figure::trash_messages] > 0 || queue.numbers[Figure::trash_lost] > 0;
+         queue.numbers[Figure::duplicates_dropped] > 0 || queue.numbers[Figure::replaced] > 0 ||
+         queue.numbers[Figure::cancelled] > 0 || queue.numbers[Figure::trash_messages] > 0 ||
+         queue.numbers[Figure::trash_lost] > 0;
 }
 
 constexpr bool has_plain_metric(const FigureRow& row) {

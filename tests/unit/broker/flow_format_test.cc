@@ -127,6 +127,13 @@ TEST_F(FlowFormat, J1_AClusterRefusesTheSettingsOfFormat12UntilItsUpgradeIsFinis
     for (const auto& [name, value] : declared.entries)
       EXPECT_EQ(declare(queue(name, arguments({{name, value}}))).has_value(), finished) << name;
   }
+  const FieldValue id = FieldValue::text("message-id");
+  for (const bool finished : {false, true}) {
+    if (finished) *format = 13;
+    for (const char* name : {"job_id_by", "group_by"})
+      EXPECT_EQ(put_rule({"/", "r", "r", 0, {}, arguments({{name, id}})}), finished) << name;
+    EXPECT_EQ(declare(queue("ids", arguments({{"x-job-id-by", id}}))).has_value(), finished);
+  }
 }
 
 }  // namespace

@@ -10,14 +10,16 @@ namespace {
 class OldQueues : public BrokerTest {
  protected:
   /// Restarts the broker with a stored queue that has not passed the checks of a declaration.
-  void restart_with(const std::string& name, const FieldTable& stored_arguments) {
+  void restart_with(const std::string& name, const FieldTable& stored_arguments,
+                    bool of_format_12 = false) {
     ASSERT_TRUE(declare(queue("stand-in")));
     {
       QueueEntry entry;
       entry.durable = true;
       entry.handle = vhost().find_queue("stand-in");
       entry.arguments = stored_arguments;
-      entry.ignores_flow_arguments = entry.has_older_arguments = true;
+      entry.ignores_flow_arguments = entry.has_older_arguments = !of_format_12;
+      entry.ignores_id_arguments = true;
       DefinitionBatch batch;
       batch.erases.push_back(definition::queue_key("/", "stand-in"));
       batch.puts.emplace_back(definition::queue_key("/", name), definition::queue_value(entry));
@@ -93,6 +95,7 @@ TEST_F(OldQueues, F44_ValidFlowArgumentsTakeEffectOnceTheFormatAllowsIt) {
 TEST_F(OldQueues, J1_JobArgumentsStayWithoutEffectBesideFlowArguments) {
   const FieldTable stored = arguments({{"x-group-by", FieldValue::text("queue")},
                                        {"x-job-due-by", FieldValue::text("header:eta")},
+                                       {"x-job-keep", FieldValue::text("all")},
                                        {"x-job-deadline", FieldValue::text("soon")}});
   restart_with("q", stored);
   EXPECT_TRUE(declare(queue("another")));  // Its answer waits for all earlier writes.
@@ -102,6 +105,18 @@ TEST_F(OldQueues, J1_JobArgumentsStayWithoutEffectBesideFlowArguments) {
     management().flows->show({guest, "/", "q"}, answer);
   });
   EXPECT_EQ(flow->effective, arguments({{"group_by", FieldValue::text("queue")}}));
+}
+
+TEST_F(OldQueues, J1_IdArgumentsStayWithoutEffectBesideThoseOfFormat12) {
+  const FieldTable stored = arguments({{"x-job-due-by", FieldValue::text("header:eta")},
+                                       {"x-job-id-by", FieldValue::text("message-id")},
+                                       {"x-job-window", FieldValue::text("long")}});
+  restart_with("q", stored, true);
+  EXPECT_TRUE(declare(queue("q", stored)));
+  const auto flow = ask<Answered<FlowInfo>>([&](auto answer) {
+    management().flows->show({guest, "/", "q"}, answer);
+  });
+  EXPECT_EQ(flow->effective, arguments({{"job_due_by", FieldValue::text("header:eta")}}));
 }
 
 TEST_F(OldQueues, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {

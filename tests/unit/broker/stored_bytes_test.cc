@@ -121,6 +121,8 @@ class StoredBytes : public BrokerTest {
     add("retry_rule-jobs", retry_rule_key("v", "r"),
         value_of(RetryRuleInfo{"v", "r", "", 0, {}, entry.flow().changes}));
     entry.changed_flow().changes = {};
+    entry.arguments = arguments({{"x-job-id-by", FieldValue::text("header:i")}});
+    add("queue-job_ids", queue_key("v", "q"), queue_value(entry));
     entry.handle = vhost().find_queue("second");
     entry.arguments = arguments(
         {{"x-group-by", FieldValue::text("queue")}, {"x-stream-source", FieldValue::text("s")}});
@@ -263,6 +265,7 @@ class StoredBytes : public BrokerTest {
     entry.retry_override = SharedValue(read.retry_override);
     entry.ignores_flow_arguments = !read.heeds_flow_arguments;
     entry.ignores_stream_source = !read.heeds_stream_source;
+    entry.ignores_id_arguments = !read.heeds_id_arguments;
     entry.has_older_arguments = !read.has_job_arguments;
     entry.has_older_override = !read.has_job_override;
     entry.changed_flow().changes = read.flow_override;

@@ -40,6 +40,7 @@ struct QueueSummary {
   uint64_t id;
   bool has_flow = false;  // The queue has flow settings or a pause.
   std::string_view stream_source{};  // The name in x-stream-source.
+  bool has_job_ids = false;
 };
 enum class GetMode : uint8_t {
   ack_requeue_true,      // peek: back to the old place, counter untouched (retry-spec 42)
