@@ -93,6 +93,7 @@ class Channel {
  private:
   friend class ConnectionImpl;
   friend class ChannelEnding;
+  friend class IdTraffic;
   friend class Rejections;
 
   struct Content {

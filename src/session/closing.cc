@@ -180,7 +180,7 @@ void ConnectionImpl::release_all(const std::shared_ptr<Farewell>& farewell) {
 
 bool ConnectionImpl::ready_to_end() {
   if (!std::exchange(peer_lost_, true)) {
-    if (committer_) touch(*committer_);
+    touch_committer();
     served_ = false;
   }
   port_waits_ = false;

@@ -68,7 +68,7 @@ void ConnectionImpl::end_wait() {
 void ConnectionImpl::on_room() {
   affine_.check();
   held_up_ = false;
-  if (committer_) touch(*committer_);
+  touch_committer();
   resumed_ = true;
   update_reading();
 }
@@ -339,7 +339,10 @@ void ConnectionImpl::on_reply(uint64_t token, const QueueReply& reply) {
 void ConnectionImpl::on_confirm(std::span<const ConfirmRange> ranges) {
   affine_.check();
   for (const ConfirmRange& range : ranges) {
-    if (Channel* c = open_channel(range.channel, range.channel_serial)) c->on_confirm(range);
+    if (Channel* c = open_channel(range.channel, range.channel_serial))
+      c->on_confirm(range);
+    else if (range.channel == 0)
+      id_traffic().on_confirm(range);
   }
 }
 

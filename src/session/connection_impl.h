@@ -18,6 +18,7 @@
 #include "session/heartbeat.h"
 #include "session/memory_share.h"
 #include "session/placement.h"
+#include "session/publish/id_traffic.h"
 #include "session/publish/queue_spread.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
@@ -91,6 +92,10 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   BlockedPeer& blocked() { return blocked_; }
   MemoryShare& memory() { return memory_; }
   OwedChanges& owed() { return owed_; }
+  IdTraffic& id_traffic() {
+    if (!id_traffic_) id_traffic_ = std::make_unique<IdTraffic>(*this);
+    return *id_traffic_;
+  }
   OutboundPort& port() { return port_; }
   ConnectionFigures& figures() { return *figures_; }  // once it has been opened
   bool running() const { return state_ == State::running; }
@@ -170,6 +175,9 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// in between.
   void set_committer(Channel* channel);
   bool committing() const { return committer_ != nullptr; }
+  void touch_committer() {
+    if (committer_) touch(*committer_);
+  }
   /// False while the queues, the disk or the client are behind. The committer is touched when that
   /// may have changed.
   bool may_commit_more() const;
@@ -227,6 +235,12 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   }
   static constexpr size_t kPostponed = SIZE_MAX;  // in place of a number of bytes used
   void note_published() { published_in_read_ = true; }
+  /// Call it for each queue that gets a publish or a cancel.
+  void wait_if_behind(const std::shared_ptr<QueueHandle>& queue) {
+    if (queue->figures().holds_up_publishers.load(std::memory_order_relaxed)) [[unlikely]]
+      id_traffic().wait_for(queue);
+  }
+  bool waits_for_ids() const { return id_traffic_ && id_traffic_->stops_input(); }
   QueueSpread& spread() { return spread_; }
   void count_size(uint64_t body_bytes) { figures_->published_sizes.observe(body_bytes); }
   /// Counts the extra copies of a message with several targets. It may stop the input in mid-read.
@@ -367,6 +381,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   std::vector<Deletion> deletions_;  // oldest first
 
   std::unique_ptr<BodySender> body_sender_;  // null until a body is sent from a file
+  std::unique_ptr<IdTraffic> id_traffic_;
   Channel* committer_ = nullptr;
   std::unique_ptr<PeerError> postponed_close_;
   bool peer_lost_ = false, shortened_a_header_ = false;

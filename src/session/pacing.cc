@@ -85,7 +85,7 @@ void ConnectionImpl::run_jobs(Slice slice) {
   flush_later();
   if (jobs_.empty()) {
     if (!std::exchange(waits_for_jobs_, false)) return;
-    if (committer_) touch(*committer_);
+    touch_committer();
     return end_wait();
   }
   if (!std::exchange(waits_for_jobs_, true)) {

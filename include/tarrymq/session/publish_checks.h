@@ -1,7 +1,9 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <string>
+#include <string_view>
 
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/session/vhost_port.h"
@@ -17,5 +19,15 @@ Result<void, PeerError> check_user_and_expiration(const PropertiesView& view, co
 /// Checks the headers CC and BCC. It returns the content header as consumers may see it, without
 /// BCC.
 Result<std::string, PeerError> check_sender_keys(const PropertiesView& view, ByteSpan header);
+
+struct JobCancel {
+  std::shared_ptr<QueueHandle> queue;
+  std::string id;
+};
+/// Returns true if a publish to amq.retry with these properties cancels a job (job-spec 16).
+bool is_job_cancel(const PropertiesView& view);
+/// Checks such a publish, whose routing key is `queue` (job-spec 2 and 17).
+Result<JobCancel, PeerError> check_job_cancel(const PropertiesView& view, std::string_view queue,
+                                              const Actor& actor, VhostPort& vhost);
 
 }  // namespace tarry

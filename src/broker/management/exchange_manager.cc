@@ -15,6 +15,7 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/session/publish_checks.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -204,6 +205,18 @@ bool has_binding_with_key(const Registry& registry, const std::string& vhost_nam
   return source != nullptr && source->has_bindings_to(*to, spec.routing_key);
 }
 
+void cancel_over_http(ShardDesk& desk, VhostFace& face, const Actor& actor, std::string_view queue,
+                      const PropertiesView& view, const Answer<bool>& done) {
+  if (!is_job_cancel(view)) {
+    return done(
+        bad_request("cannot publish to exchange 'amq.retry' over HTTP: it settles a delivery on "
+                    "the publishing AMQP channel, unless it has the header x-retry-cancel"));
+  }
+  auto job = check_job_cancel(view, queue, actor, face);
+  if (!job) return done(job.error());
+  desk.cancel_job(*job->queue, std::move(job->id), [done](bool found) { done(success(found)); });
+}
+
 class ExchangeManager final : public ExchangeOperations {
  public:
   explicit ExchangeManager(Core& core) : core_(core) {}
@@ -292,11 +305,6 @@ class ExchangeManager final : public ExchangeOperations {
     message.exchange = without_line_ends(message.exchange);
     if (message.exchange.empty() && is_internal_queue_name(message.routing_key))
       return answer(success(false));
-    if (message.exchange == kRetryExchange) {
-      return answer(
-          bad_request("cannot publish to exchange 'amq.retry' over HTTP: it settles a delivery on "
-                      "the publishing AMQP channel"));
-    }
     auto sent = std::make_shared<PublishMessage>(std::move(message));
     const auto route_and_publish = [this, sent](VhostFace& face, const Actor& actor,
                                                 Answer<bool> done) {
@@ -305,6 +313,8 @@ class ExchangeManager final : public ExchangeOperations {
                              {sent->exchange, sent->routing_key, sent->header, sent->body});
       if (!checked) return done(checked.error());
       const PropertiesView* view = &checked->view;
+      if (sent->exchange == kRetryExchange)
+        return cancel_over_http(*core_.desks[0], face, actor, sent->routing_key, *view, done);
       std::vector<std::shared_ptr<QueueHandle>> targets;
       auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, view, targets);
       if (!routed) return done(routed.error());

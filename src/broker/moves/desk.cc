@@ -86,6 +86,14 @@ void ShardDesk::publish(PublishRequest request,
   for (const auto& target : targets) target->publish(request);
 }
 
+void ShardDesk::cancel_job(QueueHandle& queue, std::string id, std::function<void(bool)> answer) {
+  Pending pending;
+  pending.left = 1;
+  pending.answer = std::move(answer);
+  queue.cancel_job(
+      {.id = std::move(id), .publish_number = add_pending(std::move(pending)), .from = me()});
+}
+
 void ShardDesk::on_confirm(std::span<const ConfirmRange> ranges) {
   for (const ConfirmRange& range : ranges) {
     for (uint64_t number = range.first; number <= range.last; ++number) count_down(number, range);
@@ -96,7 +104,7 @@ void ShardDesk::count_down(uint64_t number, const ConfirmRange& range) {
   TARRY_INVARIANT(number >= first_number_ && number - first_number_ < pending_.size());
   Pending& pending = pending_[number - first_number_];
   TARRY_INVARIANT(pending.left > 0);
-  pending.stored = pending.stored || !range.refused;
+  pending.stored = pending.stored || (!range.refused && !range.missed);
   pending.refused = pending.refused || range.refused;
   pending.no_room = pending.no_room || range.no_room;
   if (pending.sliced_bytes > 0) fan_out_.confirmed(pending.sliced_bytes);

@@ -39,6 +39,8 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   /// is owed) and the disk refused it for none.
   void publish(PublishRequest request, const std::vector<std::shared_ptr<QueueHandle>>& targets,
                std::function<void(bool)> answer);
+  /// `answer` says whether the queue has withdrawn the job before a consumer had it.
+  void cancel_job(QueueHandle& queue, std::string id, std::function<void(bool)> answer);
   void run_later(uint32_t delay_ms, std::function<void()> work);
 
   void on_deliver(ConsumerId, std::span<const Delivery>) override {}

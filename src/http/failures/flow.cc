@@ -79,6 +79,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
              {"breaker_probe_max", defaults.breaker_probe_max_ms},
              {"breaker_hold_max", defaults.breaker_hold_max_ms},
              {"isolate_suspects", false},
+             {"job_keep", "last"},
              {"retry_rejected", false}}},
            {"skipped", Json::array()},
            {"paused", info.pause.has_value()},

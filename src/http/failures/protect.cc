@@ -140,6 +140,9 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
     out.push_back("Messages are grouped by " + key->to_text() + ", and the groups take turns.");
   if (const FieldValue* key = rule.flow.find("job_due_by"))
     out.push_back("A message waits in the broker until the time in " + key->to_text() + ".");
+  if (const FieldValue* key = rule.flow.find("job_id_by"))
+    out.push_back("Of two jobs with the same " + key->to_text() + ", only the " +
+                  (flow.job_keep == JobKeep::first ? "first" : "last") + " is kept.");
   if (flow.job_deadline_ms > 0)
     out.push_back("A job that exceeds the deadline of " + duration_text(flow.job_deadline_ms) +
                   " is retried, even if it still runs. The broker cannot stop it, so workers also "

@@ -117,7 +117,7 @@ void Deadlines::check() {
     if (consumer && consumer->channel) channel_.credit_wanted(*consumer);
   }
   // An alarm may hold the worker up on another connection, on which it publishes.
-  if (connection_.blocked().alarm_is_on())
+  if (connection_.blocked().alarm_is_on() || connection_.waits_for_ids())
     alarm_until_ = connection_.shard().steady_now().plus_ms(kDeadlineCheckMs);
   // A job may be in the middle of settlements that came in time.
   if (connection_.has_jobs()) return timer_.schedule_in(kDeadlineCheckMs);

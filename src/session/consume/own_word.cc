@@ -41,8 +41,8 @@ std::string read_header(const std::string& name, const FieldValue& value, WordHe
     headers.extension_ms = static_cast<uint32_t>(extension_ms);
   } else if (name.starts_with(kRetryHeaders)) {
     // A silent no-op would cost its user a night.
-    return "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free or "
-           "x-retry-extend";
+    return "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free, "
+           "x-retry-extend or x-retry-cancel";
   }
   return {};
 }
@@ -94,7 +94,8 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
         this, PeerError::precondition_failed(
                   "invalid routing key '" + std::string(key) + "' in a publish to exchange '" +
                   std::string(kRetryExchange) +
-                  "': expected a delivery tag of this channel (a positive decimal number)"));
+                  "': expected a delivery tag of this channel (a positive decimal number), or a "
+                  "queue with the header x-retry-cancel"));
   }
   WordHeaders headers;
   if (const auto error = read_word(view, headers)) return connection_.fail(this, *error);

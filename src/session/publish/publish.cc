@@ -40,7 +40,7 @@ size_t Channel::on_publish(ByteSpan payload, ByteSpan rest) {
   }
   // Who only settles by amq.retry is a consumer: an alarm must not keep it from that.
   // A transaction that has begun may finish, because it holds memory or disk space until then.
-  if (!is_own_word_route(fields.route) && !(tx_ && tx_->publishes.count() > 0) &&
+  if (!is_own_word_route(fields.route) && !(tx_ && tx_->has_messages) &&
       !connection_.admit_publish()) [[unlikely]]
     return ConnectionImpl::kPostponed;
   const uint32_t frame_max = connection_.frame_max();
@@ -197,7 +197,10 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     return nullptr;
   }
   if (is_own_word_route(route)) [[unlikely]] {
-    settle_by_word(route, view);
+    if (is_job_cancel(view))
+      connection_.id_traffic().cancel(*this, request, mandatory, view);
+    else
+      settle_by_word(route, view);
     return nullptr;
   }
   if ((view.has_cc || view.has_bcc) && !check_extra_keys(view, request.header)) return nullptr;
@@ -217,6 +220,7 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
   if (rejections_) [[unlikely]]
     rejections_->note_publish(request);
   if (tx_ && !tx_->committing) {
+    tx_->has_messages = true;
     hold_publish({route, header, request.body, mandatory});
     return nullptr;
   }
@@ -320,6 +324,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
     for (const auto& queue : targets) {
       spread.count_copy(queue->id, bytes);
       connection_.placement().note_use(queue->shard(), 1);
+      connection_.wait_if_behind(queue);
       queue->publish(request);
     }
     return;
@@ -327,6 +332,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
   const ByteSpan shown = request.header;
   for (const auto& queue : targets) {
     request.header = queue->identity.type != QueueType::holding ? shown : whole_header;
+    connection_.wait_if_behind(queue);
     queue->publish(request);
   }
 }

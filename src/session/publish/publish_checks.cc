@@ -4,10 +4,13 @@
 #include <charconv>
 
 #include "tarrymq/amqp/spec_0_9_1.h"
+#include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/queue_handle.h"
 
 namespace tarry {
 namespace {
+
+constexpr std::string_view kCancelHeader = "x-retry-cancel";
 
 /// Digits only, up to 2^32-1 ms.
 bool parse_expiration(std::string_view text, uint32_t& ttl_ms) {
@@ -52,6 +55,35 @@ Result<std::string, PeerError> check_sender_keys(const PropertiesView& view, Byt
         "', expected an array of strings");
   }
   return table->erase("BCC") ? with_headers(header, *table) : std::string(as_text(header));
+}
+
+bool is_job_cancel(const PropertiesView& view) {
+  return find_field(view.headers, kCancelHeader).has_value();
+}
+
+Result<JobCancel, PeerError> check_job_cancel(const PropertiesView& view, std::string_view queue,
+                                              const Actor& actor, VhostPort& vhost) {
+  auto handle = vhost.open_queue(actor, queue);
+  if (!handle) return handle.error();
+  const auto refuse = [](const std::string& why) {
+    return PeerError::precondition_failed(
+        "invalid header 'x-retry-cancel' in a publish to exchange 'amq.retry': " + why);
+  };
+  if (!(*handle)->figures().has_job_ids.load(std::memory_order_relaxed)) {
+    return refuse("queue '" + std::string(queue) + "' in vhost '" + vhost.name() +
+                  "' has no job ids (declare it with x-job-id-by, or set a rule or an override)");
+  }
+  const auto headers = FieldTable::decode(view.headers);
+  if (!headers) return PeerError::connection(reply::frame_error, headers.error());
+  for (const auto& [name, value] : headers->entries) {
+    if (name.starts_with("x-retry-") && name != kCancelHeader)
+      return refuse("expected no other x-retry- header beside it, got '" + name + "'");
+  }
+  const auto id = *find_field(view.headers, kCancelHeader);
+  if (const auto number = field_integer(id)) return JobCancel{*handle, std::to_string(*number)};
+  if ((id.type != 'S' && id.type != 'x') || id.value.empty())
+    return refuse("expected the id of a job, as an integer or a string that is not empty");
+  return JobCancel{*handle, std::string(as_text(id.value))};
 }
 
 }  // namespace tarry

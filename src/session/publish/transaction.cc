@@ -89,6 +89,7 @@ void Channel::on(const method::TxCommit&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
   tx_->committing = true;
+  tx_->has_messages = false;
   tx_->mark = connection_.lead_mark();
   tx_->refused = 0;
   tx_->stores_left = 0;
@@ -157,7 +158,7 @@ void ConnectionImpl::set_committer(Channel* c) {
 
 bool ConnectionImpl::may_commit_more() const {
   // Returned messages must not pile up for a client that does not read them.
-  return !held_up_ && !has_jobs() &&
+  return !held_up_ && !has_jobs() && !waits_for_ids() &&
          (ending() || port_.outbound().appended() <= unread_from() + memory_.unread_bytes_max());
 }
 
@@ -236,6 +237,7 @@ void Channel::commit_done() {
 void Channel::on(const method::TxRollback&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
+  tx_->has_messages = false;
   (void)std::exchange(tx_->publishes, {});  // an assignment would keep the buffers
   connection_.start_job([this, left = tx_->take_settlements()](Slice& slice) mutable {
     for (; !left.empty() && slice.has_room();

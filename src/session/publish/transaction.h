@@ -22,6 +22,7 @@ struct Transaction {
     std::shared_ptr<OwnWord> word = nullptr;  // by a publish to amq.retry
   };
   HeldPublishes publishes;
+  bool has_messages = false;  // Not all of the publishes are cancels.
   std::vector<Settlement> settlements;
   uint64_t settled_deliveries = 0;  // in all settlements
   uint64_t word_bytes = 0;          // of the settlements' words

@@ -13,17 +13,18 @@ void Channel::post_in_slices(const RouteTargets& targets, const PublishRequest& 
   const int64_t steps = static_cast<int64_t>(2 + bytes / kBytesPerCommand) * Slice::kStepsOfCommand;
   RouteTargets all =
       &targets == &asked_targets_ ? std::exchange(asked_targets_, {}) : RouteTargets(targets);
-  connection_.start_job(
-      [copy = std::make_shared<OwnedPublish>(request), left = std::move(all), steps,
-       whole = std::string(as_text(routed_.held ? whole_header : request.header))](
-          Slice& slice) mutable {
-        for (; !left.empty() && slice.has_room(); left.pop_back(), slice.spend(steps)) {
-          PublishRequest one = copy->request;
-          if (left.back()->identity.type == QueueType::holding) one.header = as_bytes(whole);
-          left.back()->publish(one);
-        }
-        return left.empty();
-      });
+  connection_.start_job([&connection = connection_, copy = std::make_shared<OwnedPublish>(request),
+                         left = std::move(all), steps,
+                         whole = std::string(as_text(
+                             routed_.held ? whole_header : request.header))](Slice& slice) mutable {
+    for (; !left.empty() && slice.has_room(); left.pop_back(), slice.spend(steps)) {
+      PublishRequest one = copy->request;
+      if (left.back()->identity.type == QueueType::holding) one.header = as_bytes(whole);
+      connection.wait_if_behind(left.back());
+      left.back()->publish(one);
+    }
+    return left.empty();
+  });
 }
 
 }  // namespace tarry

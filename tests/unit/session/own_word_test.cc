@@ -115,7 +115,8 @@ TEST_F(OwnWords, Rule35_ABadHeaderIs406ThatNamesIt) {
       {{"x-retry-error", FieldValue::int32(5)}, "'x-retry-error'"},
       {{"x-retry-permanent", FieldValue::text("true")}, "expected a boolean"},
       {{"x-retry-dely", FieldValue::int32(5)},
-       "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free or x-retry-extend"}};
+       "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free, x-retry-extend or "
+       "x-retry-cancel"}};
   open();
   uint16_t channel = 1;
   for (const auto& [header, part] : cases) {
