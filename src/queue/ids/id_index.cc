@@ -1,5 +1,6 @@
 #include "queue/ids/id_index.h"
 
+#include <algorithm>
 #include <utility>
 
 namespace tarry {
@@ -17,21 +18,39 @@ IdIndex::Entry IdIndex::entry_at(Ref ref) {
   return {cells_.message_of(ref), cell.arrived_ms, cell.body_bytes, cell.persistent};
 }
 
-void IdIndex::add(const IdHash& id, const Entry& entry) {
+Ref IdIndex::make_cell(const IdHash& id, const Entry& entry) {
   constexpr uint64_t kTimeMask = (uint64_t{1} << 56) - 1;
-  const Ref first = first_of(id, entry.persistent), ref = cells_.add(entry.message);
-  const Ref next = first != 0 ? std::exchange(edit(first).next, ref) : 0;
-  edit(ref) = {.check = id.check,
-               .place = id.place,
-               .body_bytes = entry.body_bytes,
-               .next = next,
-               .previous = first,
-               .arrived_ms = entry.arrived_ms & kTimeMask,
-               .persistent = entry.persistent,
-               .in_use = true};
-  if (next != 0) edit(next).previous = ref;
-  if (first == 0) firsts_.add(id.place, ref);
+  const Ref ref = cells_.add(entry.message);
+  edit(ref) = {id.check,         id.place, entry.body_bytes, 0, 0, entry.arrived_ms & kTimeMask,
+               entry.persistent, true};
   ++counts_[entry.persistent];
+  return ref;
+}
+
+/// This reads the cell only if another one has its place.
+void IdIndex::link(Unlinked one) {
+  const Ref first = firsts_.find(one.place, [&](Ref other) {
+    return see(other).check == see(one.ref).check &&
+           see(other).persistent == see(one.ref).persistent;
+  });
+  if (first == 0) return firsts_.add(one.place, one.ref);
+  Cell& cell = edit(one.ref);
+  cell.previous = first;
+  cell.next = std::exchange(edit(first).next, one.ref);
+  if (cell.next != 0) edit(cell.next).previous = one.ref;
+}
+
+bool IdIndex::link_next(bool last) {
+  constexpr uint64_t kShare = 16, kBatchMax = 256 << 10;
+  if (!linking_) {
+    if (batch_.size() <= (last ? 0 : std::min(size() / kShare, kBatchMax - 1))) return false;
+    std::ranges::sort(batch_, {}, &Unlinked::place);
+  }
+  link(batch_.back());
+  batch_.pop_back();
+  linking_ = !batch_.empty();
+  if (!linking_) batch_.shrink_to_fit();
+  return true;
 }
 
 /// A list may be as long as the queue, so each step returns to the budget.
@@ -59,6 +78,8 @@ void IdIndex::clear() {
   cells_.clear();
   firsts_.clear();
   counts_ = {};
+  batch_ = std::vector<Unlinked>();
+  linking_ = false;
   pages_.trim();
 }
 

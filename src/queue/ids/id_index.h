@@ -34,7 +34,14 @@ class IdIndex {
   IdHash hash_of(std::string_view id) const {
     return {check_hash_(id), static_cast<uint32_t>(place_hash_(id))};
   }
-  void add(const IdHash& id, const Entry& entry);
+  void add(const IdHash& id, const Entry& entry) { link({id.place, make_cell(id, entry)}); }
+  /// Adds entries in batches, which visit the pages of a large table once and in order. No walk may
+  /// follow until link_next(true) has returned false.
+  void add_later(const IdHash& id, const Entry& entry) {
+    batch_.push_back({id.place, make_cell(id, entry)});
+  }
+  /// Returns false if the batch is empty, or has room and is not the `last`.
+  bool link_next(bool last);
   void clear();
 
   /// Asks `judge` about the persistent or the transient entries of an id. Returns true if it has
@@ -68,9 +75,15 @@ class IdIndex {
     bool persistent : 1, in_use : 1;
   };
   static_assert(sizeof(Cell) == kCellBytes);
+  struct Unlinked {
+    uint32_t place;
+    Ref ref;
+  };
 
   const Cell& see(Ref ref) { return read_cell<Cell>(pages_, ref); }
   Cell& edit(Ref ref) { return edit_cell<Cell>(pages_, ref); }
+  Ref make_cell(const IdHash& id, const Entry& entry);
+  void link(Unlinked one);
   Entry entry_at(Ref ref);
   Ref first_of(const IdHash& id, bool persistent);
   bool obey(Ref ref, Verdict verdict);
@@ -80,6 +93,8 @@ class IdIndex {
   MessageCells cells_{pages_};
   KeyTable firsts_{pages_};
   std::array<uint64_t, 2> counts_{};  // by persistence
+  std::vector<Unlinked> batch_;
+  bool linking_ = false;
   const KeyedHash check_hash_, place_hash_;
 };
 

@@ -50,8 +50,7 @@ JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHas
 bool JobIds::note_stored(const Lane& lane, const Position& position, const RecordParts& record) {
   if (!arriving_ || !known_.complete()) return true;
   const IdHash id = *arriving_;
-  const IdIndex::Entry entry{message_id(lane.number, position), record.published_ms,
-                             static_cast<uint32_t>(record.body.size()), record.persistent};
+  const IdIndex::Entry entry = id_entry_of(lane, position, record);
   const bool added = known_.add(id, entry);
   return !replaces_ || (added && withdraw(id, &entry));
 }

@@ -73,7 +73,7 @@ bool KnownIds::is_live(const IdIndex::Entry& entry) const {
 bool KnownIds::add(const IdHash& id, const IdIndex::Entry& entry) {
   newest_ms_ = std::max(newest_ms_, entry.arrived_ms);
   owed_cells_ += kSweepFactor;
-  if (complete_) unread_[lane_of_message(entry.message)] = position_of_message(entry.message + 1);
+  unread_[lane_of_message(entry.message)] = position_of_message(entry.message + 1);
   return with_index([&](IdIndex& index) { index.add(id, entry); });
 }
 
@@ -82,7 +82,9 @@ bool KnownIds::add(const IdHash& id, const IdIndex::Entry& entry) {
 bool KnownIds::read() {
   if (complete_) return true;
   unread_.resize(size_t{queue_.identity.max_priority} + 1);
-  complete_ = std::ranges::all_of(lanes_.all(), [this](Lane* lane) { return read_lane(*lane); });
+  with_index([this](IdIndex&) {
+    complete_ = std::ranges::all_of(lanes_.all(), [this](Lane* lane) { return read_lane(*lane); });
+  });
   if (complete_) return true;
   queue_.watch_disk();
   if (pages_.trim() && lanes_.read_failure().empty()) return true;
@@ -92,17 +94,22 @@ bool KnownIds::read() {
   return false;
 }
 
+/// Returns true at the end of the log. An empty one needs no budget.
 bool KnownIds::read_lane(Lane& lane) {
-  while (pages_.trim()) {
-    Fetched fetched;
-    const Fetch fetch = JobLog(*lane.log).next_remembered(unread_[lane.number], fetched);
-    if (fetch != Fetch::ok) return fetch == Fetch::none;
-    const RecordView& record = fetched.record;
+  for (bool at_end = false; pages_.trim();) {
     const uint64_t loads = pages_.loads();
-    const auto id = id_in(record.header);
-    if (id && !add(*id, {message_id(lane.number, fetched.position), record.published_ms,
-                         static_cast<uint32_t>(record.body.size()), record.persistent}))
-      return false;
+    Fetched fetched;
+    const RecordView& record = fetched.record;
+    if (!index_.link_next(at_end)) {
+      if (at_end) return true;
+      const Fetch fetch = JobLog(*lane.log).next_remembered(unread_[lane.number], fetched);
+      if (fetch == Fetch::pending) break;
+      at_end = fetch == Fetch::none;
+      if (at_end) continue;
+      newest_ms_ = std::max(newest_ms_, record.published_ms);
+      if (const auto id = id_in(record.header))
+        index_.add_later(*id, id_entry_of(lane, fetched.position, record));
+    }
     work_.count_steps(1 + (pages_.loads() - loads) * kStepsPerScratchLoad,
                       record.header.size() + record.body.bytes().size());
     if (!work_.may_step()) break;
@@ -113,6 +120,7 @@ bool KnownIds::read_lane(Lane& lane) {
 // -- Sweeping
 
 void KnownIds::sweep(uint64_t messages) {
+  if (!complete_) return;
   if (unswept_.empty()) begin_sweep(messages);
   while (!unswept_.empty() && (owed_cells_ > 0 || work_.may_step())) {
     const uint64_t start = unswept_.back();
@@ -130,7 +138,7 @@ void KnownIds::sweep(uint64_t messages) {
 void KnownIds::begin_sweep(uint64_t messages) {
   constexpr uint64_t kGrowthMin = 1024;
   const uint64_t size = index_.size();
-  if (!complete_ || size <= messages + messages / kSweepFactor) return;
+  if (size <= messages + messages / kSweepFactor) return;
   const bool has_grown = size >= swept_size_ + swept_size_ / kSweepFactor + kGrowthMin;
   if (!has_grown && queue_.now_ms() < next_sweep_ms_) {
     if (!timer_.scheduled()) queue_.schedule_at(timer_, next_sweep_ms_);

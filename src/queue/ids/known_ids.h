@@ -14,6 +14,12 @@
 
 namespace tarry {
 
+/// `record` is a RecordParts or a RecordView.
+IdIndex::Entry id_entry_of(const Lane& lane, const Position& position, const auto& record) {
+  return {message_id(lane.number, position), record.published_ms,
+          static_cast<uint32_t>(record.body.size()), record.persistent};
+}
+
 /// Keeps the IdIndex complete and small. It reads the ids from the logs (job-spec 19), which stay
 /// the only truth, and sweeps out the entries of messages that have ended. A settlement therefore
 /// costs nothing here.
