@@ -30,6 +30,7 @@ def components(sets: tuple[str, ...], arch: str) -> list[dict[str, Any]]:
                 found.append(component(pin.package, pin.version, SETS[name][pin.package], purl,
                                        hashes=[{"alg": "SHA-256", "content": pin.sha256}]))
     rows = re.findall(r"^\| `[^|]+\| (\S+) ([\d.]+),[^|]*\| ([^|,]+),", (VENDOR / "README.md").read_text(), re.M)
+    found = list({one["purl"]: one for one in found}.values())  # A package may be in two sets.
     return found + [component(name, version, licence, f"pkg:npm/{name}@{version}")
                     for name, version, licence in sorted(set(rows))]
 

@@ -16,7 +16,7 @@ GPL3, LGPL = "GPL-3.0-or-later", "LGPL-2.1-or-later"
 
 # Each package has its licence as an SPDX expression. Dependencies are not followed, so a set must be complete.
 SETS = {
-    # Headers and static libraries.
+    # Headers, static libraries and the built-in time zones.
     "libraries": {
         "libc6-dev": "LGPL-2.1-or-later", "linux-libc-dev": "GPL-2.0-only WITH Linux-syscall-note",
         "libgcc-12-dev": GCC, "libstdc++-12-dev": GCC, "libcrypt-dev": "LGPL-2.1-or-later",
@@ -24,7 +24,8 @@ SETS = {
         "libcli11-dev": "BSD-3-Clause", "libssl-dev": "Apache-2.0", "libre2-dev": "BSD-3-Clause",
         "libpcre2-dev": "BSD-3-Clause", "librocksdb-dev": "Apache-2.0 AND BSD-3-Clause",
         "libsnappy-dev": "BSD-3-Clause", "liblz4-dev": "BSD-2-Clause", "libzstd-dev": "BSD-3-Clause",
-        "libbz2-dev": "bzip2-1.0.6", "zlib1g-dev": "Zlib",
+        "libbz2-dev": "bzip2-1.0.6", "zlib1g-dev": "Zlib", "libabsl-dev": "Apache-2.0",
+        "tzdata": "LicenseRef-public-domain",
         # These have the copyright files of packages above.
         "gcc-12-base": GCC, "libre2-9": "BSD-3-Clause", "libbz2-1.0": "bzip2-1.0.6"},
     # Source packages, in the order in which sysroot.py builds them. Debian has no usable static library of these.

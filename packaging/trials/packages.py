@@ -11,7 +11,7 @@ from typing import Iterator
 import pytest
 
 from compare import Report
-from dist import PROGRAMS, check_worker, released
+from dist import PROGRAMS, check_time_zones, check_worker, released
 from harness import ROOT, Broker, check, holds_within, parameter
 from roots import CACHE, DEBIAN, Root, attempt, debian, own_network, run, unless_cached
 from stock import Stock
@@ -121,6 +121,7 @@ def check_sandbox(service: Service) -> None:
     status = service.root.run("cat", f"/proc/{pid}/status")
     check("Seccomp:\t2" in status and "NoNewPrivs:\t1" in status, f"the sandbox is not in force: {status}")
     check_worker(service)
+    check_time_zones(service)
     service.root.run("tarrymqctl", "backup", BACKUPS + "/today")
     check(attempt(*service.root.enter(), "tarrymqctl", "backup", "/tmp/today").returncode, "a backup went to /tmp")
     service.systemctl("reload")

@@ -10,7 +10,7 @@ from typing import Iterator
 
 import pytest
 
-from dist import PROGRAMS, check_worker, tarball, unpack
+from dist import PROGRAMS, check_time_zones, check_worker, tarball, unpack
 from harness import Broker, Process, check, free_ports
 from harness.certificates import Authority, enable_tls
 from harness.wire import Wire
@@ -79,6 +79,7 @@ def check_worker_and_tls(unpacked: Unpacked) -> None:
     port, context = enable_tls(broker)
     run("chown", "-R", USER, broker.dir)
     check_worker(broker.start())
+    check_time_zones(broker)
     check(broker.status("Uid") == USER, "the broker runs as another user")
     with contextlib.closing(Wire(port, tls=context)) as wire:
         wire.open()
