@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.pages, TIME_LIMIT]
 RUNS = {"pages_wide": ["looks right: wide"], "pages_narrow": ["looks right: narrow"], "pages_flow": ["flow"],
         "pages_overview": ["overview"], "pages_night": ["night"],
         "pages_on_call": ["questions", "message_lists"],
-        "pages": ["units", "walks", "acts", "retry_rules", "links", "streams", "cluster", "guards"]}
+        "pages": ["units", "walks", "acts", "retry_rules", "links", "schedules", "streams", "cluster", "guards"]}
 
 
 @pytest.fixture

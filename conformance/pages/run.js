@@ -1,14 +1,14 @@
 // The pages in a real browser, against a real broker. A line "PASS|FAIL pages: name" for each check. If $SCREENSHOTS names
 // a folder, it gets screenshots of every page at two widths, light and dark.
 //   node conformance/pages/run.js [GROUP|WORD...]    only these groups (looks, overview, units, walks, acts, retry_rules, flow,
-//                                                    questions, message_lists, links, streams, cluster, guards, night), or the
+//                                                    questions, message_lists, links, schedules, streams, cluster, guards, night), or the
 //                                                    checks with one of the words in their name
 'use strict';
 const { Broker } = require('./broker.js');
 const { start } = require('./browser.js');
 const { Api, seed } = require('./seed.js');
 
-const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'streams', 'cluster', 'guards', 'night']
+const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night']
   .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
 
 async function main() {

@@ -111,8 +111,8 @@ check('a password that is changed meanwhile ends the session with a word', async
 });
 
 check('what the tags do not allow is not shown', async ({ browser, base }) => {
-  const all = ['Overview', 'Timeline', 'Queues', 'Failures', 'Retries', 'Connections', 'Channels', 'Consumers', 'Exchanges', 'Policies', 'Links', 'Vhosts', 'Users', 'Cluster', 'Logs'];
-  for (const [user, missing] of [['guest', []], ['maker', ['Users', 'Cluster', 'Logs']], ['watcher', ['Users']], ['tenant', ['Links', 'Users', 'Cluster', 'Logs']]]) {
+  const all = ['Overview', 'Timeline', 'Queues', 'Failures', 'Retries', 'Connections', 'Channels', 'Consumers', 'Exchanges', 'Policies', 'Links', 'Schedules', 'Vhosts', 'Users', 'Cluster', 'Logs'];
+  for (const [user, missing] of [['guest', []], ['maker', ['Users', 'Cluster', 'Logs']], ['watcher', ['Users']], ['tenant', ['Links', 'Schedules', 'Users', 'Cluster', 'Logs']]]) {
     const { page, context, troubles } = await open(browser, base);
     await log_in(page, base, user, user === 'guest' ? 'guest' : 'secret');
     equal(await menu(page), all.filter((name) => !missing.includes(name)), `menu of ${user}`);

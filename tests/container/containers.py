@@ -156,6 +156,12 @@ def test_the_health_checks_need_no_password(container):
     assert "login of" not in container.log()
 
 
+def test_the_time_zones_need_no_files(container):
+    container.start(TZDIR="/missing")
+    turns = container.ctl("schedule_preview @daily --time-zone Asia/Tokyo --after 2040-01-01T00:00Z")
+    assert "2040-01-01T15:00" in turns
+
+
 def test_the_health_checks_follow_the_broker(container):
     container.start("--http-port", "8080", "--disk-free-min-bytes", str(2**50), entrypoint=["tarrymq"])
     container.shell("healthcheck && rabbitmq-diagnostics check_running")

@@ -40,24 +40,24 @@ export const Check = ({ label, value, onChange, hint }) => html`
   <label class="check"><input type="checkbox" checked=${value} onChange=${(e) => onChange(e.target.checked)} />
     <span>${label}${hint && html` <span class="hint">${hint}</span>`}</span></label>`;
 
-/** The rows of a table of arguments, from an object. */
+/** The rows of a table of arguments, from an object. Until a row is edited, `kept` has its exact value. */
 export const rows_of = (object) => Object.entries(object ?? {}).map(([key, value]) =>
-  ({ key, value: typeof value === 'string' ? value : JSON.stringify(value), kind: typeof value === 'string' ? 'text' : 'auto' }));
+  ({ key, kept: value, value: typeof value === 'string' ? value : JSON.stringify(value), kind: typeof value === 'string' ? 'text' : 'auto' }));
 
 /**
  * The object that the rows say. A value of kind auto is JSON if it is JSON, else text: 500 is a number, true is true,
  * ["a"] a list. Throws an Error that names the row.
  */
 export function object_of(rows) {
-  const out = {};
-  for (const { key, value, kind } of rows) {
-    const name = key.trim();
+  const out = new Map();
+  for (const { key, value, kind, kept } of rows) {
+    const name = kept === undefined ? key.trim() : key;
     if (name === '' && value.trim() === '') continue;
     if (name === '') throw new Error(`The value "${value}" has no name.`);
-    if (name in out) throw new Error(`"${name}" appears twice.`);
-    out[name] = kind === 'text' ? value : from_text(value);
+    if (out.has(name)) throw new Error(`"${name}" appears twice.`);
+    out.set(name, kept ?? (kind === 'text' ? value : from_text(value)));
   }
-  return out;
+  return Object.fromEntries(out);
 }
 
 function from_text(value) {
@@ -71,7 +71,7 @@ function from_text(value) {
 /** Rows of key and value. `known`: {key: what it is for}, offered while one types. */
 export function Pairs({ label, rows, onChange, known = {}, hint }) {
   const id = useId();
-  const change = (i, changes) => onChange(rows.map((row, k) => (k === i ? { ...row, ...changes } : row)));
+  const change = (i, changes) => onChange(rows.map((row, k) => (k === i ? { ...row, ...changes, kept: undefined } : row)));
   return html`
     <fieldset class="field pairs-field">
       <legend>${label}</legend>

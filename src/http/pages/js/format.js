@@ -81,9 +81,11 @@ export function local_ms(typed) {
 /** For a tooltip: the whole instant, in UTC. */
 export const utc = (at) => (known(at) && at !== 0 ? new Date(at).toISOString().replace('T', ' ') : '');
 
-/** Like JSON.parse, but an integer above 2^53 becomes an object that value_text and JSON.stringify write digit for digit. */
-export const parse_exactly = (text) => JSON.parse(text, (_, value, context) => (
-  typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(context?.source ?? '') ? JSON.rawJSON(context.source) : value));
+/** Like JSON.parse, but an integer above 2^53 becomes an object that value_text and JSON.stringify write digit for digit.
+ *  With `all`, so does any number that JavaScript would spell differently. */
+export const parse_exactly = (text, all = false) => JSON.parse(text, (_, value, context) => (
+  typeof value === 'number' && context && (all ? context.source !== String(value) : !Number.isSafeInteger(value) && /^-?\d+$/.test(context.source))
+    ? JSON.rawJSON(context.source) : value));
 
 /** The instant of an AMQP timestamp in ms, if it is one. Timestamps are seconds, but some programs write ms. */
 export const instant = (t) => (!known(t) || Math.abs(t) > 8.64e15 ? undefined : t > 1e11 ? t : t * 1000);

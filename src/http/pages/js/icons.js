@@ -14,6 +14,7 @@ const PATHS = {
   exchanges: 'M3 12h6l5-6h7M9 12l5 6h7M18 3l3 3l-3 3M18 15l3 3l-3 3',
   policies: 'M4 7h16M4 17h16M9 4v6M15 14v6',
   links: 'M9 7H7a5 5 0 0 0 0 10h2M15 7h2a5 5 0 0 1 0 10h-2M8 12h8',
+  schedules: 'M4 6h16v14H4zM4 11h16M8 3v5M16 3v5',
   vhosts: 'M12 4l9 5l-9 5l-9-5zM3 15l9 5l9-5',
   users: 'M8 8a4 4 0 1 0 8 0a4 4 0 1 0-8 0M4 21c1-7 15-7 16 0',
   cluster: 'M4 4h16v6H4zM4 14h16v6H4zM8 7h.1M8 17h.1',

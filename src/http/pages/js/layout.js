@@ -13,7 +13,8 @@ import { useNarrow, useStore } from './use.js';
 const MENU = [
   ['', [['', 'Overview', 'o'], ['timeline', 'Timeline', 'a'], ['queues', 'Queues', 'q'], ['failures', 'Failures', 'f'], ['retries', 'Retries', 'r']]],
   ['Clients', [['connections', 'Connections', 'c'], ['channels', 'Channels', 'h'], ['consumers', 'Consumers', 'n']]],
-  ['Setup', [['exchanges', 'Exchanges', 'e'], ['policies', 'Policies', 'p'], ['links', 'Links', 'k', 'links'], ['vhosts', 'Vhosts', 'v'], ['users', 'Users', 'u', 'administrator']]],
+  ['Setup', [['exchanges', 'Exchanges', 'e'], ['policies', 'Policies', 'p'], ['links', 'Links', 'k', 'links'], ['schedules', 'Schedules', 's', 'links'],
+    ['vhosts', 'Vhosts', 'v'], ['users', 'Users', 'u', 'administrator']]],
   ['Broker', [['cluster', 'Cluster', 't', 'monitoring'], ['logs', 'Logs', 'l', 'monitoring']]],
 ];
 const allowed = (pages) => pages.filter(([, , , tag]) => !tag || may()[tag]);

@@ -23,6 +23,7 @@ import { Policies } from '../views/policies.js';
 import { Queue } from '../views/queue.js';
 import { Queues } from '../views/queues.js';
 import { Retries } from '../views/retries.js';
+import { Schedules } from '../schedules/schedules.js';
 import { Users } from '../views/users.js';
 import { Vhosts } from '../views/vhosts.js';
 
@@ -40,6 +41,7 @@ const PAGES = {
   audit: ['Timeline', Audit],
   policies: ['Policies', Policies],
   links: ['Links', Links],
+  schedules: ['Schedules', Schedules],
   users: ['Users', Users],
   vhosts: ['Vhosts', Vhosts],
   cluster: ['Cluster', Cluster],

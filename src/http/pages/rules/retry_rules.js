@@ -103,7 +103,7 @@ function Edit({ close, vhost, rule }) {
         </div>
         <${Area} label="Except" rows="2" value=${except} onChange=${set_except} hint="queues to leave out, one name on each line" />
         <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
-        <${Check} label="flow settings" hint="order, turns, rates, a breaker, suspects, due times and deadlines" value=${has.flow} onChange=${(on) => change_has({ flow: on })} />`}
+        <${Check} label="flow settings" hint="order, turns, rates, a breaker, suspects, due times, deadlines and job ids" value=${has.flow} onChange=${(on) => change_has({ flow: on })} />`}
       ${has.flow && (all || preset || !has.retries) && html`<fieldset class="inset"><legend>Flow</legend><${FlowFields} values=${flow} change=${change_flow} keys=${shown(FLOW_KEYS)} /></fieldset>`}
       ${has.retries && html`<fieldset class="inset"><legend>Retries</legend>
         <${RetryFields} values=${texts} change=${change_texts} needs_min keys=${shown(RETRY_KEYS)} />

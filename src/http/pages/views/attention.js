@@ -26,6 +26,7 @@ const KINDS = {
   alarm: ['Alarm', alarm_page],
   cluster: ['Cluster', () => (may().monitoring ? link(['cluster']) : undefined)],
   link: ['Link', ({ text }) => link(['links'], { tab: text.startsWith('The federation') && 'federation' })],
+  schedule: ['Schedule', () => link(['schedules'])],
   breaker: ['Breaker open', queue_tab('flow')],
   halted: ['Halted', (item) => link(['failures'], { queue: item.queue, vhost: item.vhost, halted: true })],
   stuck: ['Stuck worker', queue_tab('unacked')],

@@ -59,7 +59,7 @@ function Add({ close, form, vhost }) {
     <//>`;
 }
 
-const Below = ({ children }) => html`<div class="below">${children}</div>`;
+export const Below = ({ children }) => html`<div class="below">${children}</div>`;
 
 function State({ of: l }) {
   const state = l.state ?? l.status;
@@ -89,8 +89,8 @@ function End({ word, vhost, uri, queue, exchange, routing_key }) {
 const shovel_end = (s, word, side) => html`<${End} word=${word} vhost=${s.vhost} uri=${s[`${side}_uri`]} queue=${s[`${side}_queue`]}
   exchange=${s[`${side}_exchange`]} routing_key=${s[`${side}_exchange_key`]} />`;
 const in_vhost = (row) => row.vhost !== '/' && html` <span class="below">in <${Name}>${row.vhost}<//></span>`;
-const name_of = (row) => html`<${Name}>${row.name}<//>${in_vhost(row)}`;
-const owner_of = (l) => l.owner && html`<${Below}>with the rights of <${Name}>${l.owner}<//><//>`;
+export const name_of = (row) => html`<${Name}>${row.name}<//>${in_vhost(row)}`;
+export const owner_of = (l) => l.owner && html`<${Below}>with the rights of <${Name}>${l.owner}<//><//>`;
 const counter = (key, label, title) => ({ key, label, title, sort: key, num: true, cell: (l) => html`<${Count} of=${l[key]} />` });
 const figures = (state) => [
   { key: 'state', label: 'State', sort: state, cell: (l) => html`<${State} of=${l} />` },
@@ -103,8 +103,9 @@ const figures = (state) => [
 /** The parameter has the password, which does not belong on a screen. */
 const without_login = (uri) => [uri].flat().map((one) => String(one).replace(/^(\w+:\/\/)[^/]*@/, '$1').replace(/\?.*/s, '')).join(', ');
 
-const resume_all = (l) => l.paused_as_copy && ['Resume all', () => put(path`links/${l.vhost}/resume`), 'resumed with the other links of its vhost',
-  'All links of its vhost that are paused because the data is a copy will run. If the original broker still runs, they take its messages or send them again.'];
+export const RESUME_WARNING = 'All links and schedules of its vhost that are paused because the data is a copy will run. '
+  + 'If the original broker still runs, they take its messages or send them again.';
+const resume_all = (l) => l.paused_as_copy && ['Resume all', () => put(path`links/${l.vhost}/resume`), 'resumed with the other links of its vhost', RESUME_WARNING];
 
 /** An action is [label, request, what has then happened, the consequence to confirm if there is one]. */
 const TABS = {

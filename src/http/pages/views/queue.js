@@ -35,6 +35,8 @@ const is_holding = (q) => q.internal && q.name.startsWith('amq.delayed-');
 
 const PLACE_COLUMNS = [['offset', 'Offset'], ['lag', 'Lag']].map(([key, label]) => ({ key, label, num: true, always: true, cell: (c) => html`<${Count} of=${c[key]} />` }));
 
+const JOB_COUNTERS = [['snoozed', 'Snoozed'], ['overdue', 'Past their deadline'], ['replaced', 'Replaced'], ['cancelled', 'Cancelled'], ['duplicates_dropped', 'Duplicates']];
+
 const oldest = (ms) => ms > 0 && `the oldest for ${duration(ms)}`;
 
 function Now({ q, live, range, vhost, name, failures, stored }) {
@@ -93,6 +95,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
           ['Retry lateness', q.retry_stats?.lag?.count > 0 && `on average ${duration(q.retry_stats.lag.mean_ms)}, 99th percentile ${q.retry_stats.lag.p99_ms === null
             ? 'over 5m' : duration(q.retry_stats.lag.p99_ms)} (${many(q.retry_stats.lag.count, 'retry', 'retries')})`],
           ['Retries postponed (queue full)', q.retry_stats?.postponed || undefined],
+          ...JOB_COUNTERS.map(([key, label]) => [label, q.retry_stats?.[key] > 0 && count(q.retry_stats[key])]),
           ['Dropped', dropped.length > 0 && html`<${Table} of=${Object.fromEntries(dropped)} />`],
         ]} />
       <//>

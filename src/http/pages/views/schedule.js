@@ -44,7 +44,7 @@ export const RETRY_KEYS = [
 
 /** @type {[key: string, label: string, hint: string, kind?: 'duration' | string[]][]} A list is a choice. */
 export const FLOW_KEYS = [
-  ['group_by', 'Group by', 'header:NAME, json:PATH, type, routing-key, correlation-id, user-id, several with commas, or queue'],
+  ['group_by', 'Group by', 'header:NAME, json:PATH, type, routing-key, message-id, correlation-id, user-id, several with commas, or queue'],
   ['group_order', 'Group order', 'keep goes on after a dead letter; strict halts the group instead', ['none', 'keep', 'strict']],
   ['group_limit', 'Group limit', 'the most unacknowledged deliveries of one group'],
   ['group_rate', 'Group rate', 'for each group, such as 10/s or 300/15m'],
@@ -56,6 +56,9 @@ export const FLOW_KEYS = [
   ['retry_rejected', 'Retry all rejections', 'also those without requeue, which many frameworks send', ['true', 'false']],
   ['job_due_by', 'Due time from', 'a message waits until the time in this header, such as header:eta'],
   ['job_deadline', 'Deadline', 'a delivery that is not settled within this time is retried', 'duration'],
+  ['job_id_by', 'Job id from', 'message-id, correlation-id or header:NAME; a job with an id can be replaced and cancelled'],
+  ['job_keep', 'Job to keep', 'last, the default, replaces a job with the same id; first drops the new one', ['last', 'first']],
+  ['job_window', 'Duplicate window', 'with first: an id stays taken for so long after its arrival, at most 24h', 'duration'],
 ];
 
 const SETTING_KEYS = [...RETRY_KEYS, ...FLOW_KEYS];
@@ -81,7 +84,7 @@ export function setting_text(key, value) {
 }
 
 /** Writes milliseconds in the largest unit that keeps them exact. */
-function exact_duration(ms) {
+export function exact_duration(ms) {
   const unit = Object.entries({ h: 36e5, m: 6e4, s: 1e3 }).find(([, size]) => ms % size === 0);
   return unit ? `${ms / unit[1]}${unit[0]}` : String(ms);
 }

@@ -16,7 +16,7 @@ const choices = (names) => [['', 'any'], ...names.split(' ').map((name) => [name
 const FIELDS = {
   name: { label: 'Name', placeholder: 'the whole name', 'data-filter': true },
   user: { label: 'User', placeholder: 'anybody' },
-  kind: { label: 'Kind', options: choices('queue exchange binding policy operator_policy retry_rule user permission vhost parameter link connection definitions node cluster') },
+  kind: { label: 'Kind', options: choices('queue exchange binding policy operator_policy retry_rule user permission vhost parameter link schedule connection definitions node cluster') },
   action: { label: 'Action', options: choices('purge delete drop get create change bind unbind pause resume restart close_breakers retry postpone dead_letter redrive '
     + 'cancel_redrive import close reset backup drain hand_over finish_upgrade recover') },
   since: { label: 'Since', is_time: true, placeholder: '5h or 2026-11-30 14:00' },
@@ -57,7 +57,7 @@ function Incident({ entry: { time, ended, kind, level, vhost, queue, cause_id, c
     <li class="incident ${level} ${ended ? 'over' : ''}">
       <div class="when"><${Time} at=${time} />${ended > time && html` to <time title=${utc(ended)}>${end}</time>`}${!ended && ' until now'}
         ${' '}<div class="below">${ended > time ? `lasted ${duration(ended - time)}` : html`<${Ago} at=${time} />`}</div></div>
-      ${subjects && html`<div class="about"><${Subject} entry=${{ kind: queue ? 'queue' : vhost ? 'link' : 'the broker', vhost, name: queue }} /></div>`}
+      ${subjects && html`<div class="about"><${Subject} entry=${{ kind: queue ? 'queue' : vhost ? kind : 'the broker', vhost, name: queue }} /></div>`}
       <div class="deed"><${Badge} kind=${level !== 'action' ? '' : ended ? 'warn' : 'bad'}>${EVENTS[kind] ?? kind_label(kind)}<//> <${Name}>${text}<//></div>
       ${queue && html`<div class="below"><a href=${link(['queues', vhost, queue], { range })}>Charts</a>
         ${cause_id && (!ended || counts.dead > 0) && html` · <a href=${link(['failures'], { queue, vhost })}>Failed messages</a>`}</div>`}

@@ -1,0 +1,120 @@
+// Schedules: what each publishes and when, how its last turn went, and the form that sets one.
+import { del, get, may, path, put, query, session } from '../js/api.js';
+import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { Choice, Text, useForm } from '../js/form.js';
+import { parse_exactly, visible } from '../js/format.js';
+import { Title } from '../js/layout.js';
+import { html } from '../js/lib.js';
+import { scope, useLive } from '../js/live.js';
+import { Ago, Badge, Countdown, ExchangeLink, Loaded, Name, QueueLink } from '../js/parts.js';
+import { List } from '../js/table.js';
+import { useSettled, useStore } from '../js/use.js';
+import { useVhosts } from '../views/exchanges.js';
+import { Below, RESUME_WARNING, name_of, owner_of } from '../views/links.js';
+import { MessageFields, message_of, message_texts } from '../views/publish.js';
+import { exact_duration, filled_in } from '../views/schedule.js';
+import { RecentChanges } from '../views/timeline.js';
+
+const ZONES = Intl.supportedValuesOf('timeZone');
+const path_of = (s) => path`schedules/${s.vhost}/${s.name}`;
+
+/** The offset tells the two passes of a repeated hour apart. A zone that the browser lacks is shown as UTC. */
+function in_zone(at, zone) {
+  const text = (timeZone) => new Date(at).toLocaleString('en-GB', { timeZone, weekday: 'short', year: 'numeric', month: 'short', day: '2-digit',
+    hour: '2-digit', minute: '2-digit', second: '2-digit', timeZoneName: 'shortOffset' });
+  try {
+    return text(zone.trim().replaceAll(' ', '_'));
+  } catch {
+    return text('UTC');
+  }
+}
+
+function Turns({ cron, time_zone }) {
+  const asked = useSettled(cron.trim() ? query('schedule-preview', { cron, time_zone }) : null, 300);
+  const live = useLive(asked);
+  if (!asked) return html`<p class="quiet">Enter a cron line to see its turns.</p>`;
+  if (live.error?.status === 400) return html`<p class="problem">${visible(live.error.message)}</p>`;
+  const answered_zone = new URLSearchParams(live.path ?? '').get('time_zone') ?? 'UTC';
+  return html`<${Loaded} live=${live}>${({ turns }) => turns.map((at) => html`
+    <div key=${at}>${in_zone(at, answered_zone)} <span class="quiet"><${Countdown} at=${at} /></span></div>`)}<//>`;
+}
+
+/** `old` is the schedule to change. Only its owner and administrators get it with its message. */
+function Edit({ close, vhost, old }) {
+  const vhosts = useVhosts();
+  const [v, change] = useForm({ vhost, name: '', cron: '', time_zone: new Intl.DateTimeFormat().resolvedOptions().timeZone, exchange: '', routing_key: '',
+    ...old, ...message_texts(old), late_max: old?.late_max ? exact_duration(old.late_max) : '' });
+  const field = (key) => ({ value: v[key], onChange: (text) => change({ [key]: text }) });
+  const send = async () => {
+    const others = old ? [] : await get(path`schedules/${v.vhost}?columns=name`);
+    if (others.some((other) => other.name === v.name)) throw new Error(`The name "${v.name}" is in use.`);
+    const { cron, time_zone, late_max, exchange, routing_key } = v;
+    await put(path_of(v), { ...filled_in({ cron, time_zone, late_max }), exchange, routing_key, ...message_of(v) });
+    return v.name;
+  };
+  return html`
+    <${Form} close=${close} action=${old ? 'Save' : 'Add'} send=${send}>
+      ${old && old.owner !== session.read()?.name && html`<p class="caution">If you save it, you become its owner, and it publishes with your rights.
+        ${old.payload === undefined && ' You may not see its present message, which the one below will replace.'}</p>`}
+      ${!old && html`<div class="row">
+        <${Text} label="Name" ...${field('name')} required />
+        <${Choice} label="Vhost" ...${field('vhost')} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+      </div>`}
+      <div class="row three">
+        <${Text} label="Cron line" ...${field('cron')} required placeholder="30 2 * * MON-FRI" hint="minute, hour, day, month and weekday; or @daily" />
+        <${Text} label="Time zone" ...${field('time_zone')} placeholder="UTC" list="zones" />
+        <${Text} label="Max lateness" ...${field('late_max')} hint="such as 10m; a later turn is left out; empty: no limit" />
+      </div>
+      <datalist id="zones">${ZONES.map((zone) => html`<option key=${zone} value=${zone} />`)}</datalist>
+      <fieldset class="inset"><legend>Next turns</legend><${Turns} cron=${v.cron} time_zone=${v.time_zone} /></fieldset>
+      <div class="row">
+        <${Text} label="Exchange" ...${field('exchange')} hint="empty: the routing key names a queue" />
+        <${Text} label="Routing key" ...${field('routing_key')} required=${!v.exchange} />
+      </div>
+      <${MessageFields} values=${v} change=${change} rows="3" required=${Boolean(old?.payload_bytes) && old.payload === undefined} />
+    <//>`;
+}
+
+/** result -> [kind of badge, meaning] */
+const RESULTS = { routed: ['good'], unroutable: ['bad', 'No queue matched'], refused: ['bad', 'The message was not accepted'], late: ['warn', 'The turn was left out'] };
+
+const COLUMNS = [
+  { key: 'name', label: 'Schedule', sort: 'name', cell: (s) => html`${name_of(s)}
+    <${Below}>to ${s.exchange === '' ? html`<${QueueLink} vhost=${s.vhost} name=${s.routing_key} />`
+      : html`exchange <${ExchangeLink} vhost=${s.vhost} name=${s.exchange} />${s.routing_key && html` with key <${Name}>${s.routing_key}<//>`}`}<//>${owner_of(s)}` },
+  { key: 'cron', label: 'Cron line', sort: 'cron', cell: (s) => html`<span class="mono name">${visible(s.cron)}</span><${Below}>${s.time_zone}<//>` },
+  { key: 'next', label: 'Next turn', sort: 'next_at', cell: (s) => (s.paused_as_copy ? html`<${Badge} kind="strong">paused<//><${Below}>The data is a copy<//>` : html`
+    <${Countdown} at=${s.next_at} />${s.next_at && html`<${Below}>${in_zone(s.next_at, s.time_zone)}<//>`}
+    ${s.problem && html`<div><${Badge} kind="bad">cannot publish<//> <${Name}>${s.problem}<//></div>`}`) },
+  { key: 'last', label: 'Last turn', sort: 'last_at', cell: (s) => (!s.last_result ? html`<span class="quiet">none yet</span>` : html`
+    <${Badge} kind=${RESULTS[s.last_result][0]} title=${RESULTS[s.last_result][1]}>${s.last_result}<//><${Below}><${Ago} at=${s.last_at} /><//>`) },
+];
+
+/** Keeps each number as it is written, because a header with 1.0 has another type than one with 1. */
+const read_literally = async (response) => parse_exactly(await response.text(), true);
+
+export function Schedules() {
+  const vhost = useStore(scope);
+  const list = {};
+  const set = async (title, old) => {
+    const name = await ask(title, (close) => html`<${Edit} close=${close} vhost=${vhost || '/'} old=${old} />`);
+    if (name) { done(`The schedule ${name} was saved.`); list.again?.(); }
+  };
+  const act = async (question, request, news) => {
+    if (await confirm(question) && await attempt(request, news)) list.again?.();
+  };
+  const edit = (s) => attempt(async () => set(`Edit the schedule ${s.name}`, await get(path_of(s), { read: read_literally })));
+  const resume = (s) => act({ title: 'Resume all schedules and links?', action: 'Resume all', text: RESUME_WARNING },
+    () => put(path`links/${s.vhost}/resume`), 'The schedules and links of the vhost were resumed.');
+  const remove = (s) => act({ title: `Delete the schedule ${s.name}?`, action: 'Delete', text: 'The messages that it has published stay in their queues.' },
+    () => del(path_of(s)), `The schedule ${s.name} was deleted.`);
+  const buttons = { key: 'act', label: '', num: true, cell: (s) => html`<span class="acts">
+    ${s.paused_as_copy && html`<button class="small" onClick=${() => resume(s)}>Resume all …</button>`}
+    <button class="small" aria-label="Edit schedule ${s.name}" onClick=${() => edit(s)}>Edit …</button>
+    <button class="small danger" aria-label="Delete schedule ${s.name}" onClick=${() => remove(s)}>Delete …</button></span>` };
+  return html`
+    <${Title} tools=${may().policymaker && html`<button onClick=${() => set('Add a schedule')}>Add a schedule …</button>`}>Schedules<//>
+    <${List} what="schedules" path=${vhost ? path`schedules/${vhost}` : 'schedules'} columns=${may().policymaker ? [...COLUMNS, buttons] : COLUMNS}
+      live_out=${list} row_key=${path_of} sort="name" empty="There are no schedules. A schedule publishes a message at fixed times, such as every night." />
+    <${RecentChanges} kind="schedule" vhost=${vhost} />`;
+}
