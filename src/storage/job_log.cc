@@ -40,6 +40,7 @@ void LogWindow::keep(const Segment& segment) {
   kept.compacted_gone = segment.compacted_gone;
   kept.hole_bytes = segment.hole_bytes;
   kept.persistent_ms = segment.persistent_ms;
+  kept.notes.lost = segment.notes.lost;
   disk_bytes_ += kept.disk_bytes();
   log_.list_lazy();
 }
@@ -116,40 +117,50 @@ Fetch LogReader::pass_missing(Segment& segment, Position& from) {
   if (resolve(segment, next, unused, &whole) == Fetch::pending) return Fetch::pending;
   from.ordinal = segment.gone.find(std::max(next, segment.gone_prefix), whole.ordinal, false);
   from.offset = from.ordinal == whole.ordinal ? whole.offset : 0;
-  return Fetch::ok;
+  return Fetch::none;
+}
+
+/// Reads the record at `from` and moves on. `none` means that there is nothing to remember.
+Fetch LogReader::remember(Segment& segment, Position& from, Fetched& out) {
+  Position place = from;
+  const bool gone = segment.is_gone(place.ordinal);
+  LocatedRecord at;
+  const Fetch fetch = find_record(segment, from, place.offset, at);
+  if (fetch == Fetch::pending) return fetch;
+  if (fetch == Fetch::none) {
+    from.offset = 0;
+    if (gone && at.bytes && at.head.ordinal == place.ordinal)  // It is a skip record.
+      segment.look_ups.get().keep({}, {place.ordinal, place.offset});
+    if (gone) return pass_missing(segment, from);
+    // This has it repaired, or gives it up.
+    return read(from, out) == Fetch::pending ? Fetch::pending : Fetch::none;
+  }
+  if (gone) {
+    out = {decode_record(at.bytes, at.head), place};
+    out.record.body = {};
+  } else {
+    fill(segment, place.ordinal, place.offset, at, out);
+    // A new leader may have an unconfirmed record without its body. Its repetition is needed then.
+    if (at.head.has_body_file() &&
+        log_.store().bodies->may_be_missing(static_cast<StoredBody&>(out.record.body.file()))) {
+      if (const Fetch checked = read(place, out); checked != Fetch::ok) return checked;
+    }
+  }
+  from = {segment.number, place.ordinal + 1, place.offset + at.head.length};
+  const bool refused =
+      (at.head.flags & kFlagOrigin) != 0 && decode_origin(at.bytes).queue == QueueId{};
+  const bool forgotten = gone && (!out.record.persistent || segment.notes.lost.test(place.ordinal));
+  return refused || forgotten ? Fetch::none : Fetch::ok;
 }
 
 Fetch LogReader::next_remembered_in(Segment& segment, Position& from, Fetched& out) {
-  const bool young = log_.is_young(segment);
   while (from.ordinal < segment.count) {
-    const uint32_t ordinal = from.ordinal;
-    const bool gone = segment.is_gone(ordinal);
-    if (gone && !young) {
-      from = {segment.number,
-              segment.gone.find(std::max(ordinal, segment.gone_prefix), segment.count, false), 0};
-      continue;
+    if (segment.is_gone(from.ordinal) && !log_.is_young(segment)) {
+      const uint32_t first = std::max(from.ordinal, segment.gone_prefix);
+      from = {segment.number, segment.gone.find(first, segment.count, false), 0};
+    } else if (const Fetch fetch = remember(segment, from, out); fetch != Fetch::none) {
+      return fetch;
     }
-    uint32_t offset = 0;
-    LocatedRecord at;
-    Fetch fetch = find_record(segment, from, offset, at);
-    if (fetch == Fetch::none) {
-      if (gone && at.bytes && at.head.ordinal == ordinal)  // It is a skip record.
-        segment.look_ups.get().keep({}, {ordinal, offset});
-      // read() has a live record repaired, or gives it up.
-      from.offset = 0;
-      fetch = gone ? pass_missing(segment, from) : read(from, out);
-      if (fetch != Fetch::pending) continue;
-    }
-    if (fetch == Fetch::pending) return fetch;
-    from = {segment.number, ordinal + 1, offset + at.head.length};
-    if ((at.head.flags & kFlagOrigin) != 0 && decode_origin(at.bytes).queue == QueueId{}) continue;
-    if (gone) {
-      out = {decode_record(at.bytes, at.head), {segment.number, ordinal, offset}};
-      out.record.body = {};
-    } else {
-      fill(segment, ordinal, offset, at, out);
-    }
-    if (!gone || out.record.persistent) return Fetch::ok;
   }
   return Fetch::none;
 }

@@ -15,7 +15,7 @@
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/backup.h"
 #include "tarrymq/storage/copy_mark.h"
-#include "tarrymq/storage/message_log.h"
+#include "tarrymq/storage/job_log.h"
 #include "tarrymq/storage/replace_file.h"
 
 namespace tarry {
@@ -24,7 +24,7 @@ namespace {
 /// A store with one log. Only one may exist at a time, because RocksDB's environment is global.
 class BackedUpStore {
  public:
-  BackedUpStore(FaultyFileSystem& disk, const std::string& data_dir)
+  BackedUpStore(FaultyFileSystem& disk, const std::string& data_dir, uint32_t window_ms = 0)
       : disk_(disk), env_(make_rocks_env(disk)) {
     set_rocks_env(env_.get());
     auto store = Store::open({.data_dir = data_dir,
@@ -40,6 +40,7 @@ class BackedUpStore {
     store_shard_ = std::make_unique<StoreShard>(*store_, shard_);
     MessageLog::Options options;
     options.queue_id = 1;
+    options.window_ms = window_ms;
     options.directory = store_->queue_directory(QueueId{1}) + "/0";
     auto log = MessageLog::open(*store_shard_, options);
     if (log)
@@ -67,6 +68,7 @@ class BackedUpStore {
   void publish(const std::string& text, bool in_file = false) {
     RecordParts parts;
     parts.persistent = true;
+    parts.published_ms = clock_.wall_now().ceil_ms();
     parts.body = as_bytes(text);
     std::shared_ptr<BodyFile> file;
     if (in_file) {
@@ -97,6 +99,17 @@ class BackedUpStore {
     log_->take();
     if (settle) log_->settle({fetched.position, 1});
     return text;
+  }
+  size_t count_remembered() {
+    size_t count = 0;
+    Position from;
+    turn_until([&] {
+      Fetched fetched;
+      const Fetch fetch = JobLog(*log_).next_remembered(from, fetched);
+      count += fetch == Fetch::ok;
+      return fetch == Fetch::none;
+    });
+    return count;
   }
 
  private:
@@ -308,6 +321,25 @@ TEST_F(BackupCrash, APowerLossWhileAFailedBackupIsRemovedLeavesACompleteOrARefus
   }
   EXPECT_GT(complete_, 0u);
   EXPECT_GT(refused_, 100u);
+}
+
+TEST_F(BackupCrash, J14_ABackupHasTheWindow) {
+  constexpr uint32_t kWindowMs = 86'400'000;
+  FaultyFileSystem disk;
+  ASSERT_FALSE(disk.make_directory("/b"));
+  {
+    BackedUpStore live(disk, kLive, kWindowMs);
+    ASSERT_EQ(live.store().begin_writing(), "");
+    for (int i = 0; i < 10; ++i) live.publish(std::string(1000, 'x'), i == 5);
+    live.log().purge();
+    live.confirm();
+    BackupProgress progress;
+    ASSERT_TRUE(back_up(live.store(), kCopy, progress, cancel_));
+  }
+  BackedUpStore copy(disk, kCopy, kWindowMs);
+  ASSERT_EQ(copy.refusal(), "");
+  EXPECT_EQ(copy.log().fresh_count(), 0u);
+  EXPECT_EQ(copy.count_remembered(), 10u);
 }
 
 }  // namespace

@@ -16,8 +16,9 @@ class ClusterWorld {
   using Survives = FaultyFileSystem::Survives;
   static constexpr size_t kNodes = 3;
 
-  explicit ClusterWorld(const JournalSizes& journal = kTinyJournal, uint32_t segment_bytes = 1500)
-      : journal_(journal), segment_bytes_(segment_bytes) {
+  explicit ClusterWorld(const JournalSizes& journal = kTinyJournal, uint32_t segment_bytes = 1500,
+                        uint32_t window_ms = 0)
+      : journal_(journal), segment_bytes_(segment_bytes), window_ms_(window_ms) {
     (void)set_log_level("off");  // Power cuts are reported as damage many thousand times.
     for (size_t n = 0; n < kNodes; ++n)
       followers_[n] = std::make_unique<TestFollower>(files[n], name(n));
@@ -192,6 +193,7 @@ class ClusterWorld {
     auto world = std::make_unique<StorageWorld>(disk);
     world->journal = journal_;
     world->segment_bytes = segment_bytes_;
+    world->window_ms = window_ms_;
     world->promises = promises_;
     world->body_bytes = body_bytes_;
     return world;
@@ -219,7 +221,7 @@ class ClusterWorld {
   }
 
   const JournalSizes journal_;
-  const uint32_t segment_bytes_;
+  const uint32_t segment_bytes_, window_ms_;
   std::array<std::unique_ptr<TestFollower>, kNodes> followers_;
   std::unique_ptr<StorageWorld> leader_;
   size_t leader_index_ = 0;

@@ -80,6 +80,7 @@ class StorageWorld {
     o.directory = store_->queue_directory(QueueId{i + 1}) + "/0";
     o.queue_id = i + 1;
     o.durable = durable_logs;
+    o.window_ms = window_ms;
     o.label = [] { return "test"; };
     o.in_batch = [this, i](const RecoveredPark&) { ++in_batches_[i]; };
     in_batches_[i] = 0;
@@ -145,11 +146,12 @@ class StorageWorld {
   }
   bool append(uint32_t id, size_t to = 0, const Origin* origin = nullptr) {
     RecordParts parts;
-    parts.published_ms = 1000;
+    parts.published_ms = window_ms > 0 ? clock_.wall_now().ceil_ms() : 1000;
     parts.persistent = true;
     parts.origin = origin;
     std::string text = body(id);
     parts.body = as_bytes(text);
+    if (window_ms > 0) parts.header = as_bytes(text).first(text.find('-'));
     auto position = logs_[to]->append(parts);
     if (!position) return false;
     promises.try_emplace(id);
@@ -368,6 +370,7 @@ class StorageWorld {
   uint32_t segment_bytes = 0;  // of all; 0: as they are
   Durability durability = Durability::fsync;
   bool durable_logs = true;
+  uint32_t window_ms = 0;
   JournalSizes journal = kNoJournal;
   // A cluster takes part through these.
   std::function<void(Store&)> on_opened = [](Store&) {};
@@ -393,6 +396,7 @@ struct CrashOptions {
   uint32_t segment_bytes = 0;
   /// The scenario runs once with each of these.
   std::vector<JournalSizes> journals = {kNoJournal, kTinyJournal};
+  uint32_t window_ms = 0;
 };
 
 /// Runs the scenario with a crash at its call 1, 2, 3, ... until it finishes; after each, with each
@@ -415,6 +419,7 @@ inline void crash_everywhere_with(const JournalSizes& journal, const char* name,
       world.durability = options.durability;
       world.segment_bytes = options.segment_bytes;
       world.journal = journal;
+      world.window_ms = options.window_ms;
       ASSERT_EQ(fs.make_directory("/d"), FileError{});
       ASSERT_EQ(fs.sync_directory("/"), FileError{});
       fs.crash_at(n);
@@ -434,6 +439,7 @@ inline void crash_everywhere_with(const JournalSizes& journal, const char* name,
         world.durability = options.durability;
         world.segment_bytes = options.segment_bytes;
         world.journal = journal;
+        world.window_ms = options.window_ms;
         world.promises = promises;
         world.deleted = deleted;
         world.body_bytes = body_bytes;
@@ -462,6 +468,7 @@ inline void crash_everywhere_with(const JournalSizes& journal, const char* name,
           StorageWorld world(*again);
           world.segment_bytes = options.segment_bytes;
           world.journal = journal;
+          world.window_ms = options.window_ms;
           world.deleted = deleted;
           again->crash_at(m);
           bool started = world.start();

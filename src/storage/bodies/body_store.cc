@@ -139,6 +139,12 @@ void BodyStore::remove_unused() {
                               body->reference().name(),
                               replicator != nullptr ? " unless a follower has it" : "");
   }
+  missing_known_ = true;
+}
+
+bool BodyStore::may_be_missing(const StoredBody& body) const {
+  return body.recovered() &&
+         (!missing_known_ || body.health == StoredBody::Health::missing_at_start);
 }
 
 void BodyStore::forget(const StoredBody& body) {

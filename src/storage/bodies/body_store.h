@@ -53,6 +53,8 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
   void note_set_aside(const std::string& log_directory);
   /// See Store::remove_unused_bodies(). No file of an earlier process is unlinked before this.
   void remove_unused();
+  /// Returns false if remove_unused() has seen the file, or this process has written it.
+  bool may_be_missing(const StoredBody& body) const;
   /// Tries the failed unlinks again. The barrier calls it once a second.
   void retry_unlinks();
   /// No file is unlinked after this, so the pinned ones stay for the next start.
@@ -79,7 +81,7 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
 
   FileSystem& files_;
   const Options options_;
-  std::atomic<bool> doubted_ = false, has_directory_ = false;
+  std::atomic<bool> doubted_ = false, has_directory_ = false, missing_known_ = false;
   std::atomic<int> descriptors_ = 0;
 
   std::mutex mutex_;  // guards the rest; no StoredBody may end under it

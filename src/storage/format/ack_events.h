@@ -28,7 +28,15 @@ enum class AckKind : uint8_t {
 inline constexpr uint32_t kAttemptsBit = uint32_t{1} << 31;
 
 /// A delivery note is stored as a raise of no records, which older releases ignore.
-enum class DeliveryNote : uint8_t { undelivered, delivered, shown, not_shown, admitted, urgent };
+enum class DeliveryNote : uint8_t {
+  undelivered,
+  delivered,
+  shown,
+  not_shown,
+  admitted,
+  urgent,
+  lost
+};
 
 struct AckPark {
   uint32_t ordinal = 0, offset = 0;

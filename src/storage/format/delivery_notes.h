@@ -18,6 +18,8 @@ struct DeliveryNotes {
   Bitmap admitted;
   /// These records may overtake others.
   Bitmap urgent;
+  /// These records were given up for their body files, so no window remembers their ids.
+  Bitmap lost;
 
   /// Returns false if the note changes nothing.
   bool apply(DeliveryNote note, uint32_t ordinal) {
@@ -34,6 +36,8 @@ struct DeliveryNotes {
         return admitted.set(ordinal);
       case DeliveryNote::urgent:
         return urgent.set(ordinal);
+      case DeliveryNote::lost:
+        return lost.set(ordinal);
     }
     return false;
   }
@@ -43,7 +47,7 @@ struct DeliveryNotes {
   }
   size_t memory_bytes() const {
     return undelivered.memory_bytes() + shown.memory_bytes() + admitted.memory_bytes() +
-           urgent.memory_bytes();
+           urgent.memory_bytes() + lost.memory_bytes();
   }
 };
 

@@ -45,6 +45,7 @@ bool AckRewrite::write() {
     put_notes(state_->notes.shown, DeliveryNote::shown);
     put_notes(state_->notes.admitted, DeliveryNote::admitted);
     put_notes(state_->notes.urgent, DeliveryNote::urgent);
+    put_notes(state_->notes.lost, DeliveryNote::lost);
     for (uint32_t i = 0; (i = replay_.closed_moves.find(i, state_->count, true)) < state_->count;) {
       put_move_closed(events_, i++);
       flush(StagedAcks::kPieceBytes);
@@ -112,9 +113,9 @@ void AckRewrite::put_attempts(uint32_t ordinal) {
 
 void AckRewrite::put_notes(const Bitmap& ordinals, DeliveryNote note) {
   bool follows_note = false;
-  for (uint32_t i = state_->gone_prefix;
-       (i = ordinals.find(i, state_->count, true)) < state_->count; ++i) {
-    if (state_->is_gone(i) || (follows_note && extend_delivery_note(events_, i, note))) continue;
+  for (uint32_t i = 0; (i = ordinals.find(i, state_->count, true)) < state_->count; ++i) {
+    if (state_->is_gone(i) && note != DeliveryNote::lost) continue;
+    if (follows_note && extend_delivery_note(events_, i, note)) continue;
     flush(StagedAcks::kPieceBytes);
     put_delivery_note(events_, i, note);
     follows_note = true;

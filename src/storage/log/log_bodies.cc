@@ -139,6 +139,7 @@ Fetch LogBodies::check(const Position& position) {
     const std::string damage = std::exchange(entry.reading, nullptr)->damage;
     if (!damage.empty()) {
       ++log_.damaged;
+      log_.put_note(*log_.find(position.segment), position.ordinal, DeliveryNote::lost);
       log_for("storage")->error("{}: {}: 1 message skipped", log_.options.label(), damage);
       return Fetch::none;
     }

@@ -112,6 +112,7 @@ class LogReader {
                     Use use = Use::elsewhere);
   Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset,
                 LookUps::Place* reached = nullptr);
+  Fetch remember(Segment& segment, Position& from, Fetched& out);
   Fetch pass_missing(Segment& segment, Position& from);
   Fetch pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset);
   void hide_from_cursor(Segment& segment, uint32_t ordinal, uint32_t body_bytes);

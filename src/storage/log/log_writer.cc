@@ -96,6 +96,7 @@ void LogWriter::seal_by_age() {
       log_.shard.shard().steady_now() < segment_opened_.plus_ms(log_.window->segment_life_ms()))
     return;
   seal_last();
+  segment_bytes_ = next_segment_bytes();
   log_.list_dirty(false);
 }
 

@@ -60,6 +60,7 @@ class LogTest : public testing::Test {
     options.directory = store_->queue_directory(QueueId{7}) + "/" + name;
     options.durable = durable;
     options.queue_id = 7;
+    options.window_ms = window_ms_;
     options.label = [] { return "/ test"; };
     collect_dying(options);
     auto log = MessageLog::open(*store_shard_, options);
@@ -184,6 +185,7 @@ class LogTest : public testing::Test {
 
   StoreOptions options_;
   uint32_t segment_bytes_ = 0;  // of all; 0: as they are
+  uint32_t window_ms_ = 0;
   std::string dir_;
   bool persistent_ = true;
   ManualClock clock_;
