@@ -40,8 +40,9 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"GET /api/auth/hash_password/{password}", "administrator"),
     (r"GET /api/(nodes|logs|backup|drain).*", "monitoring"),
     (r"GET /api/(shovels|federation-links).*", "links"),   # RabbitMQ admits only monitoring, and LavinMQ policymaker.
+    (r"GET /api/schedules.*", "links"),
     (r"PUT /api/links/resume", "administrator"),
-    (r"\w+ /api/(shovels|federation-links|links).*", "policymaker"),
+    (r"\w+ /api/(shovels|federation-links|links|schedules).*", "policymaker"),
     (r"\w+ /api/auth/attempts.*", "monitoring"),
     (r"GET /metrics.*", "monitoring"),
     (r"\w+ /api/((policies|retry-rules)/{vhost}/{name}|protect/.*|parameters.*|global-parameters.*)", "policymaker"),
@@ -49,7 +50,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
 # Which tags may GET a route with a vhost in its path without permissions there. For all other routes, only administrator may.
 OPEN_TO_OUTSIDERS = [(re.compile(pattern + "$"), tags) for pattern, tags in (
     (r"/api/(consumers|health)/.*", LEVELS),
-    (r"/api/(vhost-limits|shovels|federation-links)/.*", ("monitoring", "administrator")),
+    (r"/api/(vhost-limits|shovels|federation-links|schedules)/.*", ("monitoring", "administrator")),
     (r"/api/(aliveness-test/{vhost}|queues/{vhost}/{queue}/(delayed|flow|groups.*))", ()),
     (r".*", ("administrator",)))]
 # In which lists a tag sees a vhost without permissions there.

@@ -17,14 +17,15 @@ REFUSING = """status; ping; check alive; log_tail; list_users; list_global_param
 retry_preview --min 1; backup relative; backup_status; drain --no-wait; drain_status; add_user new new; delete_user kim
 change_password kim new; clear_password kim; set_user_tags kim; authenticate_user kim kim; hash_password word
 set_user_limits kim {}; clear_user_limits kim max-channels; set_cluster_name name; set_global_parameter g 1
-clear_global_parameter g; completion bash; help; convert_config -; cluster hand-over; cluster_status"""
+clear_global_parameter g; completion bash; help; convert_config -; cluster hand-over; cluster_status
+schedule_preview @daily"""
 NAMING = "add_vhost; enable_vhost_deletion_protection; disable_vhost_deletion_protection; delete_vhost"
 # The output of each shows the word "chosen" and not the word "other".
 LISTING = """list_queues vhost; list_exchanges vhost; list_bindings vhost; list_consumers queue.vhost; list_connections
 list_channels vhost; list_vhosts; list_permissions; list_topic_permissions; list_policies vhost
 list_operator_policies vhost; list_vhost_limits; list_user_permissions kim; list_redrives; export_definitions -
 list_retry_rules vhost; audit; timeline; list_failures; list_messages; find m; export_messages; top
-list_shovels; list_federation_upstreams; list_federation_links"""
+list_shovels; list_federation_upstreams; list_federation_links; list_schedules"""
 # These run in order, on objects that only the chosen vhost has or that the other vhosts must keep.
 ACTING = """move_from --remove-links
 declare_queue new; declare_exchange topic x; bind x new k; unbind x new k; delete_exchange x; publish new m
@@ -43,6 +44,7 @@ group_clear chosen *; purge_group chosen *; breaker_close chosen; pause_queue ch
 flow_clear chosen; retry_messages --all; drop_messages --all; pause_shovel s; resume_shovel s; restart_shovel s
 delete_shovel s; add_shovel t --src-queue a --dest-queue b; restart_federation_link empty
 delete_federation_upstream u; add_federation_upstream v NOWHERE; resume_links
+schedule s; schedule_set s @yearly --queue absent; schedule_clear s
 declare_queue log --type stream; read_stream log; move_reader log r first; list_readers log; forget_reader log r
 replay log --target chosen --dry-run; trim_stream log next"""
 # tail would never end on a queue that it finds.
@@ -84,6 +86,7 @@ class Site(Rig):
             for kind in "policies", "operator-policies":
                 self.api("PUT", f"{kind}/{vhost}/p", {"pattern": "^a", "definition": {"max-length": 1}})
             self.api("PUT", f"retry-rules/{vhost}/p", {"pattern": "^a", "min": 1})
+            self.api("PUT", f"schedules/{vhost}/s", {"cron": "@yearly", "exchange": "amq.direct"})
             self.api("PUT", f"queues/{vhost}/{vhost}", RETRIES)
             self.api("PUT", f"queues/{vhost}/empty", {"durable": True})
             self.api("PUT", f"parameters/federation-upstream/{vhost}/u", {"value": {"uri": self.nowhere}})

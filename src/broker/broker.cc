@@ -8,6 +8,7 @@
 #include "broker/definitions/definitions.h"
 #include "broker/management/link_manager.h"
 #include "broker/management/managers.h"
+#include "broker/management/schedule_manager.h"
 #include "broker/moves/redrives.h"
 #include "broker/stored/recovery.h"
 #include "tarrymq/broker/management/connections.h"
@@ -54,6 +55,7 @@ class BrokerImpl final : public Broker {
     management_.policies = make_policy_manager(core_);
     management_.parameters = make_parameter_manager(core_, *links_);
     management_.links = links_;
+    management_.schedules = schedules_;
     management_.definitions = make_definition_manager(core_, management_);
   }
 
@@ -78,9 +80,18 @@ class BrokerImpl final : public Broker {
     return {};
   }
 
-  void start_links(LinkOptions options) override { links_->start(std::move(options)); }
-  void stop_links(int64_t patience_ms) override { links_->begin_stop(patience_ms); }
-  void await_links() override { links_->await_stop(); }
+  void start_links(LinkOptions options) override {
+    links_->start(std::move(options));
+    schedules_->start();
+  }
+  void stop_links(int64_t patience_ms) override {
+    links_->begin_stop(patience_ms);
+    schedules_->begin_stop(patience_ms);
+  }
+  void await_links() override {
+    schedules_->await_stop();
+    links_->await_stop();
+  }
   void close_connections() override;
   bool stop() override;
   void flush(std::function<void()> done) override;
@@ -98,6 +109,7 @@ class BrokerImpl final : public Broker {
       if (link.value.link && link.value.component != kUpstreamSet)
         link.value.link->held = is_copy(core_.store);
     }
+    for (auto& schedule : definitions->schedules) schedule.value.held = is_copy(core_.store);
     apply_definitions(core_, management_, std::move(definitions), std::move(answer));
   }
   void warn_of_logins() override;
@@ -109,6 +121,7 @@ class BrokerImpl final : public Broker {
   Core core_;
   Access access_;
   const std::shared_ptr<LinkManager> links_ = std::make_shared<LinkManager>(core_);
+  const std::shared_ptr<ScheduleManager> schedules_ = std::make_shared<ScheduleManager>(core_);
   Management management_;
 };
 

@@ -138,6 +138,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_policy_routes(router_, context_);
   add_parameter_routes(router_, context_);
   add_link_routes(router_, context_);
+  add_schedule_routes(router_, context_);
   add_user_routes(router_, context_);
   add_login_attempt_routes(router_, context_);
   add_permission_routes(router_, context_);

@@ -22,6 +22,7 @@ import cases_link_cuts
 import cases_links
 import cases_operators
 import cases_process
+import cases_schedules
 import cases_streams
 import cases_trash
 from cluster_rig import Cluster, run_apart
@@ -44,7 +45,7 @@ def every_row_has_a_test(_: Cluster) -> None:
 
 
 MODULES = (cases_etcd, cases_disks, cases_operators, cases_process, cases_failover, cases_clients, cases_links,
-           cases_link_cuts, cases_streams, cases_trash)
+           cases_link_cuts, cases_schedules, cases_streams, cases_trash)
 # A case is a function that takes only a cluster and returns nothing.
 CASES: dict[str, Callable[[Cluster], None]] = {
     name: function

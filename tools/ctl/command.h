@@ -172,6 +172,7 @@ void add_user_commands(CLI::App& app, Session& session);
 void add_vhost_commands(CLI::App& app, Session& session);
 void add_policy_commands(CLI::App& app, Session& session);
 void add_link_commands(CLI::App& app, Session& session);
+void add_schedule_commands(CLI::App& app, Session& session);
 void add_definition_commands(CLI::App& app, Session& session);
 void add_config_commands(CLI::App& app, Session& session);
 void add_queue_commands(CLI::App& app, Session& session);

@@ -135,7 +135,7 @@ void restart_federation_links(Session& session, const std::string& vhost, const 
 void resume_links(Session& session, const VhostFilter& vhosts) {
   const Json answer = session.client().call("PUT", path_in(vhosts, "links") + "/resume").json();
   if (session.format() == Format::json) return print_object(answer, Format::json);
-  session.say("resumed " + counted(number_at(answer, "resumed"), "link"));
+  session.say("links and schedules resumed: " + cell(at_path(answer, "resumed")));
 }
 
 }  // namespace
@@ -162,7 +162,7 @@ void add_link_commands(CLI::App& app, Session& session) {
   add_action("resume_shovel", "Starts a paused shovel", "PUT shovels/{vhost}/{name}/resume");
   add_command_across_vhosts(
       app, session, kLinkGroup, "resume_links",
-      "Starts the links that are paused because the data is a backup or another copy",
+      "Starts the links and schedules that are paused because the data is a copy",
       [&session](const VhostFilter& vhosts) { resume_links(session, vhosts); });
 
   const auto upstream = std::make_shared<Json>(Json::object());

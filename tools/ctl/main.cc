@@ -232,6 +232,7 @@ int main(int argc, char** argv) {
   ctl::add_vhost_commands(app, session);
   ctl::add_policy_commands(app, session);
   ctl::add_link_commands(app, session);
+  ctl::add_schedule_commands(app, session);
   ctl::add_definition_commands(app, session);
   ctl::add_move_command(app, session);
   ctl::add_config_commands(app, session);

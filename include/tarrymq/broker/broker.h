@@ -71,9 +71,9 @@ class Broker {
   /// (definitions missing over data, damage).
   virtual Result<void, std::string> start() = 0;
 
-  /// Lets the links run. Call it when clients can connect.
+  /// Lets the links and the schedules run. Call it when clients can connect.
   virtual void start_links(LinkOptions options) = 0;
-  /// Ends the links for good, which wait up to `patience_ms` for what is in flight. Any thread may
+  /// Ends both for good, which wait up to `patience_ms` for what is in flight. Any thread may
   /// call it. Call await_links() after it and before close_connections().
   virtual void stop_links(int64_t patience_ms) = 0;
   virtual void await_links() = 0;

@@ -12,6 +12,8 @@
 
 namespace tarry {
 
+struct PropertiesBuilder;
+
 /// Field tables as the management API writes them: integers and floats as numbers, text as strings,
 /// tables as objects, arrays as arrays, timestamps as numbers of seconds. Bytes that are no UTF-8
 /// become U+FFFD.
@@ -21,6 +23,12 @@ nlohmann::json to_json(const FieldValue& value);
 /// what can't be held.
 Result<FieldTable, std::string> table_from_json(const nlohmann::json& object);
 Result<FieldValue, std::string> value_from_json(const nlohmann::json& value);
+
+/// Reads {"delivery_mode": 2, "headers": {...}, ...}, and takes [] for {}, as PHP writes it. The
+/// error names the property and what it may be.
+Result<PropertiesBuilder, std::string> read_properties(const nlohmann::json& properties);
+/// Decodes a payload in place by its `payload_encoding`.
+Result<void, std::string> decode_payload(std::string& payload, const std::string& encoding);
 
 /// What is set, by its key in the HTTP API (retry-spec section 8); an empty object: nothing is.
 nlohmann::json to_json(const RetryOverride& changes);

@@ -37,6 +37,7 @@ struct Management {
   std::shared_ptr<class LinkOperations> links;
   std::shared_ptr<class StreamOperations> streams;
   std::shared_ptr<class RecordOperations> records;
+  std::shared_ptr<class ScheduleOperations> schedules;
 };
 
 /// Returns the scope of the vhosts in which a login has permissions.

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -78,6 +79,7 @@ struct Definitions {
   std::vector<Defined<ExchangeDeclare>> exchanges;
   std::vector<Defined<QueueDefinition>> queues;
   std::vector<Defined<BindingSpec>> bindings;
+  std::vector<Defined<ScheduleRequest>> schedules;
   /// The first lines of the report. They name what could not be read.
   std::vector<std::string> notes;
   bool replaces_protected_users = false;  // Only the import at the start may do that.

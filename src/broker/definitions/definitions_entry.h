@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "tarrymq/amqp/field_table.h"
+#include "tarrymq/broker/schedule.h"
 
 namespace tarry {
 
@@ -55,6 +56,9 @@ class EntryReader {
   std::vector<std::string_view> known_;
   std::optional<std::string> error_;
 };
+
+/// Reads and checks all of a schedule but its vhost and its name.
+ScheduleSpec read_schedule(EntryReader& in);
 
 /// Converts the known keys of a shovel, an upstream or a set of upstreams to their types.
 nlohmann::json with_link_types(nlohmann::json value);

@@ -154,7 +154,7 @@ class Export {
   Export(const Core& core, const Management& broker, bool with_vhost)
       : core_(core), broker_(broker), with_vhost_(with_vhost) {
     for (const char* section : {"parameters", "policies", "operator_policies", "retry_rules",
-                                "exchanges", "queues", "bindings"})
+                                "exchanges", "queues", "bindings", "schedules"})
       out_.add_section(section);
     out_.set("product_name", "TarryMQ");
     out_.set("product_version", kVersion);
@@ -241,6 +241,11 @@ class Export {
                                             : has_name(exchanges, binding.destination));
     });
     add_bindings(bindings);
+    for (const ScheduleInfo& schedule : broker_.schedules->list({vhost.name}, 0)) {
+      json& entry = add_entry("schedules", vhost.name, schedule.spec->name);
+      entry.update(to_json(*schedule.spec, true));
+      if (!schedule.state.owner.empty()) entry["tarry_owner"] = schedule.state.owner;
+    }
   }
 
   void add_policies(const std::string& vhost) {

@@ -222,6 +222,12 @@ class Import : public std::enable_shared_from_this<Import> {
         note(link.label + " does not run, because " + why);
       management_.parameters->put(link.value, step<bool>(link.label));
     });
+    add_stage(all_->schedules, Slice::kStepsOfQueue, [this](const auto& entry) {
+      management_.schedules->put(entry.value, step<bool>(entry.label));
+      const auto kept = management_.schedules->find(entry.vhost, entry.value.spec.name);
+      if (kept && !kept->problem.empty())
+        note(entry.label + " is kept, but cannot publish now: " + kept->problem);
+    });
     add_wait();
   }
 

@@ -133,7 +133,7 @@ class DefinitionsParser {
     void (DefinitionsParser::*read)(EntryReader&);
     bool entries_have_vhost, in_export_of_vhost;
   };
-  static const std::array<Section, 12> kSections;
+  static const std::array<Section, 13> kSections;
 
   bool uses(const Section& section) const {
     return only_vhost_.empty() || section.in_export_of_vhost;
@@ -489,6 +489,14 @@ class DefinitionsParser {
     if (!implicit) add(in, out_.bindings, std::move(spec));
   }
 
+  void schedule(EntryReader& in) {
+    const std::string name = read_name(in, "schedule");
+    ScheduleRequest request{read_schedule(in), in.text("tarry_owner").value_or(""), true};
+    request.spec.vhost = vhost_;
+    request.spec.name = name;
+    add(in, out_.schedules, std::move(request));
+  }
+
   const std::string& only_vhost_;
   const std::string& prefix_;
   Definitions& out_;
@@ -498,7 +506,7 @@ class DefinitionsParser {
 };
 
 // The parameters must come before the operator policies.
-const std::array<DefinitionsParser::Section, 12> DefinitionsParser::kSections{{
+const std::array<DefinitionsParser::Section, 13> DefinitionsParser::kSections{{
     {"vhosts", &DefinitionsParser::vhost, false, false},
     {"users", &DefinitionsParser::user, false, false},
     {"permissions", &DefinitionsParser::permission, true, false},
@@ -511,6 +519,7 @@ const std::array<DefinitionsParser::Section, 12> DefinitionsParser::kSections{{
     {"exchanges", &DefinitionsParser::exchange, true, true},
     {"queues", &DefinitionsParser::queue, true, true},
     {"bindings", &DefinitionsParser::binding, true, true},
+    {"schedules", &DefinitionsParser::schedule, true, true},
 }};
 
 }  // namespace

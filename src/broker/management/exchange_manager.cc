@@ -12,8 +12,6 @@
 #include "broker/vhost/holding.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
-#include "tarrymq/amqp/properties.h"
-#include "tarrymq/amqp/route.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/session/publish_checks.h"
 #include "tarrymq/storage/store.h"
@@ -155,27 +153,6 @@ class BindingLister {
   std::vector<BindingInfo>& out_;
 };
 
-/// To each its header: a queue in which messages wait for their x-delay gets the whole of it, since
-/// they are routed only when they are due, others get what consumers may see. True: some queue has
-/// stored it.
-void publish_to(ShardDesk& desk, PublishRequest request, ByteSpan whole_header,
-                std::vector<std::shared_ptr<QueueHandle>> targets, Answer<bool> done) {
-  std::vector<std::shared_ptr<QueueHandle>> holding;
-  std::copy_if(targets.begin(), targets.end(), std::back_inserter(holding),
-               [](const auto& queue) { return queue->identity.type == QueueType::holding; });
-  std::erase_if(targets,
-                [](const auto& queue) { return queue->identity.type == QueueType::holding; });
-  auto left = std::make_shared<int>(2);
-  auto any = std::make_shared<bool>(false);
-  const auto joined = [left, any, done = std::move(done)](bool stored) {
-    *any |= stored;
-    if (--*left == 0) done(success(*any));
-  };
-  desk.publish(request, targets, joined);
-  request.header = whole_header;
-  desk.publish(request, holding, joined);
-}
-
 /// The arguments that `spec` has once it is bound. If an equivalent binding exists, it keeps its
 /// arguments, which may have another order or other integer types.
 FieldTable arguments_when_bound(const Registry& registry, const std::string& vhost_name,
@@ -308,42 +285,26 @@ class ExchangeManager final : public ExchangeOperations {
     auto sent = std::make_shared<PublishMessage>(std::move(message));
     const auto route_and_publish = [this, sent](VhostFace& face, const Actor& actor,
                                                 Answer<bool> done) {
-      const auto checked =
-          check_http_message(core_.options, face, *actor.login,
-                             {sent->exchange, sent->routing_key, sent->header, sent->body});
-      if (!checked) return done(checked.error());
-      const PropertiesView* view = &checked->view;
-      if (sent->exchange == kRetryExchange)
-        return cancel_over_http(*core_.desks[0], face, actor, sent->routing_key, *view, done);
-      std::vector<std::shared_ptr<QueueHandle>> targets;
-      auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, view, targets);
-      if (!routed) return done(routed.error());
+      const HttpMessage given{sent->exchange, sent->routing_key, sent->header, sent->body};
+      if (sent->exchange == kRetryExchange) {
+        const auto checked = check_http_message(core_.options, face, *actor.login, given);
+        if (!checked) return done(checked.error());
+        return cancel_over_http(*core_.desks[0], face, actor, sent->routing_key, checked->view,
+                                done);
+      }
+      auto way = route_http_message(core_.options, face, *actor.login, given);
+      if (!way) return done(way.error());
       const bool passes_alarm = sent->accepts_targets && !core_.store.refuses_appends();
       if (auto alarm = publish_alarm(core_); alarm && !passes_alarm) return done(std::move(*alarm));
       if (sent->accepts_targets) {
         std::vector<std::string> names;
-        names.reserve(targets.size());
-        for (const auto& target : targets) names.push_back(target->identity.name);
+        names.reserve(way->targets.size());
+        for (const auto& target : way->targets) names.push_back(target->identity.name);
         if (!sent->accepts_targets(names)) return done(success(false));
       }
-      std::string noted;
-      if (routed->deduplicates && !targets.empty() &&
-          face.seen_before(sent->exchange, *view, noted)) {
-        return done(success(false));
-      }
-      if (routed->figures) routed->figures->add(1, targets.size());
-      const std::string route = make_route(sent->exchange, sent->routing_key);
-      PublishRequest request;
-      request.ttl_ms = checked->ttl_ms;
-      request.route = as_bytes(route);
-      request.header = as_bytes(checked->visible_header);
-      request.body = as_bytes(sent->body);
-      request.persistent = view->delivery_mode == 2 || routed->held_to_be_stored;
-      request.priority = view->priority;
-      request.has_delivery_count = view->has_delivery_count;
-      request.has_fault = view->has_fault;
-      publish_to(*core_.desks[0], request, as_bytes(sent->header), std::move(targets),
-                 std::move(done));
+      send_http_message(core_, std::move(*way), [done](PublishOutcome outcome) {
+        done(success(outcome == PublishOutcome::stored));
+      });
     };
     in_vhost(core_, login, sent->vhost, std::move(answer), route_and_publish);
   }

@@ -1,6 +1,7 @@
 #include "broker/management/http_message.h"
 
 #include "broker/wording.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/session/publish_checks.h"
@@ -33,6 +34,55 @@ Result<CheckedMessage, PeerError> check_http_message(const BrokerOptions& option
   if (auto right = vhost.may_publish(login, message.exchange, message.routing_key); !right)
     return right.error();
   return CheckedMessage{*view, std::move(*visible), ttl_ms};
+}
+
+Result<RoutedPublish, PeerError> route_http_message(const BrokerOptions& options, VhostFace vhost,
+                                                    const Login& login,
+                                                    const HttpMessage& message) {
+  auto checked = check_http_message(options, vhost, login, message);
+  if (!checked) return checked.error();
+  std::vector<std::shared_ptr<QueueHandle>> targets;
+  auto routed = vhost.route(login, message.exchange, message.routing_key, &checked->view, targets);
+  if (!routed) return routed.error();
+  return RoutedPublish{vhost, message, std::move(*checked), std::move(*routed), std::move(targets)};
+}
+
+void send_http_message(Core& core, RoutedPublish way,
+                       const std::function<void(PublishOutcome)>& done) {
+  const PropertiesView& view = way.checked.view;
+  const std::string exchange(way.message.exchange);
+  std::string noted;
+  if (way.routed.deduplicates && !way.targets.empty() &&
+      way.vhost.seen_before(exchange, view, noted))
+    return done(PublishOutcome::refused);
+  if (way.routed.figures) way.routed.figures->add(1, way.targets.size());
+  const std::string route = make_route(exchange, way.message.routing_key);
+  PublishRequest request;
+  request.ttl_ms = way.checked.ttl_ms;
+  request.route = as_bytes(route);
+  request.header = as_bytes(way.checked.visible_header);
+  request.body = as_bytes(way.message.body);
+  request.persistent = view.delivery_mode == 2 || way.routed.held_to_be_stored;
+  request.priority = view.priority;
+  request.has_delivery_count = view.has_delivery_count;
+  request.has_fault = view.has_fault;
+  const auto first = std::make_shared<std::optional<PublishOutcome>>();
+  const auto joined = [=, vhost = way.vhost](PublishOutcome outcome) mutable {
+    const auto other = std::exchange(*first, outcome);
+    if (!other) return;
+    outcome = std::max(outcome, *other);
+    // The next attempt is no duplicate.
+    if (outcome != PublishOutcome::stored && !noted.empty()) vhost.forget_seen(exchange, noted);
+    done(outcome);
+  };
+  // Messages that wait for their x-delay keep the whole header, because they are routed later.
+  const auto holds = [](const auto& queue) { return queue->identity.type == QueueType::holding; };
+  std::vector<std::shared_ptr<QueueHandle>> holding;
+  std::ranges::copy_if(way.targets, std::back_inserter(holding), holds);
+  std::erase_if(way.targets, holds);
+  core.desks[0]->publish(request, way.targets, joined);
+  request.header = as_bytes(way.message.header);
+  core.desks[0]->publish(request, holding, joined);
 }
 
 std::optional<PeerError> publish_alarm(const Core& core) {

@@ -4,6 +4,7 @@
 #include <string>
 #include <string_view>
 
+#include "broker/moves/desk.h"
 #include "broker/vhost/vhost_face.h"
 #include "tarrymq/amqp/properties.h"
 
@@ -25,6 +26,21 @@ struct CheckedMessage {
 Result<CheckedMessage, PeerError> check_http_message(const BrokerOptions& options, VhostFace& vhost,
                                                      const Login& login,
                                                      const HttpMessage& message);
+
+struct RoutedPublish {
+  VhostFace vhost;
+  HttpMessage message;
+  CheckedMessage checked;
+  Routed routed;
+  std::vector<std::shared_ptr<QueueHandle>> targets;
+};
+
+/// Makes those checks and finds the queues, but changes nothing. Any thread may call it.
+Result<RoutedPublish, PeerError> route_http_message(const BrokerOptions& options, VhostFace vhost,
+                                                    const Login& login, const HttpMessage& message);
+/// Only the first shard may call it.
+void send_http_message(Core& core, RoutedPublish way,
+                       const std::function<void(PublishOutcome)>& done);
 
 /// Tells why the management interface takes no new messages now. An AMQP publisher waits for the
 /// end of an alarm, but a waiting request would hold its message in memory, so it is refused.

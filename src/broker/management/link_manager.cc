@@ -8,6 +8,7 @@
 #include "broker/management/managers.h"
 #include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
+#include "broker/registry/schedules.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/runtime/log.h"
 
@@ -29,7 +30,9 @@ void LinkManager::start(LinkOptions options) {
 }
 
 uint64_t LinkManager::set_held(const std::string& vhost, bool held, DefinitionBatch& batch) {
-  uint64_t count = 0;
+  uint64_t count = change_schedules(core_.registry, vhost, batch, [held](ScheduleState& state) {
+    return std::exchange(state.held, held) != held;
+  });
   for (auto& [key, one] : core_.registry.parameters.changed()) {
     if (!one.link || one.component == kUpstreamSet || (!vhost.empty() && one.vhost != vhost) ||
         std::exchange(one.link->held, held) == held)

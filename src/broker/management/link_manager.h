@@ -24,7 +24,7 @@ class LinkManager final : public LinkOperations, private LinkHost {
   void wake();
   /// The tags or the permissions of a user have changed.
   void rights_changed();
-  /// Pauses all links, because the data is a copy. Call it before start().
+  /// Pauses all links and schedules, because the data is a copy. Call it before start().
   void hold_all();
 
   std::vector<LinkStatus> list(const Scope& scope) override;
@@ -47,7 +47,7 @@ class LinkManager final : public LinkOperations, private LinkHost {
 
   Links* running();
   // The caller of these two holds the registry's lock.
-  /// Returns how many links it has changed, without those that an operator has paused.
+  /// Counts the links and schedules that it changes, without those that an operator has paused.
   uint64_t set_held(const std::string& vhost, bool held, DefinitionBatch& batch);
   ParameterInfo* shovel_parameter(const std::string& vhost, const std::string& name);
 

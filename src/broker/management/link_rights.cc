@@ -2,6 +2,7 @@
 
 #include "broker/auth/access.h"
 #include "broker/registry/registry_reader.h"
+#include "broker/registry/schedules.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"
 
@@ -38,15 +39,20 @@ bool is_trusted_owner(const Registry& registry, const std::string& owner) {
   return owner.empty() || (user && user->has_tag("administrator"));
 }
 
+Result<void, PeerError> check_owner_tag(const Registry& registry, const std::string& owner) {
+  if (is_trusted_owner(registry, owner)) return {};
+  const UserInfo* user = find_in(*registry.users, owner);
+  if (!user) return PeerError::access_refused("there is no user '" + owner + "'");
+  if (user->has_tag("policymaker")) return {};
+  return PeerError::access_refused("user '" + owner + "' does not have the tag policymaker");
+}
+
 Result<void, PeerError> check_link_owner(const Registry& registry, const std::string& owner,
                                          const std::string& vhost, const LinkDefinition& link,
                                          const std::string* federated) {
   if (owner.empty()) return {};
-  const UserInfo* user = find_in(*registry.users, owner);
-  if (!user) return PeerError::access_refused("there is no user '" + owner + "'");
+  if (auto tagged = check_owner_tag(registry, owner); !tagged) return tagged;
   const bool trusted = is_trusted_owner(registry, owner);
-  if (!trusted && !user->has_tag("policymaker"))
-    return PeerError::access_refused("user '" + owner + "' does not have the tag policymaker");
   // Such a link could give a message any exchange, and make it pass for a dead letter.
   if (!trusted && link.as_is)
     return PeerError::access_refused("only an administrator's links may move messages as they are");
@@ -120,9 +126,14 @@ void apply_owners_rights(const Registry& registry, WantedLink& link) {
 }
 
 void disown_links(Registry& registry, const std::string& user, DefinitionBatch& batch) {
+  const auto disown = [&user](std::string& owner) {
+    if (owner != user) return false;
+    owner += " (deleted)";
+    return true;
+  };
+  change_schedules(registry, "", batch, [&](ScheduleState& state) { return disown(state.owner); });
   for (auto& [key, one] : registry.parameters.changed()) {
-    if (!one.link || one.link->owner != user) continue;
-    one.link->owner += " (deleted)";
+    if (!one.link || !disown(one.link->owner)) continue;
     batch.puts.emplace_back(definition::parameter_key(one.component, one.vhost, one.name),
                             definition::value_of(one));
   }

@@ -91,6 +91,7 @@ class RegistryChange {
     batch_.puts.emplace_back(std::move(key), std::move(value));
   }
   void erase(std::string key) { batch_.erases.push_back(std::move(key)); }
+  DefinitionBatch& batch() { return batch_; }
   /// Answers when the change is durable.
   void commit(Result<T, PeerError> result = {}) {
     core_.commit(lock_, std::move(batch_), [answer = answer_, result] { answer(result); });

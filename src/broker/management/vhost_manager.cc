@@ -8,6 +8,7 @@
 #include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/registry/removal.h"
+#include "broker/registry/schedules.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/formats.h"
 #include "broker/success.h"
@@ -89,6 +90,8 @@ class VhostDeletion {
       erase(definition::policy_key(vhost.name, take_first(vhost.operator_policies), true));
     } else if (!vhost.retry_rules.empty()) {
       erase(definition::retry_rule_key(vhost.name, take_first(vhost.retry_rules)));
+    } else if (!vhost.schedules.empty()) {
+      erase_schedule(vhost, vhost.schedules.begin()->first, removal_.batch());
     } else {
       return remove_a_permission() || remove_a_parameter();
     }

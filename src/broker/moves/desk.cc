@@ -70,9 +70,9 @@ uint64_t ShardDesk::add_pending(Pending pending) {
 
 void ShardDesk::publish(PublishRequest request,
                         const std::vector<std::shared_ptr<QueueHandle>>& targets,
-                        std::function<void(bool)> answer) {
+                        std::function<void(PublishOutcome)> answer) {
   if (targets.empty()) {
-    answer(false);
+    answer(PublishOutcome::unroutable);
     return;
   }
   Pending pending;
@@ -89,7 +89,9 @@ void ShardDesk::publish(PublishRequest request,
 void ShardDesk::cancel_job(QueueHandle& queue, std::string id, std::function<void(bool)> answer) {
   Pending pending;
   pending.left = 1;
-  pending.answer = std::move(answer);
+  pending.answer = [answer = std::move(answer)](PublishOutcome outcome) {
+    answer(outcome == PublishOutcome::stored);
+  };
   queue.cancel_job(
       {.id = std::move(id), .publish_number = add_pending(std::move(pending)), .from = me()});
 }
@@ -119,7 +121,9 @@ void ShardDesk::count_down(uint64_t number, const ConfirmRange& range) {
 
 void ShardDesk::finish(Pending& pending) {
   if (pending.answer) {
-    pending.answer(pending.stored && !pending.no_room);
+    pending.answer(pending.no_room  ? PublishOutcome::no_room
+                   : pending.stored ? PublishOutcome::stored
+                                    : PublishOutcome::refused);
     return;
   }
   home_.end_letter(pending.weight);

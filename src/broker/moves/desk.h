@@ -21,6 +21,14 @@ namespace tarry {
 
 struct Core;
 
+/// What became of a message. Of several queues, the one with the last of these decides.
+enum class PublishOutcome : uint8_t {
+  unroutable,
+  refused,
+  stored,   // durably, where that is owed
+  no_room,  // The disk takes nothing at present.
+};
+
 /// The broker's own sink on one shard (ConnectionId 0): answers to its queue commands and confirms
 /// of what it publishes (dead letters, publishes over HTTP), and the shard's dead-letter router.
 /// Own shard only.
@@ -35,10 +43,8 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
 
   /// The token for a queue command; `answer` is called once with the reply.
   uint64_t expect(std::function<void(const QueueReply&)> answer);
-  /// Publishes to each target; `answer` says whether at least one has stored it (durably where that
-  /// is owed) and the disk refused it for none.
   void publish(PublishRequest request, const std::vector<std::shared_ptr<QueueHandle>>& targets,
-               std::function<void(bool)> answer);
+               std::function<void(PublishOutcome)> answer);
   /// `answer` says whether the queue has withdrawn the job before a consumer had it.
   void cancel_job(QueueHandle& queue, std::string id, std::function<void(bool)> answer);
   void run_later(uint32_t delay_ms, std::function<void()> work);
@@ -72,7 +78,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
     uint64_t token = 0;
     uint64_t weight = 0;               // from QueueShard::begin_letter
     uint64_t sliced_bytes = 0;         // of one copy, if the letter goes through fan_out_
-    std::function<void(bool)> answer;  // a publish over HTTP
+    std::function<void(PublishOutcome)> answer;  // a publish over HTTP
   };
   /// A dead letter that its targets hold: they are told when the source has dropped its copy.
   struct Move {

@@ -118,6 +118,8 @@ struct ExclusiveQueues {
   bool abandoned = false;  // The connection has ended, and the queues await their removal.
 };
 
+struct Schedule;
+
 struct Vhost {
   Vhost(std::string n, const RegistryMutex& m) : name(std::move(n)), mutex(m) {}
   const std::string name;
@@ -147,6 +149,7 @@ struct Vhost {
       topic_rights;  // by user, exchange
   PolicySet policies, operator_policies;
   RetryRuleSet retry_rules;
+  std::map<std::string, std::shared_ptr<Schedule>> schedules;
   std::atomic<uint64_t> version{1};
 
   Exchange* find_exchange(std::string_view name_) const;

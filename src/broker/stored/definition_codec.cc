@@ -217,6 +217,28 @@ void fields(StreamPlace& place, Visitor& visit) {
   visit("count", place.count);
 }
 
+void fields(ScheduleSpec& schedule, Visitor& visit) {
+  visit.key({&schedule.vhost, &schedule.name});
+  visit("cron", schedule.cron);
+  visit("time_zone", schedule.time_zone);
+  visit("late_max_ms", schedule.late_max_ms);
+  visit("exchange", schedule.exchange);
+  visit("routing_key", schedule.routing_key);
+  visit("properties", schedule.properties_json);
+  visit("payload", schedule.payload);
+  visit("base64", schedule.shown_in_base64);
+}
+
+void fields(ScheduleState& state, Visitor& visit) {
+  visit("owner", state.owner);
+  visit({"held", state.held}, state.held);
+  visit("changed_ms", state.changed_ms);
+  visit("done_ms", state.done_ms);
+  visit("missed", state.missed);
+  visit({"last_result", std::span(kTurnResults)}, state.last_result);
+  visit({"refused_by_target", state.refused_by_target}, state.refused_by_target);
+}
+
 void fields(ReplayRange& replay, Visitor& visit) {
   for (const auto& [name, point] : {std::pair("from", &replay.from), std::pair("to", &replay.to)}) {
     if (std::string text = point->text(); visit({name, true, is_stored_point}, text))
@@ -309,6 +331,8 @@ constexpr KindRow kKindRows[] = {
      {kVhostPart, "queue", "key"}},
     {Kind::stream_place, "stream_place", fields_of<StreamPlace>,
      {kQueueIdPart, kPlacePart, "name"}},
+    {Kind::schedule, "schedule", fields_of<ScheduleSpec>, {kVhostPart, "name"}},
+    {Kind::schedule_state, "schedule_state", fields_of<ScheduleState>, {kVhostPart, "name"}},
 };
 // clang-format on
 
@@ -370,6 +394,12 @@ std::string exception_key(std::string_view vhost, std::string_view queue, std::s
 std::string parameter_key(std::string_view component, std::string_view vhost,
                           std::string_view name) {
   return make_key(Kind::parameter, {component, vhost, name});
+}
+std::string schedule_key(std::string_view vhost, std::string_view name) {
+  return make_key(Kind::schedule, {vhost, name});
+}
+std::string schedule_state_key(std::string_view vhost, std::string_view name) {
+  return make_key(Kind::schedule_state, {vhost, name});
 }
 std::string tombstone_key(QueueId id) {
   return make_key(Kind::tombstone, {std::to_string(id.value)});

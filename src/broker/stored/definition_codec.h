@@ -8,6 +8,7 @@
 #include "broker/registry/registry.h"
 #include "broker/stored/field_visitor.h"
 #include "tarrymq/broker/objects.h"
+#include "tarrymq/broker/schedule.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -35,7 +36,9 @@ enum class Kind : uint8_t {
   redrive,
   retry_rule,
   group_exception,
-  stream_place
+  stream_place,
+  schedule,
+  schedule_state
 };
 
 std::string vhost_key(std::string_view vhost);
@@ -56,6 +59,8 @@ std::string parameter_key(std::string_view component, std::string_view vhost,
 std::string tombstone_key(QueueId id);
 std::string redrive_key(uint64_t id);
 std::string place_key(QueueId stream, const StreamPlace& place);
+std::string schedule_key(std::string_view vhost, std::string_view name);
+std::string schedule_state_key(std::string_view vhost, std::string_view name);
 
 struct Parsed {
   Kind kind;
@@ -105,6 +110,8 @@ void fields(PolicyInfo& policy, Visitor& visit);
 void fields(RetryRuleInfo& rule, Visitor& visit);
 void fields(ParameterInfo& parameter, Visitor& visit);
 void fields(StreamPlace& place, Visitor& visit);
+void fields(ScheduleSpec& schedule, Visitor& visit);
+void fields(ScheduleState& state, Visitor& visit);
 
 template <class T>
 std::string value_of(T object) {

@@ -12,6 +12,7 @@
 #include "broker/moves/redrives.h"
 #include "broker/moves/trashes.h"
 #include "broker/registry/removal.h"
+#include "broker/registry/schedules.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/first_definitions.h"
 #include "broker/stored/flow_format.h"
@@ -277,6 +278,12 @@ Result<void, std::string> Recovery::make_names() {
         Exchange::create({d.name, *type, true, d.auto_delete, d.internal, std::move(d.arguments)});
     if (!exchange) return "exchange '" + d.name + "': " + exchange.error().text;
     vhost->add_exchange(std::move(*exchange));
+  }
+  for (StoredDefinition& s : stored_[Kind::schedule])
+    restore_schedule(registry, object_from<ScheduleSpec>(s.parts, std::exchange(s.table, {})));
+  for (const StoredDefinition& s : stored_[Kind::schedule_state]) {
+    if (const auto schedule = schedule_in(registry, s.parts[0], s.parts[1]))
+      schedule->set_state(object_from<ScheduleState>(s.parts, s.table));
   }
   for (const StoredDefinition& s : stored_[Kind::redrive]) {
     if (auto restored = core_.redrives->restore(s.parts[0], s.table); !restored) return restored;

@@ -101,6 +101,7 @@ void add_definition_routes(Router& router, Context& context);
 void add_policy_routes(Router& router, Context& context);
 void add_parameter_routes(Router& router, Context& context);
 void add_link_routes(Router& router, Context& context);
+void add_schedule_routes(Router& router, Context& context);
 void add_user_routes(Router& router, Context& context);
 void add_login_attempt_routes(Router& router, Context& context);
 void add_permission_routes(Router& router, Context& context);

@@ -21,6 +21,7 @@ enum class ConcernKind : uint8_t {
   cluster,
   notifications,
   link,
+  schedule,
   dropped,
   lost,
   breaker,
@@ -37,10 +38,11 @@ enum class ConcernKind : uint8_t {
   unrecorded
 };
 inline const char* name_of(ConcernKind kind) {
-  constexpr std::array kNames{
-      "alarm",     "cluster", "notifications", "link",        "dropped",   "lost",
-      "breaker",   "stuck",   "halted",        "overtaken",   "no_stream", "feed_stopped",
-      "no_target", "paused",  "dead_letters",  "no_consumer", "failing",   "unrecorded"};
+  constexpr std::array kNames{"alarm",        "cluster",   "notifications", "link",
+                              "schedule",     "dropped",   "lost",          "breaker",
+                              "stuck",        "halted",    "overtaken",     "no_stream",
+                              "feed_stopped", "no_target", "paused",        "dead_letters",
+                              "no_consumer",  "failing",   "unrecorded"};
   return kNames.at(static_cast<size_t>(kind));
 }
 

@@ -207,18 +207,18 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
   if (message.exchange.size() > 255 || message.routing_key.size() > 255) {
     reader.fail("'exchange' and 'routing_key' must have at most 255 bytes");
   }
-  decode_payload(message.body, encoding, reader);
+  if (auto decoded = decode_payload(message.body, encoding); !decoded) reader.fail(decoded.error());
   static const Json kNone = Json::object();
-  auto header = properties_from_json(object.contains("properties") ? object["properties"] : kNone,
-                                     message.body.size());
-  if (!header) {
-    reader.fail(header.error());
-  } else if (auto view = PropertiesView::parse(as_bytes(*header))) {
+  const auto properties =
+      read_properties(object.contains("properties") ? object["properties"] : kNone);
+  if (properties) message.header = properties->build(message.body.size());
+  if (!properties) {
+    reader.fail(properties.error());
+  } else if (auto view = PropertiesView::parse(as_bytes(message.header))) {
     message.persistent = view->delivery_mode == 2;
     message.priority = view->priority;
     if (view->expiration)
       reader.fail("a waiting message must not have an 'expiration'; use 'delay_ms' instead");
-    message.header = std::move(*header);
   }
   if (const std::string table = reader.text("headers_table"); !table.empty() && !reader.reason()) {
     const auto bytes = base64_decode(table);

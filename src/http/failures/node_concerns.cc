@@ -1,4 +1,4 @@
-// What is wrong with the node, its cluster and its links.
+// What is wrong with the node, its cluster, its links and its schedules.
 #include <algorithm>
 #include <map>
 
@@ -8,6 +8,7 @@
 #include "http/json/filter_json.h"
 #include "http/json/link_view.h"
 #include "tarrymq/broker/management/links.h"
+#include "tarrymq/broker/management/schedules.h"
 
 namespace tarry::http {
 namespace {
@@ -135,6 +136,29 @@ void find_link_trouble(Context& context, const Caller& caller, const std::string
   }
 }
 
+/// One fault can stop thousands of schedules, so those of a vhost are one concern.
+void find_schedule_trouble(Context& context, const Caller& caller, const std::string& vhost,
+                           const TakeConcern& add) {
+  constexpr size_t kTriesMax = 1000;  // The timeline asks every five seconds.
+  const Scope scope = VhostFilter::for_totals(context, caller).scope(vhost);
+  const auto all = context.broker.schedules->list(scope, kTriesMax);
+  std::map<std::string, std::vector<const ScheduleInfo*>> troubled;
+  for (const ScheduleInfo& one : all) {
+    if (!one.problem.empty()) troubled[one.spec->vhost].push_back(&one);
+  }
+  for (const auto& [home, some] : troubled) {
+    std::string text = "Schedule '" + some[0]->spec->name + "' cannot publish: " + some[0]->problem;
+    if (some.size() > 1)
+      text += ". Nor can " + counted(some.size() - 1, "other schedule", "other schedules");
+    add({.kind = ConcernKind::schedule,
+         .needs_action = true,
+         .text = text + ".",
+         .size = some.size(),
+         .audience = Audience::links,
+         .vhost = home});
+  }
+}
+
 }  // namespace
 
 bool is_among(Audience audience, const Caller& caller) {
@@ -150,7 +174,10 @@ void find_node_concerns(Context& context, const Caller& caller, const std::strin
   };
   find_alarms(node, add);
   if (context.cluster != nullptr) find_cluster_trouble(context.cluster->status(), caller, add);
-  if (is_among(Audience::links, caller)) find_link_trouble(context, caller, vhost, add);
+  if (is_among(Audience::links, caller)) {
+    find_link_trouble(context, caller, vhost, add);
+    find_schedule_trouble(context, caller, vhost, add);
+  }
   const std::lock_guard lock(context.notification_mutex);
   if (context.notification_problem.empty()) return;
   add({.kind = ConcernKind::notifications,

@@ -5,64 +5,6 @@
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {
-namespace {
-
-std::optional<std::string> short_text(BodyReader& reader, const char* key) {
-  auto value = reader.optional_text(key);
-  if (value && value->size() > 255)
-    reader.fail("property '" + std::string(key) + "' must have at most 255 bytes");
-  return value;
-}
-
-}  // namespace
-
-void decode_payload(std::string& payload, const std::string& encoding, BodyReader& reader) {
-  if (encoding == "base64") {
-    auto decoded = base64_decode(payload);
-    if (decoded)
-      payload = std::move(*decoded);
-    else
-      reader.fail("'payload' is not base64");
-  } else if (encoding != "string") {
-    reader.fail("'payload_encoding' must be string or base64");
-  }
-}
-
-Result<std::string, std::string> properties_from_json(const Json& properties, uint64_t body_bytes) {
-  using Answer = Result<std::string, std::string>;
-  static const Json kNone = Json::object();
-  const Json& from = properties.is_array() && properties.empty() ? kNone : properties;
-  if (!from.is_object()) return Answer(kAsError, "'properties' must be an object");
-  BodyReader reader(from);
-  PropertiesBuilder builder;
-  builder.content_type = short_text(reader, "content_type");
-  builder.content_encoding = short_text(reader, "content_encoding");
-  builder.correlation_id = short_text(reader, "correlation_id");
-  builder.reply_to = short_text(reader, "reply_to");
-  builder.message_id = short_text(reader, "message_id");
-  builder.type = short_text(reader, "type");
-  builder.user_id = short_text(reader, "user_id");
-  builder.app_id = short_text(reader, "app_id");
-  builder.cluster_id = short_text(reader, "cluster_id");
-  if (const auto e = from.find("expiration"); e != from.end() && e->is_number_unsigned()) {
-    builder.expiration = std::to_string(e->get<uint64_t>());  // meant well by many a script
-  } else {
-    builder.expiration = short_text(reader, "expiration");
-  }
-  if (reader.has("delivery_mode"))
-    builder.delivery_mode = static_cast<uint8_t>(reader.integer("delivery_mode", 1, 0, 255));
-  if (reader.has("priority"))
-    builder.priority = static_cast<uint8_t>(reader.integer("priority", 0, 0, 255));
-  if (reader.has("timestamp")) {
-    const Json& timestamp = from["timestamp"];
-    builder.timestamp = timestamp.is_number_unsigned()
-                            ? timestamp.get<uint64_t>()
-                            : static_cast<uint64_t>(reader.integer("timestamp", 0, 0, INT64_MAX));
-  }
-  if (reader.has("headers")) builder.headers = reader.table("headers");
-  if (reader.reason()) return Answer(kAsError, "properties: " + *reader.reason());
-  return Answer(kAsValue, builder.build(body_bytes));
-}
 
 Json properties_json(std::string_view header) {
   Json out = Json::object();

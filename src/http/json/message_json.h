@@ -12,13 +12,8 @@ namespace tarry::http {
 /// A list shows this much of each payload unless it is asked for another size.
 inline constexpr uint32_t kPayloadBytesDefault = 1024;
 
-/// {"delivery_mode": 2, "headers": {...}, ...} to a content header payload. [] counts as {} (PHP).
-/// The error names the property and what it may be.
-Result<std::string, std::string> properties_from_json(const Json& properties, uint64_t body_bytes);
-/// Back, only what is there.
+/// Returns the properties that a content header has.
 Json properties_json(std::string_view header);
-/// Decodes a payload in place by its `payload_encoding`, or fails the reader.
-void decode_payload(std::string& payload, const std::string& encoding, BodyReader& reader);
 
 /// A message for an answer. Its payload may be too long to encode at once, so it is kept apart.
 struct ShownMessage {

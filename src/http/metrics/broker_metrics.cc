@@ -8,6 +8,7 @@
 #include "http/json/cluster_name.h"
 #include "http/metrics/cluster_metrics.h"
 #include "http/metrics/object_snapshot.h"
+#include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/runtime/limit_hits.h"
 
@@ -221,6 +222,11 @@ void put_broker_metrics(MetricsText& out, Context& context, const OverviewInfo& 
   put_alarms(TwoNameWriter(out, selection), info, node);
   put_own_metrics(out, info, node);
   put_global(out, context.broker, info);
+  const auto turns = context.broker.schedules->turn_counts();
+  for (size_t i = 0; i < turns.size(); ++i) {
+    out.counter("tarrymq_schedule_turns_total", "Turns of schedules", as_double(turns.at(i)),
+                {{"result", kTurnResults[i]}});
+  }
   if (context.cluster != nullptr) put_cluster_metrics(out, context.cluster->status());
 }
 

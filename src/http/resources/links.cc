@@ -217,7 +217,7 @@ void add_link_routes(Router& router, Context& context) {
           "204 422")
       .audit({"link", "resume", "resumed the shovel"});
   changes(kPut, "/api/links/{vhost}/resume", resume_links,
-          "Starts the links that are paused because the data is a copy", "200")
+          "Starts the links and schedules that are paused because the data is a copy", "200")
       .on(Work::survey)
       .audit({"link", "resume", "resumed the links of a copy"})
       .also("/api/links/resume")

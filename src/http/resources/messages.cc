@@ -3,6 +3,7 @@
 #include "http/json/filter_json.h"
 #include "http/json/message_json.h"
 #include "http/json/stream_json.h"
+#include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
@@ -113,12 +114,12 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
   message.body = reader.required_text("payload");
   const std::string encoding = reader.required_text("payload_encoding");
   if (message.routing_key.size() > 255) reader.fail("'routing_key' must have at most 255 bytes");
-  decode_payload(message.body, encoding, reader);
+  if (auto decoded = decode_payload(message.body, encoding); !decoded) reader.fail(decoded.error());
   if (!reader.body().contains("properties")) reader.fail("'properties' is missing");
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
-  auto header = properties_from_json(reader.body()["properties"], message.body.size());
+  const auto header = read_properties(reader.body()["properties"]);
   if (!header) return responder.send(Response::bad_request(header.error()));
-  message.header = std::move(*header);
+  message.header = header->build(message.body.size());
   if (auto refusal = vhost_refusal(context, *request, message.vhost, false))
     return responder.send(std::move(*refusal));
   if (message.exchange.empty() && is_companion_name(message.routing_key)) {

@@ -98,6 +98,11 @@ class StoredBytes : public BrokerTest {
     add("group_exception-none", exception_key("v", "q", "g"), value_of(GroupException{}));
     add("group_exception-all", exception_key("v", "q", "g"),
         value_of(GroupException{4, Rate{300, 900'000, 50}, true}));
+    add("schedule", schedule_key("v", "s"),
+        value_of(ScheduleSpec{"v", "s", "@daily", "UTC", 1000, "x", "k", "{}", "p", true}));
+    add("schedule_state-none", schedule_state_key("v", "s"), value_of(ScheduleState{}));
+    add("schedule_state-all", schedule_state_key("v", "s"),
+        value_of(ScheduleState{"u", true, 1, 2, 3, "refused", true}));
     using Place = StreamPlace::Kind;
     for (const auto& [name, kind] : std::map<std::string, Place>{{"end", Place::end},
                                                                  {"reader", Place::reader},
@@ -245,6 +250,12 @@ class StoredBytes : public BrokerTest {
       }
       case Kind::group_exception:
         return {sample.key, value_of(object_from<GroupException>(parts, table))};
+      case Kind::schedule: {
+        const auto read = object_from<ScheduleSpec>(parts, table);
+        return {schedule_key(read.vhost, read.name), value_of(read)};
+      }
+      case Kind::schedule_state:
+        return {sample.key, value_of(object_from<ScheduleState>(parts, table))};
       case Kind::stream_place: {
         const auto read = object_from<StreamPlace>(parts, table);
         return {place_key(QueueId{7}, read), value_of(read)};
@@ -345,10 +356,10 @@ TEST_F(StoredBytes, OnlySomeFieldsRefuseAnUnknownValue) {
       if (!refusal(sample, whole).empty()) refused.insert(path);
     });
   }
-  EXPECT_EQ(refused,
-            (std::set<std::string>{"added_retries.type", "except", "flow", "flow_override",
-                                   "link.old_bindings", "rate", "replay.from", "replay.to",
-                                   "retry_override.type", "settings.type", "state", "tags"}));
+  EXPECT_EQ(refused, (std::set<std::string>{"added_retries.type", "except", "flow", "flow_override",
+                                            "last_result", "link.old_bindings", "rate",
+                                            "replay.from", "replay.to", "retry_override.type",
+                                            "settings.type", "state", "tags"}));
 }
 
 TEST_F(StoredBytes, AKeyWithMoreOrFewerPartsIsRefused) {

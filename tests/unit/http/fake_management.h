@@ -14,6 +14,7 @@
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
 
@@ -462,6 +463,14 @@ struct FakeLinkOperations : LinkOperations, virtual FakeState {
   }
 };
 
+struct FakeScheduleOperations : ScheduleOperations {
+  std::vector<ScheduleInfo> list(const Scope&, size_t) override { return {}; }
+  std::optional<ScheduleInfo> find(const std::string&, const std::string&) override { return {}; }
+  void put(ScheduleRequest, Answer<bool> answer) override { answer(PeerError::not_found("")); }
+  void remove(std::string, std::string, Answer<void> answer) override { answer({}); }
+  TurnCounts turn_counts() override { return {}; }
+};
+
 /// Management on a FakeState, whose members a test uses directly.
 struct FakeManagement : Management,
                         FakeUserOperations,
@@ -494,6 +503,7 @@ struct FakeManagement : Management,
     failures = self;
     retry_rules = self;
     links = self;
+    schedules = std::make_shared<FakeScheduleOperations>();
   }
 };
 

@@ -135,8 +135,8 @@ Json definitions_to_copy(const Json& there, const Json& here, const VhostFilter&
       return at_path(entry, "destination_type") != "queue" ||
              !temporary.contains({vhost, text_at(entry, "destination")});
     }
-    const std::string component = text_at(entry, "component");
-    if (component != "shovel" && !component.starts_with("federation"))
+    const std::string component = section == "schedules" ? "schedule" : text_at(entry, "component");
+    if (component != "schedule" && component != "shovel" && !component.starts_with("federation"))
       return section != "policies" || !is_of_move(name);
     remarks.push_back(component + " " + entry_label(entry) +
                       " is left out, because it would then run on both brokers");

@@ -23,8 +23,8 @@ class LinkOperations {
   /// Says how many links are paused because the data is a copy, and what to do. It is "" if none
   /// is.
   virtual std::string held_warning(const Scope& scope) = 0;
-  /// Ends that pause in a vhost, or in all for "". It answers with the number of shovels and
-  /// upstreams that may run now, when that is durable.
+  /// Ends that pause in a vhost, or in all for "". It answers with the number of shovels,
+  /// upstreams and schedules that may run now, when that is durable.
   virtual void resume_held(std::string vhost, Answer<uint64_t> answer) = 0;
   /// Returns the parameter of a shovel without its passwords and secrets. The paths of its URLs are
   /// left out too if there is a `reader` who is not its owner.

@@ -1,0 +1,45 @@
+#pragma once
+
+#include <array>
+#include <nlohmann/json_fwd.hpp>
+
+#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/schedule.h"
+
+namespace tarry {
+
+struct ScheduleInfo {
+  std::shared_ptr<const ScheduleSpec> spec;
+  ScheduleState state;
+  std::optional<uint64_t> next_ms;
+  std::string problem;  // why it cannot publish now, or ""
+};
+
+struct ScheduleRequest {
+  ScheduleSpec spec;
+  std::string owner;
+  bool imported = false;  // It is kept even if it cannot publish now.
+  bool held = false;      // It starts paused if it is new.
+};
+
+/// Reads and checks all but the vhost and the name.
+Result<ScheduleSpec, std::string> schedule_from_json(const nlohmann::json& object);
+/// Writes the same fields. The content is the payload and the properties.
+nlohmann::json to_json(const ScheduleSpec& spec, bool with_content);
+
+class ScheduleOperations {
+ public:
+  using TurnCounts = std::array<uint64_t, std::size(kTurnResults)>;
+
+  virtual ~ScheduleOperations() = default;
+  /// To foresee problems, it tries the routes of the first `tries_max` schedules, and of those
+  /// whose last turn has failed. That costs about as much as a publish.
+  virtual std::vector<ScheduleInfo> list(const Scope& scope, size_t tries_max) = 0;
+  virtual std::optional<ScheduleInfo> find(const std::string& vhost, const std::string& name) = 0;
+  virtual void put(ScheduleRequest request, Answer<bool> answer) = 0;
+  virtual void remove(std::string vhost, std::string name, Answer<void> answer) = 0;
+  /// Counts the turns since the start by their result.
+  virtual TurnCounts turn_counts() = 0;
+};
+
+}  // namespace tarry

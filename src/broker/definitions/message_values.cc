@@ -1,0 +1,143 @@
+// The JSON of the messages that users hand in, at once or as a schedule.
+#include <nlohmann/json.hpp>
+
+#include "broker/definitions/definitions_entry.h"
+#include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/broker/json_values.h"
+#include "tarrymq/broker/management/schedules.h"
+#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/cron.h"
+#include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/retry_names.h"
+
+namespace tarry {
+namespace {
+
+using nlohmann::json;
+
+std::optional<std::string> text_property(EntryReader& in, const char* key) {
+  const json* value = in.find(key);
+  if (!value) return std::nullopt;
+  // Many a script means well by a number here.
+  if (std::string_view(key) == "expiration" && value->is_number_unsigned()) return value->dump();
+  if (!value->is_string()) in.fail("'" + std::string(key) + "' must be a string");
+  auto text = text_from_json(*value);
+  if (text && text->size() > kNameBytesMax)
+    in.fail("property '" + std::string(key) + "' must have at most 255 bytes");
+  return text;
+}
+
+template <class Number>
+std::optional<Number> number_property(EntryReader& in, const char* key) {
+  constexpr uint64_t kMax = std::numeric_limits<Number>::max();
+  const json* value = in.find(key);
+  if (!value) return std::nullopt;
+  if (value->is_number_unsigned() && value->get<uint64_t>() <= kMax) return value->get<Number>();
+  const int64_t number = integer_from_json(*value).value_or(-1);
+  if (!std::in_range<Number>(number))
+    in.fail("'" + std::string(key) + "' must be an integer from 0 to " + std::to_string(kMax));
+  return static_cast<Number>(number);
+}
+
+void read_schedule_content(EntryReader& in, ScheduleSpec& spec) {
+  constexpr size_t kBytesMax = 64 << 10;
+  const json& properties = in.object("properties");
+  if (const auto read = read_properties(properties); !read) in.fail(read.error());
+  in.table("properties");  // An export that is nested deeper than this could not be imported.
+  spec.properties_json = properties.dump();
+  spec.payload = in.text("payload").value_or("");
+  const std::string encoding = in.text("payload_encoding").value_or("string");
+  if (auto decoded = decode_payload(spec.payload, encoding); !decoded) in.fail(decoded.error());
+  spec.shown_in_base64 = encoding == "base64";
+  if (std::max(spec.payload.size(), spec.properties_json.size()) > kBytesMax)
+    in.fail("'payload' and 'properties' must each have at most 64 KiB");
+  if (in.has("payload_bytes") && !in.has("payload"))
+    in.fail("'payload' is missing, because only the owner and administrators are shown it");
+}
+
+}  // namespace
+
+Result<void, std::string> decode_payload(std::string& payload, const std::string& encoding) {
+  if (encoding == "string") return {};
+  if (encoding != "base64") return std::string("'payload_encoding' must be string or base64");
+  auto decoded = base64_decode(payload);
+  if (!decoded) return std::string("'payload' is not base64");
+  payload = std::move(*decoded);
+  return {};
+}
+
+Result<PropertiesBuilder, std::string> read_properties(const json& properties) {
+  constexpr size_t kHeadersBytesMax = 128 << 10;
+  if (!properties.is_object() && properties != json::array())
+    return std::string("'properties' must be an object");
+  EntryReader in(properties);
+  PropertiesBuilder builder;
+  builder.content_type = text_property(in, "content_type");
+  builder.content_encoding = text_property(in, "content_encoding");
+  builder.correlation_id = text_property(in, "correlation_id");
+  builder.reply_to = text_property(in, "reply_to");
+  builder.message_id = text_property(in, "message_id");
+  builder.type = text_property(in, "type");
+  builder.user_id = text_property(in, "user_id");
+  builder.app_id = text_property(in, "app_id");
+  builder.cluster_id = text_property(in, "cluster_id");
+  builder.expiration = text_property(in, "expiration");
+  builder.delivery_mode = number_property<uint8_t>(in, "delivery_mode");
+  builder.priority = number_property<uint8_t>(in, "priority");
+  builder.timestamp = number_property<uint64_t>(in, "timestamp");
+  if (in.find("headers")) builder.headers = in.table("headers");
+  if (builder.headers && builder.headers->encode().size() > kHeadersBytesMax) {
+    in.fail("'headers' must have at most " + std::to_string(kHeadersBytesMax) +
+            " bytes when encoded as an AMQP table");
+  }
+  if (in.error()) return "properties: " + *in.error();
+  return builder;
+}
+
+ScheduleSpec read_schedule(EntryReader& in) {
+  constexpr DurationRule kLateRule{.bare_unit_ms = 1, .min_ms = 1000, .max_ms = kAgeMsMax};
+  ScheduleSpec spec;
+  spec.cron = in.required_text("cron");
+  if (const auto cron = Cron::parse(spec.cron, in.text("time_zone").value_or("")))
+    spec.time_zone = cron->zone_name();
+  else
+    in.fail(cron.error());
+  if (const json* late = in.find("late_max")) {
+    spec.late_max_ms = parse_duration_ms(text_from_json(*late).value_or(late->dump()), kLateRule);
+    if (!spec.late_max_ms) in.fail("'late_max' must be " + duration_form(kLateRule));
+  }
+  spec.exchange = without_line_ends(in.text("exchange").value_or(""));
+  if (spec.exchange == "amq.default") spec.exchange.clear();
+  spec.routing_key = in.text("routing_key").value_or("");
+  if (spec.exchange.empty() && spec.routing_key.empty())
+    in.fail("'routing_key' must name a queue if there is no 'exchange'");
+  if (spec.exchange == kRetryExchange) in.fail("a schedule cannot publish to exchange 'amq.retry'");
+  if (std::max(spec.exchange.size(), spec.routing_key.size()) > kNameBytesMax)
+    in.fail("'exchange' and 'routing_key' must each have at most 255 bytes");
+  read_schedule_content(in, spec);
+  return spec;
+}
+
+Result<ScheduleSpec, std::string> schedule_from_json(const json& object) {
+  EntryReader in(object);
+  ScheduleSpec spec = read_schedule(in);
+  if (in.error()) return *in.error();
+  return spec;
+}
+
+json to_json(const ScheduleSpec& spec, bool with_content) {
+  json out{{"cron", spec.cron},
+           {"time_zone", spec.time_zone},
+           {"late_max", spec.late_max_ms ? json(*spec.late_max_ms) : json()},
+           {"exchange", spec.exchange},
+           {"routing_key", spec.routing_key}};
+  if (!with_content) return out;
+  out["properties"] = json::parse(spec.properties_json, nullptr, false);
+  out["payload"] = spec.shown_in_base64 ? base64_encode(spec.payload) : spec.payload;
+  out["payload_encoding"] = spec.shown_in_base64 ? "base64" : "string";
+  return out;
+}
+
+}  // namespace tarry

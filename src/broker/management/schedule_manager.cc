@@ -1,0 +1,290 @@
+#include "broker/management/schedule_manager.h"
+
+#include <nlohmann/json.hpp>
+
+#include "broker/management/link_rights.h"
+#include "broker/management/managers.h"
+#include "broker/registry/definition_memory.h"
+#include "broker/registry/registry_reader.h"
+#include "broker/stored/definition_codec.h"
+#include "broker/stored/formats.h"
+#include "tarrymq/broker/json_values.h"
+#include "tarrymq/runtime/duration.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kSchedulesMax = 10'000, kOpenTurnsMax = 1024;
+constexpr size_t kScheduleNameBytesMax = kNameBytesMax - 16;  // "@" and a time until the year 9999
+constexpr uint64_t kMissedTurnsMax = 10'000;
+/// Progress that is this far ahead comes from a clock that was wrong.
+constexpr uint64_t kFarAheadMs = uint64_t{3} * 3'600'000;
+constexpr uint64_t kOverdueTurnMs = 60'000;
+
+/// Makes the message of a turn, and routes it with the rights that the owner has now. The result
+/// borrows `spec` and `header`.
+Result<RoutedPublish, PeerError> route_turn(Core& core, const ScheduleSpec& spec,
+                                            const std::string& owner, uint64_t time_ms,
+                                            uint64_t missed, std::string& header) {
+  std::shared_lock lock(core.registry.mutex);
+  const auto vhost = core.registry.find_vhost(spec.vhost);
+  if (!vhost) return no_vhost(spec.vhost);
+  if (auto allowed = check_owner_tag(core.registry, owner); !allowed) return allowed.error();
+  lock.unlock();
+  auto properties = read_properties(nlohmann::json::parse(spec.properties_json, nullptr, false));
+  if (!properties) return bad_request(properties.error());
+  FieldTable& headers = properties->headers ? *properties->headers : properties->headers.emplace();
+  headers.set("x-schedule-name", FieldValue::text(spec.name));
+  headers.set("x-schedule-time", FieldValue::int64(static_cast<int64_t>(time_ms)));
+  headers.set("x-schedule-missed", FieldValue::int64(static_cast<int64_t>(missed)));
+  properties->message_id = spec.name + "@" + std::to_string(time_ms);
+  if (!properties->delivery_mode) properties->delivery_mode = 2;
+  header = properties->build(spec.payload.size());
+  return route_http_message(core.options, VhostFace(core, vhost),
+                            {.user = owner, .unrestricted = owner.empty()},
+                            {spec.exchange, spec.routing_key, header, spec.payload});
+}
+
+// The caller of these two holds the registry's lock.
+
+ScheduleInfo schedule_info(const Schedule& one) {
+  return {one.spec, one.state, one.next_ms, one.cron ? "" : one.cron.error()};
+}
+
+Result<void, PeerError> check_schedule_room(const Vhost& vhost, const ScheduleSpec& spec,
+                                            const Schedule* old) {
+  if (old && claim_bytes_of(spec) <= claim_bytes_of(*old->spec)) return {};
+  if (!old && vhost.schedules.size() >= kSchedulesMax)
+    return bad_request("a vhost may have at most " + std::to_string(kSchedulesMax) + " schedules");
+  // The rest is left for the queues that clients declare.
+  if (definitions_may_grow() && !process_memory.definitions.nearly_full()) return {};
+  return no_memory_for("or larger " + named("schedule", spec.name, spec.vhost));
+}
+
+}  // namespace
+
+// -- Definitions
+
+void ScheduleManager::put(ScheduleRequest request, Answer<bool> answer) {
+  const ScheduleSpec& spec = request.spec;
+  const uint64_t now = now_ms();
+  if (spec.name.empty() || spec.name.size() > kScheduleNameBytesMax) {
+    return answer(bad_request("the name of a schedule must have 1 to " +
+                              std::to_string(kScheduleNameBytesMax) + " bytes"));
+  }
+  if (auto known = check_format(core_, kJobIdFormat, "schedules"); !known)
+    return answer(known.error());
+  std::string header;
+  if (auto way = route_turn(core_, spec, request.owner, now, 0, header); !way && !request.imported)
+    return answer(way.error().code == 404 ? bad_request(way.error().text) : way.error());
+  auto schedule = std::make_shared<Schedule>(spec, ScheduleState{.done_ms = now});
+
+  RegistryChange change(core_, answer);
+  const auto vhost = core_.registry.find_vhost(spec.vhost);
+  if (!vhost) return change.refuse(no_vhost(spec.vhost));
+  // The owner may have been deleted since the check above.
+  if (auto there = check_owner_tag(core_.registry, request.owner); !there && !request.imported)
+    return change.refuse(there.error());
+  const auto old = schedule_in(core_.registry, spec.vhost, spec.name);
+  const bool is_same =
+      old && *old->spec == spec && (request.owner.empty() || request.owner == old->state.owner);
+  if (is_same && request.imported) return change.commit(success(false));
+  if (auto room = check_schedule_room(*vhost, spec, old.get()); !room)
+    return change.refuse(room.error());
+  if (old && old->cron && schedule->cron && *old->cron == *schedule->cron &&
+      old->state.done_ms <= now + kFarAheadMs) {
+    schedule = old;
+    schedule->set_spec(spec);
+  }
+  ScheduleState& state = schedule->state;
+  state.owner = request.owner;
+  state.held = old ? old->state.held : request.held;
+  state.refused_by_target = false;
+  if (!is_same || schedule != old) state.changed_ms = std::max(now, state.changed_ms + 1);
+  vhost->schedules[spec.name] = schedule;
+  change.put(definition::schedule_key(spec.vhost, spec.name), definition::value_of(spec));
+  schedule->put_state(change.batch());
+  wake();
+  change.commit(success(old == nullptr));
+}
+
+void ScheduleManager::remove(std::string vhost, std::string name, Answer<void> answer) {
+  RegistryChange change(core_, answer);
+  const auto home = core_.registry.find_vhost(vhost);
+  if (home && erase_schedule(*home, name, change.batch())) return change.commit();
+  change.refuse_as_deleted(definition::schedule_key(vhost, name),
+                           "no " + named("schedule", name, vhost));
+}
+
+std::vector<ScheduleInfo> ScheduleManager::list(const Scope& scope, size_t tries_max) {
+  auto all = gather<ScheduleInfo>(core_, [&](RegistryReader& reader, auto& out) {
+    reader.each_vhost(scope, [&](const Vhost& vhost) {
+      reader.each(vhost.schedules,
+                  [&](const auto& one) { out.push_back(schedule_info(*one.second)); });
+    });
+  });
+  for (size_t i = 0; i < all.size(); ++i) all[i].problem = problem_of(all[i], i < tries_max);
+  return all;
+}
+
+std::optional<ScheduleInfo> ScheduleManager::find(const std::string& vhost,
+                                                  const std::string& name) {
+  std::shared_lock lock(core_.registry.mutex);
+  const auto found = schedule_in(core_.registry, vhost, name);
+  if (!found) return std::nullopt;
+  ScheduleInfo info = schedule_info(*found);
+  lock.unlock();
+  info.problem = problem_of(info, true);
+  return info;
+}
+
+std::string ScheduleManager::problem_of(const ScheduleInfo& info, bool tries_route) {
+  const uint64_t now = now_ms();
+  if (!info.problem.empty()) return info.problem;
+  if (info.state.held) {
+    return "it is paused, because this data is a copy; if this broker replaces the original, run "
+           "'tarrymqctl resume_links'";
+  }
+  if (info.state.done_ms > now + kFarAheadMs) {
+    return "the clock has gone back from " +
+           instant_text(static_cast<int64_t>(info.state.done_ms)) +
+           "; if it is right now, set the schedule again";
+  }
+  if (!tries_route && info.state.last_result.value_or("routed") == "routed") return "";
+  std::string header;
+  const auto way = route_turn(core_, *info.spec, info.state.owner, now, 0, header);
+  if (!way) return way.error().text;
+  if (way->targets.empty() || way->routed.nowhere) return "its message reaches no queue";
+  if (info.next_ms.value_or(now) + kOverdueTurnMs < now &&
+      (open_->count >= kOpenTurnsMax || publish_alarm(core_)))
+    return "its turn waits, because publishers are blocked or earlier turns are not stored yet";
+  if (!info.state.refused_by_target) return "";
+  return "its last message was refused by a full queue or a deduplicating exchange";
+}
+
+ScheduleOperations::TurnCounts ScheduleManager::turn_counts() {
+  const std::shared_lock lock(core_.registry.mutex);
+  return counts_;
+}
+
+// -- Turns
+
+void ScheduleManager::start() {
+  running_ = true;
+  wake();
+}
+
+void ScheduleManager::begin_stop(int64_t patience_ms) {
+  patience_ms_ = patience_ms;
+  running_ = false;
+}
+
+void ScheduleManager::await_stop() {
+  open_->signal.wait_until(
+      std::chrono::steady_clock::now() + std::chrono::milliseconds(patience_ms_.load()),
+      [this] { return open_->count == 0; });
+}
+
+void ScheduleManager::wake() {
+  core_.shards[0]->post([this] {
+    const bool was_idle = !pass_;
+    if (was_idle) pass_ = Pass();
+    pass_->has_seen_any = true;
+    if (was_idle) go_on();
+  });
+}
+
+void ScheduleManager::go_on() {
+  constexpr uint32_t kOpenTurnsWaitMs = 10, kAlarmWaitMs = 250;
+  const auto again = [this] { go_on(); };
+  if (!running_) return pass_.reset();
+  if (pass_->vhost.empty()) pass_->second = now_ms() / 1000;
+  if (publish_alarm(core_)) return core_.desks[0]->run_later(kAlarmWaitMs, again);
+  Slice slice(core_.clock);
+  while (open_->count < kOpenTurnsMax) {
+    if (const auto due = next_due(slice)) {
+      begin_turn(due, slice);
+      continue;
+    }
+    core_.shards[0]->spend(slice.spent());
+    if (!slice.has_room()) return core_.shards[0]->post_slice(again);
+    if (!pass_->has_seen_any) return pass_.reset();
+    const uint64_t now = now_ms(), wait_ms = now / 1000 == pass_->second ? 1000 - now % 1000 : 1;
+    pass_ = Pass();
+    return core_.desks[0]->run_later(static_cast<uint32_t>(wait_ms), again);
+  }
+  core_.desks[0]->run_later(kOpenTurnsWaitMs, again);
+}
+
+std::shared_ptr<Schedule> ScheduleManager::next_due(Slice& slice) {
+  const uint64_t now = now_ms();
+  const std::shared_lock lock(core_.registry.mutex);
+  const Registry::Vhosts& vhosts = *core_.registry.vhosts;
+  for (auto vhost = vhosts.lower_bound(pass_->vhost); vhost != vhosts.end(); ++vhost) {
+    if (pass_->vhost != vhost->first) pass_->name.clear();
+    pass_->vhost = vhost->first;
+    if (!slice.has_room()) return nullptr;
+    const auto& schedules = vhost->second->schedules;
+    for (auto it = schedules.upper_bound(pass_->name); it != schedules.end(); ++it) {
+      pass_->name = it->first;
+      pass_->has_seen_any = true;
+      const Schedule& one = *it->second;
+      if (one.next_ms && *one.next_ms <= now && !one.in_flight && !one.state.held)
+        return it->second;
+      slice.spend(1);
+      if (!slice.has_room()) return nullptr;
+    }
+    slice.spend(1);
+  }
+  return nullptr;
+}
+
+void ScheduleManager::begin_turn(const std::shared_ptr<Schedule>& schedule, Slice& slice) {
+  std::shared_lock lock(core_.registry.mutex);
+  const ScheduleInfo info = schedule_info(*schedule);
+  lock.unlock();
+  const uint64_t now = now_ms();
+  const Cron::Turns due = schedule->cron->turns_in(info.state.done_ms, now, kMissedTurnsMax + 1);
+  slice.spend(Slice::kStepsOfQueue);
+  if (due.count == 0) return;  // The clock has just been set back.
+  const Turn turn{schedule, due.latest_ms,
+                  std::min(info.state.missed + due.count - 1, kMissedTurnsMax)};
+  ++open_->count;
+  if (now - turn.time_ms > info.spec->late_max_ms.value_or(UINT64_MAX))
+    return store_turn(turn, "late");
+  std::string header;
+  auto way = route_turn(core_, *info.spec, info.state.owner, turn.time_ms, turn.missed, header);
+  if (!way) return store_turn(turn, way.error().code == 404 ? "unroutable" : "refused");
+  schedule->in_flight = true;
+  send_http_message(core_, std::move(*way),
+                    [this, turn](PublishOutcome outcome) { end_turn(turn, outcome); });
+}
+
+void ScheduleManager::end_turn(const Turn& turn, PublishOutcome outcome) {
+  turn.schedule->in_flight = false;
+  if (outcome == PublishOutcome::stored) return store_turn(turn, "routed");
+  if (outcome == PublishOutcome::unroutable) return store_turn(turn, "unroutable");
+  if (outcome == PublishOutcome::refused && running_) return store_turn(turn, "refused", true);
+  open_->end_one();  // The disk or the stop is to blame, so the turn is still owed.
+}
+
+void ScheduleManager::store_turn(const Turn& turn, std::string_view result,
+                                 bool refused_by_target) {
+  const Registry::Lock lock(core_.registry.mutex);
+  ++counts_.at(static_cast<size_t>(std::ranges::find(kTurnResults, result) - kTurnResults));
+  Schedule& schedule = *turn.schedule;
+  if (schedule_in(core_.registry, schedule.spec->vhost, schedule.spec->name) != turn.schedule)
+    return open_->end_one();
+  ScheduleState state = schedule.state;
+  state.done_ms = turn.time_ms;
+  state.missed = result == "late" ? turn.missed + 1 : 0;
+  state.last_result = result;
+  state.refused_by_target = refused_by_target;
+  schedule.set_state(std::move(state));
+  // Losing this write repeats one turn at most, so neither clients nor a stop depend on it.
+  DefinitionBatch batch{.puts = {}, .erases = {}, .is_expendable = true};
+  schedule.put_state(batch);
+  core_.definitions.write(std::move(batch), [open = open_] { open->end_one(); });
+}
+
+}  // namespace tarry

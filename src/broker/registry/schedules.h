@@ -1,0 +1,39 @@
+#pragma once
+
+#include "broker/registry/registry.h"
+#include "tarrymq/broker/schedule.h"
+#include "tarrymq/runtime/cron.h"
+
+// The caller of each function holds the registry's lock, which is exclusive for a change.
+namespace tarry {
+
+/// It is replaced if its turns change, so that a turn in flight cannot count for other ones.
+struct Schedule {
+  Schedule(ScheduleSpec wanted, ScheduleState progress);
+  void set_spec(ScheduleSpec wanted);
+  void set_state(ScheduleState progress);
+  void put_state(DefinitionBatch& batch) const;
+
+  const Result<Cron, std::string> cron;  // A stored zone may be missing on this machine.
+  std::shared_ptr<const ScheduleSpec> spec;
+  ScheduleState state;
+  std::optional<uint64_t> next_ms;
+  bool in_flight = false;  // Only the first shard uses this, and needs no lock for it.
+  MemoryClaim claim{process_memory.definitions};
+};
+
+/// This covers a turn, an export and a start, each of which makes copies.
+uint64_t claim_bytes_of(const ScheduleSpec& spec);
+/// Returns null if there is none.
+std::shared_ptr<Schedule> schedule_in(const Registry& registry, const std::string& vhost,
+                                      const std::string& name);
+/// Adds a stored schedule if its vhost exists. It has no rights until it gets its state.
+void restore_schedule(Registry& registry, const ScheduleSpec& spec);
+/// Returns false if there is no such schedule.
+bool erase_schedule(Vhost& vhost, const std::string& name, DefinitionBatch& batch);
+/// Calls `change` for the schedules of a vhost, or of all for "". It stores and counts those for
+/// which that returns true.
+uint64_t change_schedules(Registry& registry, const std::string& vhost, DefinitionBatch& batch,
+                          const std::function<bool(ScheduleState&)>& change);
+
+}  // namespace tarry

@@ -1,0 +1,119 @@
+// Schedules, and the preview of their turns.
+#include "tarrymq/broker/management/schedules.h"
+
+#include "http/api/common.h"
+#include "http/json/filter_json.h"
+#include "tarrymq/runtime/cron.h"
+#include "tarrymq/runtime/duration.h"
+
+namespace tarry::http {
+namespace {
+
+Json schedule_json(const ScheduleInfo& info, const Fields& fields, bool with_content) {
+  const ScheduleState& state = info.state;
+  const Json given = to_json(*info.spec, with_content);
+  ObjectWriter out(fields);
+  for (const auto& item : given.items()) out.put(item.key().c_str(), item.value());
+  out.put("vhost", info.spec->vhost);
+  out.put("name", info.spec->name);
+  out.put("payload_bytes", info.spec->payload.size());
+  out.put_name_or_null("owner", state.owner);
+  out.put("paused_as_copy", state.held);
+  out.put("changed_at", state.changed_ms);
+  out.put("next_at", info.next_ms && !state.held ? Json(*info.next_ms) : Json());
+  out.put("last_at", state.last_result ? Json(state.done_ms) : Json());
+  out.put_name_or_null("last_result", state.last_result.value_or(""));
+  out.put_name_or_null("problem", info.problem);
+  return out.take();
+}
+
+Listing list_schedules(Context& context, const Request& request) {
+  const Scope scope = VhostFilter::for_totals(context, request.caller).scope(request.scope_vhost);
+  return listing_of(
+      context.broker.schedules->list(scope, SIZE_MAX),
+      [](const ScheduleInfo& one) -> std::string_view { return one.spec->name; },
+      [](const ScheduleInfo& one, const Fields& fields) {
+        return schedule_json(one, fields, false);
+      });
+}
+
+Response get_schedule(Context& context, const Request& request) {
+  const auto found = context.broker.schedules->find(request.capture(0), request.capture(1));
+  if (!found) {
+    return Response::not_found("no schedule '" + request.capture(1) + "' in vhost '" +
+                               request.capture(0) + "'");
+  }
+  const bool may_read = request.caller.administrator() || request.caller.user == found->state.owner;
+  return object_response(
+      request, [&](const Fields& fields) { return schedule_json(*found, fields, may_read); });
+}
+
+void set_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const BodyReader reader(*request);
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  auto spec = schedule_from_json(reader.body());
+  if (!spec) return responder.send(Response::bad_request(spec.error()));
+  spec->vhost = request->capture(0);
+  spec->name = request->capture(1);
+  request->audit.value = to_json(*spec, false);  // The record must never fall back on the body.
+  context.broker.schedules->put({std::move(*spec), request->caller.user},
+                                created_or_updated(responder));
+}
+
+void delete_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.schedules->remove(request->capture(0), request->capture(1), no_content(responder));
+}
+
+Response preview_schedule(Context& context, const Request& request) {
+  const auto cron = Cron::parse(request.query_text("cron"), request.query_text("time_zone"));
+  if (!cron) return Response::bad_request(cron.error());
+  std::optional<uint64_t> count;
+  if (std::string error; !query_number(request, "count", 1, 100, count, error))
+    return Response::bad_request(error);
+  const std::string after = request.query_text("after");
+  auto at = parse_instant_ms(after.empty() ? "now" : after, present_ms(context), Towards::future);
+  if (!at) return Response::bad_request("'after' must be " + std::string(kInstantForm));
+  Json turns = Json::array();
+  for (at = cron->next_after(*at); at && turns.size() < count.value_or(5);
+       at = cron->next_after(*at))
+    turns.push_back(*at);
+  return Response::json(Json{{"turns", std::move(turns)}});
+}
+
+}  // namespace
+
+void add_schedule_routes(Router& router, Context& context) {
+  const Routes sees{router, context, "Schedules", Access::monitoring_or_policymaker};
+  const Routes changes{router, context, "Schedules", Access::policymaker};
+  const char* path = "/api/schedules/{vhost}/{name}";
+  const char* recorded =
+      "cron time_zone late_max exchange routing_key payload_bytes owner changed_at";
+  const char* ignored = "ignored, so that an answer can be sent back";
+  const Audit audit{"schedule", nullptr, "the schedule", path, "", recorded};
+  sees.list("/api/schedules", in_vhost(list_schedules, SeesAll::monitoring), "Lists schedules")
+      .also("/api/schedules/{vhost}");
+  sees(kGet, path, in_vhost(get_schedule, SeesAll::monitoring),
+       "Shows a schedule, and its message to its owner and administrators")
+      .query({"columns"});
+  changes(kPut, path, in_vhost(set_schedule), "Sets a schedule, whose owner the caller becomes",
+          "201 204")
+      .strict_body(
+          {{"cron", Field::text, kRequired},
+           "time_zone exchange routing_key payload",
+           {"late_max", Field::duration},
+           {"properties", Field::object},
+           {"payload_encoding", Field::text, kOptional, "string or base64"},
+           {"vhost name owner last_result problem", Field::text, kOptional, ignored},
+           {"payload_bytes changed_at next_at last_at", Field::integer, kOptional, ignored},
+           {"paused_as_copy", Field::flag, kOptional, ignored}})
+      .audit(audit);
+  changes(kDelete, path, in_vhost(delete_schedule), "Deletes a schedule").audit(audit);
+  sees(kGet, "/api/schedule-preview", preview_schedule, "Lists the next turns of a cron line")
+      .needs(Access::management)
+      .query({{"cron", Field::text, kRequired},
+              "time_zone",
+              {"after", Field::instant},
+              {"count", Field::integer}});
+}
+
+}  // namespace tarry::http
