@@ -235,10 +235,10 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   }
   static constexpr size_t kPostponed = SIZE_MAX;  // in place of a number of bytes used
   void note_published() { published_in_read_ = true; }
-  /// Call it for each queue that gets a publish or a cancel.
-  void wait_if_behind(const std::shared_ptr<QueueHandle>& queue) {
-    if (queue->figures().holds_up_publishers.load(std::memory_order_relaxed)) [[unlikely]]
-      id_traffic().wait_for(queue);
+  /// Call it before a queue gets a publish.
+  void before_publish(const std::shared_ptr<QueueHandle>& queue) {
+    if (queue->figures().has_job_ids.load(std::memory_order_relaxed)) [[unlikely]]
+      id_traffic().before_command(queue);
   }
   bool waits_for_ids() const { return id_traffic_ && id_traffic_->stops_input(); }
   QueueSpread& spread() { return spread_; }

@@ -43,11 +43,10 @@ void IdTraffic::cancel(Channel& channel, const PublishRequest& publish, bool man
   }
   unanswered_bytes_ += one.bytes();
   unanswered_.emplace(++last_number_, std::move(one));
-  connection_.queues().flush();
+  before_command(job->queue);
   connection_.placement().note_use(job->queue->shard(), 1);
   job->queue->cancel_job(
       {.id = std::move(job->id), .publish_number = last_number_, .from = connection_.requester()});
-  connection_.wait_if_behind(job->queue);
   update_input();
 }
 
@@ -76,7 +75,9 @@ void IdTraffic::answer(uint64_t number, ConfirmRange result) {
   update_input();
 }
 
-void IdTraffic::wait_for(const std::shared_ptr<QueueHandle>& queue) {
+void IdTraffic::before_command(const std::shared_ptr<QueueHandle>& queue) {
+  connection_.queues().flush();  // An id that has just been acknowledged is free again.
+  if (!queue->figures().holds_up_publishers.load(std::memory_order_relaxed)) return;
   awaited_.insert(queue);
   if (!timer_.scheduled()) timer_.schedule_in(kHeldUpPollMs);
   update_input();

@@ -28,8 +28,8 @@ class IdTraffic {
               const PropertiesView& view);
   /// Cancels have numbers of their own, on channel 0, because they need an answer in every mode.
   void on_confirm(const ConfirmRange& range);
-  /// Stops the input until the queue no longer holds up its publishers.
-  void wait_for(const std::shared_ptr<QueueHandle>& queue);
+  /// Sends the gathered settlements, and stops the input while the queue holds up its publishers.
+  void before_command(const std::shared_ptr<QueueHandle>& queue);
   bool stops_input() const { return stops_input_; }
 
  private:

@@ -324,7 +324,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
     for (const auto& queue : targets) {
       spread.count_copy(queue->id, bytes);
       connection_.placement().note_use(queue->shard(), 1);
-      connection_.wait_if_behind(queue);
+      connection_.before_publish(queue);
       queue->publish(request);
     }
     return;
@@ -332,7 +332,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
   const ByteSpan shown = request.header;
   for (const auto& queue : targets) {
     request.header = queue->identity.type != QueueType::holding ? shown : whole_header;
-    connection_.wait_if_behind(queue);
+    connection_.before_publish(queue);
     queue->publish(request);
   }
 }

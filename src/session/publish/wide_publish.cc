@@ -20,7 +20,7 @@ void Channel::post_in_slices(const RouteTargets& targets, const PublishRequest& 
     for (; !left.empty() && slice.has_room(); left.pop_back(), slice.spend(steps)) {
       PublishRequest one = copy->request;
       if (left.back()->identity.type == QueueType::holding) one.header = as_bytes(whole);
-      connection.wait_if_behind(left.back());
+      connection.before_publish(left.back());
       left.back()->publish(one);
     }
     return left.empty();
