@@ -74,6 +74,14 @@ def retries(bench):
     check(min(gaps) >= 0.25, "gaps %r" % gaps)   # the worker's own timer, which may be some ms early
 
 
+def retries_with_ids(bench):
+    flow = "queues/%2F/conformance.tasks/flow"
+    for keep in "last", "first":
+        bench.broker.api(flow, {"job_id_by": "header:id", "job_keep": keep}, "PUT")
+        check(bench.tasks.fails_first.delay("keeps." + keep, 2, 0).get(timeout=WAIT_S) == 2, keep)
+    bench.broker.api(flow, method="DELETE")
+
+
 def retries_end(bench):
     result = bench.tasks.always_fails.delay("hopeless")
     error = result.get(timeout=WAIT_S, propagate=False)
@@ -180,6 +188,7 @@ CHECKS = (
     ("a task that calls retry comes back after its countdown, each time", retries),
     ("autoretry ends after max_retries", retries_end),
     ("two ETAs, the later one sent first", eta),
+    ("a queue with job ids loses none of Celery's own retries", retries_with_ids),
     ("a task behind more ETAs than the prefetch is not held up", many_etas),
     ("acks_late and reject_on_worker_lost: a killed worker process's task runs again", lost_worker),
     ("priorities: highest first, then in order", priorities),

@@ -3,8 +3,24 @@
 #include <utility>
 
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/table_view.h"
 
 namespace tarry {
+namespace {
+
+/// Celery retries or replaces a task by publishing its id again, and then acknowledges the first.
+bool continues_celery_task(ByteSpan header) {
+  const auto view = PropertiesView::parse(header);
+  const auto is_positive = [&view](std::string_view name) {
+    const auto field = find_field(view->headers, name);
+    return field && field_integer(*field) > 0;
+  };
+  return view && find_field(view->headers, "task") &&
+         (is_positive("retries") || is_positive("replaced_task_nesting"));
+}
+
+}  // namespace
 
 JobIds::JobIds(const QueueParts& parts, Answers& answers)
     : queue_(parts.queue),
@@ -40,6 +56,7 @@ JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHas
     transient = !persistent && !request.persistent && index.walk(id, false, judge);
   });
   if (looked && !persistent && !transient) return Check::store;
+  if (looked && continues_celery_task(request.header)) return Check::store;
   queue_.counts.add(Figure::duplicates_dropped, looked);
   // The first copy may not be on the disk yet.
   answers_.confirm(request, looked ? Answers::Verdict::accepted : Answers::Verdict::no_room,
