@@ -159,6 +159,11 @@ def check_clean(report: Report, bin_dir: str, data: str, expected: Object) -> No
         for entry in expected["declared"]:
             link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], connect(broker, entry["vhost"]))
             declare_again(report, link, entry)
+        for entry in expected.get("publishes", []):
+            channel = links[entry["vhost"]].channel()
+            channel.confirm_delivery()
+            channel.basic_publish("", entry["queue"], entry["body"].encode(),
+                                  pika.BasicProperties(delivery_mode=2, message_id=entry["id"]))
         for entry in expected["queues"]:
             where = f"{entry['vhost']} {entry['name']}"
             link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], connect(broker, entry["vhost"]))

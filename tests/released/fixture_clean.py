@@ -4,7 +4,7 @@ import subprocess
 import time
 from typing import Any
 
-from compare import STOP_S, Object, broker_on, read_stream
+from compare import STOP_S, Object, broker_on, digest, read_stream
 from fixture_definitions import (
     BINDINGS, EVERY_PROPERTY, EVERY_TYPE, EXCHANGES, GLOBAL_PARAMETERS, L, LINKS, OPERATOR_POLICIES, PERMISSIONS,
     POLICIES, QUEUES, RETRY_RULES, S, TOPIC_PERMISSIONS, USERS, USER_LIMITS, VHOSTS, VHOST_LIMITS, YEAR, definitions)
@@ -307,6 +307,31 @@ def jobs(shop: Ledger) -> Object:
     }
 
 
+def ids(shop: Ledger) -> list[Object]:
+    """Stores live ids, and ended ones in a window. Returns the publishes that a check makes before it reads the queues.
+
+    A check sets the broker's clock to an hour after the stop, so the window is open on any date.
+    """
+    shop.publish("once", "done", expect=False, message_id="done")
+    shop.channel.basic_ack(shop.take("once"))
+    for queue in "once", "latest":
+        shop.publish(queue, "cancelled", expect=False, message_id="cancelled")
+        shop.publish(queue, "", "amq.retry", expect=False, headers={"x-retry-cancel": S("cancelled")})
+        for body in "first", "second":
+            shop.publish(queue, body, expect=(queue, body) == ("once", "first"), message_id="live")
+    shop.ready["latest"] = [{"body": digest(b"again")}]
+    return [{"vhost": "shop", "queue": queue, "id": job, "body": "again"}
+            for queue, job in [("once", "done"), ("once", "cancelled"), ("once", "live"), ("latest", "live")]]
+
+
+def schedule(broker: Broker) -> Object:
+    """Stores a schedule, and returns what the API must show. Its turns reach no queue, whenever a check runs."""
+    stored = {"cron": "30 2 29 2 *", "time_zone": "Europe/Berlin", "late_max": 300_000, "exchange": "amq.direct",
+              "routing_key": "nobody", "properties": {"type": "report"}, "payload": "grün"}
+    broker.api("schedules/shop/leap", stored, "PUT")
+    return {"/api/schedules/shop/leap": {**stored, "owner": "guest"}}
+
+
 def stream(shop: Ledger) -> Object:
     """Stores a stream of several segments with a named reader, a fed queue, a shovel and a slow replay.
 
@@ -450,7 +475,8 @@ def make_clean(bin_dir: str, data: str) -> Object:
         mix(shop)
         retry(shop)
         rule(shop)
-        flows = flow(shop) | jobs(shop)
+        flows = flow(shop) | jobs(shop) | schedule(broker)
+        publishes = ids(shop)
         over = die(shop)
         assert broker.stop(STOP_S) == 0
     # A second run appends to the ack logs and adds segments after sealed ones.
@@ -476,6 +502,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
             "/api/audit?kind=queue&name=paused&action=pause": {
                 "items": [{"user": "guest", "via": "http", "vhost": "shop", "old": None, "new": {"note": "ü"}}]
             },
+            "/api/timeline?type=incident&kind=start": {"items": [{"type": "incident", "kind": "start"}]},
             "/api/audit?name=deleted": {"items": [{"via": "amqp", "action": "delete", "count": 1}]},
             "/api/messages/shop?queue=retry&body=rejected%20twice": {
                 "items": [{"attempts": [{"attempt": 1, "kind": "retry", "error": "the first time"},
@@ -520,6 +547,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         "definitions": definitions(),
         "declared": declared,
         "answers": answers,
+        "publishes": publishes,
         "logins": [
             ["ops", "ops-word", "shop"],
             ["watch", "watch-word", "shop"],

@@ -101,6 +101,8 @@ QUEUES: Object = {
     "ruled-by-override": {},
     "jobs": {"x-job-due-by": S("header:eta"), "x-job-deadline": L(600_000), "x-group-by": S("type,json:1.tenant"),
              "x-delayed-retry-min": L(1000)},
+    "once": {"x-job-id-by": S("message-id"), "x-job-keep": S("first"), "x-job-window": L(86_400_000)},
+    "latest": {"x-group-by": S("message-id")},
     "ordered": {
         "x-group-by": S("header:order"),
         "x-group-order": S("strict"),
@@ -321,6 +323,7 @@ RETRY_RULES: list[Object] = [
     {"vhost": "shop", "name": "typed", "pattern": "^none$", "priority": 0, "apply-to": "quorum_queues", "min": 1,
      "type": "all"},
     {"vhost": "shop", "name": "jobs", "pattern": "^jobs$", "priority": 0, "min": 1000, "retry_rejected": True},
+    {"vhost": "shop", "name": "ids", "pattern": "^latest$", "priority": 0, "job_id_by": "message-id"},
 ]
 
 
