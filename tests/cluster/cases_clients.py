@@ -12,7 +12,7 @@ from cluster_rig import Cluster
 from harness import Http, check, until
 from harness.certificates import Authority
 from harness.client import connect, receive
-from harness.wire import short, table
+from harness.wire import Confirm, short, table
 from servers import DEADLINE_S, Node
 from steps import LONG_LEASE_S, LONG_TIMEOUT_MS, end_level
 
@@ -163,3 +163,21 @@ def a_planned_message_is_a_first_delivery_after_a_failover(cluster: Cluster) -> 
     check(leader.api("messages/%2F/retry", {"filter": {"state": "planned"}})["affected"] == 1, "it is not planned")
     got = receive(wire, 1)[0]
     check(not got.redelivered and not got.headers.get("x-delivery-count"), f"it is no first delivery: {got}")
+
+
+def a_confirmed_cancel_holds_after_a_failover(cluster: Cluster) -> None:
+    def finds(node: Node, job: str) -> bool:
+        wire = connect(node)
+        wire.confirm(1)
+        wire.publish(1, "amq.retry", "q", b"", {"x-retry-cancel": job}, flush=True, mandatory=True)
+        return bool(wire.poll(DEADLINE_S)[0] == Confirm(1, False, True))
+
+    leader = cluster.form()[0]
+    wire = connect(leader)
+    wire.declare(1, "q", {"x-job-id-by": "header:id"})
+    for job in "ab":
+        wire.publish(1, "", "q", b"m", {"id": job})
+    check(wire.depth(1, "q") == 2 and finds(leader, "a"), "the cancel was returned")
+    leader.kill()
+    leader = cluster.start()[0]
+    check([finds(leader, job) for job in "ab"] == [False, True], "the new leader has other jobs")
