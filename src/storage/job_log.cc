@@ -63,13 +63,16 @@ void LogWindow::remove_all() {
 
 /// Gives up as much as the disk lacks, and then waits until the free space is measured again.
 void LogWindow::make_room() {
-  constexpr int64_t kPauseMs = 2000;
+  constexpr int64_t kPauseMs = 2000, kPatienceMs = 600'000;
   Barrier& barrier = *log_.store().barrier;
   const SteadyTime now = log_.shard.shard().steady_now();
   if (now < next_room_ || log_.disk_bytes() < 2 * Compaction::kWorthBytes) return;
   const uint64_t wanted = log_.store().options.disk_free_min_bytes;
   const uint64_t lacking =
       wanted - std::min(wanted, barrier.alarm().free_bytes()) + (barrier.out_of_room() ? 1 : 0);
+  // A window that would hardly help outlasts a brief alarm, which another program may have caused.
+  if (!alarm_since_) alarm_since_ = now;
+  if (log_.disk_bytes() < lacking / 8 && now < alarm_since_->plus_ms(kPatienceMs)) return;
   uint64_t freed = 0, messages = 0;
   const auto give_up = [&](const std::unique_ptr<Segment>& segment) {
     // Less than an eighth would not be compacted.
@@ -93,6 +96,7 @@ bool LogWindow::tick() {
   constexpr size_t kRemovalsPerTick = 16;  // Confirms wait while the barrier removes files.
   read_clock();
   const bool alarm = log_.store().barrier->alarm().on();
+  if (!alarm) alarm_since_.reset();
   if (alarm && length_ms_ > 0) make_room();
   for (size_t n = 0; !kept_.empty() && !is_young(*kept_.front()); ++n) {
     if (n == kRemovalsPerTick && !alarm) return true;
@@ -102,7 +106,10 @@ bool LogWindow::tick() {
   for (const auto& segment : log_.segments) {
     if (is_young(*segment)) oldest_ms = std::min(oldest_ms, segment->persistent_ms);
   }
-  if (oldest_ms == UINT64_MAX) return false;
+  if (oldest_ms == UINT64_MAX) {
+    alarm_since_.reset();
+    return false;
+  }
   Shard& shard = log_.shard.shard();
   const auto wait_ms = static_cast<int64_t>(std::min<uint64_t>(oldest_ms - ended_ms_, UINT32_MAX));
   shard.timers().schedule(timer_, shard.steady_now().plus_ms(wait_ms));

@@ -209,6 +209,18 @@ TEST_P(JobLogFaults, J20_OnlyALackOfSpaceEndsTheOldestWindows) {
   EXPECT_EQ(*ids.begin(), 11u);
 }
 
+TEST_P(JobLogFaults, J20_AWindowThatWouldHardlyHelpOutlastsABriefAlarm) {
+  w_.body_bytes = 3000;
+  run_jobs(50);
+  fs_.set_free_bytes(w_.store().options().disk_free_min_bytes - 10'000'000);
+  w_.store().impl().barrier->each_second();
+  let_ticks_pass(w_);
+  EXPECT_EQ(remembered_ids(w_).size(), 50u);
+  w_.pass_time(600'000);
+  let_ticks_pass(w_);
+  EXPECT_EQ(remembered_ids(w_).size(), 0u);
+}
+
 TEST_P(JobLogFaults, J14_FollowersKeepTheWindowAndEndIt) {
   ClusterWorld world(GetParam(), 1500, kHourWindowMs);
   world.follower(2).disconnect();

@@ -2,6 +2,7 @@
 
 #include <deque>
 #include <memory>
+#include <optional>
 
 #include "storage/log/segment.h"
 #include "tarrymq/runtime/timer_wheel.h"
@@ -42,6 +43,7 @@ class LogWindow {
   std::deque<std::unique_ptr<Segment>> kept_;  // ascending
   uint64_t disk_bytes_ = 0;
   SteadyTime next_room_;
+  std::optional<SteadyTime> alarm_since_;
   Timer timer_;
 };
 
