@@ -85,7 +85,7 @@ def site() -> Iterator[Site]:
 
 
 def test_f32_a_definition_is_checked_exported_and_recorded(site: Site) -> None:
-    wrong: dict[str, Any]
+    wrong: Any
     for wrong in ({"cron": "0 0 30 2 *"}, {"time_zone": "Atlantis"}, {"timezone": "UTC"}, {"late_max": 999},
                   {"exchange": "missing"}, {"exchange": "amq.retry"}, {"routing_key": ""}, {"routing_key": "k" * 256},
                   {"payload": "x" * 65537}, {"payload_encoding": "hex"}, {"properties": {"priority": 256}},

@@ -22,7 +22,7 @@ def f37_a_schedule_waits_for_an_upgrade_and_doubles_no_turn_in_a_failover(cluste
     once = {"x-job-id-by": "message-id", "x-job-keep": "first", "x-job-window": 3600000}
     leader.api("queues/%2F/q", {"durable": True, "arguments": once}, "PUT")
     leader.api("schedules/%2F/s", schedule, "PUT")
-    done = cluster.wait_for(lambda: leader.api("schedules/%2F/s")["last_at"], "a turn")
+    done: int = cluster.wait_for(lambda: leader.api("schedules/%2F/s")["last_at"], "a turn")
     leader.kill()
     cluster.wait_for_election(leader)
     leader = cluster.start()[0]
