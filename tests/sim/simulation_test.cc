@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <cstdio>
+#include <iostream>
 
 #include "sim/mix/world.h"
 #include "sim/retry_world.h"
@@ -12,7 +13,7 @@
 namespace tarry::sim {
 namespace {
 
-constexpr uint64_t kSeedsATest = 200;
+constexpr uint64_t kSeedsATest = 200, kFirstSeedWithIds = 601;
 
 std::string report(uint64_t seed, const Outcome& outcome) {
   std::string text =
@@ -23,7 +24,8 @@ std::string report(uint64_t seed, const Outcome& outcome) {
 
 /// The workloads get about the same time, because a seed of retries takes three times as long.
 Outcome run_seed(uint64_t seed, bool verbose = false) {
-  return seed % 4 == 0 ? RetryWorld(seed, verbose).run() : mix::World(seed, verbose).run();
+  if (seed % 4 == 0) return RetryWorld(seed, verbose).run();
+  return mix::World(seed, seed >= kFirstSeedWithIds && seed % 2 == 1, verbose).run();
 }
 
 class Simulation : public testing::TestWithParam<uint64_t> {};
@@ -42,12 +44,19 @@ TEST_P(Simulation, NothingIsLostDoubledEarlyOrStalled) {
         "overdue deliveries", "messages in the trash", "messages that an operator acted on",
         "messages that were held up for a reason"})
     EXPECT_GT(counts[what], 10U) << "The seeds reach too few " << what;
+  if (GetParam() < kFirstSeedWithIds) return;
+  for (const char* what :
+       {"replaced messages", "cancelled messages", "duplicates", "repeated publishes",
+        "cancels in transactions", "mandatory cancels that hit", "mandatory cancels that missed",
+        "changes of id settings", "withdrawals that were demanded",
+        "duplicates that were demanded"})
+    EXPECT_GT(counts[what], 10U) << "The seeds reach too few " << what;
 }
-INSTANTIATE_TEST_SUITE_P(Seeds, Simulation, testing::Range<uint64_t>(1, 601, kSeedsATest));
+INSTANTIATE_TEST_SUITE_P(Seeds, Simulation, testing::Range<uint64_t>(1, 801, kSeedsATest));
 
 TEST(SimulationItself, TheSameSeedDoesTheSameAgain) {
   (void)set_log_level("off");
-  for (uint64_t seed : {1, 2, 3, 4, 5, 6, 7, 8}) {
+  for (uint64_t seed : {1, 2, 3, 4, 5, 6, 7, 8, 601, 603}) {
     Outcome first = run_seed(seed), second = run_seed(seed);
     EXPECT_EQ(first.trace_hash, second.trace_hash);
     EXPECT_EQ(first.steps, second.steps);
@@ -80,6 +89,9 @@ TEST(SimulationItself, AnUnansweredCommitDoesNotUndoWhatHappenedAfterIt) {
 
 SeedResult play_seed(uint64_t seed, bool verbose) {
   const Outcome outcome = run_seed(seed, verbose);
+  if (verbose) {
+    for (const auto& [what, count] : outcome.counts) std::cout << what << ": " << count << '\n';
+  }
   if (outcome.faults.empty() && verbose) std::printf("The seed passes.\n");
   if (outcome.faults.empty()) return SeedResult::passed;
   std::printf("%s", report(seed, outcome).c_str());

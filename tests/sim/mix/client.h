@@ -9,6 +9,7 @@
 
 #include "sim/mix/ledger.h"
 #include "sim/sim_link.h"
+#include "support/faulty_file_system.h"
 #include "tarrymq/amqp/methods.h"
 
 namespace tarry::sim::mix {
@@ -19,7 +20,12 @@ struct Scene {
   Ledger& ledger;
   Random& random;
   Report& report;
-  bool disk_trouble = false;  // since the last rest
+  const FaultyFileSystem& files;
+  bool disk_trouble = false;         // since the last rest
+  std::deque<uint64_t> to_repeat{};  // messages whose publisher has had no confirm
+
+  /// The broker finishes the turn in which the disk has crashed.
+  bool disk_fails() const { return disk_trouble || files.crashed(); }
 };
 
 /// A connection with one channel. It reads after every turn, so the ledger learns of deliveries in
@@ -41,17 +47,30 @@ class Client final : public SimPeer {
   /// Asks for a message, if it is a poller.
   void poll();
   bool awaits_answer() const { return !link_->ended() && (polling_ || !unconfirmed_.empty()); }
+  /// Its connection has ended, so another publisher repeats what is unconfirmed.
+  void hand_over();
 
  private:
+  struct Unconfirmed {
+    uint64_t number = 0;  // of the message or the cancel
+    bool cancels = false;
+    std::optional<bool> returned{};  // It is set for a mandatory cancel.
+  };
+
   template <class M>
   void say(const M& method, uint16_t channel = 1);
   void send(const method::BasicPublish& method, const std::string& header, const std::string& body);
   void subscribe();
-  void publish(std::optional<size_t> queue, uint64_t key);
+  void publish_some();
+  JobIdValues draw_ids();
+  void publish(std::optional<size_t> queue, uint64_t key, const JobIdValues& ids);
+  void cancel(size_t queue);
+  bool may_be_closed() const;
   void settle(size_t index, Reply reply);
   bool is_failing(const Delivery& delivery) const;
   void on_method(const Method& method);
-  void on_confirm(uint64_t tag, bool multiple, bool stored);
+  void on_confirm(uint64_t tag, bool multiple, Answer answer);
+  void on_return(const PropertiesView& view);
   void on_header(ByteSpan payload);
   void on_message();
   void trace(const std::string& text) const;
@@ -62,14 +81,14 @@ class Client final : public SimPeer {
   const Kind kind_;
   const size_t queue_;
   std::shared_ptr<SimLink> link_;
-  bool hangs_ = false, polling_ = false, closing_ = false;
+  bool hangs_ = false, polling_ = false, closing_ = false, transacts_ = false, returning_ = false;
   std::deque<std::pair<uint64_t, std::function<void()>>> when_taken_;  // by the bytes written
   uint64_t publishes_ = 0, next_offset_ = 0;
-  std::map<uint64_t, uint64_t> unconfirmed_;  // the numbers of the messages
+  std::map<uint64_t, Unconfirmed> unconfirmed_;
   std::deque<Delivery> held_;
   std::string input_, body_;
   /// When the broker sent the bytes up to an offset. They may wait behind a body in a file.
-  std::deque<std::pair<uint64_t, uint64_t>> sent_at_;
+  std::deque<std::pair<uint64_t, Moment>> sent_at_;
   uint64_t parsed_ = 0, body_size_ = 0;
   Delivery incoming_;
 };

@@ -27,8 +27,10 @@ void Ledger::published(const Message& message) {
   }
 }
 
-void Ledger::confirmed(uint64_t number) {
+void Ledger::answered(uint64_t number, Answer answer) {
   const Message& message = messages_.at(number);
+  if (message.queue) publish_answered({*message.queue, number}, answer);
+  if (answer != Answer::confirmed) return;
   if (!message.queue && !offsets_.contains(number)) unread_.insert(number);
   for (size_t i = 0; i < plan_.queues.size(); ++i) {
     if (message.queue ? message.queue == i : plan_.queues[i].fed) promised({i, number});
@@ -40,6 +42,12 @@ void Ledger::expect(const CopyId& id) {
   copy.arrived = message_of(id).queue.has_value();
   copy.due_ms = plan_.queues[id.first].due_times ? message_of(id).due_ms : 0;
   copy.departures_before = departures_[id.first];
+  const Message& message = message_of(id);
+  const QueuePlan& queue = plan_.queues[id.first];
+  copy.arrival = {id.first, message.publisher, message.ids, {moment()}};
+  copy.arrival.persistent = message.persistent || !message.queue || queue.quorum;
+  if (!message.queue) copy.arrival.way = queue.fed ? Way::fed : Way::moved;
+  if (message.through_wait_queue) copy.arrival.way = Way::moved;
 }
 
 void Ledger::promised(const CopyId& id) {
@@ -74,6 +82,8 @@ void Ledger::delivered(const Delivery& delivery, bool worker_hangs) {
   if (!copies_.contains(id)) return fault(id, "was never sent to this queue");
   Copy& copy = copies_[id];
   ++copy.attempts;
+  seen_stored(id);
+  seen_live(id, delivery.round);
   if (may_be_overdue(delivery)) return;  // It has been so long on its way that it proves nothing.
   if (copy.state == State::gone) fault(id, "is delivered after its end");
   if (copy.held && !may_be_overdue(*copy.held)) fault(id, "is with two workers");
@@ -113,10 +123,8 @@ void Ledger::check_flow(const Delivery& delivery) {
   const uint64_t limit = queue.flow.ordered ? 1 : queue.flow.group_limit;
   if (message.key == 0 || limit == 0) return;
   uint64_t out = 0;
-  for (auto it = copies_.lower_bound({id.first, 0});
-       it != copies_.end() && it->first.first == id.first; ++it) {
-    const auto& held = it->second.held;
-    if (held && message_of(it->first).key == message.key && !may_be_overdue(*held)) ++out;
+  for (const auto& [other, copy] : copies_of(id.first)) {
+    if (copy.held && message_of(other).key == message.key && !may_be_overdue(*copy.held)) ++out;
   }
   if (out >= limit) fault(id, "exceeds the limit of its group");
   if (!queue.flow.ordered || delivery.has_died || copies_[id].may_be_late) return;
@@ -128,10 +136,13 @@ void Ledger::check_flow(const Delivery& delivery) {
 void Ledger::settled(const Delivery& delivery, Reply reply, uint64_t snooze_ms) {
   Copy& copy = copies_[delivery.id];
   const bool late = may_be_overdue(delivery);
-  if (copy.state == State::gone || (late && copy.held && !may_be_overdue(*copy.held))) return;
+  copy.rejected |= reply == Reply::reject;
+  copy.accounted |= reply == Reply::ack;
   if (copy.held == delivery) copy.held.reset();
+  if (copy.state == State::gone || (late && copy.held && !may_be_overdue(*copy.held))) return;
   if (reply == Reply::ack) {
     progress_ms_ = now_ms();
+    if (!late) copy.ended = moment();
     return change(copy, late ? State::unknown : State::gone);
   }
   if (late || reply == Reply::reject) return;
@@ -158,16 +169,22 @@ void Ledger::end_doubts(bool redrives_run) {
     if (copy.state != State::gone && doubts(Doubt::presence, id)) change(copy, State::unknown);
     if (doubts(Doubt::delays, id)) copy.not_before_ms = 0;
     if (doubts(Doubt::due_times, id)) copy.due_ms = 0;
+    copy.accounted |= doubts(Doubt::presence, id);
+    copy.rejected |= doubts(Doubt::deaths, id);
+    copy.redriven = std::min(redriven_until(copy), moment());
   }
   std::erase_if(positions_, [this](const auto& entry) {
     return doubts_.contains({Doubt::flow, std::get<0>(entry.first), std::nullopt});
   });
   std::erase_if(doubts_, [redrives_run](const auto& doubt) {
-    return !redrives_run || std::get<Doubt>(doubt) != Doubt::delays;
+    const Doubt what = std::get<Doubt>(doubt);
+    return !redrives_run || (what != Doubt::delays && what != Doubt::redrives);
   });
 }
 
 void Ledger::broker_ended() {
+  end_requests();
+  ++life_;
   for (uint64_t& departures : departures_) ++departures;
   for (auto& [id, copy] : copies_) {
     const Message& message = message_of(id);
@@ -176,6 +193,8 @@ void Ledger::broker_ended() {
     copy.arrived = message.queue.has_value();
     const bool transient = copy.state == State::present && message.queue && !message.persistent;
     if (copy.state != State::expected && (!copy.durable || transient)) change(copy, State::unknown);
+    if (copy.state != State::gone && !copy.withdrawn_for_good) copy.ended = kNotYet;
+    if (copy.arrival.way != Way::direct) copy.arrival.period.until = kNotYet;
   }
   // A crash can bring back what a TTL or a length limit has removed (flow-spec 14).
   std::erase_if(positions_, [this](const auto& entry) {
@@ -190,6 +209,7 @@ void Ledger::lost_power() {
 }
 
 void Ledger::stored() {
+  end_requests();
   for (auto& [id, copy] : copies_) {
     copy.durable |= copy.changed_ms + kStoredAfterMs <= now_ms();
     copy.stored_in_queue |= copy.arrived && copy.delivered_ms + kStoredAfterMs <= now_ms();

@@ -20,6 +20,11 @@ CopyId copy_of(const FoundMessage& found) {
   return {std::stoul(found.stored_in.substr(1)), std::stoul(found.body)};
 }
 
+MessageState state_of(const FoundMessage& found) {
+  if (found.state != MessageState::dead) return found.state;
+  return found.holder ? MessageState::unacked : MessageState::ready;
+}
+
 bool Ledger::is_healthy(const CopyId& id, const Copy& copy) const {
   const QueuePlan& queue = plan_.queues[id.first];
   const Message& message = message_of(id);
@@ -34,6 +39,21 @@ bool Ledger::may_be_owed_something() const {
   });
 }
 
+bool Ledger::is_queued(const CopyId& id, const FoundMessage& found) const {
+  return found.stored_in == plan_.queues[id.first].name && !is_given_up(found) &&
+         state_of(found) != MessageState::unacked && found.state != MessageState::moving;
+}
+
+void Ledger::note_listed(const CopyId& id, const FoundMessage& found) {
+  Copy& copy = copies_.at(id);
+  change(copy, State::present);
+  copy.arrived = copy.accounted = true;
+  if (copy.withdrawn_for_good && !(copy.held && state_of(found) == MessageState::unacked))
+    fault(id, "was withdrawn, but is " + place_of(&found));
+  if (!found.stored_in.ends_with(".wait")) seen_stored(id);
+  if (is_queued(id, found)) seen_live(id, rounds_);
+}
+
 void Ledger::check_census(const std::vector<FoundMessage>& listed) {
   if (!unread_.empty())
     report_.fault("the stream's reader does not get " + std::to_string(*unread_.begin()));
@@ -46,19 +66,30 @@ void Ledger::check_census(const std::vector<FoundMessage>& listed) {
       return fault(id, "must not exist, but is " + place_of(&found));
     if (!places.emplace(id, &found).second)
       return fault(id, "is " + place_of(places[id]) + " and " + place_of(&found));
+    note_listed(id, found);
   }
+  account_for_withdrawals();
   for (auto& [id, copy] : copies_) {
-    if (places.contains(id)) {
-      change(copy, State::present);
-      copy.arrived = true;
-    } else if (copy.state != State::present) {
+    if (places.contains(id)) continue;
+    if (copy.state != State::present) {
       if (copy.arrived) change(copy, State::gone);
+    } else if (is_excused(copy, true)) {
+      copy.displaced = copy.arrived;
+      change(copy, copy.arrived ? State::gone : State::unknown);
     } else if (copy.arrived || !plan_.queues[id.first].fed) {
       fault(id, "is lost");
     } else {
       places[id] = nullptr;
     }
   }
+  for (auto& [id, copy] : copies_) {
+    const auto place = places.find(id);
+    const bool dead = place != places.end() && place->second && is_given_up(*place->second);
+    if (!dead && copy.state != State::gone) continue;
+    copy.ended = copy.ended < copy.redriven ? moment() : std::min(copy.ended, moment());
+  }
+  rounds_ += kRoundsUnderWay + 1;
+  for (size_t i = 0; plan_.job_ids > 0 && i < plan_.queues.size(); ++i) check_pairs(i, places);
   check_progress(places);
 }
 
@@ -81,7 +112,10 @@ void Ledger::check_progress(const Places& places) {
   for (const auto& [id, found] : places) {
     const QueuePlan& queue = plan_.queues[id.first];
     if (found && is_given_up(*found)) continue;
-    const bool needs_room = !found || found->stored_in != queue.name ||
+    // One that has only just found room has to wait for the next probe of an open breaker.
+    const bool just_entered =
+        found && queue.flow.breaker_failures > 0 && found->published_ms + kDelayMaxMs > now_ms();
+    const bool needs_room = !found || just_entered || found->stored_in != queue.name ||
                             (is_in_companion(found->state) && !queue.flow.grouped);
     if (!is_healthy(id, copies_[id]) || (found && found->halted) ||
         blocked_groups.contains({id.first, message_of(id).key}) ||

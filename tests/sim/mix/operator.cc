@@ -68,6 +68,10 @@ void Operator::act() {
     queue.flow = plan.draw_flow(queue, random_);
     return put_rule(index);
   }
+  if (queue.by_rule && plan.job_ids > 0 && random_.one_in(5)) {
+    queue.ids = draw_id_plan(random_);
+    return put_rule(index);
+  }
   if (draws(Feature::purges, 10)) return purge(index, key);
   if (draws(Feature::trims, 10)) return trim();
   if (!queue.fed && draws(Feature::replays, 2)) return replay(index);
@@ -86,10 +90,16 @@ void Operator::declare(const std::string& name, FieldTable arguments) {
 void Operator::put_rule(size_t queue) {
   const QueuePlan& plan = scene_.plan.queues[queue];
   const RetryRuleInfo rule = plan.rule();
+  scene_.ledger.ids_requested(queue);
   change(queue,
          "sets " + describe_arguments(rule.flow) + "min=" + std::to_string(plan.delay_ms) +
              " limit=" + std::to_string(plan.limit),
-         [this, rule] { management_->retry_rules->put(login_, rule, answer()); });
+         [this, rule, queue] {
+           management_->retry_rules->put(login_, rule, answer(false, [this, queue](const auto&) {
+                                           change_ = nullptr;
+                                           scene_.ledger.ids_in_effect(queue);
+                                         }));
+         });
 }
 
 void Operator::pause(size_t queue, uint64_t until_ms) {
@@ -152,6 +162,8 @@ void Operator::act_on(size_t queue, MessageState state, FailureOrder order) {
   if (order.act == WaitingAct::drop) scene_.ledger.doubt(Doubt::presence, queue);
   if (order.act == WaitingAct::redeliver)
     scene_.ledger.doubt(state == MessageState::planned ? Doubt::due_times : Doubt::delays, queue);
+  if (order.act == WaitingAct::dead_letter) scene_.ledger.doubt(Doubt::deaths, queue);
+  if (!is_in_companion(state)) scene_.ledger.doubt(Doubt::redrives, queue);
   order.filter.states = {state};
   order.filter.stored_in = name;
   management_->failures->act(login_, "/", order, answer(true, [this](const auto& outcome) {

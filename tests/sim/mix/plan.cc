@@ -24,6 +24,11 @@ FieldTable flow_arguments(const QueuePlan& queue) {
   set_number(table, "x-breaker-failures", flow.breaker_failures);
   set_number(table, "x-breaker-probe-max", flow.breaker_failures > 0 ? kDelayMaxMs : 0);
   set_number(table, "x-job-deadline", queue.deadline_ms);
+  if (queue.ids.source == IdSource::none) return table;
+  table.set("x-job-id-by",
+            FieldValue::text(queue.ids.source == IdSource::header ? "header:job" : "message-id"));
+  if (queue.ids.keeps_first) table.set("x-job-keep", FieldValue::text("first"));
+  set_number(table, "x-job-window", queue.ids.window_ms);
   return table;
 }
 
@@ -56,6 +61,14 @@ QueuePlan draw_queue(const Plan& plan, Random& random) {
 }
 
 }  // namespace
+
+IdPlan draw_id_plan(Random& random) {
+  IdPlan ids;
+  ids.source = static_cast<IdSource>(random.weighted({1, 4, 3}));
+  ids.keeps_first = ids.source != IdSource::none && random.one_in(2);
+  if (ids.keeps_first && !random.one_in(3)) ids.window_ms = random.size(20, 3'600'000);
+  return ids;
+}
 
 FieldTable QueuePlan::arguments() const {
   FieldTable table;
@@ -92,7 +105,7 @@ RetryRuleInfo QueuePlan::rule() const {
   return made;
 }
 
-Plan::Plan(Random& random)
+Plan::Plan(Random& random, bool with_ids)
     : keys(random.between(2, 6)),
       messages(random.size(20, 300)),
       burst(random.size(1, 40)),
@@ -100,6 +113,13 @@ Plan::Plan(Random& random)
   const uint64_t percent = random.between(25, 85);
   for (size_t i = 0; i < features.size(); ++i) features[i] = random.percent(percent);
   for (uint64_t n = random.size(1, 3); n > 0; --n) queues.push_back(draw_queue(*this, random));
+  if (!with_ids) return;
+  job_ids = random.size(3, messages);
+  if (!random.one_in(3)) cancel_percent = random.size(3, 40);
+  if (random.one_in(3)) transaction_percent = 50;
+  if (random.one_in(2)) aimed_crash_percent = random.size(5, 40);
+  burst = random.size(1, burst);  // The publishers then go on through more crashes.
+  for (QueuePlan& queue : queues) queue.ids = draw_id_plan(random);
 }
 
 FlowPlan Plan::draw_flow(const QueuePlan& queue, Random& random) const {

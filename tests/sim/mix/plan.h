@@ -73,6 +73,18 @@ struct FlowPlan {
   uint64_t group_limit = 0, group_rate = 0, rate = 0, breaker_failures = 0;
 };
 
+enum class IdSource : uint8_t { none, message_id, header };
+/// What a message has in each source. 0 stands for no id.
+using JobIdValues = std::array<uint64_t, 3>;
+
+struct IdPlan {
+  IdSource source = IdSource::none;
+  bool keeps_first = false;
+  uint64_t window_ms = 0;
+  friend bool operator==(const IdPlan&, const IdPlan&) = default;
+};
+IdPlan draw_id_plan(Random& random);
+
 /// A queue with workers. Its dead letters go to its trash or to NAME.dead, and NAME.wait leads
 /// into it.
 struct QueuePlan {
@@ -83,6 +95,7 @@ struct QueuePlan {
   uint64_t delay_ms = 0, limit = 0, deadline_ms = 0, ttl_ms = 0, wait_ms = 0, max_length = 0;
   std::string overflow;
   FlowPlan flow;
+  IdPlan ids;
   uint64_t paused_until_ms = 0;
   std::set<uint64_t> paused_keys;
 
@@ -97,7 +110,7 @@ struct QueuePlan {
 
 /// What a seed has drawn, and what the operator has made of it since.
 struct Plan {
-  explicit Plan(Random& random);
+  Plan(Random& random, bool with_ids);
   bool has(Feature feature) const { return features[static_cast<size_t>(feature)]; }
   /// Draws whether one queue or message uses a feature.
   bool uses(Feature feature, Random& random) const { return has(feature) && !random.one_in(3); }
@@ -110,6 +123,8 @@ struct Plan {
   std::vector<QueuePlan> queues;
   uint64_t keys = 0;  // Messages have the keys from 1 to this, or 0 for none.
   uint64_t messages = 0, burst = 0, failure_percent = 0;
+  uint64_t job_ids = 0;  // Messages have the ids from 1 to this.
+  uint64_t cancel_percent = 0, transaction_percent = 0, aimed_crash_percent = 0;
   std::set<uint64_t> failing_keys;
 };
 

@@ -14,7 +14,8 @@ constexpr std::array kPools{&process_memory.read_windows, &process_memory.attemp
 
 }  // namespace
 
-World::World(uint64_t seed, bool verbose) : SimWorld(seed, verbose), plan_(random_) {
+World::World(uint64_t seed, bool with_ids, bool verbose)
+    : SimWorld(seed, verbose), plan_(random_, with_ids) {
   draw_machine();
   draw_memory();
   steps_ = 400 + plan_.messages * random_.size(4, 15);
@@ -69,6 +70,7 @@ void World::declare() {
   if (plan_.has_stream()) declare_one(kStream, stream);
   for (size_t i = 0; i < plan_.queues.size(); ++i) {
     const QueuePlan& queue = plan_.queues[i];
+    ledger_.ids_requested(i);
     declare_one(queue.name, queue.arguments());
     if (!queue.trash) declare_one(queue.name + ".dead", {});
     if (queue.wait_ms > 0) declare_one(queue.name + ".wait", queue.wait_arguments());
@@ -89,6 +91,7 @@ void World::fill_seats() {
   seats_.resize(roles_.size());
   for (size_t i = 0; i < roles_.size(); ++i) {
     if (seats_[i] && !seats_[i]->link().ended()) continue;
+    if (seats_[i]) client(i).hand_over();
     const size_t home = random_.below(shard_count_);
     auto made = std::make_unique<Client>(scene_, next_serial_++, roles_[i].first, roles_[i].second);
     made->open(std::make_shared<SimLink>(*broker_, home, *shards_[home], session_, SIZE_MAX,
@@ -97,9 +100,23 @@ void World::fill_seats() {
   }
 }
 
+/// A crash at a random step seldom hits a replacement, or the moment after a confirm.
+void World::aim_crash() {
+  const bool waits = client(0).awaits_answer();
+  if (std::exchange(publisher_waits_, waits) != waits && goes_on() &&
+      random_.percent(plan_.aimed_crash_percent))
+    fs_.crash_at(random_.size(1, waits ? 20 : 2));
+}
+
 void World::on(Event event) {
+  if (event == Event::stepped && plan_.aimed_crash_percent > 0) aim_crash();
   if (event == Event::stepped) fill_seats();
-  if (event == Event::going_down) operator_.attach(nullptr);
+  if (store_ && store_->disk_alarm()) ledger_.disk_alarm();
+  if (event == Event::going_down) {
+    operator_.attach(nullptr);
+    for (size_t i = 0; i < seats_.size(); ++i) client(i).hand_over();
+    if (!seats_.empty()) count_displaced();
+  }
   if (event == Event::stopped) ledger_.stored();
   if (event == Event::crashed || event == Event::stopped) ledger_.broker_ended();
   if (event == Event::lost_power) ledger_.lost_power();
@@ -112,8 +129,20 @@ void World::on(Event event) {
   }
 }
 
-void World::after_turn(size_t /*shard*/) {
+void World::count_displaced() {
+  broker_->management().queues->each({}, [this](const QueueSummary& queue) {
+    report_.count("replaced messages", queue.numbers[Figure::replaced]);
+    report_.count("cancelled messages", queue.numbers[Figure::cancelled]);
+    report_.count("duplicates", queue.numbers[Figure::duplicates_dropped]);
+  });
+}
+
+void World::after_turn(size_t shard) {
+  if (store_->disk_alarm()) ledger_.disk_alarm();
   for (const auto& seat : seats_) seat->read();
+  if (turned_.set(shard).count() < shard_count_) return;
+  turned_.reset();
+  ledger_.round_ended();
 }
 
 void World::await_operator() {
@@ -169,8 +198,15 @@ void World::take_census() {
     const std::vector<uint64_t> before = figures();
     operator_.list_all(listed_);
     await_operator();
-    if (goes_on() && figures() == before) return ledger_.check_census(listed_);
+    if (goes_on() && figures() == before) return check_census();
   }
+}
+
+void World::check_census() {
+  ledger_.check_census(listed_);
+  for (size_t i = 0; plan_.job_ids > 0 && i < plan_.queues.size() && !failed(); ++i)
+    ledger_.check_counts(i, listed_,
+                         broker_->management().queues->find("/", plan_.queues[i].name)->numbers);
 }
 
 void World::at_rest() {

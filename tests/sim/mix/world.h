@@ -9,7 +9,7 @@ namespace tarry::sim::mix {
 /// messages are delivered, while outages, pauses and hangs go on.
 class World final : public SimWorld {
  public:
-  World(uint64_t seed, bool verbose);
+  World(uint64_t seed, bool with_ids, bool verbose);
   ~World() override;
 
  private:
@@ -25,18 +25,23 @@ class World final : public SimWorld {
   void draw_memory();
   void declare();
   void fill_seats();
+  void aim_crash();
   void await_operator();
   void work();
   void watch_progress();
   std::vector<uint64_t> figures() const;
   void take_census();
+  void check_census();
+  void count_displaced();
 
   Plan plan_;
   Ledger ledger_{plan_, clock_, report_};
-  Scene scene_{plan_, ledger_, random_, report_};
+  Scene scene_{plan_, ledger_, random_, report_, fs_};
   Operator operator_{scene_};
   std::vector<std::pair<Client::Kind, size_t>> roles_;  // of each seat, with its queue
   std::vector<FoundMessage> listed_;                    // by the last census
+  std::bitset<8> turned_;  // the shards that have had a turn in this round
+  bool publisher_waits_ = false;
 };
 
 }  // namespace tarry::sim::mix
