@@ -71,7 +71,7 @@ Result<void, std::string> decode_payload(std::string& payload, const std::string
 Result<PropertiesBuilder, std::string> read_properties(const json& properties) {
   constexpr size_t kHeadersBytesMax = 128 << 10;
   if (!properties.is_object() && properties != json::array())
-    return std::string("'properties' must be an object");
+    return {kAsError, "'properties' must be an object"};
   EntryReader in(properties);
   PropertiesBuilder builder;
   builder.content_type = text_property(in, "content_type");
@@ -92,7 +92,7 @@ Result<PropertiesBuilder, std::string> read_properties(const json& properties) {
     in.fail("'headers' must have at most " + std::to_string(kHeadersBytesMax) +
             " bytes when encoded as an AMQP table");
   }
-  if (in.error()) return "properties: " + *in.error();
+  if (in.error()) return {kAsError, "properties: " + *in.error()};
   return builder;
 }
 
@@ -123,7 +123,7 @@ ScheduleSpec read_schedule(EntryReader& in) {
 Result<ScheduleSpec, std::string> schedule_from_json(const json& object) {
   EntryReader in(object);
   ScheduleSpec spec = read_schedule(in);
-  if (in.error()) return *in.error();
+  if (in.error()) return {kAsError, *in.error()};
   return spec;
 }
 
