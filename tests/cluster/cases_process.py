@@ -45,7 +45,7 @@ def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
         node.start()
         wait_for_confirms(cluster, load)
 
-    with under_load(cluster, with_order=False) as load:
+    with under_load(cluster, with_flow=False) as load:
         upgrade(first)
         for node in first, leader:   # Each version leads the other for a while.
             cluster.hand_over(node)

@@ -106,6 +106,7 @@ class Run:
         counts = {**self.load.book.counts, "unsynced writes undone": self.faults.lost_writes,
                   "in order": len(self.load.book.order.done)}
         print(", ".join(f"{count} {what}" for what, count in sorted(counts.items())))
+        print(self.load.book.ids.summary())
 
 
 def ledger(cluster: Cluster) -> None:

@@ -4,9 +4,10 @@ from typing import Any
 
 from clients import Client, read_all, with_client
 from harness import check, until
+from harness.id_book import ID_QUEUES
 from harness.order_book import ORDERED, ORDERED_DEAD
 from ledger_book import ARCHIVE, DEAD, KEPT, MOVED, REDRIVEN, Book
-from ledger_load import CONSUMERS, LATER, PARKED, STAGE, WORK, Load, definition_path
+from ledger_load import CONSUMERS, LATER, PARKED, STAGE, WORK, Load, Role, definition_path
 from servers import DEADLINE_S, Node
 
 
@@ -81,7 +82,7 @@ def audit(load: Load, node: Node, with_archive: bool = False) -> None:
 def final_audit(load: Load, node: Node) -> None:
     """Lets all retries and delays end, and checks everything."""
     def on_the_way(queue: Any) -> int:
-        is_source = queue["name"] in (WORK, STAGE, ORDERED, ORDERED_DEAD, f"amq.delayed-{LATER}")
+        is_source = queue["name"] in (WORK, STAGE, ORDERED, ORDERED_DEAD, *ID_QUEUES, f"amq.delayed-{LATER}")
         return sum(queue.get(key, 0) for key in ("messages", "messages_delayed", "messages_dead_lettering")) * is_source
 
     def is_quiet() -> bool:
@@ -89,11 +90,13 @@ def final_audit(load: Load, node: Node) -> None:
         # A listing is no snapshot, so a message that moves between two queues can be missing from one.
         return not any(on_the_way(queue) for _ in range(3) for queue in node.get("queues"))
 
-    with load.running(CONSUMERS):
+    with_client(node, load.book.ids.repeat)
+    with load.running([*CONSUMERS, Role.drain_ids]):
         until(is_quiet, "a retry or a delay has not ended", DEADLINE_S)
     audit(load, node, with_archive=True)
     collect(load.book, node, PARKED, REDRIVEN)
     for place in MOVED, DEAD, REDRIVEN:
         load.book.check_all_found(place)
     load.book.order.check_all_done(load.book.fault)
+    load.book.ids.check_all_done(load.book.fault)
     raise_faults(load.book)

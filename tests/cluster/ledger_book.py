@@ -6,6 +6,7 @@ import threading
 import time
 from typing import Optional
 
+from harness.id_book import IdBook
 from harness.order_book import OrderBook
 from harness.wire import Delivery
 
@@ -49,6 +50,7 @@ class Book:
         self.definitions: dict[tuple[str, str], Optional[bool]] = {}
         self.depths: dict[str, int] = {}       # of purged queues
         self.order = OrderBook()
+        self.ids = IdBook()
 
     def fault(self, text: str) -> None:
         with self.lock:

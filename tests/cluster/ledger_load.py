@@ -1,7 +1,7 @@
 """The ledger's clients. Each connects to any node, and to another one when its connection ends.
 
-No message is ever published twice, so a second copy is always the broker's doing. A leader that has been replaced may
-deliver for a moment before it learns of that. What its deliveries show therefore counts only when the same connection
+Only jobs with ids are published twice, so a second copy is always the broker's doing. A replaced leader may deliver
+for a moment before it learns of that. What its deliveries show therefore counts only when the same connection
 gets a confirm or a commit-ok afterwards, which a replaced leader can never give.
 """
 import contextlib
@@ -192,6 +192,18 @@ class Role:
             client.confirm(1)
             self.book.order.work(client, self.stop, doubt)
 
+    def publish_with_ids(self, node: Node) -> None:
+        with Client(node, self.stop) as client:
+            self.book.ids.publish(client, self.stop, self.load.pace_s)
+
+    def work_with_ids(self, node: Node) -> None:
+        with Client(node, self.stop) as client:
+            self.book.ids.work(client, self.stop)
+
+    def drain_ids(self, node: Node) -> None:
+        with Client(node, self.stop) as client:
+            self.book.ids.drain(client, self.stop)
+
     def ask(self, node: Node, method: str, path: str, body: object = None) -> int:
         status, answer = node.try_api(method, path, body, timeout=3)
         if status in (NO_ANSWER, 503):
@@ -250,16 +262,18 @@ class Role:
 
 CONSUMERS = [Role.work, Role.work, Role.move, Role.move, Role.work_in_order, Role.work_in_order]
 ALL_ROLES = CONSUMERS + [Role.publish_with_confirms, Role.publish_with_confirms, Role.publish_in_transactions,
-                         Role.publish_in_order, Role.define, Role.purge_or_delete, Role.redrive]
+                         Role.publish_in_order, Role.define, Role.purge_or_delete, Role.redrive,
+                         Role.publish_with_ids, Role.work_with_ids]
+FLOW_ROLES = [Role.publish_in_order, Role.work_in_order, Role.publish_with_ids, Role.work_with_ids, Role.drain_ids]
 
 
 class Load:
-    def __init__(self, nodes: list[Node], seed: int, pace_s: float, with_order: bool = True) -> None:
-        """`pace_s` is the mean pause between a publisher's batches. A cluster of an older format refuses order."""
+    def __init__(self, nodes: list[Node], seed: int, pace_s: float, with_flow: bool = True) -> None:
+        """`pace_s` is the mean pause between a publisher's batches. An older format refuses flow settings."""
         self.nodes, self.chance, self.pace_s = nodes, random.Random(seed), pace_s
         self.book = Book()
-        self.left_out = [] if with_order else [Role.publish_in_order, Role.work_in_order]
-        for declare in [declare_all] + [self.book.order.declare] * with_order:
+        self.left_out = [] if with_flow else FLOW_ROLES
+        for declare in [declare_all] + [self.book.order.declare, self.book.ids.declare] * with_flow:
             with_client(next(node for node in nodes if node.is_up), declare)
 
     @contextlib.contextmanager

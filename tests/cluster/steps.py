@@ -51,9 +51,9 @@ def recover(cluster: Cluster, node: Node) -> str:
 
 
 @contextlib.contextmanager
-def under_load(cluster: Cluster, with_order: bool = True) -> Iterator[Load]:
+def under_load(cluster: Cluster, with_flow: bool = True) -> Iterator[Load]:
     """Runs the ledger's clients, and checks the ledger and the stores afterwards."""
-    load = Load(cluster.nodes, random.randrange(1 << 24), pace_s=0.1, with_order=with_order)
+    load = Load(cluster.nodes, random.randrange(1 << 24), pace_s=0.1, with_flow=with_flow)
     with load.running():
         wait_for_confirms(cluster, load)
         yield load

@@ -19,6 +19,7 @@ everything is drained. It must hold that
   - no retry and no expiry is early;
   - what a committed transaction has taken does not come back;
   - a key of the ordered queue may repeat its last delivery, but never an earlier one (flow-spec 14);
+  - no job of harness/id_book.py is lost or stored twice, and none is back after a confirmed replacement or cancel;
   - each confirmed message of harness/trash.py is in its queue or in the trash, and not in both;
   - the daemon calls nothing damaged;
   - journal files were retired, and segments were copied forward and written back, in runs that ended with a kill. If the
@@ -35,6 +36,7 @@ import pytest
 
 import journal_load
 from harness import check, parameter, until
+from harness.id_book import IdBook
 from harness.order_book import OrderBook
 from harness.trash import TrashBook
 from harness.wire import Closed, Confirm, Delivery, Gone, Wire
@@ -333,7 +335,7 @@ def start_order_clients(broker, ledger, order, stop, publishers=1, others=()):
 def kill_loop(broker, kills, *flags):
     kills, seed = parameter("kills", kills), parameter("seed", random.randrange(1 << 24))
     broker.flags = [*flags, *parameter("broker_args", "").split()]
-    rnd, ledger, order, trash = random.Random(seed), Ledger(), OrderBook(), TrashBook()
+    rnd, ledger, order, trash, ids = random.Random(seed), Ledger(), OrderBook(), TrashBook(), IdBook()
     journal, cleaning = journal_load.JournalLoad(ledger.fault, seed), journal_load.Cleaning(broker)
     print("seed %d; a failure keeps the data in %s" % (seed, broker.dir))
     broker.owns_dir = False
@@ -344,13 +346,18 @@ def kill_loop(broker, kills, *flags):
         w.open()
         order.declare(w)
         trash.declare(w)
+        ids.declare(w)
     kill = 0
-    while kill < kills + (EXTRA_KILLS_MAX if cleaning.missing() else 0):
+
+    def goes_on():
+        return not ledger.faults and kill < kills + (EXTRA_KILLS_MAX if cleaning.missing() else 0)
+
+    while goes_on():
         kill += 1
         stop = threading.Event()
         journal.begin_run()
         threads = [journal.start(broker.amqp, stop)] + start_clients(broker, ledger, stop)
-        threads += start_order_clients(broker, ledger, order, stop, others=[trash.work])
+        threads += start_order_clients(broker, ledger, order, stop, others=[trash.work, ids.publish, ids.work])
         trash.stir(broker)
         time.sleep(rnd.uniform(0.05, parameter("seconds_between", 0.7)))
         kill_it(broker, ledger)
@@ -360,22 +367,26 @@ def kill_loop(broker, kills, *flags):
         whole(broker, ledger)
         ledger.settled.clear()
         cleaning.look_after_kill()
-        cleaning.prepare_start(kill + 1)
+        ids.note_early_ends(broker.log())
+        cleaning.prepare_start(kill + 1 if goes_on() else 0)   # A disk alarm would block the last repeats.
         began = time.monotonic()
         broker.start()
         print("kill %d: %d published, %d confirmed, %d deliveries, up again in %.0f ms, %d faults"
               % (kill, ledger.next, len(ledger.confirmed), ledger.deliveries, (time.monotonic() - began) * 1000,
                  len(ledger.faults)), flush=True)
-        if ledger.faults:
-            break
     print("%d of %d failing messages are in the trash" % (trash.audit(broker), trash.next))
+    with contextlib.closing(Wire(broker.amqp)) as w:
+        w.open()
+        ids.repeat(w)
     stop = threading.Event()
-    threads = start_order_clients(broker, ledger, order, stop, publishers=0)
+    threads = start_order_clients(broker, ledger, order, stop, publishers=0, others=[ids.drain])
     check_drained(ledger, drain(broker, ledger, journal))
     stop.set()
     for t in threads:
         t.join(20)
     order.check_all_done(ledger.fault)
+    ids.check_all_done(ledger.fault)
+    print(ids.summary())
     journal.check_drained()
     if cleaning.missing():
         ledger.fault("the kills did not meet the journal's cleaning: " + cleaning.summary())
