@@ -22,6 +22,7 @@ from typing import Any, Callable, Iterable, Iterator, Sequence
 import pytest
 
 sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for folder in ("", "load", "cluster")]
+import bench_ids  # noqa: E402
 import bench_links  # noqa: E402
 import many_failures  # noqa: E402
 import many_queues  # noqa: E402
@@ -136,6 +137,7 @@ class Manual:
                     "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
                     "streams": ("Streams", self.streams),
                     "retries": ("Retries and backlogs", self.retries), "groups": ("Groups", self.groups),
+                    "ids": ("Job ids", self.ids), "many-ids": ("Job ids in 128 MiB", self.many_ids),
                     "failures": ("Causes and searches", self.failures),
                     "queues": ("Very many queues", self.queues),
                     "small": ("Small machines", self.small), "links": ("Shovels and webhooks", self.links),
@@ -252,6 +254,40 @@ class Manual:
             (f"{count // 10:,} in {count // 100:,} ordered groups, at random", count // 10, count // 100, "keep"))
         for title, *arguments in backlogs:
             found = attempt(confined, *arguments)
+            yield row(title, *(form(found) if found else FAILED for form in cells))
+
+    def ids(self) -> Lines:
+        def speed(name: str, kind: str) -> str:
+            if f"{name} {kind}" not in names:
+                return ""
+            share = statistics.median(each[f"{name} {kind}"] / each[f"{name} plain"] for each in rounds)
+            return f"{rate(statistics.median(each[f'{name} {kind}'] for each in rounds))} ({share:.2f})"
+
+        count, names = int(1_000_000 * self.options.scale), [name for name in self.scenarios if name.startswith("J")]
+        rounds = [{name: self.run(name, ["tarrymq"], 1)["tarrymq"]["confirmed_per_s"] for name in names}
+                  for _ in range(self.options.rounds)]
+        yield head(f"Publishing {count:,} messages", "Without a consumer", "With a consumer")
+        for kind, title in (("plain", "Plain queue"), ("last", "New ids, `last`"), ("first", "New ids, `first`"),
+                            ("window", "New ids, `first` with a window"), ("replacing", "Replacing 1,000 ids")):
+            yield row(title, speed("J1", kind), speed("J2", kind))
+        yield head(f"Among {count:,} planned jobs", "One at a time", "In batches of 1,000")
+        yield row("CPU time of a cancel", *(f"{number(each * 1e6)} µs" for each in bench_ids.cancel_seconds(count)))
+        states = ("Ready", False), ("Planned", True)
+        yield head(f"One id, replaced {3 * count:,} times", "Most memory in each third", "Most disk space")
+        for title, planned in states:
+            yield row(title, *(", ".join(map(size, each)) for each in bench_ids.replacing_bytes(3 * count, planned)))
+        yield head(f"Failover with {count:,} jobs", "With ids", "Without ids")
+        for title, planned in states:
+            yield row(title, *(duration(on_a_cluster(bench_ids.failover_seconds, count, planned, with_ids,
+                                                     self.options.rounds)) for with_ids in (True, False)))
+
+    def many_ids(self) -> Lines:
+        count = int(10_000_000 * self.options.scale)
+        cells = (cell("confirmed_per_s"), cell("peak_bytes", size), cell("disk_bytes", size), cell("wait_s", duration),
+                 cell("cgroup", lambda limited: "limited" if limited else "not limited"))
+        yield head(f"{count:,} ids in 128 MiB", "Publishing", "Peak memory", "Disk", "Wait after a kill", "Page cache")
+        for title, settled in ("Ready", False), ("Acknowledged, in a window", True):
+            found = attempt(bench_ids.in_128_mib, count, settled)
             yield row(title, *(form(found) if found else FAILED for form in cells))
 
     def failures(self) -> Lines:
