@@ -190,7 +190,15 @@ def test_j13_what_celery_sends_in_place_of_a_task_is_no_duplicate(rig: Rig) -> N
     rig.publish("q", "a", "no task", retries=1)
     rig.publish("q", "a", "retry", task="add", retries=1)
     rig.publish("q", "a", "successor", task="add", retries=0, replaced_task_nesting=1)
-    rig.drain("q", "first", "retry", "successor")
+    rig.publish("q", "a", "of Celery 5.2", task="add", parent_id="a")
+    rig.drain("q", "first", "retry", "successor", "of Celery 5.2")
+
+
+def test_j11_celerys_retry_of_an_old_task_leaves_the_new_one(rig: Rig) -> None:
+    rig.declare("q", LAST)
+    rig.publish("q", "a", "new", task="add", retries=0)
+    rig.publish("q", "a", "retry", task="add", retries=1)
+    rig.drain("q", "new", "retry")
 
 
 def test_j14_a_window_outlasts_every_end_a_crash_and_a_restore(rig: Rig) -> None:

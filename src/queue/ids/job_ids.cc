@@ -10,14 +10,17 @@ namespace tarry {
 namespace {
 
 /// Celery retries or replaces a task by publishing its id again, and then acknowledges the first.
+/// To drop that copy would lose the task, and to let it replace would lose a newer one.
 bool continues_celery_task(ByteSpan header) {
   const auto view = PropertiesView::parse(header);
+  if (!view || !find_field(view->headers, "task")) return false;
   const auto is_positive = [&view](std::string_view name) {
     const auto field = find_field(view->headers, name);
     return field && field_integer(*field) > 0;
   };
-  return view && find_field(view->headers, "task") &&
-         (is_positive("retries") || is_positive("replaced_task_nesting"));
+  const auto id = find_field(view->headers, "id"), parent = find_field(view->headers, "parent_id");
+  return is_positive("retries") || is_positive("replaced_task_nesting") ||
+         (id && parent && as_text(id->value) == as_text(parent->value));
 }
 
 }  // namespace
@@ -69,7 +72,7 @@ bool JobIds::note_stored(const Lane& lane, const Position& position, const Recor
   const IdHash id = *arriving_;
   const IdIndex::Entry entry = id_entry_of(lane, position, record);
   const bool added = known_.add(id, entry);
-  return !replaces_ || (added && withdraw(id, &entry));
+  return !replaces_ || continues_celery_task(record.header) || (added && withdraw(id, &entry));
 }
 
 void JobIds::cancel(const CancelRequest& request) {
