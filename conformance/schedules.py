@@ -181,6 +181,7 @@ def test_f34_a_turn_is_published_or_counted_and_not_repeated(site: Site) -> None
     for one, problem in ("full", "a full queue"), ("lost", "reaches no queue"), ("gone", "no exchange 'x'"):
         contains(site.get(one)["problem"], problem)
     contains(site.broker.request("GET", "/metrics").text, 'tarrymq_schedule_turns_total{result="unroutable"} 2')
+    until(lambda: "schedule 'full' in vhost '/' has lost its turn" in site.broker.log(), "the warning")
     site.api("PUT", "queues/%2F/later", {})
     site.let_pass()
     message, = site.messages() + site.messages("later")
@@ -298,6 +299,11 @@ def test_the_commands_show_the_next_turns(site: Site) -> None:
     assert site.json("schedule_preview", "@daily", "--count", "2") == {"turns": [midnight(1), midnight(2)]}
     contains(site.run("schedule_preview", "@daily", "--time-zone", "Asia/Tokyo", "--after", "2030-01-01T00:00Z")[0],
              "2030-01-01T15:00:00Z")
+    contains(site.run("list_schedules")[0], "T00:00:00Z", "'typo'")
+    again = "schedule_set", "s", "@daily", "--queue", "typo", "--properties"
+    contains(site.run(*again, '{"contentType": "a"}', status=1)[1], "no property 'contentType'")
+    contains(site.run(*again, '{"message_id": "a"}')[1], "payload=/w== is no longer set")
+    assert site.json("schedule", "s")["properties"] == {}
     site.run("schedule_set", "s", "@daily", status=USAGE)
     site.run("schedule_clear", "s")
     site.run("schedule", "s", status=NOT_FOUND)

@@ -235,6 +235,9 @@ void list(Session& session, const List& what, const ListOptions& options, const 
       if (has_path(row, "value.uri")) hide_upstream_passwords(row["value"]["uri"]);
     }
   }
+  if (std::string_view(what.base) == "schedules" && session.format() != Format::json) {
+    for (Json& row : rows) spell_out_times(row);
+  }
   remark_on_unknown(session, what, at, rows, typed);
   session.print_list(std::move(rows), columns);
 }

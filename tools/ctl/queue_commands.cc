@@ -236,9 +236,14 @@ void publish(Session& session, const std::string& vhost, const QueueOptions& o) 
        {"payload", o.payload == "-" ? read_file("-") : o.payload},
        {"payload_encoding", "string"},
        {"properties", json_object("--properties", o.properties)}});
-  if (!answer.value("routed", false))
-    throw Failure{kExitRefused, "the message was published, but it was not routed to any queue"};
-  session.say("published");
+  const bool cancels = o.exchange == "amq.retry";
+  if (!answer.value("routed", false)) {
+    throw Failure{kExitRefused,
+                  cancels ? "the job was not cancelled in time: there is none, a worker has it, or "
+                            "the queue cannot read its ids"
+                          : "the message was published, but it was not routed to any queue"};
+  }
+  session.say(cancels ? "cancelled" : "published");
 }
 
 void get(Session& session, const std::string& vhost, const QueueOptions& o) {

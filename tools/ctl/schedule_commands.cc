@@ -30,8 +30,15 @@ void set_schedule(Session& session, const std::string& vhost, const CronOptions&
   body["payload_encoding"] = is_text ? "string" : "base64";
   body["properties"] = json_object("--properties", options.properties);
   const std::string at = path("schedules", vhost, options.name);
+  const Json before = session.client().try_get(at);
   session.client().send("PUT", at, body);
   const Json shown = session.client().get(at);
+  const Json defaults{
+      {"time_zone", "UTC"}, {"late_max", nullptr}, {"payload", ""}, {"properties", Json::object()}};
+  for (const auto& [name, value] : defaults.items()) {
+    if (before.contains(name) && before[name] != value && at_path(shown, name) == value)
+      session.warn(name + "=" + cell(before[name]) + " is no longer set");
+  }
   if (session.format() == Format::json) return print_object(shown, Format::json);
   if (const auto next = static_cast<int64_t>(number_at(shown, "next_at")))
     session.say("The next turn is at " + tarry::instant_text(next) + ", in " +
@@ -57,7 +64,7 @@ void preview_turns(Session& session, const CronOptions& options) {
 }  // namespace
 
 void add_schedule_commands(CLI::App& app, Session& session) {
-  const Commands<CronOptions> commands{app, session, "Schedules"};
+  const Commands<CronOptions> commands{app, session, "Schedules, which repeat jobs"};
   CronOptions& options = *commands.options;
   Json& fields = options.fields;
   CLI::App* show = commands.add("schedule", "Shows a schedule and its next turn", show_schedule);

@@ -46,7 +46,19 @@ void read_schedule_content(EntryReader& in, ScheduleSpec& spec) {
   const json& properties = in.object("properties");
   if (const auto read = read_properties(properties); !read) in.fail(read.error());
   in.table("properties");  // An export that is nested deeper than this could not be imported.
-  spec.properties_json = properties.dump();
+  // A mistake would otherwise show only at the first turn, which may be months away.
+  constexpr std::string_view kKnown[] = {
+      "content_type",  "content_encoding", "correlation_id", "reply_to",   "message_id",
+      "type",          "user_id",          "app_id",         "cluster_id", "expiration",
+      "delivery_mode", "priority",         "timestamp",      "headers"};
+  json sent = json::object();
+  for (const auto& item : properties.items()) {
+    if (std::ranges::count(kKnown, item.key()) == 0)
+      in.fail("there is no property '" + item.key() +
+              "'; names are spelt like 'content_type', and your own go into 'headers'");
+    if (!in.error() && item.key() != "message_id") sent[item.key()] = item.value();
+  }
+  spec.properties_json = sent.dump();
   spec.payload = in.text("payload").value_or("");
   const std::string encoding = in.text("payload_encoding").value_or("string");
   if (auto decoded = decode_payload(spec.payload, encoding); !decoded) in.fail(decoded.error());

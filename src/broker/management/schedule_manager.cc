@@ -10,6 +10,8 @@
 #include "broker/stored/formats.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/printable.h"
 
 namespace tarry {
 namespace {
@@ -154,7 +156,8 @@ std::string ScheduleManager::problem_of(const ScheduleInfo& info, bool tries_rou
   std::string header;
   const auto way = route_turn(core_, *info.spec, info.state.owner, now, 0, header);
   if (!way) return way.error().text;
-  if (way->targets.empty() || way->routed.nowhere) return "its message reaches no queue";
+  if (way->targets.empty() || way->routed.nowhere)
+    return "its message reaches no queue with the routing key '" + info.spec->routing_key + "'";
   if (info.next_ms.value_or(now) + kOverdueTurnMs < now &&
       (open_->count >= kOpenTurnsMax || publish_alarm(core_)))
     return "its turn waits, because publishers are blocked or earlier turns are not stored yet";
@@ -275,6 +278,12 @@ void ScheduleManager::store_turn(const Turn& turn, std::string_view result,
   Schedule& schedule = *turn.schedule;
   if (schedule_in(core_.registry, schedule.spec->vhost, schedule.spec->name) != turn.schedule)
     return open_->end_one();
+  if (result != "routed" && schedule.state.last_result != result) {
+    log_for("broker")->warn(
+        "{} has lost its turn of {} as {}; further such turns in a row are only counted",
+        printable(named("schedule", schedule.spec->name, schedule.spec->vhost)),
+        instant_text(static_cast<int64_t>(turn.time_ms)), result);
+  }
   ScheduleState state = schedule.state;
   state.done_ms = turn.time_ms;
   state.missed = result == "late" ? turn.missed + 1 : 0;

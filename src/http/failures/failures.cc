@@ -125,6 +125,8 @@ std::string why_no_match(const MessageFilter& filter, uint64_t unreadable) {
   if (unreadable > 0)
     text += " You may not read " + counted(unreadable, "queue", "queues") + " with messages.";
   if (filter.queue) text += " The queue is the one in which a message failed, by its whole name.";
+  if (filter.message_id && !filter.names(MessageState::planned))
+    text += " A job that waits for its due time needs the state planned.";
   if (!filter.cause_ids.empty()) text += " A cause needs its whole id or name.";
   if (filter.error || filter.body || filter.text) text += " Upper and lower case differ.";
   return text;
