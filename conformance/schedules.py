@@ -276,7 +276,6 @@ def test_f37_a_turn_in_flight_does_not_outlast_its_schedule(site: Site) -> None:
 
 
 def test_f37_a_kill_repeats_a_turn_with_its_id_and_the_manuals_queue_stores_it_once(site: Site) -> None:
-    site.api("PUT", "queues/%2F/reports", {"durable": True})
     shell(site.broker, "".join(example(name, ("docs/jobs.md",)) for name in ("job-repeat", "job-repeat-once")))
     site.put()
     site.restart_on_faulty_disk()
@@ -288,7 +287,7 @@ def test_f37_a_kill_repeats_a_turn_with_its_id_and_the_manuals_queue_stores_it_o
     site.broker.start()
     until(lambda: site.get()["last_at"] and site.get("nightly")["last_at"], "both turns are repeated")
     assert [one["properties"]["message_id"] for one in site.messages()] == [f"s@{midnight(1)}"] * 2
-    assert site.turns("reports") == [(1, 0)]
+    assert site.turns("sales") == [(1, 0)]
 
 
 def test_the_commands_show_the_next_turns(site: Site) -> None:
