@@ -67,7 +67,9 @@ def cpu_seconds_at_rest(broker: Broker) -> float:
 
 
 def cancel_seconds(count: int) -> list[float]:
-    """Returns the CPU time of a lone cancel, and of one in a batch. Over half of the jobs go, which causes a sweep."""
+    """Returns the CPU time of a lone cancel, of one in a batch, and of a lone publish without an id.
+
+    Over half of the jobs go, which causes a sweep."""
     with Broker() as broker:
         connect(broker).declare(1, QUEUE, DUE | IDS)
         send(broker, jobs(range(count), planned=True))
@@ -77,7 +79,9 @@ def cancel_seconds(count: int) -> list[float]:
             send(broker, ({"x-retry-cancel": key} for key in some), "amq.retry", batch)
             seconds.append((cpu_seconds_at_rest(broker) - before) / len(some))
         expect(broker, count - len(keys))
-        return seconds
+        before = cpu_seconds_at_rest(broker)
+        send(broker, [{"due": 0}] * (count // 200), batch=1)
+        return [*seconds, (cpu_seconds_at_rest(broker) - before) / (count // 200)]
 
 
 def replacing_bytes(count: int, planned: bool) -> list[list[float]]:

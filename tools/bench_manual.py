@@ -270,8 +270,8 @@ class Manual:
         for kind, title in (("plain", "Plain queue"), ("last", "New ids, `last`"), ("first", "New ids, `first`"),
                             ("window", "New ids, `first` with a window"), ("replacing", "Replacing 1,000 ids")):
             yield row(title, speed("J1", kind), speed("J2", kind))
-        yield head(f"Among {count:,} planned jobs", "One at a time", "In batches of 1,000")
-        yield row("CPU time of a cancel", *(f"{number(each * 1e6)} µs" for each in bench_ids.cancel_seconds(count)))
+        yield head(f"Among {count:,} planned jobs", "A lone cancel", "One of 1,000", "A lone publish, no id")
+        yield row("CPU time", *(f"{number(each * 1e6)} µs" for each in bench_ids.cancel_seconds(count)))
         states = ("Ready", False), ("Planned", True)
         yield head(f"One id, replaced {3 * count:,} times", "Most memory in each third", "Most disk space")
         for title, planned in states:
