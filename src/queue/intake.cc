@@ -109,13 +109,12 @@ void Intake::publish(const PublishRequest& request) {
     expiry_.note_published_with_ttl(*lane, *position, request, first);
   }
   // The confirm also covers the park event.
-  if (has_due_times(queue) && room == Room::enough) [[unlikely]] {
+  if (queue.settings().jobs && room == Room::enough) [[unlikely]] {
     if (const uint64_t due_ms = due_time_of(queue, request.header); due_ms > queue.now_ms())
       waiting_.plan_appended(*lane, *position, parts, due_ms);
+    if (queue.ids && !queue.ids->note_stored(*lane, *position, parts))
+      return answers_.confirm(request, Answers::Verdict::no_room);
   }
-  if (queue.ids && room == Room::enough && !queue.ids->note_stored(*lane, *position, parts))
-      [[unlikely]]
-    return answers_.confirm(request, Answers::Verdict::no_room);
   accept(request);
   if (room == Room::to_die) [[unlikely]] {
     (void)lane->log->take_fresh(*position, static_cast<uint32_t>(request.body.size()));

@@ -92,7 +92,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   BlockedPeer& blocked() { return blocked_; }
   MemoryShare& memory() { return memory_; }
   OwedChanges& owed() { return owed_; }
-  IdTraffic& id_traffic() {
+  [[gnu::cold, gnu::noinline]] IdTraffic& id_traffic() {
     if (!id_traffic_) id_traffic_ = std::make_unique<IdTraffic>(*this);
     return *id_traffic_;
   }

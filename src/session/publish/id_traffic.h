@@ -29,7 +29,7 @@ class IdTraffic {
   /// Cancels have numbers of their own, on channel 0, because they need an answer in every mode.
   void on_confirm(const ConfirmRange& range);
   /// Sends the gathered settlements, and stops the input while the queue holds up its publishers.
-  void before_command(const std::shared_ptr<QueueHandle>& queue);
+  [[gnu::noinline]] void before_command(const std::shared_ptr<QueueHandle>& queue);
   bool stops_input() const { return stops_input_; }
 
  private:
