@@ -185,6 +185,10 @@ class Ledger {
   bool precedes(const Request& a, const Request& b) const;
   bool may_have_died(const Copy& copy) const;
   Moment redriven_until(const Copy& copy) const;
+  /// A transient message comes back from the trash as a persistent one.
+  bool may_be_persistent(const Copy& copy) const {
+    return copy.arrival.persistent || copy.arrival.period.from < redriven_until(copy);
+  }
   bool came_before(const Copy& copy, const Request& request) const;
   /// A request meets the copies that are live when it reaches the queue.
   bool may_meet(const Request& request, const Copy& copy) const;

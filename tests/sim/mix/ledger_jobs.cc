@@ -85,7 +85,8 @@ bool Ledger::may_withdraw(const Request& request, const Copy& copy) const {
 
 bool Ledger::may_be_duplicate(const Copy& copy, const Copy& first) const {
   const Request& request = copy.arrival;
-  if (&copy == &first || request.way == Way::moved || !first.arrival.outranks(request))
+  if (&copy == &first || request.way == Way::moved ||
+      (request.persistent && !may_be_persistent(first)))
     return false;
   // A feed sends a copy again that a crash has taken.
   if (copy.seen_in_life && (request.way == Way::direct || copy.seen_in_life == life_)) return false;
@@ -141,7 +142,7 @@ bool Ledger::must_meet(const Request& request, const CopyId& id) const {
 
 void Ledger::withdraw(const Request& request, const IdPlan& ids) {
   for (auto& [id, copy] : copies_) {
-    if (!request.shares_id(copy.arrival, ids) || !request.outranks(copy.arrival) ||
+    if (!request.shares_id(copy.arrival, ids) || (!request.persistent && may_be_persistent(copy)) ||
         !came_before(copy, request) || copy.withdrawn_for_good)
       continue;
     copy.withdrawn = moment();
