@@ -27,6 +27,7 @@ bool continues_celery_task(ByteSpan header) {
 
 JobIds::JobIds(const QueueParts& parts, Answers& answers)
     : queue_(parts.queue),
+      lanes_(parts.lanes),
       answers_(answers),
       known_(parts.queue, parts.lanes, parts.work),
       withdrawals_(parts, answers) {
@@ -60,11 +61,29 @@ JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHas
   });
   if (looked && !persistent && !transient) return Check::store;
   if (looked && continues_celery_task(request.header)) return Check::store;
-  queue_.counts.add(Figure::duplicates_dropped, looked);
+  const bool dropped = looked && keep_origin(request);
+  queue_.counts.add(Figure::duplicates_dropped, dropped);
   // The first copy may not be on the disk yet.
-  answers_.confirm(request, looked ? Answers::Verdict::accepted : Answers::Verdict::no_room,
+  answers_.confirm(request, dropped ? Answers::Verdict::accepted : Answers::Verdict::no_room,
                    answers_.when_stored(persistent));
   return Check::answered;
+}
+
+/// After a crash, a feed or a delayed exchange sends again what the queue has no open move for. The
+/// first copy may have ended by then, and the duplicate would arrive behind later messages. So the
+/// move gets an empty record. It is transient, which keeps a start from ever delivering it.
+bool JobIds::keep_origin(const PublishRequest& duplicate) {
+  if (!duplicate.origin || !duplicate.persistent || !queue_.identity.durable) return true;
+  Lane* lane = lanes_.for_priority(duplicate.priority);
+  if (!lane) return false;
+  RecordParts parts;
+  parts.published_ms = queue_.now_ceil_ms();
+  parts.origin = duplicate.origin;
+  parts.route = duplicate.route;
+  parts.header = duplicate.header.first(0);
+  parts.body = parts.header;
+  const auto position = lane->log->append(parts);
+  return position && lane->drop_ready(*position, 0);
 }
 
 bool JobIds::note_stored(const Lane& lane, const Position& position, const RecordParts& record) {

@@ -59,10 +59,12 @@ class JobIds {
 
   bool must_wait() const { return holds_commands() || (!known_.complete() && !releasing_); }
   Check check_duplicate(const PublishRequest& request, const IdHash& id);
+  bool keep_origin(const PublishRequest& duplicate);
   /// Returns nothing if the index has failed. `successor` is null for a cancel.
   std::optional<Withdrawn> withdraw(const IdHash& id, const IdIndex::Entry* successor);
 
   QueueContext& queue_;
+  Lanes& lanes_;
   Answers& answers_;
   KnownIds known_;
   Withdrawals withdrawals_;

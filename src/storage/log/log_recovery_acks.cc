@@ -138,11 +138,12 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
     if (!run.persistent) {
       segment.mark_gone({i, 1});
       segment.forget_texts({i, 1});
-      continue;
+      if (run.body_bytes > 0) continue;
     }
     if (run.origin && !opening.events.closed_moves.test(i)) {
       std::byte head[kHeadBytes + kOriginBytes];
-      if (read_at(opening, offset, head)) {
+      // A transient record without a header stands for a move that was dropped as a duplicate.
+      if (read_at(opening, offset, head) && (run.persistent || load_head(head).header_bytes == 0)) {
         Origin origin = decode_origin(head);
         origin.sole = load_head(head).hops == 0;
         origin.body_bytes = run.body_bytes;

@@ -184,6 +184,27 @@ TEST_F(WithIds, J13_ADuplicateIsConfirmedEvenByAFullQueue) {
   EXPECT_EQ(drain(), "a3");
 }
 
+TEST_F(WithIds, J13_ACrashDoesNotBringAFedDuplicateBack) {
+  PropertiesBuilder properties;
+  properties.headers.emplace().set("k", FieldValue::text("a"));
+  const std::string header = properties.build(2), route = make_route("", "q"), body = "a2";
+  const Origin origin{QueueId(99), 0, 1, 7};
+  PublishRequest fed;
+  fed.route = as_bytes(route);
+  fed.header = as_bytes(header);
+  fed.body = as_bytes(body);
+  fed.persistent = true;
+  fed.origin = &origin;
+  use_ids(JobKeep::first);
+  send("a1");
+  on_shard([&] { queue_->publish(fed); });
+  EXPECT_EQ(drain(), "a1");
+  crash();
+  EXPECT_EQ(origins_.size(), 1u);
+  on_shard([&] { queue_->publish(fed); });
+  EXPECT_EQ(drain(), "");
+}
+
 TEST_F(WithIds, J14_AWindowOutlastsEachEndAndACrashButDoesNotGrow) {
   use_ids(JobKeep::first, 60'000);
   send("a1 b1 c1 d1");
