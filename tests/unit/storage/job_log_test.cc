@@ -10,10 +10,12 @@ namespace tarry {
 namespace {
 
 class JobLogTest : public LogTest {
+ public:
+  ~JobLogTest() override { stop(); }
+
  protected:
   static constexpr uint32_t kDayMs = 86'400'000;
 
-  ~JobLogTest() override { stop(); }
   FileSystem& files() override { return disk_; }
 
   Position publish(size_t bytes = 1000, const Origin* origin = nullptr) {
