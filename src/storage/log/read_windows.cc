@@ -96,7 +96,12 @@ class ReadWindows::Reading final : public LogReading {
     if (current != nullptr) {  // or else whoever waits for it asks again
       ReadWindow window{std::move(data_), segment, static_cast<uint32_t>(start), bytes, pool_};
       release_memory();
-      const bool at_cursor = pool_ != &LongReads::reserve && windows_.holds_cursor(window);
+      // A window that ends inside the cursor's record must not displace one that holds it, or two
+      // readers would each undo the other's read.
+      const ReadWindow& old = windows_.window_;
+      const bool shorter = windows_.holds_cursor(old) && start + bytes < old.start + old.bytes;
+      const bool at_cursor =
+          pool_ != &LongReads::reserve && windows_.holds_cursor(window) && !shorter;
       windows_.keep(std::move(window), at_cursor);
     }
     log.wake();
