@@ -37,6 +37,9 @@ class ManyQueues : public ManagementWorld {
       for (const FigureRow& row : kFigureTable) {
         for (uint64_t& cell : queue.numbers.cells(row.figure)) cell = random() % 3;
       }
+      // An internal queue shows all its messages as ready, and its rates rely on that.
+      if (queue.internal) queue.numbers.set(Figure::unacked, 0);
+      if (queue.internal) queue.numbers.set(Figure::delayed, 0);
       broker.queue_list.push_back(std::move(queue));
     }
     std::ranges::shuffle(broker.queue_list, random);
