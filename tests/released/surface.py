@@ -45,6 +45,9 @@ RELABELLED = {("redrive", "queue"): "source"}
 SOMETIMES = ".idle_since"
 # The client decides whether this field is null, and the releases were recorded with and without a name.
 NAMED = ".user_provided_name"
+# Some incidents have these fields and others have null. Which are the newest depends on the time of each survey.
+OF_SOME_INCIDENTS = {"[].cause": "string", "[].cause_id": "string", "[].vhost": "string", "[].queue": "string",
+                     "[].counts": "object", "[].ended": "number"}
 
 
 def ctl(broker: Broker, *arguments: str, uri: str = "") -> subprocess.CompletedProcess[str]:
@@ -197,6 +200,8 @@ def run_all(broker: Broker, place: Places, lines: str) -> Object:
         words = [place(word) for word in words]
         if words[0] == "pause_shovel":
             await_failure(broker, f"/api/shovels/{words[-1]}/{words[1]}")
+        if words[0] == "timeline":   # It was recorded after the first survey of the queues.
+            holds_within(lambda: '"waited"' in ctl(broker, "-f", "json", *words).stdout)
         run = ctl(broker, *words)
         entry: Object = {"status": run.returncode}
         if shows:
@@ -379,6 +384,8 @@ def narrower(old: str, new: str) -> bool:
 def compare_fields(report: Report, what: str, old: Object, new: Object) -> None:
     for path, kinds in old.items():
         there = new.get(path, kinds if path.endswith(SOMETIMES) else None)
+        if what.startswith("tarrymqctl timeline") and path in OF_SOME_INCIDENTS:
+            kinds = ["null", OF_SOME_INCIDENTS[path]]
         report.that(
             there and set(there) <= set(kinds + ["string", "null"] * path.endswith(NAMED)),
             f"{what}: field {path or 'itself'}",
