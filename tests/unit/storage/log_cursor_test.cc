@@ -1,3 +1,4 @@
+#include "support/faulty_file_system.h"
 #include "unit/storage/log_fixture.h"
 
 namespace tarry {
@@ -53,6 +54,31 @@ TEST_F(LogCursorTest, ARecordIsFoundBehindElidedOnesOfWhichAChunkIsStillInMemory
     EXPECT_EQ(as_text(fetched.record.body.bytes()), std::to_string(i) + padding);
   }
   EXPECT_EQ(log_->damaged_count(), 0u);
+}
+
+class ColdLogTest : public LogTest {
+ public:
+  ColdLogTest() { disk_.set_cold(true); }
+  ~ColdLogTest() override { stop(); }
+
+ private:
+  FileSystem& files() override { return disk_; }
+
+  FaultyFileSystem disk_;
+};
+
+TEST_F(ColdLogTest, ReadingAnEarlierRecordLeavesALongOneAtTheCursor) {
+  open();
+  append("short");
+  append(std::string(300'000, 'x'));
+  commit();
+  reopen();
+  const Position earlier = deliver();
+  Fetched fetched;
+  ASSERT_EQ(peek_wait(fetched), Fetch::ok);
+  ASSERT_EQ(log_->read(earlier, fetched), Fetch::pending);
+  ASSERT_EQ(read_wait(earlier, fetched), Fetch::ok);
+  EXPECT_EQ(log_->peek(fetched), Fetch::ok);
 }
 
 }  // namespace
