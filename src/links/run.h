@@ -6,10 +6,10 @@
 #include <string>
 
 #include "tarrymq/io/dialer.h"
-#include "tarrymq/io/throttled_log.h"
 #include "tarrymq/links/links.h"
 #include "tarrymq/links/message.h"
 #include "tarrymq/runtime/memory_pool.h"
+#include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry::links {
 

@@ -6,7 +6,7 @@
 #include "tarrymq/io/event_loop.h"
 #include "tarrymq/io/listening.h"
 #include "tarrymq/io/socket_address.h"
-#include "tarrymq/io/throttled_log.h"
+#include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry {
 

@@ -12,7 +12,7 @@
 #include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
-#include "tarrymq/io/throttled_log.h"
+#include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry {
 namespace {

@@ -8,9 +8,9 @@
 
 #include "broker/policy/queue_arguments.h"
 #include "broker/wording.h"
-#include "tarrymq/io/throttled_log.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/edit_distance.h"
+#include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry {
 namespace {

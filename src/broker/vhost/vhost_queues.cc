@@ -16,11 +16,11 @@
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
-#include "tarrymq/io/throttled_log.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/runtime/throttled_log.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {

@@ -1,15 +1,14 @@
-#include "tarrymq/io/throttled_log.h"
+#include "tarrymq/runtime/throttled_log.h"
 
-#include "tarrymq/io/event_loop.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
 
 void ThrottledLog::warn(const std::string& line) {
-  constexpr int64_t kLogPeriodMs = 30'000;
+  constexpr std::chrono::seconds kLogPeriod{30};
   constexpr size_t kLinesPerPeriod = 8;
-  if (const int64_t now = monotonic_ms(); now >= period_end_ms_) {
-    period_end_ms_ = now + kLogPeriodMs;
+  if (const auto now = std::chrono::steady_clock::now(); now >= period_end_) {
+    period_end_ = now + kLogPeriod;
     written_.clear();
   }
   if (written_.size() < kLinesPerPeriod && written_.insert(line).second)

@@ -1,6 +1,6 @@
 #pragma once
 
-#include <cstdint>
+#include <chrono>
 #include <set>
 #include <string>
 
@@ -15,7 +15,7 @@ class ThrottledLog {
 
  private:
   const char* module_;
-  int64_t period_end_ms_ = 0;
+  std::chrono::steady_clock::time_point period_end_;
   std::set<std::string> written_;
 };
 
