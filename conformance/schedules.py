@@ -295,9 +295,9 @@ def test_the_commands_show_the_next_turns(site: Site) -> None:
     contains(said, "The next turn is at", "T00:00:00Z", "reaches no queue")
     assert site.json("schedule", "s")["payload"] == "/w=="
     assert [one["next_at"] for one in site.json("list_schedules")] == [midnight(1)]
-    assert site.json("schedule_preview", "@daily", "--count", "2") == {"turns": [midnight(1), midnight(2)]}
+    assert site.json("schedule_preview", "@daily", "--count", "2")["turns"] == [midnight(1), midnight(2)]
     contains(site.run("schedule_preview", "@daily", "--time-zone", "Asia/Tokyo", "--after", "2030-01-01T00:00Z")[0],
-             "2030-01-01T15:00:00Z")
+             "2030-01-01T15:00:00Z", "2030-01-02 00:00:00")
     contains(site.run("list_schedules")[0], "T00:00:00Z", "'typo'")
     again = "schedule_set", "s", "@daily", "--queue", "typo", "--properties"
     contains(site.run(*again, '{"contentType": "a"}', status=1)[1], "no property 'contentType'")

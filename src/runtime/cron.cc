@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "runtime/zone_database.h"
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/spaces.h"
@@ -154,6 +155,13 @@ Result<Cron, std::string> Cron::parse(std::string_view line, std::string_view zo
   if (!cron.first_from(absl::CivilSecond(2100) - kEpoch))
     return "cron never matches, because the change to summer time skips all its turns";
   return cron;
+}
+
+std::string Cron::local_text(uint64_t ms) const {
+  std::string text = instant_text(local_at(*zone_, static_cast<int64_t>(ms / 1000)) * 1000);
+  text.pop_back();
+  std::ranges::replace(text, 'T', ' ');
+  return text;
 }
 
 std::string_view Cron::zone_name() const { return zone_->name; }

@@ -56,9 +56,11 @@ void preview_turns(Session& session, const CronOptions& options) {
   Json rows = Json::array();
   for (const Json& turn : at_path(answer, "turns")) {
     const auto ms = turn.get<int64_t>();
-    rows.push_back({{"turn", tarry::instant_text(ms)}, {"in", time_until_turn(ms)}});
+    rows.push_back({{"turn", tarry::instant_text(ms)},
+                    {"local_time", answer.at("local_times").at(rows.size())},
+                    {"in", time_until_turn(ms)}});
   }
-  session.print_list(std::move(rows), {"turn", "in"});
+  session.print_list(std::move(rows), {"turn", "local_time", "in"});
 }
 
 }  // namespace

@@ -30,6 +30,8 @@ class Cron {
   /// Counts the turns in (from_ms, to_ms], up to `count_max`, which must be at least 1. It takes a
   /// step for each hour in which it counts a turn.
   Turns turns_in(uint64_t from_ms, uint64_t to_ms, uint64_t count_max) const;
+  /// Returns what the zone's clocks show at that time, such as "2031-05-01 09:00:00".
+  std::string local_text(uint64_t ms) const;
   /// The zone's name as IANA spells it, which lives as long as the process.
   std::string_view zone_name() const;
   /// Ignores how the lines were spelled.

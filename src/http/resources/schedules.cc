@@ -73,11 +73,13 @@ Response preview_schedule(Context& context, const Request& request) {
   const std::string after = request.query_text("after");
   auto at = parse_instant_ms(after.empty() ? "now" : after, present_ms(context), Towards::future);
   if (!at) return Response::bad_request("'after' must be " + std::string(kInstantForm));
-  Json turns = Json::array();
+  Json turns = Json::array(), local_times = Json::array();
   for (at = cron->next_after(*at); at && turns.size() < count.value_or(5);
-       at = cron->next_after(*at))
+       at = cron->next_after(*at)) {
     turns.push_back(*at);
-  return Response::json(Json{{"turns", std::move(turns)}});
+    local_times.push_back(cron->local_text(*at));
+  }
+  return Response::json(Json{{"turns", std::move(turns)}, {"local_times", std::move(local_times)}});
 }
 
 }  // namespace
