@@ -69,6 +69,18 @@ def rig(broker: Broker) -> Iterator[Rig]:
     assert broker.stop() == 0
 
 
+def test_j5_the_log_names_a_queue_that_gets_a_mistaken_time(rig: Rig) -> None:
+    harmless = {"none": None, "empty": "", "zero": 0, "past": in_ms(-HOUR_MS)}
+    mistaken = {"seconds": in_ms(HOUR_MS) // 1000, "digits": str(in_ms(HOUR_MS)), "words": "tomorrow"}
+    for queue, eta in (harmless | mistaken).items():
+        rig.declare(queue)
+        rig.publish(queue, "now", eta)
+        rig.take(queue, "now")
+    for queue in mistaken:
+        rig.broker.logged(f"{queue}.* does not hold a job back")
+    assert rig.broker.log_count("does not hold a job back") == len(mistaken)
+
+
 def test_j5_forms_of_a_time(rig: Rig) -> None:
     at, last = 4_102_444_800_000, 253_402_300_799_000
     forms = {at + 7: at + 7, datetime.datetime(2100, 1, 1): at, "2100-01-01T02:00:00+02:00": at,
@@ -228,6 +240,13 @@ def test_j8_limits(rig: Rig) -> None:
         assert rig.channel.basic_get("q")[0] is None
         rig.api(f"queues/%2F/{purged}/contents", method="DELETE")
         rig.expect("q", messages_delayed=0, messages_planned=0)
+
+
+def test_j8_the_log_counts_the_jobs_that_end_with_an_unused_queue(rig: Rig) -> None:
+    rig.declare("q")
+    rig.publish("q", "later", in_ms(HOUR_MS))
+    rig.api("policies/%2F/unused", {"pattern": "^q$", "definition": {"expires": 1}}, "PUT")
+    rig.broker.logged("is deleted by x-expires, which discards .*1 in all")
 
 
 def test_j8_the_maximum_age_counts_from_the_due_time(rig: Rig) -> None:

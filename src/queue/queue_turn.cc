@@ -9,6 +9,17 @@
 #include "queue/shard/queue_shard_impl.h"
 
 namespace tarry {
+namespace {
+
+/// A queue whose messages all wait looks empty, so nobody expects its end to lose any.
+[[gnu::cold]] void warn_of_waiting_messages(const QueueContext& queue, uint64_t count) {
+  if (count == 0) return;
+  queue.home.impl().log->warn(
+      "{} is deleted by {}, which discards its planned jobs and waiting retries ({} in all)",
+      queue.label(), queue.identity.auto_delete ? "auto-delete" : "x-expires", count);
+}
+
+}  // namespace
 
 void AwakeQueue::run_turn() {
   queue_.begin_turn();
@@ -43,7 +54,10 @@ void AwakeQueue::run_turn() {
 
   // 4. Answer the commands that depend on all of that, and end the queue if it is time.
   run_late_commands();
-  if (!queue_.gone() && !queue_.ending() && auto_deletion_.take_due()) begin_ending();
+  if (!queue_.gone() && !queue_.ending() && auto_deletion_.take_due()) {
+    warn_of_waiting_messages(queue_, waiting_.count());
+    begin_ending();
+  }
   if (queue_.gone()) return figures_.publish(parts());
 
   // 5. Confirm, and prepare the next turn.

@@ -32,12 +32,15 @@ uint64_t time_of_day_in(const FieldView& field) {
   return std::min(ms, kDueTimeMsMax);
 }
 
-uint64_t due_time_of(const QueueContext& queue, ByteSpan header) {
+uint64_t due_time_of(const QueueContext& queue, ByteSpan header, bool* mistaken) {
+  constexpr uint64_t kIn1973Ms = 100'000'000'000;
   const FlowSettings* jobs = queue.settings().jobs.get();
   if (!jobs || !jobs->job_due_by) return 0;
   const auto view = PropertiesView::parse(header);
   const auto field = view ? find_field(view->headers, jobs->job_due_by->header) : std::nullopt;
   const uint64_t ms = field ? time_of_day_in(*field) : 0;
+  if (mistaken && field)
+    *mistaken = ms < kIn1973Ms && !field->value.empty() && field_integer(*field) != 0;
   return ms == 0 ? 0 : TimeOfDayMeter().read(queue.shard.clock()).to_broker_ms(ms);
 }
 

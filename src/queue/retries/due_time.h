@@ -17,7 +17,8 @@ inline bool has_due_times(const QueueContext& queue) {
   return queue.settings().jobs && queue.settings().jobs->job_due_by;
 }
 
-/// Returns the broker time that a content header asks for, or 0 if it or the queue has none.
-uint64_t due_time_of(const QueueContext& queue, ByteSpan header);
+/// Returns the broker time that a content header asks for, or 0 if it or the queue has none. It
+/// sets `mistaken` if the value is not empty, but is no time or seems to be in seconds.
+uint64_t due_time_of(const QueueContext& queue, ByteSpan header, bool* mistaken = nullptr);
 
 }  // namespace tarry
