@@ -143,6 +143,9 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
   if (const FieldValue* key = rule.flow.find("job_id_by"))
     out.push_back("Of two jobs with the same " + key->to_text() + ", only the " +
                   (flow.job_keep == JobKeep::first ? "first" : "last") + " is kept.");
+  if (flow.job_window_ms > 0)
+    out.push_back("An id stays taken for " + duration_text(flow.job_window_ms) +
+                  ", even if its job is done.");
   if (flow.job_deadline_ms > 0)
     out.push_back("A job that exceeds the deadline of " + duration_text(flow.job_deadline_ms) +
                   " is retried, even if it still runs. The broker cannot stop it, so workers also "
