@@ -371,6 +371,25 @@ def test_j18_a_transaction_acts_in_order_at_its_commit(rig: Rig) -> None:
     rig.drain("dead")
 
 
+@pytest.mark.parametrize("kind", ["plain", "priorities", "groups"])
+def test_j18_a_job_that_a_transaction_acknowledges_frees_its_id(rig: Rig, kind: str) -> None:
+    client = Client(rig.broker.amqp)
+    tx(client, SELECT)
+    for queue, arguments in ("q", FIRST), ("window", WINDOW):
+        rig.declare(queue, arguments, KINDS[kind])
+        for job in "abcd":
+            rig.publish(queue, job, job + "1")
+        tags = {job: client.get(queue, no_ack=False).tag for job in "abcd"}
+        for job in "dab":
+            client.ack(1, tags[job])
+        for body in "a2", "a3", "b2", "c2", "d2":
+            client.publish(1, "", queue, body.encode(), {"id": body[0], "k": "k"})
+    tx(client, COMMIT)
+    rig.crash()
+    rig.drain("q", "c1", "a2", "b2", "d2")
+    rig.drain("window", "c1")
+
+
 def test_j19_the_ids_are_read_again_after_a_change_and_a_start(rig: Rig) -> None:
     count = 3000
     rig.declare("q")

@@ -17,6 +17,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   void cancel_job(CancelRequest request) override {
     tell<&AwakeQueue::cancel_job>(std::move(request));
   }
+  void announce_acks(CommitAcks acks) override {
+    tell<&AwakeQueue::announce_acks>(std::move(acks));
+  }
   void consume(ConsumeRequest request, uint64_t token) override {
     tell<&AwakeQueue::consume>(std::move(request), token);
   }

@@ -121,6 +121,11 @@ void AwakeQueue::cancel_job(const CancelRequest& request) {
   ids_->cancel(request);
 }
 
+void AwakeQueue::announce_acks(CommitAcks acks) {
+  queue_.schedule();
+  if (ids_ && !queue_.gone()) ids_->announce(std::move(acks));
+}
+
 void AwakeQueue::consume(ConsumeRequest request, uint64_t token) {
   const Requester from = request.from;
   answers_.reply_at_turn_end(from, token, {.error = deliveries_.add_consumer(std::move(request))});

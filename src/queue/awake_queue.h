@@ -77,6 +77,7 @@ class AwakeQueue {
   }
   void settle_by_word(OwnWord word) { settlement_.settle(std::move(word)); }
   void cancel_job(const CancelRequest& request);
+  void announce_acks(CommitAcks acks);
   void consume(ConsumeRequest request, uint64_t token);
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
   void get(bool no_ack, Requester from, uint64_t token, bool peek);

@@ -68,6 +68,7 @@ class QueueHandle {
   virtual void settle_by_word(OwnWord word) = 0;
   /// Only a queue whose figures have shown `has_job_ids` answers this.
   virtual void cancel_job(CancelRequest /*request*/) {}
+  virtual void announce_acks(CommitAcks /*acks*/) {}
 
   virtual void consume(ConsumeRequest request, uint64_t token) = 0;
   /// With `last_deliveries`, the consumer still gets the ready messages that it has room for before

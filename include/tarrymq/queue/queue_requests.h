@@ -148,4 +148,11 @@ struct CancelRequest {
   Requester from{};
 };
 
+/// The deliveries that a commit will acknowledge once its publishes are stored (job-spec 18).
+struct CommitAcks {
+  Requester from;
+  uint32_t channel_serial = 0;
+  std::vector<SettleRun> runs;
+};
+
 }  // namespace tarry

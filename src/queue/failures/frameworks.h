@@ -34,6 +34,10 @@ void erase_fault(TableWriter& headers, bool counts);
 /// attempts does not, because other tools may be in charge of the error queues.
 bool names_faults(const MessageFilter& filter);
 
+/// Celery retries or replaces a task by publishing its id again, and then acknowledges the first.
+/// To drop that copy would lose the task, and to let it replace would lose a newer one.
+bool continues_celery_task(ByteSpan header);
+
 /// These return "" if the message has none.
 std::string dramatiq_trace(const RecordView& record);
 std::string task_name(const RecordView& record);

@@ -2,28 +2,10 @@
 
 #include <utility>
 
+#include "queue/failures/frameworks.h"
 #include "queue/shard/queue_shard_impl.h"
-#include "tarrymq/amqp/properties.h"
-#include "tarrymq/amqp/table_view.h"
 
 namespace tarry {
-namespace {
-
-/// Celery retries or replaces a task by publishing its id again, and then acknowledges the first.
-/// To drop that copy would lose the task, and to let it replace would lose a newer one.
-bool continues_celery_task(ByteSpan header) {
-  const auto view = PropertiesView::parse(header);
-  if (!view || !find_field(view->headers, "task")) return false;
-  const auto is_positive = [&view](std::string_view name) {
-    const auto field = find_field(view->headers, name);
-    return field && field_integer(*field) > 0;
-  };
-  const auto id = find_field(view->headers, "id"), parent = find_field(view->headers, "parent_id");
-  return is_positive("retries") || is_positive("replaced_task_nesting") ||
-         (id && parent && as_text(id->value) == as_text(parent->value));
-}
-
-}  // namespace
 
 JobIds::JobIds(const QueueParts& parts, Answers& answers)
     : queue_(parts.queue),
@@ -50,9 +32,11 @@ JobIds::Check JobIds::check(const PublishRequest& request, bool moved) {
 }
 
 JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHash& id) {
-  const auto judge = [this](const IdIndex::Entry& entry) {
-    const bool counts = known_.is_in_window(entry) || known_.is_live(entry);
-    return counts ? IdIndex::Verdict::stop : IdIndex::Verdict::remove;
+  const auto judge = [&](const IdIndex::Entry& entry) {
+    using enum IdIndex::Verdict;
+    if (known_.is_in_window(entry)) return stop;
+    if (!known_.is_live(entry)) return remove;
+    return announced_.covers(request, entry.message) ? keep : stop;
   };
   bool persistent = false, transient = false;
   const bool looked = known_.with_index([&](IdIndex& index) {
@@ -150,6 +134,7 @@ void JobIds::begin_turn() {
 void JobIds::end_turn(uint64_t messages) {
   known_.sweep(messages);
   withdrawals_.end_turn();
+  announced_.forget_settled(lanes_);
 }
 
 void JobIds::close() {

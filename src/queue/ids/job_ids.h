@@ -3,7 +3,9 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <utility>
 
+#include "queue/ids/announced_acks.h"
 #include "queue/ids/known_ids.h"
 #include "queue/ids/withdrawals.h"
 
@@ -34,6 +36,7 @@ class JobIds {
   /// Returns false if the publish must not be confirmed, because it may have replaced too little.
   bool note_stored(const Lane& lane, const Position& position, const RecordParts& record);
   void cancel(const CancelRequest& request);
+  void announce(CommitAcks acks) { announced_.add(std::move(acks)); }
 
   // -- Commands that wait until the ids are known
 
@@ -68,6 +71,7 @@ class JobIds {
   Answers& answers_;
   KnownIds known_;
   Withdrawals withdrawals_;
+  AnnouncedAcks announced_;
 
   // What check() has found for note_stored().
   std::optional<IdHash> arriving_;

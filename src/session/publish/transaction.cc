@@ -1,3 +1,4 @@
+#include <map>
 #include <unordered_set>
 #include <utility>
 
@@ -9,6 +10,21 @@ namespace {
 
 // A commit publishes about as much in one turn as one read from a socket would bring.
 constexpr uint64_t kCommitSliceBytes = 256u << 10, kCommitBytesPerCopy = 64;
+
+void announce_acks(const Transaction& tx, Requester from, uint32_t channel_serial) {
+  std::map<QueueId, std::pair<QueueHandle*, std::vector<SettleRun>>> by_queue;
+  for (const Transaction::Settlement& one : tx.settlements) {
+    QueueHandle& queue = *one.run.queue->handle;
+    if (one.word || one.outcome != Outcome::ack ||
+        !queue.figures().has_job_ids.load(std::memory_order_relaxed))
+      continue;
+    auto& [handle, runs] = by_queue[queue.id];
+    handle = &queue;
+    runs.push_back(one.run.settle);
+  }
+  for (auto& [id, acks] : by_queue)
+    acks.first->announce_acks({from, channel_serial, std::move(acks.second)});
+}
 
 }  // namespace
 
@@ -88,6 +104,7 @@ void Channel::on(const method::TxCommit&) {
   }
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
+  if (tx_->has_messages) announce_acks(*tx_, connection_.requester(), serial);
   tx_->committing = true;
   tx_->has_messages = false;
   tx_->mark = connection_.lead_mark();

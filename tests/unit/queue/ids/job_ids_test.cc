@@ -262,6 +262,35 @@ TEST_F(WithIds, J16_ACancelledMessageLeavesCountsAndListsAtOnce) {
   EXPECT_EQ(delayed(), 2001u);
 }
 
+TEST_F(WithIds, J16_ACancelWorksOnAFullDiskWhileAReplacementIsRefused) {
+  use_ids();
+  send("a1 b1");
+  plan("c1", 5000);
+  fill_disk();
+  EXPECT_EQ(withdraw("a"), "done");
+  EXPECT_EQ(withdraw("c"), "done");
+  send("b2", {.publish_number = ++token_});
+  EXPECT_EQ(verdict(), "refused");
+  fill_disk(false);
+  crash();
+  advance(5000);
+  EXPECT_EQ(drain(), "b1");
+}
+
+TEST_F(WithIds, J18_AnAnnouncedAckFreesTheIdOnlyForItsChannel) {
+  use_ids(JobKeep::first);
+  send("a1");
+  const SettleRun held{{get()->position, 1}, 0, 0, {}, 0};
+  for (const uint32_t serial : {2u, 1u}) {  // The publishes have 1.
+    on_shard([&] { queue_->announce_acks({here(), serial, {held}}); });
+    send("a2", {.publish_number = ++token_});
+    EXPECT_EQ(verdict(), "done");
+    EXPECT_EQ(ready(), serial == 1 ? 1u : 0u);
+  }
+  crash();  // The commit has not got to its acknowledgement.
+  EXPECT_EQ(ready(), 2u);
+}
+
 TEST_F(WithIds, J19_CommandsWaitInTheirOrderWhileDeliveriesGoOn) {
   apply();
   send("a1 b1 " + many("", 20'000));
