@@ -299,7 +299,7 @@ def settings_and_fields_exist(site: Site) -> None:
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
                  "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics",
                  "/api/queues/%2F/grouped/flow", "/api/failures", "/api/messages", "/api/attention",
-                 "/api/shovels", "/api/federation-links", "/api/queues/%2F/kept"):
+                 "/api/shovels", "/api/federation-links", "/api/queues/%2F/kept", "/api/schedule-preview?cron=@daily"):
         output += site.get(path)[1]
     words = {word for piece in CODE for word in re.findall(r"^[a-z]+(?:_[a-z0-9]+)+(?=$|[ .=])", piece)}
     metrics = {word for word in words if word.startswith("tarrymq_")}
