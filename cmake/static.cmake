@@ -21,3 +21,8 @@ tarry_archives(absl::time absl_time absl_time_zone absl_int128)
 
 add_library(tarry_static_start OBJECT packaging/static_start.cc)
 target_link_libraries(tarry_flags INTERFACE $<TARGET_OBJECTS:tarry_static_start>)
+
+# Packed relocations help to keep the image under 80 MB. Debian 12's linker has them only for x86.
+if(TARRY_TRIPLET MATCHES "^x86_64")
+  target_link_options(tarry_flags INTERFACE LINKER:-z,pack-relative-relocs)
+endif()
