@@ -45,7 +45,7 @@ RELABELLED = {("redrive", "queue"): "source"}
 SOMETIMES = ".idle_since"
 # The client decides whether this field is null, and the releases were recorded with and without a name.
 NAMED = ".user_provided_name"
-# Some incidents have these fields and others have null. Which are the newest depends on the time of each survey.
+# Some incidents have these fields and others have null. Which five are the newest differs between runs.
 OF_SOME_INCIDENTS = {"[].cause": "string", "[].cause_id": "string", "[].vhost": "string", "[].queue": "string",
                      "[].counts": "object", "[].ended": "number"}
 
