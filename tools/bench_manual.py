@@ -385,11 +385,11 @@ class Manual:
     def tls(self) -> Lines:
         yield head("With TLS", "Result")
         for name, title in ("M1", MANY), ("T3", BUSY):
-            found = attempt(self.run, name, ["tarrymq", "tls"], self.options.rounds) or {}
-            share = len(found) == 2 and found["tls"]["received_per_s"] / found["tarrymq"]["received_per_s"]
+            found = attempt(self.run, name, ["tarrymq", "tarrymq+tls"], self.options.rounds) or {}
+            share = len(found) == 2 and found["tarrymq+tls"]["received_per_s"] / found["tarrymq"]["received_per_s"]
             yield row(title, f"{share:.0%} of the rate without TLS" if share else FAILED)
         yield from self.alone("C1", ("Opening connections, one at a time", cell("made_per_s")),
-                              ("Memory of an idle connection with one channel", MEMORY_EACH), broker="tls")
+                              ("Memory of an idle connection with one channel", MEMORY_EACH), broker="tarrymq+tls")
 
     def cluster(self) -> Lines:
         def speed(cluster: Cluster, name: str) -> Figures:

@@ -38,11 +38,17 @@ class Authority:
 NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
 
 
-def enable_tls(broker):
-    """Gives the next start an AMQPS port. Returns the port and a context that trusts its certificate."""
-    port, cert, key = free_port(), broker.dir + "/cert.pem", broker.dir + "/key.pem"
+def self_signed(directory):
+    """Returns the files of a new certificate for localhost and of its key."""
+    cert, key = directory + "/cert.pem", directory + "/key.pem"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                     "-subj", "/CN=localhost", "-out", cert, "-keyout", key], check=True, capture_output=True)
+    return cert, key
+
+
+def enable_tls(broker):
+    """Gives the next start an AMQPS port. Returns the port and a context that trusts its certificate."""
+    port, (cert, key) = free_port(), self_signed(broker.dir)
     broker.flags += ["--amqps-port", str(port), "--tls-cert", cert, "--tls-key", key]
     context = ssl.create_default_context(cafile=cert)
     context.check_hostname = False

@@ -53,13 +53,15 @@ class Undertaker {
       for (Receiver& link : links_.all) {
         link.read([&](const Delivery& delivery) {
           if (&link == &links_.all.back()) {  // of the dead-letter queue
+            last_letter_ns = link.arrived_ns();
             if (!ledger_.note(delivery.number))
               ++doubled;
             else
               buried.fetch_add(1, std::memory_order_relaxed);
             return;
           }
-          time_retry(delivery.number, link.arrived_ns());
+          last_rejection_ns = link.arrived_ns();
+          time_retry(delivery.number, last_rejection_ns);
           link.settle(kBasicReject, delivery.tag, options_.rejects > 0 ? 1 : 0);  // requeue
           rejected.fetch_add(1, std::memory_order_relaxed);
         });
@@ -69,6 +71,7 @@ class Undertaker {
   }
   std::atomic<uint64_t> rejected{0}, buried{0};
   uint64_t doubled = 0;
+  int64_t last_rejection_ns = 0, last_letter_ns = 0;
   Histogram lags;  // how long after its due time each retry arrived
 
  private:
@@ -126,6 +129,8 @@ int run_dead_letter(const Options& options) {
       .real("lag_p50_ms", static_cast<double>(undertaker.lags.at(0.5)) * 1e-6, 3)
       .real("lag_p99_ms", static_cast<double>(undertaker.lags.at(0.99)) * 1e-6, 3)
       .real("lag_max_ms", static_cast<double>(undertaker.lags.max()) * 1e-6, 3)
+      .real("last_letter_ms",
+            static_cast<double>(undertaker.last_letter_ns - undertaker.last_rejection_ns) * 1e-6, 3)
       .rate("dead_per_s", buried, seconds)
       .real("seconds", seconds, 3)
       .costs(before, after, options.count)
