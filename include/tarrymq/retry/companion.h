@@ -101,8 +101,9 @@ class Companion {
   const DueHistogram& histogram() const { return histogram_; }
   uint64_t last_sequence() const { return index_->last_sequence(); }
   /// DueIndex::scan and erase.
-  void scan(DueKey from, size_t skip, size_t count, DueIndex::Scanned done) {
-    index_->scan(from, skip, count, std::move(done));
+  void scan(DueKey from, size_t skip, size_t count, DueIndex::Scanned done,
+            std::shared_ptr<DueChoice> choice = {}) {
+    index_->scan(from, skip, count, std::move(done), std::move(choice));
   }
   void erase(std::span<DueFound> found);
 

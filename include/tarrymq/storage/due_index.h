@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -49,6 +50,13 @@ struct DueFound {
   DueKey key() const { return {entry.due_ms, sequence}; }
 };
 
+/// The records that a series of scans is looking for. Bits may be cleared meanwhile, but not set.
+struct DueChoice {
+  std::map<std::pair<uint8_t, uint32_t>, std::vector<bool>> ordinals;  ///< by lane and segment
+  /// The index notes here when the next chosen entry of each of its ColdEntries is due.
+  std::map<uint64_t, uint64_t> cold_from_ms;
+};
+
 /// Some of the entries behind a ColdEntries.
 struct ColdRead {
   struct One {
@@ -58,11 +66,13 @@ struct ColdRead {
   std::vector<One> entries;           // the earliest, in order of due time and rank
   uint64_t left = 0;                  // how many are still to be read,
   uint64_t next_due_ms = UINT64_MAX;  // and when the first of those is due
+  uint64_t next_chosen_ms = UINT64_MAX;  // the same for those that were asked for
 };
 
 /// Reads the `at_most` earliest of what is left of some; each entry once. `done` is called on this
-/// shard, later.
-using ColdReader = std::function<void(size_t at_most, std::function<void(ColdRead)> done)>;
+/// shard, later. Unless `chosen` is empty, it reads only the ordinals that are set there.
+using ColdReader = std::function<void(size_t at_most, const std::vector<bool>& chosen,
+                                      std::function<void(ColdRead)> done)>;
 /// Asked when memory gets short whether the entries of these records (all of one segment, each
 /// `stored`) may become cold. Null: no. Else they are no longer in memory, and are read by this
 /// together with what was made cold of that segment before; their ranks are the ordinals.
@@ -77,6 +87,8 @@ struct ColdEntries {
   uint32_t ranks =
       0;  // each entry has its own rank below it, by which those of one time are in order
   ColdReader read;
+  uint8_t lane = 0;  // where their records lie
+  uint32_t segment = 0;
 };
 
 /// Entries ordered by due time, for one queue and purpose (parked messages, expiries,
@@ -115,8 +127,10 @@ class DueIndex {
   /// `count`, in order. Costs a look at what is in memory outside of the lanes, and the skipped
   /// ones on disk. `done` is called on this shard: at once if nothing is on disk, else later; never
   /// once the index has ended. `whole` is false if the disk could not be read: some may be missing.
+  /// With a `choice`, other entries may be missing too, because those that are cold stay so.
   using Scanned = std::function<void(std::vector<DueFound> found, bool whole)>;
-  virtual void scan(DueKey from, size_t skip, size_t count, Scanned done) = 0;
+  virtual void scan(DueKey from, size_t skip, size_t count, Scanned done,
+                    std::shared_ptr<DueChoice> choice) = 0;
   /// Takes out entries that the latest scan() found, each once, wherever they lie by now; sets
   /// `gone` on those that take_due() or clear() took meanwhile.
   virtual void erase(std::span<DueFound> found) = 0;

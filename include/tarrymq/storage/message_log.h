@@ -119,6 +119,7 @@ struct ParkedRead {
   std::vector<RecoveredPark> records;  // in the order in which their waits end, then of the log
   uint64_t left = 0;                   // how many are still to be read,
   uint64_t next_ms = UINT64_MAX;       // and when the first of those ends
+  uint64_t next_chosen_ms = UINT64_MAX;  // the same for those that were asked for
 };
 
 /// A record found in a log that came from another queue and whose move may be unfinished.
@@ -334,7 +335,9 @@ class MessageLog {
   /// The `at_most` records of a batch whose waits end first; each is given once, and one may be
   /// gone meanwhile. `done` is called on this shard, later; never once the log has ended. One call
   /// for a batch after the other. While the files cannot be read, `done` waits (read_failure()).
-  void read_parked(uint32_t segment, size_t at_most, std::function<void(ParkedRead)> done);
+  /// Unless `chosen` is empty, it gives only the ordinals that are set there.
+  void read_parked(uint32_t segment, size_t at_most, std::function<void(ParkedRead)> done,
+                   std::vector<bool> chosen = {});
 
   // -- Figures
 

@@ -231,7 +231,7 @@ RecordWalk::Next WaitingSieve::visit(Lane& lane, const SegmentView& segment,
   const Fetch fetch = matcher_.match(
       lane, segment, position, planned ? MessageState::planned : MessageState::waiting, false);
   if (fetch == Fetch::ok) {
-    std::vector<bool>& bits = found_[{lane.number, position.segment}];
+    std::vector<bool>& bits = found_->ordinals[{lane.number, position.segment}];
     if (position.ordinal >= bits.size()) bits.resize(segment.end());
     bits[position.ordinal] = true;
     ++left_;
@@ -241,14 +241,14 @@ RecordWalk::Next WaitingSieve::visit(Lane& lane, const SegmentView& segment,
 }
 
 bool WaitingSieve::has(const DueEntry& entry) const {
-  const auto bits = found_.find({entry.lane, entry.position.segment});
+  const auto bits = found_->ordinals.find({entry.lane, entry.position.segment});
   const uint32_t ordinal = entry.position.ordinal;
-  return bits != found_.end() && ordinal < bits->second.size() && bits->second[ordinal];
+  return bits != found_->ordinals.end() && ordinal < bits->second.size() && bits->second[ordinal];
 }
 
 bool WaitingSieve::take(const DueEntry& entry) {
   if (!has(entry)) return false;
-  found_[{entry.lane, entry.position.segment}][entry.position.ordinal] = false;
+  found_->ordinals[{entry.lane, entry.position.segment}][entry.position.ordinal] = false;
   --left_;
   return true;
 }

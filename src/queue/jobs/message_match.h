@@ -1,8 +1,7 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
-#include <vector>
+#include <memory>
 
 #include "queue/failures/message_facts.h"
 #include "queue/jobs/record_walk.h"
@@ -59,6 +58,8 @@ class WaitingSieve final : public RecordWalk::Visitor {
   /// Does the same, and forgets the match.
   bool take(const DueEntry& entry);
   uint64_t left() const { return left_; }
+  /// Lets a scan of the companion leave the others on the disk.
+  const std::shared_ptr<DueChoice>& choice() const { return found_; }
   /// Returns how many of the matches that it has found are planned.
   uint64_t planned() const { return planned_; }
 
@@ -70,7 +71,7 @@ class WaitingSieve final : public RecordWalk::Visitor {
   const QueueParts parts_;
   MessageMatcher& matcher_;
   RecordWalk walk_;
-  std::map<std::pair<uint8_t, uint32_t>, std::vector<bool>> found_;  // by lane and segment
+  const std::shared_ptr<DueChoice> found_ = std::make_shared<DueChoice>();
   uint64_t left_ = 0, planned_ = 0;
 };
 

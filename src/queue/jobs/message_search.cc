@@ -191,9 +191,11 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     const bool all_match = matcher_.entry_decides() && !has_entry_conditions(query_.filter);
     const size_t count = all_match && !counts_entries_ ? query_.limit + 2 : kSearchScanCount;
     parts_.waiting.companion()->scan(
-        from_, 0, count, [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
+        from_, 0, count,
+        [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
           if (!alive.expired()) take_scan(std::move(found), whole);
-        });
+        },
+        sieve_ ? sieve_->choice() : nullptr);
     parts_.work.count_steps(kSearchScanCount);
     return false;
   }

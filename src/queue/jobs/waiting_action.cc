@@ -173,19 +173,21 @@ bool WaitingAction::scan() {
     }
   }
   state_ = State::scanning;
-  companion()->scan(from_, 0, count,
-                    [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
-                      if (alive.expired()) return;
-                      found_ = std::move(found);
-                      whole_ = whole_ && whole;
-                      next_ = 0;
-                      state_ = found_.empty() ? State::moves : State::match;
-                      if (!found_.empty()) {
-                        from_ = found_.back().key();
-                        ++from_.sequence;
-                      }
-                      again();
-                    });
+  companion()->scan(
+      from_, 0, count,
+      [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
+        if (alive.expired()) return;
+        found_ = std::move(found);
+        whole_ = whole_ && whole;
+        next_ = 0;
+        state_ = found_.empty() ? State::moves : State::match;
+        if (!found_.empty()) {
+          from_ = found_.back().key();
+          ++from_.sequence;
+        }
+        again();
+      },
+      sieve_ && order_.ids.empty() ? sieve_->choice() : nullptr);
   return true;
 }
 

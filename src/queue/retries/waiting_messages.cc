@@ -419,6 +419,8 @@ void WaitingMessages::recover_batch(uint8_t lane, const ParkedBatch& batch) {
   entries.first_due_ms = batch.first_ms;
   entries.last_due_ms = batch.last_ms;
   entries.ranks = batch.ordinals;
+  entries.lane = lane;
+  entries.segment = batch.segment;
   entries.read = reader_of(lane, batch.segment, queue_.ttl_ms(), false);
   made_companion().park_cold(std::move(entries), batch.body_bytes);
 }
@@ -440,16 +442,17 @@ ColdReader WaitingMessages::make_cold(uint8_t lane, uint32_t segment,
 
 ColdReader WaitingMessages::reader_of(uint8_t lane, uint32_t segment, uint64_t queue_ttl_ms,
                                       bool stored) {
-  return [=, this](size_t at_most, auto done) {
-    lanes_.at(lane).log->read_parked(segment, at_most, [=](ParkedRead read) {
-      ColdRead cold{{}, read.left, read.next_ms};
+  return [=, this](size_t at_most, const std::vector<bool>& chosen, auto done) {
+    const auto convert = [=](ParkedRead read) {
+      ColdRead cold{{}, read.left, read.next_ms, read.next_chosen_ms};
       cold.entries.reserve(read.records.size());
       for (const RecoveredPark& park : read.records) {
         cold.entries.push_back({recovered_entry(park, lane, queue_ttl_ms), park.position.ordinal});
         cold.entries.back().entry.stored = stored;
       }
       done(std::move(cold));
-    });
+    };
+    lanes_.at(lane).log->read_parked(segment, at_most, convert, chosen);
   };
 }
 

@@ -28,7 +28,7 @@ void DueIndexImpl::add_cold(ColdEntries entries) {
   size_ += entries.count;
   const uint64_t base = std::exchange(sequence_, sequence_ + entries.ranks);
   cold_min_ms_ = std::min(cold_min_ms_, entries.first_due_ms);
-  cold_.push_back({std::move(entries), ++cold_id_, base, false, 0, 0});
+  cold_.push_back({std::move(entries), ++cold_id_, base, false});
   tend_cold(now_ms());
 }
 
@@ -64,7 +64,7 @@ bool DueIndexImpl::keep_group(std::span<const DueItem> group) {
   const uint8_t lane = group[0].lane;
   const uint32_t segment = group[0].segment;
   auto at = std::find_if(cold_.begin(), cold_.end(), [&](const Cold& cold) {
-    return cold.kept && cold.segment == segment && cold.lane == lane;
+    return cold.kept && cold.entries.segment == segment && cold.entries.lane == lane;
   });
   // While it is being read nothing is added to it.
   if (at != cold_.end() && at->id == reading_cold_) return false;
@@ -75,11 +75,14 @@ bool DueIndexImpl::keep_group(std::span<const DueItem> group) {
   if (!reader) return false;
   if (at == cold_.end()) {
     const uint64_t base = std::exchange(sequence_, sequence_ + kColdRanksMax);
-    cold_.push_back({{}, ++cold_id_, base, true, lane, segment});
+    cold_.push_back({{}, 0, base, true});
     at = std::prev(cold_.end());
     at->entries.read = std::move(reader);
     at->entries.first_due_ms = UINT64_MAX;
+    at->entries.lane = lane;
+    at->entries.segment = segment;
   }
+  at->id = ++cold_id_;
   at->entries.count += group.size();
   at->entries.first_due_ms = std::min(at->entries.first_due_ms, first_ms);
   at->entries.last_due_ms = std::max(at->entries.last_due_ms, last_ms);
@@ -105,7 +108,7 @@ void DueIndexImpl::tend_cold(uint64_t now_ms) {
   }));
 }
 
-void DueIndexImpl::read_cold(Cold& cold) {
+void DueIndexImpl::read_cold(Cold& cold, const std::shared_ptr<DueChoice>& choice) {
   TARRY_INVARIANT(reading_cold_ == 0);
   reading_cold_ = cold.id;
   // What comes due together has to be in memory together.
@@ -114,10 +117,13 @@ void DueIndexImpl::read_cold(Cold& cold) {
   });
   const size_t share = core_->budget() / 2 / static_cast<size_t>(std::max<ptrdiff_t>(meanwhile, 1));
   const size_t least = std::clamp<size_t>(core_->budget() / 2, 16, kColdReadMin);
-  cold.entries.read(std::clamp(share, least, kColdReadMax),
-                    [self = self_, id = cold.id](ColdRead read) {
-                      if (*self) (*self)->cold_read(id, read);
-                    });
+  cold.entries.read(
+      std::clamp(share, least, kColdReadMax),
+      choice ? choice->ordinals.at({cold.entries.lane, cold.entries.segment}) : std::vector<bool>(),
+      [self = self_, id = cold.id, choice](ColdRead read) {
+        if (choice) choice->cold_from_ms[id] = read.next_chosen_ms;
+        if (*self) (*self)->cold_read(id, read);
+      });
 }
 
 void DueIndexImpl::cold_read(uint64_t id, ColdRead& read) {
@@ -156,38 +162,51 @@ void DueIndexImpl::end_cold() {
 
 // -- Scanning
 
-/// The first of those that may have entries at or behind `from`.
-DueIndexImpl::Cold* DueIndexImpl::cold_at(DueKey from) {
-  Cold* first = nullptr;
+/// Returns the first of those that may have chosen entries at or behind `from`, or null, and the
+/// earliest time at which one of its chosen entries can be due.
+std::pair<DueIndexImpl::Cold*, uint64_t> DueIndexImpl::cold_at(DueKey from,
+                                                               const DueChoice* choice) {
+  std::pair<Cold*, uint64_t> first{};
   for (Cold& cold : cold_) {
     if (cold.entries.last_due_ms < from.due_ms) continue;
-    if (!first || cold.entries.first_due_ms < first->entries.first_due_ms) first = &cold;
+    uint64_t first_ms = cold.entries.first_due_ms;
+    if (choice) {
+      if (!choice->ordinals.contains({cold.entries.lane, cold.entries.segment})) continue;
+      if (const auto known = choice->cold_from_ms.find(cold.id);
+          known != choice->cold_from_ms.end()) {
+        if (known->second == UINT64_MAX) continue;
+        first_ms = std::max(first_ms, known->second);
+      }
+    }
+    if (!first.first || first_ms < first.second) first = {&cold, first_ms};
   }
   return first;
 }
 
 /// Reads the cold entries that come before the end of what was found, until none is missing.
-void DueIndexImpl::scan_with_cold(DueKey from, size_t skip, size_t count, Scanned done) {
+void DueIndexImpl::scan_with_cold(DueKey from, size_t skip, size_t count, Scanned done,
+                                  const std::shared_ptr<DueChoice>& choice) {
   // Cold entries that reach memory while the table is being read are in neither result.
-  const Cold* before = cold_at(from);
-  const auto was_cold_ms = before ? std::optional(before->entries.first_due_ms) : std::nullopt;
+  const auto [before, before_ms] = cold_at(from, choice.get());
+  const auto was_cold_ms = before ? std::optional(before_ms) : std::nullopt;
   scan_held(from, 0, skip + count,
-            [this, from, skip, count, was_cold_ms, done = std::move(done)](
+            [this, from, skip, count, choice, was_cold_ms, done = std::move(done)](
                 std::vector<DueFound> found, bool whole) mutable {
               const bool full = found.size() == skip + count;
               const uint64_t last_ms = found.empty() ? 0 : found.back().entry.due_ms;
               const auto is_missed = [&](uint64_t due_ms) {
                 return whole && (!full || due_ms <= last_ms);
               };
-              if (Cold* cold = cold_at(from); cold && is_missed(cold->entries.first_due_ms)) {
-                after_cold_.push_back([self = self_, from, skip, count, done = std::move(done)] {
-                  if (*self) (*self)->scan_with_cold(from, skip, count, done);
-                });
-                if (reading_cold_ == 0) read_cold(*cold);
+              if (const auto [cold, ms] = cold_at(from, choice.get()); cold && is_missed(ms)) {
+                after_cold_.push_back(
+                    [self = self_, from, skip, count, choice, done = std::move(done)] {
+                      if (*self) (*self)->scan_with_cold(from, skip, count, done, choice);
+                    });
+                if (reading_cold_ == 0) read_cold(*cold, choice);
                 return;
               }
               if (was_cold_ms && is_missed(*was_cold_ms))
-                return scan_with_cold(from, skip, count, std::move(done));
+                return scan_with_cold(from, skip, count, std::move(done), choice);
               const auto skipped = static_cast<ptrdiff_t>(std::min(skip, found.size()));
               found.erase(found.begin(), found.begin() + skipped);
               done(std::move(found), whole);

@@ -22,7 +22,8 @@ namespace tarry {
 /// or wherever cold entries are stored. These invariants hold:
 ///
 /// - No cold entry is due before `cold_min_ms_`, so an entry in memory that is due earlier may be
-///   taken. Cold entries that are read back enter memory like new ones.
+///   taken. Cold entries that are read back enter memory like new ones. A scan with a DueChoice
+///   reads back only those that it looks for.
 /// - Every entry in the table, or on its way there, is at or after `cursor_`. Every entry of the
 ///   page is before it.
 /// - Nothing in the table is due before `table_min_ms_`. An entry in memory may be taken if it is
@@ -47,7 +48,8 @@ class DueIndexImpl final : public DueIndex {
   void set_waker(std::function<void()> waker) override { waker_ = std::move(waker); }
   void clear() override;
   uint64_t last_sequence() const override { return sequence_; }
-  void scan(DueKey from, size_t skip, size_t count, Scanned done) override;
+  void scan(DueKey from, size_t skip, size_t count, Scanned done,
+            std::shared_ptr<DueChoice> choice) override;
   void erase(std::span<DueFound> found) override;
 
  private:
@@ -57,11 +59,9 @@ class DueIndexImpl final : public DueIndex {
   };
   struct Cold {
     ColdEntries entries;         // first_due_ms and count: of what is left
-    uint64_t id = 0;             // never used twice
+    uint64_t id = 0;             // never used twice, and new when entries are added
     uint64_t sequence_base = 0;  // its entries' sequences are above it
-    bool kept = false;           // from memory; then the next two say where the records lie
-    uint8_t lane = 0;
-    uint32_t segment = 0;
+    bool kept = false;           // from memory
   };
   struct Heads;
   /// The growing pause between attempts that fail.
@@ -100,7 +100,7 @@ class DueIndexImpl final : public DueIndex {
   void tend_cold(uint64_t now_ms);
   void keep_cold(std::vector<DueItem>& items);
   bool keep_group(std::span<const DueItem> group);
-  void read_cold(Cold& cold);
+  void read_cold(Cold& cold, const std::shared_ptr<DueChoice>& choice = {});
   void cold_read(uint64_t id, ColdRead& read);
   void find_cold_min();
   void end_cold();
@@ -120,8 +120,9 @@ class DueIndexImpl final : public DueIndex {
 
   // Scanning (due_index_scan.cc)
   void scan_held(DueKey from, size_t skip, size_t count, Scanned done);
-  void scan_with_cold(DueKey from, size_t skip, size_t count, Scanned done);
-  Cold* cold_at(DueKey from);
+  void scan_with_cold(DueKey from, size_t skip, size_t count, Scanned done,
+                      const std::shared_ptr<DueChoice>& choice);
+  std::pair<Cold*, uint64_t> cold_at(DueKey from, const DueChoice* choice);
   std::vector<DueItem> held_from(DueKey from, size_t most);
   bool erase_in_order(const DueFound& found);
   void erase_in_heap(std::vector<DueFound*>& wanted);

@@ -11,11 +11,20 @@
 namespace tarry {
 namespace {
 
-constexpr auto by_key = [](const DueItem& a, const DueItem& b) { return a.key() < b.key(); };
+constexpr auto by_key = [](const DueItem& a, const DueItem& b) {
+  return a.due_ms != b.due_ms ? a.due_ms < b.due_ms : a.sequence < b.sequence;
+};
+
+/// One comparison, whose result is easy to predict, rejects most of a heap.
+inline bool is_between(const DueItem& item, DueKey first, DueKey last) {
+  return item.due_ms - first.due_ms <= last.due_ms - first.due_ms && first <= item.key() &&
+         item.key() <= last;
+}
 
 std::vector<DueFound> found_in(const std::vector<DueItem>& items, size_t skip, size_t count) {
   std::vector<DueFound> found;
   const size_t end = std::min(items.size(), skip + count);
+  found.reserve(end - std::min(end, skip));
   for (size_t i = skip; i < end; ++i)
     found.push_back({items[i].unpack(), items[i].key().sequence, false});
   return found;
@@ -32,39 +41,36 @@ DueItem* find_in(std::deque<DueItem>& items, DueKey key) {
 /// The first `most` entries in memory at or behind `from`, in order.
 std::vector<DueItem> DueIndexImpl::held_from(DueKey from, size_t most) {
   std::vector<DueItem> held;
+  if (most == 0) return held;
+  DueKey last = kDueKeyMax;  // Nothing behind it is among the first.
+  const auto keep_first = [&] {
+    std::ranges::nth_element(held, held.begin() + static_cast<ptrdiff_t>(most - 1), by_key);
+    held.resize(most);
+    last = held.back().key();
+  };
+  const auto offer = [&](const DueItem& item) {
+    if (item.dead()) return;
+    held.push_back(item);
+    if (held.size() / 2 == most) keep_first();
+  };
   const auto add_from = [&](const std::deque<DueItem>& items) {
     auto at = std::ranges::lower_bound(items, from, {}, &DueItem::key);
-    for (size_t n = 0; n < most && at != items.end(); ++at) {
-      if (at->dead()) continue;
-      held.push_back(*at);
-      ++n;
-    }
+    for (; at != items.end() && at->key() <= last; ++at) offer(*at);
   };
   for (const Lane& lane : lanes_) add_from(lane.fifo);
   add_from(page_);
-  // Of the heap the first `most` by a heap of their own, greatest on top, so that no more are
-  // copied.
-  std::vector<DueItem> first;
   for (const DueItem& item : heap_.items()) {
-    if (item.dead() || item.key() < from) continue;
-    if (first.size() == most) {
-      if (most == 0 || first.front().key() < item.key()) continue;
-      std::pop_heap(first.begin(), first.end(), by_key);
-      first.pop_back();
-    }
-    first.push_back(item);
-    std::push_heap(first.begin(), first.end(), by_key);
+    if (is_between(item, from, last)) offer(item);
   }
-  held.insert(held.end(), first.begin(), first.end());
-  const auto kept = std::min(held.size(), most);
-  std::ranges::partial_sort(held, held.begin() + static_cast<ptrdiff_t>(kept), by_key);
-  held.resize(kept);
+  if (held.size() > most) keep_first();
+  std::ranges::sort(held, by_key);
   return held;
 }
 
-void DueIndexImpl::scan(DueKey from, size_t skip, size_t count, Scanned done) {
+void DueIndexImpl::scan(DueKey from, size_t skip, size_t count, Scanned done,
+                        std::shared_ptr<DueChoice> choice) {
   if (cold_.empty()) return scan_held(from, skip, count, std::move(done));
-  scan_with_cold(from, skip, count, std::move(done));
+  scan_with_cold(from, skip, count, std::move(done), choice);
 }
 
 void DueIndexImpl::scan_held(DueKey from, size_t skip, size_t count, Scanned done) {
@@ -81,11 +87,13 @@ void DueIndexImpl::scan_held(DueKey from, size_t skip, size_t count, Scanned don
               first = std::max(from, cursor_), erased = erasing_.size(), refused = refused_puts_,
               most, skip, count, held = std::move(held), done = std::move(done)]() mutable {
     DuePage page;
+    const uint64_t until_ms = most > 0 && held.size() == most ? held.back().due_ms : UINT64_MAX;
     // Entries whose removal failed are still in the table and must not use up the count.
-    const bool good = core->table().read(generation, first, UINT64_MAX, most + erased, page);
+    const bool good = core->table().read(generation, first, until_ms, most + erased, page);
     if (!good)
       log_for("storage")->warn("a listing of waiting messages is incomplete: {}", page.failure);
-    held.insert(held.end(), page.items.begin(), page.items.end());
+    const auto read = held.insert(held.end(), page.items.begin(), page.items.end());
+    std::inplace_merge(held.begin(), read, held.end(), by_key);
     shard->post([self, from, refused, skip, count, most, good, held = std::move(held),
                  done = std::move(done)]() mutable {
       if (!*self) return;
@@ -95,7 +103,6 @@ void DueIndexImpl::scan_held(DueKey from, size_t skip, size_t count, Scanned don
       const auto& erasing = (*self)->erasing_;
       std::erase_if(held,
                     [&](const DueItem& item) { return erasing.contains(item.key().sequence); });
-      std::sort(held.begin(), held.end(), by_key);
       held.erase(std::unique(held.begin(), held.end(),
                              [](const DueItem& a, const DueItem& b) { return a.key() == b.key(); }),
                  held.end());
@@ -124,8 +131,8 @@ void DueIndexImpl::erase_in_heap(std::vector<DueFound*>& wanted) {
   const DueKey first = wanted.front()->key(), last = wanted.back()->key();
   std::vector<bool> seen(wanted.size());
   for (DueItem& item : heap_.items()) {
+    if (!is_between(item, first, last) || item.dead()) continue;
     const DueKey key = item.key();
-    if (key < first || last < key || item.dead()) continue;
     auto at = std::lower_bound(wanted.begin(), wanted.end(), key,
                                [](const DueFound* f, const DueKey& k) { return f->key() < k; });
     if (at == wanted.end() || (*at)->key() != key) continue;

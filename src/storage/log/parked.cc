@@ -17,18 +17,21 @@ constexpr uint32_t kOrdinalsMax = 1u << 22;  // more than a segment has
 class ParkedReading final : public LogReading {
  public:
   using Done = std::function<void(ParkedRead)>;
-  ParkedReading(uint32_t number, ParkedKept kept, size_t at_most, Done done)
+  ParkedReading(uint32_t number, ParkedKept kept, size_t at_most, std::vector<bool> chosen,
+                Done done)
       : LogReading(Kind::parked, number),
         kept_(std::move(kept)),
         at_most_(at_most),
+        chosen_(std::move(chosen)),
         done_(std::move(done)) {}
 
-  static void begin(LogContext& log, uint32_t number, size_t at_most, Done done) {
+  static void begin(LogContext& log, uint32_t number, size_t at_most, std::vector<bool> chosen,
+                    Done done) {
     Segment* found = log.find(number);
     ParkedKept* kept = found ? found->parked.get() : nullptr;  // null if it was purged meanwhile
     if (kept && kept->live) kept->ack_end = found->files->acks().durable_end();
     auto work = std::make_shared<ParkedReading>(number, kept ? *kept : ParkedKept{}, at_most,
-                                                std::move(done));
+                                                std::move(chosen), std::move(done));
     if (kept) work->ack_replacements = found->ack_replacements;
     log.readings.start(std::move(work), kept == nullptr);
   }
@@ -56,7 +59,7 @@ class ParkedReading final : public LogReading {
   }
 
   void finish(LogContext& log, Segment* current) override {
-    if (acks_replaced) return begin(log, segment, at_most_, std::move(done_));
+    if (acks_replaced) return begin(log, segment, at_most_, chosen_, std::move(done_));
     if (!current || !current->parked) {
       read_ = {};
       unreadable_ = 0;  // the journal has forgotten a removed segment
@@ -174,7 +177,7 @@ class ParkedReading final : public LogReading {
     std::vector<Found> earliest;
     const size_t held_max = taken + taken / 2 + 1;
     earliest.reserve(held_max);
-    std::optional<Found> next;  // the earliest of those that are left for a later read
+    std::optional<Found> next;  // the earliest chosen one that is left for a later read
     const auto drop_latest = [&] {
       const auto cut = earliest.begin() + static_cast<ptrdiff_t>(taken);
       std::nth_element(earliest.begin(), cut, earliest.end());
@@ -184,19 +187,25 @@ class ParkedReading final : public LogReading {
     for (const Wanted& one : wanted) {
       const RecoveredPark park = describe(one, ack_log, records);
       const Found found{kept_.live ? park.due_ms : park.ends_ms(kept_.queue_ttl_ms), park};
+      if (!chosen_.empty() && (one.ordinal >= chosen_.size() || !chosen_[one.ordinal])) {
+        read_.next_ms = std::min(read_.next_ms, found.ends_ms);
+        continue;
+      }
       if (!next || found < *next) earliest.push_back(found);
       if (earliest.size() == held_max) drop_latest();
     }
     if (earliest.size() > taken) drop_latest();
     std::sort(earliest.begin(), earliest.end());
-    read_.records.reserve(taken);
+    read_.records.reserve(earliest.size());
     for (const Found& found : earliest) read_.records.push_back(found.park);
-    if (next) read_.next_ms = next->ends_ms;
-    read_.left = wanted.size() - taken;
+    if (next) read_.next_chosen_ms = next->ends_ms;
+    read_.next_ms = std::min(read_.next_ms, read_.next_chosen_ms);
+    read_.left = wanted.size() - earliest.size();
   }
 
   const ParkedKept kept_;
   const size_t at_most_;
+  const std::vector<bool> chosen_;
   Done done_;
   ParkedRead read_;
   uint32_t unreadable_ = 0;  // their events are damaged by now
@@ -223,9 +232,9 @@ bool MessageLog::keep_parked(uint32_t number, std::span<const uint32_t> ordinals
   return true;
 }
 
-void MessageLog::read_parked(uint32_t segment, size_t at_most,
-                             std::function<void(ParkedRead)> done) {
-  ParkedReading::begin(*state_, segment, at_most, std::move(done));
+void MessageLog::read_parked(uint32_t segment, size_t at_most, std::function<void(ParkedRead)> done,
+                             std::vector<bool> chosen) {
+  ParkedReading::begin(*state_, segment, at_most, std::move(chosen), std::move(done));
 }
 
 }  // namespace tarry

@@ -23,10 +23,12 @@ class DueIndexErrors : public testing::Test {
   }
   std::vector<DueFound> scan(size_t count) {
     std::vector<DueFound> result;
-    world_.index->scan({}, 0, count, [&](std::vector<DueFound> found, bool whole) {
-      EXPECT_TRUE(whole);
-      result = std::move(found);
-    });
+    world_.index->scan({}, 0, count,
+                       [&](std::vector<DueFound> found, bool whole) {
+                         EXPECT_TRUE(whole);
+                         result = std::move(found);
+                       },
+                       {});
     world_.settle();
     return result;
   }

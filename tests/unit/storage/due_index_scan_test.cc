@@ -93,36 +93,39 @@ class DueScan : public testing::Test {
     entries.first_due_ms = rest.begin()->first;
     entries.last_due_ms = rest.rbegin()->first;
     entries.ranks = static_cast<uint32_t>(rest.size());
-    struct Elsewhere {
-      std::multimap<uint64_t, uint32_t> rest;
-      uint32_t rank = 0;
-    };
-    auto elsewhere = std::make_shared<Elsewhere>(Elsewhere{rest});
-    entries.read = [this, elsewhere](size_t at_most, std::function<void(ColdRead)> done) {
-      work.push_back([this, elsewhere, at_most, done] {
+    entries.segment = 1;
+    auto elsewhere = std::make_shared<std::vector<ColdRead::One>>();
+    for (const auto& [due_ms, number] : rest)
+      elsewhere->push_back({{due_ms, {1, number, 0}}, static_cast<uint32_t>(elsewhere->size())});
+    entries.read = [this, elsewhere](size_t at_most, const std::vector<bool>& chosen, auto done) {
+      work.push_back([this, elsewhere, at_most, chosen, done] {
         ColdRead read;
-        while (read.entries.size() < at_most && !elsewhere->rest.empty()) {
-          DueEntry entry;
-          entry.due_ms = elsewhere->rest.begin()->first;
-          entry.position = {1, elsewhere->rest.begin()->second, 0};
-          read.entries.push_back({entry, elsewhere->rank++});
-          elsewhere->rest.erase(elsewhere->rest.begin());
+        for (const ColdRead::One& one : std::exchange(*elsewhere, {})) {
+          const bool is_chosen = chosen.empty() || chosen[one.entry.position.ordinal];
+          const bool is_read = is_chosen && read.entries.size() < at_most;
+          (is_read ? read.entries : *elsewhere).push_back(one);
+          if (is_chosen && !is_read)
+            read.next_chosen_ms = std::min(read.next_chosen_ms, one.entry.due_ms);
         }
-        read.left = elsewhere->rest.size();
-        if (read.left > 0) read.next_due_ms = elsewhere->rest.begin()->first;
+        read.left = elsewhere->size();
+        if (read.left > 0) read.next_due_ms = elsewhere->front().entry.due_ms;
         shard.post([done, read] { done(read); });
       });
     };
     index->add_cold(std::move(entries));
   }
-  std::vector<DueFound> scan(DueKey from, size_t skip, size_t count) {
+  std::vector<DueFound> scan(DueKey from, size_t skip, size_t count,
+                             std::shared_ptr<DueChoice> choice = {}) {
     std::vector<DueFound> out;
     bool answered = false;
-    index->scan(from, skip, count, [&](std::vector<DueFound> found, bool whole) {
-      EXPECT_TRUE(whole);
-      out = std::move(found);
-      answered = true;
-    });
+    index->scan(
+        from, skip, count,
+        [&](std::vector<DueFound> found, bool whole) {
+          EXPECT_TRUE(whole);
+          out = std::move(found);
+          answered = true;
+        },
+        std::move(choice));
     settle();
     EXPECT_TRUE(answered);
     return out;
@@ -174,9 +177,36 @@ TEST_F(DueScan, Rule37_AScanTakesNothingAndIsInOrderOverMemoryAndDisk) {
   EXPECT_EQ(skipped[0].entry.due_ms, expected[first + 10]);
 }
 
+TEST_F(DueScan, AChoiceIsFoundInOrderAndOtherEntriesStayCold) {
+  open(64);
+  std::mt19937 random(7);
+  const auto choice = std::make_shared<DueChoice>();
+  std::array<std::multimap<uint64_t, uint32_t>, 3> cold;
+  std::vector<uint64_t> expected, seen;
+  for (uint32_t i = 0; i < 3000; ++i) {
+    const uint64_t due = now() + 1'000'000 + random() % 2000;
+    cold.at(i % 3).emplace(due, i);
+    choice->ordinals[{0, 1}].push_back(i % 10 == 0);
+    if (i % 10 == 0) expected.push_back(due);
+  }
+  for (const auto& some : cold) add_cold(some);
+  EXPECT_TRUE(scan({}, 0, 10, std::make_shared<DueChoice>()).empty());
+  for (DueKey from;;) {
+    auto page = scan(from, 0, 25, choice);
+    if (page.empty()) break;
+    for (const DueFound& found : page) seen.push_back(found.entry.due_ms);
+    from = {page.back().entry.due_ms, page.back().sequence + 1};
+    index->erase(page);
+  }
+  std::ranges::sort(expected);
+  EXPECT_EQ(seen, expected);
+  EXPECT_EQ(index->size(), 2700u);
+  EXPECT_EQ(scan({}, 0, 3000).size(), 2700u);
+}
+
 TEST_F(DueScan, EntriesKeepTheirOrderWhenColdOnesHaveUsedUp48BitsOfTheSequence) {
   open(16);
-  const auto read_nothing = [this](size_t, std::function<void(ColdRead)> done) {
+  const auto read_nothing = [this](size_t, const auto&, std::function<void(ColdRead)> done) {
     shard.post([done] { done({}); });
   };
   constexpr uint64_t kFirst = (uint64_t{1} << 48) - 50;
@@ -249,7 +279,7 @@ TEST_F(DueScan, Rule37_WhatIsErasedIsNeverTakenAndTheRestIsTakenOnceInOrder) {
         std::vector<DueFound> found;
         const DueKey from{now() + random() % 4000, 0};
         index->scan(from, random() % 5, 100,
-                    [&](std::vector<DueFound> f, bool) { found = std::move(f); });
+                    [&](std::vector<DueFound> f, bool) { found = std::move(f); }, {});
         if (random() % 2 == 0) {
           clock.advance_ms(static_cast<int64_t>(random() % 300));
           take(now());

@@ -208,7 +208,7 @@ struct ColdStore {
 };
 
 ColdReader cold_reader(DueIndexWorld& world, std::shared_ptr<ColdStore> store) {
-  return [&world, store](size_t at_most, std::function<void(ColdRead)> done) {
+  return [&world, store](size_t at_most, const auto&, std::function<void(ColdRead)> done) {
     world.work.push_back([&world, store, at_most, done] {
       const ColdRead read = store->read(at_most);
       world.shard.post([done, read] { done(read); });
@@ -280,7 +280,8 @@ TEST(DueIndexErase, FindsScannedEntriesThatLeftMemorySince) {
   };
   for (uint32_t id = 0; id < 10; ++id) add(id);
   std::vector<DueFound> found;
-  world.index->scan({}, 0, 10, [&](std::vector<DueFound> some, bool) { found = std::move(some); });
+  world.index->scan({}, 0, 10, [&](std::vector<DueFound> some, bool) { found = std::move(some); },
+                    {});
   for (uint32_t id = 10; id < 200; ++id) add(id);
   world.settle();
   world.index->erase(found);

@@ -35,9 +35,10 @@ class LogParkedTest : public LogTest {
     stop();
     open_counting(queue_ttl_ms);
   }
-  ParkedRead read(uint32_t segment, size_t at_most) {
+  ParkedRead read(uint32_t segment, size_t at_most, std::vector<bool> chosen = {}) {
     std::optional<ParkedRead> read;
-    log_->read_parked(segment, at_most, [&](ParkedRead r) { read = std::move(r); });
+    log_->read_parked(
+        segment, at_most, [&](ParkedRead r) { read = std::move(r); }, std::move(chosen));
     store_->impl().store_thread.run_queued();
     turn();
     EXPECT_TRUE(read);
@@ -121,6 +122,15 @@ TEST_F(LogParkedTest, ABatchGivesEachOnceInTheOrderInWhichTheWaitsEnd) {
   kill_and_count();
   ASSERT_EQ(log_->recovered_batches().size(), 1u);
   EXPECT_THAT(ordinals(read(batch.segment, 100).records), ElementsAre(6, 5, 4, 0, 2, 7));
+
+  kill_and_count();
+  const ParkedRead chosen = read(batch.segment, 1, {true, true, false, false, true});
+  EXPECT_THAT(ordinals(chosen.records), ElementsAre(4));
+  EXPECT_EQ(chosen.left, 5u);
+  EXPECT_EQ(chosen.next_chosen_ms, 1000u);
+  const ParkedRead others = read(batch.segment, 100);
+  ASSERT_THAT(ordinals(others.records), ElementsAre(6, 5, 0, 2, 7));
+  EXPECT_EQ(chosen.next_ms, others.records[0].due_ms);
 }
 
 TEST_F(LogParkedTest, FewAreListed) {
