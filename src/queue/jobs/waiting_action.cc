@@ -11,8 +11,8 @@ namespace tarry {
 namespace {
 
 constexpr size_t kScanCount = 1024, kFilteredScanCount = 8192;
-constexpr size_t kActsPerTurn = 1024;
-constexpr size_t kGroup = 1024;  // taken out of the companion together
+// They are taken out of the companion together, which costs a pass over its heap.
+constexpr size_t kActsPerTurn = 4096;
 constexpr uint64_t kReadBytesPerTurn = 1 << 20;
 // An action may have this much on its way to other queues.
 constexpr size_t kActMovingMax = 1024;
@@ -240,14 +240,14 @@ bool WaitingAction::match_some() {
   std::vector<DueFound> group;
   std::vector<Read> fetched;
   uint64_t read_bytes = 0;
+  const bool reads = needs_record();
   bool waits = false;
-  size_t acts = 0;
   for (; next_ < found_.size() && !waits; ++next_) {
     const DueFound& found = found_[next_];
     if (!wanted(found)) continue;
     Lane* lane = lanes_.find(found.entry.lane);
     Read one;
-    if (needs_record() && lane) {
+    if (reads && lane) {
       if (moving_.size() + group.size() >= kActMovingMax || moving_bytes_ >= kActMovingBytesMax) {
         waits = true;  // move_done() asks for the next step.
         break;
@@ -275,12 +275,8 @@ bool WaitingAction::match_some() {
       }
     }
     group.push_back(found);
-    fetched.push_back(std::move(one));
-    if (group.size() == kGroup) {
-      acts += group.size();
-      treat(group, fetched);
-    }
-    if (acts >= kActsPerTurn || read_bytes >= kReadBytesPerTurn) {
+    if (reads) fetched.push_back(std::move(one));
+    if (group.size() == kActsPerTurn || read_bytes >= kReadBytesPerTurn) {
       ++next_;
       again();
       waits = true;
@@ -299,12 +295,8 @@ bool WaitingAction::match_some() {
 }
 
 /// Takes the group out of the companion and does what was ordered, within this turn.
-void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Read>& records) {
-  if (group.empty()) return;
-  std::vector<DueFound> taken;
-  std::vector<Read> fetched;
-  taken.swap(group);
-  fetched.swap(records);
+void WaitingAction::treat(std::span<DueFound> taken, const std::vector<Read>& fetched) {
+  if (taken.empty()) return;
   companion()->erase(taken);
   for (size_t i = 0; i < taken.size(); ++i) {
     const DueFound& found = taken[i];
@@ -318,7 +310,8 @@ void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Read>& recor
         redeliver(*lane, found);
         break;
       case WaitingAct::postpone:
-        postpone(*lane, entry, fetched[i]);
+        postpone(*lane, entry,
+                 fetched.empty() ? UINT64_MAX : fetched[i].record.expires_ms(queue_.ttl_ms()));
         break;
       case WaitingAct::dead_letter:
         dead_letter(*lane, found, fetched[i]);
@@ -357,8 +350,7 @@ void WaitingAction::redeliver(Lane& lane, const DueFound& found) {
   ++outcome_.affected;
 }
 
-void WaitingAction::postpone(Lane& lane, DueEntry entry, const Read& read) {
-  const uint64_t expires_ms = needs_record() ? read.record.expires_ms(queue_.ttl_ms()) : UINT64_MAX;
+void WaitingAction::postpone(Lane& lane, DueEntry entry, uint64_t expires_ms) {
   parts_.waiting.note_expiry(expires_ms);
   park_until(lane, entry, std::max(entry.retry_due_ms, asked_ms_ + order_.delay_ms), expires_ms);
 }

@@ -63,9 +63,9 @@ class WaitingAction final : public QueueJob {
     return order_.act == WaitingAct::dead_letter || order_.act == WaitingAct::retime ||
            (order_.act == WaitingAct::postpone && may_expire());
   }
-  void treat(std::vector<DueFound>& group, std::vector<Read>& records);
+  void treat(std::span<DueFound> taken, const std::vector<Read>& fetched);
   void redeliver(Lane& lane, const DueFound& found);
-  void postpone(Lane& lane, DueEntry entry, const Read& read);
+  void postpone(Lane& lane, DueEntry entry, uint64_t expires_ms);
   void park_until(Lane& lane, DueEntry& entry, uint64_t due_ms, uint64_t expires_ms);
   void dead_letter(Lane& lane, const DueFound& found, const Read& read);
   void finish();

@@ -189,15 +189,18 @@ bool decode_all_gone(const std::byte* p, uint32_t bytes, AckEvent& out) {
 
 }  // namespace
 
-std::optional<AckEvent> decode_event(ByteSpan in, uint32_t seed) {
-  if (in.size() < kEventHeadBytes + 4) return {};
+bool decode_event_into(ByteSpan in, uint32_t seed, AckEvent& event) {
+  if (in.size() < kEventHeadBytes + 4) return false;
   const std::byte* p = in.data();
-  AckEvent event;
+  event.count = event.counter = event.error_at = event.error_bytes = 0;
+  event.note.reset();
+  event.spared.clear();
   event.bytes = load_le<uint32_t>(p + 4);
-  if (event.bytes > kEventBytesMax || !has_right_checksum(in, kEventHeadBytes + 4, seed)) return {};
+  if (event.bytes > kEventBytesMax || !has_right_checksum(in, kEventHeadBytes + 4, seed))
+    return false;
   event.kind = static_cast<AckKind>(p[8]);
   const uint32_t flags = load_le<uint32_t>(p + 8) >> 8;  // with the two reserved bytes
-  if (flags > (event.kind == AckKind::park ? kParkFlags : 0)) return {};
+  if (flags > (event.kind == AckKind::park ? kParkFlags : 0)) return false;
   event.first = load_le<uint32_t>(p + 12);
   bool good = false;
   switch (event.kind) {
@@ -226,7 +229,12 @@ std::optional<AckEvent> decode_event(ByteSpan in, uint32_t seed) {
       good = decode_all_gone(p, event.bytes, event);
       break;
   }
-  if (!good) return {};
+  return good;
+}
+
+std::optional<AckEvent> decode_event(ByteSpan in, uint32_t seed) {
+  AckEvent event;
+  if (!decode_event_into(in, seed, event)) return {};
   return event;
 }
 

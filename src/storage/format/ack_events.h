@@ -115,5 +115,7 @@ AckPark load_park(const std::byte* event);
 AckDying load_dying(const std::byte* event);
 /// The event at the start of `bytes`; none if it is cut, or its checksum or shape is wrong.
 std::optional<AckEvent> decode_event(ByteSpan bytes, uint32_t seed);
+/// Does the same faster, for a loop. `park` and `dying` change only if the event is of that kind.
+bool decode_event_into(ByteSpan in, uint32_t seed, AckEvent& event);
 
 }  // namespace tarry

@@ -52,6 +52,7 @@ bool AckScan::run(StreamReader& log, uint64_t end, uint32_t seed) {
 bool AckScan::run_part(StreamReader& log, uint64_t end, uint32_t seed) {
   std::vector<std::byte> piece;
   uint64_t piece_end = whole_end;
+  AckEvent event;
   for (uint64_t at = whole_end; at < end;) {
     const ByteSpan rest = ByteSpan(piece).last(piece_end - at);
     if (const uint64_t needed = bytes_needed_for_event(rest);
@@ -59,10 +60,10 @@ bool AckScan::run_part(StreamReader& log, uint64_t end, uint32_t seed) {
       piece_end = std::min(end, at + std::max(needed, kScanPieceBytes));
       piece.resize(piece_end - at);
       if (is_cancelled() || !log.read(piece, at)) return false;
-    } else if (const auto event = decode_event(rest, seed)) {
+    } else if (decode_event_into(rest, seed, event)) {
       if (at > whole_end) on_damage(whole_end, at);
-      on_event(*event, at);
-      whole_end = at += event->bytes;
+      on_event(event, at);
+      whole_end = at += event.bytes;
     } else if (unknown = unknown_in_event(rest, seed); unknown.empty()) {
       at += distance_to_candidate(rest);
     } else {
