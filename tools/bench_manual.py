@@ -22,8 +22,10 @@ from typing import Any, Callable, Iterable, Iterator, Sequence
 import pytest
 
 sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for folder in ("", "load", "cluster")]
+import bench_clusters  # noqa: E402
 import bench_ids  # noqa: E402
 import bench_links  # noqa: E402
+import bench_tls  # noqa: E402
 import many_failures  # noqa: E402
 import many_queues  # noqa: E402
 import measure  # noqa: E402
@@ -141,7 +143,8 @@ class Manual:
                     "failures": ("Causes and searches", self.failures),
                     "queues": ("Very many queues", self.queues),
                     "small": ("Small machines", self.small), "links": ("Shovels and webhooks", self.links),
-                    "tls": ("TLS", self.tls), "cluster": ("Cluster", self.cluster)}
+                    "protect": ("Protected queues", self.protect), "tls": ("TLS", self.tls),
+                    "cluster": ("Cluster", self.cluster), "clusters": ("Several clusters", self.clusters)}
         if unknown := set(names) - set(sections):
             sys.exit(f"There is no section {', '.join(sorted(unknown))}. The sections are {', '.join(sections)}.")
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
@@ -382,14 +385,42 @@ class Manual:
             yield row("RabbitMQ's shovel, pulling and pushing", *moved)
         yield row("Signed requests to a URL", *(attempt(requests) or failed))
 
+    def variants(self, names: list[str]) -> Lines:
+        """Gives each variant a column, with its rate and its CPU time as a multiple of the plain broker's."""
+        brokers = list(dict.fromkeys(each for name in names for each in (name.partition("+")[0], name)))
+        for scenario, title in ("M1", MANY), ("T3", BUSY):
+            found = attempt(self.run, scenario, brokers, self.options.rounds, COMPARED_SECONDS) or {}
+            yield row(title, *(f"{RATE(found[name])} ({str(found[name]['cpu_ratio']).split()[0]})"
+                               if len(found) == len(brokers) else FAILED for name in names))
+
+    def protect(self) -> Lines:
+        yield head("Workload", "Under `protect`", "Also with 1,000 groups")
+        yield from self.variants(["tarrymq+protect", "tarrymq+groups"])
+
     def tls(self) -> Lines:
+        brokers = [broker for broker in self.brokers if broker != "quorum"]
+        yield head("With TLS", *(TITLES[broker] for broker in brokers))
+        yield from self.variants([f"{broker}+tls" for broker in brokers])
         yield head("With TLS", "Result")
-        for name, title in ("M1", MANY), ("T3", BUSY):
-            found = attempt(self.run, name, ["tarrymq", "tarrymq+tls"], self.options.rounds) or {}
-            share = len(found) == 2 and found["tarrymq+tls"]["received_per_s"] / found["tarrymq"]["received_per_s"]
-            yield row(title, f"{share:.0%} of the rate without TLS" if share else FAILED)
-        yield from self.alone("C1", ("Opening connections, one at a time", cell("made_per_s")),
+        yield from self.alone("C1 few", ("Opening connections, one at a time", cell("made_per_s")),
                               ("Memory of an idle connection with one channel", MEMORY_EACH), broker="tarrymq+tls")
+        count = max(1, int(2000 * self.options.scale))
+        cells = (cell("seconds", duration), cell("broker_cpu_s", duration, 1 / count),
+                 cell("confirm_p99_ms", duration, 1e-3))
+        yield head(f"{count:,} workers connect at once", "Until all consume", "CPU time for each",
+                   "Another client's confirms, p99")
+        for key in "P-256", "RSA-2048":
+            found = attempt(bench_tls.reconnect_storm, count, key)
+            yield row(key, *(form(found) if found and found["admitted"] == count else FAILED for form in cells))
+
+    def clusters(self) -> Lines:
+        def line(title: str, found: Figures) -> str:
+            return row(title, RATE(found), rate(found["each_per_s"]), duration(found["confirm_p99_us"] / 1e6))
+
+        growth, failover = bench_clusters.figures(self.options.rounds)
+        yield head("Clusters", "Rate of all", "Rate of each", "Time to confirm, p99")
+        yield from (line(str(count), found) for count, found in growth.items())
+        yield line("3, while a fourth fails over", failover)
 
     def cluster(self) -> Lines:
         def speed(cluster: Cluster, name: str) -> Figures:
