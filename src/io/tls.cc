@@ -79,12 +79,8 @@ std::string use_rules(SSL_CTX* context, const TlsSettings& settings, bool client
   SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
                                    SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA |
                                    SSL_OP_IGNORE_UNEXPECTED_EOF);
-  // Writes come from a buffer that may move and of which a part is enough; an idle connection keeps
-  // no buffers.
-  SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
-                                SSL_MODE_RELEASE_BUFFERS);
-  // Many small records in one call of the system, and a large one in one instead of two.
-  SSL_CTX_set_read_ahead(context, 1);
+  // A connection is resumed once, and each ticket parses the client's certificate again.
+  SSL_CTX_set_num_tickets(context, 1);
   SSL_CTX_set_session_id_context(context, kSessionContext, sizeof kSessionContext - 1);
   const char* ciphers = settings.ciphers.empty() ? kCiphers : settings.ciphers.c_str();
   if (SSL_CTX_set_cipher_list(context, ciphers) != 1) {
@@ -114,6 +110,16 @@ std::string use_rules(SSL_CTX* context, const TlsSettings& settings, bool client
   return {};
 }
 
+/// OpenSSL completes a certificate without a chain from tls_ca. Unless that is done here, it builds
+/// and verifies the same chain in every handshake.
+void build_chain_once(SSL_CTX* context) {
+  STACK_OF(X509)* chain = nullptr;
+  SSL_CTX_get0_chain_certs(context, &chain);
+  if (chain != nullptr || SSL_CTX_get_verify_mode(context) == SSL_VERIFY_NONE) return;
+  SSL_CTX_build_cert_chain(context, SSL_BUILD_CHAIN_FLAG_IGNORE_ERROR);
+  ERR_clear_error();
+}
+
 Result<TlsContext::Made, std::string> make_context(const TlsSettings& settings, bool clients,
                                                    const char* cert_setting,
                                                    const std::string& cert, const char* key_setting,
@@ -123,6 +129,7 @@ Result<TlsContext::Made, std::string> make_context(const TlsSettings& settings, 
   std::string error = use_rules(context.get(), settings, clients);
   if (error.empty()) error = use_certificate(context.get(), cert_setting, cert, key_setting, key);
   if (!error.empty()) return error;
+  build_chain_once(context.get());
   return context;
 }
 

@@ -65,16 +65,17 @@ std::string queue_name(const Options& options, uint32_t index) {
 Link::Link(const Options& options) : Link(options, Idle{}) { in_.resize(kInputBytes); }
 
 Link::Link(const Options& options, Idle) : fd_(connect_to(options.host, options.port)) {
-  if (options.tls) tls_ = std::make_unique<Tls>(fd_, options.host);
+  if (options.tls) tls_ = connect_tls(fd_, options.host);
   log_in(options);
 }
 
 ssize_t Link::send_bytes(std::string_view bytes) {
-  return tls_ ? tls_->write(bytes) : ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
+  return tls_ ? tls_->write(as_bytes(bytes))
+              : ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
 }
 
 ssize_t Link::receive_bytes(char* at, size_t size) {
-  return tls_ ? tls_->read(at, size) : ::recv(fd_, at, size, 0);
+  return tls_ ? tls_->read(std::as_writable_bytes(std::span(at, size))) : ::recv(fd_, at, size, 0);
 }
 
 void Link::log_in(const Options& options) {
@@ -212,8 +213,7 @@ size_t Link::receive() {
   }
   const size_t room = in_.size() - in_end_;
   ssize_t got = receive_bytes(in_.data() + in_end_, room);
-  // TLS returns one record at a time, so a short read says nothing about the socket.
-  drained_ = got < 0 || (!tls_ && static_cast<size_t>(got) < room);
+  drained_ = got < 0 || static_cast<size_t>(got) < room;
   if (got < 0 && errno == EAGAIN) return 0;
   if (got <= 0)
     die(got == 0 ? "the broker closed the socket" : std::string("recv: ") + std::strerror(errno));

@@ -80,7 +80,7 @@ class Link {
   ssize_t receive_bytes(char* at, size_t size);
 
   int fd_ = -1;
-  std::unique_ptr<Tls> tls_;  // null: none
+  std::unique_ptr<TlsStream> tls_;  // null: none
   uint32_t frame_max_ = 131072;
   size_t out_begin_ = 0;
   std::string in_;
