@@ -4,6 +4,7 @@
 
 #include <array>
 
+#include "net/socket_state.h"
 #include "net/tcp_link.h"
 #include "tarrymq/io/proxy_header.h"
 #include "tarrymq/io/texts.h"
@@ -17,6 +18,10 @@ using GreetedSocket = boost::asio::ip::tcp::socket;
 
 constexpr int64_t kRefusedMs = 2'000;  // for the peer to read why, and to close
 constexpr size_t kPeekBytes = 512;
+// A handshake has two or three steps, and a few more if its packets arrive apart. Further ones are
+// not preferred and get no extra time, so a client gains nothing by sending single bytes.
+constexpr uint64_t kUsualSteps = 6;
+constexpr const char* kTooSlow = "the handshake did not finish within handshake_timeout_ms";
 
 bool not_yet(ssize_t n) {
   return n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR);
@@ -32,14 +37,14 @@ Greeting::Greeting(LinkShard& links, GreetedSocket socket, const ListenerKind& k
       peer_(std::move(peer)),
       deadline_([this] {
         if (state_ == State::ending) return finish();
-        refuse("the handshake did not finish within handshake_timeout_ms");
+        refuse(kTooSlow);
       }) {}
 
 Greeting::~Greeting() = default;
 
 void Greeting::start(bool passed) {
-  links_.shard().timers().schedule(
-      deadline_, links_.shard().steady_now().plus_ms(links_.settings().handshake_timeout_ms));
+  due_ = links_.shard().steady_now().plus_ms(links_.settings().handshake_timeout_ms);
+  links_.shard().timers().schedule(deadline_, due_);
   if (kind_.proxy_sources == nullptr || kind_.proxy_sources->empty()) return begin_tls();
   boost::system::error_code ec;
   const auto from = socket_.remote_endpoint(ec);
@@ -62,7 +67,7 @@ void Greeting::go_on() {
     case State::looking_for_proxy:
       return look_for_proxy_header();
     case State::tls:
-      return shake_hands_in_turn();
+      return join_line();
     case State::ending:
       return drain();
     case State::over:
@@ -121,16 +126,26 @@ void Greeting::begin_tls() {
   wait(GreetedSocket::wait_read);
 }
 
-void Greeting::shake_hands_in_turn() {
-  if (links_.may_shake_hands(*this)) shake_hands();
+/// Handshakes that have begun go first. Otherwise nobody of a crowd would get in before the last
+/// one was answered, and all would hold the memory of a handshake at once.
+void Greeting::join_line() {
+  deadline_.cancel();
+  joined_ = links_.shard().steady_now();
+  links_.handshakes().join(*this, steps_ > 0 && steps_ < kUsualSteps);
 }
 
-void Greeting::go_on_with_tls() {
-  if (state_ == State::tls) shake_hands_in_turn();
+TlsStream::Step Greeting::shake_hands() {
+  // Clients that give up and try again would fill the line with work for nobody.
+  if (steps_ == 0 && socket_closed_by_peer(socket_.native_handle())) return TlsStream::Step::failed;
+  return tls_->shake_hands();
 }
 
-void Greeting::shake_hands() {
-  switch (tls_->shake_hands()) {
+void Greeting::after_step(TlsStream::Step step) {
+  const SteadyTime now = links_.shard().steady_now();
+  if (steps_++ < kUsualSteps) due_.ns += now.ns - joined_.ns;  // The client was waiting for us.
+  if (due_ < now && step != TlsStream::Step::done) return refuse(kTooSlow);
+  links_.shard().timers().schedule(deadline_, due_);
+  switch (step) {
     case TlsStream::Step::done:
       break;
     case TlsStream::Step::want_read:

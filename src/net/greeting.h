@@ -20,8 +20,9 @@ class Greeting final : public std::enable_shared_from_this<Greeting> {
   ~Greeting();
   /// If another node `passed` the client on, that node has already read any PROXY header.
   void start(bool passed);
-  /// If that is what it waits for: its turn has come (LinkShard::may_shake_hands).
-  void go_on_with_tls();
+  /// The HandshakeLine calls the first on its thread, and the second with the result on the shard.
+  TlsStream::Step shake_hands();
+  void after_step(TlsStream::Step step);
   /// Closes at once.
   void finish();
   /// The socket is a link's now.
@@ -36,8 +37,7 @@ class Greeting final : public std::enable_shared_from_this<Greeting> {
   /// Nothing of what the proxy's neighbours say is believed.
   void look_for_proxy_header();
   void begin_tls();
-  void shake_hands_in_turn();
-  void shake_hands();
+  void join_line();
   void hand_over();
   void refuse(const std::string& why);
   void drain();
@@ -48,7 +48,9 @@ class Greeting final : public std::enable_shared_from_this<Greeting> {
   Connection::Peer peer_;
   std::string header_;  // of the proxy, as far as it has come
   std::unique_ptr<TlsStream> tls_;
-  Timer deadline_;
+  Timer deadline_;  // It is off while the greeting is in the HandshakeLine.
+  SteadyTime due_, joined_;
+  uint64_t steps_ = 0;  // of the TLS handshake, so far
   State state_ = State::proxy_header;
   bool handed_over_ = false;
 };

@@ -29,14 +29,15 @@ Connection::Peer peer_of(const boost::asio::ip::tcp::socket& socket) {
 }
 
 LinkShard::LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& list,
-                     const SessionSettings& settings, LinkShards& shared)
+                     const SessionSettings& settings, LinkShards& shared, bool has_tls)
     : home_(home),
       access_(access),
       list_(list),
       settings_(settings),
       shared_(shared),
       poller_(home.shard()),
-      buffer_(kReceiveBytes + kCopiedBytes) {}
+      buffer_(kReceiveBytes + kCopiedBytes),
+      handshakes_(has_tls ? std::make_unique<HandshakeLine>(home.shard()) : nullptr) {}
 
 LinkShard::~LinkShard() { abort_all(); }
 
@@ -74,27 +75,8 @@ void LinkShard::begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer
   link->start(std::move(peer));
 }
 
-bool LinkShard::may_shake_hands(Greeting& greeting) {
-  if (shook_hands_) {
-    crowd_.push_back(greeting.weak_from_this());
-    shard().note_postponed();
-    return false;
-  }
-  shook_hands_ = true;
-  shard().post([this] { next_of_the_crowd(); });
-  return true;
-}
-
-void LinkShard::next_of_the_crowd() {
-  shook_hands_ = false;
-  while (!crowd_.empty() && !shook_hands_) {
-    auto next = crowd_.front().lock();  // gone: it gave up meanwhile
-    crowd_.pop_front();
-    if (next) next->go_on_with_tls();
-  }
-}
-
 void LinkShard::abort_all() {
+  if (handshakes_) handshakes_->clear();
   while (!greetings_.empty()) {
     auto greeting = greetings_.begin()->second;
     greeting->finish();

@@ -2,12 +2,12 @@
 
 #include <atomic>
 #include <boost/asio/ip/tcp.hpp>
-#include <deque>
 #include <memory>
 #include <optional>
 #include <unordered_map>
 #include <vector>
 
+#include "net/handshake_line.h"
 #include "net/link_poller.h"
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/tls.h"
@@ -62,7 +62,7 @@ class LinkShard {
   static constexpr size_t kCopiedBytes = 64 << 10;
 
   LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& list,
-            const SessionSettings& settings, LinkShards& shared);
+            const SessionSettings& settings, LinkShards& shared, bool has_tls);
   ~LinkShard();
 
   /// Takes a connected socket over, which counts among `open_links` already. On the shard.
@@ -74,10 +74,6 @@ class LinkShard {
   void abort_all();
   /// Clients that are still in their greeting hold nothing, and are left to its timeout.
   void abort_clients_of(const std::string& node);
-  /// A step of a TLS handshake may be a signature, a millisecond of nothing else: one or two a
-  /// turn, or a crowd of new clients would hold up all others. False: `greeting` is told when its
-  /// turn has come.
-  bool may_shake_hands(Greeting& greeting);
 
   ConnectionHome& home() { return home_; }
   Shard& shard() { return home_.shard(); }
@@ -87,6 +83,8 @@ class LinkShard {
   std::byte* buffer() { return buffer_.data(); }
 
   LinkPoller& poller() { return poller_; }
+  /// Only for a listener with TLS.
+  HandshakeLine& handshakes() { return *handshakes_; }
   LinkShards& shared() { return shared_; }
 
   /// A link that moves is on no shard between these two calls.
@@ -96,8 +94,6 @@ class LinkShard {
   void remove(Greeting& greeting);
 
  private:
-  void next_of_the_crowd();
-
   ConnectionHome& home_;
   AccessPort& access_;
   ConnectionList& list_;
@@ -107,8 +103,7 @@ class LinkShard {
   std::vector<std::byte> buffer_;
   std::unordered_map<TcpLink*, std::shared_ptr<TcpLink>> links_;
   std::unordered_map<Greeting*, std::shared_ptr<Greeting>> greetings_;
-  std::deque<std::weak_ptr<Greeting>> crowd_;  // wait for their turn, the first come first
-  bool shook_hands_ = false;                   // this turn; the next of the crowd is in the mail
+  const std::unique_ptr<HandshakeLine> handshakes_;
 };
 
 }  // namespace tarry

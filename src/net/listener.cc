@@ -141,9 +141,11 @@ Result<std::unique_ptr<AmqpListener>, std::string> AmqpListener::open(
   auto impl = std::make_unique<Impl>();
   impl->settings = settings;
   if (homes.size() > 1) impl->settings.shard_loads = &impl->loads.emplace(homes);
+  const bool has_tls =
+      std::ranges::any_of(addresses, [](const auto& one) { return one.tls != nullptr; });
   for (ConnectionHome* home : homes) {
     impl->links.all.push_back(
-        std::make_unique<LinkShard>(*home, access, list, impl->settings, impl->links));
+        std::make_unique<LinkShard>(*home, access, list, impl->settings, impl->links, has_tls));
   }
   Shard& first = impl->first();
   const Acceptor::Places places{.full = [raw = impl.get()] { return raw->full(); },

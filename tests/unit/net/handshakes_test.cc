@@ -50,7 +50,7 @@ class Handshakes : public ::testing::Test {
   }
 
   CertificateFiles files;
-  SystemClock clock;
+  ManualClock clock;
   Shard shard{ShardId(0), clock};
   FakeHome home{shard};
   FakeAccess access{home};
@@ -81,6 +81,42 @@ TEST_F(Handshakes, OfACrowdATurnHasTwoAtMost) {
     for (auto& client : clients) done += client->go_on();
     return done == kCrowd;
   }));
+}
+
+TEST_F(Handshakes, TheWaitInACrowdDoesNotCountTowardsTheTimeout) {
+  connect(10);
+  for (auto& client : clients) EXPECT_FALSE(client->go_on());
+  ASSERT_TRUE(turns_until([&] { return answered() > 0; }));
+  clock.advance_ms(2 * settings.handshake_timeout_ms);
+  EXPECT_TRUE(turns_until([&] {
+    return std::all_of(clients.begin(), clients.end(), [](auto& c) { return c->go_on(); });
+  }));
+}
+
+TEST_F(Handshakes, WhoStopsHalfwayStillTimesOut) {
+  connect(1);
+  EXPECT_FALSE(clients[0]->go_on());
+  ASSERT_TRUE(turns_until([&] { return answered() > 0; }));
+  EXPECT_TRUE(turns_until([&] {
+    clock.advance_ms(100);
+    return (*listener)->open_links() == 0;
+  }));
+}
+
+TEST_F(Handshakes, TheFirstOfACrowdIsInBeforeTheLastIsAnswered) {
+  connect(30);
+  for (auto& client : clients) EXPECT_FALSE(client->go_on());
+  ASSERT_TRUE(turns_until([&] { return clients[0]->go_on(); }));
+  ASSERT_TRUE(turns_until([&] { return clients[0]->has_answer(); }));  // its session ticket
+  EXPECT_FALSE(clients.back()->has_answer());
+}
+
+TEST_F(Handshakes, WhoHasGivenUpGetsNoAnswer) {
+  connect(1);
+  EXPECT_FALSE(clients[0]->go_on());
+  clients.clear();
+  ASSERT_TRUE(turns_until([&] { return (*listener)->open_links() == 0; }));
+  EXPECT_EQ(SSL_CTX_sess_accept((*made)->current().get()), 0);
 }
 
 TEST_F(Handshakes, WhoLeavesTheCrowdIsForgotten) {
