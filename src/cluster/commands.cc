@@ -1,5 +1,7 @@
 #include "cluster/commands.h"
 
+#include <tuple>
+
 #include "cluster/recovery_plan.h"
 
 namespace tarry::cluster {
@@ -31,6 +33,7 @@ void Commands::begin(Open command) {
 }
 
 void Commands::amend(ClusterState& state) const {
+  state.preferred_moves = preference_.moves;
   for (const Open& command : open_) {
     if (command.amendment) command.amendment(state);
   }
@@ -74,7 +77,7 @@ std::string Commands::ready_successor(const std::string& wanted) const {
   const InSyncSet& set = leader_->set();
   if (!session_.reachable() || !set.is_stored()) return "";
   std::string best;
-  std::pair<bool, int64_t> best_drawbacks;
+  std::tuple<bool, bool, int64_t> best_drawbacks;
   for (const auto& [node, token] : set.state().in_sync) {
     const std::string id = member_id(node, token);
     if (!wanted.empty() && node != wanted) continue;
@@ -82,7 +85,7 @@ std::string Commands::ready_successor(const std::string& wanted) const {
     const ClusterView::Registered* entry = session_.view().find(node);
     if (entry == nullptr || (wanted.empty() && !entry->trouble.empty())) continue;
     const FollowerProgress progress = leader_->source().progress(id);
-    const std::pair drawbacks(entry->disk_alarm, progress.lag_ms);
+    const std::tuple drawbacks(entry->disk_alarm, !entry->preferred, progress.lag_ms);
     if (!progress.live || (!best.empty() && drawbacks >= best_drawbacks)) continue;
     best = node;
     best_drawbacks = drawbacks;
@@ -92,7 +95,10 @@ std::string Commands::ready_successor(const std::string& wanted) const {
 
 void Commands::hand_over(const std::string& node, Done done) {
   if (refused_without_lead(done)) return;
-  if (node == context_.options.node) return done("Node " + node + " already leads.");
+  if (node == context_.options.node) {
+    preference_.chosen = true;
+    return done("Node " + node + " already leads.");
+  }
   if (!node.empty() && !is_known(node)) return done(unknown_node_refusal(node));
   if (!node.empty() && !is_running(node))
     return done(conflict_refusal("Node " + node + " is not running."));
@@ -111,6 +117,7 @@ void Commands::hand_over(const std::string& node, Done done) {
   const auto attempt = [this, node]() -> std::optional<Answer> {
     const std::string successor = ready_successor(node);
     if (successor.empty()) return std::nullopt;
+    preference_.fit_since_ms.clear();  // No move to a preferred node may come in between.
     // The host begins to close its clients after the answer is on its way.
     context_.ports.rules.post([this, successor] {
       if (leads()) leader_->hand_over(successor);

@@ -2,6 +2,7 @@
 
 #include <functional>
 #include <list>
+#include <map>
 #include <optional>
 #include <string>
 
@@ -30,6 +31,12 @@ class Commands {
   /// Refuses all open commands and all later ones.
   void close();
 
+  /// Call it when this node is elected. It is `chosen` if its predecessor has handed over to it.
+  void begin_term(bool chosen);
+  /// Hands over to a preferred node when the time has come. Call it after the leader's step.
+  void follow_preference();
+  const std::string& preference() const { return preference_.text; }
+
  private:
   using Refusal = ClusterControl::Refusal;
   using Answer = Result<std::string, Refusal>;
@@ -41,6 +48,14 @@ class Commands {
     bool needs_lead = true;
     int64_t since_ms = 0;
   };
+  struct Preference {
+    bool chosen = false;
+    int64_t elected_ms = 0;
+    uint32_t earlier_moves = 0, moves = 0;  // as the state had it, and as it should have it
+    /// The preferred nodes that could lead, by their process and the number of their link.
+    std::map<std::pair<std::string, uint64_t>, int64_t> fit_since_ms;
+    std::string text;
+  };
   void begin(Open command);
   /// Answers the command if this node does not lead.
   bool refused_without_lead(const Done& done) const;
@@ -49,6 +64,8 @@ class Commands {
   bool is_running(const std::string& node) const;
   /// Returns the node that is the most ready to lead among those that `wanted` allows, or "".
   std::string ready_successor(const std::string& wanted) const;
+  /// Says why this preferred node should not get the lead now, or returns "".
+  std::string why_lead_stays(const std::string& name, const NodeRecord& node) const;
   void recover_as_leader(bool accept_loss, Done done);
   void recover_by_election(bool accept_loss, Done done);
 
@@ -57,6 +74,7 @@ class Commands {
   const MemberFile& member_;
   std::optional<Leader>& leader_;
   std::list<Open> open_;
+  Preference preference_;
   RequestPace recovery_pace_;
   bool closed_ = false;
 };

@@ -172,7 +172,8 @@ std::string MemberFile::check_identity() const {
   if (!joined() || (record_.cluster == options.cluster && record_.node == options.node)) return "";
   return fmt::format(
       "the data directory {} belongs to node {} of the cluster {}, but the settings name node {} "
-      "of the cluster {}; correct cluster_node and cluster_name, or run tarrymq --set-data-aside "
+      "of the cluster {}; correct data_dir, cluster_node and cluster_name, or run tarrymq "
+      "--set-data-aside "
       "to join as a new node",
       options.data_dir, record_.node, record_.cluster, options.node, options.cluster);
 }

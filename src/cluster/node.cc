@@ -132,6 +132,7 @@ void RunningNode::step() {
   std::string waiting_for = "This node is stopping.";
   if (leader_) {
     leader_->step([this](ClusterState& state) { commands_.amend(state); });
+    commands_.follow_preference();
     state_ = leader_->set().state();
     waiting_for = leader_->waiting_for();
     // Confirms go on, but the operator has to act before the next failure.
@@ -163,6 +164,7 @@ std::string RunningNode::step_without_lead() {
       follower_.hang_up();
       leader_.emplace(context_, session_, member_, replica_,
                       candidate_.predecessor(view.state->version.epoch), candidate_.standing());
+      commands_.begin_term(follower_.successor() == context_.options.node);
       context_.wake();
       return leader_->waiting_for();
     }
@@ -279,6 +281,7 @@ NodeRecord RunningNode::own_record() const {
   record.format_min = options.format_min;
   record.format_max = options.format_max;
   record.role = role();
+  record.preferred = options.preferred;
   record.seen = member.seen;
   record.seen_in_sync = member.seen_in_sync;
   record.seen_format = member.seen_format;
@@ -316,6 +319,7 @@ void RunningNode::publish_status(const std::string& waiting_for) {
 
   ClusterStatus status;
   status.cluster = context_.options.cluster;
+  status.cluster_id = member_.record().cluster_id;
   status.node = context_.options.node;
   status.role = role();
   status.epoch = member_.record().seen.epoch;
@@ -327,6 +331,7 @@ void RunningNode::publish_status(const std::string& waiting_for) {
   }
   status.confirming = leader_ && leader_->waiting_for().empty();
   status.waiting_for = waiting_for;
+  status.preference = commands_.preference();
   status.coordinator_reachable = session_.reachable();
   status.coordinator_error = session_.error();
   status.etcd = session_.health();

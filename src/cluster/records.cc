@@ -108,6 +108,7 @@ void each_field(RecordOf<ClusterState> auto& state, auto& field) {
   field("recovering", state.recovering);
   field("recovery_epoch", state.recovery.epoch);
   field("recovery_weighed", state.recovery.weighed);
+  field("preferred_moves", state.preferred_moves);
 }
 
 void each_field(RecordOf<LeaderRecord> auto& record, auto& field) {
@@ -131,6 +132,7 @@ void each_field(RecordOf<NodeRecord> auto& record, auto& field) {
   field("seen_format", record.seen_format);
   field("data_epoch", record.data_epoch);
   field("data_time_ms", record.data_time_ms);
+  field("preferred", record.preferred);
   field("standalone_data", record.standalone_data);
   field("disk_alarm", record.disk_alarm);
   each_field(record.stamp, field);

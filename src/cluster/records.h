@@ -56,6 +56,8 @@ struct ClusterState {
   uint32_t format = 0;
   bool recovering = false;  // One node is enough until the configured minimum is reached again.
   LastRecovery recovery;
+  /// How often the lead was moved to a preferred node since one has last kept it for long.
+  uint32_t preferred_moves = 0;
   std::string original;     // the text that was read, whose unknown fields are written back
 
   bool operator==(const ClusterState&) const = default;
@@ -90,6 +92,7 @@ struct NodeRecord {
   InSyncTokens seen_in_sync;
   uint32_t seen_format = 0;
   uint64_t data_epoch = 0, data_time_ms = 0;
+  bool preferred = false;
   bool standalone_data = false;  // It brings the data of a broker that ran alone.
   bool disk_alarm = false;       // as in Replica::Status
   /// A node that waits says how far its data goes, unless it is still `opening` it. Damaged data

@@ -57,7 +57,8 @@ bool Registration::has_ended(const ClusterView::Registered& holder) {
   if (alive) {
     context_.fail(fmt::format(
         "another node named {} is already running in the cluster {}, at {}; give each node its own "
-        "cluster_node and its own data directory, and never copy a member's directory",
+        "cluster_node and its own data directory, and never copy a member's directory; a node of "
+        "another cluster needs another cluster_name",
         context_.options.node, context_.options.cluster, holder.address));
   }
   return holder_ended_;

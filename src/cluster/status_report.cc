@@ -44,6 +44,7 @@ std::vector<ClusterMember> describe_members(const NodeContext& context, const Cl
     if (const NodeRecord* node = name == me ? &own : view.find(name)) {
       member.running = true;
       member.role = node->role;
+      member.preferred = node->preferred;
       member.in_sync = state != nullptr && state->has_in_sync(name, node->token);
       // The key of a leader that has died stays until its lease has run out.
       if (member.role == NodeRole::leader && state != nullptr && name != me &&

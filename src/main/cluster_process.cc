@@ -78,6 +78,9 @@ class ClusterProcess final : public cluster::NodeHost {
   void block_publishers(bool blocked) override {
     request([&](NodeRequests::Open& open) { open.block_publishers = blocked; });
   }
+  std::string work_in_progress() const override {
+    return serving_ ? daemon_->operations().in_progress() : "the leader is starting";
+  }
   void restart(const cluster::RestartNote& note, bool flush) override;
   void fail(const std::string& line) override {
     request([&](NodeRequests::Open& open) { open.failure = line; });
@@ -117,8 +120,8 @@ class ClusterProcess final : public cluster::NodeHost {
   BrokerTimeFile time_file_;
   std::optional<Settings> reloaded_;  // with the last usable certificates that SIGHUP has named
   ClientPortTls spare_tls_;
-  bool blocked_ = false, serving_ = false;
-  std::atomic<bool> promoting_{false}, restarting_{false};
+  bool blocked_ = false;
+  std::atomic<bool> promoting_{false}, serving_{false}, restarting_{false};
   std::unique_ptr<NodeRequests> requests_;
   cluster::ThreadExecutor rules_, disk_;
   RestartWatch restart_watch_{self_, rules_};
@@ -202,6 +205,7 @@ cluster::NodeOptions ClusterProcess::node_options() const {
   options.min_in_sync = static_cast<uint32_t>(settings_.cluster_min_in_sync);
   options.lease_seconds = static_cast<int64_t>(settings_.cluster_lease_seconds);
   options.follower_timeout_ms = static_cast<int64_t>(settings_.cluster_follower_timeout_ms);
+  options.preferred = settings_.cluster_preferred_leader;
   options.syncs = replica_options_.durability == Durability::fsync;
   const auto time = time_file_.read();
   options.knows_time = time && *time;

@@ -73,6 +73,8 @@ class Daemon {
                                                                       Lead lead);
   /// Opens the ports, right after calling `free_ports`. Returns "" or the error line.
   std::string serve_as_leader(const std::function<void()>& free_ports);
+  /// It exists from serve_as_leader() until stop().
+  const Operations& operations() const { return *operations_; }
   ChangeSource& changes() { return *changes_; }
   /// Returns broker time minus steady time.
   int64_t time_ahead_ns() const;

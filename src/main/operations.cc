@@ -23,6 +23,7 @@ Result<void, std::string> Operations::start_backup(const std::string& directory)
   auto started = start_thread([this, directory] { run_backup(directory); });
   if (!started) return started.error();
   backup_thread_ = std::move(*started);
+  backing_up_ = true;
   backup_ = {};
   backup_.phase = BackupState::Phase::running;
   backup_.directory = directory;
@@ -40,6 +41,7 @@ void Operations::run_backup(const std::string& directory) {
   }
   const auto made = back_up(store_, directory, *progress, cancel_);
   std::lock_guard lock(mutex_);
+  backing_up_ = false;
   backup_.phase = made ? BackupState::Phase::done : BackupState::Phase::failed;
   if (!made) backup_.error = made.error();
   backup_.ended_ms = clock_.system_now().floor_ms();
@@ -65,6 +67,7 @@ void Operations::start_drain(uint64_t timeout_ms) {
   deadline_ = clock_.steady_now().plus_ms(static_cast<int64_t>(timeout_ms));
   if (drain_.phase == DrainState::Phase::waiting) return;
   drain_.phase = DrainState::Phase::waiting;
+  draining_ = true;
   daemon_.stop_listening();
   log_for("main")->info(
       "draining: new AMQP connections are refused, and the {} open ones have {} ms to close",

@@ -40,6 +40,11 @@ class Operations final : public ProcessOperations {
     return daemon_.open_links() >= daemon_.connections_max;
   }
 
+  /// Says that a drain or a backup is under way, or returns "". It takes no lock.
+  const char* in_progress() const {
+    return draining_ ? "the broker is being drained" : backing_up_ ? "a backup is running" : "";
+  }
+
   /// To be called about once a second.
   void tick();
   /// Ends a backup that runs, which leaves nothing of it. The store is still there.
@@ -56,7 +61,7 @@ class Operations final : public ProcessOperations {
   DrainState drain_;
   SteadyTime deadline_{};
   std::shared_ptr<BackupProgress> progress_;  // under the mutex; what it points to has atomics
-  std::atomic<bool> cancel_{false};
+  std::atomic<bool> cancel_{false}, draining_{false}, backing_up_{false};
   std::thread backup_thread_;
 };
 

@@ -108,6 +108,7 @@ std::optional<SettingError> unused_cluster_setting(const Settings& s) {
       {"cluster_bind", !s.cluster_bind.empty()},
       {"cluster_advertise", !s.cluster_advertise.empty()},
       {"cluster_tls", s.cluster_tls},
+      {"cluster_preferred_leader", s.cluster_preferred_leader},
       {"etcd_user", !s.etcd_user.empty()},
       {"etcd_password_file", !s.etcd_password_file.empty()},
       {"etcd_ca_file", !s.etcd_ca_file.empty()},

@@ -537,6 +537,12 @@ const SettingRow kRows[] = {
              "the same on all nodes.",
      .field = &S::cluster_tls,
      .default_text = "false"},
+    {.name = "cluster_preferred_leader",
+     .unit = "",
+     .text = "Whether this node should lead. A leader without this setting hands over to it once "
+             "it has been in sync for a while, which disconnects all clients.",
+     .field = &S::cluster_preferred_leader,
+     .default_text = "false"},
     {.name = "cluster_min_in_sync",
      .unit = "nodes",
      .text = "Minimum number of nodes, including the leader, that must have a message on disk "

@@ -169,8 +169,12 @@ void hand_over_lead(const Session& session, std::string node) {
       return catching_up(status) ? "Node " + node + " is not in sync." : missing_leader(status);
     });
   }
-  if (before.value("role", "") == "leader" && before.value("leader", "") == node)
+  if (before.value("role", "") == "leader" && before.value("leader", "") == node) {
+    // The leader has to hear of the choice, or it would still give way to a preferred node.
+    if (before.contains("preference"))
+      (void)calls.call("POST", path("cluster/hand-over"), Json{{"node", node}});
     return print_cluster_outcome(session, "Node " + node + " already leads.", before);
+  }
   (void)calls.post_change_of_leader(path("cluster/hand-over"),
                                     node.empty() ? Json::object() : Json{{"node", node}});
   const Json after = calls.await([&before](const Json& status) {
@@ -183,6 +187,9 @@ void hand_over_lead(const Session& session, std::string node) {
     throw Failure{kExitRefused, "the hand-over did not go as planned. " + leader_sentence(after) +
                                     " The logs of the nodes say why."};
   print_cluster_outcome(session, leader_sentence(after), after);
+  if (const std::string why = after.value("preference", "");
+      !why.empty() && session.format() == Format::table)
+    session.say(why);
 }
 
 /// `nodes` is 0 for all members.
@@ -277,7 +284,8 @@ void add_cluster_commands(CLI::App& app, Session& session) {
       [&session] { show_cluster(session); });
   add("hand-over", "Gives the lead to another node, and waits until that node serves clients",
       [o, &session] { hand_over_lead(session, o->node); })
-      ->add_option("node", o->node, "The new leader; by default, any node that is in sync")
+      ->add_option("node", o->node,
+                   "The new leader; by default, a preferred node or any other that is in sync")
       ->check(not_empty());
   add("await-in-sync", "Waits until all members are in sync, even if the leader changes meanwhile",
       [o, &session] { await_nodes_in_sync(session, o->nodes); })

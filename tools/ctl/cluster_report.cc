@@ -82,6 +82,12 @@ void print_cluster_summary(const Json& status) {
   line("Cluster", status.value("cluster", ""));
   if (!comes_from_leader(status)) line("As seen by", status.value("node", ""));
   line("Leader", leader.empty() ? "none" : leader);
+  Json preferred = Json::array();
+  for (const Json& member : members) {
+    if (member.value("preferred", false)) preferred.push_back(member.value("name", ""));
+  }
+  const std::string preference = status.value("preference", "");
+  line_if_any("Preferred", joined(preferred, ", ") + (preference.empty() ? "" : ". " + preference));
   line("Epoch", cell(at_path(status, "epoch")));
   line("Confirming", status.value("confirming", false) ? "yes" : "no");
   line_if_any("Problem", status.value("waiting_for", ""));

@@ -33,6 +33,7 @@ struct NodeOptions {
   uint32_t format_min = kClusterFormatMin, format_max = kClusterFormatMax;
   uint32_t min_in_sync = 0;  // 0 means 2 with three or more members, and 1 otherwise.
   int64_t lease_seconds = 5, follower_timeout_ms = 3000;
+  bool preferred = false;  // A leader that is not preferred hands over to this node.
   /// False if the node acknowledges data that a power cut can still take (durability "os").
   bool syncs = true;
   bool knows_time = true;  // The data directory has the broker time of the last run.
@@ -68,6 +69,8 @@ class NodeHost {
   virtual void close_clients_of(const std::string& node) = 0;
   /// Tells publishers that too few nodes are in sync, or that this is over.
   virtual void block_publishers(bool blocked) = 0;
+  /// Names an operator's work that a hand-over would end, as in "a backup is running", or is "".
+  virtual std::string work_in_progress() const = 0;
   /// Asks the host to close its clients, call Node::stop() and start the program anew. With
   /// `flush`, the node still leads, and the broker should first write what it has in memory.
   virtual void restart(const RestartNote& note, bool flush) = 0;

@@ -25,6 +25,7 @@ struct ClusterMember {
   bool running = false;  // It holds its lease, or the leader hears from it.
   NodeRole role = NodeRole::waiting;
   bool in_sync = false;
+  bool preferred = false;                   // It runs with cluster_preferred_leader.
   std::string address;                      // "host:port" of its cluster port
   std::string version, commit;              // of its program
   uint32_t format_min = 0, format_max = 0;  // the formats that it can read and write
@@ -60,6 +61,7 @@ struct EtcdHealth {
 
 struct ClusterStatus {
   std::string cluster, node;
+  std::string cluster_id;             // tells clusters of the same name apart
   NodeRole role = NodeRole::waiting;  // of this node
   uint64_t epoch = 0;
   std::string leader;  // "" if there is none
@@ -67,6 +69,7 @@ struct ClusterStatus {
   uint32_t format = 0;      // that the leader may write
   bool confirming = false;  // This node leads, and enough nodes are in sync.
   std::string waiting_for;  // says in a sentence why there is no leader or no confirm, or is ""
+  std::string preference;   // says in a sentence why a preferred node does not lead, or is ""
   bool coordinator_reachable = false;
   std::string coordinator_error;
   EtcdHealth etcd;

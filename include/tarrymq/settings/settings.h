@@ -39,7 +39,7 @@ struct Settings {
   std::string etcd_ca_file, etcd_cert_file, etcd_key_file;
   uint64_t cluster_min_in_sync, cluster_lease_seconds, cluster_follower_timeout_ms,
       cluster_copy_rate;
-  bool cluster_tls;
+  bool cluster_tls, cluster_preferred_leader;
   bool accept_journal_loss = false;  // It is only a flag, so that no file makes it permanent.
   std::vector<std::string> bind_addresses;  // numeric; look_up_bind() sets them
 };

@@ -20,7 +20,7 @@ constexpr char kByDialer = 'D', kByAnswerer = 'A';
 constexpr char kMalformedGreeting[] = "the peer sent a malformed greeting";
 constexpr char kSecretsDiffer[] =
     "the peer has another secret; the files that cluster_secret_file names must have a secret in "
-    "common";
+    "common, and a node of another cluster needs another cluster_name";
 
 std::string u16_bytes(size_t value) {
   return {static_cast<char>(value), static_cast<char>(value >> 8)};

@@ -20,6 +20,8 @@ class RandomFaults {
       sim_[{name}].options.min_in_sync = seed % 3 == 0 ? 1 : 0;
       sim_[{name}].options.lease_seconds = 2;
       sim_[{name}].options.follower_timeout_ms = 1000;
+      // The last one or two nodes are preferred, or none is.
+      sim_[{name}].options.preferred = names_.back() - name < static_cast<int>(seed % 5) - 2;
       sim_.start({name});
     }
   }
@@ -31,7 +33,7 @@ class RandomFaults {
     for (int i = 0; i < 30 && sim_.violation.empty(); ++i) {
       sim_.run(sim_.time.between(0, sim_.time.chance(50) ? 100 : 2500));
       if (sim_.time.chance(35))
-        heal();
+        heal_and_await_move();
       else
         cause_fault();
       // A node that is always a little behind lacks confirmed records at the moment when it joins.
@@ -159,11 +161,20 @@ class RandomFaults {
     start_all();
   }
 
+  /// The next fault then often strikes in the middle of a move to a preferred node.
+  void heal_and_await_move() {
+    heal();
+    const auto has_moved = [this] { return sim_.state().preferred_moves != 0; };
+    if (sim_[{names_.back()}].options.preferred && !sim_.leader().empty() &&
+        !sim_[sim_.leader()].options.preferred && !has_moved() && !std::exchange(awaited_, true))
+      (void)sim_.run_until(15'000, has_moved);
+  }
+
   SimCluster sim_;
   const std::string names_;
   const bool has_slow_node_;
   std::map<std::string, SimDisk> snapshots_;
-  bool replaced_ = false;
+  bool replaced_ = false, awaited_ = false;
 };
 
 TEST(ClusterUnderRandomFaults, KeepsAllThatWasConfirmedAndEndsWithALeader) {

@@ -91,6 +91,7 @@ class SimProcess final : public NodeHost {
   }
   void close_clients_of(const std::string& name) override { lost_nodes += name; }
   void block_publishers(bool now_blocked) override { blocked = now_blocked; }
+  std::string work_in_progress() const override { return work; }
   void restart(const RestartNote& note, bool flush) override;
   void fail(const std::string& line) override {
     machine_.exit_line = line;
@@ -102,7 +103,7 @@ class SimProcess final : public NodeHost {
   std::optional<SimSource> source;
   uint64_t epoch = 0;  // in which the broker was started
   bool has_clients = false, blocked = false, has_replica = false;
-  std::string route, lost_nodes;
+  std::string route, lost_nodes, work;
   int times_clients_cut = 0;
   std::optional<int64_t> time_ahead_ns;
   std::unique_ptr<Node> node;

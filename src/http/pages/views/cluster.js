@@ -32,7 +32,7 @@ function Members({ status, again }) {
   const lag = (m, text) => (m.connected && m.role !== 'leader' ? text : DASH);
   const columns = [
     { key: 'name', label: 'Node', cell: (m) => html`<${Name}>${m.name}<//>` },
-    { key: 'role', label: 'Role', cell: (m) => (m.running ? m.role : DASH) },
+    { key: 'role', label: 'Role', cell: (m) => (m.running ? m.role + (m.preferred ? ', preferred' : '') : DASH) },
     { key: 'state', label: 'State', cell: (m) => html`<span><${State} member=${m} />${m.trouble && html` <span class="name">${m.trouble}</span>`}</span>` },
     { key: 'lag_bytes', label: 'Lag', num: true, title: 'Data that the follower has not yet acknowledged', cell: (m) => lag(m, bytes(m.lag_bytes)) },
     { key: 'lag_ms', label: 'Lag time', num: true, title: 'Age of the oldest of that data', cell: (m) => lag(m, duration(m.lag_ms)) },
@@ -79,6 +79,7 @@ function Status({ status, again }) {
     <${Panel} title="Details">
       <${Facts} of=${[
         ['Lease renewed', status.lease_age_ms === null ? DASH : `${duration(status.lease_age_ms)} ago`],
+        ['Preferred leader', status.preference || undefined],
         ['Alarms of etcd', status.etcd_alarms?.join(', ') || undefined],
         ['Error from etcd', status.coordinator_error || undefined],
         ['Data format', html`${status.format}${all_newer && html` <span class="quiet">All nodes know a newer one, which <code>tarrymqctl cluster finish-upgrade</code> switches to.</span>`}`],
