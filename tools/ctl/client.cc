@@ -119,6 +119,8 @@ void Target::read_uri(const std::string& text) {
   if (prefix.ends_with("/api")) prefix.resize(prefix.rfind('/'));
 }
 
+std::string Target::address() const { return url_host(host) + ":" + std::to_string(port) + prefix; }
+
 Client::Client(Target target) : target_(std::move(target)) {
   curl_global_init(CURL_GLOBAL_DEFAULT);
   curl_ = curl_easy_init();
@@ -134,8 +136,7 @@ Answer Client::try_call(const std::string& method, const std::string& path, cons
                         const Sink& sink) {
   Answer answer;
   Receiver receiver{curl_, answer.body, sink};
-  const std::string at = target_.scheme + "://" + url_host(target_.host) + ":" +
-                         std::to_string(target_.port) + target_.prefix;
+  const std::string at = target_.scheme + "://" + target_.address();
   const std::string url = at + path;
   curl_easy_reset(curl_);
   const auto set = [this](CURLoption option, auto value) {

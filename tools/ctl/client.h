@@ -48,6 +48,8 @@ struct Target {
   /// http://user:password@host:port/prefix; parts that are missing stay as they are. Failure if it
   /// is no such thing.
   void read_uri(const std::string& uri);
+  /// Returns host:port/prefix.
+  std::string address() const;
 };
 
 /// Calls of the HTTP API, one after the other. Only a GET reuses a connection or is ever repeated.

@@ -24,14 +24,11 @@ std::optional<std::string> given_vhost(const CLI::App& app) {
 }
 
 /// Returns --vhost after checking that it exists, so that a misspelt name never looks like an empty
-/// vhost. The route of the limits is cheap and open to every user of the HTTP API.
+/// vhost. With several addresses, Clusters checks it.
 std::optional<std::string> existing_vhost(const CLI::App& app, Session& session) {
   std::optional<std::string> vhost = given_vhost(app);
-  if (!vhost) return vhost;
-  const std::string limits = path("vhost-limits", *vhost);
-  const Answer answer = session.client().try_call("GET", limits);
-  if (answer.status == 404) throw Failure{kExitNotFound, "no vhost '" + *vhost + "'"};
-  if (answer.status == 401) session.client().fail("GET", limits, answer);
+  if (vhost && session.several.empty() && !has_vhost(session.client(), *vhost))
+    throw Failure{kExitNotFound, "no vhost '" + *vhost + "'"};
   return vhost;
 }
 
@@ -74,7 +71,11 @@ Client& Session::client() {
 }
 
 void Session::say(const std::string& line) const {
-  if (!quiet) std::cerr << printable(line) << "\n";
+  if (!quiet) std::cerr << printable(about(line)) << "\n";
+}
+
+void Session::warn(const std::string& line) const {
+  if (!quiet) std::cerr << "tarrymqctl: warning: " << printable(about(line)) << "\n";
 }
 
 void Session::print_list(Json rows, const std::vector<std::string>& columns) const {
@@ -108,6 +109,14 @@ Json VhostFilter::select(Json rows, const char* key) const {
     if (at_path(row, key) == *name) selected.push_back(std::move(row));
   }
   return selected;
+}
+
+/// The route of the limits is cheap and open to every user of the HTTP API.
+bool has_vhost(Client& client, const std::string& vhost) {
+  const std::string limits = path("vhost-limits", vhost);
+  const Answer answer = client.try_call("GET", limits);
+  if (answer.status == 401) client.fail("GET", limits, answer);
+  return answer.status != 404;
 }
 
 std::string path_in(const VhostFilter& vhosts, std::string_view route) {

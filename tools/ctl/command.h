@@ -18,15 +18,21 @@ namespace ctl {
 class Session {
  public:
   Target target;
-  std::string uri, secret_file;
+  std::vector<Target> several;  // all of them, if --uri gives more than one
+  std::string cluster;  // names the target in a session that Clusters has made for one of several
+  std::string secret_file;
   std::string format_word = "table";
-  bool quiet = false, yes = false, no_truncate = false;
+  bool quiet = false, yes = false, no_truncate = false, has_timeout = false;
 
   Format format() const { return format_word == "json" ? Format::json : Format::table; }
   Client& client();
   /// A line that says what happens, to stderr, so that stdout stays data. Not with --quiet.
   void say(const std::string& line) const;
-  void warn(const std::string& line) const { say("tarrymqctl: warning: " + line); }
+  void warn(const std::string& line) const;
+  /// Puts the cluster before a line, if there are several.
+  std::string about(const std::string& line) const {
+    return cluster.empty() ? line : cluster + ": " + line;
+  }
   /// Prints the rows of a list_* command. On a terminal, it fits them to the width.
   void print_list(Json rows, const std::vector<std::string>& columns) const;
   /// Returns whether confirm() asks the user.
@@ -48,6 +54,7 @@ struct VhostFilter {
   /// Returns the rows whose field `key` holds a selected vhost.
   Json select(Json rows, const char* key = "vhost") const;
 };
+bool has_vhost(Client& client, const std::string& vhost);
 /// Returns the path of a route that covers all vhosts or one.
 std::string path_in(const VhostFilter& vhosts, std::string_view route);
 

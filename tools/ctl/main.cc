@@ -7,6 +7,7 @@
 #include "ctl/command.h"
 #include "ctl/display_text.h"
 #include "ctl/spelling.h"
+#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/version.h"
 
 namespace {
@@ -27,8 +28,12 @@ constexpr const char* kFooter =
 
 void add_options(CLI::App& app, ctl::Session& session) {
   using ctl::Session;
-  app.add_option("--uri", session.uri,
-                 "Address of the HTTP API: http://user:password@host:port (or https://)")
+  app.add_option("--uri")
+      ->description(
+          "Address of the HTTP API: http://user:password@host:port (or https://); top, find and "
+          "list_failures take several, with commas between them")
+      ->type_name("TEXT")
+      ->take_all()
       ->envname("TARRYMQCTL_URI");
   app.add_option("-H,--hostname", session.target.host, "Host name; overrides the one in --uri");
   app.add_option("-P,--port", session.target.port, "Port of the HTTP API")
@@ -65,19 +70,75 @@ void add_options(CLI::App& app, ctl::Session& session) {
 }
 
 /// The URI first, then what the other options say over it.
-void resolve_target(CLI::App& app, ctl::Session& session) {
-  if (session.uri.empty()) return;
-  const ctl::Target said = session.target;
+ctl::Target target_at(const CLI::App& app, const ctl::Target& said, const std::string& uri) {
+  const std::string place = uri.substr(uri.rfind('@') + 1);
+  const size_t scheme_end = place.find("://");
+  if (place.find(',') < place.find('/', scheme_end == std::string::npos ? 0 : scheme_end + 3))
+    throw ctl::Failure{ctl::kExitUsage,
+                       "--uri: each address after a comma must begin with http:// or https://"};
   ctl::Target target;
   target.ca_file = said.ca_file;
   target.insecure = said.insecure;
   target.timeout_s = said.timeout_s;
-  target.read_uri(session.uri);
+  target.read_uri(uri);
   if (app.count("--hostname") > 0) target.host = said.host;
   if (app.count("--port") > 0) target.port = said.port;
   if (app.count("--user") > 0) target.user = said.user;
   if (app.count("--password") > 0) target.password = said.password;
-  session.target = target;
+  return target;
+}
+
+/// A password or a path may have a comma, so only one before a scheme ends an address. White space
+/// does so too.
+std::vector<std::string> given_uris(const CLI::App& app) {
+  constexpr std::string_view kBetween = ", \t\n";
+  std::vector<std::string> uris;
+  for (const std::string& list : app.get_option("--uri")->results()) {
+    size_t begin = 0;
+    for (size_t end = list.find_first_of(kBetween, list.find_first_not_of(kBetween));
+         end != std::string::npos;) {
+      const size_t next = std::min(list.find_first_not_of(kBetween, end), list.size());
+      const std::string rest = tarry::in_lower_case(list.substr(next));
+      if (rest.starts_with("http://") || rest.starts_with("https://")) {
+        uris.push_back(list.substr(begin, end - begin));
+        begin = next;
+      }
+      end = list.find_first_of(kBetween, next);
+    }
+    uris.push_back(list.substr(begin));
+  }
+  return uris;
+}
+
+void resolve_target(CLI::App& app, ctl::Session& session) {
+  session.has_timeout = app.count("--timeout") > 0;
+  const std::vector<std::string> uris = given_uris(app);
+  if (uris.size() == 1 && !uris.front().empty())
+    session.target = target_at(app, session.target, uris.front());
+  if (uris.size() < 2) return;
+  const std::string command = app.get_subcommands().front()->get_name();
+  if (command == "help" || command == "completion" || command == "convert_config") return;
+  if (command != "top" && command != "find" && command != "list_failures") {
+    throw ctl::Failure{
+        ctl::kExitUsage,
+        command + " takes one address, but got " + std::to_string(uris.size()) +
+            "; choose one with --uri. Only top, find and list_failures take several."};
+  }
+  if (app.count("--hostname") + app.count("--port") > 0)
+    throw ctl::Failure{ctl::kExitUsage, "--hostname and --port cannot go with several addresses"};
+  for (const std::string& uri : uris) {
+    if (uri.empty()) throw ctl::Failure{ctl::kExitUsage, "--uri: one of the addresses is empty"};
+    session.several.push_back(target_at(app, session.target, uri));
+  }
+}
+
+/// A second address that lacks its --uri is an unexpected word, which the error repeats.
+std::string without_passwords(std::string text, const std::vector<std::string>& words) {
+  for (const std::string& word : words) {
+    if (const size_t at = text.find(word); at != std::string::npos)
+      text.replace(at, word.size(), ctl::without_password(word));
+  }
+  return text;
 }
 
 std::vector<const CLI::App*> all_commands(const CLI::App& app) {
@@ -243,7 +304,8 @@ int main(int argc, char** argv) {
     app.parse(arguments_to_parse(app, argc, argv));
   } catch (const CLI::ParseError& error) {
     const bool asked = error.get_exit_code() == static_cast<int>(CLI::ExitCodes::Success);
-    const std::string misspelt = asked ? "" : misspelling(app);
+    const std::vector<std::string> words(argv, argv + argc);
+    const std::string misspelt = asked ? "" : without_passwords(misspelling(app), words);
     if (!misspelt.empty()) return report_failure({ctl::kExitUsage, misspelt});
     const bool lacks_command = app.get_subcommands().empty();
     if (lacks_command && (error.get_name() == "CallForHelp" || argc == 1))
@@ -251,8 +313,9 @@ int main(int argc, char** argv) {
     else if (asked)
       (void)app.exit(error);
     else
-      (void)app.exit(CLI::Error(error.get_name(), ctl::printable(ctl::refusal_as_typed(
-                                                      app, error.what(), {argv, argv + argc}))));
+      (void)app.exit(
+          CLI::Error(error.get_name(), ctl::printable(ctl::refusal_as_typed(
+                                           app, without_passwords(error.what(), words), words))));
     return asked ? ctl::kExitWell : ctl::kExitUsage;
   } catch (ctl::Failure& failure) {
     ctl::name_option_in(failure.line, {argv, argv + argc});

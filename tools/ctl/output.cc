@@ -18,7 +18,8 @@ constexpr size_t kColumnGap = 2;
 constexpr size_t kNarrowestCutColumn = 4;
 
 bool may_be_cut(const std::string& column, const Json& value) {
-  return !value.is_number() && !value.is_boolean() && column != "id" && !column.ends_with("_at");
+  return !value.is_number() && !value.is_boolean() && column != "id" && column != "cluster" &&
+         !column.ends_with("_at");
 }
 
 /// Returns the widths that fit the columns into a line. Each starts at its minimum, and the room

@@ -5,6 +5,7 @@
 #include "http/json/queue_json.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/version.h"
 
 namespace tarry::http {
@@ -121,7 +122,14 @@ void put_cluster_name(Context& context, std::shared_ptr<Request> request, Respon
 }
 
 Response get_cluster_name(Context& context, const Request&) {
-  return Response::json(Json{{"name", cluster_name(context, context.broker.node->status())}});
+  static const std::string kProcessId = random_name(16);
+  Response response =
+      Response::json(Json{{"name", cluster_name(context, context.broker.node->status())}});
+  // The body stays one that PUT takes.
+  response.headers.emplace_back("X-Tarry-Cluster-Id", context.cluster == nullptr
+                                                          ? kProcessId
+                                                          : context.cluster->status().cluster_id);
+  return response;
 }
 
 Response who_am_i(Context&, const Request& request) {

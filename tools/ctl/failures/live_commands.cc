@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "ctl/display_text.h"
+#include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
 #include "ctl/terminal.h"
 
@@ -32,6 +33,15 @@ constexpr std::pair<const char*, const char*> kTopFigures[] = {
     {"in/s", "message_stats.publish_details.rate"},
     {"ack/s", "message_stats.ack_details.rate"},
     {"retry/s", "message_stats.retry_scheduled_details.rate"}};
+
+void keep_top_queues(Json::array_t& rows, size_t count) {
+  std::ranges::stable_sort(rows, std::greater(), [](const Json& row) {
+    return std::tuple(
+        number_at(row, "waiting") + number_at(row, "dead") + number_at(row, "dropped"),
+        number_at(row, "ready") + number_at(row, "unacked"), row.value("in/s", 0.0));
+  });
+  rows.resize(std::min(rows.size(), count));
+}
 
 /// Returns at most `count` rows: failing queues, then those with a backlog, then the busiest. It
 /// asks only for the head of each order, because there may be very many queues.
@@ -73,12 +83,7 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
     for (const char* state : {"dead", "dropped"}) row[state] = number_at(row, state);
     rows.push_back(std::move(row));
   }
-  std::ranges::stable_sort(rows, std::greater(), [](const Json& row) {
-    return std::tuple(
-        number_at(row, "waiting") + number_at(row, "dead") + number_at(row, "dropped"),
-        number_at(row, "ready") + number_at(row, "unacked"), row.value("in/s", 0.0));
-  });
-  rows.resize(std::min(rows.size(), count));
+  keep_top_queues(rows, count);
   for (Json& row : rows) {
     if (row.contains("ready")) continue;
     // The origin of a dead letter may have been deleted.
@@ -113,6 +118,8 @@ std::vector<std::string> top_lines(const Json& look, std::optional<size_t> width
     const Json& item = items[shown];
     std::string place = text_at(item, "queue");
     if (names_vhost(item)) place += (place.empty() ? "" : " in ") + text_at(item, "vhost");
+    if (item.contains("cluster"))
+      place.insert(0, text_at(item, "cluster") + (place.empty() ? "" : ": "));
     std::string text = (item.at("level") == "action" ? "! " : "- ") + place +
                        (place.empty() ? "" : ": ") + text_at(item, "text");
     if (item.at("cause").is_string()) {
@@ -141,38 +148,79 @@ std::vector<std::string> top_lines(const Json& look, std::optional<size_t> width
     columns.insert(std::ranges::find(columns, "in/s"), "dropped");
   if (std::any_of(queues.begin(), queues.end(), names_vhost))
     columns.insert(columns.begin(), "vhost");
+  if (look.contains("clusters")) columns.insert(columns.begin(), "cluster");
   std::ranges::move(table_lines(queues, columns, true, width), std::back_inserter(lines));
   return lines;
 }
 
+Json top_of_one(Session& session, const VhostFilter& vhosts, size_t count) {
+  Json attention = session.client().get(path_in(vhosts, "attention"));
+  return Json{{"attention", std::move(attention["items"])},
+              {"more", attention["more"]},
+              {"queues", top_queues(session.client(), vhosts, count)}};
+}
+
+Json top_of_several(Clusters& clusters, const VhostFilter& vhosts, size_t count) {
+  constexpr std::string_view kProgram = "tarrymqctl ";
+  // The clusters take turns, so that one with many concerns does not push the others off a screen.
+  std::multimap<std::pair<bool, size_t>, Json> concerns;
+  Json::array_t queues, names;
+  uint64_t more = 0;
+  clusters.each([&](Session& one) {
+    Json look = top_of_one(one, vhosts, count);
+    for (const char* part : {"attention", "queues"}) mark_rows(one, look[part]);
+    for (size_t rank = 0; Json & item : look["attention"]) {
+      std::string text = text_at(item, "text");
+      if (const size_t at = text.find(kProgram); at != std::string::npos)
+        item["text"] = text.replace(at, kProgram.size(), command_for(one) + " ");
+      concerns.emplace(std::pair(item.at("level") != "action", rank++), item);
+    }
+    queues.insert(queues.end(), look["queues"].begin(), look["queues"].end());
+    more += number_at(look, "more");
+    names.emplace_back(one.cluster);
+  });
+  keep_top_queues(queues, count);
+  Json items = clusters.failures();
+  if (names.empty() && items.empty()) clusters.finish();  // None has the vhost.
+  for (auto& concern : concerns) items.push_back(std::move(concern.second));
+  return Json{{"attention", items}, {"more", more}, {"queues", queues}, {"clusters", names}};
+}
+
 void top(Session& session, const VhostFilter& vhosts, const TopOptions& o) {
+  constexpr int kLivePatienceS = 3;
+  const bool is_live = !o.once && output_columns() && session.format() == Format::table;
+  Clusters clusters(session, vhosts);
   const auto look = [&](size_t count) {
-    Json attention = session.client().get(path_in(vhosts, "attention"));
-    return Json{{"attention", std::move(attention["items"])},
-                {"more", attention["more"]},
-                {"queues", top_queues(session.client(), vhosts, count)}};
+    if (!clusters.are_several()) return top_of_one(session, vhosts, count);
+    is_live ? clusters.identify(kLivePatienceS) : clusters.identify();
+    return top_of_several(clusters, vhosts, count);
   };
   Json seen = look(o.count);
-  if (session.format() == Format::json) return print_object(seen, Format::json);
-  if (o.once || !output_columns()) {
+  if (session.format() == Format::json) {
+    print_object(seen, Format::json);
+  } else if (!is_live) {
     for (const std::string& line :
          top_lines(seen, session.no_truncate ? std::nullopt : output_columns(), SIZE_MAX))
       std::cout << line << "\n";
-    return;
+  } else {
+    const FullScreen screen;
+    for (std::string trouble;;) {
+      std::vector<std::string> lines{
+          (clusters.are_several() ? counted(seen.at("clusters").size(), "cluster")
+                                  : printable(session.target.host)) +
+              " at " + tarry::instant_text(now_ms()) + ", q quits",
+          ""};
+      if (trouble.empty())
+        std::ranges::move(top_lines(seen, output_columns(), output_rows()),
+                          std::back_inserter(lines));
+      else
+        add_wrapped(lines, "! " + printable(trouble), output_columns().value_or(SIZE_MAX));
+      screen.show(lines);
+      if (!screen.wait(o.interval_ms)) break;
+      trouble = try_look([&] { seen = look(std::min(o.count, output_rows())); });
+    }
   }
-  const FullScreen screen;
-  for (std::string trouble;;) {
-    std::vector<std::string> lines{
-        printable(session.target.host) + " at " + tarry::instant_text(now_ms()) + ", q quits", ""};
-    if (trouble.empty())
-      std::ranges::move(top_lines(seen, output_columns(), output_rows()),
-                        std::back_inserter(lines));
-    else
-      add_wrapped(lines, "! " + printable(trouble), output_columns().value_or(SIZE_MAX));
-    screen.show(lines);
-    if (!screen.wait(o.interval_ms)) return;
-    trouble = try_look([&] { seen = look(std::min(o.count, output_rows())); });
-  }
+  clusters.finish();
 }
 
 // -- tail
@@ -344,6 +392,7 @@ void add_live_commands(CLI::App& app, Session& session) {
   CLI::App* view = tops.add(
       "top", "Shows what is wrong, and the failing and busiest queues; refreshes on a terminal",
       top);
+  add_example(*view, "  tarrymqctl top --uri http://ops@mq1:15672,http://ops@mq2:15673");
   view->add_flag("--once", t->once, "Print once, as it does into a pipe or a file");
   add_defaulted(*view, "-n,--count", t->count, "Maximum number of queues")
       ->check(CLI::Range(1, 1000));

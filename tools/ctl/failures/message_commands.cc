@@ -7,13 +7,14 @@
 #include <sstream>
 
 #include "ctl/display_text.h"
+#include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
 #include "ctl/terminal.h"
 
 namespace ctl {
 namespace {
 
-constexpr uint64_t kMessagesOnTerminal = 50;
+constexpr uint64_t kMessagesOnTerminal = 50, kHeldRowsMax = 500;
 constexpr std::array kFailedStates{"waiting", "dead", "dropped"};
 
 struct ReadOptions {
@@ -22,10 +23,13 @@ struct ReadOptions {
   std::string word, format = "jsonl";
 };
 
-/// Puts the vhost before the queue if the rows can come from several.
-void add_vhost_column(Session& session, const VhostFilter& vhosts,
-                      std::vector<std::string>& columns) {
-  if (!vhosts.name && session.client().try_get("/api/vhosts", {{"columns", "name"}}).size() > 1)
+/// Adds the cluster and the vhost if the rows can come from several.
+void add_place_columns(Session& session, const VhostFilter& vhosts,
+                       std::vector<std::string>& columns) {
+  const bool several = !session.several.empty();
+  if (several) columns.insert(std::ranges::find(columns, "queue"), "cluster");
+  if (!vhosts.name &&
+      (several || session.client().try_get("/api/vhosts", {{"columns", "name"}}).size() > 1))
     columns.insert(std::ranges::find(columns, "queue"), "vhost");
 }
 
@@ -49,6 +53,12 @@ void print_with_errors(const Session& session, const Json& rows,
     std::cout << *line++ << "\n"
               << (error.empty() ? "" : cut_to_width("  " + error, *width) + "\n");
   }
+}
+
+void sort_causes(Json::array_t& rows) {
+  std::ranges::stable_sort(rows, std::greater(), [](const Json& row) {
+    return number_at(row, "waiting") + number_at(row, "dead") + number_at(row, "dropped");
+  });
 }
 
 /// The broker keeps counts for each queue. Any other filter needs a walk through the matches.
@@ -81,21 +91,11 @@ Json count_causes(Session& session, const VhostFilter& vhosts, Json filter) {
   });
   Json::array_t rows;
   for (auto& entry : found) rows.push_back(std::move(entry.second));
-  std::ranges::stable_sort(rows, std::greater(), [](const Json& row) {
-    return number_at(row, "waiting") + number_at(row, "dead") + number_at(row, "dropped");
-  });
+  sort_causes(rows);
   return rows;
 }
 
-void list_failures(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
-  Json rows = count_causes(session, vhosts, o.filter);
-  if (session.format() == Format::json) return print_object(rows, Format::json);
-  if (rows.empty()) {
-    session.say(o.filter.empty() ? "no failed messages" : "no failed message matches the filter");
-    name_unknown_queues(session, vhosts, o.filter);
-    if (o.filter.contains("state")) point_to_trash(session, vhosts, o.filter);
-    return;
-  }
+void print_causes(Session& session, const VhostFilter& vhosts, const ReadOptions& o, Json rows) {
   uint64_t dropped = 0, due = 0;
   for (Json& row : rows) {
     dropped += number_at(row, "dropped");
@@ -104,7 +104,7 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
   }
   std::vector<std::string> columns{"id",         "queue",     "waiting", "dead",
                                    "first_seen", "last_seen", "cause"};
-  add_vhost_column(session, vhosts, columns);
+  add_place_columns(session, vhosts, columns);
   // A script may count the columns, so it gets this one only if it asks.
   const bool shows_dropped = names_state(o.filter, "dropped") || (dropped > 0 && output_columns());
   if (shows_dropped) columns.insert(std::ranges::find(columns, "first_seen"), "dropped");
@@ -118,12 +118,45 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
                 " with these causes, which --state dropped counts");
 }
 
+void list_failures(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
+  Clusters clusters(session, vhosts);
+  clusters.identify();
+  Json::array_t rows;
+  std::vector<const Session*> sources;
+  clusters.each([&](Session& one) {
+    Json causes = count_causes(one, vhosts, o.filter);
+    mark_rows(one, causes);
+    rows.insert(rows.end(), causes.begin(), causes.end());
+    if (!causes.empty()) sources.push_back(&one);
+  });
+  if (clusters.are_several()) sort_causes(rows);
+  if (session.format() == Format::json) {
+    print_object(rows, Format::json);
+  } else if (rows.empty()) {
+    clusters.each([&](Session& one) {
+      one.say(o.filter.empty() ? "no failed messages" : "no failed message matches the filter");
+      name_unknown_queues(one, vhosts, o.filter);
+      if (o.filter.contains("state")) point_to_trash(one, vhosts, o.filter);
+    });
+  } else {
+    print_causes(session, vhosts, o, std::move(rows));
+    for (const Session* one : sources) say_address(*one);
+  }
+  clusters.finish();
+}
+
+void explain_no_match(Session& session, const VhostFilter& vhosts, const Json& filter) {
+  session.say("no message matches");
+  name_unknown_queues(session, vhosts, filter);
+  if (!names_state(filter, "any")) point_to_trash(session, vhosts, filter);
+}
+
 /// Prints the matches page by page, so that any number of them fits in memory.
 void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptions& o,
                     std::vector<std::string> columns) {
   const bool as_json = session.format() == Format::json;
   const uint64_t limit = o.limit.value_or(output_columns() && !as_json ? kMessagesOnTerminal : 0);
-  if (!as_json) add_vhost_column(session, vhosts, columns);
+  if (!as_json) add_place_columns(session, vhosts, columns);
   if (names_state(o.filter, "planned")) columns.insert(columns.end() - 1, "due");
   if (names_state(o.filter, "unacked")) columns.insert(columns.end() - 1, {"delivered", "holder"});
   uint64_t shown = 0;
@@ -147,21 +180,38 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
                       !session.quiet && shown == 0 && !messages.empty());
     shown += messages.size();
   };
-  const uint64_t matched = as_json
-                               ? for_each_page(session, vhosts, o.filter, limit, 1024, print_json)
-                               : for_each_page(session, vhosts, o.filter, limit, 200, print_table);
+  Json held = Json::array();  // The few rows of several clusters are aligned as one table.
+  const auto print_held = [&] {
+    as_json ? print_json(held) : print_table(held);
+    held.clear();
+  };
+  std::map<const Session*, uint64_t> listed, matched;
+  Clusters clusters(session, vhosts);
+  clusters.identify();
+  clusters.each([&](Session& one) {
+    matched[&one] =
+        for_each_page(one, vhosts, o.filter, limit, as_json ? 1024 : 200, [&](Json& messages) {
+          mark_rows(one, messages);
+          listed[&one] += messages.size();
+          for (Json& message : messages) held.push_back(std::move(message));
+          if (!clusters.are_several() || held.size() >= kHeldRowsMax) print_held();
+        });
+  });
+  print_held();
   if (as_json) {
     std::cout << (shown == 0 ? "[]\n" : "\n]\n");
-    return;
+    return clusters.finish();
   }
   std::cout.flush();
-  if (shown == 0) session.say("no message matches");
-  if (shown == 0) name_unknown_queues(session, vhosts, o.filter);
-  if (shown == 0 && !names_state(o.filter, "any")) point_to_trash(session, vhosts, o.filter);
-  if (shown == limit && limit != 0 && matched > shown) {
-    session.say("these are " + std::to_string(shown) + " of " + std::to_string(matched) +
-                " matches; narrow the filter, or list all with --count 0");
-  }
+  clusters.each([&](Session& one) {
+    if (shown == 0) return explain_no_match(one, vhosts, o.filter);
+    if (listed[&one] == limit && limit != 0 && matched[&one] > limit) {
+      one.say("these are " + std::to_string(limit) + " of " + std::to_string(matched[&one]) +
+              " matches; narrow the filter, or list all with --count 0");
+    }
+    if (listed[&one] > 0) say_address(one);
+  });
+  clusters.finish();
 }
 
 /// Keeps the lines of a stack trace or a body, indented so that none can pass for a field.

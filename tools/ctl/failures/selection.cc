@@ -183,7 +183,8 @@ uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& 
     take(page["items"]);
     for (const Json& problem : page["problems"]) {
       if (problems.insert(cell(problem)).second)
-        std::cerr << "tarrymqctl: warning: messages may be missing: " << cell(problem) << "\n";
+        std::cerr << "tarrymqctl: warning: messages may be missing: "
+                  << cell(session.about(cell(problem))) << "\n";
     }
     if (page["next"].is_null()) break;
     asked["cursor"] = page["next"];

@@ -1,0 +1,137 @@
+#include "ctl/failures/clusters.h"
+
+#include <algorithm>
+#include <future>
+#include <iostream>
+#include <list>
+#include <set>
+
+#include "ctl/display_text.h"
+#include "tarrymq/runtime/shell_word.h"
+
+namespace ctl {
+namespace {
+
+std::string uri_with_user(const Target& target) {
+  return target.scheme + "://" + (target.user == Target().user ? "" : encode(target.user) + "@") +
+         target.address();
+}
+
+}  // namespace
+
+Clusters::Clusters(Session& session, const VhostFilter& vhosts)
+    : session_(session), vhosts_(vhosts) {
+  for (const Target& target : session.several) {
+    Session one;
+    one.target = target;
+    one.format_word = session.format_word;
+    one.quiet = session.quiet;
+    places_.push_back({std::move(one)});
+  }
+}
+
+void Clusters::Place::attempt(const std::function<void()>& work) {
+  try {
+    return work();
+  } catch (const Failure& thrown) {
+    failure = thrown;
+  } catch (const Json::exception& error) {
+    failure = {kExitRefused, std::string("unexpected response: ") + error.what()};
+  }
+  chosen = false;
+}
+
+/// Names do not tell clusters apart, because an import of definitions copies the name.
+void Clusters::Place::identify(Client& client, const VhostFilter& vhosts) {
+  name = text_at(client.get("/api/cluster-name"), "name");
+  id = client.last_header("X-Tarry-Cluster-Id");
+  if (id.empty()) {  // The broker is an older one.
+    for (const Json& member : at_path(client.try_get("/api/cluster"), "members"))
+      id += name + " " + text_at(member, "name") + " " + text_at(member, "address") + " ";
+  }
+  if (id.empty()) id = session.target.address();
+  chosen = !vhosts.name || has_vhost(client, *vhosts.name);
+}
+
+void Clusters::identify(int patience_s) {
+  std::list<Client> clients;
+  std::vector<std::future<void>> answers;
+  for (Place& place : places_) {
+    // To repeat a wrong password would use up the failed logins that the broker allows.
+    if (place.failure && place.failure->code == kExitForbidden) continue;
+    place.failure.reset();
+    Target target = place.session.target;
+    if (!session_.has_timeout) target.timeout_s = patience_s;
+    Client& client = clients.emplace_back(std::move(target));
+    answers.push_back(std::async(std::launch::async, [this, &place, &client] {
+      place.attempt([&] { place.identify(client, vhosts_); });
+    }));
+  }
+  for (auto& answer : answers) answer.get();
+  std::set<std::string> ids;
+  for (Place& place : places_) {
+    place.chosen = place.chosen && ids.insert(place.id).second;
+    const bool is_ambiguous = std::ranges::any_of(places_, [&](const Place& other) {
+      return other.name == place.name && other.id != place.id;
+    });
+    place.session.cluster =
+        place.name.empty() || is_ambiguous ? place.session.target.address() : place.name;
+  }
+}
+
+void Clusters::each(const std::function<void(Session&)>& look) {
+  if (!are_several()) return look(session_);
+  for (Place& place : places_) {
+    if (place.chosen) place.attempt([&] { look(place.session); });
+  }
+}
+
+Json Clusters::failures() const {
+  Json items = Json::array();
+  for (const Place& place : places_) {
+    if (!place.failure) continue;
+    Json item{{"kind", "no_answer"},
+              {"level", "action"},
+              {"text", place.failure->line},
+              {"cluster", place.session.cluster},
+              {"uri", uri_with_user(place.session.target)}};
+    for (const char* key : {"vhost", "queue", "cause", "cause_id", "since"}) item[key] = nullptr;
+    items.push_back(std::move(item));
+  }
+  return items;
+}
+
+void Clusters::finish() const {
+  std::cout.flush();
+  Json missing = Json::array();
+  ExitCode code = kExitWell;
+  for (const Place& place : places_) {
+    if (!place.failure) continue;
+    std::cerr << "tarrymqctl: " << printable(place.session.about(place.failure->line)) << "\n";
+    missing.push_back(place.session.target.address());
+    if (code == kExitWell) code = place.failure->code;
+  }
+  if (code != kExitWell)
+    throw Failure{code, "the result lacks the answer of " + joined(missing, " and ")};
+  if (vhosts_.name && are_several() && std::ranges::none_of(places_, &Place::chosen))
+    throw Failure{kExitNotFound, "no vhost '" + *vhosts_.name + "' in any of the clusters"};
+}
+
+void mark_rows(const Session& session, Json& rows) {
+  if (session.cluster.empty()) return;
+  for (Json& row : rows)
+    row.update({{"cluster", session.cluster}, {"uri", uri_with_user(session.target)}});
+}
+
+std::string command_for(const Session& session) {
+  const Target& target = session.target;
+  return "tarrymqctl --uri " + tarry::shell_word(uri_with_user(target)) +
+         (target.ca_file.empty() ? "" : " --cacert " + tarry::shell_word(target.ca_file)) +
+         (target.insecure ? " --insecure" : "");
+}
+
+void say_address(const Session& session) {
+  if (!session.cluster.empty()) session.say("use its ids with " + command_for(session));
+}
+
+}  // namespace ctl
