@@ -29,7 +29,7 @@ def hosts(servers: Iterable[Server]) -> list[Host]:
 
 class Cluster:
     def __init__(self, directory: Path, network: Network) -> None:
-        self.dir, self.network = directory, network
+        self.dir, self.network, self.name = directory, network, "tarrymq"
         self.nodes: list[Node] = []
         self.servers: list[Server] = []
         self.secret, self.secret_file = secrets.token_hex(24), self.dir / "secret"
@@ -45,6 +45,16 @@ class Cluster:
         self.shared_settings = settings
         self.etcd.start()
         return [self.add_node() for _ in range(size)]
+
+    def beside(self, name: str, size: int = 3, **settings: object) -> "Cluster":
+        """Returns a further cluster on this one's etcd, which is not started yet and ends with this one."""
+        (self.dir / name).mkdir()
+        other = Cluster(self.dir / name, self.network)
+        other.name, other.etcd, other.servers = name, self.etcd, self.servers
+        other.shared_settings = {"cluster_name": name, **settings}
+        for _ in range(size):
+            other.add_node()
+        return other
 
     def add_node(self) -> Node:
         node = Node(self.dir / f"node{len(self.nodes) + 1}", self.network)
@@ -236,8 +246,8 @@ def cluster_folder() -> Iterator[Path]:
         yield top
     except (Exception, pytest.fail.Exception):   # The second is pytest's time limit.
         keep = True
-        for log in sorted(top.glob("*/broker.log")):
-            print(f"The end of the log of {log.parent.name}:\n{Process(log).log_end(12)}")
+        for log in sorted(top.rglob("broker.log")):
+            print(f"The end of the log of {log.parent.relative_to(top)}:\n{Process(log).log_end(12)}")
         print(f"The logs and the data are kept in {top}.", flush=True)
         raise
     finally:

@@ -148,11 +148,11 @@ class Etcd:
         request = {name: base64.b64encode(text.encode()).decode() for name, text in texts.items()}
         until(lambda: self.members[0].call("kv/put", request), "etcd does not take a write", DEADLINE_S)
 
-    def read(self, key: str) -> Any:
+    def read(self, key: str, cluster: str = "tarrymq") -> Any:
         """Returns the value of one of the cluster's keys, {} if it does not exist, and None without an answer."""
         for member in self.members:
             member.check_alive()
-            request = {"key": base64.b64encode(f"/tarrymq/tarrymq/{key}".encode()).decode()}
+            request = {"key": base64.b64encode(f"/tarrymq/{cluster}/{key}".encode()).decode()}
             if member.is_up and not member.paused and (answer := member.call("kv/range", request)):
                 return json.loads(base64.b64decode(answer["kvs"][0]["value"])) if "kvs" in answer else {}
         return None

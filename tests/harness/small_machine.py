@@ -16,7 +16,7 @@ import subprocess
 import tempfile
 import threading
 from pathlib import Path
-from typing import Iterator
+from typing import Iterator, Sequence
 
 from .broker import Broker
 from .checks import check
@@ -26,16 +26,39 @@ from .shims import faulty_disk, set_fault
 MIB = 1 << 20
 
 
+def _own_cgroup(controller: str) -> tuple[str, bool]:
+    """Returns the directory of this process's cgroup, and whether that has version 1."""
+    lines = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
+    paths = {name: path for _, names, path in lines for name in names.split(",")}
+    if controller in paths:
+        return f"/sys/fs/cgroup/{controller}{paths[controller]}", True
+    return "/sys/fs/cgroup" + paths.get("", ""), False
+
+
+@contextlib.contextmanager
+def share_of_a_core(processes: Sequence[Process], share: float) -> Iterator[None]:
+    """Holds the processes to this share together from their next start, and then kills them. It needs a cgroup."""
+    def enter() -> None:
+        (group / "cgroup.procs").write_text(str(os.getpid()))
+
+    parent, is_v1 = _own_cgroup("cpu")
+    group, quota_us = Path(tempfile.mkdtemp(prefix="tarrymq-test-", dir=parent)), round(share * 100_000)
+    try:
+        (group / ("cpu.cfs_quota_us" if is_v1 else "cpu.max")).write_text(str(quota_us))   # in each 100 ms
+        for process in processes:
+            process.before_exec = enter
+        yield
+    finally:
+        for process in processes:
+            Process.end(process)
+            process.before_exec = None
+        group.rmdir()
+
+
 def _make_cgroup(size: int) -> Path | None:
     """Returns a new child of this process's memory cgroup that has `size` bytes and no swap, if one can be made."""
-    lines = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
-    paths = {controller: path for _, controllers, path in lines for controller in controllers.split(",")}
-    if "memory" in paths:
-        parent = "/sys/fs/cgroup/memory" + paths["memory"]
-        limit, swap = "memory.limit_in_bytes", "memory.swappiness"
-    else:
-        parent = "/sys/fs/cgroup" + paths.get("", "")
-        limit, swap = "memory.max", "memory.swap.max"
+    parent, is_v1 = _own_cgroup("memory")
+    limit, swap = ("memory.limit_in_bytes", "memory.swappiness") if is_v1 else ("memory.max", "memory.swap.max")
     try:
         group = Path(tempfile.mkdtemp(prefix="tarrymq-test-", dir=parent))
     except OSError:
