@@ -44,8 +44,8 @@ def test_each_row_names_its_cluster_and_counts_once(rigs: list[Rig]) -> None:
     for rows in look["queues"], both.json("list_failures"):
         check([(row["cluster"], row["dropped"]) for row in rows] == [("west", 2), ("east", 1)], rows)
         check(rows[0]["uri"] == address, rows)
-    for options, clusters in ([], ["east", "west", "west"]), (["--count", "1"], ["east", "west"]):
-        rows = both.json("find", "order", *options)
+    for count, clusters in ("0", ["east", "west", "west"]), ("1", ["east", "west"]):
+        rows = both.json("find", "order", "--count", count)
         check([row["cluster"] for row in rows] == [row["payload"][-4:] for row in rows] == clusters, rows)
     for command in COMMANDS:
         out, err = both.run(*command)
