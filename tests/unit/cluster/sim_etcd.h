@@ -136,7 +136,8 @@ class SimEtcd {
     void call(Done<T> done, std::function<Result<T, Failure>()> work) {
       if (!reaches()) return time_out(std::move(done));
       etcd_.time_.after(etcd_.delay_ms(), [&etcd = etcd_, life = life_, done, work] {
-        life->after(etcd.delay_ms(), [done, answer = work()] { done(answer); });
+        const auto answer = work();  // It draws delays too, so it must not be an argument.
+        life->after(etcd.delay_ms(), [done, answer] { done(answer); });
       });
     }
 
