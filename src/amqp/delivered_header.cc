@@ -1,13 +1,23 @@
 #include "tarrymq/amqp/delivered_header.h"
 
+#include <array>
 #include <utility>
 
+#include "tarrymq/amqp/method_writer.h"
 #include "tarrymq/amqp/properties.h"
 
 namespace tarry {
 
 ByteSpan rewrite_delivered_header(std::string& buffer, ByteSpan stored,
                                   std::optional<uint32_t> counter, std::string_view last_error) {
+  if (counter > 0U && last_error.empty() && !may_have_delivery_count(stored)) [[likely]] {
+    constexpr std::string_view kNameAndType = "\x10x-delivery-countl";
+    std::array<std::byte, kNameAndType.size() + sizeof(uint64_t)> entry{};
+    MethodWriter writer(entry.data());
+    writer.raw(as_bytes(kNameAndType));
+    writer.integer(uint64_t{counter.value_or(0)});
+    return add_header_entries(buffer, stored, entry) ? as_bytes(buffer) : stored;
+  }
   auto view = PropertiesView::parse(stored);
   if (!view) return stored;  // It was checked at the publish, so an old record is served as it is.
   const int64_t count = counter.value_or(0);

@@ -13,7 +13,6 @@ namespace {
 constexpr size_t kRewrittenFlagsAt = 12;
 constexpr std::string_view kDeliveryCount = "x-delivery-count";
 constexpr std::string_view kLastError = "x-last-error";
-constexpr size_t kDeliveryCountBytes = 1 + kDeliveryCount.size() + 1 + 8;  // as an entry of type l
 
 void append(std::string& out, ByteSpan bytes) { out.append(as_text(bytes)); }
 
@@ -84,25 +83,36 @@ std::string without_expiration(ByteSpan header_payload, const PropertiesView& vi
   return out;
 }
 
+bool add_header_entries(std::string& out, ByteSpan header_payload, ByteSpan entries) {
+  const size_t size = header_payload.size();
+  if (size < kContentHeaderFixedBytes) return false;
+  const auto flags = load_be<uint16_t>(&header_payload[kRewrittenFlagsAt]);
+  size_t table_at = kContentHeaderFixedBytes;
+  for (const uint16_t flag : {property_flag::content_type, property_flag::content_encoding}) {
+    if ((flags & flag) == 0) continue;
+    if (table_at >= size) return false;
+    table_at += 1 + std::to_integer<size_t>(header_payload[table_at]);
+  }
+  const bool has_table = (flags & property_flag::headers) != 0;
+  if (has_table && table_at + 4 > size) return false;
+  const size_t old_bytes = has_table ? load_be<uint32_t>(&header_payload[table_at]) : 0;
+  const size_t back_at = has_table ? table_at + 4 + old_bytes : table_at;
+  if (back_at > size) return false;
+  out.resize(size + entries.size() + (has_table ? 0 : 4));
+  const auto bytes = std::as_writable_bytes(std::span(out));
+  MethodWriter writer(bytes.data());
+  writer.raw(header_payload.first(back_at));
+  if (!has_table) writer.table({});
+  writer.raw(entries);
+  writer.raw(header_payload.subspan(back_at));
+  store_be(&bytes[kRewrittenFlagsAt], static_cast<uint16_t>(flags | property_flag::headers));
+  store_be(&bytes[table_at], static_cast<uint32_t>(old_bytes + entries.size()));
+  return true;
+}
+
 void append_with_delivery_count(std::string& out, ByteSpan header_payload,
                                 const PropertiesView& view, int64_t count) {
-  append_front(out, header_payload, view, view.flags | property_flag::headers);
-  const size_t table_at = out.size();
-  append_be(out, uint32_t{0});
-  if (view.has_delivery_count) {
-    append_entries_without(out, view.headers, kDeliveryCount);
-  } else if (!view.headers.empty()) {
-    append(out, view.headers.subspan(4));
-  }
-  std::byte entry[kDeliveryCountBytes];
-  MethodWriter writer(entry);
-  writer.short_text(kDeliveryCount);
-  writer.octet('l');
-  writer.integer(count);
-  append(out, entry);
-  store_be(reinterpret_cast<std::byte*>(out.data()) + table_at,
-           static_cast<uint32_t>(out.size() - table_at - 4));
-  append(out, back_of(header_payload, view));
+  append_with_number(out, header_payload, view, kDeliveryCount, static_cast<uint64_t>(count));
 }
 
 void append_with_number(std::string& out, ByteSpan header_payload, const PropertiesView& view,

@@ -54,10 +54,10 @@ struct PropertiesView {
 /// byte for byte.
 std::string with_headers(ByteSpan header_payload, const FieldTable& headers);
 /// The same with `x-delivery-count` = count as signed 64-bit at the end of the table (replacing one
-/// that is there). Appends to `out`; does not decode the table. Hot path of redeliveries.
+/// that is there). Appends to `out`; does not decode the table.
 void append_with_delivery_count(std::string& out, ByteSpan header_payload,
                                 const PropertiesView& view, int64_t count);
-/// The same with any header whose value is a signed 64-bit integer. It is a little slower.
+/// The same with any header whose value is a signed 64-bit integer.
 void append_with_number(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                         std::string_view name, uint64_t number);
 /// The same with `x-delivery-count` and `x-last-error`, as a long string (retry-spec 35), replacing
@@ -69,6 +69,9 @@ void append_with_last_error(std::string& out, ByteSpan header_payload, const Pro
 /// (retry-spec 15). Appends to `out`.
 void append_without_header(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                            std::string_view name);
+/// Sets `out` to the header payload with encoded `entries` at the end of its table. It parses
+/// nothing, so the caller must know that their names are new. Returns false if the payload is cut.
+bool add_header_entries(std::string& out, ByteSpan header_payload, ByteSpan entries);
 /// The header payload without its expiration property, and with other headers (dead-lettering).
 std::string without_expiration(ByteSpan header_payload, const PropertiesView& view,
                                const TableWriter& headers);

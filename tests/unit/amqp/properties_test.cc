@@ -227,6 +227,7 @@ TEST(Properties, Rule14_TheDeliveryCountIsSplicedInAsTheTableWouldBeWritten) {
       append_with_delivery_count(out, as_bytes(payload), view_of(payload), count);
       EXPECT_EQ(out, "kept" + counted_by_table(b, count));
       const std::string counted = out.substr(4);
+      EXPECT_EQ(as_text(delivered_header(out, as_bytes(payload), 3, "")), counted_by_table(b, 3));
       const auto field = find_field(view_of(counted).headers, "x-delivery-count");
       ASSERT_TRUE(field);
       EXPECT_EQ(field->type, 'l');
@@ -277,6 +278,14 @@ TEST(Properties, Rule15_AQueueThatCountsNeverDeliversTheCountOfAClient) {
       EXPECT_EQ(delivered(2), header(2, error));
     }
   }
+}
+
+TEST(AddHeaderEntries, RefusesAHeaderThatIsCutBeforeTheEndOfItsTable) {
+  const std::string payload = with_everything().build(1);
+  const size_t table_end = view_of(payload).headers_offset + view_of(payload).headers.size();
+  std::string out;
+  for (size_t size = 0; size <= payload.size(); ++size)
+    EXPECT_EQ(add_header_entries(out, as_bytes(payload).first(size), {}), size >= table_end);
 }
 
 TEST(TableWriter, ChangesTheFirstEntryOfANameAndKeepsTheOthersAsTheyAre) {
