@@ -180,6 +180,23 @@ size_t ConnectionImpl::take_frames(ByteSpan bytes) {
   return used;
 }
 
+/// Counts the frames at the front of `rest` that repeat a settlement for the tags after `tag`.
+static uint64_t count_repeats(const DecodedFrame& frame, ByteSpan rest, uint64_t tag,
+                              uint64_t most) {
+  constexpr size_t kBytes = 21, kTagAt = 11, kBitsAt = 19;
+  constexpr uint64_t kRepeatsMax = 255;  // So many are settled within the call.
+  if (frame.total_bytes != kBytes) return 0;
+  const std::byte* first = rest.data() - kBytes;
+  most = std::min({most, kRepeatsMax, rest.size() / kBytes});
+  for (uint64_t count = 0; count < most; ++count) {
+    const std::byte* next = &rest[count * kBytes];
+    if (std::memcmp(next, first, kTagAt) != 0 || load_be<uint64_t>(next + kTagAt) != ++tag ||
+        std::memcmp(next + kBitsAt, first + kBitsAt, kBytes - kBitsAt) != 0)
+      return count;
+  }
+  return most;
+}
+
 size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest) {
   method_ = peek_method_id(frame.payload);
   if (frame.channel == 0) {
@@ -212,26 +229,31 @@ size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest)
   }
   if (c->rejections_ && c->rejections_->take_method(method_, frame.payload)) [[unlikely]]
     return 0;
+  // Settling the oldest deliveries one by one is the same as settling them at once.
+  const auto settle = [&](uint64_t tag, bool multiple, Outcome outcome) {
+    const uint64_t most =
+        rest.empty() || c->rejections_ || c->tx_ ? 0 : c->unacked_.count_behind_oldest(tag);
+    const uint64_t more = most == 0 ? 0 : count_repeats(frame, rest, tag, most);
+    c->settle_tag(tag + more, multiple || more > 0, outcome);
+    return more * frame.total_bytes;
+  };
   switch (method_) {  // the hot ones first
     case method_id::basic_publish:
       return c->on_publish(frame.payload, rest);
     case method_id::basic_ack: {
       method::BasicAck m;
       if (!parse_ack(frame.payload, m)) break;
-      c->settle_tag(m.delivery_tag, m.multiple, Outcome::ack);
-      return 0;
+      return settle(m.delivery_tag, m.multiple, Outcome::ack);
     }
     case method_id::basic_reject: {
       method::BasicReject m;
       if (!parse_reject(frame.payload, m)) break;
-      c->settle_tag(m.delivery_tag, false, m.requeue ? Outcome::reject_requeue : Outcome::drop);
-      return 0;
+      return settle(m.delivery_tag, false, m.requeue ? Outcome::reject_requeue : Outcome::drop);
     }
     case method_id::basic_nack: {
       method::BasicNack m;
       if (!parse_nack(frame.payload, m)) break;
-      c->settle_tag(m.delivery_tag, m.multiple, m.requeue ? Outcome::nack_requeue : Outcome::drop);
-      return 0;
+      return settle(m.delivery_tag, m.multiple, m.requeue ? Outcome::nack_requeue : Outcome::drop);
     }
     default:
       break;

@@ -79,6 +79,12 @@ class Unacked {
 
   bool contains(uint64_t tag) const { return find_run(tag) != nullptr; }
 
+  /// Returns how many deliveries follow this one in its run, or 0 if it may not be the oldest.
+  uint32_t count_behind_oldest(uint64_t tag) const {
+    const bool oldest = head_ < runs_.size() && runs_[head_].first_tag == tag && apart_.empty();
+    return oldest ? std::max(runs_[head_].count(), 1U) - 1 : 0;
+  }
+
   /// The run that holds the tag; null if it is not outstanding. Until the next change.
   const UnackedRun* find_run(uint64_t tag) const {
     const size_t i = find(tag);

@@ -118,6 +118,23 @@ TEST_F(Consume, RejectAndNackAreToldApart) {
   EXPECT_EQ(s[2].run.run.count, 2u);
 }
 
+TEST_F(Consume, SingleSettlementsInARowEndOnlyTheirOwnDeliveries) {
+  open();
+  consume();
+  deliver(0, {"a", "b", "c", "d", "e", "f", "g"});
+  take();
+  for (const uint64_t tag : {1, 2, 3, 4, 6, 7}) say(1, method::BasicReject{tag, tag < 3});
+  expect_nothing();
+  const auto s = settled();
+  ASSERT_EQ(s.size(), 3u);
+  for (const auto& one : s) EXPECT_EQ(one.run.run.count, 2u);
+  EXPECT_EQ(s[0].outcome, Outcome::reject_requeue);
+  EXPECT_EQ(s[1].outcome, Outcome::drop);
+  EXPECT_EQ(s[2].run.run.first.ordinal, 5u);
+  for (const uint64_t tag : {5, 6}) say(1, method::BasicAck{tag, false});
+  expect_channel_close(1, 406, "unknown delivery tag 6", method_id::basic_ack);
+}
+
 TEST_F(Consume, UnknownTagsAre406) {
   open();
   consume();
