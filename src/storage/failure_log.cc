@@ -49,7 +49,28 @@ Fetch SegmentView::attempts(uint32_t ordinal, std::string& out) const {
   return log_->reader.texts().load(*segment_, segment_->attempts(), ordinal, out);
 }
 
-void SegmentView::set_attempts(uint32_t ordinal, std::string_view attempts) const {
+uint32_t SegmentView::count_alike(uint32_t ordinal, std::string_view attempts,
+                                  uint32_t most) const {
+  constexpr uint32_t kCountMax = 1024;  // set_attempts() checks the memory once for all of them.
+  if (most == 1 || !log_->writes_events()) return 1;
+  const uint32_t last =
+      segment_->gone.find(ordinal, std::min(ordinal + std::min(most, kCountMax), end()), true);
+  const ErrorPlaces& places = segment_->attempts();
+  const ErrorPlace first = places.place(ordinal);
+  const std::string_view held =
+      attempts.empty() ? "" : log_->reader.texts().held_from(*segment_, first).value_or("");
+  uint32_t next = ordinal + 1;
+  for (; next < last; ++next) {
+    const ErrorPlace place = places.place(next);
+    const uint64_t at = place.offset - first.offset;
+    if (place.bytes != attempts.size() || at > held.size() ||
+        held.substr(at, place.bytes) != attempts)
+      break;
+  }
+  return next - ordinal;
+}
+
+void SegmentView::set_attempts(uint32_t ordinal, std::string_view attempts, uint32_t count) const {
   FailureNotes& notes = segment_->make_failures();
   if (notes.attempts_claim.excessive() && (!log_->writes_events() || !has_attempts(ordinal)))
     return;
@@ -57,15 +78,20 @@ void SegmentView::set_attempts(uint32_t ordinal, std::string_view attempts) cons
   if (process_memory.attempts.used() / 2 >= process_memory.attempts.size() &&
       !has_attempts(ordinal))
     return;
-  notes.forget_label(ordinal);
+  notes.forget_label(ordinal, count);
   ++segment_->revision;
   if (!log_->writes_events()) {
     notes.attempts.keep(ordinal, std::string(attempts));
     return notes.claim_attempts();
   }
+  const size_t at = segment_->events.size();
   put_error(segment_->next_event(), ordinal | kAttemptsBit, attempts);
-  const uint64_t end = segment_->events_offset + segment_->events.size();
-  segment_->set_attempts(ordinal, {end - attempts.size(), static_cast<uint32_t>(attempts.size())});
+  const auto bytes = static_cast<uint32_t>(segment_->events.size() - at);
+  repeat_event(segment_->events, bytes, count - 1);
+  notes.attempts.set(ordinal,
+                     {segment_->events_offset + at + kErrorFixedBytes, bytes - kErrorFixedBytes},
+                     count, bytes);
+  notes.claim_attempts();
   log_->touch(*segment_, false);
   log_->list_dirty(false);
 }
@@ -127,10 +153,10 @@ bool FailureLog::was_planned(const Position& position) const {
   return segment && segment->planned.test(position.ordinal);
 }
 
-void FailureLog::note_due(const Position& position) const {
+void FailureLog::note_due(const Position& position, uint32_t count) const {
   Segment* segment = log_.find(position.segment);
   if (!segment || !segment->failures) return;
-  segment->failures->waiting.reset(position.ordinal);
+  segment->failures->waiting.fill(position.ordinal, count, false);
   ++segment->revision;
 }
 

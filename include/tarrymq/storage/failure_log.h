@@ -47,7 +47,11 @@ class SegmentView {
   Fetch attempts(uint32_t ordinal, std::string& out) const;
   /// Replaces the history of a record, which has at most 4 KiB. It is as durable as the record's
   /// next change. A first history is not kept while too much memory goes into knowing of them.
-  void set_attempts(uint32_t ordinal, std::string_view attempts) const;
+  /// `count` may be a result of count_alike().
+  void set_attempts(uint32_t ordinal, std::string_view attempts, uint32_t count = 1) const;
+  /// Returns how many live records in a row, from 1 to `most`, are known to have `attempts`, which
+  /// is the history of the first. It reads nothing.
+  uint32_t count_alike(uint32_t ordinal, std::string_view attempts, uint32_t most) const;
 
   /// The owner may give each record a label, to save reading it again. It is 0 at first and after
   /// each rejection. While memory is short, a segment without labels gets none.
@@ -82,7 +86,7 @@ class FailureLog {
   bool has_waited(const Position& position) const;
   bool was_planned(const Position& position) const;
   /// The wait of a parked record is over, so it counts as ready.
-  void note_due(const Position& position) const;
+  void note_due(const Position& position, uint32_t count = 1) const;
 
  private:
   LogState& log_;

@@ -273,7 +273,7 @@ class MessageLog {
 
   /// The record is delivered with `counter`. With `promptly`, the write starts in this turn. A
   /// fresh record with counter 0 needs this call only if wants_notes_from() is true.
-  void note_delivery(const Position& position, uint32_t counter, bool promptly);
+  void note_delivery(const Position& position, uint32_t counter, bool promptly, uint32_t count = 1);
   bool wants_notes_from(const Position& position) const {
     return position.segment <= last_noted_segment_;
   }
@@ -292,13 +292,14 @@ class MessageLog {
   // -- State changes of records that are not fresh
 
   /// A waiting or parked record goes out with a delivery or a move.
-  void take_back(const Position& position);
+  void take_back(const Position& position, uint32_t count = 1);
   /// Out (or waiting, or parked) to gone: acknowledged, or moved and the move is durable.
   void settle(const Run& run);
   /// Out to waiting. `counter`: the raised one, stored if it differs from `stored_counter`.
   void requeue(const Run& run, uint32_t counter, bool counter_raised);
-  /// Out to parked, or parked to parked anew (postponed).
-  void park(const Position& position, const ParkEvent& event);
+  /// Out to parked, or parked to parked anew (postponed). Neighbours can share a call if the
+  /// position has no offset and the event no error text.
+  void park(const Position& position, const ParkEvent& event, uint32_t count = 1);
   /// Out to dying. A record that is found dying when the log is opened is out.
   void mark_dying(const Position& position, const DyingEvent& event);
   /// A new last error text, without another change. Kept to 4 KiB; empty: nothing happens.

@@ -161,7 +161,7 @@ size_t DueIndexImpl::take_due(uint64_t now_ms, std::span<DueEntry> out) {
       scan_taken_ = std::max(scan_taken_, head(source).key());
       out[taken++] = head(source).unpack();
       pop(source);
-      drop_dead(source);
+      if (!nothing_in(source) && head(source).dead()) drop_dead(source);
       more = !nothing_in(source) && taken < out.size() && head(source).key() < heads.second &&
              takeable(head(source), now_ms);
     }

@@ -1,5 +1,6 @@
 #include "storage/format/ack_events.h"
 
+#include <algorithm>
 #include <cstring>
 
 namespace tarry {
@@ -48,12 +49,13 @@ void put_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNo
   put_raise(out, {ordinal, 0}, kNoteKinds + static_cast<uint32_t>(note));
 }
 
-bool extend_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note) {
+bool extend_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note,
+                          uint32_t count) {
   std::byte* payload = out.data() + out.size() - 12;
   const auto first = load_le<uint32_t>(payload), value = load_le<uint32_t>(payload + 8);
   if (value % kNoteKinds != static_cast<uint32_t>(note) || first + value / kNoteKinds != ordinal)
     return false;
-  store_le<uint32_t>(payload + 8, value + kNoteKinds);
+  store_le<uint32_t>(payload + 8, value + count * kNoteKinds);
   return true;
 }
 
@@ -107,6 +109,17 @@ void put_error(std::vector<std::byte>& out, uint32_t ordinal, std::string_view e
   std::byte* p = start(out, AckKind::error, kErrorFixedBytes - kEventHeadBytes + error.size());
   store_le<uint32_t>(p + 12, ordinal);
   put_text(p + kErrorFixedBytes, error);
+}
+
+void repeat_event(std::vector<std::byte>& out, size_t bytes, uint32_t count) {
+  if (count == 0) return;
+  const size_t at = out.size() - bytes, all = bytes * (count + 1);
+  out.resize(at + all);
+  std::byte* first = out.data() + at;
+  for (size_t done = bytes; done < all; done *= 2)
+    std::memcpy(first + done, first, std::min(done, all - done));
+  const auto ordinal = load_le<uint32_t>(first + kEventHeadBytes);
+  for (uint32_t i = 1; i <= count; ++i) store_le(first + i * bytes + kEventHeadBytes, ordinal + i);
 }
 
 std::string text_behind_length(ByteSpan bytes) {

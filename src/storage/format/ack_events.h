@@ -98,7 +98,8 @@ void put_raise(std::vector<std::byte>& out, OrdinalRun run, uint32_t counter);
 void put_delivered(std::vector<std::byte>& out, uint32_t up_to);
 void put_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note);
 /// `out` must end with a note. Adds the record to it if it is the next one and the notes are equal.
-bool extend_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note);
+bool extend_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note,
+                          uint32_t count = 1);
 void put_move_closed(std::vector<std::byte>& out, uint32_t ordinal);
 void put_all_gone(std::vector<std::byte>& out, uint32_t up_to,
                   const std::vector<OrdinalRun>& spared);
@@ -106,6 +107,8 @@ void put_park(std::vector<std::byte>& out, const AckPark& park);
 void put_dying(std::vector<std::byte>& out, uint32_t ordinal, const AckDying& dying,
                std::string_view error);
 void put_error(std::vector<std::byte>& out, uint32_t ordinal, std::string_view error);
+/// `out` must end with an event of `bytes` about one record. Appends the same for the next `count`.
+void repeat_event(std::vector<std::byte>& out, size_t bytes, uint32_t count);
 /// The text that starts with its length (4 bytes); "" if it is cut.
 std::string text_behind_length(ByteSpan bytes);
 /// Sets the checksums of all events in `events`.

@@ -27,7 +27,7 @@ class Bitmap {
   /// Returns false if it was set already.
   bool set(uint32_t i) {
     size_t w = i / 64;
-    if (w >= size()) block_ = copy_with(w + 1 + w / 2);
+    if (w >= size()) grow(w);
     uint64_t bit = 1ull << (i % 64);
     bool fresh = !(words()[w] & bit);
     words()[w] |= bit;
@@ -40,6 +40,21 @@ class Bitmap {
     bool was = words()[w] & bit;
     words()[w] &= ~bit;
     return was;
+  }
+  /// Sets or resets `count` ordinals from `first` on.
+  void fill(uint32_t first, uint32_t count, bool set) {
+    for (uint64_t i = first, end = i + count; i < end; i = (i | 63) + 1) {
+      if (i / 64 >= size()) {
+        if (!set) return;
+        grow((end - 1) / 64);
+      }
+      const uint64_t mask = UINT64_MAX >> (64 - std::min<uint64_t>(end - i, 64)) << i % 64;
+      uint64_t& word = words()[i / 64];
+      word = set ? word | mask : word & ~mask;
+    }
+  }
+  bool any(uint32_t first, uint32_t count) const {
+    return count == 1 ? test(first) : find(first, first + count, true) < first + count;
   }
   /// The first ordinal >= i that is not set (set == false) or is set, below `end`; else `end`.
   uint32_t find(uint32_t i, uint32_t end, bool set) const {
@@ -61,6 +76,7 @@ class Bitmap {
  private:
   size_t size() const { return block_ ? block_[0] : 0; }
   uint64_t* words() const { return &block_[1]; }
+  [[gnu::noinline]] void grow(size_t word) { block_ = copy_with(word + 1 + word / 2); }
   std::unique_ptr<uint64_t[]> copy_with(size_t word_count) const {
     if (word_count == 0) return nullptr;
     auto block = std::make_unique<uint64_t[]>(1 + word_count);

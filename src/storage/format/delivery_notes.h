@@ -42,8 +42,8 @@ struct DeliveryNotes {
     return false;
   }
   void counter_raised(OrdinalRun run) {
-    for (uint32_t i = 0; i < run.count && !shown.empty(); ++i) shown.reset(run.first + i);
-    for (uint32_t i = 0; i < run.count && !admitted.empty(); ++i) admitted.reset(run.first + i);
+    shown.fill(run.first, run.count, false);
+    admitted.fill(run.first, run.count, false);
   }
   size_t memory_bytes() const {
     return undelivered.memory_bytes() + shown.memory_bytes() + admitted.memory_bytes() +

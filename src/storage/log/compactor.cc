@@ -14,10 +14,18 @@ namespace {
 
 constexpr ptrdiff_t kRewritesAtOnce = 4;   // for each log
 constexpr int64_t kRewritePauseMs = 5000;  // after a failure
+constexpr uint32_t kRewriteDelaysMax = 10;  // ticks
 
 uint64_t needed_ack_bytes(const Segment& segment) {
   return uint64_t{segment.records_with_events()} * segment.ack_bytes_per_record +
          segment.errors.text_bytes() + segment.attempts().text_bytes();
+}
+
+/// Call this once in a tick. A segment whose records end quickly is likely to be gone soon, so the
+/// rewrite of its ack log can wait for a few ticks.
+bool is_emptying(Segment& segment) {
+  constexpr uint32_t kEndedMin = 256;
+  return segment.gone_count >= std::exchange(segment.gone_at_tick, segment.gone_count) + kEndedMin;
 }
 
 /// Reports whether MessageLog::read_parked() may still read the head of a record that is gone.
@@ -162,6 +170,7 @@ void Compactor::events_handed_over(const Segment& segment) {
 
 bool Compactor::compact_acks(Segment& segment) {
   StoreContext& store = log_.store();
+  const bool emptying = is_emptying(segment);
   if (segment.rewrite && segment.rewrite->running) {
     const bool ended = segment.rewrite->ended;
     adopt_ack_log(segment, log_.shard);
@@ -196,6 +205,9 @@ bool Compactor::compact_acks(Segment& segment) {
       log_.shard.shard().steady_now() < next_rewrite_ ||
       std::ranges::count_if(log_.segments, is_rewritten) >= kRewritesAtOnce)
     return true;
+  if (emptying && !store.barrier->alarm().on() && ++segment.rewrite_delays <= kRewriteDelaysMax)
+    return true;
+  segment.rewrite_delays = 0;
   segment.rewrite =
       std::make_shared<AckRewrite>(store.files, store.options.data_dir, segment, store.replicator);
   segment.rewrite->ticket = log_.shard.ticket();

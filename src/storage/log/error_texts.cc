@@ -12,19 +12,23 @@ namespace {
 constexpr uint32_t kLengthBytes = 4;
 constexpr size_t kBlocksKept = 64;  // The messages of each attempt have theirs in another place.
 constexpr size_t kTextBlockBytes = kLengthBytes + kErrorTextBytesMax;
-
-/// Returns how much to read for a text. What follows it is of use only as far as it is written, and
-/// in the same part of the file.
-uint32_t block_bytes(const LogContext& log, const Segment& segment, uint64_t start,
-                     uint32_t text_bytes) {
-  const uint64_t end =
-      std::min({segment.events_offset, log.shard.first_awaited_event(*segment.files),
-                segment.files->acks().part_end(start)});
-  return static_cast<uint32_t>(std::clamp<uint64_t>(std::max(end, start) - start,
-                                                    kLengthBytes + text_bytes, kTextBlockBytes));
-}
+constexpr size_t kOnwardBlockBytes = 8 * kTextBlockBytes;
 
 }  // namespace
+
+/// Returns how much to read for a text. What follows it is of use only as far as it is written, and
+/// in the same part of the file. A reader that goes on where a block ends gets a larger one.
+uint32_t ErrorTexts::block_bytes(const Segment& segment, uint64_t start,
+                                 uint32_t text_bytes) const {
+  const uint64_t end =
+      std::min({segment.events_offset, log_.shard.first_awaited_event(*segment.files),
+                segment.files->acks().part_end(start)});
+  const bool onward =
+      !process_memory.read_windows.tight() && held_from(segment, {start - kErrorFixedBytes, 1});
+  return static_cast<uint32_t>(std::clamp<uint64_t>(std::max(end, start) - start,
+                                                    kLengthBytes + text_bytes,
+                                                    onward ? kOnwardBlockBytes : kTextBlockBytes));
+}
 
 class ErrorTexts::Reading final : public LogReading {
  public:
@@ -62,11 +66,17 @@ uint64_t ErrorTexts::place_of(const Segment& segment, const ErrorPlaces& places,
   }
   const ErrorPlace place = places.place(ordinal);
   if (place.bytes == 0) return 0;
+  const auto held = held_from(segment, place);
+  if (!held) return place.offset - kLengthBytes;
+  text.append(held->substr(0, place.bytes));
+  return 0;
+}
+
+std::optional<std::string_view> ErrorTexts::held_from(const Segment& segment,
+                                                      ErrorPlace place) const {
   const uint64_t start = place.offset - kLengthBytes;
-  if (start >= segment.events_offset) {
-    text = as_text(segment.events).substr(place.offset - segment.events_offset, place.bytes);
-    return 0;
-  }
+  if (start >= segment.events_offset)
+    return as_text(segment.events).substr(place.offset - segment.events_offset);
   if (auto read = read_.view().upper_bound({segment.number, segment.ack_replacements, start});
       read != read_.view().begin()) {
     const auto& [number, replacements, from] = (--read)->first;
@@ -74,16 +84,11 @@ uint64_t ErrorTexts::place_of(const Segment& segment, const ErrorPlaces& places,
     if (number == segment.number && replacements == segment.ack_replacements &&
         (from == start || place.offset + place.bytes <= from + read->second.size())) {
       const std::string_view block = read->second;
-      text = block.substr(std::min<size_t>(place.offset - from, block.size()), place.bytes);
-      return 0;
+      return block.substr(std::min<size_t>(place.offset - from, block.size()));
     }
   }
   // Handed over: its events are kept until they are on disk.
-  if (auto handed = log_.shard.event_text(*segment.files, start)) {
-    text = std::move(*handed);
-    return 0;
-  }
-  return start;
+  return log_.shard.event_text(*segment.files, place.offset);
 }
 
 Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ordinal,
@@ -92,7 +97,7 @@ Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ord
   if (place == 0) return Fetch::ok;
   if (log_.readings.has(LogReading::Kind::error_text, segment, place)) return Fetch::pending;
   const uint32_t text_bytes = places.place(ordinal).bytes;
-  const uint32_t size = block_bytes(log_, segment, place, text_bytes);
+  const uint32_t size = block_bytes(segment, place, text_bytes);
   std::string block(size, '\0');
   const auto n = segment.files->acks().read_nowait(std::as_writable_bytes(std::span(block)), place);
   if (adopt_ack_log(segment, log_.shard)) return load(segment, places, ordinal, text);
@@ -104,19 +109,24 @@ Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ord
     keep(segment, place, std::move(block));
     return Fetch::ok;
   }
-  log_.readings.start(std::make_shared<Reading>(*this, segment, place, size));
+  log_.readings.start(
+      std::make_shared<Reading>(*this, segment, place, std::min<uint32_t>(size, kTextBlockBytes)));
   return Fetch::pending;
 }
 
 void ErrorTexts::trim_blocks(bool idle) {
-  if (!idle && read_.size() <= (process_memory.read_windows.tight() ? 1 : kBlocksKept)) return;
+  if (!idle &&
+      read_bytes_ <= (process_memory.read_windows.tight() ? 1 : kBlocksKept) * kTextBlockBytes)
+    return;
   read_.clear();
+  read_bytes_ = 0;
   claim_.set(0);
 }
 
 void ErrorTexts::keep(const Segment& segment, uint64_t place, std::string block) {
+  read_bytes_ += std::max(block.capacity(), kTextBlockBytes);
   read_.get().insert_or_assign({segment.number, segment.ack_replacements, place}, std::move(block));
-  claim_.set(read_.size() * kTextBlockBytes);
+  claim_.set(read_bytes_);
   log_.list_sweep();
   log_.list_lazy();
 }

@@ -1,7 +1,9 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <tuple>
 
 #include "storage/log/log_context.h"
@@ -23,6 +25,9 @@ class ErrorTexts {
     return load(segment, segment.errors, ordinal, unused);
   }
   std::string text_of(const Position& position);
+  /// Returns the bytes of the ack log that are in memory, from a text on. They are valid until the
+  /// log changes or reads.
+  std::optional<std::string_view> held_from(const Segment& segment, ErrorPlace place) const;
   /// Forgets what was read if that is too much, or in any case if the log is `idle`.
   void trim(bool idle = false) {
     if (!read_.empty()) trim_blocks(idle);
@@ -32,6 +37,7 @@ class ErrorTexts {
   class Reading;
   uint64_t place_of(const Segment& segment, const ErrorPlaces& places, uint32_t ordinal,
                     std::string& text) const;
+  uint32_t block_bytes(const Segment& segment, uint64_t start, uint32_t text_bytes) const;
   void trim_blocks(bool idle);
   void keep(const Segment& segment, uint64_t place, std::string block);
 
@@ -39,6 +45,7 @@ class ErrorTexts {
   /// A block begins with the text that it was read for, and often has those of the next records.
   /// The key is the segment, its count of replaced ack logs, and the place.
   LazyContainer<std::map<std::tuple<uint32_t, uint32_t, uint64_t>, std::string>> read_;
+  size_t read_bytes_ = 0;
   MemoryClaim claim_{process_memory.read_windows};
 };
 

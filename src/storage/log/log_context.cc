@@ -81,9 +81,7 @@ void LogContext::gone(Segment& segment, OrdinalRun run) {
   note_change(segment, run);
   if (bodies) [[unlikely]]
     bodies->take_gone(segment, run);
-  if (!segment.held.empty()) {
-    for (uint32_t i = 0; i < run.count; ++i) segment.held.reset(run.first + i);
-  }
+  if (!segment.held.empty()) segment.held.fill(run.first, run.count, false);
   if (!segment.counters.empty()) segment.counters.erase(run);
   segment.forget_texts(run);
 }

@@ -1,7 +1,6 @@
 #pragma once
 
 #include <functional>
-#include <map>
 #include <memory>
 #include <vector>
 
@@ -9,6 +8,7 @@
 #include "storage/log/log_readings.h"
 #include "storage/log/log_window.h"
 #include "storage/log/store_shard_impl.h"
+#include "storage/segment/open_moves.h"
 #include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
@@ -69,7 +69,7 @@ class LogContext {
   uint64_t& fresh_bytes;
   std::vector<std::unique_ptr<Segment>> segments;  // ascending numbers; the last may be open
   std::vector<Segment*> dirty_segments;
-  LazyContainer<std::map<Origin, Position>> open_moves;
+  LazyContainer<OpenMoves> open_moves;
   LogReadings readings{*this};
   std::unique_ptr<LogBodies> bodies;  // null until the first large message
   std::unique_ptr<LogWindow> window;  // null until it has had one

@@ -12,13 +12,21 @@ void write_at_turn_end(LogContext& log) {
 
 }  // namespace
 
-void MessageLog::note_delivery(const Position& position, uint32_t counter, bool promptly) {
+void MessageLog::note_delivery(const Position& position, uint32_t counter, bool promptly,
+                               uint32_t count) {
   Segment* segment = state_->find(position.segment);
   if (!segment) return;
   const DeliveryNote note = counter == 0 ? DeliveryNote::delivered : DeliveryNote::shown;
-  if (state_->put_note(*segment, position.ordinal, note) && promptly) write_at_turn_end(*state_);
-  if (counter == 0 && !cursor_has_passed(position))
-    state_->put_note(*segment, position.ordinal, DeliveryNote::shown);
+  for (uint32_t i = position.ordinal, end = i + count; i < end; ++i) {
+    const bool noted = state_->put_note(*segment, i, note);
+    if (noted && promptly) write_at_turn_end(*state_);
+    if (counter == 0 && !cursor_has_passed({position.segment, i, 0}))
+      state_->put_note(*segment, i, DeliveryNote::shown);
+    if (counter > 0 && noted && i + 1 < end) {  // The same note covers the rest.
+      extend_delivery_note(segment->events, i + 1, note, end - i - 1);
+      return segment->notes.shown.fill(i, end - i, true);
+    }
+  }
 }
 
 void MessageLog::note_no_delivery(const Run& run, uint32_t counter) {

@@ -1,5 +1,6 @@
 // Records out of their turn: by their position or ordinal, or fresh ones from behind the cursor.
 #include <algorithm>
+#include <utility>
 
 #include "storage/log/log_reader.h"
 #include "storage/segment/compaction.h"
@@ -45,12 +46,29 @@ Fetch LogReader::read(const Position& position, Fetched& out, Use use) {
 
 Fetch LogReader::find_record(Segment& segment, const Position& position, uint32_t& offset,
                              LocatedRecord& at, Use use) {
-  offset = position.offset;
+  const Position last = found_.position;
+  const bool in_order = found_.end != 0 && position == Position{last.segment, last.ordinal + 1};
+  if (!in_order && std::exchange(found_.in_order, false)) {
+    // Another reader takes over, and the one that went in order must find its place again.
+    if (Segment* left = log_.find(last.segment)) {
+      LookUps& places = left->look_ups.get();
+      places.keep(places.before(last.ordinal), {last.ordinal, last.offset});
+    }
+  }
+  offset = in_order ? found_.end : position.offset;
   const Fetch result = offset == 0 ? resolve(segment, position.ordinal, offset) : Fetch::ok;
   if (result != Fetch::ok) return result;
   const Fetch found = windows_.locate(segment, position.ordinal, offset, use, at);
-  // The record was settled and its space given back, but the ack log does not say so.
-  return found == Fetch::ok && at.head.kind == RecordKind::skip ? Fetch::none : found;
+  // A skip says that the record was settled and its space given back, but the ack log does not.
+  if (found == Fetch::none || (found == Fetch::ok && at.head.kind == RecordKind::skip)) {
+    found_ = {};
+    return Fetch::none;
+  }
+  if (found == Fetch::ok)
+    found_ = {{segment.number, position.ordinal, offset},
+              offset + at.head.length,
+              in_order && position.offset == 0};
+  return found;
 }
 
 /// Finds where a record starts when only its ordinal is known: walks from the nearest place known

@@ -120,6 +120,11 @@ class LogReader {
   LogContext& log_;
   LogCursor cursor_;
   uint32_t peeked_bytes_ = 0, peeked_body_ = 0;
+  struct Found {
+    Position position;
+    uint32_t end = 0;       // where the next record begins; 0 if none was found
+    bool in_order = false;  // It followed the one before, so no look-up knows of it.
+  } found_;                 // by the latest find_record()
   Position urgent_from_;  // No urgent record before it is fresh.
   Position last_scattered_;
   Position first_fresh_;  // the record that was last found to be that

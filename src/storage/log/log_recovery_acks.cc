@@ -149,7 +149,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
         origin.body_bytes = run.body_bytes;
         Position position{segment.number, i, offset};
         log_.recovered.get().origins.push_back({origin, position});
-        log_.open_moves.get()[origin] = position;
+        log_.open_moves.get().add(origin, position);
         keep_numbers_above(origin, shard_.context().origin_floor);
         ++segment.open_moves;
       }

@@ -51,10 +51,10 @@ std::vector<OrdinalRun> out_runs(const Segment& segment, uint32_t delivered) {
 
 void MessageLog::settle(const Run& run) { state_->settle(run); }
 
-void MessageLog::take_back(const Position& position) {
+void MessageLog::take_back(const Position& position, uint32_t count) {
   Segment* segment = state_->find(position.segment);
   if (!segment) return;
-  segment->held.reset(position.ordinal);
+  segment->held.fill(position.ordinal, count, false);
   ++segment->revision;
 }
 
@@ -73,19 +73,27 @@ void MessageLog::requeue(const Run& run, uint32_t counter, bool counter_raised) 
   state_->touch(*segment, true);
 }
 
-void MessageLog::park(const Position& position, const ParkEvent& event) {
+void MessageLog::park(const Position& position, const ParkEvent& event, uint32_t count) {
   Segment* segment = state_->find(position.segment);
-  if (!segment || segment->is_gone(position.ordinal)) return;
-  const bool was_out = segment->held.set(position.ordinal);
-  if (was_out) segment->counter_raised({position.ordinal, 1});
-  segment->make_failures().waiting.set(position.ordinal);
-  segment->note_parked(position.ordinal, event.rejected_ms);
-  event.due_ms >= kHaltedMs ? segment->halted.set(position.ordinal)
-                            : segment->halted.reset(position.ordinal);
-  state_->note_change(*segment, {position.ordinal, 1});
+  if (!segment) return;
+  const OrdinalRun run{position.ordinal, count};
+  const bool gone = run.first < segment->gone_prefix || segment->gone.any(run.first, count);
+  const bool was_out = !segment->held.any(run.first, count);
+  if (count > 1 && (gone || !was_out)) [[unlikely]] {
+    for (uint32_t i = 0; i < count; ++i) park({position.segment, run.first + i, 0}, event);
+    return;
+  }
+  if (gone) return;
+  segment->held.fill(run.first, count, true);
+  if (was_out) segment->counter_raised(run);
+  segment->make_failures().waiting.fill(run.first, count, true);
+  segment->failures->forget_label(run.first, count);
+  segment->note_parked(run.first, event.rejected_ms, count);
+  segment->halted.fill(run.first, count, event.due_ms >= kHaltedMs);
+  state_->note_change(*segment, run);
   // From now on the companion's entry carries the counter, or a million parked records would cost
   // memory here.
-  if (!segment->counters.empty()) segment->counters.erase({position.ordinal, 1});
+  if (!segment->counters.empty()) segment->counters.erase(run);
   std::string_view error = event.error;
   std::string shortened;  // A message that is handed in over HTTP may have a text of any length.
   if (error.size() > kErrorTextBytesMax)
@@ -120,6 +128,7 @@ void MessageLog::park(const Position& position, const ParkEvent& event) {
     park.body_bytes = *event.entry_body_bytes;
   }
   put_park(segment->next_event(), park);
+  repeat_event(segment->events, kParkFixedBytes, count - 1);
   keep_error(*state_, *segment, position.ordinal, error);
   // A park event cancels these notes, but a postponed record keeps its counter.
   segment->notes.admitted.reset(position.ordinal);
@@ -202,16 +211,13 @@ void MessageLog::purge() {
 
 void MessageLog::close_move(const Origin& origin) {
   if (!has_open_moves()) return;
-  auto& open_moves = state_->open_moves.get();
-  auto it = open_moves.find(origin);
-  if (it == open_moves.end()) return;
-  Position position = it->second;
-  open_moves.erase(it);
-  Segment* segment = state_->find(position.segment);
+  const auto position = state_->open_moves.get().take(origin);
+  if (!position) return;
+  Segment* segment = state_->find(position->segment);
   if (!segment) return;
   --segment->open_moves;
   if (state_->writes_events()) {
-    put_move_closed(segment->next_event(), position.ordinal);
+    put_move_closed(segment->next_event(), position->ordinal);
     state_->touch(*segment, true);
   }
   if (segment->all_gone()) state_->list_sweep();

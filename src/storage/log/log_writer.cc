@@ -178,7 +178,7 @@ Result<Position> LogWriter::append(const RecordParts& parts) {
   if (parts.origin) [[unlikely]] {
     ++segment->open_moves;
     segment->unhanded_origins.get().push_back(position.ordinal);
-    log_.open_moves.get()[*parts.origin] = position;
+    log_.open_moves.get().add(*parts.origin, position);
   }
   if (!segment->dirty) log_.touch(*segment, false);
   if (log_.options.durable) {

@@ -168,7 +168,8 @@ Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t o
                      ? Fetch::pending
                      : request(segment, offset, head.length, &process_memory.read_windows);
         }
-        if (!check_record({p, head.length}, segment.files->seed())) return Fetch::none;
+        if (!has_right_checksum({p, head.length}, kHeadBytes, segment.files->seed()))
+          return Fetch::none;
         out = {p, head};
         window->served = true;
         if (window->is_long()) log_.list_sweep();

@@ -118,9 +118,9 @@ void Segment::keep_found_notes() {
   }
 }
 
-void Segment::note_parked(uint32_t ordinal, uint64_t rejected_ms) {
-  waited.set(ordinal);
-  rejected_ms == kNeverRejectedMs ? planned.set(ordinal) : planned.reset(ordinal);
+void Segment::note_parked(uint32_t ordinal, uint64_t rejected_ms, uint32_t records) {
+  waited.fill(ordinal, records, true);
+  planned.fill(ordinal, records, rejected_ms == kNeverRejectedMs);
 }
 
 void Segment::mark_found_delivered(uint32_t ordinal) {

@@ -102,6 +102,7 @@ struct Segment {
   uint32_t ack_replacements = 0;        // says which log the shard's offsets refer to
   uint32_t ack_bytes_per_record = kAckBytesPerRecord;  // that a live record needs besides its text
   uint64_t rewritten_ack_bytes = 0;                    // what the last rewrite has left
+  uint32_t gone_at_tick = 0, rewrite_delays = 0;       // see is_emptying()
 
   // Records that came from another queue and may not be forgotten yet.
   uint32_t open_moves = 0;
@@ -117,12 +118,11 @@ struct Segment {
   bool found_delivered(uint32_t ordinal) const {
     return ordinal < redelivered_below && !found_undelivered.test(ordinal);
   }
-  void note_parked(uint32_t ordinal, uint64_t rejected_ms);
+  void note_parked(uint32_t ordinal, uint64_t rejected_ms, uint32_t records = 1);
   void mark_found_delivered(uint32_t ordinal);
   void counter_raised(OrdinalRun run) {
     notes.counter_raised(run);
-    for (uint32_t i = 0; i < run.count && !found_shown.empty(); ++i)
-      found_shown.reset(run.first + i);
+    found_shown.fill(run.first, run.count, false);
   }
   /// Call this when recovery has replayed the ack log.
   void keep_found_notes();

@@ -173,13 +173,13 @@ bool StoreShard::Impl::disk_is_behind() const {
                   context_.barrier->alarm().backlog_bytes_max());
 }
 
-std::optional<std::string> StoreShard::Impl::event_text(const SegmentFiles& files,
-                                                        uint64_t ack_offset) const {
+std::optional<std::string_view> StoreShard::Impl::event_text(const SegmentFiles& files,
+                                                             uint64_t ack_offset) const {
   for (const HandedEvents& handed : handed_events_) {
     if (handed.files != &files || ack_offset < handed.offset) continue;
     size_t at = ack_offset - handed.offset;
     if (at >= handed.events->size()) continue;
-    return text_behind_length(ByteSpan(*handed.events).subspan(at));
+    return as_text(*handed.events).substr(at);
   }
   return {};
 }

@@ -49,8 +49,9 @@ class StoreShard::Impl : public TurnHook {
   void remove_files(const Segment& segment);
   void send_removals();
 
-  /// Events that were handed over and are not back yet: a piece of their text.
-  std::optional<std::string> event_text(const SegmentFiles& files, uint64_t ack_offset) const;
+  /// Returns events that were handed over and are not back yet, from an offset on. Read only their
+  /// texts, because the barrier may be writing their checksums.
+  std::optional<std::string_view> event_text(const SegmentFiles& files, uint64_t ack_offset) const;
   /// Returns where the events begin that were handed over and are not written yet, or UINT64_MAX.
   uint64_t first_awaited_event(const SegmentFiles& files) const;
   /// Says that the events from the offset `from` on now begin at `to`.

@@ -26,17 +26,18 @@ struct ErrorPlace {
 /// the ack log, in 8 bytes each. Logs without ack events keep the texts themselves.
 class ErrorPlaces {
  public:
-  void set(uint32_t ordinal, ErrorPlace place);
+  /// The texts of `count` neighbours are equally long, and begin `stride` bytes apart.
+  void set(uint32_t ordinal, ErrorPlace place, uint32_t count = 1, uint64_t stride = 0);
   void keep(uint32_t ordinal, std::string text);
   void erase(OrdinalRun run);
   bool empty() const { return text_bytes_ == 0 && texts_.empty(); }
   bool has(uint32_t ordinal) const {
     return place(ordinal).bytes != 0 || (!texts_.empty() && texts_.contains(ordinal));
   }
-  ErrorPlace place(uint32_t ordinal) const {
+  [[gnu::always_inline]] ErrorPlace place(uint32_t ordinal) const {
     const size_t page = ordinal / kPageRecords;
-    if (page >= pages_.size() || !pages_.view()[page]) return {};
-    const uint64_t packed = pages_.view()[page]->at[ordinal % kPageRecords];
+    const Page* found = page < pages_.size() ? pages_.view()[page].get() : nullptr;
+    const uint64_t packed = found != nullptr ? found->at[ordinal % kPageRecords] : 0;
     return {packed / kLengths, static_cast<uint32_t>(packed % kLengths)};
   }
   /// Returns the sum of the lengths of the texts in the ack log.
@@ -66,8 +67,8 @@ struct FailureNotes {
   MemoryClaim attempts_claim{process_memory.attempts}, labels_claim{process_memory.causes};
 
   void claim_attempts() { attempts_claim.set_whole_kib(attempts.memory_bytes()); }
-  void forget_label(uint32_t ordinal) {
-    if (ordinal < labels.size()) labels[ordinal] = 0;
+  void forget_label(uint32_t ordinal, uint32_t count = 1) {
+    for (; count > 0 && ordinal < labels.size(); --count) labels[ordinal++] = 0;
   }
   size_t memory_bytes() const {
     return sizeof *this + waiting.memory_bytes() + attempts.memory_bytes() +
