@@ -25,6 +25,12 @@ uint32_t own_ttl_ms(const PropertiesView& properties) {
   return ttl_ms ? std::min(*ttl_ms, kNoTtl - 1) : kNoTtl;
 }
 
+bool may_expire(ByteSpan header) {
+  constexpr size_t kFlagsAt = 12;
+  return header.size() < kFlagsAt + sizeof(uint16_t) ||
+         (load_be<uint16_t>(&header[kFlagsAt]) & property_flag::expiration) != 0;
+}
+
 }  // namespace
 
 ShardDesk::ShardDesk(Core& core, QueueShard& home) : core_(core), home_(home) {
@@ -132,7 +138,7 @@ void ShardDesk::finish(Pending& pending) {
                                   : !pending.stored ? DeadLetterResult::refused
                                   : pending.refused ? DeadLetterResult::stored_in_part
                                                     : DeadLetterResult::stored;
-  if (pending.no_room || !pending.stored) moves_.erase({pending.source->id.value, pending.token});
+  if (pending.no_room || !pending.stored) moves_.erase(pending.source->id.value, pending.token);
   pending.source->dead_letter_done(pending.token, result);
 }
 
@@ -165,23 +171,46 @@ bool cut_cycles(const Registry& registry, const Vhost& vhost, const DeadLetter& 
 
 }  // namespace
 
-void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
-  std::shared_lock lock(core_.registry.mutex);
-  auto vhost = core_.registry.find_vhost(letter.source->identity.vhost);
-  if (!vhost) {
-    out.exchange_missing = true;
-    return;
+std::shared_ptr<const ShardDesk::Targets> ShardDesk::targets_of(const DeadLetter& letter) {
+  LastRoute& last = last_route_;
+  const bool usual = letter.target == QueueId{} && letter.already_in.empty() &&
+                     !may_expire(as_bytes(letter.header));
+  if (auto known = last.targets.lock();
+      known && usual && known->source.get() == letter.source && last.exchange == letter.exchange &&
+      last.routing_keys == letter.routing_keys && last.cycle_queues == letter.cycle_queues) {
+    const auto vhost = last.vhost.lock();
+    if (vhost && vhost->version.load(std::memory_order_acquire) == last.version) return known;
   }
-  out.source = core_.open_by_id(*vhost, letter.source->id);
+  auto targets = std::make_shared<Targets>();
+  targets->route = make_route(
+      letter.exchange, letter.routing_keys.empty() ? std::string_view() : letter.routing_keys[0]);
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto vhost = core_.registry.find_vhost(letter.source->identity.vhost);
+  targets->exchange_missing = !vhost;
+  const uint64_t version = vhost ? vhost->version.load(std::memory_order_acquire) : 0;
+  if (vhost && find_targets(letter, *vhost, *targets) && usual) {
+    last.targets = targets;
+    last.vhost = vhost;
+    last.version = version;
+    last.exchange = letter.exchange;
+    last.routing_keys = letter.routing_keys;
+    last.cycle_queues = letter.cycle_queues;
+  }
+  return targets;
+}
+
+/// Returns true if the way does not depend on the letter's properties or on settings of queues.
+bool ShardDesk::find_targets(const DeadLetter& letter, const Vhost& vhost, Targets& out) {
+  out.source = core_.open_by_id(vhost, letter.source->id);
   if (letter.target != QueueId{}) {
     if (is_trash_id(letter.target) &&
         !core_.trashes->could_keep(letter.header.size() + letter.body.size()))
-      return;
-    if (const auto target = core_.open_by_id(*vhost, letter.target))
+      return false;
+    if (const auto target = core_.open_by_id(vhost, letter.target))
       out.all = out.to_publish = {target};
-    return;
+    return false;
   }
-  VhostWalk lookup(*vhost);
+  VhostWalk lookup(vhost);
   std::vector<std::string_view> more;
   for (size_t i = 1; i < letter.routing_keys.size(); ++i) more.push_back(letter.routing_keys[i]);
   RouteQuery query{letter.exchange,
@@ -196,24 +225,25 @@ void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
   }
   walk_route(lookup, query, walked_);
   out.exchange_missing = walked_.exchange_missing;
-  out.cycle = cut_cycles(core_.registry, *vhost, letter, walked_.queues);
+  out.cycle = cut_cycles(core_.registry, vhost, letter, walked_.queues);
   std::set<QueueId> other_holders(letter.already_in.begin(), letter.already_in.end());
   for (QueueId id : walked_.queues) {
-    auto it = vhost->by_id.find(id);
-    if (it == vhost->by_id.end()) continue;
+    auto it = vhost.by_id.find(id);
+    if (it == vhost.by_id.end()) continue;
     out.all.push_back(it->second);
     const bool holds_it = other_holders.erase(id) > 0;
     if (!holds_it) out.to_publish.push_back(it->second);
   }
   // Holders that are no longer routed to still keep the move open.
   for (QueueId id : other_holders) {
-    if (auto holder = core_.open_by_id(*vhost, id)) out.all.push_back(std::move(holder));
+    if (auto holder = core_.open_by_id(vhost, id)) out.all.push_back(std::move(holder));
   }
+  return walked_.cacheable && !out.cycle;
 }
 
 void ShardDesk::route(const DeadLetter& letter) {
-  Targets targets;
-  find_targets(letter, targets);
+  const auto shared = targets_of(letter);
+  const Targets& targets = *shared;
   if (targets.all.empty() || !targets.source) {
     DeadLetterResult result = targets.exchange_missing ? DeadLetterResult::no_exchange
                               : targets.cycle          ? DeadLetterResult::cycle
@@ -226,24 +256,22 @@ void ShardDesk::route(const DeadLetter& letter) {
     return letter.source->dead_letter_done(letter.token, DeadLetterResult::several_targets);
   bool has_source_record = letter.origin.queue != QueueId{};
   if (has_source_record) {
-    Move& move = moves_[{letter.source->id.value, letter.token}];
-    move.source = targets.source;
-    move.origin = letter.origin;
-    move.targets = targets.all;
+    const Origin& from = letter.origin;
+    moves_.set(letter.source->id.value, letter.token,
+               {shared, from.lane, from.segment, static_cast<uint32_t>(from.ordinal - letter.token),
+                from.queue});
   }
   if (targets.to_publish.empty()) {
     letter.source->dead_letter_done(letter.token, DeadLetterResult::stored);
     return;
   }
-  Pending pending;
+  Pending& pending = pending_.emplace_back();
   pending.left = static_cast<uint32_t>(targets.to_publish.size());
   pending.stored = targets.to_publish.size() < targets.all.size();
   pending.source = targets.source;
   pending.token = letter.token;
-  std::string route = make_route(
-      letter.exchange, letter.routing_keys.empty() ? std::string_view() : letter.routing_keys[0]);
   PublishRequest request;
-  request.route = letter.shown_route.empty() ? as_bytes(route) : letter.shown_route;
+  request.route = letter.shown_route.empty() ? as_bytes(targets.route) : letter.shown_route;
   request.counter = letter.counter;
   // The source does not keep a letter that another target took, so each must take what it can.
   if (targets.all.size() == 1) request.convoy = letter.convoy;
@@ -259,26 +287,28 @@ void ShardDesk::route(const DeadLetter& letter) {
   const bool sliced = fan_out_.must_slice(request, targets.to_publish);
   pending.sliced_bytes = sliced ? bytes : 0;
   pending.weight = home_.begin_letter(letter.source->id, bytes, pending.left);
-  request.publish_number = add_pending(std::move(pending));
+  request.publish_number = first_number_ + pending_.size() - 1;
   request.from = me();
-  if (sliced) return fan_out_.add(request, std::move(targets.to_publish));
+  if (sliced) return fan_out_.add(request, targets.to_publish);
   for (const auto& target : targets.to_publish) target->publish(request);
 }
 
 void ShardDesk::source_dropped(QueueHandle& source, uint64_t token) {
-  auto it = moves_.find({source.id.value, token});
-  if (it == moves_.end()) return;
-  Move move = std::move(it->second);
-  moves_.erase(it);
-  if (move.targets.size() <= LetterFanOut::kCopiesAtOnce) {
-    for (const auto& target : move.targets) target->close_move(move.origin);
+  const Move* move = moves_.find(source.id.value, token);
+  if (move == nullptr) return;
+  const auto targets = move->targets;
+  const Origin origin{move->queue, move->lane, move->segment,
+                      static_cast<uint32_t>(move->ordinal_less_token + token)};
+  moves_.erase(source.id.value, token);
+  if (targets->all.size() <= LetterFanOut::kCopiesAtOnce) {
+    for (const auto& target : targets->all) target->close_move(origin);
     return;
   }
-  repeat_in_slices(home_.shard(), Slice::kStepsOfCommand, [left = std::move(move)]() mutable {
-    left.targets.back()->close_move(left.origin);
-    left.targets.pop_back();
-    return !left.targets.empty();
-  });
+  repeat_in_slices(home_.shard(), Slice::kStepsOfCommand,
+                   [targets, origin, left = targets->all.size()]() mutable {
+                     targets->all[--left]->close_move(origin);
+                     return left > 0;
+                   });
 }
 
 void ShardDesk::queue_removed(QueueHandle& queue) { core_.queue_ended(queue); }

@@ -5,6 +5,7 @@
 #include <functional>
 #include <list>
 #include <memory>
+#include <string>
 #include <unordered_map>
 #include <utility>
 #include <vector>
@@ -15,11 +16,13 @@
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/routing/route_walk.h"
+#include "tarrymq/runtime/run_map.h"
 #include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
 
 struct Core;
+struct Vhost;
 
 /// What became of a message. Of several queues, the one with the last of these decides.
 enum class PublishOutcome : uint8_t {
@@ -70,6 +73,13 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
                     std::vector<StreamPlace> erased, Task then) override;
 
  private:
+  struct Targets {
+    std::shared_ptr<QueueHandle> source;  // must outlive the answer
+    std::vector<std::shared_ptr<QueueHandle>> to_publish, all;
+    std::string route;
+    bool exchange_missing = false, cycle = false;
+    uint32_t ttl_ms = kNoTtl;
+  };
   /// A publish whose confirms are counted down.
   struct Pending {
     uint32_t left = 0;
@@ -82,29 +92,31 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   };
   /// A dead letter that its targets hold: they are told when the source has dropped its copy.
   struct Move {
-    std::shared_ptr<QueueHandle> source;  // must outlive the answer
-    Origin origin;
-    std::vector<std::shared_ptr<QueueHandle>> targets;
+    std::shared_ptr<const Targets> targets;
+    uint8_t lane;                          // of its origin, like the rest
+    uint32_t segment, ordinal_less_token;  // The difference makes the moves of neighbours equal.
+    QueueId queue;
+    friend bool operator==(const Move&, const Move&) = default;
   };
   struct Delayed {
     explicit Delayed(std::function<void()> work) : timer(std::move(work)) {}
     Timer timer;
   };
-  struct Targets {
-    std::shared_ptr<QueueHandle> source;
-    std::vector<std::shared_ptr<QueueHandle>> to_publish, all;
-    bool exchange_missing = false, cycle = false;
-    uint32_t ttl_ms = kNoTtl;
-  };
-  using MoveKey = std::pair<uint64_t, uint64_t>;  // source queue, token
-  struct MoveKeyHash {
-    size_t operator()(const MoveKey& k) const { return k.first * 0x9E3779B97F4A7C15ull ^ k.second; }
+  /// How the latest letter was routed, if the next ones may go the same way. It keeps no queue
+  /// alive.
+  struct LastRoute {
+    std::weak_ptr<const Targets> targets;
+    std::weak_ptr<const Vhost> vhost;
+    uint64_t version = 0;  // of that vhost
+    std::string exchange;
+    std::vector<std::string> routing_keys, cycle_queues;
   };
 
   uint64_t add_pending(Pending pending);
   void count_down(uint64_t number, const ConfirmRange& range);
   void finish(Pending& pending);
-  void find_targets(const DeadLetter& letter, Targets& out);
+  std::shared_ptr<const Targets> targets_of(const DeadLetter& letter);
+  bool find_targets(const DeadLetter& letter, const Vhost& vhost, Targets& out);
 
   Core& core_;
   QueueShard& home_;
@@ -112,7 +124,8 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   std::unordered_map<uint64_t, std::function<void(const QueueReply&)>> replies_;
   uint64_t first_number_ = 1;  // publish number of pending_.front()
   std::deque<Pending> pending_;
-  std::unordered_map<MoveKey, Move, MoveKeyHash> moves_;
+  RunMap<uint64_t, Move> moves_;  // by source queue and token
+  LastRoute last_route_;
   std::list<Delayed> delayed_;
   RouteResult walked_;
   LetterFanOut fan_out_{home_};
