@@ -37,33 +37,31 @@ Companion::Companion(DueStore& store, Shard& shard, CompanionGate gate,
 
 Companion::~Companion() { *self_ = nullptr; }
 
-void Companion::park(const DueEntry& entry, Ticket ticket) {
+void Companion::park(const DueEntry& entry, Ticket ticket, uint32_t count) {
   if (ticket <= passed_ticket_) {
-    park_at_once(entry);
+    park_at_once(entry, count);
     return;
   }
   TARRY_INVARIANT(gated_.empty() || gated_.back().ticket <= ticket);
   if (gated_.empty()) gated_due_max_ = 0;
   if (!is_halted(entry)) gated_due_max_ = std::max(gated_due_max_, entry.due_ms);
   unasked_due_min_ = std::min(unasked_due_min_, entry.due_ms);
-  body_bytes_ += entry.body_bytes;
-  halted_ += is_halted(entry);
-  planned_ += entry.planned;
-  gated_.push_back({entry, ticket});
+  count_in(entry, count);
+  gated_.push_back({entry, ticket, count});
+  const uint64_t before = std::exchange(gated_count_, gated_count_ + count);
   // What has become durable meanwhile belongs into the index, which bounds its memory; with a long
   // delay nobody else would look for as long as that.
-  if (gated_.size() % kLookEvery == 0 || gated_.size() == kGatedIdleMax) {
+  if (gated_count_ % kLookEvery < count ||
+      (before < kGatedIdleMax && gated_count_ >= kGatedIdleMax)) {
     open_gate();
     arm();
   }
   if (!asked_ && !gated_.empty()) arm_at(ask_at(entry.due_ms));
 }
 
-void Companion::park_at_once(const DueEntry& entry) {
-  body_bytes_ += entry.body_bytes;
-  halted_ += is_halted(entry);
-  planned_ += entry.planned;
-  put(entry);
+void Companion::park_at_once(const DueEntry& entry, uint32_t count) {
+  count_in(entry, count);
+  put(entry, count);
   if (!paused_ && !waits_for_page_) arm_at(entry.due_ms);
 }
 
@@ -74,9 +72,15 @@ void Companion::park_cold(ColdEntries entries, uint64_t body_bytes) {
   if (!paused_ && !waits_for_page_) arm_at(first_ms);
 }
 
-void Companion::put(const DueEntry& entry) {
-  index_->add(entry);
-  histogram_.add(entry.due_ms);
+void Companion::count_in(const DueEntry& entry, uint64_t count) {
+  body_bytes_ += count * entry.body_bytes;
+  halted_ += is_halted(entry) ? count : 0;
+  planned_ += entry.planned ? count : 0;
+}
+
+void Companion::put(DueEntry entry, uint32_t count) {
+  for (uint32_t i = 0; i < count; ++i, ++entry.position.ordinal) index_->add(entry);
+  histogram_.add(entry.due_ms, count);
 }
 
 void Companion::count_cold(uint64_t due_ms, bool halted, bool planned) {
@@ -100,11 +104,12 @@ size_t Companion::drain(uint64_t now_ms, std::span<DueEntry> out) {
   open_gate();
   const size_t wanted = std::min(out.size(), kDrainCountMax);
   const size_t count = index_->take_due(now_ms, out.first(wanted));
-  for (size_t i = 0; i < count; ++i) {
+  for (size_t i = 0, removed = 0; i < count; ++i) {
     body_bytes_ -= out[i].body_bytes;
     halted_ -= is_halted(out[i]);
     planned_ -= out[i].planned;
-    histogram_.remove(out[i].due_ms);
+    if (i + 1 == count || out[i + 1].due_ms != out[i].due_ms)
+      histogram_.remove(out[i].due_ms, i + 1 - std::exchange(removed, i + 1));
   }
   const auto next = index_->next_due_ms();
   waits_for_page_ = count < wanted && next && *next <= now_ms;
@@ -151,7 +156,7 @@ void Companion::clear() {
   histogram_.clear();
   gated_.clear();
   asked_due_min_ = unasked_due_min_ = UINT64_MAX;
-  body_bytes_ = halted_ = planned_ = 0;
+  gated_count_ = body_bytes_ = halted_ = planned_ = 0;
   stale_ = {};
   waits_for_page_ = false;
   timer_.cancel();
@@ -165,7 +170,7 @@ void Companion::arm() {
     if (auto next = index_->next_due_ms()) arm_at(*next);
   }
   if (!asked_ && !gated_.empty()) arm_at(ask_at(unasked_due_min_));
-  if (gated_.size() >= kGatedIdleMax) arm_at(shard_.now().floor_ms() + kGateLookMs);
+  if (gated_count_ >= kGatedIdleMax) arm_at(shard_.now().floor_ms() + kGateLookMs);
 }
 
 void Companion::arm_at(uint64_t due_ms) {
@@ -221,7 +226,8 @@ void Companion::open_gate() {
       }
       passed_ticket_ = first.ticket;
     }
-    put(first.entry);
+    put(first.entry, first.count);
+    gated_count_ -= first.count;
     gated_.pop_front();
   }
   asked_due_min_ = unasked_due_min_ = UINT64_MAX;

@@ -21,27 +21,32 @@ uint64_t wider_than(uint64_t width_ms) {
 
 }  // namespace
 
-void DueHistogram::add(uint64_t due_ms) {
-  ++count_;
+void DueHistogram::add(uint64_t due_ms, uint64_t count) {
+  count_ += count;
   const uint64_t bucket = due_ms / width_ms_;
   if (last_ == buckets_.end() || last_->first != bucket)
     last_ = buckets_.try_emplace(bucket, 0).first;
-  ++last_->second;
+  last_->second += count;
   while (buckets_.size() > kBucketsMax) widen();
 }
 
-void DueHistogram::remove(uint64_t due_ms) {
-  auto at = buckets_.begin();  // where what comes due is
-  const uint64_t bucket = due_ms / width_ms_;
-  if (at == buckets_.end() || at->first != bucket) at = buckets_.lower_bound(bucket);
-  TARRY_INVARIANT(!buckets_.empty());
-  // One whose due time was damaged on disk after it was counted comes at another one: then a
-  // neighbour's place is given up, so that the sum stays right.
-  if (at == buckets_.end()) at = std::prev(at);
-  --count_;
-  if (--at->second > 0) return;
-  if (at == last_) last_ = buckets_.end();
-  buckets_.erase(at);
+void DueHistogram::remove(uint64_t due_ms, uint64_t count) {
+  while (count > 0) {
+    auto at = buckets_.begin();  // where what comes due is
+    const uint64_t bucket = due_ms / width_ms_;
+    if (at == buckets_.end() || at->first != bucket) at = buckets_.lower_bound(bucket);
+    TARRY_INVARIANT(!buckets_.empty());
+    // One whose due time was damaged on disk after it was counted comes at another one: then a
+    // neighbour's place is given up, so that the sum stays right.
+    if (at == buckets_.end()) at = std::prev(at);
+    const uint64_t removed = std::min<uint64_t>(count, at->second);
+    count -= removed;
+    count_ -= removed;
+    at->second -= removed;
+    if (at->second > 0) return;
+    if (at == last_) last_ = buckets_.end();
+    buckets_.erase(at);
+  }
   if (count_ == 0) width_ms_ = 1;
 }
 

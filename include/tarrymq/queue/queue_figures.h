@@ -110,10 +110,10 @@ class QueueCounters {
   void add(figure_cells::ByReason figure, DeathReason reason, uint64_t count = 1) {
     cells_[figure.index + static_cast<size_t>(reason)] += count;
   }
-  void observe(figure_cells::Histogram figure, uint64_t ms) {
+  void observe(figure_cells::Histogram figure, uint64_t ms, uint64_t count = 1) {
     const auto* bound = std::lower_bound(kHistogramBoundsMs.begin(), kHistogramBoundsMs.end(), ms);
-    ++cells_[figure.index + static_cast<size_t>(bound - kHistogramBoundsMs.begin())];
-    cells_[figure.index + figure_cells::kBuckets] += ms;
+    cells_[figure.index + static_cast<size_t>(bound - kHistogramBoundsMs.begin())] += count;
+    cells_[figure.index + figure_cells::kBuckets] += ms * count;
   }
 
   uint64_t operator[](figure_cells::Counter figure) const { return cells_[figure.index]; }

@@ -52,9 +52,10 @@ class Companion {
   /// 25). `entry.due_ms` is the earlier of due time and expiry, `entry.kind` the owner's word for
   /// which of the two it is. `ticket`: the StoreShard's, drawn after MessageLog::park; for a queue
   /// that is not durable use park_at_once.
-  void park(const DueEntry& entry, Ticket ticket);
+  /// An entry without an offset may stand for `count` neighbouring records.
+  void park(const DueEntry& entry, Ticket ticket, uint32_t count = 1);
   /// Without a gate: what recovery found (it is on disk), or the queue owes no durability.
-  void park_at_once(const DueEntry& entry);
+  void park_at_once(const DueEntry& entry, uint32_t count = 1);
 
   /// The same for many, that are read when they come due. The due time of each is told to
   /// count_cold(), before or after.
@@ -79,7 +80,7 @@ class Companion {
   uint64_t stale() const { return stale_.count; }
 
   /// Waiting messages, and the sum of their bodies.
-  uint64_t count() const { return less(index_->size() + gated_.size(), stale_.count); }
+  uint64_t count() const { return less(index_->size() + gated_count_, stale_.count); }
   uint64_t body_bytes() const { return less(body_bytes_, stale_.body_bytes); }
   uint64_t halted() const { return less(halted_, stale_.halted); }
   uint64_t planned() const { return less(planned_, stale_.planned); }
@@ -91,7 +92,7 @@ class Companion {
   // -- For operators (retry-spec 37): what waits behind the barrier is not seen yet
 
   /// Entries whose park event is not durable yet, as far as is known.
-  uint64_t gated_count() const { return gated_.size(); }
+  uint64_t gated_count() const { return gated_count_; }
   /// Looks which are by now.
   void look_at_gate() {
     open_gate();
@@ -114,6 +115,7 @@ class Companion {
   struct Gated {
     DueEntry entry;
     Ticket ticket;
+    uint32_t count;
   };
 
   struct Stale {
@@ -133,10 +135,12 @@ class Companion {
   const CompanionGate gate_;
   const std::function<void()> on_due_;
 
-  void put(const DueEntry& entry);
+  void put(DueEntry entry, uint32_t count);
+  void count_in(const DueEntry& entry, uint64_t count);
 
   std::unique_ptr<DueIndex> index_;
   DueHistogram histogram_;  // of what is in the index
+  uint64_t gated_count_ = 0;  // messages
   boost::container::deque<Gated>
       gated_;                 // in the order of their tickets, which had not passed when last asked
   Ticket passed_ticket_ = 0;  // the latest known to have passed

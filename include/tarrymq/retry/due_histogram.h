@@ -16,9 +16,9 @@ class DueHistogram {
  public:
   static constexpr size_t kBucketsMax = 4096;
 
-  void add(uint64_t due_ms);
+  void add(uint64_t due_ms, uint64_t count = 1);
   /// One that was added; if none is left of its time, the next one.
-  void remove(uint64_t due_ms);
+  void remove(uint64_t due_ms, uint64_t count = 1);
   void clear();
 
   uint64_t count() const { return count_; }

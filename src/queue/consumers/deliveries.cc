@@ -165,6 +165,8 @@ void Deliveries::serve(Consumer& consumer) {
     if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable() &&
         !lane->log->may_have_urgent() && !has_due_times(queue_)) {
       count += take_fresh(*lane, consumer, most - count);
+    } else if (const uint32_t taken = take_returns(*lane, consumer, most - count)) {
+      count += taken;
     } else if (take_one(*lane, consumer)) {
       ++count;
     }
@@ -219,6 +221,30 @@ uint32_t Deliveries::take_fresh(Lane& lane, Consumer& consumer, uint32_t most) {
     for (const Delivery& one : taken) lanes_.note_delivery(lane, one.position, one.counter);
   }
   count_delivered(consumer, count, bytes, redelivered);
+  return count;
+}
+
+/// Takes neighbouring retries that came due together. It leaves all that is unusual to take_one().
+uint32_t Deliveries::take_returns(Lane& lane, Consumer& consumer, uint32_t most) {
+  most = static_cast<uint32_t>(std::min<uint64_t>(most, lane.returns.front_run()));
+  if (most < 2) return 0;
+  const DueReturns::Entry first = lane.returns.front();
+  if (first.counter == 0) return 0;
+  const bool show_counter = queue_.counts_deliveries();
+  uint32_t count = 0;
+  uint64_t bytes = 0;
+  for (Fetched fetched; count < most && consumer.batch_bytes < pass_bytes_; ++count) {
+    if (lane.log->read(nth_of({first.position, most}, count), fetched) != Fetch::ok ||
+        expiry_.has_expired(fetched.record, true))
+      break;
+    consumer.batch.push_back({fetched.record, fetched.position, lane.number, first.counter, true,
+                              show_counter, error_of(lane, fetched)});
+    consumer.batch_bytes += cost_of(fetched.record) + consumer.batch.back().last_error.size();
+    bytes += fetched.record.body.size();
+  }
+  if (count == 0) return 0;
+  lanes_.hand_out_returns(lane, count);
+  count_delivered(consumer, count, bytes, count);
   return count;
 }
 

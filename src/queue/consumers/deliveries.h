@@ -64,6 +64,7 @@ class Deliveries {
   bool rejections_outrun_disk();
   void serve(Consumer& consumer);
   uint32_t take_fresh(Lane& lane, Consumer& consumer, uint32_t most);
+  uint32_t take_returns(Lane& lane, Consumer& consumer, uint32_t most);
   bool take_one(Lane& lane, Consumer& consumer);
   bool take_chosen(Consumer& consumer, bool& refused);
   bool take_head(Lane& lane, Head& head, Consumer& consumer);

@@ -16,7 +16,7 @@ void store_requeued_retries(Lane& lane, const SettleRun& settled, bool free = fa
   if (!lane.may_be_return(settled.counter)) return;
   for (uint32_t i = 0; i < settled.run.count; ++i) {
     const Position position = nth_of(settled.run, i);
-    if (lane.returns_out.contains(position_key(position)))
+    if (lane.returns_out.find(position_key(position)))
       lane.log->requeue({position, 1}, free ? settled.counter : raised(settled.counter), true);
   }
 }
@@ -30,12 +30,8 @@ void forget_former_places(Lane& lane, const SettleRun& settled) {
   if (lane.paced) [[unlikely]]
     lane.paced->forget(settled.run);
   if (!lane.may_be_return(settled.counter)) return;
-  for (uint32_t i = 0; i < settled.run.count; ++i)
-    lane.returns_out.erase(position_key(nth_of(settled.run, i)));
-  if (!lane.returns_out.empty()) return;
-  lane.uncounted_returns_out = false;
-  constexpr size_t kBucketsKept = 1024;
-  if (lane.returns_out.bucket_count() > kBucketsKept) lane.returns_out.rehash(0);
+  lane.returns_out.erase(position_key(settled.run.first), settled.run.count);
+  if (lane.returns_out.empty()) lane.uncounted_returns_out = false;
 }
 
 AttemptKind attempt_kind_of(const OwnWord& word) {
@@ -134,9 +130,7 @@ void Settlement::note_attempts(AttemptKind kind, const SettleRun& settled, std::
   const std::string attempt =
       encode_attempt(raised(settled.counter), queue_.shard.clock().system_now().floor_ms(), kind,
                      consumers_.name_of(settled.consumer), error);
-  Lane& lane = lanes_.at(settled.lane);
-  for (uint32_t i = 0; i < settled.run.count; ++i)
-    has_late_attempts_ |= !add_attempt(lane, nth_of(settled.run, i), attempt);
+  has_late_attempts_ |= !add_attempt(lanes_.at(settled.lane), settled.run, attempt);
 }
 
 void Settlement::store_attempts() {
@@ -350,13 +344,13 @@ void Settlement::put_back(Lane& lane, const SettleRun& settled) {
     }
     lanes_.note_no_delivery(lane, {position, 1}, counter);
     const auto out = lane.returns_out.find(position_key(position));
-    if (out == lane.returns_out.end()) {
+    if (!out) {
       put_back_requeued(lane, {position, 1}, counter, each);
       continue;
     }
-    lane.returns.add(out->second, {position, counter, static_cast<uint32_t>(each)});
-    expiry_.watch_returned(lane, position, out->second);
-    lane.returns_out.erase(out);
+    lane.returns.add(*out, {position, counter, static_cast<uint32_t>(each)});
+    expiry_.watch_returned(lane, position, *out);
+    lane.returns_out.erase(position_key(position));
   }
 }
 

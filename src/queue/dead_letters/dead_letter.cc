@@ -5,6 +5,7 @@
 #include <functional>
 #include <limits>
 #include <map>
+#include <tuple>
 
 #include "queue/failures/attempt_history.h"
 #include "tarrymq/amqp/properties.h"
@@ -171,6 +172,66 @@ void set_first_and_last(TableWriter& headers, const Death& death, std::string_vi
   headers.set_text("x-last-death-exchange", exchange);
 }
 
+/// The headers borrow `attempts`, which comes from attempts_field().
+void set_failures(TableWriter& headers, const Death& death, const std::string& attempts) {
+  if (death.delivery_count > 0) headers.set_number("x-delivery-count", death.delivery_count);
+  if (!death.last_error.empty()) headers.set_text("x-last-error", death.last_error);
+  if (!attempts.empty()) headers.set({kAttemptsHeader, 'A', as_bytes(attempts)});
+}
+
+/// Returns true if dying changes nothing that the message has, and only adds headers.
+bool only_gains_headers(const PropertiesView& view) {
+  if (view.has_death || view.has_cc || view.has_delivery_count || view.expiration) return false;
+  TableReader fields(view.headers);
+  for (FieldView field; fields.next(field);) {
+    if (field.name.starts_with("x-first-") || field.name.starts_with("x-last-") ||
+        field.name == kAttemptsHeader)
+      return false;
+  }
+  return true;
+}
+
+/// Encodes the headers that such a message gains. They are mostly those of the letter before, so it
+/// keeps their two parts until something that goes into them changes.
+class GainedHeaders {
+ public:
+  /// The result is valid until the next call.
+  ByteSpan entries_for(const Death& death) {
+    const auto place = std::tuple(death.queue, as_text(death.route), death.reason, death.time_s);
+    const auto failures = std::tuple(death.delivery_count, death.last_error, death.attempts);
+    const bool same_place = place_bytes_ > 0 && place == place_;
+    if (!same_place) {
+      place_ = place;
+      const auto [exchange, key] = split_route(death.route);
+      const std::string deaths = add_death({}, {}, death, exchange, {std::string(key)}, {});
+      TableWriter headers;
+      headers.set({kDeath, 'A', as_bytes(deaths)});
+      set_first_and_last(headers, death, exchange);
+      replace_from(0, headers);
+      place_bytes_ = entries_.size();
+    }
+    if (!same_place || failures != failures_) {
+      failures_ = failures;
+      const std::string attempts = attempts_field({}, death.attempts);
+      TableWriter headers;
+      set_failures(headers, death, attempts);
+      replace_from(place_bytes_, headers);
+    }
+    return as_bytes(entries_);
+  }
+
+ private:
+  void replace_from(size_t at, const TableWriter& headers) {
+    headers.encode(entries_.erase(at));
+    entries_.erase(at, sizeof(uint32_t));  // the length of the table
+  }
+
+  std::tuple<std::string, std::string, DeathReason, uint64_t> place_;
+  std::tuple<uint64_t, std::string, std::string> failures_;
+  std::string entries_;
+  size_t place_bytes_ = 0;
+};
+
 }  // namespace
 
 bool is_consumers_doing(std::string_view reason) {
@@ -184,10 +245,21 @@ Rewritten rewrite_dead_letter(const Death& death) {
 
   // Both were checked when the message came in; if its bytes are damaged all the same, it goes on
   // as it is.
-  auto view = PropertiesView::parse(death.header);
+  thread_local PropertiesView parsed;  // Making one costs as much as parsing.
+  std::string fault;
+  const auto* view = PropertiesView::parse_into(death.header, parsed, fault) ? &parsed : nullptr;
   const ByteSpan table = view ? view->headers : ByteSpan();
   ByteSpan history = view && view->has_death ? elements_of(table, kDeath) : ByteSpan();
   if (view) out.priority = view->priority;
+
+  thread_local GainedHeaders gained;
+  if (view && only_gains_headers(*view) &&
+      add_header_entries(out.header, death.header, gained.entries_for(death))) {
+    out.routing_keys.emplace_back(death.new_routing_key.value_or(routing_key));
+    out.cycle_queues = cycle_queues(death, {});
+    out.has_delivery_count = death.delivery_count > 0;
+    return out;
+  }
 
   std::vector<std::string> keys{std::string(routing_key)};
   ArrayReader copies(view && view->has_cc ? elements_of(table, "CC") : ByteSpan());
@@ -209,9 +281,7 @@ Rewritten rewrite_dead_letter(const Death& death) {
   TableWriter headers(table);
   headers.set({kDeath, 'A', as_bytes(deaths)});
   set_first_and_last(headers, death, exchange);
-  if (death.delivery_count > 0) headers.set_number("x-delivery-count", death.delivery_count);
-  if (!death.last_error.empty()) headers.set_text("x-last-error", death.last_error);
-  if (!attempts.empty()) headers.set({kAttemptsHeader, 'A', as_bytes(attempts)});
+  set_failures(headers, death, attempts);
   out.has_delivery_count = headers.has("x-delivery-count");
 
   if (death.new_routing_key) {

@@ -17,7 +17,7 @@ constexpr const char* kNoExchange = "no dead-letter exchange is set";
 
 /// The queues that wait to send letters share the memory that one of them may use alone.
 bool DeadLetterStage::has_room() const {
-  if (dying_count_ + moves_.size() >= kMovesMax || moving_bytes_ >= kMovingBytesMax) return false;
+  if (dying_count_ + moving_count_ >= kMovesMax || moving_bytes_ >= kMovingBytesMax) return false;
   return dying_.size() < kDyingRunsMin ||
          dying_.size() * work_.queues_waiting_to_send() < kMovesMax;
 }
@@ -30,7 +30,7 @@ bool DeadLetterStage::stops_deliveries() {
 }
 
 bool DeadLetterStage::has_unfinished_moves() const {
-  if (dying_count_ + moves_.size() > 0) return true;
+  if (dying_count_ + moving_count_ > 0) return true;
   return held_.count() > 0 && !holds_refused_letters() && !held_.wait_for_disk();
 }
 
@@ -168,7 +168,7 @@ bool DeadLetterStage::store_refused(const PublishRequest& request, ByteSpan head
   if (lane == nullptr) return false;
   // The two numbers only keep the origins of one log apart.
   const Origin nowhere{QueueId{}, lane->number, static_cast<uint32_t>(queue_.now_ceil_ms()),
-                       static_cast<uint32_t>(next_token_++)};
+                       ++refusals_stored_};
   RecordParts parts;
   parts.published_ms = queue_.now_ceil_ms();
   parts.persistent = request.persistent;
@@ -192,7 +192,7 @@ void DeadLetterStage::send_letters() {
   if (!dying_.empty()) {
     const bool was_full = !has_room();
     // When too much is on its way, move_done() asks for the next turn.
-    while (!dying_.empty() && moves_.size() < kMovesMax && moving_bytes_ < kMovingBytesMax) {
+    while (!dying_.empty() && moving_count_ < kMovesMax && moving_bytes_ < kMovingBytesMax) {
       if (!work_.may_send() || !start_move()) break;
     }
     // More messages are probably about to die, so the queue stays among the busy ones.
@@ -212,7 +212,7 @@ bool DeadLetterStage::start_move() {
   }
   if (lane.open_arrivals.contains(position_key(position)) && queue_.waits_for_sources())
     return false;
-  std::string attempts;
+  thread_local std::string attempts;
   if (read_attempts(lane, position, attempts) == Fetch::pending) return false;
   Fetched fetched;
   const Fetch fetch = lane.log->read(position, fetched);
@@ -280,14 +280,20 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
 void DeadLetterStage::send(OutgoingLetter& out, Move move) {
   const uint64_t token = next_token_++;
   moving_bytes_ += move.bytes;
-  moves_.get()[token] = std::move(move);
+  ++moving_count_;
+  moves_.emplace_back(std::move(move));
   out.send(queue_, token);
 }
 
 void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
-  const auto node = moves_.get().extract(token);
-  TARRY_INVARIANT(!node.empty());
-  const Move& move = node.mapped();
+  const uint64_t index = token - (next_token_ - moves_.size());
+  TARRY_INVARIANT(index < moves_.size());
+  std::optional<Move>& open = *(moves_.begin() + static_cast<ptrdiff_t>(index));
+  TARRY_INVARIANT(open.has_value());
+  const Move move = std::move(*open);
+  open.reset();
+  while (!moves_.empty() && !moves_.front()) moves_.pop_front();
+  --moving_count_;
   moving_bytes_ -= move.bytes;
   if (result == DeadLetterResult::several_targets) return begin_storing_reasons(move);
   end_try(move, !must_hold(move, result));
@@ -369,10 +375,9 @@ void DeadLetterStage::log_new_deaths() {
 void DeadLetterStage::log_all_deaths() {
   if (queue_.gone() || !queue_.identity.durable || queue_.serves_delayed_exchange()) return;
   for (DyingRun& dying : dying_) log_death(dying);
-  if (moves_.empty()) return;
-  for (auto& [token, move] : moves_.get()) {
-    if (!move.has_source) continue;
-    DyingRun dying = dying_run_of(move.letter, std::exchange(move.logged, true));
+  for (std::optional<Move>& move : moves_) {
+    if (!move || !move->has_source) continue;
+    DyingRun dying = dying_run_of(move->letter, std::exchange(move->logged, true));
     log_death(dying);
   }
 }

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string_view>
-#include <unordered_map>
 #include <vector>
 
 #include "queue/core/answers.h"
@@ -15,7 +15,6 @@
 #include "queue/dead_letters/outgoing_letter.h"
 #include "queue/ready/lanes.h"
 #include "tarrymq/queue/owned_publish.h"
-#include "tarrymq/runtime/lazy_container.h"
 
 namespace tarry {
 
@@ -43,11 +42,13 @@ class DeadLetterStage {
         drops_(queue) {}
 
   /// Returns how many messages are dying, moving or held.
-  uint64_t count() const { return dying_count_ + moves_.size() + held_.count(); }
+  uint64_t count() const { return dying_count_ + moving_count_ + held_.count(); }
   /// Leaves out those that go to the trash.
   uint64_t letter_count() const { return count() - std::min(count(), dropped_count_); }
   /// A stage that has ever sent or dropped a message keeps its tokens and the pace of its log.
-  bool idle() const { return next_token_ == 1 && count() == 0 && !drops_.used(); }
+  bool idle() const {
+    return next_token_ == 1 && refusals_stored_ == 0 && count() == 0 && !drops_.used();
+  }
   /// Returns false if too many letters are queued. Expiry and length limits then pause.
   bool has_room() const;
   /// A rejection cannot wait for room, so deliveries stop while this is true.
@@ -169,9 +170,11 @@ class DeadLetterStage {
   uint64_t dying_count_ = 0;   // messages in dying_
   uint64_t dropped_count_ = 0;  // those of count() that go to the trash
   size_t old_dying_runs_ = 0;  // log_new_deaths() skips this many at the front of dying_
-  LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
+  Fifo<std::optional<Move>> moves_;  // by token, from the oldest open one to the latest
+  uint64_t moving_count_ = 0;        // the open ones
   uint64_t moving_bytes_ = 0;
   uint64_t next_token_ = 1;
+  uint32_t refusals_stored_ = 0;
   bool stores_reasons_ = false;  // see begin_storing_reasons()
   HeldLetters held_;
   DropLog drops_;

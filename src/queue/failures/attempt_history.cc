@@ -4,8 +4,9 @@
 #include <array>
 #include <span>
 
+#include "tarrymq/amqp/method_writer.h"
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/amqp/table_writer.h"
+#include "tarrymq/amqp/table_view.h"
 #include "tarrymq/retry/cause.h"
 #include "tarrymq/runtime/utf8.h"
 
@@ -61,35 +62,68 @@ std::string& append_attempts(std::string& encoded, std::string_view later) {
 }
 
 std::string_view latest_attempts(std::string_view encoded) {
+  if (encoded.size() <= kAttemptsKept * kAttemptFixedBytes) return encoded;
   for (size_t count = count_attempts(without_snooze(encoded)); count > kAttemptsKept; --count)
     take_attempt(encoded);
   return encoded;
 }
 
 void append_as_table(std::string& out, std::string_view attempt) {
+  using std::string_view_literals::operator""sv;
   const size_t kind = octet_at(attempt, kKindAt);
   const size_t error_at = kAttemptFixedBytes + octet_at(attempt, kConsumerSizeAt);
-  TableWriter table;
-  table.set_number("attempt", load_le<uint32_t>(&as_bytes(attempt)[kNumberAt]));
-  table.set_number("time", load_le<uint64_t>(as_bytes(attempt).data()));
-  table.set_text("kind", kind < kAttemptKindNames.size() ? kAttemptKindNames.at(kind) : "");
-  table.set_text("consumer", attempt.substr(kAttemptFixedBytes, error_at - kAttemptFixedBytes));
-  if (error_at < attempt.size()) table.set_text("error", attempt.substr(error_at));
-  table.encode(out += 'F');
+  const size_t start = out.size();
+  out.resize(start + kTableBytesMax + attempt.size());
+  const auto element = std::as_writable_bytes(std::span(out)).subspan(start);
+  MethodWriter table(element.data());
+  table.octet('F');
+  table.table({});
+  // Each of these is the length of a name, the name and a type.
+  table.raw(as_bytes("\7attemptl"sv));
+  table.integer(uint64_t{load_le<uint32_t>(&as_bytes(attempt)[kNumberAt])});
+  table.raw(as_bytes("\4timel"sv));
+  table.integer(load_le<uint64_t>(as_bytes(attempt).data()));
+  table.raw(as_bytes("\4kindS"sv));
+  table.long_text(kind < kAttemptKindNames.size() ? kAttemptKindNames.at(kind) : "");
+  table.raw(as_bytes("\10consumerS"sv));
+  table.long_text(attempt.substr(kAttemptFixedBytes, error_at - kAttemptFixedBytes));
+  if (error_at < attempt.size()) {
+    table.raw(as_bytes("\5errorS"sv));
+    table.long_text(attempt.substr(error_at));
+  }
+  const auto bytes = static_cast<size_t>(table.at() - element.data());
+  store_be(&element[1], static_cast<uint32_t>(bytes - 1 - sizeof(uint32_t)));
+  out.resize(start + bytes);
 }
 
-Fetch append_to_stored(Lane& lane, const Position& position, std::string_view attempts) {
-  const auto segment = FailureLog(*lane.log).segment_of(position);
-  if (!segment) return Fetch::none;
-  if (!segment->has_attempts(position.ordinal)) {
-    segment->set_attempts(position.ordinal, attempts);
-    return Fetch::ok;
-  }
+/// Handles the first message of the run, and those after it that have the same history. Returns
+/// their number, or 0 if that history has to be read first.
+uint32_t append_to_stored(Lane& lane, const Run& run, std::string_view attempts) {
+  const auto segment = FailureLog(*lane.log).segment_of(run.first);
+  if (!segment) return 1;
+  const uint32_t ordinal = run.first.ordinal;
   static thread_local std::string all;
-  const Fetch fetch = segment->attempts(position.ordinal, all);
-  if (fetch == Fetch::ok)
-    segment->set_attempts(position.ordinal, latest_attempts(append_attempts(all, attempts)));
-  return fetch;
+  all.clear();
+  if (segment->has_attempts(ordinal) && segment->attempts(ordinal, all) == Fetch::pending) return 0;
+  const uint32_t count = segment->count_alike(ordinal, all, run.count);
+  segment->set_attempts(
+      ordinal, all.empty() ? attempts : latest_attempts(append_attempts(all, attempts)), count);
+  return count;
+}
+
+/// Returns true if the attempt need not be late after all.
+bool add_late_attempt(Lane& lane, const Position& position, std::string_view attempt) {
+  const auto segment = FailureLog(*lane.log).segment_of(position);
+  if (!segment) return true;
+  // If the disk is far behind, the earlier attempts are lost.
+  if (!segment->has_attempts(position.ordinal) ||
+      (lane.late_attempts.size() >= kLateAttemptsMax && !lane.late_attempts.contains(position))) {
+    segment->set_attempts(position.ordinal, attempt);
+    return true;
+  }
+  std::string& late = lane.late_attempts.get()[position];
+  late = std::string(latest_attempts(append_attempts(late, attempt)));
+  return false;
 }
 
 Attempt attempt_in_table(ByteSpan table) {
@@ -112,7 +146,7 @@ Attempt attempt_in_table(ByteSpan table) {
 
 std::string encode_attempt(uint32_t number, uint64_t time_of_day_ms, AttemptKind kind,
                            std::string_view consumer, std::string_view error) {
-  const std::string line = shortened_line(error_line(error), kLineBytesMax);
+  const std::string line = error.empty() ? "" : shortened_line(error_line(error), kLineBytesMax);
   consumer = utf8_prefix(consumer, kConsumerBytesMax);
   error = line;
   std::array<std::byte, kAttemptFixedBytes> fixed{};
@@ -127,28 +161,21 @@ std::string encode_attempt(uint32_t number, uint64_t time_of_day_ms, AttemptKind
   return encoded;
 }
 
-bool add_attempt(Lane& lane, const Position& position, std::string_view attempt) {
-  // One read at a time is enough, because it brings the histories of the neighbours too.
-  const auto segment =
-      lane.late_attempts.empty() ? std::nullopt : FailureLog(*lane.log).segment_of(position);
-  const bool must_wait = segment && segment->has_attempts(position.ordinal);
-  if (!must_wait && append_to_stored(lane, position, attempt) != Fetch::pending) return true;
-  if (segment && lane.late_attempts.size() >= kLateAttemptsMax &&
-      !lane.late_attempts.contains(position)) {
-    segment->set_attempts(position.ordinal,
-                          attempt);  // The disk is behind, so the others are lost.
-    return true;
+bool add_attempt(Lane& lane, const Run& run, std::string_view attempt) {
+  bool stored = true;
+  for (uint32_t i = 0, count = 0; i < run.count; i += std::max(count, 1U)) {
+    const Run rest{nth_of(run, i), run.count - i};
+    // One read at a time is enough, because it brings the histories of the neighbours too.
+    count = lane.late_attempts.empty() ? append_to_stored(lane, rest, attempt) : 0;
+    if (count == 0) stored &= add_late_attempt(lane, rest.first, attempt);
   }
-  std::string& late = lane.late_attempts.get()[position];
-  late = std::string(latest_attempts(append_attempts(late, attempt)));
-  return false;
+  return stored;
 }
 
 bool store_late_attempts(Lane& lane) {
   while (!lane.late_attempts.empty()) {
     auto& late = lane.late_attempts.get();
-    if (append_to_stored(lane, late.begin()->first, late.begin()->second) == Fetch::pending)
-      return false;
+    if (append_to_stored(lane, {late.begin()->first, 1}, late.begin()->second) == 0) return false;
     late.erase(late.begin());
   }
   lane.late_attempts.clear();

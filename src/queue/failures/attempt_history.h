@@ -27,9 +27,9 @@ enum class AttemptKind : uint8_t {
 
 std::string encode_attempt(uint32_t number, uint64_t time_of_day_ms, AttemptKind kind,
                            std::string_view consumer, std::string_view error);
-/// Adds an encoded attempt to the history of a message. Returns false if the earlier ones have to
+/// Adds an encoded attempt to the history of each message. Returns false if earlier ones have to
 /// be read first. The caller must then call store_late_attempts() in the following turns.
-bool add_attempt(Lane& lane, const Position& position, std::string_view attempt);
+bool add_attempt(Lane& lane, const Run& run, std::string_view attempt);
 /// Returns true when none is left.
 bool store_late_attempts(Lane& lane);
 /// Gets the encoded attempts of a message. It goes without them while the log cannot be read.

@@ -317,49 +317,55 @@ void Lane::forget_settled_withdrawals() {
 void DueReturns::set_by_position(bool on) {
   all_by_position_ = on;
   if (!on || by_due_.empty()) return;
-  for (const auto& [key, entry] : std::exchange(by_due_, {})) {
-    --count_;
-    body_bytes_ -= entry.body_bytes;
+  while (!by_due_.empty()) {
+    const Entry entry = entry_of(by_due_.front().first, by_due_.front().value);
+    take_front_run(1);
     add(kByPosition, entry);
   }
 }
 
-void DueReturns::add(uint64_t due_ms, const Entry& entry) {
+void DueReturns::add(uint64_t due_ms, const Entry& entry, uint32_t count) {
   const uint64_t key = position_key(entry.position);
   if (all_by_position_ || due_ms == kByPosition) [[unlikely]] {
     if (!by_position_) by_position_ = std::make_unique<PackedMessages>();
-    by_position_->add(key, {.counter = entry.counter, .body_bytes = entry.body_bytes});
+    for (uint32_t i = 0; i < count; ++i)
+      by_position_->add(key + i, {.counter = entry.counter, .body_bytes = entry.body_bytes});
   } else {
-    // Retries mostly come due in order, so the hint saves the search.
-    by_due_.insert_or_assign(by_due_.end(), {due_ms, key}, entry);
+    by_due_.set(due_ms, key, {entry.position.offset, entry.counter, entry.body_bytes}, count);
     if (due_times_) [[unlikely]] {
-      (*due_times_)[key] = due_ms;
+      for (uint32_t i = 0; i < count; ++i) (*due_times_)[key + i] = due_ms;
       if (due_times_->size() > 2 * by_due_.size()) due_times_.reset();
     }
   }
   count_ = by_due_.size() + (by_position_ ? by_position_->size() : 0);
-  body_bytes_ += entry.body_bytes;
+  body_bytes_ += uint64_t{count} * entry.body_bytes;
 }
 
 uint64_t DueReturns::due_ms_of(const Position& position) {
   if (!due_times_) {
     due_times_ = std::make_unique<std::unordered_map<uint64_t, uint64_t>>();
-    for (const auto& [key, entry] : by_due_) (*due_times_)[key.position] = key.due_ms;
+    for_each_unpacked([this](uint64_t due_ms, const Entry& entry) {
+      (*due_times_)[position_key(entry.position)] = due_ms;
+    });
   }
   const auto it = due_times_->find(position_key(position));
   return it == due_times_->end() ? kByPosition : it->second;
 }
 
 std::optional<DueReturns::Key> DueReturns::first_by_due() const {
-  return by_due_.empty() ? std::nullopt : std::optional(by_due_.begin()->first);
+  return by_due_.empty() ? std::nullopt
+                         : std::optional(Key{by_due_.front().group, by_due_.front().first});
 }
 
 std::optional<DueReturns::Key> DueReturns::first_that(
     const std::function<bool(const Entry&)>& wanted, bool backwards) const {
-  auto it = backwards ? by_due_.end() : by_due_.begin();
-  for (size_t left = std::min<size_t>(by_due_.size(), 128); left > 0; --left) {
-    const auto& [key, entry] = *(backwards ? --it : it++);
-    if (wanted(entry)) return key;
+  auto it = backwards ? by_due_.nodes().end() : by_due_.nodes().begin();
+  for (size_t left = std::min<size_t>(by_due_.size(), 128); left > 0;) {
+    const auto& node = *(backwards ? --it : it++);
+    for (uint64_t i = 0; i < node.end - node.first && left > 0; ++i, --left) {
+      const uint64_t key = backwards ? node.end - 1 - i : node.first + i;
+      if (wanted(entry_of(key, node.value))) return Key{node.group, key};
+    }
   }
   return std::nullopt;
 }
@@ -367,16 +373,20 @@ std::optional<DueReturns::Key> DueReturns::first_that(
 void DueReturns::take_front(std::optional<uint64_t> body_bytes) {
   if (by_position_) [[unlikely]]
     return void(take(kByPosition, position_of(packed_from(0)), body_bytes));
-  --count_;
-  body_bytes_ -= by_due_.begin()->second.body_bytes;
-  by_due_.erase(by_due_.begin());
+  take_front_run(1);
+}
+
+void DueReturns::take_front_run(uint32_t count) {
+  count_ -= count;
+  body_bytes_ -= uint64_t{count} * by_due_.front().value.body_bytes;
+  by_due_.erase_front(count);
 }
 
 std::optional<DueReturns::Entry> DueReturns::find(uint64_t due_ms, const Position& position) const {
   if (const auto one = by_position_ ? by_position_->find(position_key(position)) : std::nullopt)
     return Entry{position, one->counter, static_cast<uint32_t>(one->body_bytes)};
-  const auto it = by_due_.find({due_ms, position_key(position)});
-  return it == by_due_.end() ? std::nullopt : std::optional(it->second);
+  const Facts* facts = by_due_.find(due_ms, position_key(position));
+  return facts ? std::optional(entry_of(position_key(position), *facts)) : std::nullopt;
 }
 
 std::optional<DueReturns::Entry> DueReturns::take(uint64_t due_ms, const Position& position,
@@ -384,7 +394,7 @@ std::optional<DueReturns::Entry> DueReturns::take(uint64_t due_ms, const Positio
   const auto entry = find(due_ms, position);
   if (!entry) return entry;
   --count_;
-  if (by_due_.erase({due_ms, position_key(position)}) > 0) {
+  if (by_due_.erase(due_ms, position_key(position))) {
     body_bytes_ -= entry->body_bytes;
     return entry;
   }
@@ -394,11 +404,14 @@ std::optional<DueReturns::Entry> DueReturns::take(uint64_t due_ms, const Positio
 }
 
 void DueReturns::for_each_unpacked(const std::function<void(uint64_t, const Entry&)>& see) const {
-  for (const auto& [key, entry] : by_due_) see(key.due_ms, entry);
+  for (const auto& node : by_due_.nodes()) {
+    for (uint64_t key = node.first; key < node.end; ++key)
+      see(node.group, entry_of(key, node.value));
+  }
 }
 
 void DueReturns::clear() {
-  by_due_.clear();
+  by_due_ = {};
   due_times_.reset();
   by_position_.reset();
   count_ = body_bytes_ = 0;

@@ -15,6 +15,7 @@
 #include "queue/ready/packed_messages.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/lazy_container.h"
+#include "tarrymq/runtime/run_map.h"
 #include "tarrymq/storage/failure_log.h"
 #include "tarrymq/storage/message_log.h"
 #include "tarrymq/storage/store_shard.h"
@@ -178,7 +179,7 @@ class DueReturns {
   size_t count() const { return count_; }
   uint64_t body_bytes() const { return body_bytes_; }
   bool empty() const { return count_ == 0; }
-  /// Returns how many are kept by due time. Each of them takes kEntryBytes.
+  /// Returns how many are kept by due time. Each of them takes at most kEntryBytes.
   size_t unpacked_count() const { return by_due_.size(); }
   /// Returns the first position_key of a packed retry from `key` on, or UINT64_MAX.
   uint64_t packed_from(uint64_t key) const {
@@ -186,13 +187,19 @@ class DueReturns {
   }
   /// While this is on, all retries are kept by position.
   void set_by_position(bool on);
-  void add(uint64_t due_ms, const Entry& entry);
+  /// An entry without an offset may stand for `count` neighbours.
+  void add(uint64_t due_ms, const Entry& entry, uint32_t count = 1);
   Entry front() const {
-    return by_position_ ? *find(kByPosition, position_of(packed_from(0))) : by_due_.begin()->second;
+    return by_position_ ? *find(kByPosition, position_of(packed_from(0)))
+                        : entry_of(by_due_.front().first, by_due_.front().value);
   }
-  uint64_t front_due_ms() const {
-    return by_position_ ? kByPosition : by_due_.begin()->first.due_ms;
+  uint64_t front_due_ms() const { return by_position_ ? kByPosition : by_due_.front().group; }
+  /// Returns how many neighbours from front() on have the same due time and counter. It may say
+  /// fewer. take_front_run() takes up to that many.
+  uint64_t front_run() const {
+    return by_position_ || empty() ? 0 : by_due_.front().end - by_due_.front().first;
   }
+  void take_front_run(uint32_t count);
   std::optional<Key> first_by_due() const;
   /// Returns the due time under which find() and take() have this retry, if it is here.
   uint64_t due_ms_of(const Position& position);
@@ -208,7 +215,16 @@ class DueReturns {
   void clear();
 
  private:
-  std::map<Key, Entry> by_due_;
+  struct Facts {
+    uint32_t offset, counter, body_bytes;
+    friend bool operator==(const Facts&, const Facts&) = default;
+  };
+  static Entry entry_of(uint64_t key, const Facts& facts) {
+    const Position position = position_of(key);
+    return {{position.segment, position.ordinal, facts.offset}, facts.counter, facts.body_bytes};
+  }
+
+  RunMap<uint64_t, Facts> by_due_;               // by due time and position_key
   std::unique_ptr<PackedMessages> by_position_;  // null while it would be empty
   /// By position_key. Only due_ms_of() makes it, and it may also have retries that have left.
   std::unique_ptr<std::unordered_map<uint64_t, uint64_t>> due_times_;
@@ -228,7 +244,7 @@ struct Lane {
   DueReturns returns;
   /// Maps the position_key of each delivered retry to its due time, so that a retry that is put
   /// back finds its place again.
-  std::unordered_map<uint64_t, uint64_t> returns_out;
+  SparseMap returns_out;
   bool uncounted_returns_out = false;  // one of them may have counter 0 (it was parked over HTTP)
 
   /// These attempts wait until the earlier ones of their messages have been read.

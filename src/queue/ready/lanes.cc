@@ -235,7 +235,7 @@ Fetch Lanes::fresh_head_of(Lane& lane, Head& out) {
 void Lanes::take_head(Lane& lane, Head& head) {
   switch (head.from) {
     case Head::From::returned:
-      lane.returns_out[position_key(head.fetched.position)] = lane.returns.front_due_ms();
+      lane.returns_out.set(position_key(head.fetched.position), lane.returns.front_due_ms());
       lane.uncounted_returns_out |= head.counter == 0;
       lane.returns.take_front(head.fetched.record.body.size());
       lane.log->take_back(head.fetched.position);
@@ -245,7 +245,7 @@ void Lanes::take_head(Lane& lane, Head& head) {
       lane.log->take_back(head.fetched.position);
       return;
     case Head::From::among_returned:
-      lane.returns_out[position_key(head.fetched.position)] = head.due_ms;
+      lane.returns_out.set(position_key(head.fetched.position), head.due_ms);
       lane.uncounted_returns_out |= head.counter == 0;
       (void)lane.returns.take(head.due_ms, head.fetched.position, head.fetched.record.body.size());
       lane.log->take_back(head.fetched.position);
@@ -281,6 +281,14 @@ void Lanes::hand_out(Lane& lane, Head& head, bool peek) {
   }
 }
 
+void Lanes::hand_out_returns(Lane& lane, uint32_t count) const {
+  const DueReturns::Entry first = lane.returns.front();
+  lane.returns_out.set(position_key(first.position), lane.returns.front_due_ms(), count);
+  lane.returns.take_front_run(count);
+  lane.log->take_back(first.position, count);
+  note_delivery(lane, first.position, first.counter, count);
+}
+
 void Lanes::remove_head(Lane& lane, Head& head) {
   take_head(lane, head);
   const Position& position = head.fetched.position;
@@ -295,11 +303,12 @@ void Lanes::note_no_delivery(Lane& lane, const Run& run, uint32_t counter) const
   if (counter == 0 || queue_.counts_deliveries()) lane.log->note_no_delivery(run, counter);
 }
 
-void Lanes::note_delivery(Lane& lane, const Position& position, uint32_t counter) const {
+void Lanes::note_delivery(Lane& lane, const Position& position, uint32_t counter,
+                          uint32_t count) const {
   if (counter > 0 && !queue_.counts_deliveries()) return;
   // Only a dead letter reveals which count was shown, so other queues save the extra write.
-  lane.log->note_delivery(position, counter,
-                          counter == 0 || queue_.settings().dead_letter_exchange.has_value());
+  lane.log->note_delivery(
+      position, counter, counter == 0 || queue_.settings().dead_letter_exchange.has_value(), count);
 }
 
 uint32_t Lanes::last_shown(const Lane& lane, const Position& position, uint32_t counter) const {

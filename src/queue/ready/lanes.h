@@ -115,10 +115,13 @@ class Lanes {
                 uint64_t due_ms = DueReturns::kByPosition);
   /// Takes the head for a client. A peek does not count as a delivery.
   void hand_out(Lane& lane, Head& head, bool peek);
+  /// Takes some of DueReturns::front_run(), whose counter must not be 0, for a consumer.
+  void hand_out_returns(Lane& lane, uint32_t count) const;
   /// Takes a head that is not going to come back.
   void remove_head(Lane& lane, Head& head);
   /// Tells the log that a message was delivered with this counter.
-  void note_delivery(Lane& lane, const Position& position, uint32_t counter) const;
+  void note_delivery(Lane& lane, const Position& position, uint32_t counter,
+                     uint32_t count = 1) const;
   void note_no_delivery(Lane& lane, const Run& run, uint32_t counter) const;
   /// Returns the x-delivery-count of the last delivery of a message whose counter is now `counter`.
   uint32_t last_shown(const Lane& lane, const Position& position, uint32_t counter) const;

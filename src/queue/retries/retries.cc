@@ -48,9 +48,16 @@ bool Retries::is_undecided(uint8_t lane, const Position& position) {
 
 void Retries::reject(Lane& lane, const SettleRun& settled, Kind kind) {
   const auto each = static_cast<uint32_t>(settled.body_bytes / settled.run.count);
-  for (uint32_t i = 0; i < settled.run.count; ++i)
-    decide(lane, {lane.number, kind, nth_of(settled.run, i), settled.counter, each,
-                  delay_ms_of(settled.counter, std::nullopt), queue_.now_ceil_ms()});
+  const RetrySettings& retry = queue_.settings().retry;
+  const bool alike = kind == Kind::counted && retry.jitter_percent == 0 && !retry.max_age_ms &&
+                     !expiry_.applies_to(lane) && !(queue_.flow && queue_.flow->halts());
+  for (uint32_t i = 0, count = 0; i < settled.run.count; i += count) {
+    const Position position = nth_of(settled.run, i);
+    count = alike && position.offset == 0 ? settled.run.count - i : 1;
+    decide(lane,
+           {lane.number, kind, position, settled.counter, each,
+            delay_ms_of(settled.counter, std::nullopt), queue_.now_ceil_ms(), nullptr, count});
+  }
 }
 
 void Retries::reject(Lane& lane, OwnWord word, Kind kind) {
@@ -113,7 +120,13 @@ void Retries::decide(Lane& lane, Rejection rejection) {
 void Retries::kill(Lane& lane, const Rejection& rejection, DeathReason reason) {
   // Retries may have been turned off since the rejection was accepted.
   const uint32_t shown = queue_.counts_deliveries() ? rejection.counter : 0;
-  if (!rejection.word) return dead_letters_.kill(lane, {rejection.position, 1}, reason, shown);
+  if (!rejection.word) {
+    // They go one by one, because the stage's limits count entries.
+    const Run run{rejection.position, rejection.count};
+    for (uint32_t i = 0; i < run.count; ++i)
+      dead_letters_.kill(lane, {nth_of(run, i), 1}, reason, shown);
+    return;
+  }
   dead_letters_.kill_and_log(lane, rejection.position, reason, shown, rejection.word->error);
   answers_.confirm_settlement(*rejection.word);
 }
@@ -141,7 +154,7 @@ void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* rec
   event.no_ttl = !lane.own_ttl_seen;
   event.entry_body_bytes = rejection.body_bytes;
   if (record) describe_record(event, *record);
-  lane.log->park(rejection.position, event);
+  lane.log->park(rejection.position, event, rejection.count);
   if (free) lane.log->note_free_return(rejection.position, counter);
 
   DueEntry entry{.position = rejection.position,
@@ -156,8 +169,8 @@ void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* rec
                  !lanes_.may_hold_transient();
   if (record || expiry_.applies_to(lane))
     waiting_.note_expiry(record ? record->expires_ms(queue_.ttl_ms()) : 0);
-  waiting_.park(entry);
-  queue_.counts.add(Figure::retries_scheduled, !halt);
+  waiting_.park(entry, rejection.count);
+  queue_.counts.add(Figure::retries_scheduled, halt ? 0 : rejection.count);
   if (rejection.word) answers_.confirm_settlement(*rejection.word);
 }
 

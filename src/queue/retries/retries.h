@@ -65,6 +65,7 @@ class Retries {
     uint32_t delay_ms;  // is fixed at once, because the settings may change while it is undecided
     uint64_t rejected_ms;
     std::unique_ptr<OwnWord> word = nullptr;  // set if it came as a publish to amq.retry
+    uint32_t count = 1;                       // of neighbours, if their records need not be read
   };
 
   void decide(Lane& lane, Rejection rejection);

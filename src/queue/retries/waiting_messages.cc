@@ -70,9 +70,9 @@ Companion& WaitingMessages::made_companion() {
   return *companion_;
 }
 
-void WaitingMessages::park(const DueEntry& entry) {
-  if (!queue_.identity.durable) return made_companion().park_at_once(entry);
-  made_companion().park(entry, queue_.store.ticket());
+void WaitingMessages::park(const DueEntry& entry, uint32_t count) {
+  if (!queue_.identity.durable) return made_companion().park_at_once(entry, count);
+  made_companion().park(entry, queue_.store.ticket(), count);
 }
 
 void WaitingMessages::purge() {
@@ -168,7 +168,10 @@ void WaitingMessages::drain() {
     }
     const size_t count = companion_->drain(queue_.now_ms(), std::span(due).first(wanted));
     const uint32_t postponed_before = postponed_count_;
-    for (size_t i = 0; i < count; ++i) end_wait(due[i]);
+    for (uint32_t i = 0, alike = 0; i < count; i += alike) {
+      alike = count_alike(std::span(due).subspan(i, count - i));
+      end_wait(due[i], alike);
+    }
     if (wanted > kFreeDrainCount) work_.count_steps(count);
     if (postponed_count_ > postponed_before && may_rest()) {
       companion_->pause();
@@ -228,7 +231,29 @@ Lane* WaitingMessages::lane_of_taken(const DueEntry& entry) {
   return lane;
 }
 
-void WaitingMessages::end_wait(DueEntry entry) {
+/// Returns how many entries at the front are neighbours that simply return together, or else 1.
+uint32_t WaitingMessages::count_alike(std::span<const DueEntry> due) const {
+  const DueEntry& first = due.front();
+  Lane* lane = lanes_.find(first.lane);
+  if (due.size() == 1 || due[1].position.ordinal != first.position.ordinal + 1 || !lane ||
+      !lane->withdrawn.empty() || !moving_.empty() || queue_.serves_delayed_exchange() ||
+      refuses_when_full(queue_.settings()) || expiry_.applies_to(*lane))
+    return 1;
+  uint32_t count = 0;
+  for (const DueEntry& one : due) {
+    if (position_key(one.position) != position_key(first.position) + count ||
+        one.position.offset != 0 || one.lane != first.lane || kind_of(one) != DueKind::retry ||
+        one.postponed || one.planned || one.retry_due_ms != first.retry_due_ms ||
+        one.counter != first.counter || one.body_bytes != first.body_bytes ||
+        !lane->log->live(one.position) ||
+        (queue_.flow && queue_.flow->chooses_by_position(*lane, one.position)))
+      break;
+    ++count;
+  }
+  return std::max(count, 1U);
+}
+
+void WaitingMessages::end_wait(DueEntry entry, uint32_t count) {
   Lane* lane = lane_of_taken(entry);
   if (!lane) return;
   if (queue_.serves_delayed_exchange()) {
@@ -245,18 +270,18 @@ void WaitingMessages::end_wait(DueEntry entry) {
   if (entry.postponed && !queue_.disk_refuses()) log_due_time(*lane, entry);
   // The queue may have lost its groups by the next start.
   if (refuses_when_full(queue_.settings())) lane->log->note_admitted(entry.position);
-  FailureLog(*lane->log).note_due(entry.position);
+  FailureLog(*lane->log).note_due(entry.position, count);
   uint64_t place = entry.retry_due_ms;
   if (queue_.flow && queue_.flow->chooses_by_position(*lane, entry.position)) [[unlikely]] {
     place = DueReturns::kByPosition;
     if (lane->changes) lane->changes->push_back({entry.position, 1});
   }
-  lane->returns.add(place, {entry.position, entry.counter, entry.body_bytes});
+  lane->returns.add(place, {entry.position, entry.counter, entry.body_bytes}, count);
   expiry_.watch_returned(*lane, entry.position, place);
   if (entry.planned) return;
   const uint64_t owed_ms = std::min(queue_.now_ms(), std::max(entry.retry_due_ms, room_since_ms_));
-  queue_.counts.add(Figure::retries_redelivered);
-  queue_.counts.observe(Figure::retry_lag, queue_.now_ms() - owed_ms);
+  queue_.counts.add(Figure::retries_redelivered, count);
+  queue_.counts.observe(Figure::retry_lag, queue_.now_ms() - owed_ms, count);
 }
 
 /// A start finds due retries parked again, so the log notes those that were let in. They keep their
@@ -311,7 +336,7 @@ void WaitingMessages::note_all_admitted() {
     });
     for (uint64_t key = 0; (key = lane->returns.packed_from(key)) != UINT64_MAX; ++key)
       lane->log->note_admitted(position_of(key));
-    for (const auto& [key, due_ms] : lane->returns_out) lane->log->note_admitted(position_of(key));
+    lane->returns_out.for_each([&](uint64_t key) { lane->log->note_admitted(position_of(key)); });
   }
 }
 

@@ -51,7 +51,7 @@ class WaitingMessages {
 
   /// Adds a message whose park event has just been logged. It returns only after that event is
   /// durable, so that no delivery carries a counter that a crash could lower (retry-spec 16).
-  void park(const DueEntry& entry);
+  void park(const DueEntry& entry, uint32_t count = 1);
   /// Adds a message whose counter has not been raised, so it needs no barrier.
   void park_at_once(const DueEntry& entry) {
     note_expiry(first_expiry_ms_);
@@ -141,7 +141,8 @@ class WaitingMessages {
   size_t returns_max() const;
   void report_returns(size_t count);
   void note_recovered(const RecoveredPark& park);
-  void end_wait(DueEntry entry);
+  uint32_t count_alike(std::span<const DueEntry> due) const;
+  void end_wait(DueEntry entry, uint32_t count);
   bool admit(Lane& lane, const DueEntry& entry);
   bool is_full_for(uint64_t body_bytes, Admitted besides) const;
   bool may_rest();

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "queue/failures/attempt_history.h"
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
@@ -54,6 +55,36 @@ struct Letter {
     return value && value->text() ? *value->text() : "-";
   }
 };
+
+TEST(FirstDeath, OwesNothingToTheLetterBefore) {
+  PropertiesBuilder builder;
+  builder.headers.emplace().set("own", FieldValue::int32(1));
+  const std::string plain = builder.build(3);
+  // This header is removed, but only after the whole table has been taken apart.
+  builder.headers->set("CC", FieldValue::int32(1));
+  const std::string with_cc = builder.build(3);
+  for (uint32_t step = 0; step < 128; ++step) {
+    const uint32_t bits = step ^ (step >> 1);  // One bit changes in each step.
+    const std::string route = make_route("ex", bits & 1 ? "a" : "b");
+    const std::string attempts = encode_attempt(1, bits & 2, AttemptKind::nack, "worker", "");
+    Death death;
+    death.route = as_bytes(route);
+    death.attempts = attempts;
+    death.queue = bits & 4 ? "p" : "q";
+    death.reason = bits & 8 ? DeathReason::expired : DeathReason::rejected;
+    death.time_s = bits & 16;
+    death.delivery_count = bits & 32;
+    death.last_error = bits & 64 ? "why" : "";
+    death.new_routing_key = "dead";
+    death.header = as_bytes(plain);
+    const Rewritten quick = rewrite_dead_letter(death);
+    death.header = as_bytes(with_cc);
+    const Rewritten slow = rewrite_dead_letter(death);
+    EXPECT_EQ(quick.header, slow.header);
+    EXPECT_EQ(quick.cycle_queues, slow.cycle_queues);
+    EXPECT_EQ(quick.has_delivery_count, slow.has_delivery_count);
+  }
+}
 
 TEST(DeadLetter, HopsStopAtTheirLargestValue) {
   Letter letter;

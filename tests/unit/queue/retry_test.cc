@@ -45,6 +45,46 @@ TEST_F(Retries, TheExampleOfTheSpec) {
   EXPECT_EQ(letters_->letters[0].headers().find("x-delivery-count")->integer(), 5);
 }
 
+TEST_F(Retries, Rule47_NeighboursThatFailTogetherKeepTheirOwnHistories) {
+  constexpr uint32_t kCount = 300;
+  identity_.durable = true;
+  retry_queue(100, 1, 3);
+  dead_letter_to("dead");
+  declare();
+  on_shard([&] {
+    for (uint32_t i = 0; i < kCount; ++i) publish_here({.body = "m"});
+  });
+  consume(1);
+  const auto nacks = [](uint32_t round) { return 70 * (round + 1); };
+  for (uint32_t round = 0; round < 4; ++round) {
+    wait_until([&] { return sink_.deliveries.size() == kCount; });
+    const auto got = sink_.take();
+    for (const Got& one : got) ASSERT_EQ(one.counter, round);
+    on_shard([&] {
+      SettleRun front = got[0].run(), back = got[nacks(round)].run();
+      front.body_bytes = front.run.count = nacks(round);
+      back.body_bytes = back.run.count = kCount - nacks(round);
+      queue_->settle(Outcome::nack_requeue, std::span(&front, 1));
+      queue_->settle(Outcome::reject_requeue, std::span(&back, 1));
+    });
+    if (round == 1) {
+      restart();
+      consume(1);
+    }
+    advance(100);
+  }
+  wait_until([&] { return letters_->letters.size() == kCount; });
+  for (uint32_t i = 0; i < kCount; ++i) {
+    const FieldArray attempts = *letters_->letters[i].headers().find("x-tarry-attempts")->array();
+    ASSERT_EQ(attempts.size(), 4u);
+    for (uint32_t round = 0; round < 4; ++round) {
+      const FieldTable& attempt = *attempts[round].table();
+      EXPECT_EQ(attempt.find("attempt")->integer(), round + 1);
+      EXPECT_EQ(*attempt.find("kind")->text(), i < nacks(round) ? "nack" : "reject");
+    }
+  }
+}
+
 TEST_F(Retries, Rule8_NackMultipleAppliesToEachMessage) {
   retry_queue(100, 1, 1);
   dead_letter_to("dead");
