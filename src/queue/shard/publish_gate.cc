@@ -8,9 +8,9 @@
 namespace tarry {
 namespace {
 
-// With one more read, this is as much as a queue gives a consumer in a pass, so a consumer keeps
-// pace with a publisher that never pauses.
-constexpr uint64_t kUntakenBytesMax = uint64_t{128} << 10;
+// This is several reads, so that the two shards work at once instead of waking each other in turns.
+// A queue gives a consumer more in a turn, so a consumer keeps pace with a tireless publisher.
+constexpr uint64_t kUntakenBytesMax = uint64_t{512} << 10;
 constexpr size_t kResumedPerTurn = 4;
 constexpr int64_t kGatePollMs = 1;
 // A slow-down admits 100,000 dead letters or 50 MB per second.

@@ -14,7 +14,7 @@ constexpr size_t kBlocksKept = 2, kSpareMax = 4;
 constexpr uint64_t kPublishOverheadBytes = 64;
 // Further copies of a fan-out lengthen the target's turn, but no consumer falls behind through
 // them. At their full weight, the two shards would take turns instead of working at once.
-constexpr uint64_t kFurtherCopiesPerPublish = 8;
+constexpr uint64_t kFurtherCopiesPerPublish = 4;
 constexpr uint64_t kReportedBytesMin = uint64_t{8} << 10;
 constexpr uint64_t kGoldenRatio = 0x9e3779b97f4a7c15;  // for Fibonacci hashing
 constexpr size_t kActorBytes = sizeof(uintptr_t);
@@ -124,7 +124,7 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<ShardActor>& actor,
   uint64_t weight = kPublishOverheadBytes + payload_bytes(request);
   if (shared) weight /= kFurtherCopiesPerPublish;
   // The first message for a queue costs more, because the queue is rarely in the CPU's caches.
-  constexpr uint64_t kFirstForQueueBytes = 512;
+  constexpr uint64_t kFirstForQueueBytes = 2048;
   if (actors_before > 0 && kept_.size() > actors_before) weight += kFirstForQueueBytes;
   published_bytes_ += weight;
   return weight;

@@ -76,7 +76,7 @@ TEST_F(Remote, ConfirmsGoToTheHomeThatAskedAlsoWhenConnectionIdsAreTheSame) {
 
 TEST_F(Remote, APublisherIsHeldUpUntilTheOtherShardHasTakenWhatCame) {
   declare();
-  const std::string body(64 << 10, 'x');
+  const std::string body(256 << 10, 'x');
   int room = 0;
   far_sink_.on_room_call = [&] { ++room; };
   far_shard_->post([&] {
@@ -96,7 +96,7 @@ TEST_F(Remote, APublisherIsHeldUpUntilTheOtherShardHasTakenWhatCame) {
 
 TEST_F(Remote, ManySmallBatchesHoldAPublisherUpUntilTheyAreTaken) {
   declare();
-  const std::string body(500, 'x');
+  const std::string body(2'240, 'x');
   uint64_t published = 0;
   for (int round = 0; round < 20; ++round) {
     uint64_t count = 0;
@@ -104,7 +104,7 @@ TEST_F(Remote, ManySmallBatchesHoldAPublisherUpUntilTheyAreTaken) {
       far_shard_->post([&] { publish_far(body, ++published); });
       far_shard_->run_turn_for_test();
     }
-    // The limit is 128 KiB in every round, so the count neither loses nor keeps any bytes.
+    // The limit is 512 KiB in every round, so the count neither loses nor keeps any bytes.
     EXPECT_GT(count, 200u);
     EXPECT_LT(count, 260u);
     all_turns();
@@ -115,7 +115,7 @@ TEST_F(Remote, ManySmallBatchesHoldAPublisherUpUntilTheyAreTaken) {
 
 TEST_F(Remote, DeadLettersDoNotHoldPublishersUp) {
   declare();
-  const std::string body(256 << 10, 'x');
+  const std::string body(1 << 20, 'x');
   const std::string header = PropertiesBuilder{}.build(body.size());
   const Origin origin{QueueId(99), 0, 1, 0};
   on_far([&] {
