@@ -62,6 +62,27 @@ TEST(SegmentRecycle, AFileThatIsWrittenOverServesNothingOfItsFormerLife) {
                    {.segment_bytes = kSmallSegment});
 }
 
+// Where consumers keep up, most records are never written.
+TEST(SegmentRecycle, AShortFileIsWrittenOverAndGrows) {
+  const auto scenario = [](StorageWorld& w) {
+    w.body_bytes = 900;
+    uint32_t next = 1;
+    if (!fill(w, next, 1, 0)) return;
+    for (int i = 0; i < 9; ++i) w.append(next++);
+    if (drain(w, 1, 0)) fill(w, next, 16, 0);
+  };
+  {
+    FaultyFileSystem fs;
+    StorageWorld w(fs);
+    w.segment_bytes = kSmallSegment;
+    ASSERT_TRUE(w.start());
+    scenario(w);
+    EXPECT_EQ(w.store().impl().pool->taken(), 1u);
+  }
+  crash_everywhere("a short file", scenario, [](StorageWorld& w) { w.check(); },
+                   {.segment_bytes = kSmallSegment});
+}
+
 TEST(SegmentRecycle, AMassRemovalLeavesUnlinkingToAnotherThread) {
   FaultyFileSystem fs;
   ASSERT_EQ(fs.make_directory("/d"), FileError{});

@@ -8,7 +8,7 @@
 namespace tarry {
 namespace {
 
-constexpr uint64_t kSyncedForPoolMax = uint64_t{1} << 20;
+constexpr uint64_t kSyncedForPoolMax = uint64_t{4} << 20;
 constexpr uint32_t kUnlinksPerRound = 2;
 
 JournalRecord removal_of(const SegmentFiles& files) {

@@ -100,7 +100,7 @@ FileError SegmentPool::make_unusable(const std::string& path) {
   if (!file) return file.error();
   auto size = (*file)->size();
   if (!size) return size.error();
-  if (*size < file_bytes_min() || *size > file_bytes_max())
+  if (*size < kFileHeaderBytes + kTrailerBytes || *size > file_bytes_max())
     return make_error_code(boost::system::errc::file_too_large);
   std::array<std::byte, kFileHeaderBytes> header{};
   encode_unused_header(header.data());

@@ -38,7 +38,7 @@ class SegmentPool {
   /// it if it is still there.
   void unlink_later(std::string path);
   /// Closes an unlinked file on the other thread.
-  void close_later(std::unique_ptr<File> file) {
+  void close_later(std::shared_ptr<File> file) {
     aside_([file = std::move(file)] {});
   }
   /// No start will find the file under its old name.
@@ -66,16 +66,12 @@ class SegmentPool {
 
   std::optional<uint64_t> end_of(const std::string& path);
   uint64_t bytes_kept_max() const { return kFilesMax * file_bytes_max(); }
-  /// How much of a file must have been written at some time: what was elided has no blocks yet,
-  /// they come with the lives that write there.
-  uint64_t written_min() const { return segment_bytes_ / 8; }
   uint64_t taken() const { return taken_.load(std::memory_order_relaxed); }
   /// While set nothing comes in: a backup reads files that have a second name.
   std::atomic<bool> closed{false};
 
  private:
   static constexpr size_t kFilesMax = 8;
-  uint64_t file_bytes_min() const { return segment_bytes_ / 4 * 3; }
   uint64_t file_bytes_max() const { return segment_bytes_ / 4 * 6; }
   struct End {
     uint64_t bytes = 0;

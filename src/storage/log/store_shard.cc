@@ -17,7 +17,8 @@ constexpr size_t kSpillsAtOnce = 128;
 // Confirms wait while the barrier makes a directory and a file, which takes about 0.2 ms.
 constexpr size_t kNewSpillFilesMax = 8;
 constexpr uint64_t kRestingBytesMin = 32u << 10;
-constexpr uint64_t kKeptUpBytesMax = 1u << 20;  // that wait for consumers who keep up
+// Consumers still count as keeping up while an eighth of the tail memory waits for them.
+constexpr uint64_t kKeptUpBytesMin = 1u << 20, kKeptUpBytesMax = 8u << 20;
 
 /// The parts of a log list their context, and the shard calls the whole.
 LogState& state_of(LogContext& log) { return static_cast<LogState&>(log); }
@@ -38,11 +39,15 @@ StoreShard::Impl::Impl(Store& store, Shard& shard)
         wake();
       }),
       lazy_timer_([this] { on_lazy_timer(); }) {
-  link_.done = [&shard, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
-    shard.post([alive, done = std::move(done)]() mutable {
-      if (*alive) (*alive)->take_back(std::move(done));
-    });
+  const auto giving_back = [&](void (Shard::*post)(Task)) {
+    return [&shard, post, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
+      (shard.*post)([alive, done = std::move(done)]() mutable {
+        if (*alive) (*alive)->take_back(std::move(done));
+      });
+    };
   };
+  link_.done = giving_back(&Shard::post);
+  link_.done_at_leisure = giving_back(&Shard::post_or_run);
   link_.wants_room = [&shard, alive = alive_] {
     shard.post([alive] {
       if (!*alive) return;
@@ -295,10 +300,12 @@ void StoreShard::Impl::on_turn_end() {
   // First, since the removal of a segment stands for the events about it that are not written any
   // more.
   for (LogContext* log : sweep_.take()) state_of(*log).sweep();
+  const uint64_t kept_up_bytes =
+      std::clamp(context_.options.tail_memory_bytes / 8, kKeptUpBytesMin, kKeptUpBytesMax);
   for (LogContext* log : std::vector<LogContext*>(dirty_.waiting())) {
     // During a sync, the records would only wait at the barrier. If consumers keep up, they settle
     // most of them meanwhile, and the next commit does not have to write those.
-    const bool may_be_settled_first = sync_outstanding_ && log->fresh_bytes < kKeptUpBytesMax;
+    const bool may_be_settled_first = sync_outstanding_ && log->fresh_bytes < kept_up_bytes;
     if (log->urgent && !may_be_settled_first) submit_some(*log);
   }
   // The sweeps that follow each slice bring this function back for the next one.

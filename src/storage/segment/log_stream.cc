@@ -68,10 +68,8 @@ Result<std::shared_ptr<File>> LogStream::open_part(bool& created) {
   const Part part = disk().parts.back();
   if (auto open = disk().cached.get(part.index); open.writable && part_created_) return open.file;
   std::string path = part_path(part.index);
-  if (!part_created_ && disk().pool && part.index == 0 && !written_over_) {
+  if (!part_created_ && disk().pool && part.index == 0 && !written_over_)
     written_over_ = disk().pool->take(path);
-    if (written_over_) disk().blocks_bytes = disk().pool->written_min();
-  }
   const bool there = part_created_ || written_over_;
   auto file = home_.files.open(path, there ? FileSystem::Open::write : FileSystem::Open::create);
   if (!file) {
@@ -120,7 +118,6 @@ FileError LogStream::write(bool& created) {
     if (FileError error = (*file)->pwritev(group, start)) return error;
     disk().writing = *file;
     unsynced_ = true;
-    disk().blocks_bytes += at - start;
     unwritten_from_ = next = i;
   }
   return written_over_ ? write_end() : FileError{};
@@ -146,9 +143,7 @@ uint64_t LogStream::unsynced_bytes() const {
 }
 
 std::unique_ptr<std::string> LogStream::give_to_pool() {
-  if (!uses_pool() || !part_created_ || !single_part() ||
-      disk().blocks_bytes < disk().pool->written_min())
-    return {};
+  if (!uses_pool() || !part_created_ || !single_part()) return {};
   auto name = disk().pool->put(part_path(0));
   return name ? std::make_unique<std::string>(std::move(*name)) : nullptr;
 }

@@ -177,7 +177,6 @@ class LogStream {
 
     OpenFiles::Slot cached;
     std::shared_ptr<SegmentPool> pool;  // null: it has nothing to do with it
-    uint64_t blocks_bytes = 0;          // of part 0 that were written at some time
     std::shared_ptr<File> writing;
     std::vector<size_t> parts_written_back;  // by the last write_back()
     std::unique_ptr<File> replaced;          // between replace_with() and drop_replaced()

@@ -135,7 +135,6 @@ FileError LogStream::write_back_part(size_t index, const JournalSlice& slice,
     buffer.resize(to - from);
     if (FileError error = slice.overlay(buffer, from, Blocking::yes)) return error;
     if (FileError error = write_at(*file, buffer, from)) return error;
-    disk().blocks_bytes += buffer.size();
     written_end = to;
   }
   if (!file || !last) return {};
