@@ -11,6 +11,7 @@ class HandOverDuringASync : public LogTest {
   static constexpr int kRecords = 40;
 
   void SetUp() override {
+    options_.tail_memory_bytes = 8u << 20;  // An eighth of it counts as a backlog.
     open();
     append("first");
     deliver();
