@@ -79,7 +79,7 @@ bool ArrayReader::next(FieldView& out) {
   return take_value(rest_, out);
 }
 
-std::optional<FieldView> find_field(ByteSpan table, std::string_view name) {
+[[gnu::flatten]] std::optional<FieldView> find_field(ByteSpan table, std::string_view name) {
   TableReader reader(table);
   FieldView field;
   while (reader.next(field)) {

@@ -1,5 +1,6 @@
 #include "tarrymq/storage/scratch_pages.h"
 
+#include <cstring>
 #include <set>
 #include <utility>
 
@@ -7,7 +8,6 @@
 #include "storage/format/record_codec.h"
 #include "storage/log/store_context.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
@@ -21,8 +21,6 @@ uint32_t checksum_of_page(const std::byte* data) {
 
 }  // namespace
 
-size_t ScratchPages::budget() { return process_memory.sizes.scratch_bytes / kPageBytes; }
-
 ScratchPages::Id ScratchPages::add() {
   if (free_.empty()) {
     pages_.resize(std::max<size_t>(pages_.size(), 1) + 1);
@@ -30,13 +28,20 @@ ScratchPages::Id ScratchPages::add() {
   }
   const Id id = free_.back();
   free_.pop_back();
-  make_resident(id, std::make_unique<std::byte[]>(kPageBytes));
+  if (spare_.empty()) spare_.push_back(std::make_unique<std::byte[]>(kPageBytes));
+  make_resident(id, std::move(spare_.back()));
+  spare_.pop_back();
   pages_[id].dirty = true;
   return id;
 }
 
-void ScratchPages::remove(Id id) {
-  resident_ -= std::exchange(pages_[id].data, nullptr) != nullptr;
+void ScratchPages::remove(Id id, size_t used_bytes) {
+  constexpr size_t kSparePagesMax = 64;
+  if (auto data = std::move(pages_[id].data)) {
+    --resident_;
+    if (spare_.size() < std::min(kSparePagesMax, budget() / 32))
+      std::memset(spare_.emplace_back(std::move(data)).get(), 0, used_bytes);
+  }
   pages_[id].in_file = false;
   free_.push_back(id);
 }

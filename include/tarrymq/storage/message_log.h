@@ -144,6 +144,9 @@ struct TtlSearch {
   uint64_t greatest_expiry_ms = 0;  // of the fresh records before `from`; UINT64_MAX means never
 };
 
+/// Returns the offset of a record, or 0 if it is not known.
+using OffsetOf = std::function<uint32_t(const Position&)>;
+
 /// An ordered, durable log of the records of one queue, or of one of its priorities (a "lane"). One
 /// shard owns and calls it. Each record is in exactly one of these states:
 ///
@@ -247,10 +250,13 @@ class MessageLog {
   Fetch next_live(Position& from, bool only_out, Fetched& out);
   /// Works like read(), but reads little more than the record unless it is near the previous one.
   Fetch read_scattered(const Position& position, uint32_t body_bytes, Fetched& out);
+  /// Says that read_scattered() follows soon. It only warms the processor's cache.
+  void prefetch(const Position& position, uint32_t body_bytes) const;
   std::optional<Position> last_fresh() const;
   bool cursor_is_at(const Position& position) const;
   /// Moves the cursor past the records that take_fresh() has taken, which frees their memory.
-  void advance_cursor();
+  /// If `offset_of` knows where a fresh record begins, those before it are not read again.
+  void advance_cursor(const OffsetOf& offset_of = {});
   /// Unless `changes` is null, the log adds to it the records that end, or are requeued, parked or
   /// fresh again. It does not report a purge.
   void report_changes_to(std::vector<Run>* changes);

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
@@ -30,16 +31,18 @@ class ScratchPages {
 
   /// Returns a page of zeros.
   Id add();
-  void remove(Id id);
+  /// The page must have only zeros behind `used_bytes`.
+  void remove(Id id, size_t used_bytes = kPageBytes);
   /// The bytes stay valid until trim().
-  const std::byte* read(Id id) { return use(id).data.get(); }
-  std::byte* edit(Id id) {
+  [[gnu::always_inline]] const std::byte* read(Id id) { return use(id).data.get(); }
+  [[gnu::always_inline]] std::byte* edit(Id id) {
     Page& page = use(id);
     page.dirty = true;
     return page.data.get();
   }
   /// Returns to the budget. The result is false if the disk does not allow that at present.
   bool trim() { return (!file_ && resident_ <= budget()) || write_out(); }
+  bool all_in_memory() const { return !file_; }
   /// Counts the pages that were read from the file.
   uint64_t loads() const { return loads_; }
 
@@ -51,14 +54,14 @@ class ScratchPages {
     bool in_file = false;  // It has a place there, which may hold older bytes.
   };
 
-  Page& use(Id id) {
+  [[gnu::always_inline]] Page& use(Id id) {
     Page& page = pages_[id];
     if (!page.data) [[unlikely]]
       load(id);
     page.used = true;
     return page;
   }
-  static size_t budget();
+  static size_t budget() { return process_memory.sizes.scratch_bytes / kPageBytes; }
   void make_resident(Id id, std::unique_ptr<std::byte[]> data);
   void load(Id id);
   bool write_out();
@@ -70,6 +73,7 @@ class ScratchPages {
   Shard& shard_;
   std::vector<Page> pages_;  // by id
   std::vector<Id> free_;
+  std::vector<std::unique_ptr<std::byte[]>> spare_;  // A small index often empties and fills again.
   std::deque<Id> clock_;  // The pages in memory, and some that were removed.
   size_t resident_ = 0;
   uint64_t loads_ = 0;

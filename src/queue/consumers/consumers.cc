@@ -38,6 +38,7 @@ Consumer& Consumers::add(ConsumeRequest request) {
 }
 
 Consumer* Consumers::find(ConsumerId id) {
+  if (!all_.empty() && all_.front().id() == id) return &all_.front();
   auto it = by_id_.find(id);
   return it == by_id_.end() ? nullptr : &*it->second;
 }

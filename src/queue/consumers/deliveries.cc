@@ -154,9 +154,11 @@ void Deliveries::serve(Consumer& consumer) {
 
   uint32_t count = 0;
   bool refused = false;
+  const bool chooses = queue_.flow && (queue_.flow->has_groups() || !queue_.flow->is_calm());
   while (count < most && !blocked_ && consumer.batch_bytes < pass_bytes_) {
-    if (queue_.flow) [[unlikely]] {
-      count += take_chosen(consumer, refused);
+    if (chooses) [[unlikely]] {
+      const uint32_t taken = take_in_turns(consumer, most - count);
+      count += taken > 0 ? taken : take_chosen(consumer, refused);
       if (refused) break;
       continue;
     }
@@ -171,6 +173,8 @@ void Deliveries::serve(Consumer& consumer) {
       ++count;
     }
   }
+  if (queue_.flow && !chooses)
+    queue_.flow->note_calm_deliveries(std::span(consumer.batch).last(count), consumer);
   consumer.outstanding += std::min(count, UINT32_MAX - consumer.outstanding);
   if (consumer.request.channel_limited) consumer.credit -= count;
   consumers_.refresh(consumer);
@@ -256,6 +260,56 @@ bool Deliveries::take_one(Lane& lane, Consumer& consumer) {
     return false;
   }
   return take_head(lane, head, consumer);
+}
+
+/// This is the hot path of groups. It stops at the first turn that is not for a new, fresh message
+/// of the highest lane, which take_chosen() then handles.
+uint32_t Deliveries::take_in_turns(Consumer& consumer, uint32_t most) {
+  Flow& flow = *queue_.flow;
+  flow.follow_changes();
+  Lane* lane = flow.is_calm() && !has_due_times(queue_) ? lanes_.highest_ready() : nullptr;
+  if (!lane || !lane->changes) return 0;
+  MessageLog& log = *lane->log;
+  const bool check_expiry = expiry_.applies_to(*lane);
+  ScratchPages& pages = queue_.home.impl().scratch;
+  uint32_t count = 0, in_a_row = 0;
+  uint64_t bytes = 0, next_key = 0, last_key = 0;
+  flow.with_groups([&](Groups& groups) {
+    Head head;
+    const Fetched& fetched = head.fetched;
+    while (count < most && consumer.batch_bytes < pass_bytes_ && lane->changes->empty() &&
+           !flow.has_read_enough()) {
+      const Ref member = groups.next_fresh(*lane, head);
+      if (member == 0 || (check_expiry && expiry_.has_expired(fetched.record, false))) break;
+      const uint64_t key = position_key(fetched.position), size = fetched.record.body.size();
+      if (std::exchange(next_key, key + 1) != key && in_a_row > 0)
+        count_delivered(consumer, std::exchange(in_a_row, 0), std::exchange(bytes, 0), 0);
+      head.from == Head::From::fresh
+          ? log.take()
+          : void(log.take_fresh(fetched.position, static_cast<uint32_t>(size)));
+      consumer.batch.push_back({fetched.record, fetched.position, lane->number, 0, false,
+                                queue_.counts_deliveries(), error_of(*lane, fetched)});
+      consumer.batch_bytes += cost_of(fetched.record) + consumer.batch.back().last_error.size();
+      bytes += size;
+      ++count;
+      ++in_a_row;
+      last_key = std::max(last_key, key);
+      groups.note_handed_out(member, message_id(lane->number, fetched.position));
+      pages.trim();
+    }
+    if (count > 1) groups.advance_cursor(*lane);  // What it passes needs no note.
+  });
+  if (count == 0) return 0;
+  count_delivered(consumer, in_a_row, bytes, 0);
+  lane->urgent_turns = 0;
+  const auto taken = std::span(consumer.batch).last(count);
+  const bool all_passed = log.cursor_has_passed(position_of(last_key));
+  for (const Delivery& one : taken) {
+    if (!all_passed || log.wants_notes_from(one.position))
+      lanes_.note_delivery(*lane, one.position, 0);
+  }
+  flow.note_calm_deliveries(taken, consumer);
+  return count;
 }
 
 /// `refused` is set if others may get a message, but this consumer's connection may not.

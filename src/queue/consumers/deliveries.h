@@ -66,6 +66,7 @@ class Deliveries {
   uint32_t take_fresh(Lane& lane, Consumer& consumer, uint32_t most);
   uint32_t take_returns(Lane& lane, Consumer& consumer, uint32_t most);
   bool take_one(Lane& lane, Consumer& consumer);
+  uint32_t take_in_turns(Consumer& consumer, uint32_t most);
   bool take_chosen(Consumer& consumer, bool& refused);
   bool take_head(Lane& lane, Head& head, Consumer& consumer);
   void kill_expired(Lane& lane, Head& head);

@@ -53,7 +53,7 @@ inline void DeliveryList::add(const Entry& entry) {
       return;
     }
   }
-  entries_.push_back(entry);
+  entries_.emplace_back() = entry;
 }
 
 uint64_t DeliveryList::take_passed(uint64_t block, uint64_t bits, uint64_t now_ms, Taken& taken) {
@@ -120,8 +120,8 @@ inline void Workload::pass_time(uint64_t now_ms) {
   open_work_ms_ += std::min(count_, at_once_) * (now_ms - std::exchange(changed_ms_, now_ms));
 }
 
-void Workload::add_among_others(std::span<const Delivery> deliveries, ConnectionId to,
-                                uint64_t now_ms, bool are_due) {
+[[gnu::flatten]] void Workload::add_among_others(std::span<const Delivery> deliveries,
+                                                 ConnectionId to, uint64_t now_ms, bool are_due) {
   // Each of Celery's tasks has this header, and it is a string in a scheduled one.
   if (changed_ms_ == 0 && has_encoded(deliveries.front(), "\3eta")) [[unlikely]]
     scheduled_ = std::make_unique<DeliveryList>();
@@ -164,7 +164,7 @@ WorkDone Workload::settle_among_others(const SettleRun& settled, uint64_t now_ms
   open_work_ms_ -= work_ms;
   return {taken.count, work_ms,
           taken.older > 0 ? 0 : now_ms - std::exchange(busy_since_ms_, now_ms),
-          taken.held_ms / taken.count};
+          taken.count == 1 ? taken.held_ms : taken.held_ms / taken.count};
 }
 
 const DeliveryList::Entry* Workload::find(uint8_t lane, const Position& position) const {

@@ -12,8 +12,6 @@
 namespace tarry {
 namespace {
 
-// Reading a scratch page may wait for the disk, so a pass ends after this many.
-constexpr uint64_t kScratchLoadsPerPass = 256;
 constexpr size_t kChangesKept = 4096;
 
 void configure_lane(Lane& lane, const FlowSettings& settings) {
@@ -120,11 +118,10 @@ bool Flow::follow_changes() {
     if (!lane->changes || lane->changes->empty()) continue;
     changed = true;
     for (const Run& run : *lane->changes) {
-      for (uint32_t i = 0; i < run.count; ++i) {
+      for (uint32_t i = 0; i < run.count && suspects_.has_losses(); ++i)
         suspects_.follow(*lane, nth_of(run, i));
-        with_groups([&](Groups& groups) { groups.follow(*lane, nth_of(run, i)); });
-      }
     }
+    with_groups([&](Groups& groups) { groups.follow(*lane, *lane->changes); });
     lane->changes->clear();
     if (lane->changes->capacity() > kChangesKept) lane->changes->shrink_to_fit();
   }
@@ -155,11 +152,6 @@ bool Flow::has_new_probe() const {
 }
 
 bool Flow::has_failed(uint64_t message) const { return std::ranges::count(failed_, message) > 0; }
-
-bool Flow::lets_all_pass() const {
-  return !has_groups() && !paused() && !settings().rate && !breaker_.is_open() &&
-         suspects_.count() == 0;
-}
 
 bool Flow::may_deliver() const {
   if (held_until_ms() != 0) return false;
@@ -223,7 +215,7 @@ bool Flow::suspect_waits() const {
 Fetch Flow::next(ConnectionId connection, Pick& pick) {
   follow_changes();
   if (held_until_ms() != 0) return Fetch::none;
-  if (groups_ && pages_.loads() > loads_before_pass_ + kScratchLoadsPerPass) {
+  if (groups_ && has_read_enough()) {
     queue_.schedule();
     return Fetch::pending;
   }
@@ -261,7 +253,17 @@ void Flow::note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId
   breaker_.note_delivery(message, queue_.now_ceil_ms(), pick.head.redelivered && !has_new_probe(),
                          suspects_.contains(message));
   if (settings().isolate_suspects) suspects_.note_handed_out(message, connection, consumer);
-  with_groups([&](Groups& groups) { groups.note_handed_out(pick); });
+  with_groups([&](Groups& groups) { groups.note_handed_out(pick.member, message); });
+}
+
+void Flow::note_calm_deliveries(std::span<const Delivery> deliveries, const Consumer& consumer) {
+  if (deliveries.empty()) return;
+  for (const Delivery& one : deliveries) {
+    if (one.redelivered)
+      breaker_.note_delivery(message_id(one.lane, one.position), queue_.now_ceil_ms(), true, false);
+  }
+  if (settings().isolate_suspects)
+    suspects_.count_handed_out(consumer.request.from.connection, consumer.id(), deliveries.size());
 }
 
 /// Otherwise a program that gets messages until none is left would stop too early.
@@ -280,7 +282,10 @@ bool Flow::get_should_wait(Ticket& ticket, uint8_t& syncs) const {
 void Flow::end_turn(uint64_t messages, uint64_t planned) {
   if (follow_changes() && may_deliver()) queue_.schedule();
   if (messages == planned && breaker_.is_open()) close_breaker();
-  for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
+  for (Lane* lane : lanes_.all()) {
+    if (!with_groups([&](Groups& groups) { groups.advance_cursor(*lane); }))
+      lane->log->advance_cursor();
+  }
   if (groups_) lanes_.pack_requeued();
   uint64_t next_ms =
       std::min(paused() ? settings().paused_until_ms : UINT64_MAX, suspects_.wake_ms());
@@ -319,6 +324,26 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
   if (has_breaker && weigh(message, ending, error) && ending.comes_back) free = true;
   queue_.counts.add(Figure::free_returns, free);
   return {free, delayed, ending.lost && suspects_.contains(message)};
+}
+
+void Flow::note_successes(std::span<const SettleRun> runs) {
+  const bool has_breaker = settings().breaker_failures > 0, isolates = settings().isolate_suspects;
+  uint64_t uncounted = 0;
+  for (size_t n = 0; n < runs.size(); ++n) {
+    const SettleRun& one = runs[n];
+    const uint64_t first = message_id(one.lane, one.run.first);
+    if (isolates && (suspects_.has_losses() || one.consumer == ConsumerId{})) {
+      for (uint32_t i = 0; i < one.run.count; ++i)
+        suspects_.note_settled(first + i, one.consumer, {.success = true, .by_consumer = true});
+    } else if (isolates) {
+      uncounted += one.run.count;
+      if (n + 1 == runs.size() || runs[n + 1].consumer != one.consumer)
+        suspects_.count_settled(one.consumer, std::exchange(uncounted, 0));
+    }
+    if (has_breaker && groups_ && groups_->deliveries_counted())
+      with_groups([&](Groups& groups) { groups.turns().note_successes(first, one.run.count); });
+  }
+  if (has_breaker && !runs.empty()) close_breaker();
 }
 
 /// Returns true if an open breaker spares the message.

@@ -33,7 +33,9 @@ class Flow {
     return breaker_.is_open() || (groups_ && groups_->turns().counts().breakers_open > 0);
   }
   /// Returns true if a consumer with room takes whatever is published now.
-  bool lets_all_pass() const;
+  bool lets_all_pass() const { return !has_groups() && restricts_nothing(); }
+  /// Returns true if nothing but the turns of groups, if there are any, decides what goes next.
+  bool is_calm() const { return restricts_nothing() && streak_.empty(); }
   /// Returns true if this due retry must be found by its position.
   bool chooses_by_position(const Lane& lane, const Position& position) const {
     return has_groups() || suspects_.contains(message_id(lane.number, position));
@@ -60,11 +62,20 @@ class Flow {
   Fetch next(ConnectionId connection, Pick& pick);
   /// A get has the consumer 0.
   void note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer);
+  /// A calm queue may deliver without next() and note_handed_out(), and then calls this.
+  void note_calm_deliveries(std::span<const Delivery> deliveries, const Consumer& consumer);
+  /// Reading a scratch page may wait for the disk, so a pass ends after some.
+  bool has_read_enough() const {
+    constexpr uint64_t kLoadsPerPass = 256;
+    return pages_.loads() > loads_before_pass_ + kLoadsPerPass;
+  }
   /// Returns true if a get that has found nothing should wait for sorting or for a sync. `ticket`
   /// and `syncs` are 0 at first and belong to the get.
   bool get_should_wait(Ticket& ticket, uint8_t& syncs) const;
   Return note_settled(uint8_t lane, const Position& position, ConsumerId consumer, Ending ending,
                       std::string_view error = {});
+  /// This is note_settled() for acknowledgements.
+  void note_successes(std::span<const SettleRun> runs);
   void note_halt(std::string_view key);
   /// The queue is starved, but has no room for more from its stream.
   void note_stopped_feed();
@@ -97,6 +108,9 @@ class Flow {
 
  private:
   bool paused() const { return queue_.now_ms() < settings().paused_until_ms; }
+  bool restricts_nothing() const {
+    return !paused() && !settings().rate && !breaker_.is_open() && suspects_.count() == 0;
+  }
   uint64_t rate_wait_ms() const {
     return settings().rate ? bucket_.wait_until_ms(*settings().rate, queue_.time()) : 0;
   }

@@ -6,10 +6,14 @@
 
 namespace tarry {
 
-void GroupIndex::clear() {
+[[gnu::noinline]] void GroupIndex::clear() {
   members_.clear();
   for (Cells* cells : {&group_cells_, &key_cells_}) {
-    for (const ScratchPages::Id page : std::exchange(*cells, {}).pages) pages_.remove(page);
+    const size_t used = cells->pages.size() == 1 ? cells->taken : kPageCells;
+    for (const ScratchPages::Id page : cells->pages) pages_.remove(page, used * kCellBytes);
+    cells->pages.clear();
+    cells->free = 0;
+    if (cells->pages.capacity() > 1) cells->pages.shrink_to_fit();
   }
   keys_.clear();
 }
@@ -79,8 +83,10 @@ void GroupIndex::unlink(Ref ref) {
     list = one.next == ref ? one.next_list : one.next;
     if (one.next != ref) member(list).next_list = one.next_list;
   }
-  member(one.previous).next = one.next;
-  member(one.next).previous = one.previous;
+  if (one.next != ref) {
+    member(one.previous).next = one.next;
+    member(one.next).previous = one.previous;
+  }
   one.next = one.previous = 0;
 }
 
@@ -94,9 +100,11 @@ Ref GroupIndex::find_group(std::string_view key, uint64_t hash) {
   });
 }
 
-Ref GroupIndex::add_group(std::string_view key, uint64_t hash) {
+[[gnu::noinline, gnu::flatten]] Ref GroupIndex::add_group(std::string_view key, uint64_t hash) {
+  const bool reused = group_cells_.free != 0;  // A new place has zeros.
   const Ref ref = allocate(group_cells_, sizeof(Group));
-  Group& added = group(ref) = {};
+  Group& added = group(ref);
+  if (reused) added = {};
   added.hash = hash;
   added.in_use = true;
   added.key_bytes = static_cast<uint8_t>(key.size());
@@ -112,17 +120,17 @@ Ref GroupIndex::add_group(std::string_view key, uint64_t hash) {
   return ref;
 }
 
-void GroupIndex::remove_group(Ref ref) {
-  if (--group_count_ == 0) return clear();
+[[gnu::noinline, gnu::flatten]] void GroupIndex::remove_group(Ref ref) {
   Group& removed = group(ref);
   keys_.erase(static_cast<uint32_t>(removed.hash), ref);
+  if (--group_count_ == 0) return clear();
   for (Ref rest = removed.key_rest; rest != 0;)
     release(key_cells_, std::exchange(rest, read<KeyPart>(rest).next));
   removed.in_use = false;
   release(group_cells_, ref);
 }
 
-std::string GroupIndex::key_of(const Group& of) {
+[[gnu::noinline]] std::string GroupIndex::key_of(const Group& of) {
   std::string key(of.key.data(), of.key.size());
   for (Ref rest = of.key_rest; rest != 0; rest = read<KeyPart>(rest).next)
     key.append(read<KeyPart>(rest).text.data(), sizeof(KeyPart::text));
@@ -132,9 +140,14 @@ std::string GroupIndex::key_of(const Group& of) {
 
 // -- Lines, which are rings too
 
-void GroupIndex::move(Ref ref, size_t which, Line line) {
+void GroupIndex::send_to_back(Ref ref) {
+  Ref& first = firsts_[static_cast<size_t>(Line::fresh)];
+  if (first != ref) return stand_in(ref, Line::none);
+  first = see_group(ref).links[0].next;
+}
+
+[[gnu::noinline, gnu::flatten]] void GroupIndex::move(Ref ref, size_t which, Line line) {
   Group::Links& links = group(ref).links[which];
-  if (links.line == line) return;
   if (links.line != Line::none) {
     Ref& first = firsts_[static_cast<size_t>(links.line)];
     if (first == ref) first = links.next == ref ? 0 : links.next;

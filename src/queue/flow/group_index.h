@@ -85,11 +85,24 @@ class GroupIndex {
   /// These two save writing the page again.
   const Member& see_member(Ref ref) { return read<Member>(ref); }
   const Group& see_group(Ref ref) { return read<Group>(ref); }
+  /// These only warm the processor's cache.
+  void prefetch_member(Ref ref) {
+    __builtin_prefetch(&see_member(ref));
+    __builtin_prefetch(&see_member(ref) - ref % kPageCells);  // the head of its page
+  }
+  void prefetch_group(Ref ref) {
+    const Group& one = see_group(ref);
+    __builtin_prefetch(&one.breaker);
+    __builtin_prefetch(&one.first);
+    __builtin_prefetch(&one.key_bytes);
+  }
 
   // -- Members
 
   /// Returns 0 if the message is not in the index.
   Ref find_member(uint64_t message);
+  /// Returns where the member is or would be, or 0.
+  Ref place_of(uint64_t message) const { return members_.find(message); }
   /// The caller must give the member a state.
   Ref add_member(uint64_t message) { return members_.add(message); }
   void remove_member(Ref ref);
@@ -118,8 +131,15 @@ class GroupIndex {
   Ref first_in(Line line) const { return firsts_[static_cast<size_t>(line)]; }
   Ref last_in(Line line) { return first_in(line) ? group(first_in(line)).links[0].previous : 0; }
   /// A group that is in this line keeps its place. Any other leaves its line and joins at the back.
-  void stand_in(Ref ref, Line line) { move(ref, 0, line); }
-  void stand_with_suspects(Ref ref, bool yes) { move(ref, 1, yes ? Line::suspects : Line::none); }
+  void stand_in(Ref ref, Line line) {
+    if (see_group(ref).line() != line) move(ref, 0, line);
+  }
+  void stand_with_suspects(Ref ref, bool yes) {
+    const Line line = yes ? Line::suspects : Line::none;
+    if (see_group(ref).links[1].line != line) move(ref, 1, line);
+  }
+  /// The group loses its place, so that the next stand_in() leaves it at the back of its line.
+  void send_to_back(Ref ref);
 
  private:
   static constexpr uint32_t kGroupsPerPage = ScratchPages::kPageBytes / sizeof(Group);

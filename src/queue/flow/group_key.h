@@ -1,5 +1,6 @@
 #pragma once
 
+#include <array>
 #include <string>
 #include <string_view>
 
@@ -26,9 +27,11 @@ class GroupKey {
   /// The results of these last until the next call.
   std::string_view value_of(const KeySource& source, const RecordView& record);
   std::string_view property_of(const KeySource& source, ByteSpan header);
+  std::string_view field_of(std::string_view name, ByteSpan header);
   std::string_view keep(std::string text) { return kept_ = std::move(text); }
 
   std::string kept_;
+  std::array<char, 20> digits_{};
   std::string_view text_;
   bool lacks_body_ = false;
 };

@@ -16,6 +16,8 @@ constexpr uint8_t kGateRoundsMax = 4;
 }  // namespace
 
 void GroupTurns::configure() {
+  ordered_ = settings().group_order != GroupOrder::none;
+  limited_ = ordered_ || settings().group_limit || settings().group_rate;
   if (settings().breaker_failures == 0) close_breakers();
   reviewed_ = 0;
   if (exceptions_ == settings().exceptions) return;
@@ -26,7 +28,7 @@ void GroupTurns::configure() {
     exceptions_by_hash_[index_.hash_of(key)] = &exception;
 }
 
-const GroupException* GroupTurns::exception_of(const Group& group) const {
+[[gnu::noinline]] const GroupException* GroupTurns::exception_of(const Group& group) const {
   if (exceptions_by_hash_.empty() || group.key_bytes == 0) return nullptr;
   const auto found = exceptions_by_hash_.find(group.hash);
   return found == exceptions_by_hash_.end() ? nullptr : found->second;
@@ -39,27 +41,32 @@ const std::optional<Rate>& GroupTurns::rate_of(const Group& group) const {
   return group.key_bytes > 0 ? settings().group_rate : kNoRate;
 }
 
-Ref GroupTurns::group_for(std::string_view key, Ticket ticket) {
+[[gnu::flatten]] Ref GroupTurns::group_for(std::string_view key, Ticket ticket) {
   const uint64_t hash = index_.hash_of(key);
   if (const Ref found = index_.find_group(key, hash)) return found;
   const Ref added = index_.add_group(key, hash);
-  if (is_ordered(index_.group(added)) && !queue_.store.passed(ticket)) wait_for_sync(added);
+  if (ordered_ && !key.empty() && !queue_.store.passed(ticket)) wait_for_sync(added);
   return added;
 }
 
 void GroupTurns::set_state(Member& member, Member::State state) {
   Group& group = index_.group(member.group);
-  const auto tally = [&](uint64_t sign) {
-    counts_.groups += sign * (group.key_bytes > 0 && group.messages() > 0);
-    counts_.without_key += sign * (group.key_bytes == 0 ? group.messages() : 0);
-    counts_.deliverable += sign * group.deliverable();
-    counts_.halted += sign * (group.key_bytes > 0 && group.count(Member::halted) > 0);
-  };
-  tally(UINT64_MAX);
-  if (member.state != Member::absent) --group.count(member.state);
-  member.state = state;
-  if (state != Member::absent) ++group.count(state);
-  tally(1);
+  const Member::State before = std::exchange(member.state, state);
+  const bool keyed = group.key_bytes > 0;
+  counts_.deliverable -= group.deliverable();
+  if (before != Member::absent) {
+    --group.count(before);
+    if (before == Member::halted && keyed && group.count(before) == 0) --counts_.halted;
+  } else if (!keyed || group.messages() == 0) {
+    ++(keyed ? counts_.groups : counts_.without_key);
+  }
+  if (state != Member::absent) {
+    if (state == Member::halted && keyed && group.count(state) == 0) ++counts_.halted;
+    ++group.count(state);
+  } else if (!keyed || group.messages() == 0) {
+    --(keyed ? counts_.groups : counts_.without_key);
+  }
+  counts_.deliverable += group.deliverable();
 }
 
 // -- Where a group stands
@@ -121,7 +128,7 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
 }
 
 /// The lists from `first` on take turns, or a bad message in the first would be every probe.
-Ref GroupTurns::list_to_probe(const Group& group, Ref first) {
+[[gnu::noinline]] Ref GroupTurns::list_to_probe(const Group& group, Ref first) {
   const auto after = [this](Ref list) { return index_.see_member(list).next_list; };
   size_t lists = 1;
   for (Ref list = after(first); list != 0; list = after(list)) ++lists;
@@ -129,7 +136,26 @@ Ref GroupTurns::list_to_probe(const Group& group, Ref first) {
   return first;
 }
 
-void GroupTurns::review(Ref ref) {
+/// It runs three times for each message, so it knows the results for a free group that has nothing
+/// ready, or a new message in front.
+[[gnu::noinline, gnu::flatten]] void GroupTurns::review(Ref ref) {
+  Group& group = index_.group(ref);
+  if (!is_free(group) || group.line() > Line::fresh || group.links[1].line != Line::none)
+    return review_fully(ref);
+  if (group.first != 0) {
+    const Member& next = index_.see_member(group.first);
+    if (!is_rank_of_new(next.rank) || next.away) return review_fully(ref);
+    if (group.allowance != UINT16_MAX) allow(group, UINT64_MAX);
+    if (group.line() == Line::none) index_.stand_in(ref, Line::fresh);
+    return;
+  }
+  if (wake_ups_) return review_fully(ref);
+  allow(group, 0);
+  if (group.line() != Line::none) index_.stand_in(ref, Line::none);
+  if (group.messages() == 0) index_.remove_group(ref);
+}
+
+[[gnu::noinline, gnu::flatten]] void GroupTurns::review_fully(Ref ref) {
   Group& group = index_.group(ref);
   if (group.streak != 0 &&
       (group.streak < closed_below_ || group.messages() == group.count(Member::planned)))
@@ -164,7 +190,7 @@ void GroupTurns::review(Ref ref) {
 // -- Waiting for a time or for a sync
 
 /// A wake-up that comes too early does no harm, so a group seldom has more than one.
-void GroupTurns::wake_at(Ref ref, uint64_t time_ms) {
+[[gnu::noinline]] void GroupTurns::wake_at(Ref ref, uint64_t time_ms) {
   Group& group = index_.group(ref);
   if (group.wake_ms != 0 && group.wake_ms <= time_ms) return;
   group.wake_ms = time_ms;
@@ -175,7 +201,7 @@ void GroupTurns::wake_at(Ref ref, uint64_t time_ms) {
   wake_ups_->add({.due_ms = time_ms, .position = {}, .counter = ref});
 }
 
-bool GroupTurns::wait_for_sync(Ref ref) {
+[[gnu::noinline]] bool GroupTurns::wait_for_sync(Ref ref) {
   const Ticket ticket = queue_.store.ticket();
   if (!queue_.identity.durable || queue_.store.passed(ticket) || queue_.disk_refuses())
     return false;
@@ -271,6 +297,15 @@ Ref GroupTurns::next_in_line(Want want) {
 }
 
 Ref GroupTurns::next(Want want) {
+  const Ref ref = index_.first_in(Line::fresh);
+  if (ref == 0 || want != Want::usual || reviewed_ != SIZE_MAX || index_.first_in(Line::failed) ||
+      index_.first_in(Line::again) || index_.first_in(Line::paced))
+    return choose(want);
+  const Group& group = index_.see_group(ref);
+  return group.streak == 0 && !index_.see_member(group.first).suspect ? group.first : choose(want);
+}
+
+[[gnu::noinline]] Ref GroupTurns::choose(Want want) {
   while (const Ref ref = next_in_line(want)) {
     if (reviewed_ != SIZE_MAX) {  // The settings may have changed since the group joined its line.
       review(ref);
@@ -285,12 +320,14 @@ Ref GroupTurns::next(Want want) {
 
 void GroupTurns::note_delivery(const Member& member, uint64_t message) {
   Group& group = index_.group(member.group);
-  if (const auto& rate = rate_of(group)) group.bucket.spend(*rate, queue_.time());
+  if (!is_free(group)) {
+    if (const auto& rate = rate_of(group)) group.bucket.spend(*rate, queue_.time());
+  }
   if (member.paced && queue_.disk_refuses()) pace_.spend(kPaceOnFullDisk, queue_.time());
   group.breaker.note_delivery(message, queue_.now_ceil_ms(), !member.is_new, member.suspect);
   again_is_next_ = member.is_new;
-  index_.stand_in(member.group, Line::none);
-  index_.stand_with_suspects(member.group, false);
+  index_.send_to_back(member.group);
+  if (group.links[1].line != Line::none) index_.stand_with_suspects(member.group, false);
   review(member.group);
 }
 
@@ -322,6 +359,17 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
   }
   review(member.group);
   return standing;
+}
+
+[[gnu::flatten]] void GroupTurns::note_successes(uint64_t first_message, uint32_t count) {
+  for (uint32_t i = 0; i < count; ++i) {
+    const Ref ref = index_.find_member(first_message + i);
+    if (ref == 0) continue;
+    Group& group = index_.group(index_.see_member(ref).group);
+    group.has_failed = false;
+    if (group.key_bytes > 0) close_breaker(group);
+    pages_.trim();
+  }
 }
 
 void GroupTurns::close_breaker(Group& group) {

@@ -49,9 +49,7 @@ class GroupTurns {
   }
 
   const Counts& counts() const { return counts_; }
-  bool is_ordered(const Group& group) const {
-    return group.key_bytes > 0 && settings().group_order != GroupOrder::none;
-  }
+  bool is_ordered(const Group& group) const { return ordered_ && group.key_bytes > 0; }
   /// Call this when the settings have changed. Restrictions apply at once, and the groups that may
   /// go on are found in the background.
   void configure();
@@ -83,6 +81,8 @@ class GroupTurns {
   }
   /// Failures add to no streak while `under_queue_breaker` is set.
   Standing note_settled(uint64_t message, const Ending& ending, bool under_queue_breaker);
+  /// This is note_settled() for acknowledgements.
+  void note_successes(uint64_t first_message, uint32_t count);
   /// Lets the groups go on whose wait is over.
   void wake();
   /// Returns when wake() has to be called next, and asks for the syncs that groups wait for.
@@ -116,6 +116,13 @@ class GroupTurns {
     return group.breaker.is_open() && group.streak >= closed_below_;
   }
   void close_breaker(Group& group);
+  /// Returns true if no setting, failure or operator can hold the group back.
+  bool is_free(const Group& group) const {
+    return !limited_ && group.streak == 0 && purging_.empty() &&
+           (exceptions_by_hash_.empty() || !exception_of(group));
+  }
+  void review_fully(Ref ref);
+  Ref choose(Want want);
   Hold hold_of(const Group& group);
   void allow(Group& group, uint64_t deliveries);
   Ref next_of(const Group& group, Want want);
@@ -142,6 +149,7 @@ class GroupTurns {
   uint32_t next_streak_ = 1, closed_below_ = 0;
   RateBucket pace_;  // of the messages that came back while the disk refused writes
   bool again_is_next_ = true;
+  bool ordered_ = false, limited_ = false;  // by the settings: with order, a limit or a rate
 };
 
 }  // namespace tarry

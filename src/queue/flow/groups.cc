@@ -1,11 +1,19 @@
 #include "queue/flow/groups.h"
 
+#include <algorithm>
+#include <array>
 #include <utility>
 
 #include "queue/flow/group_key.h"
 #include "queue/shard/queue_shard_impl.h"
 
 namespace tarry {
+namespace {
+
+constexpr size_t kRunsPrefetched = 32;
+constexpr uint64_t kBacklogBeyondCache = 2048;  // messages
+
+}  // namespace
 
 Groups::Groups(QueueContext& queue, Lanes& lanes, WorkShare& work, const Suspects& suspects)
     : queue_(queue),
@@ -49,18 +57,23 @@ bool Groups::sort_lane(Lane& lane) {
   return true;
 }
 
-void Groups::add(Lane& lane, const Fetched& fetched) {
+/// If add() were flattened with the JSON parser in it, compiling it would take minutes.
+[[gnu::noinline]] Ref Groups::group_of(const RecordView& record) {
+  const GroupKey key(*queue_.settings().flow->group_by, record);
+  if (key.lacks_body() && !std::exchange(warned_of_files_, true)) {
+    queue_.home.impl().log->warn(
+        "{} cannot read a key from a body of {} bytes, which went to a file; raise "
+        "large_message_bytes or memory_limit_bytes, or put the key in a header",
+        queue_.label(), record.body.size());
+  }
+  return turns_.group_for(key.text(), unsorted_ends_);
+}
+
+[[gnu::flatten]] void Groups::add(Lane& lane, const Fetched& fetched) {
   const uint64_t message = message_id(lane.number, fetched.position);
   Ref ref = index_.find_member(message);
   if (ref == 0) {
-    const GroupKey key(*queue_.settings().flow->group_by, fetched.record);
-    if (key.lacks_body() && !std::exchange(warned_of_files_, true)) {
-      queue_.home.impl().log->warn(
-          "{} cannot read a key from a body of {} bytes, which went to a file; raise "
-          "large_message_bytes or memory_limit_bytes, or put the key in a header",
-          queue_.label(), fetched.record.body.size());
-    }
-    const Ref group = turns_.group_for(key.text(), unsorted_ends_);
+    const Ref group = group_of(fetched.record);
     ref = index_.add_member(message);
     ++member_count_;
     Member& added = index_.member(ref);
@@ -69,6 +82,12 @@ void Groups::add(Lane& lane, const Fetched& fetched) {
     added.body_bytes = static_cast<uint32_t>(fetched.record.body.size());
     added.persistent = fetched.record.persistent;
     added.is_new = !fetched.redelivered;
+    if (lane.log->is_fresh(fetched.position)) {
+      const bool ordered = turns_.is_ordered(index_.see_group(group));
+      turns_.set_state(added, Member::ready);
+      index_.link(ref, ordered ? 0 : rank_of(lane, fetched.position, added, false), ordered);
+      return turns_.review(group);
+    }
   }
   const bool ordered = turns_.is_ordered(index_.see_group(index_.see_member(ref).group));
   if (ordered && deliveries_counted_) index_.link(ref, 0, true);
@@ -77,15 +96,56 @@ void Groups::add(Lane& lane, const Fetched& fetched) {
 
 // -- Following the lanes
 
-void Groups::follow(Lane& lane, const Position& position) {
-  const Ref ref = index_.find_member(message_id(lane.number, position));
-  if (ref != 0) return update(lane, position, ref);
-  const bool unsorted = lane.number >= sorted_.size() || position >= sorted_[lane.number];
-  if ((unsorted || !deliveries_counted_) && lane.log->state_of(position) == RecordState::ended)
-    unsorted_ends_ = queue_.store.ticket();
+/// Asks for the memory of several runs at once, so that the waits overlap.
+void Groups::prefetch_members(const Lane& lane, std::span<const Run> runs) {
+  std::array<Ref, kRunsPrefetched> refs{};
+  for (size_t i = 0; i < runs.size(); ++i) {
+    refs[i] = index_.place_of(message_id(lane.number, runs[i].first));
+    if (refs[i] != 0) index_.prefetch_member(refs[i]);
+  }
+  for (Ref& ref : refs) {
+    if (ref != 0) ref = index_.see_member(ref).group;
+    if (ref != 0) index_.prefetch_group(ref);
+  }
+  for (const Ref ref : refs) {
+    if (const Ref first = ref == 0 ? 0 : index_.see_group(ref).first)
+      __builtin_prefetch(&index_.see_member(first));
+  }
 }
 
-void Groups::update(Lane& lane, const Position& position, Ref ref) {
+[[gnu::flatten]] void Groups::follow(Lane& lane, std::span<const Run> runs) {
+  while (!runs.empty()) {
+    const auto some = runs.first(std::min(runs.size(), kRunsPrefetched));
+    if (some.size() > 1 && member_count_ > kBacklogBeyondCache && pages_.all_in_memory())
+      prefetch_members(lane, some);
+    for (const Run& run : some) follow(lane, run);
+    runs = runs.subspan(some.size());
+  }
+}
+
+void Groups::follow(Lane& lane, const Run& run) {
+  for (uint32_t i = 0; i < run.count; ++i) {
+    const Position position = nth_of(run, i);
+    const Ref ref = index_.find_member(message_id(lane.number, position));
+    const bool ended = lane.log->state_of(position) == RecordState::ended;
+    if (ref != 0) {
+      ended ? remove(ref) : update(lane, position, ref);
+      pages_.trim();
+    } else if (ended && (!deliveries_counted_ || lane.number >= sorted_.size() ||
+                         position >= sorted_[lane.number])) {
+      unsorted_ends_ = queue_.store.ticket();
+    }
+  }
+}
+
+void Groups::advance_cursor(Lane& lane) {
+  lane.log->advance_cursor([&](const Position& position) {
+    const Ref ref = index_.find_member(message_id(lane.number, position));
+    return ref == 0 ? 0 : index_.see_member(ref).offset;
+  });
+}
+
+[[gnu::noinline]] void Groups::update(Lane& lane, const Position& position, Ref ref) {
   const RecordState found = lane.log->state_of(position);
   if (found == RecordState::ended) return remove(ref);
   Member& member = index_.member(ref);
@@ -143,7 +203,7 @@ void Groups::remove(Ref ref) {
 
 Position Groups::position_of_member(Ref ref) {
   Position position = position_of_message(index_.message_of(ref));
-  position.offset = index_.member(ref).offset;
+  position.offset = index_.see_member(ref).offset;
   return position;
 }
 
@@ -166,11 +226,46 @@ Fetch Groups::next(Want want, Pick& pick) {
   return Fetch::none;
 }
 
-void Groups::note_handed_out(const Pick& pick) {
-  Member& member = index_.member(pick.member);
+/// In a long backlog, each turn needs memory that no cache has. Each of the three turns before it
+/// asks for a part: the group, then its member, then the record.
+void Groups::prefetch_turns(const Lane& lane, Ref group) {
+  const Group& next = index_.see_group(index_.see_group(group).links[0].next);
+  const Group& later = index_.see_group(next.links[0].next);
+  if (next.first == 0 || later.first == 0) return;
+  index_.prefetch_group(later.links[0].next);
+  index_.prefetch_member(later.first);
+  const Member& member = index_.see_member(next.first);
+  __builtin_prefetch(&index_.see_member(member.next));
+  __builtin_prefetch(&index_.see_member(member.previous));
+  lane.log->prefetch(position_of_member(next.first), member.body_bytes);
+}
+
+[[gnu::flatten]] Ref Groups::next_fresh(Lane& lane, Head& head) {
+  const Ref ref = deliveries_counted_ ? turns_.next(Want::usual) : 0;
+  if (ref == 0) return 0;
+  MessageLog& log = *lane.log;
+  const Member& member = index_.see_member(ref);
+  const Position position = position_of_member(ref);
+  if (!member.is_new || lane_of_message(index_.message_of(ref)) != lane.number ||
+      !log.is_fresh(position))
+    return 0;
+  // The cursor reads far ahead, which pays only if the turns follow the log.
+  const bool long_backlog = log.fresh_count() > kBacklogBeyondCache;
+  const bool in_order = std::exchange(was_at_cursor_, log.cursor_is_at(position)) || !long_backlog;
+  head.from = in_order && was_at_cursor_ ? Head::From::fresh : Head::From::ahead_of_cursor;
+  if (!in_order && pages_.all_in_memory()) prefetch_turns(lane, member.group);
+  const Fetch fetch = head.from == Head::From::fresh
+                          ? log.peek(head.fetched)
+                          : log.read_scattered(position, member.body_bytes, head.fetched);
+  return fetch == Fetch::ok && head.fetched.position == position && !head.fetched.redelivered ? ref
+                                                                                              : 0;
+}
+
+[[gnu::flatten]] void Groups::note_handed_out(Ref ref, uint64_t message) {
+  Member& member = index_.member(ref);
   turns_.set_state(member, Member::unacked);
-  if (!turns_.is_ordered(index_.see_group(member.group))) index_.unlink(pick.member);
-  turns_.note_delivery(member, index_.message_of(pick.member));
+  if (!turns_.is_ordered(index_.see_group(member.group))) index_.unlink(ref);
+  turns_.note_delivery(member, message);
 }
 
 uint64_t Groups::drop_ready(std::string_view key, uint64_t most) {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <string_view>
 #include <vector>
 
@@ -32,15 +33,23 @@ class Groups {
   /// Each of these does a bounded part, and asks for a turn if there is more.
   void sort();
   Fetch next(Want want, Pick& pick);
-  void note_handed_out(const Pick& pick);
-  /// Call this for each record that its log reports as changed.
-  void follow(Lane& lane, const Position& position);
+  void note_handed_out(Ref ref, uint64_t message);
+  /// Works like next() if that would find a new, fresh message of this lane, and returns its
+  /// member. Otherwise it returns 0.
+  Ref next_fresh(Lane& lane, Head& head);
+  /// Call this for the records that a log reports as changed.
+  void follow(Lane& lane, std::span<const Run> runs);
+  void advance_cursor(Lane& lane);
   /// Removes up to `most` ready messages of a group, and returns how many it has found.
   uint64_t drop_ready(std::string_view key, uint64_t most);
 
  private:
   bool sort_lane(Lane& lane);
   void add(Lane& lane, const Fetched& fetched);
+  Ref group_of(const RecordView& record);
+  void follow(Lane& lane, const Run& run);
+  void prefetch_members(const Lane& lane, std::span<const Run> runs);
+  void prefetch_turns(const Lane& lane, Ref group);
   void update(Lane& lane, const Position& position, Ref ref);
   uint16_t rank_of(const Lane& lane, const Position& position, const Member& member,
                    bool returned) const;
@@ -57,6 +66,7 @@ class Groups {
   GroupTurns turns_{queue_, work_, pages_, index_};
   std::vector<Position> sorted_;  // by lane: where sorting goes on
   uint64_t member_count_ = 0;
+  bool was_at_cursor_ = false;  // the latest message of next_fresh()
   Ticket unsorted_ends_;  // covers the ends of messages whose groups are not known
   bool deliveries_counted_ = false, all_sorted_ = false, stalled_ = false;
   bool warned_of_files_ = false;

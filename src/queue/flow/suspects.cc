@@ -91,6 +91,25 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
   }
 }
 
+void Suspects::count_handed_out(ConnectionId connection, ConsumerId consumer, uint64_t count) {
+  Held& held = by_connection_[connection];
+  held.deliveries += count;
+  held.idle_ms = queue_.now_ms() + kIsolationMs;
+  Holder& holder = by_consumer_[consumer];
+  holder = {connection, holder.deliveries + count};
+}
+
+void Suspects::count_settled(ConsumerId consumer, uint64_t count) {
+  const auto holder = by_consumer_.find(consumer);
+  if (holder == by_consumer_.end()) return;
+  const auto held = by_connection_.find(holder->second.connection);
+  count = std::min(count, holder->second.deliveries);
+  holder->second.deliveries -= count;
+  held->second.deliveries -= count;
+  if (holder->second.deliveries == 0) by_consumer_.erase(holder);
+  if (held->second.deliveries == 0) by_connection_.erase(held);
+}
+
 Suspects::Blame Suspects::note_settled(uint64_t message, ConsumerId consumer,
                                        const Ending& ending) {
   std::optional<ConnectionId> connection;

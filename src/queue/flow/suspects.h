@@ -51,6 +51,12 @@ class Suspects {
   /// A get has the consumer 0.
   void note_handed_out(uint64_t message, ConnectionId connection, ConsumerId consumer);
   Blame note_settled(uint64_t message, ConsumerId consumer, const Ending& ending);
+  /// While this is false, no message differs from another, and it is enough to count them.
+  bool has_losses() const { return !losses_.empty(); }
+  /// Requires that there are no suspects.
+  void count_handed_out(ConnectionId connection, ConsumerId consumer, uint64_t count);
+  /// Requires that there are no losses.
+  void count_settled(ConsumerId consumer, uint64_t count);
   /// Call this for each record that its log reports as changed.
   void follow(const Lane& lane, const Position& position);
   /// A purge reports no changes.

@@ -4,11 +4,13 @@
 
 namespace tarry {
 
+[[gnu::noinline]] void KeyTable::add_first_range() {
+  ranges_.push_back({pages_.add()});
+  directory_.push_back(0);
+}
+
 void KeyTable::add(uint32_t hash, uint32_t value) {
-  if (ranges_.empty()) {
-    ranges_.push_back({pages_.add()});
-    directory_.push_back(0);
-  }
+  if (ranges_.empty()) add_first_range();
   Range& range = range_of(hash);
   Slots& slots = slots_of(range);
   size_t i = hash % kSlots;
@@ -17,7 +19,7 @@ void KeyTable::add(uint32_t hash, uint32_t value) {
   if (++range.count > kSlots / 4 * 3) split(hash);
 }
 
-void KeyTable::split(uint32_t hash) {
+[[gnu::noinline]] void KeyTable::split(uint32_t hash) {
   Range& range = range_of(hash);
   const Slots old = std::exchange(slots_of(range), {});
   range.count = 0;
@@ -49,8 +51,13 @@ void KeyTable::erase(uint32_t hash, uint32_t value) {
 }
 
 void KeyTable::clear() {
-  for (const Range& range : std::exchange(ranges_, {})) pages_.remove(range.page);
-  directory_ = std::vector<uint32_t>();
+  for (const Range& range : ranges_)
+    pages_.remove(range.page, range.count == 0 ? 0 : sizeof(Slots));
+  ranges_.clear();
+  directory_.clear();
+  if (ranges_.capacity() == 1) return;
+  ranges_.shrink_to_fit();
+  directory_.shrink_to_fit();
 }
 
 }  // namespace tarry

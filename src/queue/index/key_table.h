@@ -47,6 +47,7 @@ class KeyTable {
   size_t prefix_of(uint32_t hash) const { return uint64_t{hash} * directory_.size() >> 32; }
   Range& range_of(uint32_t hash) { return ranges_[directory_[prefix_of(hash)]]; }
   Slots& slots_of(const Range& range) { return *reinterpret_cast<Slots*>(pages_.edit(range.page)); }
+  void add_first_range();
   void split(uint32_t hash);
 
   ScratchPages& pages_;

@@ -1,6 +1,5 @@
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <cstring>
 #include <string_view>
@@ -14,15 +13,22 @@ class KeyedHash {
  public:
   uint64_t operator()(std::string_view key) const {
     uint64_t hash = start_;
-    for (size_t at = 0; at < key.size(); at += 8) {
-      uint64_t word = 0;
-      std::memcpy(&word, key.data() + at, std::min<size_t>(8, key.size() - at));
-      hash = fold(hash ^ word, factor_);
-    }
+    for (size_t at = 0; at < key.size(); at += 8)
+      hash = fold(hash ^ word_of(key.data() + at, key.size() - at), factor_);
     return fold(hash + key.size(), 0x9E3779B97F4A7C15);
   }
 
  private:
+  /// Reads up to eight bytes. Parts that overlap save a call of memcpy().
+  static uint64_t word_of(const char* text, size_t size) {
+    const auto part = [text](auto bytes, size_t at) {
+      std::memcpy(&bytes, text + at, sizeof bytes);
+      return uint64_t{bytes} << 8 * at;
+    };
+    if (size >= 8) return part(uint64_t{}, 0);
+    if (size >= 4) return part(uint32_t{}, 0) | part(uint32_t{}, size - 4);
+    return part(uint8_t{}, 0) | part(uint8_t{}, size / 2) | part(uint8_t{}, size - 1);
+  }
   static uint64_t fold(uint64_t a, uint64_t b) {
     const auto product = static_cast<__uint128_t>(a) * b;
     return static_cast<uint64_t>(product) ^ static_cast<uint64_t>(product >> 64);

@@ -24,13 +24,13 @@ using Ref = uint32_t;
 inline constexpr uint32_t kCellBytes = 32, kPageCells = ScratchPages::kPageBytes / kCellBytes;
 
 template <class T>
-T& edit_cell(ScratchPages& pages, Ref ref) {
+[[gnu::always_inline]] inline T& edit_cell(ScratchPages& pages, Ref ref) {
   return *reinterpret_cast<T*>(pages.edit(ref / kPageCells) +
                                size_t{ref % kPageCells} * kCellBytes);
 }
 /// This saves writing the page again.
 template <class T>
-const T& read_cell(ScratchPages& pages, Ref ref) {
+[[gnu::always_inline]] inline const T& read_cell(ScratchPages& pages, Ref ref) {
   return *reinterpret_cast<const T*>(pages.read(ref / kPageCells) +
                                      size_t{ref % kPageCells} * kCellBytes);
 }
@@ -48,7 +48,10 @@ class MessageCells {
   MessageCells& operator=(const MessageCells&) = delete;
 
   /// Returns the message's cell, which may be unused, or 0 if it has no page.
-  Ref find(uint64_t message) const;
+  Ref find(uint64_t message) const {
+    if (recent_page_ == 0 || message - recent_first_ >= kPerPage) return look_up(message);
+    return recent_page_ * kPageCells + static_cast<Ref>(message - recent_first_) + 1;
+  }
   /// The message's cell must be unused.
   Ref add(uint64_t message);
   void remove(Ref ref);
@@ -66,9 +69,14 @@ class MessageCells {
     uint32_t count;
   };
   static uint32_t cell_of(uint64_t message) { return (message & 0xffffff) % kPerPage + 1; }
+  Ref look_up(uint64_t message) const;
+  Ref add_page(uint64_t message);
+  void remove_page(uint64_t first, ScratchPages::Id page);
 
   ScratchPages& pages_;
   boost::unordered_flat_map<uint64_t, ScratchPages::Id> by_first_;
+  mutable uint64_t recent_first_ = 0;  // These repeat the entry that was found last.
+  mutable ScratchPages::Id recent_page_ = 0;
 };
 
 }  // namespace tarry

@@ -23,7 +23,8 @@ Segment* LogContext::new_segment(uint32_t number, uint64_t incarnation, bool bod
 Segment* LogContext::find(uint32_t number) const {
   if (segments.empty()) return nullptr;
   if (segments.back()->number == number) return segments.back().get();
-  if (segments.front()->number == number) return segments.front().get();
+  const size_t guess = number - segments.front()->number;  // right unless there are gaps
+  if (guess < segments.size() && segments[guess]->number == number) return segments[guess].get();
   auto it = std::lower_bound(segments.begin(), segments.end(), number,
                              [](const auto& s, uint32_t n) { return s->number < n; });
   return it != segments.end() && (*it)->number == number ? it->get() : nullptr;

@@ -185,14 +185,14 @@ Fetch LogReader::first_fresh_ms(uint64_t& out) {
   return Fetch::none;
 }
 
-bool LogReader::is_fresh(const Position& position) const {
+[[gnu::flatten]] bool LogReader::is_fresh(const Position& position) const {
   const Segment* segment = log_.find(position.segment);
   const uint32_t ordinal = position.ordinal;
   if (!segment || ordinal >= segment->count || ordinal < delivered_in(*segment)) return false;
   return !segment->is_gone(ordinal) && !segment->not_fresh.test(ordinal);
 }
 
-bool LogReader::take_fresh(const Position& position, uint32_t body_bytes) {
+[[gnu::flatten]] bool LogReader::take_fresh(const Position& position, uint32_t body_bytes) {
   if (!is_fresh(position)) return false;
   hide_from_cursor(*log_.find(position.segment), position.ordinal, body_bytes);
   return true;

@@ -60,7 +60,10 @@ class LogReader {
   bool cursor_is_at(const Position& position) const {
     return cursor_.segment && Position{cursor_.segment->number, cursor_.ordinal} == position;
   }
-  void advance_cursor();
+  void prefetch(const Position& position, uint32_t body_bytes) const {
+    windows_.prefetch(position, body_bytes);
+  }
+  void advance_cursor(const OffsetOf& offset_of);
 
   // -- For streams (storage/stream/stream_log.cc)
 
@@ -95,6 +98,7 @@ class LogReader {
   void enter(Segment& segment) {
     cursor_ = {&segment, segment.first_ordinal, segment.first_offset, nullptr};
   }
+  bool jump_to_fresh(const OffsetOf& offset_of);
   Fetch peek_slow(Fetched& out);
   Fetch peeked(Segment& segment, Fetched& found);
   void fill(const Segment& segment, uint32_t ordinal, uint32_t offset, const LocatedRecord& at,

@@ -5,7 +5,7 @@
 
 namespace tarry {
 
-RecordState LogReader::state_in(const Segment& segment, uint32_t ordinal) const {
+[[gnu::flatten]] RecordState LogReader::state_in(const Segment& segment, uint32_t ordinal) const {
   if (ordinal >= segment.count || segment.is_gone(ordinal) || segment.dying.test(ordinal))
     return RecordState::ended;
   if (segment.held.test(ordinal))
@@ -24,9 +24,11 @@ Fetch LogReader::next_live(Position& from, bool only_out, Fetched& out) {
     for (; from.ordinal < end; from = {segment.number, from.ordinal + 1, 0}) {
       const RecordState state = state_in(segment, from.ordinal);
       if (only_out ? state != RecordState::out : state == RecordState::ended) continue;
-      uint32_t offset = 0;
+      uint32_t offset = from.offset;
       LocatedRecord at;
-      Fetch fetch = find_record(segment, from, offset, at);
+      const bool in_memory =
+          ReadWindows::locate_in_chunk(segment, offset, at) && at.head.ordinal == from.ordinal;
+      Fetch fetch = in_memory ? Fetch::ok : find_record(segment, from, offset, at);
       const uint32_t behind = fetch == Fetch::ok ? offset + at.head.length : 0;
       if (fetch == Fetch::ok) fill(segment, from.ordinal, offset, at, out);
       // This has it repaired, or gives it up.
@@ -43,12 +45,15 @@ Fetch LogReader::read_scattered(const Position& position, uint32_t body_bytes, F
   constexpr uint32_t kNearRecords = 16;
   const Position last = std::exchange(last_scattered_, position);
   const bool near =
-      last.segment == position.segment && position.ordinal - last.ordinal <= kNearRecords;
-  Segment* segment = near || position.offset == 0 ? nullptr : log_.find(position.segment);
+      last.segment == position.segment && position.ordinal - last.ordinal - 1 < kNearRecords;
+  Segment* segment = position.offset == 0 ? nullptr : log_.find(position.segment);
   LocatedRecord at;
-  if (!segment || segment->is_gone(position.ordinal) || segment->errors.has(position.ordinal) ||
-      !windows_.locate_alone(*segment, position, body_bytes, at) || at.head.has_body_file())
-    return read(position, out, segment ? Use::alone : Use::elsewhere);
+  const bool found = segment && !segment->is_gone(position.ordinal) &&
+                     (segment->errors.empty() || !segment->errors.has(position.ordinal)) &&
+                     (ReadWindows::locate_in_chunk(*segment, position.offset, at) ||
+                      (!near && windows_.locate_alone(*segment, position, body_bytes, at)));
+  if (!found || at.head.ordinal != position.ordinal || at.head.has_body_file())
+    return read(position, out, segment && !near ? Use::alone : Use::elsewhere);
   fill(*segment, position.ordinal, position.offset, at, out);
   return Fetch::ok;
 }
@@ -65,18 +70,38 @@ Fetch LogReader::look_at(Segment& segment, const Position& position, bool alone,
   return fetch;
 }
 
-void LogReader::advance_cursor() {
+bool LogReader::jump_to_fresh(const OffsetOf& offset_of) {
+  const uint32_t from = cursor_.segment ? cursor_.segment->number : 0;
+  for (auto it = std::ranges::lower_bound(log_.segments, from, {}, &Segment::number);
+       it != log_.segments.end(); ++it) {
+    Segment& segment = **it;
+    const Position first{segment.number,
+                         segment.not_fresh.find(delivered_in(segment), segment.count, false)};
+    if (first.ordinal >= segment.count) continue;
+    const uint32_t offset = is_fresh(first) ? offset_of(first) : 0;
+    if (offset == 0) break;
+    cursor_ = {&segment, first.ordinal, offset, nullptr};
+    peeked_bytes_ = 0;
+    return true;
+  }
+  return false;
+}
+
+void LogReader::advance_cursor(const OffsetOf& offset_of) {
   if (log_.segments.empty()) return;
   const Position at =
       cursor_.segment ? Position{cursor_.segment->number, cursor_.ordinal} : Position{};
   if (at == log_.end_position() || (cursor_.segment && is_fresh(at))) return;
-  Fetched unused;
-  log_.fresh_count == 0 ? skip_all() : void(peek(unused));
+  if (log_.fresh_count == 0) {
+    skip_all();
+  } else if (Fetched unused; !offset_of || !jump_to_fresh(offset_of)) {
+    peek(unused);
+  }
   log_.list_sweep();
   log_.list_lazy();
 }
 
-RecordState MessageLog::state_of(const Position& position) const {
+[[gnu::flatten]] RecordState MessageLog::state_of(const Position& position) const {
   const Segment* segment = state_->find(position.segment);
   return segment ? state_->reader.state_in(*segment, position.ordinal) : RecordState::ended;
 }
@@ -89,7 +114,12 @@ Fetch MessageLog::read_scattered(const Position& position, uint32_t body_bytes, 
 bool MessageLog::cursor_is_at(const Position& position) const {
   return state_->reader.cursor_is_at(position);
 }
-void MessageLog::advance_cursor() { state_->reader.advance_cursor(); }
+void MessageLog::prefetch(const Position& position, uint32_t body_bytes) const {
+  state_->reader.prefetch(position, body_bytes);
+}
+void MessageLog::advance_cursor(const OffsetOf& offset_of) {
+  state_->reader.advance_cursor(offset_of);
+}
 
 std::optional<Position> MessageLog::last_fresh() const {
   for (size_t n = state_->segments.size(); n-- > 0;) {

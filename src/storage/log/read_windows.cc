@@ -129,11 +129,8 @@ ReadWindow* ReadWindows::window_for(Segment& segment, uint32_t offset, uint32_t 
 
 Fetch ReadWindows::locate(Segment& segment, uint32_t ordinal, uint32_t offset, Use use,
                           LocatedRecord& out) {
-  if (const Chunk* chunk = segment.find_chunk(offset)) {
-    out.bytes = chunk->data + (offset - chunk->start);
-    out.head = load_head(out.bytes);
+  if (locate_in_chunk(segment, offset, out))
     return out.head.ordinal == ordinal ? Fetch::ok : Fetch::none;
-  }
   return locate_on_disk(segment, ordinal, offset, use, out);
 }
 
@@ -185,26 +182,47 @@ Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t o
 
 bool ReadWindows::locate_alone(Segment& segment, const Position& position, uint32_t body_bytes,
                                LocatedRecord& out) {
-  const uint32_t offset = position.offset;
+  if (position.offset >= segment.published_offset) return false;
+  const auto has_record = [&](ByteSpan bytes) {
+    if (bytes.size() < kHeadBytes) return false;
+    out.bytes = bytes.data();
+    out.head = load_head(out.bytes);
+    return head_makes_sense(out.head) && out.head.kind == RecordKind::record &&
+           has_right_checksum(bytes, kHeadBytes, segment.files->seed());
+  };
+  if (body_bytes <= ReadBlocks::kBodyBytesMax) {
+    if (!blocks_) blocks_ = std::make_unique<ReadBlocks>();
+    if (blocks_->wants_sweep()) {
+      log_.list_sweep();
+      log_.list_lazy();
+    }
+    if (has_record(blocks_->read(position, segment.files->records(), segment.published_offset)))
+      return true;
+  }
+  return has_record(read_alone(segment, position.offset, body_bytes));
+}
+
+void ReadWindows::prefetch(const Position& position, uint32_t body_bytes) const {
+  constexpr size_t kLineBytes = 64, kBytesMax = 1024;  // The processor guesses the rest.
+  const ByteSpan bytes = blocks_ ? blocks_->find(position) : ByteSpan();
+  const size_t end = std::min({bytes.size(), size_t{body_bytes} + head_bytes_, kBytesMax});
+  for (size_t at = 0; at < end; at += kLineBytes) __builtin_prefetch(&bytes[at], 0, 2);
+}
+
+ByteSpan ReadWindows::read_alone(Segment& segment, uint32_t offset, uint32_t body_bytes) {
   LogStream& stream = segment.files->records();
-  if (offset >= segment.published_offset || body_bytes >= kOtherWindowBytes ||
-      !stream.is_open(offset) || process_memory.read_windows.left() == 0 ||
-      segment.find_chunk(offset))
-    return false;
+  if (body_bytes >= kOtherWindowBytes || process_memory.read_windows.left() == 0) return {};
   const uint64_t end = std::min<uint64_t>(segment.published_offset, stream.part_end(offset));
   const auto bytes =
       static_cast<uint32_t>(std::min<uint64_t>(body_bytes + head_bytes_, end - offset));
   auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
   const auto read = stream.read_nowait({data.get(), bytes}, offset);
-  if (!read || *read < kHeadBytes) return false;
+  if (!read || *read < kHeadBytes) return {};
   const uint32_t length = std::clamp(load_head(data.get()).length, body_bytes, kOtherWindowBytes);
   head_bytes_ = std::max(head_bytes_ - 1, length - body_bytes + uint32_t{kHeadBytes});
-  const auto head = check_record({data.get(), *read}, segment.files->seed());
-  if (!head || head->kind != RecordKind::record || head->ordinal != position.ordinal) return false;
-  out = {data.get(), *head};
   lent_.get().push_back({std::move(data), segment.number, offset, bytes});
   log_.list_sweep();
-  return true;
+  return {lent_.get().back().data.get(), *read};
 }
 
 Fetch ReadWindows::locate_head(Segment& segment, uint32_t offset, RecordHead& out) {
@@ -303,6 +321,9 @@ void ReadWindows::forget(Segment& segment) {
 void ReadWindows::sweep() {
   if (!lent_.empty()) lent_.get().clear();
   const bool all = std::exchange(ticked_, false);
+  if (blocks_ && all && (blocks_->take_was_slow() || process_memory.reached(MemoryLevel::shedding)))
+    blocks_.reset();
+  if (blocks_) blocks_->sweep();
   // Long windows are freed for other logs when they have done their job, and after a tick.
   if (LongReads::scarce() || LongReads::reserve.used() > 0) {
     if (window_.is_long() && (all || !holds_cursor(window_))) window_ = {};
@@ -319,11 +340,12 @@ void ReadWindows::tick(bool idle) {
   if (!idle) return;
   window_ = {};
   windows_ = std::vector<ReadWindow>();
+  blocks_.reset();
   if (lent_.empty()) lent_.clear();
 }
 
 uint64_t ReadWindows::memory_bytes() const {
-  uint64_t bytes = window_.bytes;
+  uint64_t bytes = window_.bytes + (blocks_ ? blocks_->memory_bytes() : 0);
   for (const ReadWindow& window : windows_) bytes += window.bytes;
   return bytes;
 }

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "storage/log/segment.h"
+#include "storage/segment/read_blocks.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/message_log.h"
@@ -86,9 +87,18 @@ class ReadWindows {
   Fetch locate(Segment& segment, uint32_t ordinal, uint32_t offset, Use use, LocatedRecord& out);
   Fetch locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offset, Use use,
                        LocatedRecord& out);
-  /// Reads only this record, if the kernel has it in memory. It is lent for this turn.
+  [[gnu::always_inline]] static bool locate_in_chunk(const Segment& segment, uint32_t offset,
+                                                     LocatedRecord& out) {
+    const Chunk* chunk = segment.find_chunk(offset);
+    if (!chunk) return false;
+    out.bytes = chunk->data + (offset - chunk->start);
+    out.head = load_head(out.bytes);
+    return true;
+  }
+  /// Reads this record without a window, if the kernel has it in memory. It is lent for this turn.
   bool locate_alone(Segment& segment, const Position& position, uint32_t body_bytes,
                     LocatedRecord& out);
+  void prefetch(const Position& position, uint32_t body_bytes) const;
   /// Finds only the head of a record, which no checksum vouches for.
   Fetch locate_head(Segment& segment, uint32_t offset, RecordHead& out);
   /// What was read of the segment is no longer to be relied on.
@@ -100,6 +110,7 @@ class ReadWindows {
  private:
   class Reading;
   ReadWindow* window_for(Segment& segment, uint32_t offset, uint32_t needed, Use use);
+  ByteSpan read_alone(Segment& segment, uint32_t offset, uint32_t body_bytes);
   bool is_being_read(const Segment& segment, uint32_t offset) const;
   bool holds_cursor(const ReadWindow& window) const {
     return cursor_.segment && window.covers(cursor_.segment->number, cursor_.offset, 1);
@@ -113,6 +124,7 @@ class ReadWindows {
   ReadWindow window_;                // at the cursor
   std::vector<ReadWindow> windows_;  // elsewhere, newest first
   LazyContainer<std::vector<ReadWindow>> lent_;  // replaced, but lent out until the turn's end
+  std::unique_ptr<ReadBlocks> blocks_;           // null unless records are being read alone
   uint32_t head_bytes_ = kHeadBytes;  // what recent records had besides their bodies
   uint32_t expected_bytes_ = 0;
   bool ticked_ = false;              // since the last sweep

@@ -102,10 +102,10 @@ void Segment::put_gone_event(OrdinalRun run) {
 }
 
 Chunk* Segment::find_chunk(uint32_t offset) const {
-  auto it = std::upper_bound(chunks.begin(), chunks.end(), offset,
-                             [](uint32_t at, const Chunk* c) { return at < c->start; });
-  if (it == chunks.begin()) return nullptr;
-  Chunk* chunk = *--it;
+  if (chunks.empty() || offset < chunks.front()->start) return nullptr;
+  Chunk* chunk = chunks.back();
+  if (offset < chunk->start)
+    chunk = *(std::ranges::upper_bound(chunks, offset, {}, &Chunk::start) - 1);
   return chunk->data && offset < chunk->start + chunk->used ? chunk : nullptr;
 }
 

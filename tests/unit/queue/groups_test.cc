@@ -1,7 +1,10 @@
 // Keys, turns, limits and exceptions of groups (flow-spec 5 to 10).
 #include <gtest/gtest.h>
 
+#include <random>
+
 #include "support/flow_world.h"
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry::test {
 namespace {
@@ -96,6 +99,41 @@ TEST_F(Grouped, F6_ALongBacklogDelaysNoOtherGroup) {
   send("c1");
   EXPECT_EQ(ack("a0"), "a2");
   EXPECT_EQ(ack("a1"), "c1");
+}
+
+TEST_F(Grouped, F6_AMixedBacklogOnDiskKeepsItsTurnsAndFreesItsMemory) {
+  apply();
+  std::mt19937 random(6);
+  std::array<std::vector<std::string>, 26> by_key;
+  std::string names, in_turns;
+  for (size_t n = 0; n < 3000; ++n) {
+    const size_t key = n < by_key.size() ? n : random() % by_key.size();
+    by_key[key].push_back(static_cast<char>('a' + key) + std::to_string(n) +
+                          std::string(random() % 300, '.'));
+    append(names, by_key[key].back());
+  }
+  for (size_t round = 0; in_turns.size() < names.size(); ++round) {
+    for (const auto& group : by_key) append(in_turns, round < group.size() ? group[round] : "");
+  }
+  send(names);
+  restart();
+  wait_until([&] { return figure(Figure::unsorted) == 0; });
+  work(1, 500);
+  std::string all;
+  for (std::string some = seen(); !some.empty(); some = ack(some)) append(all, some);
+  EXPECT_TRUE(all == in_turns);
+  EXPECT_EQ(figure(Figure::groups), 0u);
+  for (int tick = 0; tick < 4; ++tick) advance(250);
+  EXPECT_EQ(process_memory.read_windows.used(), 0u);
+}
+
+TEST_F(Grouped, F6_ACrashRemembersWhichMessagesABatchHasOvertaken) {
+  apply();
+  send("a1 a2 b1 a3 a4 b2");
+  work(1, 4);
+  EXPECT_EQ(seen(), "a1 b1 a2 b2");
+  crash_after_a_second();
+  EXPECT_EQ(inspect(), "a1/0 a2/0 b1/0 a3 a4 b2/0");
 }
 
 TEST_F(Grouped, F7_TheLinesOfNewAndOtherMessagesAlternate) {
