@@ -191,8 +191,10 @@ bool DeadLetterStage::store_refused(const PublishRequest& request, ByteSpan head
 void DeadLetterStage::send_letters() {
   if (!dying_.empty()) {
     const bool was_full = !has_room();
-    // When too much is on its way, move_done() asks for the next turn.
-    while (!dying_.empty() && moving_count_ < kMovesMax && moving_bytes_ < kMovingBytesMax) {
+    // When too much is on its way, move_done() asks for the next turn. Ended moves keep their
+    // places while an older one is open.
+    while (!dying_.empty() && moving_count_ < kMovesMax && moves_.size() < 4 * kMovesMax &&
+           moving_bytes_ < kMovingBytesMax) {
       if (!work_.may_send() || !start_move()) break;
     }
     // More messages are probably about to die, so the queue stays among the busy ones.

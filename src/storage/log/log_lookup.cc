@@ -55,7 +55,7 @@ Fetch LogReader::find_record(Segment& segment, const Position& position, uint32_
       places.keep(places.before(last.ordinal), {last.ordinal, last.offset});
     }
   }
-  offset = in_order ? found_.end : position.offset;
+  offset = in_order && position.offset == 0 ? found_.end : position.offset;
   const Fetch result = offset == 0 ? resolve(segment, position.ordinal, offset) : Fetch::ok;
   if (result != Fetch::ok) return result;
   const Fetch found = windows_.locate(segment, position.ordinal, offset, use, at);
