@@ -24,6 +24,7 @@ uint32_t checksum_of_page(const std::byte* data) {
 ScratchPages::Id ScratchPages::add() {
   if (free_.empty()) {
     pages_.resize(std::max<size_t>(pages_.size(), 1) + 1);
+    open_.resize(pages_.size());
     free_.push_back(static_cast<Id>(pages_.size() - 1));
   }
   const Id id = free_.back();
@@ -31,8 +32,18 @@ ScratchPages::Id ScratchPages::add() {
   if (spare_.empty()) spare_.push_back(std::make_unique<std::byte[]>(kPageBytes));
   make_resident(id, std::move(spare_.back()));
   spare_.pop_back();
-  pages_[id].dirty = true;
+  pages_[id].dirty = pages_[id].used = true;
+  open_[id] = pages_[id].data.get();
   return id;
+}
+
+std::byte* ScratchPages::use(Id id, bool edits) {
+  Page& page = pages_[id];
+  if (!page.data) load(id);
+  page.used = true;
+  page.dirty |= edits;
+  if (page.dirty) open_[id] = page.data.get();
+  return page.data.get();
 }
 
 void ScratchPages::remove(Id id, size_t used_bytes) {
@@ -43,6 +54,7 @@ void ScratchPages::remove(Id id, size_t used_bytes) {
       std::memset(spare_.emplace_back(std::move(data)).get(), 0, used_bytes);
   }
   pages_[id].in_file = false;
+  open_[id] = nullptr;
   free_.push_back(id);
 }
 
@@ -71,6 +83,7 @@ bool ScratchPages::write_out() {
     const Id id = clock_.front();
     clock_.pop_front();
     Page& page = pages_[id];
+    open_[id] = nullptr;
     const bool used = page.data && std::exchange(page.used, false);
     if (used || (page.data && page.dirty && !write(id))) {
       refusals += !used;

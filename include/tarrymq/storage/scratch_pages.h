@@ -34,12 +34,10 @@ class ScratchPages {
   /// The page must have only zeros behind `used_bytes`.
   void remove(Id id, size_t used_bytes = kPageBytes);
   /// The bytes stay valid until trim().
-  [[gnu::always_inline]] const std::byte* read(Id id) { return use(id).data.get(); }
-  [[gnu::always_inline]] std::byte* edit(Id id) {
-    Page& page = use(id);
-    page.dirty = true;
-    return page.data.get();
+  [[gnu::always_inline]] const std::byte* read(Id id) {
+    return open_[id] ? open_[id] : use(id, false);
   }
+  [[gnu::always_inline]] std::byte* edit(Id id) { return open_[id] ? open_[id] : use(id, true); }
   /// Returns to the budget. The result is false if the disk does not allow that at present.
   bool trim() { return (!file_ && resident_ <= budget()) || write_out(); }
   bool all_in_memory() const { return !file_; }
@@ -54,13 +52,7 @@ class ScratchPages {
     bool in_file = false;  // It has a place there, which may hold older bytes.
   };
 
-  [[gnu::always_inline]] Page& use(Id id) {
-    Page& page = pages_[id];
-    if (!page.data) [[unlikely]]
-      load(id);
-    page.used = true;
-    return page;
-  }
+  [[gnu::cold]] std::byte* use(Id id, bool edits);
   static size_t budget() { return process_memory.sizes.scratch_bytes / kPageBytes; }
   void make_resident(Id id, std::unique_ptr<std::byte[]> data);
   void load(Id id);
@@ -72,6 +64,8 @@ class ScratchPages {
   Store& store_;
   Shard& shard_;
   std::vector<Page> pages_;  // by id
+  /// By id: the bytes of a page that is marked as used and dirty already, or null.
+  std::vector<std::byte*> open_;
   std::vector<Id> free_;
   std::vector<std::unique_ptr<std::byte[]>> spare_;  // A small index often empties and fills again.
   std::deque<Id> clock_;  // The pages in memory, and some that were removed.

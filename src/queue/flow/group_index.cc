@@ -100,7 +100,7 @@ Ref GroupIndex::find_group(std::string_view key, uint64_t hash) {
   });
 }
 
-[[gnu::noinline, gnu::flatten]] Ref GroupIndex::add_group(std::string_view key, uint64_t hash) {
+Ref GroupIndex::add_group(std::string_view key, uint64_t hash) {
   const bool reused = group_cells_.free != 0;  // A new place has zeros.
   const Ref ref = allocate(group_cells_, sizeof(Group));
   Group& added = group(ref);
@@ -146,7 +146,7 @@ void GroupIndex::send_to_back(Ref ref) {
   first = see_group(ref).links[0].next;
 }
 
-[[gnu::noinline, gnu::flatten]] void GroupIndex::move(Ref ref, size_t which, Line line) {
+void GroupIndex::move(Ref ref, size_t which, Line line) {
   Group::Links& links = group(ref).links[which];
   if (links.line != Line::none) {
     Ref& first = firsts_[static_cast<size_t>(links.line)];

@@ -61,7 +61,7 @@ std::string_view GroupKey::property_of(const KeySource& source, ByteSpan header)
   return (source.kind == Kind::user_id ? view->user_id : view->correlation_id).value_or("");
 }
 
-std::string_view GroupKey::field_of(std::string_view name, ByteSpan header) {
+[[gnu::flatten]] std::string_view GroupKey::field_of(std::string_view name, ByteSpan header) {
   const auto field = find_field(table_of_stored(header), name);
   if (!field) return {};
   if (field->type == 'S' || field->type == 'x') return as_text(field->value);

@@ -49,8 +49,7 @@ const std::optional<Rate>& GroupTurns::rate_of(const Group& group) const {
   return added;
 }
 
-void GroupTurns::set_state(Member& member, Member::State state) {
-  Group& group = index_.group(member.group);
+void GroupTurns::set_state(Group& group, Member& member, Member::State state) {
   const Member::State before = std::exchange(member.state, state);
   const bool keyed = group.key_bytes > 0;
   counts_.deliverable -= group.deliverable();
@@ -138,8 +137,7 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
 
 /// It runs three times for each message, so it knows the results for a free group that has nothing
 /// ready, or a new message in front.
-[[gnu::noinline, gnu::flatten]] void GroupTurns::review(Ref ref) {
-  Group& group = index_.group(ref);
+void GroupTurns::review(Ref ref, Group& group) {
   if (!is_free(group) || group.line() > Line::fresh || group.links[1].line != Line::none)
     return review_fully(ref);
   if (group.first != 0) {
@@ -150,7 +148,7 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
     return;
   }
   if (wake_ups_) return review_fully(ref);
-  allow(group, 0);
+  if (group.allowance != 0) allow(group, 0);
   if (group.line() != Line::none) index_.stand_in(ref, Line::none);
   if (group.messages() == 0) index_.remove_group(ref);
 }
@@ -318,8 +316,7 @@ Ref GroupTurns::next(Want want) {
   return 0;
 }
 
-void GroupTurns::note_delivery(const Member& member, uint64_t message) {
-  Group& group = index_.group(member.group);
+void GroupTurns::note_delivery(Group& group, const Member& member, uint64_t message) {
   if (!is_free(group)) {
     if (const auto& rate = rate_of(group)) group.bucket.spend(*rate, queue_.time());
   }
@@ -328,7 +325,7 @@ void GroupTurns::note_delivery(const Member& member, uint64_t message) {
   again_is_next_ = member.is_new;
   index_.send_to_back(member.group);
   if (group.links[1].line != Line::none) index_.stand_with_suspects(member.group, false);
-  review(member.group);
+  review(member.group, group);
 }
 
 // -- Breakers

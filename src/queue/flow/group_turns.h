@@ -59,15 +59,16 @@ class GroupTurns {
 
   /// Finds or adds a group. A new one with order waits until `ticket` has passed.
   Ref group_for(std::string_view key, Ticket ticket);
-  void set_state(Member& member, Member::State state);
+  void set_state(Group& group, Member& member, Member::State state);
   /// Puts a group where it belongs after any change. It may forget an empty one.
-  void review(Ref ref);
+  void review(Ref ref) { review(ref, index_.group(ref)); }
+  void review(Ref ref, Group& group);
   /// Holds a group until all that is logged is durable (flow-spec 14). Returns false if there is
   /// nothing to wait for. A review() must follow.
   bool wait_for_sync(Ref ref);
   /// Returns the member that is next, or 0.
   Ref next(Want want);
-  void note_delivery(const Member& member, uint64_t message);
+  void note_delivery(Group& group, const Member& member, uint64_t message);
 
   // -- For Flow
 

@@ -83,10 +83,11 @@ bool Groups::sort_lane(Lane& lane) {
     added.persistent = fetched.record.persistent;
     added.is_new = !fetched.redelivered;
     if (lane.log->is_fresh(fetched.position)) {
-      const bool ordered = turns_.is_ordered(index_.see_group(group));
-      turns_.set_state(added, Member::ready);
+      Group& its = index_.group(group);
+      const bool ordered = turns_.is_ordered(its);
+      turns_.set_state(its, added, Member::ready);
       index_.link(ref, ordered ? 0 : rank_of(lane, fetched.position, added, false), ordered);
-      return turns_.review(group);
+      return turns_.review(group, its);
     }
   }
   const bool ordered = turns_.is_ordered(index_.see_group(index_.see_member(ref).group));
@@ -169,7 +170,7 @@ void Groups::advance_cursor(Lane& lane) {
   member.suspect = suspects_.contains(message_id(lane.number, position));
   member.paced = requeued && lane.paced && lane.paced->runs().find(position);
   member.away = false;
-  turns_.set_state(member, state);
+  turns_.set_state(index_.group(member.group), member, state);
   if (!turns_.is_ordered(index_.see_group(member.group))) {
     const uint16_t rank = state == Member::ready ? rank_of(lane, position, member, returned) : 0;
     if (rank != member.rank) index_.unlink(ref);
@@ -191,12 +192,13 @@ uint16_t Groups::rank_of(const Lane& lane, const Position& position, const Membe
 void Groups::remove(Ref ref) {
   Member& member = index_.member(ref);
   const Ref group = member.group;
-  const bool must_be_durable = member.persistent && turns_.is_ordered(index_.see_group(group));
-  turns_.set_state(member, Member::absent);
+  Group& its = index_.group(group);
+  const bool must_be_durable = member.persistent && turns_.is_ordered(its);
+  turns_.set_state(its, member, Member::absent);
   index_.remove_member(ref);
   --member_count_;
   if (must_be_durable) turns_.wait_for_sync(group);
-  turns_.review(group);
+  turns_.review(group, its);
 }
 
 // -- Delivering
@@ -263,9 +265,10 @@ void Groups::prefetch_turns(const Lane& lane, Ref group) {
 
 [[gnu::flatten]] void Groups::note_handed_out(Ref ref, uint64_t message) {
   Member& member = index_.member(ref);
-  turns_.set_state(member, Member::unacked);
-  if (!turns_.is_ordered(index_.see_group(member.group))) index_.unlink(ref);
-  turns_.note_delivery(member, message);
+  Group& group = index_.group(member.group);
+  turns_.set_state(group, member, Member::unacked);
+  if (!turns_.is_ordered(group)) index_.unlink(ref);
+  turns_.note_delivery(group, member, message);
 }
 
 uint64_t Groups::drop_ready(std::string_view key, uint64_t most) {

@@ -15,7 +15,9 @@ namespace tarry {
 }
 
 Fetch LogReader::next_live(Position& from, bool only_out, Fetched& out) {
-  auto it = std::ranges::lower_bound(log_.segments, from.segment, {}, &Segment::number);
+  const bool in_last = !log_.segments.empty() && log_.segments.back()->number == from.segment;
+  auto it = in_last ? log_.segments.end() - 1
+                    : std::ranges::lower_bound(log_.segments, from.segment, {}, &Segment::number);
   for (; it != log_.segments.end(); ++it) {
     Segment& segment = **it;
     if (segment.number > from.segment) from = {segment.number, 0, 0};
