@@ -126,15 +126,12 @@ void MemoryShare::watch_reader() {
 /// data goes to the disk, and they are closed only if that fails or does not help.
 void MemoryShare::check_reader() {
   constexpr uint32_t kIdleChecksMax = 5, kIdleChecksWhenSpilled = 60;
-  constexpr size_t kTlsRecordBytes = 16 << 10;  // an unfinished TLS write needs its bytes again
   OutboundBuffer& out = connection_.outbound();
   const bool waiting = !out.unsent().empty();
   idle_checks_ = waiting && out.sent() == sent_at_last_check_ ? idle_checks_ + 1 : 0;
   if (!connection_.running() || out.unsent_bytes() == 0) return;
   const MemoryPool& output = connection_memory.output;
-  const bool spills =
-      idle_checks_ > 0 && output.tight() &&
-      connection_.body_sender().spill_tail(connection_.figures().info.tls ? kTlsRecordBytes : 1);
+  const bool spills = idle_checks_ > 0 && output.tight() && connection_.body_sender().spill_tail();
   full_checks_ = idle_checks_ > 0 && output.full() ? full_checks_ + 1 : 0;
   if (spills ? full_checks_ < kIdleChecksWhenSpilled
              : idle_checks_ < kIdleChecksMax || !output.nearly_full()) {

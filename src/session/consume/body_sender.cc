@@ -36,12 +36,12 @@ void BodySender::add(const Recipient& recipient, BodyFile& file) {
   pump();
 }
 
-bool BodySender::spill_tail(size_t kept) {
+bool BodySender::spill_tail() {
   if (spilling_) return true;
   OutboundBuffer& out = connection_.outbound();
   out.cut_tail(0);
-  if (out.tail().size() < kept + kTightPieceBytes) return true;
-  const ByteSpan bytes = out.tail().subspan(kept);
+  if (out.tail().size() <= kTightPieceBytes) return true;
+  const ByteSpan bytes = out.tail().subspan(1);
   uint64_t spilled = bytes.size();
   for (const Stream& stream : streams_) spilled += stream.framed ? stream.file->size() : 0;
   BodyFiles* disk = connection_.settings().body_files;

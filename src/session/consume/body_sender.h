@@ -24,9 +24,9 @@ class BodySender {
   void add(const Recipient& recipient, BodyFile& file);
   /// Reads the next piece if the last one has been sent.
   void pump();
-  /// Moves the tail of the outbound buffer to a file, except for its first `kept` bytes, because
+  /// Moves the tail of the outbound buffer to a file, except for its first byte, because
   /// the client does not read. Returns false if the last attempt has failed or too much is there.
-  bool spill_tail(size_t kept);
+  bool spill_tail();
 
  private:
   struct Stream {
