@@ -66,6 +66,36 @@ def test_each_row_names_its_cluster_and_counts_once(rigs: list[Rig]) -> None:
     check(both.json("top")["clusters"] == [f"127.0.0.1:{rig.broker.http}" for rig in (east, west)], "equal names")
 
 
+def test_an_id_is_valid_only_in_its_cluster(rigs: list[Rig]) -> None:
+    both, east, west = rigs
+    west.api("PUT", "cluster-name", {"name": "mq@west"})
+    theirs, ours, _ = (row["id"] for row in both.json("find", "order"))
+    contains("".join(both.run("find", "order")), theirs, "@east ", "@mq@west ", "add the password")
+    for words in (["show_message"], ["drop_messages", ours], ["retry_messages"], ["delayed_show", "pay"],
+                  ["delayed_drop", "pay"]):
+        contains(west.run(*words, theirs, status=USAGE)[1], "belongs to 'east'")
+    west.run("delayed_drop", "pay", "--filter", json.dumps({"id": [theirs]}), status=USAGE)
+    west.run("drop_messages", "@mq@west", status=USAGE)
+    contains(west.run("drop_messages", ours)[0], "dropped 1 message")
+
+    west.api("PUT", "cluster-name", {"name": "east"})
+    east.run("publish", "pay", "for ann@example.org")
+    theirs = both.json("find", "ann@example.org")[0]["id"]
+    west.run("show_message", theirs, status=USAGE)
+    for word in theirs, theirs.partition("@")[0]:
+        contains(east.run("show_message", word)[0], "for ann@example.org")
+
+
+def test_a_cluster_without_access_does_not_look_healthy(rigs: list[Rig]) -> None:
+    both, _, west = rigs
+    west.api("DELETE", "permissions/%2F/ops")
+    for tags in "management", "monitoring", "administrator":
+        west.api("PUT", "users/ops", {"password": PASSWORD, "tags": tags})
+        for command in COMMANDS:
+            text = "".join(both.run(*command))
+            check("west: the user may not read" in text and "east: the user" not in text, f"{tags}: {text}")
+
+
 def test_a_cluster_that_fails_is_named_and_hides_no_other(rigs: list[Rig]) -> None:
     both, east, west = rigs
     for port, password, status in (free_port(), PASSWORD, UNREACHABLE), (east.broker.http, "hush", FORBIDDEN):
@@ -93,5 +123,12 @@ def test_other_commands_and_malformed_lists_are_refused(rigs: list[Rig]) -> None
                         (["top", "--uri", first, second], "***"), (["--uri", first, second, "top"], "***")):
         err = both.run(*words, status=USAGE)[1]
         check(text in err and "hush" not in err, err)
+    here, there = (f"127.0.0.1:{rig.broker.http}" for rig in (east, west))
+    for start in f"http://{here},ops", f"{first},ops:hush", "http://ops@localhost,ops":
+        contains(both.run("--uri", f"{start}@{there}", "top", status=USAGE)[1], "must begin with http")
+    check(len(both.json("top", "--uri", f"{first},{second},")["clusters"]) == 2, "a trailing comma")
+    for password in "123,abc", "p@ss,word", "end,":
+        west.api("PUT", "users/ops", {"password": password, "tags": "management"})
+        both.run("--uri", uri(west.broker.http, password) + ",", "list_queues")
     both.run("help")
     contains(both.run("--uri", first, "list_queues")[0], "pay")

@@ -102,6 +102,8 @@ def test_a_drain_and_an_operators_choice_keep_the_lead_from_the_preferred_node()
         status_says("because the broker is being drained")
         cluster.hand_over(first)
         status_says("an operator has chosen node1")
+        hint = f"tarrymqctl --uri 'http://{first.host}:{first.http}' cluster hand-over node2 moves it"
+        status_says(hint)
         cluster.hand_over(preferred)
         status_says("Preferred    node2\n")
         cluster.wait_until_in_sync()

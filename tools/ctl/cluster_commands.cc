@@ -7,6 +7,7 @@
 #include "ctl/cluster_report.h"
 #include "ctl/command.h"
 #include "ctl/display_text.h"
+#include "ctl/failures/clusters.h"
 #include "tarrymq/runtime/secret_file.h"
 
 namespace ctl {
@@ -25,6 +26,8 @@ class ClusterCalls {
   explicit ClusterCalls(const Session& session)
       : target_(session.target),
         deadline_(Steady::now() + std::chrono::seconds(target_.timeout_s)) {
+    if (session.format() == Format::table && target_.address() != Target().address())
+      program_ = command_for(session);
     if (session.secret_file.empty()) return;
     const auto secret =
         tarry::read_secret_file(session.secret_file, tarry::SecretLines::one_or_two);
@@ -100,14 +103,24 @@ class ClusterCalls {
  private:
   using Steady = std::chrono::steady_clock;
 
+  /// The broker's hints lack the address, so a pasted one could reach another cluster.
+  Answer with_address(Answer answer) const {
+    constexpr std::string_view kHint = "tarrymqctl cluster ";
+    const std::string quoted = json_line(program_ + " cluster "),
+                      hint = quoted.substr(1, quoted.size() - 2);
+    for (size_t at = 0; (at = answer.body.find(kHint, at)) != std::string::npos; at += hint.size())
+      answer.body.replace(at, kHint.size(), hint);
+    return answer;
+  }
+
   Answer send(Target target, const std::string& method, const std::string& route,
               const std::string& text) const {
-    Answer answer = Client(target).try_call(method, route, text);
+    Answer answer = with_address(Client(target).try_call(method, route, text));
     if (answer.status != 401 || other_secret_.empty()) return answer;
     // While the secret is being changed, the leader may know only the second one.
     std::swap(target_.cluster_secret, other_secret_);
     target.cluster_secret = target_.cluster_secret;
-    return Client(target).try_call(method, route, text);
+    return with_address(Client(target).try_call(method, route, text));
   }
 
   std::string why_unavailable(const Answer& answer) const {
@@ -121,6 +134,7 @@ class ClusterCalls {
                          : "");
   }
 
+  std::string program_ = "tarrymqctl";
   mutable Target target_;
   mutable std::string other_secret_;
   const Steady::time_point deadline_;

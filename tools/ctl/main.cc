@@ -69,13 +69,41 @@ void add_options(CLI::App& app, ctl::Session& session) {
       ->capture_default_str();
 }
 
+/// Returns whether what would be sent as the login begins with an address and a comma. An @ or a
+/// number alone does not show that, because p@ss,word and 123,abc are passwords.
+bool login_hides_address(std::string_view uri) {
+  constexpr size_t kNone = std::string_view::npos, kLongPortDigits = 5;
+  if (const size_t end = uri.find("://"); end != kNone) uri.remove_prefix(end + 3);
+  if (uri.find('@') == kNone) return false;
+  const std::string_view login = uri.substr(0, uri.rfind('@'));
+  for (size_t comma = 0; (comma = login.find(',', comma)) != kNone; ++comma) {
+    const size_t at = login.rfind('@', comma);
+    const std::string_view place = login.substr(0, comma).substr(at + 1);
+    const size_t colon = place.rfind(':');
+    const std::string_view host = place.substr(0, colon), port = place.substr(colon + 1);
+    const bool is_host =
+        host == "localhost" || host.starts_with('[') || std::ranges::count(host, '.') > 1;
+    if (colon == kNone) {
+      // Two logins have a password each or none.
+      if (at != kNone && (is_host || login.rfind(':') > comma)) return true;
+    } else if (!port.empty() && port.find_first_not_of("0123456789") == kNone) {
+      if (at != kNone || is_host || port.size() == kLongPortDigits ||
+          uri.ends_with(place.substr(colon)))
+        return true;
+    }
+  }
+  return false;
+}
+
 /// The URI first, then what the other options say over it.
 ctl::Target target_at(const CLI::App& app, const ctl::Target& said, const std::string& uri) {
   const std::string place = uri.substr(uri.rfind('@') + 1);
   const size_t scheme_end = place.find("://");
-  if (place.find(',') < place.find('/', scheme_end == std::string::npos ? 0 : scheme_end + 3))
+  if (place.find(',') < place.find('/', scheme_end == std::string::npos ? 0 : scheme_end + 3) ||
+      login_hides_address(uri))
     throw ctl::Failure{ctl::kExitUsage,
-                       "--uri: each address after a comma must begin with http:// or https://"};
+                       "--uri: each address after a comma must begin with http:// or https://; "
+                       "write a comma in a login as %2C"};
   ctl::Target target;
   target.ca_file = said.ca_file;
   target.insecure = said.insecure;
@@ -99,13 +127,13 @@ std::vector<std::string> given_uris(const CLI::App& app) {
          end != std::string::npos;) {
       const size_t next = std::min(list.find_first_not_of(kBetween, end), list.size());
       const std::string rest = tarry::in_lower_case(list.substr(next));
-      if (rest.starts_with("http://") || rest.starts_with("https://")) {
+      if (rest.empty() || rest.starts_with("http://") || rest.starts_with("https://")) {
         uris.push_back(list.substr(begin, end - begin));
         begin = next;
       }
       end = list.find_first_of(kBetween, next);
     }
-    uris.push_back(list.substr(begin));
+    if (begin == 0 || begin < list.size()) uris.push_back(list.substr(begin));
   }
   return uris;
 }

@@ -1,6 +1,7 @@
 // Retries: a queue's schedule and its override, and what waits.
 #include <iostream>
 
+#include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
 #include "ctl/retry_settings.h"
 
@@ -208,7 +209,8 @@ void list_delayed(Session& session, const std::string& vhost, const DelayedOptio
 }
 
 void show_delayed(Session& session, const std::string& vhost, const DelayedOptions& o) {
-  print_object(session.client().get(path("queues", vhost, o.queue) + "/delayed/" + o.ids.at(0)),
+  const auto id = plain_ids(session, o.ids.at(0)).get<std::string>();
+  print_object(session.client().get(path("queues", vhost, o.queue) + "/delayed/" + id),
                session.format());
 }
 
@@ -236,6 +238,7 @@ void act_on_delayed(Session& session, const std::string& vhost, const DelayedOpt
     for (const std::string& id : o.ids) body["ids"].push_back(json_or_text(id));
   }
   if (!o.filter.empty()) body["filter"] = json_object("--filter", o.filter);
+  if (has_path(body, "filter.id")) body["filter"]["id"] = plain_ids(session, body["filter"]["id"]);
   for (const auto& [key, value] : o.more_filter.items()) {
     if (!body["filter"].emplace(key, value).second)
       throw Failure{kExitUsage, "'" + key + "' is given both as an option and in --filter"};
@@ -283,6 +286,7 @@ void add_delayed(CLI::App& app, Session& session) {
         add_command_in_vhost(app, session, kRetryGroup, name, help,
                              [=, &session, action = std::string(action)](const std::string& vhost) {
                                o->action = action;
+                               plain_ids(session, o->ids).get_to(o->ids);
                                act_on_delayed(session, vhost, *o);
                              });
     add_required(*act, "queue", o->queue);

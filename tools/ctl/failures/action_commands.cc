@@ -1,6 +1,7 @@
 // Commands that retry, postpone, dead-letter or drop the messages that a filter selects.
 #include <iostream>
 
+#include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
 
 namespace ctl {
@@ -141,9 +142,12 @@ void add_retry_options(CLI::App& command, ActionOptions& o) {
 void add_action_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<ActionOptions>();
   const auto add = [&](const Action& action) {
-    CLI::App* command = add_command_in_vhost(
-        app, session, kFailureGroup, action.command, action.help,
-        [o, action, &session](const std::string& vhost) { act(session, vhost, action, *o); });
+    CLI::App* command =
+        add_command_in_vhost(app, session, kFailureGroup, action.command, action.help,
+                             [o, action, &session](const std::string& vhost) {
+                               plain_ids(session, o->ids).get_to(o->ids);
+                               act(session, vhost, action, *o);
+                             });
     command->add_option("ids", o->ids, "Ids from list_messages, find or tail")->check(not_empty());
     command->add_flag("--all", o->all,
                       "Select all such messages in the vhost, except planned ones and the trash");

@@ -12,6 +12,20 @@
 namespace ctl {
 namespace {
 
+constexpr const char* kNoAccessText =
+    "the user may not read any vhost, so its messages are missing";
+
+/// Even without permissions, the tag monitoring shows all vhosts, and administrator their
+/// exchanges.
+bool may_read_a_vhost(Client& client) {
+  const Json user = client.try_get("/api/whoami"), tags = at_path(user, "tags");
+  if (std::find(tags.begin(), tags.end(), "administrator") != tags.end())
+    return client.try_get(path("users", text_at(user, "name"), "permissions")) != Json::array();
+  const Json page =
+      client.try_get("/api/exchanges", {{"columns", "name"}, {"page", "1"}, {"page_size", "1"}});
+  return at_path(page, "items") != Json::array();
+}
+
 std::string uri_with_user(const Target& target) {
   return target.scheme + "://" + (target.user == Target().user ? "" : encode(target.user) + "@") +
          target.address();
@@ -43,6 +57,7 @@ void Clusters::Place::attempt(const std::function<void()>& work) {
 
 /// Names do not tell clusters apart, because an import of definitions copies the name.
 void Clusters::Place::identify(Client& client, const VhostFilter& vhosts) {
+  if (id.empty() || lacks_access) lacks_access = !may_read_a_vhost(client);
   name = text_at(client.get("/api/cluster-name"), "name");
   id = client.last_header("X-Tarry-Cluster-Id");
   if (id.empty()) {  // The broker is an older one.
@@ -89,10 +104,10 @@ void Clusters::each(const std::function<void(Session&)>& look) {
 Json Clusters::failures() const {
   Json items = Json::array();
   for (const Place& place : places_) {
-    if (!place.failure) continue;
-    Json item{{"kind", "no_answer"},
+    if (!place.failure && !place.lacks_access) continue;
+    Json item{{"kind", place.failure ? "no_answer" : "no_access"},
               {"level", "action"},
-              {"text", place.failure->line},
+              {"text", place.failure ? place.failure->line : kNoAccessText},
               {"cluster", place.session.cluster},
               {"uri", uri_with_user(place.session.target)}};
     for (const char* key : {"vhost", "queue", "cause", "cause_id", "since"}) item[key] = nullptr;
@@ -106,6 +121,7 @@ void Clusters::finish() const {
   Json missing = Json::array();
   ExitCode code = kExitWell;
   for (const Place& place : places_) {
+    if (place.lacks_access) place.session.warn(kNoAccessText);
     if (!place.failure) continue;
     std::cerr << "tarrymqctl: " << printable(place.session.about(place.failure->line)) << "\n";
     missing.push_back(place.session.target.address());
@@ -123,6 +139,35 @@ void mark_rows(const Session& session, Json& rows) {
     row.update({{"cluster", session.cluster}, {"uri", uri_with_user(session.target)}});
 }
 
+void mark_messages(const Session& session, Json& messages) {
+  if (session.cluster.empty()) return;
+  mark_rows(session, messages);
+  for (Json& message : messages) {
+    if (message["id"].is_string()) message["id"] = text_at(message, "id") + "@" + session.cluster;
+  }
+}
+
+Json plain_ids(Session& session, Json ids) {
+  const std::string address = session.target.address();
+  std::string name;
+  for (Json& id : ids) {  // A single value iterates over itself.
+    const std::string text = id.is_string() ? id.get<std::string>() : "";
+    const size_t at = text.find('@');  // The name of a cluster may have another.
+    if (at == std::string::npos) continue;
+    const std::string label = text.substr(at + 1);
+    if (at == 0 || label.empty())
+      throw Failure{kExitUsage, "got '" + text + "', expected ID or ID@CLUSTER"};
+    id = text.substr(0, at);
+    if (label == address) continue;
+    if (name.empty()) name = text_at(session.client().get("/api/cluster-name"), "name");
+    if (label == name) continue;
+    throw Failure{kExitUsage, "the id '" + text + "' belongs to '" + label + "', but this is '" +
+                                  name + "' at " + address +
+                                  "; nothing was changed, so choose its cluster with --uri"};
+  }
+  return ids;
+}
+
 std::string command_for(const Session& session) {
   const Target& target = session.target;
   return "tarrymqctl --uri " + tarry::shell_word(uri_with_user(target)) +
@@ -131,7 +176,10 @@ std::string command_for(const Session& session) {
 }
 
 void say_address(const Session& session) {
-  if (!session.cluster.empty()) session.say("use its ids with " + command_for(session));
+  if (session.cluster.empty()) return;
+  const bool has_password = session.target.password != Target().password;
+  session.say((has_password ? "to use its ids, add the password to " : "use its ids with ") +
+              command_for(session));
 }
 
 }  // namespace ctl

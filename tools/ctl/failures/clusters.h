@@ -22,16 +22,17 @@ class Clusters {
   void identify(int patience_s = 12);
   /// Calls `look` once for each cluster that has the vhost and has not failed since identify().
   void each(const std::function<void(Session&)>& look);
-  /// Returns an item in the form of /api/attention for each address that has failed.
+  /// Returns an item in the form of /api/attention for each address that has failed or shows no
+  /// vhost.
   Json failures() const;
-  /// Names those addresses, and throws Failure if there are any or no cluster has the vhost.
+  /// Names those addresses, and throws Failure if any has failed or no cluster has the vhost.
   void finish() const;
 
  private:
   struct Place {
     Session session;
     std::string id = {}, name = {};
-    bool chosen = false;
+    bool chosen = false, lacks_access = false;
     std::optional<Failure> failure = {};
 
     void attempt(const std::function<void()>& work);
@@ -45,6 +46,10 @@ class Clusters {
 
 /// If the session is one of several, it adds the fields cluster and uri to each row.
 void mark_rows(const Session& session, Json& rows);
+/// Does the same for messages, and turns each id into ID@CLUSTER, as clusters have equal ids.
+void mark_messages(const Session& session, Json& messages);
+/// Returns an id or a list of ids without @CLUSTER. Throws Failure if one names another cluster.
+Json plain_ids(Session& session, Json ids);
 /// Returns the start of a command for the session's cluster, without the password.
 std::string command_for(const Session& session);
 /// If the session is one of several, it says where its ids are valid.

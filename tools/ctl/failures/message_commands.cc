@@ -191,7 +191,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   clusters.each([&](Session& one) {
     matched[&one] =
         for_each_page(one, vhosts, o.filter, limit, as_json ? 1024 : 200, [&](Json& messages) {
-          mark_rows(one, messages);
+          mark_messages(one, messages);
           listed[&one] += messages.size();
           for (Json& message : messages) held.push_back(std::move(message));
           if (!clusters.are_several() || held.size() >= kHeldRowsMax) print_held();
@@ -228,8 +228,8 @@ void print_indented(const std::string& heading, const std::string& text) {
 void show_message(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
   constexpr uint32_t kBodyBytes = 65'536;
   Json message;
-  for_each_page(session, vhosts, {{"id", o.word}, {"state", "any"}}, 1, kBodyBytes,
-                [&](Json& found) { message = found.empty() ? Json() : found.front(); });
+  for_each_page(session, vhosts, {{"id", plain_ids(session, o.word)}, {"state", "any"}}, 1,
+                kBodyBytes, [&](Json& found) { message = found.empty() ? Json() : found.front(); });
   if (message.is_null()) throw no_such_message(o.word, "delayed_show QUEUE " + o.word);
   if (session.format() == Format::json) return print_object(message, Format::json);
   message["state"] = state_text(message) +
