@@ -70,9 +70,9 @@ void add_options(CLI::App& app, ctl::Session& session) {
 }
 
 /// Returns whether what would be sent as the login begins with an address and a comma. An @ or a
-/// number alone does not show that, because p@ss,word and 123,abc are passwords.
+/// number alone does not show that, because p@ss,word and 12345,abc are passwords.
 bool login_hides_address(std::string_view uri) {
-  constexpr size_t kNone = std::string_view::npos, kLongPortDigits = 5;
+  constexpr size_t kNone = std::string_view::npos;
   if (const size_t end = uri.find("://"); end != kNone) uri.remove_prefix(end + 3);
   if (uri.find('@') == kNone) return false;
   const std::string_view login = uri.substr(0, uri.rfind('@'));
@@ -87,7 +87,7 @@ bool login_hides_address(std::string_view uri) {
       // Two logins have a password each or none.
       if (at != kNone && (is_host || login.rfind(':') > comma)) return true;
     } else if (!port.empty() && port.find_first_not_of("0123456789") == kNone) {
-      if (at != kNone || is_host || port.size() == kLongPortDigits ||
+      if (at != kNone || is_host || port == "15671" || port == "15672" ||
           uri.ends_with(place.substr(colon)))
         return true;
     }
