@@ -120,3 +120,16 @@ def test_definitions_carry_it_and_an_import_declares_what_is_missing(api: Api) -
     circle = {"retry_rules": [{"name": "back", "pattern": "^new", "dead_letter_queue": "a"}]}
     assert "circle" in api("POST", "/definitions/%2F", circle)["skipped"][0]
     assert api("GET", "/retry-rules/%2F/back")["queue_names_dead_lettering_to_themselves"] == ["new"]
+
+
+def test_the_next_letter_follows_a_changed_binding(api: Api) -> None:
+    """Letters share a route while the move of an earlier one is open."""
+    api.declare("q", {"x-dead-letter-exchange": "amq.fanout"})
+    with channel_of(api) as channel:
+        for target in ["one", "other"] * 5:
+            channel.queue_declare(target, durable=True)
+            channel.queue_bind(target, "amq.fanout")
+            publish(channel, "q", "k")
+            channel.basic_reject(channel.basic_get("q")[0].delivery_tag, requeue=False)
+            until(lambda: channel.basic_get(target, auto_ack=True)[0], f"the letter is in {target}")
+            channel.queue_unbind(target, "amq.fanout")
