@@ -208,13 +208,6 @@ void Shard::post(Task task) {
   deliver(one);
 }
 
-void Shard::post_or_run(Task task) {
-  if (current_shard) return post(std::move(task));
-  std::vector<Task> one;
-  one.push_back(std::move(task));
-  if (!wakeup_->lend_turn(one)) deliver(one);
-}
-
 void Shard::deliver(std::vector<Task>& batch) {
   {
     std::lock_guard lock(wakeup_->mutex);

@@ -41,7 +41,7 @@ class TurnHook {
 };
 
 /// An event loop with a clock reading, a timer wheel and a mailbox. One thread at a time owns its
-/// state: the one in run(), or another thread that borrows a turn while the first waits.
+/// state: the one in run(), or another shard's thread that borrows a turn while the first waits.
 /// Other threads post a Task, and what one shard posts to another arrives in order. The README of
 /// the runtime module describes a turn. Asio handlers must be wrapped in shard_handler().
 class Shard {
@@ -61,9 +61,6 @@ class Shard {
   /// turn (batched); from the own thread it runs later in this turn or in the next; from elsewhere
   /// it is on its way at once.
   void post(Task task);
-  /// Does the same, but a thread that is no shard's runs the task and the end of the turn itself if
-  /// the shard is idle. It must hold no lock that a turn takes, and no turn may wait for it.
-  void post_or_run(Task task);
   /// Runs turns until stop(). Calls from the thread that is to be the shard.
   void run();
   /// run() returns after the present turn. Mail that comes later is kept but not run.

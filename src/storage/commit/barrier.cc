@@ -47,7 +47,7 @@ void BarrierLink::list_unsynced(const std::shared_ptr<SegmentFiles>& files, uint
   mark_unsynced();
 }
 
-void BarrierLink::publish(bool all_durable, Replicator* replicator, bool at_leisure) {
+void BarrierLink::publish(bool all_durable, Replicator* replicator) {
   std::vector<std::unique_ptr<Submission>> ready;
   while (!failing && !outstanding.empty()) {
     if (outstanding.front()->durable && !all_durable) break;
@@ -56,7 +56,7 @@ void BarrierLink::publish(bool all_durable, Replicator* replicator, bool at_leis
   }
   if (ready.empty()) return;
   if (replicator != nullptr) return publish_when_passed(*replicator, std::move(ready));
-  (at_leisure && done_at_leisure ? done_at_leisure : done)(std::move(ready));
+  done(std::move(ready));
 }
 
 Barrier::Barrier(FileSystem& files, Options options)
@@ -439,23 +439,6 @@ std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& l
   return syncing;
 }
 
-/// Waking a shard costs more than sending a few confirms does, but no commit should wait for them.
-bool Barrier::is_at_leisure(const std::vector<BarrierLink*>& links) {
-  constexpr size_t kLittleBytes = 64 << 10;
-  constexpr size_t kCallBytes = 1 << 10;  // A call may stand for a confirm that has to be sent.
-  size_t bytes = 0;
-  for (const BarrierLink* link : links) {
-    for (const auto& submission : link->outstanding) {
-      for (const BarrierCall& call : submission->calls) {
-        bytes += kCallBytes + (call.events ? call.events->size() : call.bytes.size());
-        if (bytes > kLittleBytes) return false;
-      }
-    }
-  }
-  const std::lock_guard lock(mutex_);
-  return inbox_.empty();
-}
-
 bool Barrier::run_round(bool lazily_too) {
   std::vector<Incoming> batch;
   std::vector<BarrierLink*> links;
@@ -492,10 +475,9 @@ bool Barrier::run_round(bool lazily_too) {
   const std::vector<BarrierLink*> synced =
       sync_links(links, everything || cleans || installs, lazily_too);
   update_failures(links, may_retry);
-  const bool at_leisure = is_at_leisure(links);
   for (BarrierLink* link : links)
     link->publish(options_.durability != Durability::fsync || std::ranges::count(synced, link) > 0,
-                  replicator_, at_leisure);
+                  replicator_);
   if ((cleans || installs) && synced.size() == links.size()) {
     if (installs) {
       after_sync_.front()();

@@ -79,8 +79,6 @@ struct BarrierLink {
   /// Gets what has become durable, in order, and posts it to the shard. The barrier's thread calls
   /// it, or on a leader the thread that receives the last acknowledgement.
   std::function<void(std::vector<std::unique_ptr<Submission>>)> done;
-  /// If it is set, it stands in for `done` when the barrier has time to run the shard's turn.
-  std::function<void(std::vector<std::unique_ptr<Submission>>)> done_at_leisure;
   /// Called on the barrier's thread about once a second while the disk alarm is on.
   std::function<void()> wants_room = [] {};
 
@@ -91,7 +89,7 @@ struct BarrierLink {
   void mark_unsynced();
   void list_unsynced(const std::shared_ptr<SegmentFiles>& files, uint64_t& last_rank);
   /// Gives submissions back in order. Those that owe a sync go only with `all_durable`.
-  void publish(bool all_durable, Replicator* replicator, bool at_leisure);
+  void publish(bool all_durable, Replicator* replicator);
   void publish_when_passed(Replicator& replicator, std::vector<std::unique_ptr<Submission>> ready);
   void release_footers();
 
@@ -259,7 +257,6 @@ class Barrier {
   bool stamp_if_syncing(const std::vector<BarrierLink*>& links, bool everything, bool lazily_too);
   std::vector<BarrierLink*> sync_links(const std::vector<BarrierLink*>& links, bool everything,
                                        bool lazily_too);
-  bool is_at_leisure(const std::vector<BarrierLink*>& links);
   void update_failures(const std::vector<BarrierLink*>& links, bool was_attempt);
   bool cleaning_due() const;
   void clean_journal();

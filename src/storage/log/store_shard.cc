@@ -39,15 +39,11 @@ StoreShard::Impl::Impl(Store& store, Shard& shard)
         wake();
       }),
       lazy_timer_([this] { on_lazy_timer(); }) {
-  const auto giving_back = [&](void (Shard::*post)(Task)) {
-    return [&shard, post, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
-      (shard.*post)([alive, done = std::move(done)]() mutable {
-        if (*alive) (*alive)->take_back(std::move(done));
-      });
-    };
+  link_.done = [&shard, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
+    shard.post([alive, done = std::move(done)]() mutable {
+      if (*alive) (*alive)->take_back(std::move(done));
+    });
   };
-  link_.done = giving_back(&Shard::post);
-  link_.done_at_leisure = giving_back(&Shard::post_or_run);
   link_.wants_room = [&shard, alive = alive_] {
     shard.post([alive] {
       if (!*alive) return;

@@ -251,31 +251,6 @@ TEST(Shard, AHandlerAfterALongWaitDoesNotSeeTheTimeBeforeTheWait) {
   EXPECT_EQ(seen, clock.steady_now());
 }
 
-TEST(Shard, AnotherThreadRunsItsTaskOnAnIdleShardAndOvertakesNothing) {
-  SystemClock clock;
-  RunningShard running(0, clock);
-  running.start();
-  int posted = 0, seen = 0;
-  std::atomic<int> ran_here = 0;
-  const auto next = [&] {
-    return [&, number = posted++, here = std::this_thread::get_id()] {
-      EXPECT_EQ(Shard::current(), &running.shard);
-      EXPECT_EQ(seen++, number);
-      if (std::this_thread::get_id() == here) ++ran_here;
-    };
-  };
-  const auto deadline = std::chrono::steady_clock::now() + kPatience;
-  while (ran_here < 100 && std::chrono::steady_clock::now() < deadline) {
-    if (posted % 8 == 0) running.shard.post(next());
-    running.shard.post_or_run(next());
-    std::this_thread::yield();
-  }
-  running.stop();
-  EXPECT_EQ(ran_here, 100);
-  EXPECT_EQ(seen, posted);
-  EXPECT_EQ(Shard::current(), nullptr);
-}
-
 TEST(Shard, AnEarlierTimerSetLaterFiresFirst) {
   SystemClock clock;
   RunningShard shard(0, clock);
