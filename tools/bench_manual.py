@@ -137,7 +137,7 @@ class Manual:
     def print_sections(self, names: list[str]) -> int:
         sections = {"machine": ("Machine and method", self.machine),
                     "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
-                    "streams": ("Streams", self.streams),
+                    "streams": ("Streams", self.streams), "failing": ("Failing messages", self.failing),
                     "retries": ("Retries and backlogs", self.retries), "groups": ("Groups", self.groups),
                     "ids": ("Job ids", self.ids), "many-ids": ("Job ids in 128 MiB", self.many_ids),
                     "failures": ("Causes and searches", self.failures),
@@ -227,11 +227,18 @@ class Manual:
         yield head("Workload", "Result")
         yield from self.alone("R3", ("Lateness of a retry at 2,000/s: median", cell("lag_p50_ms", duration, 1e-3)),
                               ("Its 99th percentile", LATENESS))
-        yield from self.alone("R2", ("Dead-lettering after three retries of 1 ms", cell("dead_per_s")))
         yield from self.alone("P1r", (f"Publishing and rejecting {parked} messages", cell("rejected_per_s")), memory,
                               restart)
         yield from self.alone("B1r", (f"Publishing {backlog} messages without a consumer", cell("fill_per_s")), memory,
                               restart, ("Consuming them", cell("drain_per_s")))
+
+    def failing(self) -> Lines:
+        def cost(found: Figures) -> str:
+            return f"{rate(found['dead_per_s'])}, {CPU(found)}"
+
+        yield head("Rate, and CPU time for each message", *(TITLES[broker] for broker in self.brokers))
+        yield from self.compare("R1", ("One retry", cost))
+        yield from self.compare("R2", ("Three retries of 1 ms, then a dead letter", cost))
 
     def groups(self) -> Lines:
         def speed(name: str, key: str = "received_per_s") -> str:
