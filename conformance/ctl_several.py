@@ -127,7 +127,7 @@ def test_other_commands_and_malformed_lists_are_refused(rigs: list[Rig]) -> None
     for start in f"http://{here},ops", f"{first},ops:hush", "http://ops@localhost,ops":
         contains(both.run("--uri", f"{start}@{there}", "top", status=USAGE)[1], "must begin with http")
     check(len(both.json("top", "--uri", f"{first},{second},")["clusters"]) == 2, "a trailing comma")
-    for password in "12345,abc", "p@ss,word", "end,":
+    for password in "12345,abc", "p@ss,word", "a@b:1,c", "p@ss,w:rd", "end,":
         west.api("PUT", "users/ops", {"password": password, "tags": "management"})
         both.run("--uri", uri(west.broker.http, password) + ",", "list_queues")
     both.run("help")

@@ -79,18 +79,11 @@ bool login_hides_address(std::string_view uri) {
   for (size_t comma = 0; (comma = login.find(',', comma)) != kNone; ++comma) {
     const size_t at = login.rfind('@', comma);
     const std::string_view place = login.substr(0, comma).substr(at + 1);
-    const size_t colon = place.rfind(':');
-    const std::string_view host = place.substr(0, colon), port = place.substr(colon + 1);
-    const bool is_host =
-        host == "localhost" || host.starts_with('[') || std::ranges::count(host, '.') > 1;
-    if (colon == kNone) {
-      // Two logins have a password each or none.
-      if (at != kNone && (is_host || login.rfind(':') > comma)) return true;
-    } else if (!port.empty() && port.find_first_not_of("0123456789") == kNone) {
-      if (at != kNone || is_host || port == "15671" || port == "15672" ||
-          uri.ends_with(place.substr(colon)))
-        return true;
-    }
+    const std::string_view host = place.substr(0, place.rfind(':'));
+    const bool is_ipv4 =
+        std::ranges::count(host, '.') == 3 && host.find_first_not_of("0123456789.") == kNone;
+    if (is_ipv4 || host == "localhost" || place.ends_with(":15671") || place.ends_with(":15672"))
+      return true;
   }
   return false;
 }
