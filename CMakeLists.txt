@@ -36,8 +36,9 @@ tarry_module(session MODULES runtime amqp routing queue)
 tarry_module(net MODULES runtime io session)
 tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL)
 tarry_module(links COLD MODULES runtime io amqp queue)
+tarry_module(oauth COLD MODULES runtime io LINK nlohmann_json::nlohmann_json cjose::cjose)
 tarry_module(cluster COLD MODULES runtime io storage LINK nlohmann_json::nlohmann_json isal::isal)
-tarry_module(broker COLD MODULES runtime io amqp storage routing retry queue session net links
+tarry_module(broker COLD MODULES runtime io amqp storage routing retry queue session net links oauth
            LINK nlohmann_json::nlohmann_json OpenSSL::Crypto re2::re2 pcre2::pcre2 crypt)
 target_compile_definitions(tarry_broker PUBLIC $<$<NOT:$<CONFIG:Release>>:TARRY_CHECKED_LOCKS>)
 tarry_module(http COLD MODULES runtime io amqp broker LINK nlohmann_json::nlohmann_json prometheus::core)

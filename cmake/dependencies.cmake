@@ -24,6 +24,8 @@ add_library(pcre2::pcre2 ALIAS PkgConfig::pcre2)
 # CRC-32C with the processor's instructions: Intel's ISA-L, since Debian 12 has no crc32c package.
 pkg_check_modules(isal REQUIRED IMPORTED_TARGET libisal)
 add_library(isal::isal ALIAS PkgConfig::isal)
+pkg_check_modules(cjose REQUIRED IMPORTED_TARGET cjose)
+add_library(cjose::cjose ALIAS PkgConfig::cjose)
 if(TARRY_TESTS)
   find_package(GTest REQUIRED)
 endif()

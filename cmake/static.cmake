@@ -17,6 +17,7 @@ tarry_archives(prometheus::core prometheus-cpp-core)
 tarry_archives(re2::re2 re2)
 tarry_archives(pcre2::pcre2 pcre2-8)
 tarry_archives(isal::isal isal)
+tarry_archives(cjose::cjose cjose jansson crypto)
 tarry_archives(absl::time absl_time absl_time_zone absl_int128)
 
 add_library(tarry_static_start OBJECT packaging/static_start.cc)

@@ -8,11 +8,13 @@
 #include "http/api/secret_login.h"
 #include "http/json/cluster_view.h"
 #include "http/node/cluster.h"
+#include "http/node/page_login.h"
 #include "http/timeline/recorder.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/http/management_server.h"
+#include "tarrymq/oauth/oauth.h"
 #include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
@@ -84,9 +86,24 @@ std::optional<Response> stranger_to_vhost(Context& context, const Route& route,
                                           const std::string& vhost, const Caller& caller) {
   const bool checked = route.access == Access::management || route.access == Access::policymaker;
   if (!checked || caller.administrator() || !vhost_exists(context, vhost) ||
-      context.broker.permissions->may_access(caller.user, vhost))
+      context.broker.permissions->may_access(login_of(caller), vhost))
     return std::nullopt;
   return vhost_forbidden(caller, vhost);
+}
+
+/// Returns why somebody who has logged in may not use the route, or nothing.
+std::optional<Response> route_refusal(Context& context, const Route& route,
+                                      const std::optional<std::string>& vhost, const Caller& caller,
+                                      const std::string& address) {
+  if (!caller.any_tag()) {
+    log_for("http")->warn(
+        "login of user '{}' from {} refused: the user has no tag for the HTTP API", caller.user,
+        address);
+    return Response::error(caller.token ? 401 : 403, "not_authorised", "Not management user");
+  }
+  if (!allowed(route.access, caller))
+    return Response::forbidden("the user does not have the tag required for this operation");
+  return vhost ? stranger_to_vhost(context, route, *vhost, caller) : std::nullopt;
 }
 
 }  // namespace
@@ -97,7 +114,10 @@ Context::Context(Management& management, const HttpSettings& settings)
       node(settings.cluster == nullptr ? management.node->status().node
                                        : api_node_name(settings.cluster->status().node)),
       process(settings.process),
-      cluster(settings.cluster) {}
+      cluster(settings.cluster),
+      oauth(settings.oauth) {}
+
+bool Context::takes_tokens() const { return oauth != nullptr && oauth->takes_tokens(); }
 
 ManagementApi::~ManagementApi() = default;
 
@@ -113,6 +133,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
       recorder_(std::make_unique<Recorder>(context_, settings)) {
   if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
   add_page_routes(router_, context_);
+  add_page_login_routes(router_, context_, settings);
   add_overview_routes(router_, context_);
   add_attention_routes(router_, context_);
   add_node_routes(router_, context_);
@@ -141,6 +162,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_schedule_routes(router_, context_);
   add_user_routes(router_, context_);
   add_login_attempt_routes(router_, context_);
+  add_oauth_check_route(router_, context_);
   add_permission_routes(router_, context_);
   add_limit_routes(router_, context_);
   add_audit_routes(router_, context_);
@@ -175,9 +197,25 @@ void ManagementApi::admit(Request& head, Admitted done) {
   }
   const Access access = match.route->access;
   if (access == Access::anyone) return done(std::nullopt, {});
-  if (secret_login_ && is_cluster_route(*match.route) && has_bearer_token(head))
+  if (secret_login_ && is_cluster_route(*match.route) && secret_login_->is_meant(head))
     return secret_login_->admit(head, done);
+  std::optional<std::string> vhost;
+  if (match.route->vhost_capture) vhost = head.captures.at(*match.route->vhost_capture);
+  const auto let_in = [this, done, route = match.route, vhost,
+                       address = head.peer_host](Caller caller) {
+    auto refusal = route_refusal(context_, *route, vhost, caller, address);
+    done(std::move(refusal), std::move(caller));
+  };
+  // The cookie comes first, because the browser or a proxy may add a password that it remembers.
+  if (const std::string id = page_session_of(context_, head); !id.empty()) {
+    return context_.oauth->check_session(id, [done, let_in](const TokenCheck& check) {
+      if (check.grant) return let_in({check.grant->user, check.grant->tags, check.grant});
+      done(Response::error(401, "not_authorised", check.problem), {});
+    });
+  }
   auto credentials = basic_credentials(head.authorization);
+  if (const auto token = bearer_token(head); token && context_.takes_tokens())
+    credentials.emplace("", *token);
   if (!credentials) {
     // Many clients send credentials only after a challenge, so a missing header is no failure.
     if (!head.authorization.empty()) {
@@ -190,32 +228,10 @@ void ManagementApi::admit(Request& head, Admitted done) {
   }
   const LoginOrigin from{head.peer_host, head.peer_loopback,
                          local_names_.contains(head.host, head.via_node) ? "" : head.host};
-  std::optional<std::string> vhost;
-  if (match.route->vhost_capture) vhost = head.captures.at(*match.route->vhost_capture);
-  Response refusal = unauthorised(head);
   context_.broker.users->log_in(
       std::move(credentials->first), std::move(credentials->second), from,
-      [this, done = std::move(done), route = match.route, vhost = std::move(vhost), from,
-       refusal = std::move(refusal)](std::optional<UserInfo> user) {
-        if (!user) return done(refusal, {});
-        Caller caller{user->name, user->tags};
-        if (!caller.any_tag()) {
-          log_for("http")->warn(
-              "login of user '{}' from {} refused: the user has no tag for the HTTP API",
-              caller.user, from.address);
-        }
-        if (!allowed(route->access, caller)) {
-          return done(
-              Response::forbidden(caller.any_tag()
-                                      ? "the user does not have the tag required for this operation"
-                                      : "Not management user"),
-              {});
-        }
-        if (vhost) {
-          if (auto stranger = stranger_to_vhost(context_, *route, *vhost, caller))
-            return done(std::move(stranger), {});
-        }
-        done(std::nullopt, std::move(caller));
+      [done, let_in, refusal = unauthorised(head)](std::optional<UserInfo> user) {
+        user ? let_in({user->name, user->tags, user->token}) : done(refusal, {});
       });
 }
 

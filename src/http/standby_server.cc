@@ -30,8 +30,7 @@ class StandbyApi final : public http::Api {
   void admit(http::Request& head, Admitted done) override {
     auto match = router_.match(head.method, head.segments);
     const bool open = port_ == Port::metrics;
-    if (!open && (match.allow.empty() || !http::has_bearer_token(head)))
-      return done(unavailable(), {});
+    if (!open && (match.allow.empty() || !login_.is_meant(head))) return done(unavailable(), {});
     if (match.allow.empty()) return done(http::Response::not_found(), {});
     if (match.route == nullptr) {
       return done(

@@ -87,6 +87,8 @@ void HttpAnswerReader::read_field(std::string_view line) {
     if (has("keep-alive")) head_.keeps_alive = true;
   } else if (name == "retry-after") {
     head_.retry_after = value;
+  } else if (name == "cache-control") {
+    head_.cache_control.append(value).append(",");
   }
 }
 
@@ -150,7 +152,7 @@ bool HttpAnswerReader::pass_lines(const std::function<bool(std::string_view)>& o
 
 HttpClient::Answer HttpAnswerReader::take() {
   return {head_.status, std::move(http_.get().body()), std::move(head_.first_line),
-          std::move(head_.retry_after)};
+          std::move(head_.retry_after), std::move(head_.cache_control)};
 }
 
 }  // namespace tarry

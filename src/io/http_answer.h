@@ -32,7 +32,7 @@ class HttpAnswerReader {
  private:
   struct Head {
     unsigned status = 0;
-    std::string first_line, retry_after;
+    std::string first_line, retry_after, cache_control;
     std::optional<uint64_t> length;
     bool chunked = false, keeps_alive = false;
     bool closes = false;  // The server says so, or it is not certain where the answer ends.

@@ -17,12 +17,11 @@ HttpClient::HttpClient(EventLoop& loop, DialTarget server)
 HttpClient::~HttpClient() = default;
 
 void HttpClient::post(Post request) {
-  constexpr size_t kAnswerBytesMax = size_t{8} << 20;
   request_ = std::move(request);
   may_have_sent_ = keep_alive_ = heard_ = was_stale_ = false;
   fault_.clear();
-  reader_ =
-      std::make_unique<HttpAnswerReader>(request_.status_only ? kSmallBodyBytes : kAnswerBytesMax);
+  reader_ = std::make_unique<HttpAnswerReader>(request_.status_only ? kSmallBodyBytes
+                                                                    : request_.answer_bytes_max);
   if (watch_) return watch_->when(SocketWatch::Event::turn, [this] { begin_request(); });
   dialer_.emplace(loop_, server_, [this](Result<SocketStream, std::string> stream) {
     if (!stream) return finish(stream.error());
@@ -49,10 +48,11 @@ void HttpClient::begin_request() {
   std::string host = server_.where.text();
   if (server_.where.port == (server_.tls ? 443 : 80)) host.erase(host.rfind(':'));
   const bool to_proxy = dialer_->ends_at_proxy();
-  unsent_ = (to_proxy ? "POST http://" + host : "POST ") + request_.path +
-            " HTTP/1.1\r\nHost: " + host +
-            "\r\nContent-Length: " + std::to_string(request_.body.size()) + "\r\n" +
-            (to_proxy ? server_.proxy->login : "") + request_.headers + "\r\n";
+  const std::string length = "Content-Length: " + std::to_string(request_.body.size()) + "\r\n";
+  unsent_ = (request_.is_get ? "GET " : "POST ") + (to_proxy ? "http://" + host : "") +
+            request_.path + " HTTP/1.1\r\nHost: " + host + "\r\n" +
+            (request_.is_get ? "" : length) + (to_proxy ? server_.proxy->login : "") +
+            request_.headers + "\r\n";
   if (request_.body.size() <= kSmallBodyBytes) unsent_ += std::exchange(request_.body, {});
   sent_bytes_ = 0;
   may_have_sent_ = writing_ = true;

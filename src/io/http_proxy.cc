@@ -6,7 +6,9 @@
 #include <cstdlib>
 
 #include "tarrymq/io/networks.h"
+#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/spaces.h"
 
 namespace tarry {
 namespace {
@@ -34,6 +36,21 @@ bool exempts(std::string_view entry, const HostPort& server) {
 }
 
 }  // namespace
+
+Result<LinkUri, std::string> parse_proxy(std::string_view text) {
+  if (UriParts::split(without_white_space(text)).scheme.value_or("http") != "http")
+    return std::string("the address of a proxy must begin with http://, also for https receivers");
+  auto proxy = LinkUri::parse(text, {"http", "http://user:password@proxy:3128", 80, 0, "http"});
+  if (proxy && (proxy->path.size() > 1 || !proxy->query.empty()))
+    return std::string("a proxy has no path; write / and ? in a password as %2F and %3F");
+  return proxy;
+}
+
+std::string proxy_login(const Uri& proxy) {
+  if (!proxy.user) return {};
+  const std::string login = *proxy.user + ":" + proxy.password.value_or("");
+  return "Proxy-Authorization: Basic " + base64_encode(login) + "\r\n";
+}
 
 std::string proxy_in_variables(const HostPort& server, bool tls) {
   const std::string exempt = variable("no_proxy", "NO_PROXY");

@@ -3,9 +3,6 @@
 #include <algorithm>
 #include <array>
 
-#include "links/webhook_definition.h"
-#include "tarrymq/runtime/base64.h"
-
 namespace tarry::links {
 namespace {
 
@@ -35,13 +32,11 @@ bool allows_any_address(const DialTarget& server) {
 
 HttpProxy proxy_for(const Run& run, const DialTarget& server, const LinkUri& proxy, bool trusted) {
   const AllowedHosts* hosts = &run.shared.options.hosts;
-  const std::string login = proxy.user.value_or("") + ":" + proxy.password.value_or("");
   return {proxy.where,
           [hosts, host = proxy.where.host, trusted](const SocketAddress& address) {
             return hosts->refusal(host, address, trusted);
           },
-          proxy.user ? "Proxy-Authorization: Basic " + base64_encode(login) + "\r\n" : "",
-          allows_any_address(server)};
+          proxy_login(proxy), allows_any_address(server)};
 }
 
 }  // namespace

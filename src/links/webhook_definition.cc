@@ -1,5 +1,6 @@
 #include "links/webhook_definition.h"
 
+#include "tarrymq/io/http_proxy.h"
 #include "tarrymq/io/percent.h"
 #include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/lower_case.h"
@@ -90,15 +91,6 @@ void collect_hidden_texts(LinkDefinition& out) {
 }
 
 }  // namespace
-
-Result<LinkUri, std::string> parse_proxy(std::string_view text) {
-  if (UriParts::split(without_white_space(text)).scheme.value_or("http") != "http")
-    return std::string("the address of a proxy must begin with http://, also for https receivers");
-  auto proxy = LinkUri::parse(text, {"http", "http://user:password@proxy:3128", 80, 0, "http"});
-  if (proxy && (proxy->path.size() > 1 || !proxy->query.empty()))
-    return std::string("a proxy has no path; write / and ? in a password as %2F and %3F");
-  return proxy;
-}
 
 void read_webhook(KeyReader& in, LinkDefinition& out, bool calls_url) {
   read_secrets(in, out);

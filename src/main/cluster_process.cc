@@ -38,10 +38,12 @@ EtcdAccess etcd_access(const Settings& settings, const ClusterSecrets& secrets) 
 /// elected. The overrides of NodeHost run on the node's threads, and all else on the main thread.
 class ClusterProcess final : public cluster::NodeHost {
  public:
-  ClusterProcess(const CommandLine& command_line, const Settings& settings, const SelfRestart& self)
+  ClusterProcess(const CommandLine& command_line, const Settings& settings, OAuth& oauth,
+                 const SelfRestart& self)
       : command_line_(command_line),
         self_(self),
         settings_(settings),
+        oauth_(oauth),
         time_file_(posix_file_system(), settings.data_dir) {}
   ~ClusterProcess() override { end_threads(); }
 
@@ -111,6 +113,7 @@ class ClusterProcess final : public cluster::NodeHost {
   const CommandLine& command_line_;
   const SelfRestart& self_;
   const Settings settings_;
+  OAuth& oauth_;
   const ServiceManager manager_ = ServiceManager::from_environment();
   const SystemClock clock_;
   ClusterSettings cluster_;
@@ -156,7 +159,7 @@ std::string ClusterProcess::open() {
   ClientFrontOptions front;
   front.credentials = network_->credentials();
   front.node = cluster_.node;
-  return ports_.open(settings_, *budget, *node_, std::move(front));
+  return ports_.open(settings_, oauth_, *budget, *node_, std::move(front));
 }
 
 /// A mistake that only a leader would notice should not wait for a failover.
@@ -279,7 +282,7 @@ void ClusterProcess::promote(const NodeRequests::Open& open) {
   lead.etcd_endpoints = cluster_.etcd_endpoints;
   lead.spare_tls = &spare_tls_;
   lead.interrupted = [this] { return restarting_.load(); };
-  auto daemon = Daemon::recover_to_lead(reloaded_.value_or(settings_), std::move(lead));
+  auto daemon = Daemon::recover_to_lead(reloaded_.value_or(settings_), oauth_, std::move(lead));
   watch.reset();
   promoting_ = false;
   if (!daemon) {
@@ -320,7 +323,7 @@ Result<std::string, ReplicaFailure> ClusterProcess::set_data_aside() {
 
 void ClusterProcess::reload() {
   (void)manager_.reloading();
-  if (auto settings = reload_settings(command_line_, settings_)) {
+  if (auto settings = reload_settings(command_line_, settings_, oauth_)) {
     Settings with_new_tls = with_tls_of(settings_, *settings);
     if (auto tls = open_client_port_tls(with_new_tls)) {
       spare_tls_ = std::move(*tls);
@@ -407,12 +410,12 @@ void ClusterProcess::end_threads() {
 
 }  // namespace
 
-int run_cluster_node(const CommandLine& command_line, const Settings& settings,
+int run_cluster_node(const CommandLine& command_line, const Settings& settings, OAuth& oauth,
                      const SelfRestart& self, std::optional<StartWatch>& watch) {
   std::optional<ClusterProcess> process;
   std::string error;
   try {
-    error = process.emplace(command_line, settings, self).open();
+    error = process.emplace(command_line, settings, oauth, self).open();
   } catch (const std::exception& thrown) {
     error = refused_by_system(thrown);
   }

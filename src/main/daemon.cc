@@ -52,8 +52,9 @@ struct Daemon::Worker {
   std::thread thread;
 };
 
-Daemon::Daemon(const Settings& settings, std::optional<Lead> lead)
+Daemon::Daemon(const Settings& settings, OAuth& oauth, std::optional<Lead> lead)
     : settings_(settings),
+      oauth_(oauth),
       lead_(std::move(lead)),
       machine_{machine_memory(), machine_cores()},
       memory_(split_memory(settings, machine_)) {
@@ -71,20 +72,20 @@ Daemon::~Daemon() {
   (void)stop();  // who wants to know has called it
 }
 
-Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& settings) {
-  return build(settings, std::nullopt);
+Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& settings, OAuth& oauth) {
+  return build(settings, oauth, std::nullopt);
 }
 
 Result<std::unique_ptr<Daemon>, std::string> Daemon::recover_to_lead(const Settings& settings,
-                                                                     Lead lead) {
-  return build(settings, std::move(lead));
+                                                                     OAuth& oauth, Lead lead) {
+  return build(settings, oauth, std::move(lead));
 }
 
 bool Daemon::interrupted() const { return stop_requested() || (lead_ && lead_->interrupted()); }
 
-Result<std::unique_ptr<Daemon>, std::string> Daemon::build(const Settings& settings,
+Result<std::unique_ptr<Daemon>, std::string> Daemon::build(const Settings& settings, OAuth& oauth,
                                                            std::optional<Lead> lead) {
-  std::unique_ptr<Daemon> daemon(new Daemon(settings, std::move(lead)));
+  std::unique_ptr<Daemon> daemon(new Daemon(settings, oauth, std::move(lead)));
   std::string error = daemon->plan_descriptors();
   try {
     if (error.empty()) error = daemon->open_tls();
@@ -235,6 +236,7 @@ std::string Daemon::open() {
     link_hosts_.keep_from_etcd(lead_->etcd_endpoints,
                                [node = lead_->control] { return node->status().etcd.urls; });
   }
+  broker_options.oauth = &oauth_;
   broker_options.link_hosts = link_hosts_;
   broker_options.links_max = memory_.links_max;
   broker_options.frame_max = session_settings_.frame_max;
@@ -312,6 +314,8 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   http.connections_max = static_cast<uint32_t>(budget_.http_connections);
   http.body_bytes_max = memory_.http_body_bytes;
   http.listings_max = memory_.http_listings;
+  http.oauth = &oauth_;
+  http.login_failures_per_minute = static_cast<uint32_t>(settings_.login_failures_per_minute);
   http.process = operations_.get();
   http.lead_check = lead_check_of(*store_);
   http.plain = settings_.http_port != 0;
@@ -533,6 +537,7 @@ void Daemon::close_clients() {
 bool Daemon::stop() {
   if (!store_) return flushed_;
   close_clients();
+  if (operations_) oauth_.stop();
   memory_watch_.reset();
   if (started_ && !lead_) flushed_ = broker_->stop();
   for (auto& worker : workers_) worker->stop();

@@ -35,7 +35,7 @@ class Daemon {
  public:
   /// Settings to a running broker. The error is one clear line (data directory or port in use,
   /// damaged data); what had been started is stopped again. It also fails if stop_requested().
-  static Result<std::unique_ptr<Daemon>, std::string> start(const Settings& settings);
+  static Result<std::unique_ptr<Daemon>, std::string> start(const Settings& settings, OAuth& oauth);
   /// As after stop(), if that was not called.
   ~Daemon();
   Daemon(const Daemon&) = delete;
@@ -70,7 +70,7 @@ class Daemon {
   };
   /// Does what start() does, but opens no port and does not wait for load_definitions.
   static Result<std::unique_ptr<Daemon>, std::string> recover_to_lead(const Settings& settings,
-                                                                      Lead lead);
+                                                                      OAuth& oauth, Lead lead);
   /// Opens the ports, right after calling `free_ports`. Returns "" or the error line.
   std::string serve_as_leader(const std::function<void()>& free_ports);
   /// It exists from serve_as_leader() until stop().
@@ -90,8 +90,8 @@ class Daemon {
   static constexpr const char* kLeaderImporting = "load_definitions is not finished";
 
   struct Worker;
-  Daemon(const Settings& settings, std::optional<Lead> lead);
-  static Result<std::unique_ptr<Daemon>, std::string> build(const Settings& settings,
+  Daemon(const Settings& settings, OAuth& oauth, std::optional<Lead> lead);
+  static Result<std::unique_ptr<Daemon>, std::string> build(const Settings& settings, OAuth& oauth,
                                                             std::optional<Lead> lead);
 
   bool interrupted() const;
@@ -118,6 +118,7 @@ class Daemon {
   Operations::Daemon hooks();  // what backup and drain need of this
 
   const Settings settings_;
+  OAuth& oauth_;                    // A daemon that has served stops it.
   const std::optional<Lead> lead_;  // It is empty without a cluster.
   const MachineSize machine_;
   const MemoryBudget memory_;

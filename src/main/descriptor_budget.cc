@@ -12,6 +12,7 @@ constexpr size_t kProcessReserve = 40, kWorkerReserve = 8;
 constexpr size_t kPortsMax = 6, kAddressesInReserve = 2;
 /// This covers the links to other nodes, the connections to etcd and the threads of both.
 constexpr size_t kClusterReserve = 64;
+constexpr size_t kOAuthReserve = 20;  // for its thread and its requests to the provider
 
 /// A fraction of the limit, kept within bounds.
 struct Share {
@@ -30,6 +31,7 @@ DescriptorBudget shares_without_amqp(const DescriptorDemand& demand) {
   budget.reserve = kProcessReserve + kWorkerReserve * budget.workers;
   if (demand.addresses > kAddressesInReserve)
     budget.reserve += kPortsMax * (demand.addresses - kAddressesInReserve);
+  if (demand.oauth) budget.reserve += kOAuthReserve;
   budget.database_files = kDatabaseShare.of(demand.limit);
   budget.segment_files = kSegmentShare.of(demand.limit);
   if (demand.http) budget.http_connections = kHttpShare.of(demand.limit);

@@ -16,6 +16,7 @@ struct DescriptorDemand {
   bool http = true, metrics = false;
   bool cluster = false, tunnels = false;  // With cluster_tls, passed clients come through tunnels.
   size_t addresses = 1;                   // Each port has a listening socket for each.
+  bool oauth = false;
 };
 
 /// How many file descriptors each part of the process may hold at once. The shares never add up to

@@ -59,6 +59,31 @@ Settings with_tls_of(Settings settings, const Settings& other) {
   return settings;
 }
 
+OAuthSettings oauth_settings(const Settings& settings) {
+  OAuthSettings oauth;
+  oauth.backends = setting_items(settings.auth_backends);
+  oauth.issuer = settings.oauth_issuer;
+  oauth.jwks_uri = settings.oauth_jwks_uri;
+  oauth.ca = settings.oauth_ca;
+  oauth.resource_server_id = settings.oauth_resource_server_id;
+  oauth.audience = settings.oauth_audience;
+  oauth.scope_prefix = settings.oauth_scope_prefix;
+  oauth.aliases = settings.oauth_aliases;
+  oauth.verify_aud = settings.oauth_verify_aud;
+  oauth.pages_passwords = settings.oauth_pages_passwords;
+  oauth.clock_skew_s = settings.oauth_clock_skew_s;
+  oauth.client_id = settings.oauth_client_id;
+  oauth.client_secret = settings.oauth_client_secret;
+  oauth.client_secret_file = settings.oauth_client_secret_file;
+  oauth.key_files = setting_items(settings.oauth_key_files);
+  oauth.algorithms = setting_items(settings.oauth_algorithms);
+  oauth.username_claims = setting_items(settings.oauth_username_claims);
+  oauth.additional_scopes_keys = setting_items(settings.oauth_additional_scopes_keys);
+  oauth.pages_url = setting_items(settings.oauth_pages_url);
+  oauth.pages_scopes = setting_items(settings.oauth_pages_scopes);
+  return oauth;
+}
+
 Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings,
                                                         const MemoryBudget& memory) {
   rlimit limit{};
@@ -72,7 +97,8 @@ Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings
                           .metrics = settings.metrics_port != 0,
                           .cluster = has_cluster(settings),
                           .tunnels = has_cluster(settings) && settings.cluster_tls,
-                          .addresses = settings.bind_addresses.size()};
+                          .addresses = settings.bind_addresses.size(),
+                          .oauth = !settings.oauth_issuer.empty()};
 }
 
 StoreOptions store_options(const Settings& settings, const MemoryBudget& memory,

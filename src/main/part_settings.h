@@ -9,6 +9,7 @@
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/io/tls.h"
+#include "tarrymq/oauth/oauth.h"
 #include "tarrymq/settings/settings.h"
 #include "tarrymq/storage/store.h"
 
@@ -31,6 +32,8 @@ struct ClientPortTls {
 Result<ClientPortTls, std::string> open_client_port_tls(const Settings& settings);
 /// Returns `settings` with those of `other` that begin with tls_.
 Settings with_tls_of(Settings settings, const Settings& other);
+
+OAuthSettings oauth_settings(const Settings& settings);
 
 /// Reads the limit of open files. The error is a line for the operator.
 Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings,

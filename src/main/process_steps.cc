@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <initializer_list>
 
+#include "main/part_settings.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/log_file.h"
 #include "tarrymq/runtime/printable.h"
@@ -50,7 +51,8 @@ std::string set_up_logs(const Settings& settings) {
   return error.empty() ? error : "log_levels: " + error;
 }
 
-std::optional<Settings> reload_settings(const CommandLine& command_line, const Settings& running) {
+std::optional<Settings> reload_settings(const CommandLine& command_line, const Settings& running,
+                                        OAuth& oauth) {
   auto settings = load_settings(command_line);
   if (!settings) {
     log_for("main")->warn("SIGHUP: the settings were not reloaded: {}", settings.error().line);
@@ -59,6 +61,8 @@ std::optional<Settings> reload_settings(const CommandLine& command_line, const S
   if (const std::string error = set_up_logs(*settings); !error.empty()) {
     log_for("main")->warn("SIGHUP: {}", error);
   }
+  if (const std::string error = oauth.configure(oauth_settings(*settings)); !error.empty())
+    log_for("main")->error("SIGHUP: OAuth keeps its current settings: {}", error);
   log_for("main")->info("SIGHUP: reloaded the settings; the log level is {}", settings->log_level);
   for (const std::string_view name : changed_until_restart(running, *settings)) {
     log_for("main")->warn("SIGHUP: {} has changed; restart the broker to apply it", name);

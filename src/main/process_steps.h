@@ -7,6 +7,7 @@
 
 #include "main/command_line.h"
 #include "main/service_manager.h"
+#include "tarrymq/oauth/oauth.h"
 
 // The steps of the main thread that are the same with and without a cluster.
 
@@ -25,7 +26,8 @@ void let_second_signal_kill();
 /// Returns "" or what is wrong with the settings.
 std::string set_up_logs(const Settings& settings);
 /// Reads the settings after SIGHUP and applies those of the log. It logs why it returns nothing.
-std::optional<Settings> reload_settings(const CommandLine& command_line, const Settings& running);
+std::optional<Settings> reload_settings(const CommandLine& command_line, const Settings& running,
+                                        OAuth& oauth);
 
 /// Prints the ready line and tells the service manager.
 void announce_ready(const ServiceManager& manager, const Settings& settings,

@@ -6,8 +6,9 @@
 
 namespace tarry {
 
-std::string StandbyPorts::open(const Settings& settings, const DescriptorBudget& budget,
-                               ClusterControl& control, ClientFrontOptions front) {
+std::string StandbyPorts::open(const Settings& settings, OAuth& oauth,
+                               const DescriptorBudget& budget, ClusterControl& control,
+                               ClientFrontOptions front) {
   if (settings.https_port != 0) {
     auto context = TlsContext::open(tls_settings(settings), false);
     if (!context) return "bad setting " + context.error();
@@ -15,6 +16,7 @@ std::string StandbyPorts::open(const Settings& settings, const DescriptorBudget&
   }
   HttpSettings http;
   http.binds = settings.bind_addresses;
+  http.oauth = &oauth;
   http.tls = https_tls_.get();
   if (settings.http_port == 0) http.hsts_s = static_cast<uint32_t>(settings.https_hsts_s);
   http.connections_max =

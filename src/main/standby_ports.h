@@ -18,7 +18,7 @@ namespace tarry {
 class StandbyPorts {
  public:
   /// `front` needs only its credentials and the node's name. The error is a line for the operator.
-  std::string open(const Settings& settings, const DescriptorBudget& budget,
+  std::string open(const Settings& settings, OAuth& oauth, const DescriptorBudget& budget,
                    ClusterControl& control, ClientFrontOptions front);
   ~StandbyPorts() { close(); }
 

@@ -75,13 +75,17 @@ int run(const CommandLine& command_line, const SelfRestart& self) {
     return fail(kExitRefused, error);
   raise_descriptor_limit();
   grow_descriptor_table();
-  if (has_cluster(*settings)) return run_cluster_node(command_line, *settings, self, watch);
+  const SystemClock clock;
+  OAuth oauth(clock);
+  if (const std::string error = oauth.configure(oauth_settings(*settings)); !error.empty())
+    return fail(kExitRefused, error);
+  if (has_cluster(*settings)) return run_cluster_node(command_line, *settings, oauth, self, watch);
   if (const std::string error = cluster::check_standalone(posix_file_system(), settings->data_dir);
       !error.empty())
     return fail(kExitRefused, error);
   const ServiceManager manager = ServiceManager::from_environment();
 
-  auto daemon = Daemon::start(*settings);
+  auto daemon = Daemon::start(*settings, oauth);
   watch.reset();
   if (!daemon && stop_requested()) return report_interrupted_start();
   if (!daemon) return fail(kExitRefused, daemon.error());
@@ -94,7 +98,8 @@ int run(const CommandLine& command_line, const SelfRestart& self) {
     if (got == SIGTERM || got == SIGINT) break;
     if (got == SIGHUP) {
       (void)manager.reloading();
-      if (const auto read = reload_settings(command_line, *settings)) (*daemon)->reload(*read);
+      if (const auto read = reload_settings(command_line, *settings, oauth))
+        (*daemon)->reload(*read);
       (void)manager.ready((*daemon)->where());
     }
     (*daemon)->tick();

@@ -185,9 +185,9 @@ Logs& logs() {
 }
 
 /// Those that log, as the table of settings has them for people.
-constexpr std::string_view kCategories[] = {"audit",     "broker",  "cluster", "http",
-                                            "invariant", "links",   "main",    "net",
-                                            "queue",     "session", "storage", "tls"};
+constexpr std::string_view kCategories[] = {"audit",   "broker",  "cluster", "http",  "invariant",
+                                            "links",   "main",    "net",     "oauth", "queue",
+                                            "session", "storage", "tls"};
 
 /// "" or what to write instead.
 std::string unknown_category(std::string_view name) {

@@ -95,6 +95,7 @@ class Channel {
   friend class ChannelEnding;
   friend class IdTraffic;
   friend class Rejections;
+  friend class TokenWatch;
 
   struct Content {
     enum class State : uint8_t { none, header, body } state = State::none;

@@ -77,6 +77,8 @@ bool ChannelEnding::give_back(Channel& channel, Slice& slice) {
     }
     channel.tx_.reset();
   }
+  // The end of a token says nothing against the messages (flow-spec 26).
+  const bool orderly = farewell_ || connection_.token_has_expired();
   const uint64_t reached = channel.unacked_.reach(channel.delivery_tag_, true, slice);
   channel.unacked_.take_through(reached, [&](const UnackedRun& run, bool whole) {
     note_queue(run.queue->handle);
@@ -85,7 +87,7 @@ bool ChannelEnding::give_back(Channel& channel, Slice& slice) {
     // A link that pauses or loses its target must not use up the attempts of a message.
     channel.give_back(run, connection_.login().of_link ? Outcome::put_back
                            : timed_out                 ? Outcome::timed_out
-                           : farewell_                 ? Outcome::stopped
+                           : orderly                   ? Outcome::stopped
                                                        : Outcome::channel_closed);
     if (whole) connection_.queues().release(*run.queue);
   });

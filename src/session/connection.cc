@@ -141,11 +141,16 @@ size_t ConnectionImpl::take_frames(ByteSpan bytes) {
       break;
     }
     const ByteSpan rest = bytes.subspan(used);
-    const DecodedFrame frame = decode_frame(rest, frame_max_);
+    uint32_t limit = frame_max_;
+    DecodedFrame frame = decode_frame(rest, limit);
+    if (frame.status == FrameStatus::too_large) [[unlikely]] {
+      limit = limit_of_large(rest);
+      frame = decode_frame(rest, limit);
+    }
     if (frame.status == FrameStatus::need_more) return used + memory_.take_incomplete_frame(rest);
     if (frame.status != FrameStatus::frame) {
       // Nobody knows where the next frame begins: what is here is thrown away.
-      if (state_ != State::closing) fail(nullptr, frame_error(frame.status, rest, frame_max_), 0);
+      if (state_ != State::closing) fail(nullptr, frame_error(frame.status, rest, limit), 0);
       return bytes.size();
     }
     if (owed_.holds(frame)) [[unlikely]]

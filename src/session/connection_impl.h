@@ -20,6 +20,7 @@
 #include "session/placement.h"
 #include "session/publish/id_traffic.h"
 #include "session/publish/queue_spread.h"
+#include "session/token_watch.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
 #include "tarrymq/amqp/methods.h"
@@ -101,6 +102,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool running() const { return state_ == State::running; }
   VhostPort& vhost() { return *vhost_; }
   const Login& login() const { return *login_; }
+  bool token_has_expired() const { return token_ && token_->has_expired(); }
   const SessionSettings& settings() const { return settings_; }
   Requester requester() { return {home_, id_}; }
   Actor actor() { return {login_.get(), id_, requester()}; }
@@ -153,6 +155,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// For answers: the channel if it is still that one and open.
   Channel* open_channel(uint16_t number, uint32_t serial);
   Channel* channel(uint16_t number) { return channels_.find(number); }  // may be null or closing
+  std::vector<uint16_t> channel_numbers() const { return channels_.numbers(); }
   size_t channel_count() const { return channels_.size(); }
   void set_next_serial_for_test(uint32_t serial) { next_serial_ = serial; }
 
@@ -325,6 +328,15 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void on(const method::ConnectionStartOk& m);
   void log_in_answered(std::unique_ptr<Login> login);
   void refuse_log_in();
+  /// Returns the limit for a frame that is above frame_max. Clients cannot split a token, which is
+  /// often longer than the frames before connection.tune.
+  uint32_t limit_of_large(ByteSpan frame) const {
+    constexpr uint32_t kTokenFrameBytes = 32 << 10;
+    const bool may_have_token = static_cast<FrameType>(frame[0]) == FrameType::method &&
+                                load_be<uint16_t>(frame.data() + 1) == 0 &&
+                                (token_ || (state_ == State::start && access_.takes_tokens()));
+    return may_have_token ? std::max(frame_max_, kTokenFrameBytes) : frame_max_;
+  }
   void on(const method::ConnectionTuneOk& m);
   void on(const method::ConnectionOpen& m);
   void on(const method::ConnectionUpdateSecret& m);
@@ -362,6 +374,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool qos_is_of_the_channel_ = false, rejects_before_cancel_ = false;
   bool capability_cancel_ = false, capability_blocked_ = false, capability_auth_close_ = false;
   std::unique_ptr<Login> login_;
+  std::unique_ptr<TokenWatch> token_;  // null for a local user
   std::shared_ptr<VhostPort> vhost_;
   std::shared_ptr<ConnectionFigures> figures_;  // null until access_ and list_ hear of it
 

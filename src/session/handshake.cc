@@ -109,7 +109,7 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
   }
   auto answered =
       while_alive([this](std::unique_ptr<Login> login) { log_in_answered(std::move(login)); });
-  LoginOrigin from{peer_.host, peer_.loopback};
+  LoginOrigin from{peer_.host, peer_.loopback, "", peer_.link_owner.has_value()};
   if (peer_.link_owner || (m.mechanism == "EXTERNAL" && peer_.tls && peer_.tls->user)) {
     state_ = State::logging_in;
     begin_wait();
@@ -144,6 +144,7 @@ void ConnectionImpl::log_in_answered(std::unique_ptr<Login> login) {
     if (login) {
       login_ = std::move(login);
       login_->of_link = peer_.link_owner.has_value();
+      if (login_->token) token_ = std::make_unique<TokenWatch>(*this, access_, *login_);
       state_ = State::tune;
       frame_max_ = settings_.frame_max;  // a client may use what was offered from here on
       send(0, method::ConnectionTune{settings_.channel_max, settings_.frame_max,
@@ -195,6 +196,7 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   info.local_host = peer_.local_host;
   info.local_port = peer_.local_port;
   info.user = login_->user;
+  info.by_token = token_ != nullptr;
   info.vhost = vhost_->name();
   info.mechanism = mechanism_;
   info.connected_at_ms = shard().clock().system_now().floor_ms();
@@ -214,9 +216,9 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   access_.connection_opened(info);
 }
 
-/// For tokens that run out. A password does not: there is nothing to renew, and the client goes on
-/// (as with RabbitMQ).
-void ConnectionImpl::on(const method::ConnectionUpdateSecret&) {
+/// A password needs no renewal, but some clients send this blindly, and RabbitMQ accepts that.
+void ConnectionImpl::on(const method::ConnectionUpdateSecret& m) {
+  if (token_) return token_->renew(m.new_secret);
   send(0, method::ConnectionUpdateSecretOk{});
 }
 

@@ -1,4 +1,4 @@
-#include "tarrymq/settings/settings.h"
+#include "settings/oauth_settings.h"
 
 namespace tarry {
 namespace {
@@ -7,7 +7,7 @@ constexpr uint64_t kKiB = 1024, kMiB = 1024 * kKiB, kGiB = 1024 * kMiB, kTiB = 1
 constexpr uint64_t kHourMs = 3'600'000;
 using S = Settings;
 
-// The one place where a setting is declared, in the order of `--help` and of config/tarrymq.toml.
+// In the order of `--help` and of config/tarrymq.toml. Those of oauth_settings.cc follow.
 const SettingRow kRows[] = {
     {.name = "data_dir",
      .unit = "",
@@ -167,7 +167,7 @@ const SettingRow kRows[] = {
      .unit = "",
      .text = "Log levels that override log_level for single categories, for example "
              "net=debug,http=warning. The categories are audit, broker, cluster, http, invariant, "
-             "links, main, net, queue, session, storage and tls.",
+             "links, main, net, oauth, queue, session, storage and tls.",
      .field = &S::log_levels,
      .default_text = "",
      .needs_restart = false,
@@ -578,6 +578,13 @@ const SettingRow kRows[] = {
 
 }  // namespace
 
-std::span<const SettingRow> setting_rows() { return kRows; }
+std::span<const SettingRow> setting_rows() {
+  static const std::vector<SettingRow> all = [] {
+    std::vector<SettingRow> rows = oauth_setting_rows();
+    rows.insert(rows.begin(), std::begin(kRows), std::end(kRows));
+    return rows;
+  }();
+  return all;
+}
 
 }  // namespace tarry

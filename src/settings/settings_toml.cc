@@ -7,7 +7,9 @@
 #include <system_error>
 
 #include "settings/foreign_file.h"
+#include "settings/oauth_settings.h"
 #include "settings/toml_library.h"
+#include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/utf16.h"
 #include "tarrymq/settings/settings.h"
 
@@ -31,6 +33,16 @@ bool takes_any_text(std::string_view name) {
   });
 }
 
+std::optional<std::string> joined_array(const toml::array& items, const char* between) {
+  std::string text;
+  for (const toml::node& item : items) {
+    const auto word = item.value_exact<std::string>();
+    if (!word) return std::nullopt;
+    text += (text.empty() ? "" : between) + *word;
+  }
+  return text;
+}
+
 /// Joins an array of strings with commas if the setting is a list.
 std::optional<std::string> joined_list(std::string_view name, const toml::node& node) {
   const auto is_this_list = [name](const SettingRow& row) {
@@ -38,13 +50,45 @@ std::optional<std::string> joined_list(std::string_view name, const toml::node& 
   };
   const toml::array* items = node.as_array();
   if (items == nullptr || std::ranges::none_of(setting_rows(), is_this_list)) return std::nullopt;
-  std::string text;
-  for (const toml::node& item : *items) {
-    const auto word = item.value_exact<std::string>();
-    if (!word) return std::nullopt;
-    text += (text.empty() ? "" : ",") + *word;
+  return joined_array(*items, ",");
+}
+
+/// Returns "" or what is wrong. TOML makes tables of a role with dots and without quotes.
+std::string read_aliases(const toml::table& table, const std::string& prefix,
+                         std::string& aliases) {
+  for (auto&& [key, node] : table) {
+    const std::string role = prefix + std::string(key.str());
+    if (const toml::table* inner = node.as_table()) {
+      if (std::string why = read_aliases(*inner, role + ".", aliases); !why.empty()) return why;
+      continue;
+    }
+    const auto scopes =
+        node.is_array() ? joined_array(*node.as_array(), " ") : node.value_exact<std::string>();
+    // "workers" is a likely role.
+    if (find_setting_row(role) != nullptr && (role != "workers" || !scopes))
+      return "the setting " + role + " must stand before this table";
+    if (!scopes) return "'" + printable(role) + "' must be a list of scopes";
+    add_oauth_alias(aliases, role, *scopes);
   }
-  return text;
+  return {};
+}
+
+/// Turns the table [oauth.aliases] or [oauth_aliases] into the text of the setting.
+std::string flatten_aliases(toml::table& top) {
+  const toml::table* outer = top["oauth"].as_table();
+  const char* name = outer != nullptr ? "oauth" : "oauth_aliases";
+  const toml::table* table =
+      outer != nullptr ? (*outer)["aliases"].as_table() : top[name].as_table();
+  if (outer != nullptr && (table == nullptr || outer->size() > 1))
+    return "there is no other table under oauth; the settings have names such as oauth_issuer";
+  if (table == nullptr) return {};
+  if (outer != nullptr && top.contains("oauth_aliases") && !top["oauth_aliases"].is_string())
+    return "the file also has oauth_aliases";
+  std::string aliases = top["oauth_aliases"].value_exact<std::string>().value_or("");
+  if (std::string why = read_aliases(*table, "", aliases); !why.empty()) return why;
+  top.erase(name);
+  top.insert_or_assign("oauth_aliases", aliases);
+  return {};
 }
 
 }  // namespace
@@ -61,6 +105,8 @@ Result<SettingLayer, SettingError> read_settings_toml(std::string_view toml, std
                         std::to_string(at.column) + ": " +
                         std::string(parsed.error().description())};
   }
+  if (const std::string why = flatten_aliases(parsed.table()); !why.empty())
+    return SettingError{"bad table [oauth.aliases] (from " + source + "): " + why};
   SettingLayer layer{source, {}};
   for (auto&& [key, node] : parsed.table()) {
     std::string name(key.str());

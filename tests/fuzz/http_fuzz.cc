@@ -76,9 +76,9 @@ class FuzzedServer final : public BrokerTest {
     const auto guest_user = management().users->find("guest");
     return guest_user && guest_user->password_hash == password_hash_ &&
            guest_user->has_tag("administrator") &&
-           management().permissions->may_access("guest", "/") &&
+           management().permissions->may_access({"guest"}, "/") &&
            management().users->find("tenant") &&
-           management().permissions->may_access("tenant", "tenant");
+           management().permissions->may_access({"tenant"}, "tenant");
   }
 
  private:

@@ -16,6 +16,7 @@
 
 namespace tarry {
 
+class OAuth;
 class Shard;
 class Store;
 struct Definitions;
@@ -38,6 +39,7 @@ struct BrokerOptions {
   TrashBounds trash;
   std::string node_name = "tarrymq@localhost";
   std::vector<uint16_t> amqp_ports;  // by which a URI can be seen to lead here
+  OAuth* oauth = nullptr;            // It may be null. It must be stopped before the shards.
   AllowedHosts link_hosts;
   size_t links_max = SIZE_MAX;
   uint32_t goodbye_timeout_ms = 1'000;  // most that close_connections() waits for clients to answer

@@ -40,9 +40,16 @@ struct Management {
   std::shared_ptr<class ScheduleOperations> schedules;
 };
 
+inline constexpr const char* kTokenOwnsNothing =
+    "a link or schedule runs with its owner's present rights, and those of a token end with the "
+    "token; an administrator can name a local user with the tag policymaker as the owner (--owner "
+    "in "
+    "tarrymqctl, ?owner= in the API)";
+
 /// Returns the scope of the vhosts in which a login has permissions.
 inline Scope scope_of(const Login& login, std::string vhost) {
-  return {std::move(vhost), login.unrestricted ? std::nullopt : std::optional(login.user)};
+  if (login.unrestricted) return {std::move(vhost)};
+  return {std::move(vhost), login.user, login.token};
 }
 
 }  // namespace tarry

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -19,6 +20,8 @@ namespace tarry {
 
 // The plain values that the broker keeps, and that the management interface takes and returns.
 
+struct TokenGrant;
+
 struct UserInfo {
   std::string name;
   std::string
@@ -28,6 +31,7 @@ struct UserInfo {
   std::vector<std::string>
       tags;  // administrator, monitoring, policymaker, management, impersonator
   std::map<std::string, int64_t> limits{};  // max-connections, max-channels; below 0: none
+  std::shared_ptr<const TokenGrant> token{};  // only in the answer to a login with a token
   bool has_tag(std::string_view tag) const { return std::ranges::count(tags, tag) > 0; }
 };
 /// base64(salt4 + sha256(salt4 + password)) with a new random salt. `algorithm`: also
@@ -148,6 +152,8 @@ struct Scope {
   /// Narrows permissions and connections to this user's own, and consumers to the vhosts that the
   /// user is connected to. Other listings cover only the vhosts where the user has permissions.
   std::optional<std::string> user{};
+  std::shared_ptr<const TokenGrant> token{};  // as in the user's Login
+  bool by_name_alone = false;  // The connections of a local user and of tokens both count.
 };
 
 }  // namespace tarry

@@ -16,6 +16,7 @@ class ClusterControl;
 class LeadCheck;
 struct Management;
 class Networks;
+class OAuth;
 class ProcessOperations;
 
 /// Where the management API listens, and its limits. From the daemon's settings.
@@ -46,6 +47,7 @@ struct HttpSettings {
   bool keep_alive = true;             // If it is false, each connection ends after one request.
   ClusterControl* cluster = nullptr;  // It is null on a single node, and outlives the server.
   LeadCheck* lead_check = nullptr;    // The same holds for this.
+  OAuth* oauth = nullptr;  // It may be null. It must be stopped before the server is destroyed.
   std::vector<std::string> allowed_hosts{};  // These count as names of this machine.
   // The settings of these names also apply to wrong guesses of the cluster's secret.
   uint32_t login_failure_delay_ms = 200, login_failures_per_minute = 60;

@@ -18,7 +18,7 @@ class HttpClient {
   struct Answer {
     unsigned status = 0;
     std::string body;
-    std::string first_line{}, retry_after{};
+    std::string first_line{}, retry_after{}, cache_control{};
   };
   struct Post {
     std::string path, headers, body;  // Each header ends with CR LF.
@@ -28,6 +28,8 @@ class HttpClient {
     std::function<bool(std::string_view)> on_line;
     /// The answer counts once its header has come, and may have only the start of its body.
     bool status_only = false;
+    bool is_get = false;  // It then has no body.
+    size_t answer_bytes_max = size_t{8} << 20;
   };
 
   HttpClient(EventLoop& loop, DialTarget server);

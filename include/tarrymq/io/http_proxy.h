@@ -3,6 +3,7 @@
 #include <string>
 
 #include "tarrymq/io/connector.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry {
 
@@ -14,6 +15,11 @@ struct HttpProxy {
   /// It may look the server up itself. Otherwise it gets an address that was checked here.
   bool takes_name = false;
 };
+
+/// Reads the address of an HTTP proxy. The error does not quote it.
+Result<LinkUri, std::string> parse_proxy(std::string_view text);
+/// Returns the value for HttpProxy::login.
+std::string proxy_login(const Uri& proxy);
 
 /// Returns what the variable https_proxy or http_proxy says, or "" if no_proxy names the server.
 std::string proxy_in_variables(const HostPort& server, bool tls);

@@ -11,5 +11,7 @@ std::string base64_encode(std::string_view bytes);
 std::string base64url_encode(std::string_view bytes);
 /// Skips line breaks and needs no padding. Returns nothing if the text is not Base64.
 std::optional<std::string> base64_decode(std::string_view text);
+/// The same for both alphabets.
+std::optional<std::string> base64url_decode(std::string_view text);
 
 }  // namespace tarry

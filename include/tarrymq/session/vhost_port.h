@@ -21,8 +21,9 @@
 
 namespace tarry {
 
-/// A user who has logged in, as permissions see him. Immutable name; rights and tags are looked up
-/// anew at each use.
+struct TokenGrant;
+
+/// A user who has logged in. The rights and tags of a local user are looked up anew at each use.
 struct Login {
   std::string user;
   // For the audit record. The client is a connection's own name, or the User-Agent of a request.
@@ -30,6 +31,9 @@ struct Login {
   bool over_http = false;
   bool of_link = false;       // It is the local end of a link.
   bool unrestricted = false;  // It is the broker itself or an imported link, and so has no user.
+  /// If it is set, it alone gives the rights, and a local user of the same name is somebody else.
+  std::shared_ptr<const TokenGrant> token{};
+  uint64_t token_ends_ms = 0;  // by the system's clock
 };
 
 /// Where a log-in comes from: some users may only come from this machine, and failures are counted
@@ -38,6 +42,7 @@ struct LoginOrigin {
   std::string address;  // as text, without a port
   bool loopback = false;
   std::string foreign_host = {};  // the Host of an HTTP request, if it is no name of this machine
+  bool of_link = false;
 };
 
 /// Who declares: for exclusive queues and messages.
@@ -200,6 +205,7 @@ struct ConnectionInfo {
   FieldTable client_properties;
   std::shared_ptr<const TlsFacts> tls{};  // null: without TLS
   std::string local_host{};
+  bool by_token = false;
 };
 
 /// Port: log-in and vhosts, implemented by broker. Any shard.
@@ -216,6 +222,12 @@ class AccessPort {
                                std::function<void(std::unique_ptr<Login>)> answer) {
     (void)user, (void)from;
     answer(nullptr);
+  }
+  virtual bool takes_tokens() const { return false; }
+  /// Answers on the calling shard with the login that a new token gives to the same user, or 530.
+  virtual void renew(const Login&, const std::string& /*vhost*/, std::string /*token*/,
+                     Answer<Login> answer) {
+    answer(PeerError::connection(530, "the broker takes no tokens"));
   }
   /// Errors: unknown vhost, no access, connection limit: all 530.
   virtual Result<std::shared_ptr<VhostPort>, PeerError> open_vhost(const Login& login,

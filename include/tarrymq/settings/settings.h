@@ -33,6 +33,12 @@ struct Settings {
   std::string incident_exchange, incident_vhost;
   std::string default_vhost, loopback_users, http_allowed_hosts, link_allowed_hosts;
   bool default_user_loopback_only;
+  std::string auth_backends, oauth_issuer, oauth_resource_server_id, oauth_audience,
+      oauth_username_claims, oauth_scope_prefix, oauth_additional_scopes_keys, oauth_aliases,
+      oauth_algorithms, oauth_jwks_uri, oauth_key_files, oauth_ca, oauth_client_id,
+      oauth_client_secret, oauth_client_secret_file, oauth_pages_url, oauth_pages_scopes;
+  uint64_t oauth_clock_skew_s;
+  bool oauth_verify_aud, oauth_pages_passwords;
   // cluster_settings.h parses these and fills in their defaults.
   std::string cluster_name, cluster_node, cluster_bind, cluster_advertise, cluster_secret_file;
   std::string etcd_endpoints, etcd_user, etcd_password_file;
@@ -103,8 +109,8 @@ Result<Settings, SettingError> read_default_password(Settings settings);
 /// Names of those that differ and are read at the start alone, for who asks for a reload.
 std::vector<std::string_view> changed_until_restart(const Settings& running, const Settings& read);
 
-/// The layer of a TOML text: top-level keys only. `source` is its file name. Errors: not TOML (with
-/// line and column), a key whose value is neither number, word nor text.
+/// The layer of a TOML text: top-level keys, and [oauth.aliases]. `source` is its file name.
+/// Errors: not TOML (with line and column), a key whose value is neither number, word nor text.
 Result<SettingLayer, SettingError> read_settings_toml(std::string_view toml, std::string source);
 /// The same from a file. Errors: also when it can't be read.
 Result<SettingLayer, SettingError> read_settings_file(const std::string& path);

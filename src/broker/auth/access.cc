@@ -7,6 +7,7 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
+#include "tarrymq/oauth/oauth.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/printable.h"
@@ -21,7 +22,35 @@ bool is_reached(int64_t limit, size_t count) {
   return limit >= 0 && count >= static_cast<size_t>(limit);
 }
 
+bool takes_local_users(const Core& core) {
+  return core.options.oauth == nullptr || core.options.oauth->takes_local_users();
+}
+
+bool has_local_user(const Core& core, const std::string& user) {
+  const std::shared_lock lock(core.registry.mutex);
+  return core.registry.users->contains(user);
+}
+
+Login token_login(const std::shared_ptr<const TokenGrant>& grant) {
+  return {.user = grant->user, .token = grant, .token_ends_ms = grant->ends_ms};
+}
+
+/// A token that is given as the user by mistake must not reach the log.
+std::string shown_user(const Core& core, const std::string& user) {
+  const bool is_token = user.size() > 64 && user.find("eyJ") != std::string::npos;
+  return is_token && has_provider(core.options) ? "(a token, which must be the password)" : user;
+}
+
+const TopicRights* local_topic_rights(const Vhost& vhost, const Login& login,
+                                      std::string_view exchange) {
+  const auto user = vhost.topic_rights.find(login.user);
+  if (user == vhost.topic_rights.end()) return nullptr;
+  const auto rights = user->second.find(exchange);
+  return rights == user->second.end() ? nullptr : &rights->second;
+}
+
 bool may_come_from(const Core& core, const std::string& user, const LoginOrigin& from) {
+  if (!from.of_link && !takes_local_users(core)) return false;
   return (from.loopback && from.foreign_host.empty()) || !is_loopback_user(core.options, user);
 }
 
@@ -30,6 +59,7 @@ std::string why_refused(const Core& core, const std::string& user, const LoginOr
   std::shared_lock lock(core.registry.mutex);
   const auto found = core.registry.users->find(user);
   if (found == core.registry.users->end()) return "there is no such user";
+  if (!from.of_link && !takes_local_users(core)) return "auth_backends does not have local";
   if (may_come_from(core, user, from))
     return found->second.password_hash.empty() ? "the user has no password" : "wrong password";
   const std::string rule = "the user may log in only from this machine";
@@ -74,6 +104,10 @@ bool is_loopback_user(const BrokerOptions& options, const std::string& user) {
          std::ranges::count(options.loopback_users, user) > 0;
 }
 
+bool has_provider(const BrokerOptions& options) {
+  return options.oauth != nullptr && options.oauth->takes_tokens();
+}
+
 Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Right right,
                                     std::string_view kind, std::string_view name) {
   vhost.mutex.check_held();
@@ -81,11 +115,12 @@ Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Righ
   // RabbitMQ's name for the default exchange in permissions.
   std::string_view matched =
       kind == "exchange" && name.empty() ? std::string_view("amq.default") : name;
-  auto it = vhost.rights.find(login->user);
   const char* word = right == Right::configure ? "configure"
                      : right == Right::write   ? "write"
                                                : "read";
-  if (it != vhost.rights.end()) {
+  if (login->token) {
+    if (login->token->allows(word, vhost.name, matched)) return {};
+  } else if (const auto it = vhost.rights.find(login->user); it != vhost.rights.end()) {
     const Rights& rights = it->second;
     const Pattern& pattern = right == Right::configure ? rights.configure
                              : right == Right::write   ? rights.write
@@ -100,18 +135,25 @@ Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Righ
 Result<void, PeerError> check_topic_right(const Vhost& vhost, const Login* login, Right right,
                                           std::string_view exchange, std::string_view routing_key) {
   vhost.mutex.check_held();
-  if (!login || vhost.topic_rights.empty()) return {};
-  auto user = vhost.topic_rights.find(login->user);
-  if (user == vhost.topic_rights.end()) return {};
-  auto rights = user->second.find(exchange);
+  if (!login || (!login->token && vhost.topic_rights.empty())) return {};
   const Exchange* found = vhost.find_exchange(exchange);
-  if (rights == user->second.end() || !found || found->spec().type != ExchangeType::topic)
-    return {};
+  if (!found || found->spec().type != ExchangeType::topic) return {};
   const bool writes = right == Right::write;
-  if ((writes ? rights->second.write : rights->second.read).matches(routing_key)) return {};
+  if (login->token) {
+    if (login->token->allows_key(writes ? "write" : "read", vhost.name, exchange, routing_key))
+      return {};
+  } else if (const TopicRights* rights = local_topic_rights(vhost, *login, exchange);
+             !rights || (writes ? rights->write : rights->read).matches(routing_key)) {
+    return {};
+  }
   return PeerError::access_refused(
       std::string(writes ? "write" : "read") + " access to topic '" + std::string(routing_key) +
       "' in " + exchange_named(exchange, vhost.name) + " refused for user '" + login->user + "'");
+}
+
+bool may_write_every_key(const Vhost& vhost, const Login& login, std::string_view topic_exchange) {
+  return login.token ? login.token->allows_key("write", vhost.name, topic_exchange, std::nullopt)
+                     : local_topic_rights(vhost, login, topic_exchange) == nullptr;
 }
 
 std::string topic_expression(std::string expression, const TopicPermissionInfo& info) {
@@ -129,13 +171,13 @@ std::string topic_expression(std::string expression, const TopicPermissionInfo& 
 }
 
 uint32_t Access::refused(Core& core, const std::string& user, const LoginOrigin& from,
-                         SteadyTime asked_at) {
+                         SteadyTime asked_at, const std::string& why, bool may_be_guess) {
   const SteadyTime now = core.clock.steady_now();
   const bool heard = core.login_guard.may_try(from, now);
-  log_for("broker")->warn(
-      "login of user '{}' from {} refused: {}", printable(user, kNameBytesMax), from.address,
-      heard ? why_refused(core, user, from) : "the address is blocked (login_failures_per_minute)");
-  if (heard && core.login_guard.failed(from, now)) {
+  log_for("broker")->warn("login of user '{}' from {} refused: {}", printable(user, kNameBytesMax),
+                          from.address,
+                          heard ? why : "the address is blocked (login_failures_per_minute)");
+  if (heard && may_be_guess && core.login_guard.failed(from, now)) {
     log_for("broker")->warn(
         "{}: logins from this address are temporarily blocked after {} failures "
         "(login_failures_per_minute)",
@@ -184,23 +226,73 @@ void Access::check_password(Core& core, const std::string& user, const std::stri
   answer(std::nullopt);
 }
 
+void Access::check_login(Core& core, const char* protocol, const std::string& user,
+                         const std::string& password, const LoginOrigin& from, Verdict answer) {
+  const SteadyTime asked_at = core.clock.steady_now();
+  const auto decide = [&core, protocol, shown = shown_user(core, user), from, asked_at,
+                       answer = std::move(answer)](std::optional<UserInfo> found,
+                                                   const std::string& why, bool may_be_guess) {
+    core.login_book.note(protocol, from, found ? found->name : shown, found.has_value());
+    const uint32_t wait_ms = found ? 0 : refused(core, shown, from, asked_at, why, may_be_guess);
+    answer(std::move(found), wait_ms);
+  };
+  const bool is_token = has_provider(core.options) && (user.empty() || !token_in(password).empty());
+  const auto after_password = [&core, user, from, is_token, token = is_token ? password : "",
+                               decide](std::optional<UserInfo> local) {
+    if (local) return decide(std::move(local), "", true);
+    if (!is_token || !core.login_guard.may_try(from, core.clock.steady_now())) {
+      const char* more =
+          has_provider(core.options) ? ", and the password is not a token (JWT)" : "";
+      return decide(std::nullopt, why_refused(core, user, from) + more, true);
+    }
+    core.options.oauth->verify(token, [decide](const TokenCheck& check) {
+      std::optional<UserInfo> found;
+      if (const auto& grant = check.grant)
+        found =
+            UserInfo{.name = grant->user, .password_hash = "", .tags = grant->tags, .token = grant};
+      // While the provider is down, all tokens expire. Their clients must not lock out local users.
+      decide(std::move(found), check.problem, check.fault == TokenCheck::Fault::invalid);
+    });
+  };
+  if (is_token && !has_local_user(core, user)) return after_password(std::nullopt);
+  check_password(core, user, password, from, after_password);
+}
+
 void Access::log_in(std::string user, std::string password, LoginOrigin from,
                     std::function<void(std::unique_ptr<Login>)> answer) {
   Shard* home = Shard::current();
   ShardDesk* desk = core_.desk();
   TARRY_INVARIANT(desk != nullptr);
-  const SteadyTime asked_at = core_.clock.steady_now();
-  auto decide = [this, user, from, desk, asked_at,
-                 answer = std::move(answer)](const std::optional<UserInfo>& found) {
-    core_.login_book.note("amqp091", from, user, found.has_value());
-    if (found) return answer(std::make_unique<Login>(Login{found->name}));
+  const auto decide = [desk, answer = std::move(answer)](const std::optional<UserInfo>& found,
+                                                         uint32_t wait_ms) {
     // Guessing passwords takes time; the shard goes on meanwhile.
-    desk->run_later(refused(core_, user, from, asked_at), [answer] { answer(nullptr); });
+    if (!found) return desk->run_later(wait_ms, [answer] { answer(nullptr); });
+    answer(std::make_unique<Login>(found->token ? token_login(found->token) : Login{found->name}));
   };
-  check_password(core_, user, password, from, [home, decide](std::optional<UserInfo> found) {
-    if (Shard::current() == home) return decide(found);
-    home->post([decide, found = std::move(found)] { decide(found); });
-  });
+  check_login(core_, "amqp091", user, password, from,
+              [home, decide](std::optional<UserInfo> found, uint32_t wait_ms) {
+                if (Shard::current() == home) return decide(found, wait_ms);
+                home->post([decide, found = std::move(found), wait_ms] { decide(found, wait_ms); });
+              });
+}
+
+/// The client has logged in, so it may hear the reason.
+void Access::renew(const Login& login, const std::string& vhost, std::string token,
+                   Answer<Login> answer) {
+  const auto decide = [user = login.user, vhost,
+                       answer = std::move(answer)](const TokenCheck& check) {
+    const std::string why = !check.grant                ? check.problem
+                            : check.grant->user != user ? "it belongs to another user"
+                            : !check.grant->opens(vhost)
+                                ? "it has no permission in vhost '" + vhost + "'"
+                                : "";
+    if (why.empty()) return answer(token_login(check.grant));
+    answer(PeerError::connection(530, "the new token was refused: " + why));
+  };
+  core_.options.oauth->verify(std::move(token),
+                              [home = Shard::current(), decide](TokenCheck check) {
+                                home->post([decide, check = std::move(check)] { decide(check); });
+                              });
 }
 
 void Access::log_in_verified(std::string user, LoginOrigin from,
@@ -216,8 +308,9 @@ void Access::log_in_verified(std::string user, LoginOrigin from,
   }
   core_.login_book.note("amqp091", from, user, login != nullptr);
   if (login) return answer(std::move(login));
-  desk->run_later(refused(core_, user, from, core_.clock.steady_now()),
-                  [answer] { answer(nullptr); });
+  desk->run_later(
+      refused(core_, user, from, core_.clock.steady_now(), why_refused(core_, user, from)),
+      [answer] { answer(nullptr); });
 }
 
 Result<std::shared_ptr<VhostPort>, PeerError> Access::open_vhost(const Login& login,
@@ -228,7 +321,7 @@ Result<std::shared_ptr<VhostPort>, PeerError> Access::open_vhost(const Login& lo
     std::shared_lock lock(core_.registry.mutex);
     vhost = core_.registry.find_vhost(name);
     if (!vhost) return PeerError::connection(530, "vhost " + std::string(name) + " not found");
-    if (!vhost->rights.contains(login.user) && !login.unrestricted) {
+    if (!vhost->is_open_to(login.user, login.token.get()) && !login.unrestricted) {
       return PeerError::connection(
           530, "access to vhost '" + std::string(name) + "' refused for user '" + login.user + "'");
     }

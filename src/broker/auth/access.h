@@ -16,6 +16,8 @@ inline constexpr const char* kProtectedTag = "protected";
 
 /// Whether the user may log in only from this machine.
 bool is_loopback_user(const BrokerOptions& options, const std::string& user);
+/// Whether tokens can log in.
+bool has_provider(const BrokerOptions& options);
 
 /// The check of a permission, for AMQP and HTTP alike. The error is a 403 in RabbitMQ's words.
 /// `kind` is queue or exchange, and a null login may do everything. The caller holds the registry's
@@ -26,6 +28,7 @@ Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Righ
 /// permissions.
 Result<void, PeerError> check_topic_right(const Vhost& vhost, const Login* login, Right right,
                                           std::string_view exchange, std::string_view routing_key);
+bool may_write_every_key(const Vhost& vhost, const Login& login, std::string_view topic_exchange);
 /// Returns the expression with {username} and {vhost} filled in, taken literally.
 std::string topic_expression(std::string expression, const TopicPermissionInfo& info);
 
@@ -40,22 +43,28 @@ class Access final : public AccessPort {
                        std::function<void(std::unique_ptr<Login>)> answer) override;
   Result<std::shared_ptr<VhostPort>, PeerError> open_vhost(const Login& login,
                                                            std::string_view vhost) override;
+  bool takes_tokens() const override { return has_provider(core_.options); }
+  void renew(const Login& login, const std::string& vhost, std::string token,
+             Answer<Login> answer) override;
   void connection_opened(const ConnectionInfo& info) override;
   void connection_closed(ConnectionId id) override;
 
-  /// The user, if the password is his and he may come from there. Any thread; does not wait. The
-  /// answer comes at once, or on another thread when the user's hash is one that takes long on
-  /// purpose (bcrypt).
+  /// Checks a password or a token, and notes the attempt. A refusal has still to wait for
+  /// `wait_ms`, so that its time tells nothing. Any thread may call it, and it does not block. The
+  /// answer comes at once or on another thread.
+  using Verdict = std::function<void(std::optional<UserInfo>, uint32_t wait_ms)>;
+  static void check_login(Core& core, const char* protocol, const std::string& user,
+                          const std::string& password, const LoginOrigin& from, Verdict answer);
+
+ private:
+  /// Answers with the local user, on another thread if the hash is slow on purpose (bcrypt).
   static void check_password(Core& core, const std::string& user, const std::string& password,
                              const LoginOrigin& from,
                              std::function<void(std::optional<UserInfo>)> answer);
-  /// Writes it down, and returns how many ms the answer has still to wait: it comes
-  /// login_failure_delay_ms after the question, however long the check took, so that its time tells
-  /// nothing. Any thread.
+  /// Logs a refusal, counts it if it may be a guess, and returns its `wait_ms`.
   static uint32_t refused(Core& core, const std::string& user, const LoginOrigin& from,
-                          SteadyTime asked_at);
+                          SteadyTime asked_at, const std::string& why, bool may_be_guess = true);
 
- private:
   Core& core_;
 };
 

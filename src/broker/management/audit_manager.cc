@@ -46,26 +46,28 @@ json audit_json(AuditEvent event, uint64_t time_ms) {
     event.text.replace(
         at, 1, std::to_string(*event.count) + (*event.count == 1 ? " message" : " messages"));
   }
-  return {{"time", time_ms},
-          {"user", audit_text(event.by.user)},
-          {"address", audit_text(event.by.address)},
-          {"client", audit_text(without_secrets(event.by.client))},
-          {"via", event.by.over_http ? "http" : "amqp"},
-          {"action", event.action},
-          {"kind", event.kind},
-          {"vhost", audit_text(event.vhost)},
-          {"name", audit_text(event.name)},
-          {"count", event.count ? json(*event.count) : json()},
-          {"old", audit_value(std::move(event.old_value))},
-          {"new", audit_value(std::move(event.new_value))},
-          {"text", audit_text(event.text)}};
+  json entry{{"time", time_ms},
+             {"user", audit_text(event.by.user)},
+             {"address", audit_text(event.by.address)},
+             {"client", audit_text(without_secrets(event.by.client))},
+             {"via", event.by.over_http ? "http" : "amqp"},
+             {"action", event.action},
+             {"kind", event.kind},
+             {"vhost", audit_text(event.vhost)},
+             {"name", audit_text(event.name)},
+             {"count", event.count ? json(*event.count) : json()},
+             {"old", audit_value(std::move(event.old_value))},
+             {"new", audit_value(std::move(event.new_value))},
+             {"text", audit_text(event.text)}};
+  if (event.by.token) entry["auth"] = "oauth";
+  return entry;
 }
 
 /// Users' texts are quoted as in JSON, so that none can pose as another field.
 void log_audit_entry(const json& entry) {
   std::string line;
-  for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "address", "client",
-                            "via", "unfinished", "text", "old", "new"}) {
+  for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "auth", "address",
+                            "client", "via", "unfinished", "text", "old", "new"}) {
     if (entry.value(field, json()).is_null()) continue;
     line += (line.empty() ? "" : " ") + (field + ('=' + audit_dump(entry[field])));
   }
@@ -406,7 +408,7 @@ std::vector<json> AuditManager::list(const AuditQuery& query) {
     if (is_new) {
       const std::shared_lock lock(core_.registry.mutex);
       const auto vhost = core_.registry.find_vhost(item.vhost);
-      known->second = vhost && vhost->rights.contains(*query.reader);
+      known->second = vhost && vhost->is_open_to(query.reader->user, query.reader->token.get());
     }
     // The older entries are those of another vhost, which had the same name.
     if (item.kind == "vhost" && item.action == "delete") known->second = false;
@@ -415,8 +417,7 @@ std::vector<json> AuditManager::list(const AuditQuery& query) {
   const auto may_read_queue = [&](const AuditItem& item) {
     const std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(item.vhost);
-    const Login reader{*query.reader};
-    return vhost && check_right(*vhost, &reader, Right::read, "queue", item.name);
+    return vhost && check_right(*vhost, &*query.reader, Right::read, "queue", item.name);
   };
   const auto fits = [](const std::string& wanted, const std::string& is) {
     return wanted.empty() || wanted == is;

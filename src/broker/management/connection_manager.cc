@@ -88,8 +88,10 @@ class ConnectionManager final : public ConnectionOperations {
     const ConnectionList& open = core_.connections;
     if (!scope.user) return scope.vhost.empty() ? open.all() : open.of_vhost(scope.vhost);
     auto own = open.of_user(*scope.user);
-    if (!scope.vhost.empty())
-      std::erase_if(own, [&](const auto& one) { return one->info.vhost != scope.vhost; });
+    std::erase_if(own, [&](const auto& one) {
+      return (!scope.vhost.empty() && one->info.vhost != scope.vhost) ||
+             (!scope.by_name_alone && one->info.by_token != (scope.token != nullptr));
+    });
     return own;
   }
 

@@ -13,11 +13,25 @@ class DefinitionManager final : public DefinitionOperations {
     return export_definitions(core_, broker_, vhost);
   }
 
-  void import_json(const std::string& vhost, std::string text,
-                   Answer<ImportReport> answer) override {
+  void import_json(const std::string& vhost, std::string text, Answer<ImportReport> answer,
+                   const std::optional<std::string>& owner) override {
     auto definitions = std::make_shared<Definitions>();
     if (auto parsed = parse_definitions(text, vhost, "", *definitions); !parsed)
       return answer(bad_request(parsed.error()));
+    std::string unowned;
+    const auto give = [&](std::string& named, const std::string& label) {
+      if (!owner || !named.empty()) return;
+      named = *owner;
+      if (named.empty()) unowned = label;
+    };
+    for (auto& one : definitions->links) {
+      if (one.value.link) give(one.value.link->owner, one.label);
+    }
+    for (auto& one : definitions->schedules) give(one.value.owner, one.label);
+    if (!unowned.empty()) {
+      return answer(PeerError::access_refused("nothing was imported, because " + unowned +
+                                              " has no tarry_owner: " + kTokenOwnsNothing));
+    }
     apply_definitions(core_, broker_, std::move(definitions), std::move(answer));
   }
 

@@ -171,7 +171,8 @@ std::optional<ParameterInfo> LinkManager::find_shovel(const std::string& vhost,
   lock.unlock();
   nlohmann::json value = nlohmann::json::parse(shown.value_json, nullptr, false);
   if (!value.is_object()) value = nlohmann::json::object();
-  const bool with_path = !reader || (shown.link && shown.link->owner == *reader);
+  const bool with_path =
+      !reader || (shown.link && !reader->empty() && shown.link->owner == *reader);
   for (const char* key : {"src-uri", "dest-uri"}) {
     if (!value.contains(key)) continue;
     // A loop over a string visits the string itself.

@@ -23,10 +23,10 @@ class PermissionManager final : public PermissionOperations {
  public:
   PermissionManager(Core& core, LinkManager& links) : core_(core), links_(links) {}
 
-  bool may_access(std::string_view user, std::string_view vhost) override {
+  bool may_access(const Login& login, std::string_view vhost) override {
     std::shared_lock lock(core_.registry.mutex);
     auto found = core_.registry.find_vhost(vhost);
-    return found && found->rights.contains(user);
+    return found && found->is_open_to(login.user, login.token.get());
   }
 
   bool may_read(const Login& login, std::string_view vhost, std::string_view queue) override {

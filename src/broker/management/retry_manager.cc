@@ -113,9 +113,8 @@ Result<void, PeerError> check_replay_exchange(const Vhost& vhost, const Login& l
         (exchange->spec().internal ? " is internal" : " delays or retries messages") +
         "; name another exchange or a target queue");
   }
-  const auto topics = vhost.topic_rights.find(login.user);
   if (replay.routing_key || exchange->type() != ExchangeType::topic ||
-      topics == vhost.topic_rights.end() || !topics->second.contains(name))
+      may_write_every_key(vhost, login, name))
     return {};
   return PeerError::access_refused("user '" + login.user + "' has topic permissions for " +
                                    exchange_named(name, vhost.name) +

@@ -27,13 +27,10 @@ class UserManager final : public UserOperations {
 
   void log_in(std::string user, std::string password, LoginOrigin from,
               std::function<void(std::optional<UserInfo>)> answer) override {
-    const SteadyTime asked_at = core_.clock.steady_now();
-    Access::check_password(
-        core_, user, password, from,
-        [this, user, from, asked_at, answer = std::move(answer)](std::optional<UserInfo> found) {
-          core_.login_book.note("http", from, user, found.has_value());
+    Access::check_login(
+        core_, "http", user, password, from,
+        [this, answer = std::move(answer)](std::optional<UserInfo> found, uint32_t wait_ms) {
           if (found) return answer(std::move(found));
-          const uint32_t wait_ms = Access::refused(core_, user, from, asked_at);
           core_.shards[0]->post([core = &core_, wait_ms, answer] {
             core->desks[0]->run_later(wait_ms, [answer] { answer(std::nullopt); });
           });

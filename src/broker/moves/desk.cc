@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "broker/auth/access.h"
 #include "broker/core.h"
 #include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
@@ -348,6 +349,8 @@ std::vector<std::string> ShardDesk::queues_behind(const std::string& vhost_name,
 
 bool ShardDesk::writers_may_use(const std::string& vhost_name, std::string_view exchange,
                                 std::string_view queue) {
+  // The broker cannot know what all tokens allow.
+  if (!exchange.empty() && has_provider(core_.options)) return false;
   const std::shared_lock lock(core_.registry.mutex);
   const auto vhost = core_.registry.find_vhost(vhost_name);
   return vhost && (exchange.empty() || std::ranges::all_of(vhost->rights, [&](const auto& user) {

@@ -12,6 +12,7 @@
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_memory.h"
+#include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -155,6 +156,11 @@ void Vhost::drop_queue(const QueueEntry& entry) {
   queues_by_name.erase(entry.identity().name);
   queues.erase(queues.find(entry.identity().name));
   ++version;
+}
+
+bool Vhost::is_open_to(const std::string& user, const TokenGrant* token) const {
+  mutex.check_held();
+  return token ? token->opens(name) : rights.contains(user);
 }
 
 void Vhost::abandon_queues_of(ConnectionId owner) {

@@ -160,6 +160,8 @@ struct Vhost {
   /// Returns true for an exclusive queue whose connection has ended.
   bool is_abandoned(const QueueEntry& entry) const;
   size_t listed_queue_count() const { return queues.size() - abandoned_queues; }
+  /// Reports whether a local user, or else the token, has any permission here.
+  bool is_open_to(const std::string& user, const TokenGrant* token) const;
   /// Below 0: none.
   int64_t limit(std::string_view what) const;
 

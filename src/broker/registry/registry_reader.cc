@@ -98,10 +98,10 @@ void RegistryReader::each_vhost(const Scope& scope,
   // The conversion to this parameter makes a copy, which keeps the vhost alive while the lock is
   // released.
   const auto visit_held = [&](const std::shared_ptr<const Vhost>& vhost) {
-    if (vhost && (!scope.user || vhost->rights.contains(*scope.user))) visit(*vhost);
+    if (vhost && (!scope.user || vhost->is_open_to(*scope.user, scope.token.get()))) visit(*vhost);
   };
   if (!scope.vhost.empty()) return visit_held(registry.find_vhost(scope.vhost));
-  if (!scope.user)
+  if (!scope.user || scope.token)
     return each(*registry.vhosts, [&](const auto& named) { visit_held(named.second); });
   each_found([&] { return find_in(*registry.vhosts_of_user, *scope.user); },
              [&](const std::string& name) { visit_held(registry.find_vhost(name)); });

@@ -7,6 +7,7 @@
 #include "broker/vhost/walk.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/delay.h"
+#include "tarrymq/oauth/grant.h"
 
 namespace tarry {
 namespace {
@@ -238,6 +239,7 @@ Result<void, PeerError> VhostFace::may_publish(const Login& login, std::string_v
 }
 
 bool VhostFace::may_impersonate(const Login& login) {
+  if (login.token) return login.token->has_tag("impersonator");
   std::shared_lock lock(core_.registry.mutex);
   const auto user = core_.registry.users->find(login.user);
   if (user == core_.registry.users->end()) return login.unrestricted;

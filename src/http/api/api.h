@@ -18,6 +18,7 @@
 namespace tarry {
 class ClusterControl;
 class LeadCheck;
+class OAuth;
 struct HttpSettings;
 }  // namespace tarry
 
@@ -29,6 +30,7 @@ class SecretLogin;
 /// What every controller has at hand. The server's thread and the workers share it.
 struct Context {
   Context(Management& management, const HttpSettings& settings);
+  bool takes_tokens() const;
 
   Management& broker;
   uint64_t stuck_after_ms;
@@ -36,6 +38,7 @@ struct Context {
   std::string node;  // the name of this node in the API, such as "tarrymq@localhost"
   ProcessOperations* process = nullptr;  // null: there is none around the broker
   ClusterControl* cluster = nullptr;     // null on a single node
+  OAuth* oauth = nullptr;                // may be null
   /// Tells the recorder, if there is one. A copy may outlive the context.
   std::function<void(const std::string&)> vhost_deleted;
   std::mutex notification_mutex;     // guards what follows
@@ -104,6 +107,7 @@ void add_link_routes(Router& router, Context& context);
 void add_schedule_routes(Router& router, Context& context);
 void add_user_routes(Router& router, Context& context);
 void add_login_attempt_routes(Router& router, Context& context);
+void add_oauth_check_route(Router& router, Context& context);
 void add_permission_routes(Router& router, Context& context);
 void add_limit_routes(Router& router, Context& context);
 void add_audit_routes(Router& router, Context& context);

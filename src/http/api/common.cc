@@ -4,6 +4,7 @@
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/process_memory.h"
@@ -76,7 +77,24 @@ void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns) {
 }
 
 Login login_of(const Request& request) {
-  return {request.caller.user, request.peer_host, request.user_agent, true};
+  Login login{request.caller.user, request.peer_host, request.user_agent, true};
+  login.token = request.caller.token;
+  return login;
+}
+
+Result<std::string, Response> owner_for(Context& context, const Request& request) {
+  const Caller& caller = request.caller;
+  const std::string* named = request.query_value("owner");
+  if (named == nullptr || caller.is(*named)) {
+    if (caller.token) return Response::forbidden(kTokenOwnsNothing);
+    return caller.user;
+  }
+  // An administrator could also set that user's password, and so gains nothing.
+  if (!caller.administrator())
+    return Response::forbidden("only an administrator can name another user as the owner");
+  if (!context.broker.users->find(*named))
+    return Response::bad_request("owner: there is no local user '" + *named + "'");
+  return *named;
 }
 
 std::optional<VhostInfo> find_vhost(Context& context, const std::string& vhost) {
@@ -93,7 +111,7 @@ bool vhost_exists(Context& context, const std::string& vhost) {
 std::optional<Response> vhost_refusal(Context& context, const Request& request,
                                       const std::string& vhost, bool sees_all) {
   if (!vhost_exists(context, vhost)) return Response::not_found();
-  if (sees_all || context.broker.permissions->may_access(request.caller.user, vhost))
+  if (sees_all || context.broker.permissions->may_access(login_of(request.caller), vhost))
     return std::nullopt;
   return vhost_forbidden(request.caller, vhost);
 }
@@ -121,13 +139,13 @@ bool VhostFilter::operator()(const std::string& vhost) {
   if (sees_all_) return true;
   if (!last_answer_ || last_ != vhost) {
     last_ = vhost;
-    last_answer_ = context_.broker.permissions->may_access(caller_.user, vhost);
+    last_answer_ = context_.broker.permissions->may_access(login_of(caller_), vhost);
   }
   return *last_answer_;
 }
 
 Scope VhostFilter::scope(std::string vhost) const {
-  return {std::move(vhost), sees_all_ ? std::nullopt : std::optional(caller_.user)};
+  return sees_all_ ? Scope{std::move(vhost)} : scope_of(login_of(caller_), std::move(vhost));
 }
 
 std::string counted(uint64_t count, const char* one, const char* many) {

@@ -2,27 +2,34 @@
 
 #include <boost/beast/core/string.hpp>
 
+#include "tarrymq/oauth/oauth.h"
 #include "tarrymq/runtime/cluster_control.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::http {
-namespace {
-constexpr std::string_view kBearerScheme = "bearer ";
-}
 
-bool has_bearer_token(const Request& head) {
-  return boost::beast::iequals(std::string_view(head.authorization).substr(0, kBearerScheme.size()),
-                               kBearerScheme);
+std::optional<std::string_view> bearer_token(const Request& head) {
+  constexpr std::string_view kScheme = "bearer ";
+  std::string_view token = head.authorization;
+  if (!boost::beast::iequals(token.substr(0, kScheme.size()), kScheme)) return std::nullopt;
+  token.remove_prefix(kScheme.size());
+  while (token.starts_with(' ')) token.remove_prefix(1);
+  return token;
 }
 
 SecretLogin::SecretLogin(const HttpSettings& settings)
     : cluster_(*settings.cluster),
+      oauth_(settings.oauth),
       failure_delay_ms_(settings.login_failure_delay_ms),
       guard_(settings.login_failures_per_minute) {}
 
+bool SecretLogin::is_meant(const Request& head) const {
+  const auto token = bearer_token(head);
+  return token && (oauth_ == nullptr || !oauth_->takes_tokens() || token_in(*token).empty());
+}
+
 void SecretLogin::admit(const Request& head, const Api::Admitted& done) {
-  std::string_view token = std::string_view(head.authorization).substr(kBearerScheme.size());
-  while (token.starts_with(' ')) token.remove_prefix(1);
+  const std::string_view token = bearer_token(head).value_or("");
   const LoginOrigin from{head.peer_host, head.peer_loopback};
   const SteadyTime now = clock_.steady_now();
   if (guard_.may_try(from, now)) {

@@ -9,7 +9,8 @@
 
 namespace tarry::http {
 
-bool has_bearer_token(const Request& head);
+/// Returns what follows "Bearer" in the Authorization header.
+std::optional<std::string_view> bearer_token(const Request& head);
 
 /// Admits callers who send the cluster's secret as a bearer token. It delays and limits wrong
 /// guesses like failed logins. Only the server's thread uses it.
@@ -17,11 +18,14 @@ class SecretLogin {
  public:
   /// `settings.cluster` must be set.
   explicit SecretLogin(const HttpSettings& settings);
-  /// The request must have a bearer token. `done` runs before this returns.
+  /// Reports whether the request has a bearer token that is not one of the OAuth provider.
+  bool is_meant(const Request& head) const;
+  /// The request must have such a token. `done` runs before this returns.
   void admit(const Request& head, const Api::Admitted& done);
 
  private:
   const ClusterControl& cluster_;
+  const OAuth* oauth_;
   const uint32_t failure_delay_ms_;
   const SystemClock clock_;
   LoginGuard guard_;

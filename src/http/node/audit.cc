@@ -37,7 +37,7 @@ Result<AuditQuery, Response> read_audit_query(Context& context, const Request& r
     return Response::bad_request("'since' must not be later than 'until'");
   query.limit = *limit;
   query.before = *before;
-  if (!request.caller.administrator()) query.reader = request.caller.user;
+  if (!request.caller.administrator()) query.reader = login_of(request.caller);
   return query;
 }
 

@@ -117,16 +117,17 @@ Json operation_json(const Route& route) {
   if (route.is_deprecated) out["deprecated"] = true;
   if (route.access == Access::anyone) out["security"] = Json::array();
   if (is_cluster_route(route))
-    out["security"] = Json::parse(R"([{"basic": []}, {"cluster_secret": []}])");
+    out["security"] = Json::parse(R"([{"basic": []}, {"token": []}, {"cluster_secret": []}])");
   return out;
 }
 
 constexpr const char* kDocumentFrame = R"({
   "openapi": "3.1.0",
   "info": {"title": "TarryMQ HTTP API"},
-  "security": [{"basic": []}],
+  "security": [{"basic": []}, {"token": []}],
   "components": {
     "securitySchemes": {"basic": {"type": "http", "scheme": "basic"},
+                        "token": {"type": "http", "scheme": "bearer", "bearerFormat": "JWT"},
                         "cluster_secret": {"type": "http", "scheme": "bearer"}},
     "schemas": {"Problem": {"type": "object", "properties": {
       "error": {"type": "string"}, "reason": {"type": "string"}}}},

@@ -5,6 +5,7 @@
 #include "http/json/queue_json.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/version.h"
 
@@ -88,6 +89,14 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
   return out;
 }
 
+/// Tokens with one name may see different vhosts.
+std::string view_of(const Caller& caller) {
+  if (!caller.token) return caller.user;
+  std::string vhosts;
+  for (const auto& permission : caller.token->permissions) vhosts += permission.vhost.text() + "/";
+  return caller.user + '\0' + std::to_string(std::hash<std::string>()(vhosts));
+}
+
 Response get_overview(Context& context, const Request& request) {
   const std::string& vhost = request.scope_vhost;
   if (wants_only_alarms(request)) {
@@ -104,7 +113,7 @@ Response get_overview(Context& context, const Request& request) {
   const bool whole = request.caller.monitoring() && vhost.empty();
   const std::string thing = whole            ? kOverviewThing
                             : !vhost.empty() ? vhost_thing(vhost)
-                                             : tenant_thing(request.caller.user);
+                                             : tenant_thing(view_of(request.caller));
   const auto all = overview_values(info);
   const auto values = std::span(all).first(whole ? all.size() : kQueueValues);
   const auto view = context.history.look(thing, values, stats_now());
@@ -133,7 +142,9 @@ Response get_cluster_name(Context& context, const Request&) {
 }
 
 Response who_am_i(Context&, const Request& request) {
-  return Response::json(Json{{"name", request.caller.user}, {"tags", request.caller.tags}});
+  Json out{{"name", request.caller.user}, {"tags", request.caller.tags}};
+  if (request.caller.token) out["auth"] = "oauth";
+  return Response::json(out);
 }
 
 }  // namespace

@@ -36,6 +36,7 @@ Json connection_json(Context& context, const ConnectionFigures& connection, cons
   out.put("name", info.name);
   out.put("vhost", info.vhost);
   out.put("user", info.user);
+  if (info.by_token) out.put("auth", "oauth");
   out.put("node", context.node);
   out.put("type", "network");
   out.put("protocol", "AMQP 0-9-1");
@@ -80,6 +81,7 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
   out.put("name", channel_name(info, channel));
   out.put("number", channel.number);
   out.put("user", info.user);
+  if (info.by_token) out.put("auth", "oauth");
   out.put("vhost", info.vhost);
   out.put("node", context.node);
   out.put("state", read(channel.flow_active) ? "running" : "flow");
@@ -111,8 +113,8 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
   return out.take();
 }
 
-bool may_see(const Caller& caller, const std::string& owner) {
-  return caller.monitoring() || owner == caller.user;
+bool may_see(const Caller& caller, const ConnectionInfo& info) {
+  return caller.monitoring() || caller.is(info.user, info.by_token);
 }
 
 Response not_their_connection() {
@@ -121,7 +123,7 @@ Response not_their_connection() {
 }
 
 Connections visible_connections(Context& context, const Caller& caller, Scope scope) {
-  if (!caller.monitoring()) scope.user = caller.user;
+  if (!caller.monitoring()) scope = scope_of(login_of(caller), scope.vhost);
   Connections connections = context.broker.connections->list(scope);
   std::sort(connections.begin(), connections.end(),
             [](const Connection& a, const Connection& b) { return a->info.id < b->info.id; });
@@ -130,8 +132,9 @@ Connections visible_connections(Context& context, const Caller& caller, Scope sc
 
 /// Lists the connections of the path's user, or else those of the request's vhost.
 Result<Listing, Response> list_connections(Context& context, const Request& request, bool of_user) {
-  if (of_user && !may_see(request.caller, request.capture(0))) return not_their_connection();
-  Scope scope = of_user ? Scope{"", request.capture(0)} : Scope{request.scope_vhost};
+  if (of_user && !request.caller.monitoring() && request.capture(0) != request.caller.user)
+    return not_their_connection();
+  Scope scope = of_user ? Scope{"", request.capture(0), nullptr, true} : Scope{request.scope_vhost};
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
   return listing_of(
@@ -168,7 +171,7 @@ Result<Listing, Response> list_channels(Context& context, const Request& request
 Result<Connection, Response> find_connection(Context& context, const Request& request) {
   Connection connection = context.broker.connections->find_named(request.capture(0));
   if (!connection) return Response::not_found();
-  if (!may_see(request.caller, connection->info.user)) return not_their_connection();
+  if (!may_see(request.caller, connection->info)) return not_their_connection();
   return connection;
 }
 
@@ -192,8 +195,7 @@ void get_channel(Context& context, std::shared_ptr<Request> request, Responder r
   if (!range) return responder.send(Response::bad_request(range.error()));
   const auto [connection, channel] = find_channel(context, request->capture(0));
   if (!channel) return responder.send(Response::not_found());
-  if (!may_see(request->caller, connection->info.user))
-    return responder.send(not_their_connection());
+  if (!may_see(request->caller, connection->info)) return responder.send(not_their_connection());
   const Json object = channel_json(context, *connection, *channel, Fields(), range->msg_rates);
   const auto render = [&context, request, object](const std::vector<ConsumerView>& consumers) {
     return object_response(*request, [&](const Fields& fields) {
@@ -219,7 +221,8 @@ Response delete_connection(Context& context, const Request& request) {
   const auto found = find_connection(context, request);
   if (!found) return found.error();
   const Connection& connection = *found;
-  if (!request.caller.administrator() && connection->info.user != request.caller.user) {
+  if (!request.caller.administrator() &&
+      !request.caller.is(connection->info.user, connection->info.by_token)) {
     return Response::forbidden("only an administrator can close another user's connection");
   }
   const bool closed =
@@ -232,7 +235,8 @@ Response delete_connections_of_user(Context& context, const Request& request) {
     return Response::forbidden("only an administrator can close another user's connections");
   }
   const std::string reason = close_reason(request);
-  for (const Connection& connection : context.broker.connections->list({"", request.capture(0)}))
+  const Scope scope{"", request.capture(0), request.caller.token, request.caller.administrator()};
+  for (const Connection& connection : context.broker.connections->list(scope))
     (void)context.broker.connections->close(connection->info.name, reason);  // It may have gone.
   return Response::no_content();
 }

@@ -57,6 +57,7 @@ Json consuming_channel_json(Context& context, const ConsumerInfo& consumer) {
     channel["connection_name"] = info.name;
     channel["name"] = info.name + " (" + std::to_string(consumer.channel) + ")";
     channel["user"] = info.user;
+    if (info.by_token) channel["auth"] = "oauth";
     channel["peer_host"] = info.peer_host;
     channel["peer_port"] = info.peer_port;
   }
@@ -104,7 +105,7 @@ Listing consumer_listing(Context& context, const Scope& scope, std::vector<Consu
 
 void list_consumers(Context& context, std::shared_ptr<Request> request, Responder responder) {
   Scope scope{request->scope_vhost};
-  if (!request->caller.monitoring()) scope.user = request->caller.user;
+  if (!request->caller.monitoring()) scope = scope_of(login_of(request->caller), scope.vhost);
   context.broker.connections->consumers(scope, [=, &context](std::vector<ConsumerView> found) {
     responder.go_on_later([=, &context, views = std::move(found)]() mutable {
       send_list(request, responder, consumer_listing(context, scope, std::move(views)));

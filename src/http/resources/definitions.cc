@@ -82,11 +82,22 @@ void import_definitions(Context& context, std::shared_ptr<Request> request, Resp
     return responder.send(Response::not_found());
   if (auto refusal = unwrap_form(*request)) return responder.send(std::move(*refusal));
   if (auto refusal = count_sections(*request)) return responder.send(std::move(*refusal));
+  std::optional<std::string> owner;
+  if (request->query_value("owner") != nullptr) {
+    const auto named = owner_for(context, *request);
+    if (!named) return responder.send(named.error());
+    owner = *named;
+  } else if (request->caller.token) {
+    owner = "";
+  }
   context.broker.definitions->import_json(
-      vhost, std::move(request->body), answer_by(responder, [](const ImportReport& report) {
-        if (report.skipped.empty()) return Response::no_content();
-        return Response::json(Json{{"skipped", report.skipped}});
-      }));
+      vhost, std::move(request->body),
+      answer_by(responder,
+                [](const ImportReport& report) {
+                  if (report.skipped.empty()) return Response::no_content();
+                  return Response::json(Json{{"skipped", report.skipped}});
+                }),
+      owner);
 }
 
 }  // namespace
@@ -97,6 +108,7 @@ void add_definition_routes(Router& router, Context& context) {
     return add(kPost, path, import_definitions, summary, "200 204")
         .on(Work::bulk)
         .large()
+        .query({"owner"})
         .audit({"definitions", "import", "imported definitions"});
   };
   const Field sections{

@@ -98,7 +98,7 @@ std::vector<LinkStatus> visible_links(Context& context, const Request& request,
   std::vector<LinkStatus> links = context.broker.links->list(scope);
   std::erase_if(links, [kind](const LinkStatus& link) { return link.kind != kind; });
   for (LinkStatus& link : links) {
-    if (request.caller.administrator() || request.caller.user == link.owner)
+    if (request.caller.administrator() || request.caller.is(link.owner))
       link.target.uri += link.target.path;
   }
   return links;
@@ -141,7 +141,9 @@ Response get_shovel_status(Context& context, const Request& request) {
 Response get_shovel_definition(Context& context, const Request& request) {
   const auto shovel = context.broker.links->find_shovel(
       request.capture(0), request.capture(1),
-      request.caller.administrator() ? std::nullopt : std::optional(request.caller.user));
+      request.caller.administrator()
+          ? std::nullopt
+          : std::optional(request.caller.token ? "" : request.caller.user));
   if (!shovel) return no_such_link("shovel", request);
   return Response::json(Json{{"component", shovel->component},
                              {"vhost", shovel->vhost},

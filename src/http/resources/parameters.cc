@@ -17,7 +17,7 @@ Json parameter_json(const ParameterInfo& parameter, const Caller& caller) {
   const std::string owner = parameter.link ? parameter.link->owner : "";
   Json value = Json::parse(parameter.value_json, nullptr, false);
   if (value.is_discarded()) value = nullptr;
-  if (!global && !caller.administrator() && caller.user != owner)
+  if (!global && !caller.administrator() && !caller.is(owner))
     value = without_secrets(std::move(value));
   Json out{{"name", parameter.name}, {"value", std::move(value)}};
   if (global) return out;
@@ -108,7 +108,9 @@ void put_parameter(Context& context, std::shared_ptr<Request> request, Responder
     if (!defines_link(component)) return responder.send(component_refusal(component));
     if (component == kShovel && move_by_redrive(context, *request, (*body)["value"], responder))
       return;
-    parameter.link = LinkRecord{login_of(*request).user};
+    const auto owner = owner_for(context, *request);
+    if (!owner) return responder.send(owner.error());
+    parameter.link = LinkRecord{*owner};
   }
   parameter.value_json = (*body)["value"].dump();
   context.broker.parameters->put(std::move(parameter), created_or_updated(responder));
@@ -159,9 +161,10 @@ void add_parameter_routes(Router& router, Context& context) {
   for (const Audit& audit : {Audit{"parameter", nullptr, "the ", one, "/value", "", word_parameter},
                              Audit{"parameter", nullptr, "the parameter", global}}) {
     add(kGet, audit.shown_by, get_parameter, "Shows a parameter");
-    add(kPut, audit.shown_by, put_parameter, "Sets a parameter", "201 204")
-        .body({{"value", Field::any, kRequired}})
-        .audit(audit);
+    Row put = add(kPut, audit.shown_by, put_parameter, "Sets a parameter", "201 204")
+                  .body({{"value", Field::any, kRequired}})
+                  .audit(audit);
+    if (audit.shown_by == one) put.query({"owner"});
     add(kDelete, audit.shown_by, delete_parameter, "Deletes a parameter").audit(audit);
   }
 }

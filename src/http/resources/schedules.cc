@@ -43,12 +43,14 @@ Response get_schedule(Context& context, const Request& request) {
     return Response::not_found("no schedule '" + request.capture(1) + "' in vhost '" +
                                request.capture(0) + "'");
   }
-  const bool may_read = request.caller.administrator() || request.caller.user == found->state.owner;
+  const bool may_read = request.caller.administrator() || request.caller.is(found->state.owner);
   return object_response(
       request, [&](const Fields& fields) { return schedule_json(*found, fields, may_read); });
 }
 
 void set_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto owner = owner_for(context, *request);
+  if (!owner) return responder.send(owner.error());
   const BodyReader reader(*request);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   auto spec = schedule_from_json(reader.body());
@@ -56,8 +58,7 @@ void set_schedule(Context& context, std::shared_ptr<Request> request, Responder 
   spec->vhost = request->capture(0);
   spec->name = request->capture(1);
   request->audit.value = to_json(*spec, false);  // The record must never fall back on the body.
-  context.broker.schedules->put({std::move(*spec), request->caller.user},
-                                created_or_updated(responder));
+  context.broker.schedules->put({std::move(*spec), *owner}, created_or_updated(responder));
 }
 
 void delete_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -97,8 +98,10 @@ void add_schedule_routes(Router& router, Context& context) {
   sees(kGet, path, in_vhost(get_schedule, SeesAll::monitoring),
        "Shows a schedule, and its message to its owner and administrators")
       .query({"columns"});
-  changes(kPut, path, in_vhost(set_schedule), "Sets a schedule, whose owner the caller becomes",
+  changes(kPut, path, in_vhost(set_schedule),
+          "Sets a schedule, which the caller owns unless an administrator names another user",
           "201 204")
+      .query({"owner"})
       .strict_body(
           {{"cron", Field::text, kRequired},
            "time_zone exchange routing_key payload",

@@ -57,6 +57,8 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
       reader.flag("protected_from_deletion", info.protected_from_deletion);
   info.tracing = reader.flag("tracing", info.tracing);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  if (request->caller.token)  // Only its scopes give it rights.
+    return context.broker.vhosts->put(std::move(info), created_or_updated(responder));
   // Who makes a vhost may use it, as providers expect: their next call declares something there.
   PermissionInfo all{login_of(*request).user, info.name, ".*", ".*", ".*"};
   context.broker.vhosts->put(

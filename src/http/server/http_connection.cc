@@ -84,7 +84,8 @@ void fill_header(Answer& out, const Response& response, bool keep_alive, uint32_
   out.set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'");
   if (hsts_s > 0) out.set("Strict-Transport-Security", "max-age=" + std::to_string(hsts_s));
   for (const auto& [name, value] : response.headers) {
-    if (value.size() <= kFieldBytesMax) out.set(name, value);
+    if (value.size() > kFieldBytesMax) continue;
+    name == "Set-Cookie" ? out.insert(name, value) : out.set(name, value);
   }
   out.keep_alive(keep_alive);
 }
@@ -293,6 +294,8 @@ void HttpConnection::on_head(error_code ec) {
   request_->close_reason = field(message, "X-Reason");
   request_->scope_vhost = field(message, "X-Vhost");
   request_->user_agent = field(message, "User-Agent");
+  for (auto [line, end] = message.equal_range(bhttp::field::cookie); line != end; ++line)
+    request_->cookies.append(std::string_view(line->value())).append(";");
   request_->peer_host = peer_host_;
   request_->peer_loopback = peer_loopback_;
   request_->via_node = via_node_;

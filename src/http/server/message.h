@@ -12,6 +12,10 @@
 
 #include "http/server/url.h"
 
+namespace tarry {
+struct TokenGrant;
+}
+
 namespace tarry::http {
 
 using Json = nlohmann::json;
@@ -22,7 +26,12 @@ enum class Method : uint8_t { get, put, post, del, other };  // HEAD counts as g
 struct Caller {
   std::string user;
   std::vector<std::string> tags;
+  std::shared_ptr<const TokenGrant> token{};  // null for a local user
 
+  /// A local user and the user of a token are two accounts, even if they have one name.
+  bool is(std::string_view name, bool by_token = false) const {
+    return name == user && by_token == (token != nullptr);
+  }
   bool has_tag(std::string_view tag) const;
   bool administrator() const { return has_tag("administrator"); }
   bool monitoring() const { return administrator() || has_tag("monitoring"); }
@@ -52,7 +61,7 @@ struct Request {
   std::vector<std::string> captures;  // values of the pattern's {}, in order
   std::string host, origin, fetch_site, authorization, content_type, close_reason,
       scope_vhost;  // header fields: ..., X-Reason, X-Vhost
-  std::string user_agent, peer_host;
+  std::string user_agent, cookies, peer_host;
   bool peer_loopback = false, path_ends_with_slash = false;
   std::string via_node;       // the follower that passed the connection on, or ""
   bool may_be_large = false;  // its route's word: the body may have body_bytes_max

@@ -17,7 +17,8 @@ bool may_see(Context& context, const Request& request, const Incident& one) {
   if (!is_among(one.audience, caller)) return false;
   PermissionOperations& permissions = *context.broker.permissions;
   if (!one.queue.empty()) return permissions.may_read(login_of(request), one.vhost, one.queue);
-  return one.vhost.empty() || caller.monitoring() || permissions.may_access(caller.user, one.vhost);
+  return one.vhost.empty() || caller.monitoring() ||
+         permissions.may_access(login_of(caller), one.vhost);
 }
 
 /// What happens to the whole broker belongs to the timeline of each vhost.

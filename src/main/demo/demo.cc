@@ -145,7 +145,9 @@ void show_outage(DemoClient& client) {
 }
 
 int show_scenes(const Settings& settings) {
-  const auto daemon = Daemon::start(settings);
+  const SystemClock clock;
+  OAuth no_provider(clock);
+  const auto daemon = Daemon::start(settings, no_provider);
   if (stop_requested()) return fail(kExitFailed, "the demo stopped: it was interrupted");
   if (!daemon) return fail(kExitRefused, daemon.error());
   DemoClient client(settings);

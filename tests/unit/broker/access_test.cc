@@ -114,7 +114,7 @@ TEST_F(AccessTest, AVhostOpensOnlyForThoseWithPermissions) {
   EXPECT_EQ(broker_->access().open_vhost(app, "nope").error().code, 530);
   ASSERT_TRUE(permit({"app", "/", "", "", ""}));
   EXPECT_TRUE(broker_->access().open_vhost(app, "/"));
-  EXPECT_TRUE(management().permissions->may_access("app", "/"));
+  EXPECT_TRUE(management().permissions->may_access({"app"}, "/"));
 }
 
 TEST_F(AccessTest, EachOperationNeedsItsRightInRabbitMqsWords) {

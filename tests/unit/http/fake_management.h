@@ -129,14 +129,15 @@ struct FakeUserOperations : UserOperations, virtual FakeState {
 };
 
 struct FakePermissionOperations : PermissionOperations, virtual FakeState {
-  bool may_access(std::string_view name, std::string_view vhost) override {
+  bool may_access(const Login& login, std::string_view vhost) override {
+    const std::string& name = login.user;
     for (const auto& p : permission_list) {
       if (p.user == name && p.vhost == vhost) return true;
     }
     return false;
   }
   bool may_read(const Login& login, std::string_view vhost, std::string_view queue) override {
-    return may_access(login.user, vhost) && queue != "secret";
+    return may_access(login, vhost) && queue != "secret";
   }
   Result<void, PeerError> may_write_to(const Login& login, std::string_view,
                                        std::string_view exchange) override {
@@ -379,7 +380,8 @@ struct FakeDefinitionOperations : DefinitionOperations, virtual FakeState {
     during_export();
     return Result<std::string, PeerError>(kAsValue, R"({"queues":[]})");
   }
-  void import_json(const std::string&, std::string json, Answer<ImportReport> answer) override {
+  void import_json(const std::string&, std::string json, Answer<ImportReport> answer,
+                   const std::optional<std::string>&) override {
     imported = std::move(json);
     give(answer, import_report);
   }

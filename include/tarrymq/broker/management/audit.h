@@ -26,7 +26,7 @@ struct AuditQuery {
   uint64_t before = UINT64_MAX;  // an id
   std::optional<uint64_t> since_ms{}, until_ms{};  // times of day, which both count as inside
   size_t limit = 100;
-  std::optional<std::string> reader{};  // Only what this user may see without a tag is listed.
+  std::optional<Login> reader{};  // Only what this user may see without a tag is listed.
 };
 
 /// The record of who changed what. The broker itself adds what happens to queues, exchanges and

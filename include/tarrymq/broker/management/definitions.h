@@ -10,9 +10,10 @@ class DefinitionOperations {
   virtual ~DefinitionOperations() = default;
   virtual Result<std::string, PeerError> export_json(const std::string& vhost) = 0;
   /// Adds what is missing; what is there already keeps its arguments. Nothing is done when the JSON
-  /// is malformed (400).
-  virtual void import_json(const std::string& vhost, std::string json,
-                           Answer<ImportReport> answer) = 0;
+  /// is malformed (400). An `owner` gets the links and schedules that name none, and "" refuses
+  /// them.
+  virtual void import_json(const std::string& vhost, std::string json, Answer<ImportReport> answer,
+                           const std::optional<std::string>& owner = {}) = 0;
 };
 
 }  // namespace tarry

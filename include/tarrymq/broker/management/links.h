@@ -27,7 +27,7 @@ class LinkOperations {
   /// upstreams and schedules that may run now, when that is durable.
   virtual void resume_held(std::string vhost, Answer<uint64_t> answer) = 0;
   /// Returns the parameter of a shovel without its passwords and secrets. The paths of its URLs are
-  /// left out too if there is a `reader` who is not its owner.
+  /// left out too if there is a `reader` who is not its owner. The reader "" owns nothing.
   virtual std::optional<ParameterInfo> find_shovel(const std::string& vhost,
                                                    const std::string& name,
                                                    const std::optional<std::string>& reader) = 0;

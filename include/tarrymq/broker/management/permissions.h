@@ -7,7 +7,7 @@ namespace tarry {
 class PermissionOperations {
  public:
   virtual ~PermissionOperations() = default;
-  virtual bool may_access(std::string_view user,
+  virtual bool may_access(const Login& login,
                           std::string_view vhost) = 0;  // has permissions there
   virtual bool may_read(const Login& login, std::string_view vhost, std::string_view queue) = 0;
   /// Errors: 403 in RabbitMQ's words, 404 without the vhost.

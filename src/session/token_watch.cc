@@ -1,0 +1,100 @@
+#include "session/token_watch.h"
+
+#include "session/connection_impl.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/printable.h"
+
+namespace tarry {
+
+TokenWatch::TokenWatch(ConnectionImpl& connection, AccessPort& access, Login& login)
+    : connection_(connection),
+      access_(access),
+      login_(login),
+      timer_(connection, [this] { check_time(); }) {
+  timer_.schedule_in(0);
+}
+
+void TokenWatch::check_time() {
+  constexpr int64_t kWarningMs = 60'000;
+  constexpr int64_t kLookMs = 600'000;  // Somebody may set the system's clock.
+  if (connection_.released()) return;
+  const auto left_ms = static_cast<int64_t>(login_.token_ends_ms -
+                                            connection_.shard().clock().system_now().floor_ms());
+  if (left_ms > kWarningMs) return timer_.schedule_in(std::min(left_ms - kWarningMs, kLookMs));
+  const std::string subject = "the token of user '" + printable(login_.user) + "'";
+  if (left_ms <= 0) {
+    has_expired_ = true;
+    log_for("session")->warn("{}: connection closed: {} has expired", connection_.name(), subject);
+    return connection_.close(reply::connection_forced,
+                             subject + " has expired; connect again with a new one");
+  }
+  if (!std::exchange(has_warned_, true)) {
+    log_for("session")->warn(
+        "{}: {} ends in {} s, and the connection with it, unless the client renews it with "
+        "connection.update-secret",
+        connection_.name(), subject, (left_ms + 999) / 1000);
+  }
+  timer_.schedule_in(left_ms);
+}
+
+void TokenWatch::renew(std::string_view token) {
+  const auto answered = [this](const Result<Login, PeerError>& renewed) {
+    if (!renewed) {
+      connection_.fail(nullptr, renewed.error(), method_id::connection_update_secret);
+    } else if (connection_.running()) {
+      login_.token = renewed->token;
+      login_.token_ends_ms = renewed->token_ends_ms;
+      has_warned_ = false;
+      timer_.schedule_in(0);
+      apply_rights();
+    }
+    connection_.end_wait();
+  };
+  connection_.begin_wait();
+  access_.renew(login_, connection_.vhost().name(), std::string(token),
+                connection_.while_alive(answered));
+}
+
+void TokenWatch::apply_rights() {
+  connection_.start_job([this, numbers = connection_.channel_numbers(),
+                         ids = std::vector<ConsumerId>()](Slice& slice) mutable {
+    for (; connection_.running(); slice.spend(Slice::kStepsOfCommand)) {
+      if (!slice.has_room()) return false;
+      if (!ids.empty()) {
+        if (ChannelConsumer* consumer = connection_.find_consumer(ids.back()))
+          cancel_unless_allowed(*consumer);
+        ids.pop_back();
+      } else if (!numbers.empty()) {
+        if (Channel* channel = connection_.channel(numbers.back())) {
+          channel->routes_.clear(0);
+          for (const auto& [tag, consumer] : channel->consumers()) ids.push_back(consumer->id);
+        }
+        numbers.pop_back();
+      } else {
+        connection_.send(0, method::ConnectionUpdateSecretOk{});
+        break;
+      }
+    }
+    return true;
+  });
+}
+
+/// The client may still settle what the consumer has received.
+void TokenWatch::cancel_unless_allowed(ChannelConsumer& consumer) {
+  Channel* channel = consumer.channel;
+  if (channel == nullptr || !channel->open()) return;
+  const auto queue = consumer.queue.handle;
+  const PeerError error =
+      connection_.vhost().open_queue(connection_.actor(), queue->identity.name).error();
+  if (error.code != reply::access_refused) return;
+  log_for("session")->warn("{}: a consumer was cancelled because of its new token: {}",
+                           connection_.name(), error.text);
+  if (connection_.client_takes_cancel())
+    connection_.send(channel->number, method::BasicCancel{consumer.tag, true});
+  channel->end_consumer(consumer);
+  connection_.queues().flush();
+  const auto drop = [this, id = consumer.id](const QueueReply&) { connection_.drop_consumer(id); };
+  queue->cancel(consumer.id, connection_.requester(), connection_.expect_reply(drop));
+}
+
+}  // namespace tarry

@@ -1,0 +1,34 @@
+#pragma once
+
+#include <string_view>
+
+#include "session/connection_timers.h"
+#include "session/consume/consumer.h"
+#include "tarrymq/session/vhost_port.h"
+
+namespace tarry {
+
+/// Closes a connection when its token ends, and takes a new token before that. Only a connection
+/// that has logged in with a token has one.
+class TokenWatch {
+ public:
+  TokenWatch(ConnectionImpl& connection, AccessPort& access, Login& login);
+
+  /// Answers connection.update-secret.
+  void renew(std::string_view token);
+  bool has_expired() const { return has_expired_; }
+
+ private:
+  void check_time();
+  /// Makes the channels and consumers follow the new rights.
+  void apply_rights();
+  void cancel_unless_allowed(ChannelConsumer& consumer);
+
+  ConnectionImpl& connection_;
+  AccessPort& access_;
+  Login& login_;
+  ConnectionTimer timer_;
+  bool has_expired_ = false, has_warned_ = false;
+};
+
+}  // namespace tarry
