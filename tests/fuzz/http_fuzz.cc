@@ -11,6 +11,7 @@
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/http/management_server.h"
+#include "tarrymq/oauth/oauth.h"
 #include "tarrymq/runtime/log.h"
 #include "unit/broker/broker_fixture.h"
 
@@ -38,12 +39,21 @@ class FuzzedServer final : public BrokerTest {
     FUZZ_CHECK(try_start().empty());
     HttpSettings settings;
     settings.port = 0;
+    settings.oauth = &oauth_;
     auto started = ManagementServer::start(settings, management());
     FUZZ_CHECK(started.has_value());
     server_ = std::move(*started);
+    OAuthSettings provider;  // The server stands for one that answers 404.
+    provider.issuer = "http://127.0.0.1:" + std::to_string(server_->port());
+    provider.client_id = "pages";
+    provider.pages_url = {"http://127.0.0.1"};
+    FUZZ_CHECK(oauth_.configure(provider).empty());
     prepare();
   }
-  ~FuzzedServer() override { server_.reset(); }
+  ~FuzzedServer() override {
+    oauth_.stop();
+    server_.reset();
+  }
   void TestBody() override {}
 
   /// Sends all of it on one connection, and nothing after it; reads until the server closes that.
@@ -95,6 +105,8 @@ class FuzzedServer final : public BrokerTest {
     }));
   }
 
+  const SystemClock oauth_clock_;
+  OAuth oauth_{oauth_clock_};
   std::unique_ptr<ManagementServer> server_;
   std::string password_hash_;
 };

@@ -155,11 +155,15 @@ struct FakeAccess : AccessPort {
   std::vector<ConnectionId> closed;
   std::function<void(std::unique_ptr<Login>)> held;
   bool hold = false;
+  Login guest{"guest"};
+  Answer<Login> renewal;
 
+  void renew(const Login&, const std::string&, std::string, Answer<Login> answer) override {
+    renewal = std::move(answer);
+  }
   void log_in(std::string user, std::string password, LoginOrigin,
               std::function<void(std::unique_ptr<Login>)> done) override {
-    auto login =
-        user == "guest" && password == "guest" ? std::make_unique<Login>(Login{user}) : nullptr;
+    auto login = user == "guest" && password == "guest" ? std::make_unique<Login>(guest) : nullptr;
     if (hold) {
       held = std::move(done);
     } else {
