@@ -1,0 +1,205 @@
+"""A small OpenID Connect provider on loopback, whose tokens and troubles a test chooses.
+
+    with IdentityProvider() as provider, Broker(None, *provider.flags) as broker:
+        broker.request("GET", "/api/whoami", headers=bearer(provider.token(sub="operator")))
+"""
+import base64
+import collections
+import contextlib
+import functools
+import hashlib
+import http.server
+import json
+import secrets
+import ssl
+import threading
+import time
+import urllib.parse
+
+import jwt
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+
+from .ports import free_port
+
+DISCOVERY, KEYS = "/.well-known/openid-configuration", "/keys"
+
+
+def scopes(words):
+    """Gives each word the broker's default prefix."""
+    return " ".join("tarrymq." + word for word in words.split())
+
+
+EVERYTHING = scopes("tag:administrator configure:*/* write:*/* read:*/*")
+
+
+def bearer(token):
+    return {"Authorization": "Bearer " + token}
+
+
+def base64url(data):
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+
+@functools.cache
+def rsa_key(bits):
+    return rsa.generate_private_key(65537, bits)
+
+
+class Key:
+    """Each EC key is new. All RSA keys of one size are the same, because they are slow to make."""
+
+    def __init__(self, kid, algorithm="ES256", bits=2048):
+        self.kid, self.algorithm = kid, algorithm
+        curve = {"ES256": ec.SECP256R1, "ES384": ec.SECP384R1, "ES512": ec.SECP521R1}.get(algorithm)
+        self.private = ec.generate_private_key(curve()) if curve else rsa_key(bits)
+
+    def jwk(self, **members):
+        numbers, bits = self.private.public_key().public_numbers(), self.private.key_size
+
+        def text(number):
+            return base64url(number.to_bytes((bits + 7) // 8, "big"))
+        if self.algorithm.startswith("ES"):
+            public = {"kty": "EC", "crv": f"P-{bits}", "x": text(numbers.x), "y": text(numbers.y)}
+        else:
+            public = {"kty": "RSA", "n": text(numbers.n), "e": "AQAB"}
+        return {**public, "kid": self.kid, **members}
+
+    def pem(self):
+        return self.private.public_key().public_bytes(
+            serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
+
+    def sign(self, claims, **header):
+        """Claims of bytes are signed as they are. A member of the header that is None is left out."""
+        header = {"alg": self.algorithm, "kid": self.kid, "typ": "JWT", **header}
+        parts = (part if isinstance(part, bytes) else json.dumps({k: v for k, v in part.items() if v is not None})
+                 .encode() for part in (header, claims))
+        signed = ".".join(map(base64url, parts))
+        signer = jwt.algorithms.get_default_algorithms()[self.algorithm]
+        return signed + "." + base64url(signer.sign(signed.encode(), self.private))
+
+
+class IdentityProvider:
+    """As a context it listens. stop() takes it down, and start() brings it back on the same port.
+
+    `tls` is (certificate, key). `host` only changes how the URLs spell the loopback address.
+    """
+
+    def __init__(self, tls=None, host="127.0.0.1", algorithm="RS256"):
+        self.port, self.tls = free_port(), tls
+        self.issuer = f"{'https' if tls else 'http'}://{host}:{self.port}"
+        self.flags = ["--oauth-issuer", self.issuer]
+        self.key = Key("first", algorithm)       # It signs the tokens.
+        self.keys = [self.key.jwk()]             # These are published.
+        self.max_age = None                      # of the keys, in seconds
+        self.discovery = {"issuer": self.issuer, "jwks_uri": self.issuer + KEYS,
+                          "authorization_endpoint": self.issuer + "/authorize",
+                          "token_endpoint": self.issuer + "/token", "end_session_endpoint": self.issuer + "/logout"}
+        self.answers = {}                        # path -> (status, body[, headers]), or the bytes of a whole answer
+        self.answering = threading.Event()       # While it is clear, requests are counted and then wait.
+        self.answering.set()
+        self.requests = collections.Counter()    # by path
+        self.last = {}                           # path -> the fields of its last request
+        self.person = {}                         # the arguments of token() for whoever comes to /authorize
+        self.client_secret = None                # If it is set, /token requires it.
+        self.codes, self.refresh_tokens = {}, set()
+        self.server = None
+
+    def token(self, key=None, header=None, seconds=3600, **claims):
+        """By default it allows everything. A claim that is None is left out."""
+        claims = {"iss": self.issuer, "aud": "tarrymq", "sub": "operator", "exp": int(time.time()) + seconds,
+                  "scope": EVERYTHING, **claims}
+        return (key or self.key).sign(claims, **(header or {}))
+
+    def start(self):
+        self.server = Server(("127.0.0.1", self.port), Handler)
+        self.server.provider = self
+        if self.tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*self.tls)
+            self.server.socket = context.wrap_socket(self.server.socket, True, do_handshake_on_connect=False)
+        threading.Thread(target=self.server.serve_forever, args=(0.05,), daemon=True).start()
+        return self
+
+    def stop(self):
+        self.answering.set()
+        if self.server:
+            self.server.shutdown()
+            self.server.server_close()
+            self.server = None
+
+    def __enter__(self):
+        return self.start()
+
+    def __exit__(self, *_):
+        self.stop()
+
+    def answer(self, path, fields):
+        if path in self.answers:
+            return self.answers[path]
+        if path == DISCOVERY:
+            return 200, self.discovery
+        if path == KEYS:
+            cache = {} if self.max_age is None else {"Cache-Control": f"public, max-age={self.max_age}"}
+            return 200, {"keys": self.keys}, cache
+        if path == "/authorize":
+            code = secrets.token_urlsafe()
+            self.codes[code] = fields["code_challenge"], fields["redirect_uri"]
+            query = urllib.parse.urlencode({"code": code, "state": fields["state"]})
+            return 302, b"", {"Location": f"{fields['redirect_uri']}?{query}"}
+        if path == "/token":
+            return self.exchange(fields)
+        if path == "/logout":
+            self.refresh_tokens.clear()
+            return 302, b"", {"Location": fields.get("post_logout_redirect_uri", "/")}
+        return 404, {"error": "not_found"}
+
+    def exchange(self, fields):
+        if self.client_secret and fields.get("client_secret") != self.client_secret:
+            return 401, {"error": "invalid_client"}
+        challenge = base64url(hashlib.sha256(fields.get("code_verifier", "").encode()).digest())
+        if fields.get("refresh_token") in self.refresh_tokens:
+            self.refresh_tokens.remove(fields["refresh_token"])
+        elif self.codes.pop(fields.get("code"), None) != (challenge, fields.get("redirect_uri")):
+            return 400, {"error": "invalid_grant"}
+        self.refresh_tokens.add(refresh := secrets.token_urlsafe())
+        return 200, {"token_type": "Bearer", "access_token": self.token(**self.person), "refresh_token": refresh,
+                     "id_token": self.token(**{**self.person, "aud": fields.get("client_id"), "scope": None})}
+
+
+class Server(http.server.ThreadingHTTPServer):
+    request_queue_size = 128
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def handle(self):
+        with contextlib.suppress(OSError):   # The client has given up, or does not trust the certificate.
+            super().handle()
+
+    def do_GET(self):
+        provider = self.server.provider
+        path, _, query = self.path.partition("?")
+        form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        fields = dict(urllib.parse.parse_qsl(form or query))
+        if self.headers.get("Authorization", "").startswith("Basic "):
+            login = base64.b64decode(self.headers["Authorization"][6:]).decode()
+            fields["client_id"], fields["client_secret"] = map(urllib.parse.unquote_plus, login.split(":", 1))
+        provider.last[path] = fields
+        provider.requests[path] += 1
+        provider.answering.wait()
+        answer = provider.answer(path, fields)
+        if isinstance(answer, bytes):
+            self.wfile.write(answer)
+            return
+        status, body, headers = (*answer, {})[:3]
+        body = body if isinstance(body, bytes) else json.dumps(body).encode()
+        self.send_response(status)
+        for name, value in {"Content-Type": "application/json", "Content-Length": len(body), **headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_POST = do_GET
+
+    def log_message(self, *_):
+        pass
