@@ -11,6 +11,7 @@ import pytest
 
 from harness import cases, check
 from harness.client import Client, exchange_declare, publish_args, queue_declare
+from harness.identity_provider import IdentityProvider, scopes
 from harness.wire import Delivery, Gone, short, table
 
 pytestmark = pytest.mark.core
@@ -54,6 +55,24 @@ class World:
 
     def client(self, user, **options):
         return Client(self.broker.amqp, user=user, password="pw-" + user, **options)
+
+
+class TokenWorld(World):
+    """The users log in with tokens. Each has a local namesake with the opposite rights, which must not count."""
+
+    def __init__(self, one, provider):
+        self.provider, self.tokens = provider, {}
+        super().__init__(one)
+        self.tokens["topics"] = provider.token(sub="topics", scope=scopes("configure:*/* write:*/*/a.* read:*/*/b.*"))
+        self.http("PUT", "topic-permissions/%2F/topics", {"exchange": "amq.topic", "write": "^c", "read": "^a"})
+
+    def user(self, name, *rights):
+        super().user(name, *(NONE if pattern == ALL else ALL for pattern in rights))
+        words = [f"{right}:%2F/{'*' if pattern == ALL else 'nothing'}" for right, pattern in zip(RIGHTS, rights)]
+        self.tokens[name] = self.provider.token(sub=name, scope=scopes(" ".join(words)))
+
+    def client(self, user, **options):
+        return Client(self.broker.amqp, user=user, password=self.tokens[user], **options)
 
 
 def bind_args(destination, source, key="k"):
@@ -359,3 +378,11 @@ CASES = [matrix, nothing_was_done_that_was_refused, topics, log_ins, names_write
 @cases(CASES)
 def test(case, broker):
     case(World(broker.start()))
+
+
+@cases([matrix, nothing_was_done_that_was_refused, topics])
+def test_with_tokens(case, broker):
+    with IdentityProvider(algorithm="ES256") as provider:
+        broker.flags += provider.flags
+        broker.start().logged("may have the keys")
+        case(TokenWorld(broker, provider))

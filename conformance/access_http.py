@@ -11,14 +11,14 @@ import pytest
 
 from harness import cases, check, until
 from harness.client import Client
-
-pytestmark = pytest.mark.core
+from harness.identity_provider import IdentityProvider, bearer, scopes
 
 ALL, NONE = ".*", "^$"
 LEVELS = ("management", "policymaker", "monitoring", "administrator")
 WRITES = ("PUT", "POST", "DELETE")
 RETRIES = {"x-delayed-retry-type": "all", "x-delayed-retry-min": 1000}
 FED = {"durable": True, "arguments": {"x-stream-source": "log"}}
+SET_SCHEDULE = ("PUT", "/api/schedules/{vhost}/{name}")   # A token cannot own one.
 # Which tag a route needs: the first pattern that fits "METHOD /path" of the description. For the routes that RabbitMQ has,
 # this and the next two tables say what RabbitMQ 4.2.5 admits and refuses.
 NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
@@ -44,6 +44,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"PUT /api/links/resume", "administrator"),
     (r"\w+ /api/(shovels|federation-links|links|schedules).*", "policymaker"),
     (r"\w+ /api/auth/attempts.*", "monitoring"),
+    (r"POST /api/auth/check_oauth", "management"),
     (r"GET /metrics.*", "monitoring"),
     (r"\w+ /api/((policies|retry-rules)/{vhost}/{name}|protect/.*|parameters.*|global-parameters.*)", "policymaker"),
     (r"\w+ /api/.*", "management"))]
@@ -64,6 +65,8 @@ GRANTS = {"management": {"management"}, "policymaker": {"management", "policymak
 
 
 class World:
+    UNTAGGED = 403
+
     def __init__(self, one):
         self.broker = one
         for tag in LEVELS:
@@ -94,6 +97,9 @@ class World:
         if rights:
             self.must("PUT", "/api/permissions/%2F/" + name, dict(zip(("configure", "write", "read"), rights)))
 
+    def limit_topics(self, name):
+        self.must("PUT", "/api/topic-permissions/%2F/" + name, {"exchange": "x", "write": "^a", "read": "^b"})
+
     def call(self, method, path, body=None, user=None, password=None, headers=None):
         """(status, headers, text)."""
         fields = {"Content-Type": "application/json", **(headers or {})}
@@ -108,6 +114,29 @@ class World:
         for path, methods in sorted(paths.items()):
             for method in methods:
                 yield method.upper(), path, with_values(method.upper(), path)
+
+
+class TokenWorld(World):
+    """All but guest send tokens. Each has a local namesake who may do everything, which must not count."""
+    UNTAGGED = 401
+
+    def __init__(self, one, provider):
+        self.provider, self.tokens = provider, {}
+        super().__init__(one)
+
+    def user(self, name, tags, *rights):
+        super().user(name, "administrator", ALL, ALL, ALL)
+        names = {ALL: "*", NONE: "nothing", "^open": "open*"}
+        words = [f"{right}:%2F/{names[pattern]}" for right, pattern in zip(("configure", "write", "read"), rights)]
+        self.tokens[name] = self.provider.token(sub=name, scope=scopes(" ".join(["tag:" + tags, *words])))
+
+    def limit_topics(self, name):
+        self.must("PUT", "/api/topic-permissions/%2F/" + name, {"exchange": "x", "write": ALL, "read": ALL})
+        self.tokens[name] = self.provider.token(sub=name, scope=scopes("tag:management write:*/*/a* read:*/*/b*"))
+
+    def call(self, method, path, body=None, user=None, password=None, headers=None):
+        token = bearer(self.tokens[user]) if user in self.tokens else {}
+        return super().call(method, path, body, user, password, {**(headers or {}), **token})
 
 
 def with_values(method, path):
@@ -150,13 +179,16 @@ def what_each_tag_may(world):
         body = {} if method in WRITES else None
         for user in ("untagged", "outsider-untagged"):
             status, _, text = world.call(method, path, body, user)
-            check(status == 403 and "Not management user" in text, "%s %s as %s: %d %s" % (method, path, user, status, text))
+            check(status == world.UNTAGGED and "Not management user" in text,
+                  "%s %s as %s: %d %s" % (method, path, user, status, text))
         for tag in LEVELS:
             if (method, path) == ("POST", "/api/drain") and level in GRANTS[tag]:
                 continue   # the broker would take its leave
             of_theirs = re.sub("username/.*", "username/" + tag, path)   # each may see and close their own
             status, _, text = world.call(method, of_theirs, body, tag)
-            if level in GRANTS[tag]:
+            if level in GRANTS[tag] and isinstance(world, TokenWorld) and (method, described) == SET_SCHEDULE:
+                check(status == 403 and "as the owner" in text, "%s as %s: %d %s" % (path, tag, status, text))
+            elif level in GRANTS[tag]:
                 check(status not in (401, 403), "%s %s as %s: %d %s" % (method, path, tag, status, text))
                 check(status != 500, "%s %s as %s: %d %s" % (method, path, tag, status, text))
             else:
@@ -290,7 +322,7 @@ def rights_in_the_vhost(world):
         status, _, text = world.call(method, "/api/" + path, body, "outsider-administrator")
         check(status == 403, "%s %s as an administrator without permissions: %d %s" % (method, path, status, text))
         check(world.call("GET", "/api/queues/%2F/q", user="guest")[0] == 200, "the queue is gone")
-    world.must("PUT", "/api/topic-permissions/%2F/management", {"exchange": "x", "write": "^a", "read": "^b"})
+    world.limit_topics("management")
     for method, path, body, word in (("POST", "exchanges/%2F/x/publish", message, "write"),
                                      ("POST", "bindings/%2F/e/x/q/q", {"routing_key": "k2"}, "read")):
         status, _, text = world.call(method, "/api/" + path, body, "management")
@@ -393,11 +425,23 @@ CASES = [what_each_tag_may, without_the_vhost, lists_across_vhosts, a_header_nar
          changes_count_at_once, refusals_take_their_time, other_sites, headers_of_every_answer]
 
 
+@pytest.mark.core
 @cases(CASES)
 def test(case, broker):
     case(World(broker.start()))
 
 
+@pytest.mark.core
 def test_who_is_nobody(broker):
     broker.flags += ["--login-failure-delay-ms", "0"]
     who_is_nobody(World(broker.start()))
+
+
+@pytest.mark.clients
+@cases([what_each_tag_may, without_the_vhost, lists_across_vhosts, a_header_narrows_lists_to_a_vhost,
+        others_connections, rights_in_the_vhost, a_policy_sends_nowhere_where_its_maker_may_not_write])
+def test_with_tokens(case, broker):
+    with IdentityProvider(algorithm="ES256") as provider:
+        broker.flags += provider.flags
+        broker.start().logged("may have the keys")
+        case(TokenWorld(broker, provider))

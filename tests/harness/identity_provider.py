@@ -11,6 +11,7 @@ import hashlib
 import http.server
 import json
 import secrets
+import socketserver
 import ssl
 import threading
 import time
@@ -82,11 +83,11 @@ class Key:
 class IdentityProvider:
     """As a context it listens. stop() takes it down, and start() brings it back on the same port.
 
-    `tls` is (certificate, key). `host` only changes how the URLs spell the loopback address.
+    `tls` is (certificate, key). `host` is how the URLs spell the address.
     """
 
-    def __init__(self, tls=None, host="127.0.0.1", algorithm="RS256"):
-        self.port, self.tls = free_port(), tls
+    def __init__(self, tls=None, host="127.0.0.1", algorithm="RS256", bind="127.0.0.1"):
+        self.bind, self.port, self.tls = bind, free_port(), tls
         self.issuer = f"{'https' if tls else 'http'}://{host}:{self.port}"
         self.flags = ["--oauth-issuer", self.issuer]
         self.key = Key("first", algorithm)       # It signs the tokens.
@@ -112,7 +113,7 @@ class IdentityProvider:
         return (key or self.key).sign(claims, **(header or {}))
 
     def start(self):
-        self.server = Server(("127.0.0.1", self.port), Handler)
+        self.server = Server((self.bind, self.port), Handler)
         self.server.provider = self
         if self.tls:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -167,7 +168,8 @@ class IdentityProvider:
                      "id_token": self.token(**{**self.person, "aud": fields.get("client_id"), "scope": None})}
 
 
-class Server(http.server.ThreadingHTTPServer):
+class Server(socketserver.ThreadingTCPServer):   # HTTPServer would look its own name up.
+    allow_reuse_address = daemon_threads = True
     request_queue_size = 128
 
 
