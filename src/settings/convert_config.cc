@@ -4,7 +4,7 @@
 #include <optional>
 
 #include "settings/addresses.h"
-#include "settings/foreign_file.h"
+#include "settings/convert_state.h"
 #include "settings/foreign_keys.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
@@ -51,14 +51,10 @@ std::string own_spelling(const SettingRow& row, const std::string& value) {
   return row.choices.empty() ? value : word;
 }
 
-void add_to_list(std::string& list, const std::string& item, char separator = ',') {
-  list += (list.empty() ? "" : std::string(1, separator)) + item;
-}
-
 /// Each step takes the keys that it understands out of the file. Those that stay have no equal.
-class Conversion {
+class Conversion : ConversionState {
  public:
-  explicit Conversion(ForeignFile file) : file_(std::move(file)) {}
+  explicit Conversion(ForeignFile file) { file_ = std::move(file); }
 
   ConvertedConfig run() {
     const bool is_rabbitmq = file_.format == ForeignFile::Format::rabbitmq;
@@ -72,54 +68,13 @@ class Conversion {
     convert_listeners(is_rabbitmq);
     if (is_rabbitmq) convert_tls(), convert_certificate_login(), convert_loopback_users();
     settle_tls_ports(is_rabbitmq);
+    convert_oauth(*this);
     keep_default_password_local();
     name_the_rest();
     return {render(), remarks_};
   }
 
  private:
-  struct Value {
-    std::string text, key;
-  };
-  using Keys = std::map<std::string, std::string>;
-
-  bool has(std::string_view key, std::string_view value) const {
-    const auto found = file_.values.find(std::string(key));
-    return found != file_.values.end() && found->second == value;
-  }
-  std::optional<std::string> take(std::string_view key) {
-    auto node = file_.values.extract(std::string(key));
-    return node ? std::optional(std::move(node.mapped())) : std::nullopt;
-  }
-  /// Takes `key` and the keys below it.
-  Keys take_all(const std::string& key) {
-    Keys taken;
-    if (auto node = file_.values.extract(key)) taken.insert(std::move(node));
-    for (auto at = file_.values.lower_bound(key + ".");
-         at != file_.values.end() && at->first.starts_with(key + ".");)
-      taken.insert(file_.values.extract(at++));
-    return taken;
-  }
-  void remark(std::string_view key, std::string_view text) {
-    remarks_.push_back(printable(key, 200) + ": " + printable(text));
-  }
-  bool is_set(std::string_view name) const { return settings_.contains(name); }
-
-  void set(std::string_view name, const std::string& foreign_value, std::string_view key) {
-    const SettingRow& row = *find_setting_row(name);
-    const std::string value = own_spelling(row, foreign_value), own(name);
-    if (value.find("$(") != value.npos || value.starts_with("encrypted:") ||
-        printable(value) != value) {
-      return remark(key, "not converted, because the value is not plain text; set " + own + " or " +
-                             setting_environment_name(row));
-    }
-    if (!setting_allows(row, value))
-      return remark(key, "not converted, because " + own + " must be " + setting_allowed(row));
-    const auto [at, is_new] = settings_.try_emplace(row.name, Value{value, std::string(key)});
-    if (!is_new && at->second.text != value)
-      remark(key, "not converted, because " + at->second.key + " has set " + own);
-  }
-
   /// The log has one destination, and RabbitMQ's default directory is not ours to write to.
   void convert_log_file() {
     if (has("log.console", "true") || has("log.file", "false")) return;
@@ -363,13 +318,25 @@ class Conversion {
     for (const std::string& line : remarks_) out += "# " + line + "\n";
     return out;
   }
-
-  ForeignFile file_;
-  std::map<std::string_view, Value> settings_;
-  std::vector<std::string> remarks_;
 };
 
 }  // namespace
+
+void ConversionState::set(std::string_view name, const std::string& foreign_value,
+                          std::string_view key) {
+  const SettingRow& row = *find_setting_row(name);
+  const std::string value = own_spelling(row, foreign_value), own(name);
+  if (value.find("$(") != value.npos || value.starts_with("encrypted:") ||
+      printable(value) != value) {
+    return remark(key, "not converted, because the value is not plain text; set " + own + " or " +
+                           setting_environment_name(row));
+  }
+  if (!setting_allows(row, value))
+    return remark(key, "not converted, because " + own + " must be " + setting_allowed(row));
+  const auto [at, is_new] = settings_.try_emplace(row.name, Value{value, std::string(key)});
+  if (!is_new && at->second.text != value)
+    remark(key, "not converted, because " + at->second.key + " has set " + own);
+}
 
 Result<ConvertedConfig, SettingError> convert_config(std::string_view text) {
   ForeignFile file = parse_foreign_file(text);
@@ -382,6 +349,7 @@ Result<ConvertedConfig, SettingError> convert_config(std::string_view text) {
     return SettingError{"it is neither a rabbitmq.conf nor a lavinmq.ini: line " +
                         std::to_string(file.other_lines.front()) + " is not KEY = VALUE"};
   }
+  if (file.values.contains("oauth.issuer")) file.format = ForeignFile::Format::lavinmq;
   return Conversion(std::move(file)).run();
 }
 

@@ -31,6 +31,46 @@ TEST(ConvertConfig, RabbitmqListensEverywhereUnlessAnAddressIsGiven) {
             "amqp_port=1 bind=:: | listeners.tcp.b listeners.tcp.c");
 }
 
+const std::string kProvider =
+    "auth_oauth2.issuer = https://p\nauth_oauth2.resource_server_id = mq\n";
+
+TEST(ConvertConfig, TokensWorkOnlyIfTheirBackendGaveTheRights) {
+  EXPECT_EQ(converted(kProvider + "auth_backends.1 = internal"), "bind=:: | auth_oauth2");
+  EXPECT_EQ(converted(kProvider + "auth_backends.1.authn = oauth2\nauth_backends.1.authz = http"),
+            "bind=:: | auth_backends.1.authn auth_oauth2");
+  EXPECT_EQ(converted("[oauth]\nissuer = https://p\naudience = mq"), "bind=127.0.0.1 | oauth");
+  EXPECT_EQ(converted(kProvider + "auth_backends.1 = ldap\nauth_backends.2 = oauth2\n"
+                                  "auth_oauth2.scope_prefix = ''\nauth_oauth2.verify_aud = $(X)"),
+            "auth_backends=oauth bind=:: oauth_issuer=https://p oauth_resource_server_id=mq "
+            "oauth_scope_prefix= | auth_backends.1");
+}
+
+TEST(ConvertConfig, ARestrictionThatIsLostKeepsTokensOffAndGuestLocal) {
+  for (const char* line :
+       {"scope_prefix = $(X)", "resource_server_id =", "algorithms.1 = HS256",
+        "jwks_url = http://p", "https.cacertfile = $(X)", "signing_keys.k = /a,b",
+        "issuer = https://p?a", "issuer = https://a:b@p", "issuer = p"}) {
+    const std::string result = converted(
+        kProvider + "loopback_users = none\nauth_backends.1 = oauth2\nauth_oauth2." + line);
+    EXPECT_TRUE(result.ends_with(" auth_oauth2.issuer auth_backends")) << result;
+    for (const char* name : {"oauth_issuer=", "auth_backends=", "loopback_only="})
+      EXPECT_EQ(result.find(name), result.npos) << result;
+  }
+  EXPECT_EQ(converted("[main]\nauth_backends = local,oauth\n[oauth]\nissuer = https://p"),
+            "bind=127.0.0.1 oauth_algorithms=RS256 | oauth.issuer");
+}
+
+TEST(ConvertConfig, OnlyTheDefaultProviderIsConverted) {
+  EXPECT_EQ(converted(kProvider + "auth_backends.1 = oauth2\nauth_backends.2 = internal\n"
+                                  "auth_oauth2.default_oauth_provider = a\n"
+                                  "auth_oauth2.oauth_providers.a.issuer = https://a\n"
+                                  "auth_oauth2.oauth_providers.a.jwks_uri = https://a/k?x=1\n"
+                                  "auth_oauth2.oauth_providers.a.https.cacertfile = /ca\n"
+                                  "auth_oauth2.oauth_providers.b.issuer = https://b"),
+            "bind=:: oauth_ca=/ca oauth_issuer=https://a oauth_jwks_uri=https://a/k?x=1 "
+            "oauth_resource_server_id=mq | auth_oauth2.oauth_providers.b.issuer");
+}
+
 TEST(ConvertConfig, NoListenerBecomesMoreOpenThanItWas) {
   EXPECT_EQ(converted("listeners.tcp.1 = 5672\nmanagement.tcp.ip = 10.0.0.5"),
             "amqp_port=5672 bind=10.0.0.5 | listeners.tcp.1");
