@@ -18,7 +18,7 @@ retry_preview --min 1; backup relative; backup_status; drain --no-wait; drain_st
 change_password kim new; clear_password kim; set_user_tags kim; authenticate_user kim kim; hash_password word
 set_user_limits kim {}; clear_user_limits kim max-channels; set_cluster_name name; set_global_parameter g 1
 clear_global_parameter g; completion bash; help; convert_config -; cluster hand-over; cluster_status
-schedule_preview @daily"""
+schedule_preview @daily; check_oauth"""
 NAMING = "add_vhost; enable_vhost_deletion_protection; disable_vhost_deletion_protection; delete_vhost"
 # The output of each shows the word "chosen" and not the word "other".
 LISTING = """list_queues vhost; list_exchanges vhost; list_bindings vhost; list_consumers queue.vhost; list_connections

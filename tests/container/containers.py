@@ -17,6 +17,7 @@ import pytest
 from harness.broker import BUILD, ROOT
 from harness.checks import DEADLINE_S, need, parameter, skip, until
 from harness.process import Process
+from harness.identity_provider import Key
 
 sys.path.append(os.path.join(ROOT, "packaging"))
 import image  # noqa: E402
@@ -232,6 +233,21 @@ def test_the_settings_of_rabbitmq_apply(container):
     container.start("--config=/run/own.toml", mounts=mounts)
     assert "rabbitmq.conf is not read" in container.log()
     container.ctl("list_queues")
+
+
+def test_the_oauth_keys_of_rabbitmq_apply(container):
+    key = Key("k")
+    container.start(mounts={"/etc/rabbitmq": container.files({"k.pem": key.pem(), "rabbitmq.conf": """
+        auth_backends.1 = oauth2
+        auth_oauth2.issuer = https://localhost
+        auth_oauth2.resource_server_id = mq
+        auth_oauth2.scope_prefix = ''
+        auth_oauth2.scope_aliases.dev = tag:management
+        auth_oauth2.signing_keys.k = /etc/rabbitmq/k.pem"""})})
+    container.shell("healthcheck && rabbitmqctl status && rabbitmq-plugins enable rabbitmq_auth_backend_oauth2")
+    token = key.sign({"iss": "https://localhost", "aud": "mq", "sub": "app", "exp": 2**32, "scope": "dev read:*/*"})
+    container.ctl("list_queues", ":" + token)
+    container.ctl("list_queues", status=4)
 
 
 @pytest.mark.parametrize("line", ["loopback_users.guest = true", "default_pass = $(MISSING)"])

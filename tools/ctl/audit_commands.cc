@@ -59,8 +59,8 @@ std::string timeline_line(const Json& entry, const std::string& date) {
   if (!text("vhost").empty() && text("vhost") != "/" && text("kind") != "vhost")
     line += " in " + text("vhost");
   if (!is_change) return line + ": " + text("text");
-  return line + ": " + (text("user").empty() ? "The cluster" : text("user")) + " " + text("text") +
-         ".";
+  return line + ": " + (text("user").empty() ? "The cluster" : text("user")) +
+         (is_by_token(entry) ? " (oauth) " : " ") + text("text") + ".";
 }
 
 void show_timeline(Session& session, const VhostFilter& vhosts, const AuditOptions& options) {
@@ -83,6 +83,7 @@ void show_audit(Session& session, const VhostFilter& vhosts, const AuditOptions&
   for (Json& row : rows) row["time"] = tarry::instant_text(row["time"]);
   std::vector<std::string> columns{"time",  "user", "address", "client",
                                    "vhost", "kind", "name",    "text"};
+  if (std::ranges::any_of(rows, is_by_token)) columns.insert(columns.begin() + 2, "auth");
   if (options.values) columns.insert(columns.end(), {"old", "new"});
   session.print_list(std::move(rows), columns);
   if (has_more) session.say(kOlderEntries);

@@ -2,6 +2,8 @@
 
 #include <curl/curl.h>
 
+#include <algorithm>
+
 #include "tarrymq/io/percent.h"
 #include "tarrymq/io/uri.h"
 
@@ -149,7 +151,7 @@ Answer Client::try_call(const std::string& method, const std::string& path, cons
   if (!target_.cluster_secret.empty()) {
     set(CURLOPT_HTTPAUTH, CURLAUTH_BEARER);
     set(CURLOPT_XOAUTH2_BEARER, target_.cluster_secret.c_str());
-  } else if (!target_.user.empty()) {
+  } else if (!target_.user.empty() || has_token(target_.password)) {
     set(CURLOPT_HTTPAUTH, CURLAUTH_BASIC);
     set(CURLOPT_USERNAME, target_.user.c_str());
     set(CURLOPT_PASSWORD, target_.password.c_str());
@@ -218,6 +220,17 @@ void Client::fail(const std::string& method, const std::string& path, const Answ
                   "the broker refused the secret; --secret-file must have the content of its "
                   "cluster_secret_file"};
   }
+  const bool by_token = has_token(target_.password);
+  if (answer.status == 401 && by_token) {
+    const std::string what =
+        reason == "Not management user"
+            ? "the token is valid, but has no tag such as management for the HTTP API"
+            : "the broker refused the token, which may have expired; its log says why";
+    throw Failure{kExitForbidden,
+                  what + ". With another login, check_oauth --token FILE explains a token."};
+  }
+  if (answer.status == 403 && by_token)
+    throw Failure{kExitForbidden, "permission denied for the token: " + reason};
   if (answer.status == 401) {
     const char* others =
         target_.option == "--uri" ? "--user, --password and " : "its password, its tags and ";
@@ -274,6 +287,12 @@ std::string without_password(const std::string& uri) {
   const size_t at = uri.rfind('@');
   if (at == std::string::npos || colon > at) return uri;
   return uri.substr(0, colon) + ":***" + uri.substr(at);
+}
+
+bool has_token(std::string_view text) {
+  constexpr size_t kTokenBytesMin = 40;
+  text.remove_prefix(std::min(text.find("eyJ"), text.size()));
+  return text.size() >= kTokenBytesMin && std::ranges::count(text, '.') >= 2;
 }
 
 std::string encode(std::string_view part) {

@@ -95,6 +95,8 @@ class Client {
 
 /// Returns the URI with its password hidden, for use in an error text.
 std::string without_password(const std::string& uri);
+/// Returns whether the text seems to contain a JWT.
+bool has_token(std::string_view text);
 std::string encode(std::string_view part);
 /// path("queues", vhost, name) is /api/queues/%2F/name.
 template <class... Parts>

@@ -193,7 +193,7 @@ CLI::App* add_request(CLI::App& app, Session& session, const char* group, const 
     if (body.is_null())
       session.client().call(method, at);
     else
-      session.client().send(method, at, body);
+      session.client().send(method, with_owner(session, at), body);
   };
   CLI::App* command = request.find("{vhost}") == std::string::npos
                           ? add_command(app, group, name, help, [run] { run(""); })

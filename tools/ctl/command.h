@@ -20,7 +20,7 @@ class Session {
   Target target;
   std::vector<Target> several;  // all of them, if --uri gives more than one
   std::string cluster;  // names the target in a session that Clusters has made for one of several
-  std::string secret_file;
+  std::string secret_file, owner;
   std::string format_word = "table";
   bool quiet = false, yes = false, no_truncate = false, has_timeout = false;
 
@@ -126,6 +126,9 @@ template <class Value>
 CLI::Option* add_defaulted(CLI::App& command, const char* name, Value& value, const char* help) {
   return command.add_option(name, value, help)->capture_default_str();
 }
+/// Adds --owner, which with_owner() and add_request() put into the path of a request.
+void add_owner_option(CLI::App& command, Session& session);
+std::string with_owner(Session& session, const std::string& at);
 /// Puts an example under a command's help.
 void add_example(CLI::App& command, const std::string& lines);
 /// Refuses an empty value. Use it for options that narrow a selection, where an unset shell
@@ -176,6 +179,7 @@ void add_status_commands(CLI::App& app, Session& session);
 void add_audit_command(CLI::App& app, Session& session);
 void add_list_commands(CLI::App& app, Session& session);
 void add_user_commands(CLI::App& app, Session& session);
+void add_oauth_command(CLI::App& app, Session& session);
 void add_vhost_commands(CLI::App& app, Session& session);
 void add_policy_commands(CLI::App& app, Session& session);
 void add_link_commands(CLI::App& app, Session& session);

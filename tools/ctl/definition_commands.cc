@@ -88,9 +88,9 @@ void import_definitions(Session& session, const VhostFilter& vhosts, const Defin
   const auto vhost = only_vhost(vhosts, o);
   const std::string text = read_file(o.file);
   const Json definitions = parse_definitions(o.file, text);
+  const std::string at = with_owner(session, path_in({vhost}, "definitions"));
   session.confirm([&] { return import_plan(definitions, vhost); });
-  const Json answer =
-      with_bar(session, "import", "POST", path_in({vhost}, "definitions"), text).json();
+  const Json answer = with_bar(session, "import", "POST", at, text).json();
   const Json skipped = answer.is_object() ? answer.value("skipped", Json::array()) : Json::array();
   const std::string summary = skipped.empty()
                                   ? "imported all definitions"
@@ -138,6 +138,7 @@ void add_definition_commands(CLI::App& app, Session& session) {
       "permissions, policies and retry rules, but not queues or exchanges",
       import_definitions);
   add_required(*in, "file", o->file, "File to read, or - for standard input");
+  add_owner_option(*in, session);
   in->add_flag("--strict", o->strict,
                "Exit with status 1 if anything was skipped or changed; the rest is still imported");
   in->add_flag("--one-vhost", o->one_vhost,

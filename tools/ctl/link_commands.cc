@@ -91,7 +91,8 @@ CLI::App* add_defining_command(CLI::App& app, Session& session, const char* comm
   auto name = std::make_shared<std::string>();
   CLI::App* command = add_command_in_vhost(
       app, session, kLinkGroup, command_name, help, [=, &session](const std::string& vhost) {
-        session.client().send("PUT", path("parameters", component, vhost, *name),
+        session.client().send("PUT",
+                              with_owner(session, path("parameters", component, vhost, *name)),
                               {{"value", *value}});
         if (const std::string mode = value->value("ack-mode", "on-confirm"); mode != "on-confirm")
           session.say("With --ack-mode " + mode + ", the link may lose messages.");
@@ -114,6 +115,7 @@ CLI::App* add_defining_command(CLI::App& app, Session& session, const char* comm
     CLI::Option* option = command->add_option_function<std::string>(flag, set, key.help);
     if (key.type == KeyType::seconds) option->transform(duration_in(1000));
   }
+  add_owner_option(*command, session);
   return command;
 }
 

@@ -67,13 +67,13 @@ const List kLists[] = {
      "queue"},
     {"list_connections", "Lists client connections", "connections", ListScope::all_vhosts,
      "name user vhost state channels recv_oct send_oct",
-     "auth_mechanism channel_max client_properties connected_at frame_max host node peer_host "
+     "auth auth_mechanism channel_max client_properties connected_at frame_max host node peer_host "
      "peer_port port protocol recv_cnt recv_oct_details send_cnt send_oct_details send_pend ssl "
      "ssl_cipher ssl_protocol timeout type user_provided_name"},
     {"list_channels", "Lists the channels of all connections", "channels", ListScope::all_vhosts,
      "name user consumer_count messages_unacknowledged prefetch_count confirm",
-     "acks_uncommitted connection_details global_prefetch_count message_stats messages_uncommitted "
-     "messages_unconfirmed node number state transactional vhost"},
+     "acks_uncommitted auth connection_details global_prefetch_count message_stats "
+     "messages_uncommitted messages_unconfirmed node number state transactional vhost"},
     {"list_users", "Lists users", "users", ListScope::broker, "name tags"},
     {"list_vhosts", "Lists virtual hosts", "vhosts", ListScope::all_vhosts,
      "name messages description", "default_queue_type tags", "name"},
@@ -211,6 +211,8 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   std::string wanted;
   for (const std::string& column : columns) wanted += (wanted.empty() ? "" : ",") + column;
   if (vhosts.name) wanted += std::string(",") + what.vhost_field;
+  const bool of_clients = options.columns.empty() && what.columns.starts_with("name user ");
+  if (of_clients) wanted += ",auth";
   const bool of_rules = std::string_view(what.base) == "retry-rules";
   if (of_rules) {
     for (const tarry::SettingKey& key : tarry::kFlowRows) wanted.append(",").append(key.name);
@@ -238,6 +240,7 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   if (std::string_view(what.base) == "schedules" && session.format() != Format::json) {
     for (Json& row : rows) spell_out_times(row);
   }
+  if (of_clients && std::ranges::any_of(rows, is_by_token)) columns.emplace_back("auth");
   remark_on_unknown(session, what, at, rows, typed);
   session.print_list(std::move(rows), columns);
 }

@@ -39,7 +39,8 @@ void add_options(CLI::App& app, ctl::Session& session) {
   app.add_option("-P,--port", session.target.port, "Port of the HTTP API")
       ->check(CLI::Range(1, 65535));
   app.add_option("-u,--user", session.target.user, "User name");
-  app.add_option("--password", session.target.password, "Password")->envname("TARRYMQCTL_PASSWORD");
+  app.add_option("--password", session.target.password, "Password, or an OAuth access token")
+      ->envname("TARRYMQCTL_PASSWORD");
   app.add_option(
          "--secret-file", session.secret_file,
          "File with the cluster's secret, which the cluster commands then use instead of a login")
@@ -157,7 +158,7 @@ void resolve_target(CLI::App& app, ctl::Session& session) {
 std::string without_passwords(std::string text, const std::vector<std::string>& words) {
   for (const std::string& word : words) {
     if (const size_t at = text.find(word); at != std::string::npos)
-      text.replace(at, word.size(), ctl::without_password(word));
+      text.replace(at, word.size(), ctl::has_token(word) ? "***" : ctl::without_password(word));
   }
   return text;
 }
@@ -311,6 +312,7 @@ int main(int argc, char** argv) {
   ctl::add_cluster_commands(app, session);
   ctl::add_connection_commands(app, session);
   ctl::add_user_commands(app, session);
+  ctl::add_oauth_command(app, session);
   ctl::add_vhost_commands(app, session);
   ctl::add_policy_commands(app, session);
   ctl::add_link_commands(app, session);

@@ -24,6 +24,8 @@ uint64_t number_at(const Json& object, const std::string& path);
 std::string text_at(const Json& object, const std::string& path);
 /// Returns the cell() of each value, with the separator between them.
 std::string joined(const Json& values, const char* separator);
+/// Returns whether a connection, an audit entry or the answer of whoami is that of a token's user.
+inline bool is_by_token(const Json& object) { return text_at(object, "auth") == "oauth"; }
 /// Returns words such as "1 queue" or "2 queues".
 std::string counted(uint64_t count, const std::string& noun);
 /// Returns a size such as "1.5 MB".

@@ -68,9 +68,11 @@ void add_policy_commands(CLI::App& app, Session& session) {
   add_policies(app, session, false);
   add_policies(app, session, true);
   const RequestArgument value{"value", "JSON value or plain text", parameter_value};
-  add_request(app, session, kPolicyGroup, "set_parameter",
-              "Sets a runtime parameter of a component in --vhost",
-              "PUT parameters/{component}/{vhost}/{name}", {{"component"}, {"name"}, value});
+  CLI::App* set =
+      add_request(app, session, kPolicyGroup, "set_parameter",
+                  "Sets a runtime parameter of a component in --vhost",
+                  "PUT parameters/{component}/{vhost}/{name}", {{"component"}, {"name"}, value});
+  add_owner_option(*set, session);
   add_request(app, session, kPolicyGroup, "clear_parameter", "Removes a runtime parameter",
               "DELETE parameters/{component}/{vhost}/{name}", {{"component"}, {"name"}});
   add_request(app, session, kPolicyGroup, "set_global_parameter", "Sets a global parameter",

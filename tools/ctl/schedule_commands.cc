@@ -31,7 +31,7 @@ void set_schedule(Session& session, const std::string& vhost, const CronOptions&
   body["properties"] = json_object("--properties", options.properties);
   const std::string at = path("schedules", vhost, options.name);
   const Json before = session.client().try_get(at);
-  session.client().send("PUT", at, body);
+  session.client().send("PUT", with_owner(session, at), body);
   const Json shown = session.client().get(at);
   const Json defaults{
       {"time_zone", "UTC"}, {"late_max", nullptr}, {"payload", ""}, {"properties", Json::object()}};
@@ -94,6 +94,7 @@ void add_schedule_commands(CLI::App& app, Session& session) {
       ->excludes(payload);
   set->add_option("--properties", options.properties, "The message's properties, as a JSON object");
   add_field(*set, "--late-max", fields, "late_max", "Leave out a turn that is later, such as 10m");
+  add_owner_option(*set, session);
   add_example(
       *set,
       "tarrymqctl schedule_set nightly '30 2 * * *' --time-zone Europe/Berlin --queue reports");

@@ -172,6 +172,7 @@ void ping_broker(Session& session, const StatusOptions& o) {
   static constexpr const char* kAnything = "/api/whoami";
   if (o.no_login) {
     session.target.user.clear();
+    session.target.password.clear();
     const Answer answer = session.client().try_call("GET", kAnything);
     if (answer.status >= 500) {
       const Json reason = at_path(Json::parse(answer.body, nullptr, false), "reason");

@@ -39,9 +39,10 @@ void delete_user(Session& session, const UserOptions& options) {
   const std::string& name = options.name;
   session.confirm([&]() -> std::string {
     const Json connections =
-        session.client().try_get(path("connections/username", name), {{"columns", "name"}});
-    if (connections.empty()) return "";
-    return "delete user '" + name + "' and close " + counted(connections.size(), "connection");
+        session.client().try_get(path("connections/username", name), {{"columns", "name,auth"}});
+    const auto count = static_cast<uint64_t>(std::ranges::count(connections, false, is_by_token));
+    if (count == 0) return "";
+    return "delete user '" + name + "' and close " + counted(count, "connection");
   });
   session.client().remove(path("users", name));
 }
@@ -52,6 +53,8 @@ void authenticate(Session& session, const UserOptions& options) {
   target.password = password_or_stdin(options.password);
   Client client(target);
   const Answer answer = client.try_call("GET", "/api/whoami");
+  if (answer.status == 200 && is_by_token(answer.json()))
+    throw Failure{kExitForbidden, "that is a token and no user's password; use check_oauth"};
   if (answer.status == 401)
     throw Failure{kExitForbidden,
                   "user '" + options.name + "' does not exist, or the password is wrong"};

@@ -19,7 +19,7 @@ constexpr const char* kNoAccessText =
 /// exchanges.
 bool may_read_a_vhost(Client& client) {
   const Json user = client.try_get("/api/whoami"), tags = at_path(user, "tags");
-  if (std::find(tags.begin(), tags.end(), "administrator") != tags.end())
+  if (!is_by_token(user) && std::find(tags.begin(), tags.end(), "administrator") != tags.end())
     return client.try_get(path("users", text_at(user, "name"), "permissions")) != Json::array();
   const Json page =
       client.try_get("/api/exchanges", {{"columns", "name"}, {"page", "1"}, {"page_size", "1"}});

@@ -534,6 +534,13 @@ void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options)
     remove_links(session.client(), vhosts);
     return session.say("the links of the move are removed");
   }
+  if (!options.dry_run && has_token(session.target.password) &&
+      is_by_token(session.client().get("/api/whoami"))) {
+    throw Failure{kExitForbidden,
+                  "nothing was changed, because the links of a move have all rights and would "
+                  "outlive the token; log in as a local administrator, whom add_user can create "
+                  "and auth_backends must allow"};
+  }
   if (tarry::UriParts::split(options.management).scheme == "http") api.port = Target().port;
   if (!options.management.empty()) api.read_uri(options.management);
   Move(session, options, old, vhosts, api).run();
