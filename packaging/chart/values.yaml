@@ -20,6 +20,22 @@ auth:
   # A Secret with the key "password", and for three nodes "cluster-secret", in place of the generated one.
   existingSecret: ""
 
+# Logins with the company's account. The other settings of OAuth, and auth_backends, go into "settings".
+oauth:
+  issuer: ""
+  resourceServerId: ""       # The default is tarrymq.
+  audience: ""
+  usernameClaims: []         # such as [preferred_username]
+  additionalScopesKeys: []   # such as [realm_access.roles]
+  aliases: {}                # such as {mq-developers: ["tag:management", "read:*/*"]}
+  caSecret: ""               # A Secret with the key "ca.crt", if the provider has an authority of its own.
+
+  # The login of the pages needs the first two.
+  clientId: ""
+  pagesUrl: ""
+  pagesScopes: []
+  existingSecret: ""         # A Secret with the key "client-secret", if the client has one.
+
 # The broker's settings, such as "log_format: json". A change restarts the pods.
 settings: {}
 

@@ -21,6 +21,7 @@ import pytest
 from clients import Messages, publisher
 from cluster_rig import Cluster, in_sync, run_apart
 from harness import PROGRAM, ROOT, Http, Process, cases, check, free_port, quote, until
+from harness.identity_provider import Key
 from harness.wire import Gone
 from kube_rig import CHART, NAMESPACE, Helm, Kubelet, Kubernetes, Pod, selects
 from servers import DEADLINE_S
@@ -50,6 +51,9 @@ BAD_VALUES = [
     ({"settings": {"data_dir": "/tmp"}}, "settings.data_dir is set by the chart"),
     ({"settings": {"default_password": "x"}}, "use the values below auth"),
     ({"definitions": '{"queues": '}, "definitions is not a JSON object"),
+    ({"settings": {"oauth_client_secret": "x"}}, "use oauth.existingSecret"),
+    ({"oauth": {"audience": "x"}}, "need oauth.issuer"),
+    ({"oauth": {"issuer": "https://localhost", "clientId": "x"}}, "must be set together"),
     ({"tls": {"only": True}}, "need a certificate"),
     ({"auth": {"password": "x", "existingSecret": "y"}}, "either auth.password or"),
     ({"etcd": {"endpoints": ["http://etcd:2379"]}}, "need replicas: 3"),
@@ -305,6 +309,28 @@ def three_nodes_with_the_charts_etcd(cluster: Cluster) -> None:
         kube.refuses("three", values | {"etcd": {"endpoints": ["http://etcd:2379"]}}, "with the chart's etcd")
 
 
+def only_tokens_log_in(kube: Kubernetes, kubelet: Kubelet, values: dict[str, Any]) -> None:
+    """Nothing listens at the issuer, so the key is in a file."""
+    key, issuer, role = Key("first"), "https://127.0.0.1:1", 'cn=a.b; "c" & d'
+    kube.add_secret("provider", {"client-secret": "word", "key.pem": key.pem()})
+    kube.deploy("own", values | {
+        "oauth": {"issuer": issuer, "resourceServerId": "mq", "audience": "api", "usernameClaims": ["name"],
+                  "additionalScopesKeys": ["roles"], "aliases": {role: ["tag:management", "read:*/*"], "gone": None},
+                  "clientId": "pages", "pagesUrl": "https://localhost", "pagesScopes": ["email"],
+                  "existingSecret": "provider", "caSecret": "certificate"},
+        "extraVolumes": [{"name": "keys", "projected": {"defaultMode": 0o440,
+                                                        "sources": [{"secret": {"name": "provider"}}]}}],
+        "extraVolumeMounts": [{"name": "keys", "mountPath": "/keys"}],
+        "settings": values["settings"] | {"auth_backends": "oauth", "oauth_key_files": "/keys/key.pem"}})
+    pod = kubelet.rolled_out("mq")[0]
+    pod.execute(*pod.container["lifecycle"]["preStop"]["exec"]["command"])
+    pod.execute("healthcheck")
+    token = key.sign({"iss": issuer, "aud": "api", "exp": 2**32, "name": "operator", "roles": [role]})
+    user = Http(15672, "any:" + token, pod.host).api("whoami")
+    check(user == {"name": "operator", "tags": ["management"], "auth": "oauth"}, user)
+    check(Http(15672, host=pod.host).request("GET", "/api/whoami").status == 401, "a local user can log in")
+
+
 def three_nodes_with_an_existing_etcd_and_secret(cluster: Cluster) -> None:
     with Kubernetes(cluster) as kube, Kubelet(kube) as kubelet:
         host, port = cluster.network.add_host(), free_port()
@@ -332,6 +358,7 @@ def three_nodes_with_an_existing_etcd_and_secret(cluster: Cluster) -> None:
         check(list(kube.all("statefulsets")) == ["mq"] and "mq" not in kube.all("secrets"), "there is too much")
         check(pods[2].get("cluster")["cluster"] == NAMESPACE + ".mq", "the cluster has the wrong name")
         kube.refuses("own", values | {"settings": {}}, "must change on all nodes at once")
+        only_tokens_log_in(kube, kubelet, values)
         etcd.end()
 
 

@@ -145,6 +145,12 @@ https: {{ ternary 15671 0 $tls }}
     {{- $_ := merge $all (dict "etcd_cert_file" "/etc/tarrymq/config/etcd.crt" "etcd_key_file" "/etc/tarrymq/config/etcd.key") -}}
   {{- end -}}
 {{- end -}}
+{{- $oauth := .Values.oauth | default dict -}}
+{{- range $key, $value := omit $oauth "aliases" "caSecret" "existingSecret" -}}
+  {{- if $value }}{{ $_ := set $all (printf "oauth_%s" (snakecase $key)) $value }}{{ end -}}
+{{- end -}}
+{{- if $oauth.caSecret }}{{ $_ := set $all "oauth_ca" "/etc/tarrymq/config/oauth-ca.crt" }}{{ end -}}
+{{- if $oauth.existingSecret }}{{ $_ := set $all "oauth_client_secret_file" "/etc/tarrymq/config/oauth.secret" }}{{ end -}}
 {{- range $key, $value := .Values.settings -}}
   {{- if not (kindIs "invalid" $value) }}{{ $_ := set $all $key $value }}{{ end -}}
 {{- end -}}
@@ -152,6 +158,9 @@ https: {{ ternary 15671 0 $tls }}
 {{- range $key, $value := $all -}}
 {{ $key }} = {{ toJson $value | replace "\x7f" "\\u007f" }}
 {{ end -}}
+{{- range $role, $scopes := $oauth.aliases }}{{ if $scopes -}}
+oauth.aliases.{{ toJson $role }} = {{ toJson $scopes }}
+{{ end }}{{ end -}}
 {{- end -}}
 
 {{- define "tarrymq.definitions" -}}

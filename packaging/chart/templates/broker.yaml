@@ -41,6 +41,12 @@ spec:
               {{- if $clustered }}
               - secret: {name: {{ include "tarrymq.secretName" . | quote }}, items: [{key: cluster-secret, path: cluster.secret}]}
               {{- end }}
+              {{- with (.Values.oauth).existingSecret }}
+              - secret: {name: {{ quote . }}, items: [{key: client-secret, path: oauth.secret}]}
+              {{- end }}
+              {{- with (.Values.oauth).caSecret }}
+              - secret: {name: {{ quote . }}, items: [{key: ca.crt, path: oauth-ca.crt}]}
+              {{- end }}
               {{- with .Values.etcd.passwordSecret }}
               - secret: {name: {{ quote . }}, items: [{key: password, path: etcd.password}]}
               {{- end }}

@@ -8,6 +8,8 @@
   "^http_proxy_protocol" "the probes send no PROXY header"
   "^tls_(cert|key)$" "use tls.existingSecret"
   "^load_definitions$" "use definitions or existingDefinitionsSecret"
+  "^oauth_(issuer|client_id|pages_url)$" "use the values below oauth"
+  "^oauth_client_secret$" "use oauth.existingSecret, because the pods show their settings"
   "^etcd_" "use the values below etcd" -}}
 {{- range $key, $_ := .Values.settings -}}
   {{- range $pattern, $advice := $owned -}}
@@ -29,6 +31,13 @@
 {{- end -}}
 {{- if ne (empty $etcd.user) (empty $etcd.passwordSecret) -}}
   {{- fail "etcd.user and etcd.passwordSecret must be set together" -}}
+{{- end -}}
+{{- $oauth := .Values.oauth | default dict -}}
+{{- if and (values $oauth | compact) (not $oauth.issuer) -}}
+  {{- fail "the values below oauth need oauth.issuer" -}}
+{{- end -}}
+{{- if ne (empty $oauth.clientId) (empty $oauth.pagesUrl) -}}
+  {{- fail "oauth.clientId and oauth.pagesUrl must be set together" -}}
 {{- end -}}
 {{- if and .Values.definitions (hasKey (include "tarrymq.definitions" . | fromJson) "Error") -}}
   {{- fail (printf "definitions is not a JSON object: %s" (include "tarrymq.definitions" . | fromJson).Error) -}}
