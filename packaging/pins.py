@@ -25,7 +25,7 @@ SETS = {
         "libpcre2-dev": "BSD-3-Clause", "librocksdb-dev": "Apache-2.0 AND BSD-3-Clause",
         "libsnappy-dev": "BSD-3-Clause", "liblz4-dev": "BSD-2-Clause", "libzstd-dev": "BSD-3-Clause",
         "libbz2-dev": "bzip2-1.0.6", "zlib1g-dev": "Zlib", "libabsl-dev": "Apache-2.0",
-        "tzdata": "LicenseRef-public-domain",
+        "libcjose-dev": "MIT", "libjansson-dev": "MIT", "tzdata": "LicenseRef-public-domain",
         # These have the copyright files of packages above.
         "gcc-12-base": GCC, "libre2-9": "BSD-3-Clause", "libbz2-1.0": "bzip2-1.0.6"},
     # Source packages, in the order in which sysroot.py builds them. Debian has no usable static library of these.
