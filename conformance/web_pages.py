@@ -13,7 +13,7 @@ from sources import TIME_LIMIT, npm_packages, with_ports
 pytestmark = [pytest.mark.pages, TIME_LIMIT]
 
 RUNS = {"pages_wide": ["looks right: wide"], "pages_narrow": ["looks right: narrow"], "pages_flow": ["flow"],
-        "pages_overview": ["overview"], "pages_night": ["night"],
+        "pages_overview": ["overview"], "pages_night": ["night"], "pages_oauth": ["oauth"],
         "pages_on_call": ["questions", "message_lists"],
         "pages": ["units", "walks", "acts", "retry_rules", "links", "schedules", "streams", "cluster", "guards"]}
 

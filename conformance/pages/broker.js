@@ -11,12 +11,13 @@ const PROGRAM = process.env.TARRYMQ || path.join(ROOT, 'build', 'release', 'tarr
 const DEADLINE_MS = 60000;
 
 class Broker {
-  static async make(flags = []) {
+  /** `http` is the port of the pages, for flags that have to name it. */
+  static async make(flags = [], http = undefined) {
     const broker = new Broker();
     broker.flags = flags;
     broker.folder = fs.mkdtempSync(path.join(os.tmpdir(), 'tarrymq-pages-'));
     broker.amqp = await free_port();
-    broker.http = await free_port();
+    broker.http = http ?? await free_port();
     broker.log = path.join(broker.folder, 'log');
     await broker.start();
     return broker;

@@ -21,7 +21,7 @@ const TYPES = { '.js': 'text/javascript', '.mjs': 'text/javascript', '.css': 'te
 async function assets_from(context, folder) {
   await context.route(/\/($|assets\/)/, async (route) => {
     const url = new URL(route.request().url());
-    const name = url.pathname === '/' ? 'index.html' : url.pathname.split('/').slice(3).join('/');
+    const name = url.pathname.endsWith('/') ? 'index.html' : url.pathname.replace(/.*\/assets\/[^/]*\//, '');
     const file = path.join(folder, name);
     if (!fs.existsSync(file)) return route.fulfill({ status: 404, body: 'no such asset' });
     return route.fulfill({ body: fs.readFileSync(file), contentType: TYPES[path.extname(file)], headers: {
@@ -31,9 +31,10 @@ async function assets_from(context, folder) {
 
 /**
  * A page in a context of its own. `troubles` collects what must not be: errors of scripts, of the policy (CSP), requests
- * to elsewhere, unexpected answers. {size: 'wide'|'narrow', scheme: 'light'|'dark'}.
+ * to elsewhere, unexpected answers. {size: 'wide'|'narrow', scheme: 'light'|'dark', provider: the address of a
+ * provider, to which the browser may go}.
  */
-async function open(browser, base, { size = 'wide', scheme = 'light', expect_status = () => false } = {}) {
+async function open(browser, base, { size = 'wide', scheme = 'light', expect_status = () => false, provider = base } = {}) {
   const context = await browser.newContext({ viewport: SIZES[size], colorScheme: scheme, reducedMotion: 'reduce', timezoneId: 'UTC' });
   const page = await context.newPage();
   const troubles = [];
@@ -44,7 +45,7 @@ async function open(browser, base, { size = 'wide', scheme = 'light', expect_sta
     if (message.type() === 'error' && !message.text().startsWith('Failed to load resource')) troubles.push(`console: ${message.text()}`);
   });
   page.on('request', (request) => {
-    if (!request.url().startsWith(base + '/') && !request.url().startsWith('blob:')) troubles.push(`a request to elsewhere: ${request.url()}`);
+    if (![base + '/', provider + '/', 'blob:'].some((allowed) => request.url().startsWith(allowed))) troubles.push(`a request to elsewhere: ${request.url()}`);
   });
   page.on('response', (response) => {
     if (response.status() >= 400 && !expect_status(response)) troubles.push(`${response.status()} ${response.request().method()} ${response.url()}`);

@@ -1,14 +1,14 @@
 // The pages in a real browser, against a real broker. A line "PASS|FAIL pages: name" for each check. If $SCREENSHOTS names
 // a folder, it gets screenshots of every page at two widths, light and dark.
 //   node conformance/pages/run.js [GROUP|WORD...]    only these groups (looks, overview, units, walks, acts, retry_rules, flow,
-//                                                    questions, message_lists, links, schedules, streams, cluster, guards, night), or the
+//                                                    questions, message_lists, links, schedules, streams, cluster, guards, night, oauth), or the
 //                                                    checks with one of the words in their name
 'use strict';
 const { Broker } = require('./broker.js');
 const { start } = require('./browser.js');
 const { Api, seed } = require('./seed.js');
 
-const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night']
+const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night', 'oauth']
   .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
 
 async function main() {
@@ -18,10 +18,11 @@ async function main() {
   const browser = await start();
   let failed = 0;
   let seeded = null;
+  const at_end = [];   // ends what several checks share
   try {
     const api = new Api(broker.base);
-    seeded = await seed(api, broker.url);
-    const world = { api, base: broker.base, broker, browser, seeded };
+    if (wanted.some((c) => c.group !== 'oauth')) seeded = await seed(api, broker.url);
+    const world = { api, base: broker.base, broker, browser, seeded, at_end };
     for (const { name, run } of wanted) {
       const contexts = new Set(browser.contexts());
       try {
@@ -37,6 +38,7 @@ async function main() {
   } finally {
     await seeded?.stop();
     await browser.close();
+    for (const end of at_end.reverse()) await end();
     await broker.end();
   }
   return failed ? 1 : 0;

@@ -1,7 +1,9 @@
 // Calls to the management API. The credentials are sent by us with each call and by no browser on its own: a page of
-// another site cannot make this browser act, and a wrong password opens no dialog of the browser.
+// another site cannot make this browser act, and a wrong password opens no dialog of the browser. Only a login at the
+// provider has a cookie, which the broker ignores in the requests of other sites.
 import { parse_exactly } from './format.js';
 import { keep, store } from './lib.js';
+import { RETRY_MS, log_in_silently, log_out_at_provider, offer, read_offer, session_began } from './provider.js';
 import { query_text } from './route.js';
 
 /** What went wrong, in the API's own words. status 0: no answer came. */
@@ -21,8 +23,11 @@ const last_log_out = () => keep.get(localStorage, 'log-out ' + location.pathname
 
 if ((keep.get(sessionStorage, 'log-out') ?? '') !== last_log_out()) keep.set(sessionStorage, 'authorization', null);
 let authorization = keep.get(sessionStorage, 'authorization');
+/** This stands in for the authorization after a login at the provider. */
+const COOKIE = 'cookie';
+const UNDONE = 'Your last action was not completed, because the session had ended. Please repeat it.';
 
-/** Who is logged in ({name, tags}), or null. */
+/** Who is logged in ({name, tags, auth}), or null. */
 export const session = store(null);
 /** Why the log-in page is shown again; "" the first time. */
 export const farewell = store('');
@@ -94,10 +99,10 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
     response = await fetch('api/' + target, {
       method,
       signal,
-      credentials: 'omit',   // no cookie, no password that the browser remembers, no dialog after a 401
+      credentials: as === COOKIE ? 'same-origin' : 'omit',   // omit: no cookie, no password that the browser remembers, no dialog after a 401
       cache: 'no-store',
       headers: {
-        ...(as ? { Authorization: as } : {}),
+        ...(as === COOKIE ? {} : { Authorization: as }),
         ...(body === undefined ? {} : { 'Content-Type': 'application/json' }),
         ...headers,
       },
@@ -110,6 +115,11 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
   }
   reach.write({ ok: true, at: Date.now() });
   if (response.status === 401 && as === authorization && session.read()) {
+    if (as === COOKIE) {
+      if (method !== 'GET') keep.set(sessionStorage, 'undone', UNDONE);
+      check_cookie();
+      throw new ApiError(401, method === 'GET' ? 'The session has ended.' : UNDONE);
+    }
     log_out('You were logged out: the user or the password has changed.');
   }
   if (!response.ok) throw new ApiError(response.status, await reason_of(response));
@@ -156,14 +166,57 @@ async function check_login() {
   }
 }
 
-let checking = null;   // the check of a login that another tab has passed on
+let is_checking_cookie = false;
+
+/**
+ * Finds out whose session the cookie is, since any tab may have replaced it, and gets a new session if it has ended.
+ * @param {{session?: boolean, problem?: string}} [offered] An offer that has just been read.
+ * @returns {Promise<void>}
+ */
+async function check_cookie(offered) {
+  if (is_checking_cookie || authorization !== COOKIE) return;
+  is_checking_cookie = true;
+  const answer = await get('whoami').catch((error) => error);
+  const { session: was_logged_in, problem } = offered ?? await read_offer();
+  if (authorization !== COOKIE) {
+    // Somebody has logged out or given a password meanwhile.
+  } else if (was_logged_in && answer.auth === 'oauth') {
+    if (offered) tabs.postMessage({ field: COOKIE });
+    if (session.read()) take_undone();   // The page stays, and has shown the error.
+    session_began();
+    session.write(answer);
+  } else if (!answer.tags && answer.status !== 401) {
+    farewell.write(answer.message);
+    setTimeout(() => check_cookie(), RETRY_MS);
+  } else if (was_logged_in && !problem && log_in_silently()) {
+    if (document.querySelector('dialog[open] form, dialog[open] .buttons')) keep.set(sessionStorage, 'undone', UNDONE);
+    await new Promise((go) => { setTimeout(go, PATIENCE_MS); });   // The page is gone by then, unless somebody stops the browser.
+    if (authorization === COOKIE) log_out('The session has ended, and the provider has not answered.');
+  } else {
+    log_out(problem ? '' : was_logged_in ? 'The session keeps ending right after the login.' : 'The session has ended.');
+  }
+  is_checking_cookie = false;
+}
+
+/** @returns {string | null} Once, what to say about an action that the end of a session has cut off. */
+export function take_undone() {
+  const text = keep.get(sessionStorage, 'undone');
+  keep.set(sessionStorage, 'undone', null);
+  return text;
+}
+
+let checking = null;   // the check of a login that another tab or the provider has passed on
 
 tabs.onmessage = ({ data }) => {
   if (data === 'log out') {
     log_out('');
   } else if (data === 'ask') {
-    if (session.read()) tabs.postMessage({ field: authorization });
-  } else if (!authorization) {
+    if (session.read() && authorization !== COOKIE) tabs.postMessage({ field: authorization });
+  } else if (data.field === COOKIE) {
+    offer.write({ ...offer.read(), session: true });
+    authorization ??= COOKIE;
+    check_cookie();
+  } else if (!authorization || (authorization === COOKIE && !session.read())) {
     remember(data.field);
     checking = check_login();
   }
@@ -171,6 +224,11 @@ tabs.onmessage = ({ data }) => {
 
 /** After a reload the tab still knows the login, and a new tab asks the others for it. */
 export async function resume() {
+  read_offer().then((offered) => {   // A login with a password does not wait for this.
+    if (authorization || !offered.session) return;
+    authorization = COOKIE;
+    checking = check_cookie(offered);
+  });
   if (authorization) return check_login();
   tabs.postMessage('ask');
   await new Promise((go) => { setTimeout(go, OTHER_TABS_MS); });
@@ -180,6 +238,7 @@ export async function resume() {
 export function log_out_everywhere() {
   keep.set(localStorage, 'log-out ' + location.pathname, String(Date.now()));
   tabs.postMessage('log out');
+  if (offer.read().session) log_out_at_provider();
   log_out('');
 }
 
@@ -190,12 +249,23 @@ export function log_out(why = '') {
   session.write(null);
 }
 
+// The reason for a refusal is of no use after the next login.
+session.watch((who) => who && offer.write({ ...offer.read(), problem: '' }));
+
+/**
+ * A local user and an account of the provider are two people, even if they have one name.
+ * @param {string} name
+ * @param {string} [auth]
+ */
+export const is_me = (name, auth) => name === session.read()?.name && auth === session.read()?.auth;
+
 /** What the tags of the one who is logged in allow; the API has the last word. */
 export function may() {
   const tags = session.read()?.tags ?? [];
   const administrator = tags.includes('administrator');
   return {
     administrator,
+    own: session.read()?.auth !== 'oauth',   // links and schedules, which would outlive a token
     monitoring: administrator || tags.includes('monitoring'),
     policymaker: administrator || tags.includes('policymaker'),
     links: administrator || tags.includes('monitoring') || tags.includes('policymaker'),

@@ -1,10 +1,11 @@
 // The frame of every page: name, menu, vhost, refresh, light or dark, who is logged in.
-import { log_out_everywhere, may, reach, session, vhost_header } from './api.js';
-import { Dialogs, ask } from './dialog.js';
-import { clock, short_count } from './format.js';
+import { log_out_everywhere, may, reach, session, take_undone, vhost_header } from './api.js';
+import { Dialogs, ask, failed } from './dialog.js';
+import { clock, short_count, visible } from './format.js';
 import { Icon, Logo } from './icons.js';
 import { html, useEffect, useState } from './lib.js';
 import { latest, refresh, scope, useLive } from './live.js';
+import { account_mark } from './parts.js';
 import { link, route } from './route.js';
 import { choice } from './theme_switch.js';
 import { useNarrow, useStore } from './use.js';
@@ -172,6 +173,10 @@ export function Layout({ children }) {
   const { data } = useLive('overview?columns=disk_alarm,memory_alarm,read_alarm,login_warning,object_totals', { headers: vhost_header(vhost) });
   const counts = useCounts(vhost, data?.object_totals);
   useKeys();
+  useEffect(() => {
+    const undone = take_undone();
+    if (undone) failed(undone);
+  }, []);
   useEffect(() => unfold(false), [parts.join('/')]);
   return html`
     <a class="skip" href="#main" onClick=${(e) => { e.preventDefault(); document.getElementById('main').focus(); }}>Skip to content</a>
@@ -184,7 +189,7 @@ export function Layout({ children }) {
         ${(!narrow || unfolded || vhost !== '') && html`<${VhostChoice} key=${who.name} />`}
         ${(!narrow || unfolded) && html`<${RefreshChoice} /><${ThemeChoice} />
           <button onClick=${help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button>
-          <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${who.name}</span>
+          <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${visible(who.name)}</span>${account_mark(who)}
             <button onClick=${log_out_everywhere}>Log out</button></span>`}
       </span>
     </header>

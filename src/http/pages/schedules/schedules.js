@@ -1,5 +1,5 @@
 // Schedules: what each publishes and when, how its last turn went, and the form that sets one.
-import { del, get, may, path, put, query, session } from '../js/api.js';
+import { del, get, is_me, may, path, put, query } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Choice, Text, useForm } from '../js/form.js';
 import { parse_exactly, visible } from '../js/format.js';
@@ -10,7 +10,7 @@ import { Ago, Badge, Countdown, ExchangeLink, Loaded, Name, QueueLink } from '..
 import { List } from '../js/table.js';
 import { useSettled, useStore } from '../js/use.js';
 import { useVhosts } from '../views/exchanges.js';
-import { Below, RESUME_WARNING, name_of, owner_of } from '../views/links.js';
+import { Below, OwnerField, RESUME_WARNING, name_of, owner_of } from '../views/links.js';
 import { MessageFields, message_of, message_texts } from '../views/publish.js';
 import { exact_duration, filled_in } from '../views/schedule.js';
 import { RecentChanges } from '../views/timeline.js';
@@ -49,17 +49,18 @@ function Edit({ close, vhost, old }) {
     const others = old ? [] : await get(path`schedules/${v.vhost}?columns=name`);
     if (others.some((other) => other.name === v.name)) throw new Error(`The name "${v.name}" is in use.`);
     const { cron, time_zone, late_max, exchange, routing_key } = v;
-    await put(path_of(v), { ...filled_in({ cron, time_zone, late_max }), exchange, routing_key, ...message_of(v) });
+    await put(query(path_of(v), { owner: !may().own && may().administrator && v.owner }), { ...filled_in({ cron, time_zone, late_max }), exchange, routing_key, ...message_of(v) });
     return v.name;
   };
   return html`
     <${Form} close=${close} action=${old ? 'Save' : 'Add'} send=${send}>
-      ${old && old.owner !== session.read()?.name && html`<p class="caution">If you save it, you become its owner, and it publishes with your rights.
+      ${old && may().own && !is_me(old.owner) && html`<p class="caution">If you save it, you become its owner, and it publishes with your rights.
         ${old.payload === undefined && ' You may not see its present message, which the one below will replace.'}</p>`}
       ${!old && html`<div class="row">
         <${Text} label="Name" ...${field('name')} required />
         <${Choice} label="Vhost" ...${field('vhost')} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       </div>`}
+      <${OwnerField} value=${v.owner} change=${change} />
       <div class="row three">
         <${Text} label="Cron line" ...${field('cron')} required placeholder="30 2 * * MON-FRI" hint="minute, hour, day, month and weekday; or @daily" />
         <${Text} label="Time zone" ...${field('time_zone')} placeholder="UTC" list="zones" />

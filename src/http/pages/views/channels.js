@@ -3,7 +3,7 @@ import { vhost_header } from '../js/api.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope } from '../js/live.js';
-import { Badge, Count, Name, Rate } from '../js/parts.js';
+import { Badge, Count, Name, Rate, user_of } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -13,7 +13,7 @@ const moved = (key) => (c) => html`<${Rate} of=${c.message_stats?.[key + '_detai
 export const CHANNEL_COLUMNS = [
   { key: 'name', label: 'Channel', sort: 'name',
     cell: (c) => html`<${Name} to=${link(['connections', c.connection_details?.name ?? ''])}>${c.name}<//>` },
-  { key: 'user', label: 'User', sort: 'user', cell: (c) => html`<span class="name">${c.user}</span>` },
+  { key: 'user', label: 'User', sort: 'user', cell: user_of },
   { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (c) => html`<span class="name">${c.vhost}</span>` },
   { key: 'mode', label: 'Mode', cell: (c) => html`<span class="badges">
       ${c.confirm && html`<${Badge} title="Publishes are confirmed">confirm<//>`}

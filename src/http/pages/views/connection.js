@@ -1,12 +1,12 @@
 // One connection: what it is, its channels, and closing it.
-import { del, may, path, session } from '../js/api.js';
+import { del, is_me, may, path } from '../js/api.js';
 import { Form, ask, done } from '../js/dialog.js';
 import { bytes, count } from '../js/format.js';
 import { Text, useForm } from '../js/form.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Facts, Figure, Figures, Loaded, Panel, Table, Time } from '../js/parts.js';
+import { Facts, Figure, Figures, Loaded, Panel, Table, Time, user_of } from '../js/parts.js';
 import { go } from '../js/route.js';
 import { List } from '../js/table.js';
 import { CHANNEL_COLUMNS } from './channels.js';
@@ -30,7 +30,7 @@ export function Connection({ of: [name] }) {
       go(['connections']);
     }
   };
-  const mine = may().administrator || live.data?.user === session.read().name;
+  const mine = may().administrator || is_me(live.data?.user, live.data?.auth);
   return html`
     <${Title} note="connection" tools=${live.data && mine && html`<button class="danger" onClick=${close}>Close …</button>`}>
       <span class="name">${name}</span><//>
@@ -43,7 +43,7 @@ export function Connection({ of: [name] }) {
       <//>
       <div class="columns">
         <${Panel} title="Connection">
-          <${Facts} of=${[['Client', client_of(c)], ['User', c.user], ['Vhost', c.vhost], ['Connected at', html`<${Time} at=${c.connected_at} />`],
+          <${Facts} of=${[['Client', client_of(c)], ['User', user_of(c)], ['Vhost', c.vhost], ['Connected at', html`<${Time} at=${c.connected_at} />`],
             ['From', `${c.peer_host}:${c.peer_port}`], ['To', c.host && `${c.host}:${c.port}`], ['Not yet sent', c.send_pend > 0 && bytes(c.send_pend)], ['Protocol', c.protocol], ['Authentication', c.auth_mechanism],
             ['Heartbeat', c.timeout ? `${c.timeout} s` : 'none'], ['Max frame size', bytes(c.frame_max)],
             ['Max channels', count(c.channel_max)], ['TLS', c.ssl ? `${c.ssl_protocol}, ${c.ssl_cipher}` : 'none'],

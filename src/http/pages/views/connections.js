@@ -2,7 +2,7 @@
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope } from '../js/live.js';
-import { Badge, Bytes, Count, Name, Time } from '../js/parts.js';
+import { Badge, Bytes, Count, Name, Time, user_of } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -20,7 +20,7 @@ const oct_rate = (details) => html`<${Bytes} of=${details?.rate ?? 0} />`;
 const COLUMNS = [
   { key: 'name', label: 'Connection', sort: 'name', cell: (c) => html`<${Name} to=${link(['connections', c.name])}>${c.name}<//>` },
   { key: 'client', label: 'Client', cell: (c) => html`<span class="name">${client_of(c)}</span>` },
-  { key: 'user', label: 'User', sort: 'user', cell: (c) => html`<span class="name">${c.user}</span>` },
+  { key: 'user', label: 'User', sort: 'user', cell: user_of },
   { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (c) => html`<span class="name">${c.vhost}</span>` },
   { key: 'state', label: 'State', sort: 'state', cell: (c) => html`<${ConnectionState} of=${c} />` },
   { key: 'tls', label: 'TLS', wide: true, cell: (c) => (c.ssl ? c.ssl_protocol : html`<span class="quiet">none</span>`) },

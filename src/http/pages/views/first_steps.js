@@ -13,7 +13,7 @@ export function FirstSteps({ vhost, changed }) {
   return html`
     <${Panel} title="There are no queues yet">
       <ol class="steps">
-        <li><b>Connect a program</b><p>Any client for RabbitMQ or AMQP 0-9-1 works as it is. Give it this address, with your password.</p>
+        <li><b>Connect a program</b><p>Any client for RabbitMQ or AMQP 0-9-1 works as it is. Give it this address, with ${session.read()?.auth === 'oauth' ? 'an access token as the' : 'your'} password.</p>
           <code class="name mono">${scheme}://${user}:PASSWORD@${location.hostname}:${listener?.port ?? 'PORT'}/${place}</code></li>
         <li><b>Send a message</b><p>To try it without a program, make a queue and publish on its page.</p>
           <button class="primary" onClick=${() => declare_queue(vhost).then(changed)}>Make the first queue …</button></li>

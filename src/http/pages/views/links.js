@@ -1,5 +1,5 @@
 // Shovels, webhooks and federation: what each link does or waits for, and the forms that add them.
-import { del, get, may, path, put } from '../js/api.js';
+import { del, get, may, path, put, query } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
 import { many } from '../js/format.js';
@@ -37,6 +37,11 @@ const FORMS = {
     known: { queue: 'queue to read there, instead of the one with the same name', 'prefetch-count': 'most messages in flight for each queue', ...RECONNECT } },
 };
 
+/** @param {{value?: string, change: (changes: {owner: string}) => void, required?: boolean}} properties */
+export const OwnerField = ({ value = '', change, required = true }) => !may().own && may().administrator && html`
+  <${Text} label="Owner" value=${value} onChange=${(owner) => change({ owner })} required=${required}
+    hint="A local user with the tag policymaker. Links and schedules run with that user's rights, because yours end with your login." />`;
+
 function Add({ close, form, vhost }) {
   const vhosts = useVhosts();
   const [v, change] = useForm({ vhost, name: '', rows: [] });
@@ -44,7 +49,7 @@ function Add({ close, form, vhost }) {
     const here = path`parameters/${form.component}/${v.vhost}`;
     if ((await get(`${here}?columns=name`)).some((other) => other.name === v.name)) throw new Error(`The name "${v.name}" is in use.`);
     const given = form.fields.flat().filter(([key]) => v[key]).map(([key, , more]) => [key, more?.type === 'number' ? Number(v[key]) : v[key]]);
-    await put(here + path`/${v.name}`, { value: { ...form.defaults, ...Object.fromEntries(given), ...object_of(v.rows) } });
+    await put(query(here + path`/${v.name}`, { owner: v.owner }), { value: { ...form.defaults, ...Object.fromEntries(given), ...object_of(v.rows) } });
     return v.name;
   };
   return html`
@@ -53,6 +58,7 @@ function Add({ close, form, vhost }) {
         <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required />
         <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       </div>
+      <${OwnerField} value=${v.owner} change=${change} />
       ${form.fields.map((row, i) => html`<div class="row" key=${i}>${row.map(([key, label, more]) => html`
         <${more?.options ? Choice : Text} key=${key} label=${label} value=${v[key] ?? ''} onChange=${(value) => change({ [key]: value })} ...${more} />`)}</div>`)}
       ${form.known && html`<${Pairs} label="More keys" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${form.known} />`}

@@ -1,6 +1,7 @@
 // The broker as a whole: what is wrong, what it holds and what moves.
 import { call, may, path, query, vhost_header } from '../js/api.js';
-import { ask, attempt, confirm, done, failed, save_file } from '../js/dialog.js';
+import { Form, ask, attempt, confirm, done, failed, save_file } from '../js/dialog.js';
+import { useForm } from '../js/form.js';
 import { bytes, count, duration, many, rate, ready_in, retries_in, visible } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
@@ -11,6 +12,7 @@ import { Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { Attention } from './attention.js';
 import { FirstSteps } from './first_steps.js';
+import { OwnerField } from './links.js';
 import { dead_letter_counts } from './queues.js';
 import { RateCharts, useRange } from './rates.js';
 import { LastDay } from './timeline.js';
@@ -82,6 +84,16 @@ function Node({ node, overview }) {
     <//>`;
 }
 
+/** @param {{close: (answer?: {owner: string}) => void, text: string}} properties */
+function ImportWithOwner({ close, text }) {
+  const [v, change] = useForm({ owner: '' });
+  return html`
+    <${Form} close=${close} action="Import" send=${() => v}>
+      <p>${text} Name an owner if it has links or schedules without one.</p>
+      <${OwnerField} value=${v.owner} change=${change} required=${false} />
+    <//>`;
+}
+
 function Definitions() {
   const file = useRef(null);
   async function save() {
@@ -98,11 +110,12 @@ function Definitions() {
     const bytes = new Uint8Array(await chosen.arrayBuffer());
     // Windows PowerShell saves text as UTF-16 with a byte order mark.
     const text = new TextDecoder({ 0xff: 'utf-16le', 0xfe: 'utf-16be' }[bytes[0]] ?? 'utf-8').decode(bytes);
-    const sure = await confirm({ title: 'Import definitions', action: 'Import', danger: false,
-      text: `This imports the vhosts, users, permissions, policies, retry rules, exchanges, queues and bindings in ${chosen.name}. Existing queues and exchanges keep their arguments.` });
+    const question = { title: 'Import definitions', action: 'Import', danger: false,
+      text: `This imports the vhosts, users, permissions, policies, retry rules, exchanges, queues and bindings in ${chosen.name}. Existing queues and exchanges keep their arguments.` };
+    const sure = await (may().own ? confirm(question) : ask(question.title, (close) => html`<${ImportWithOwner} close=${close} text=${question.text} />`));
     if (!sure) return;
     try {
-      const report = await call('POST', 'definitions', text);
+      const report = await call('POST', query('definitions', { owner: sure.owner }), text);
       if (!report?.skipped?.length) done(`${chosen.name} was imported.`);
       else await ask('Imported, with these exceptions and changes', () => html`<ul>${report.skipped.map((line, i) => html`
         <li key=${i} class=${line.includes('can delete messages') ? 'caution' : undefined}>${visible(line)}</li>`)}</ul>`);

@@ -5,7 +5,7 @@ import { RANGES } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html, useEffect } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Ago, Badge, Empty, ExchangeLink, Loaded, Name, Panel, QueueLink, Tabs, Time } from '../js/parts.js';
+import { Ago, Badge, Empty, ExchangeLink, Loaded, Name, Panel, QueueLink, Tabs, Time, account_mark } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { kind_label } from './attention.js';
@@ -68,7 +68,7 @@ const Change = ({ entry, subjects }) => html`
   <li>
     <div class="when"><${Time} at=${entry.time} /> <div class="below"><${Ago} at=${entry.time} /></div></div>
     ${subjects && html`<div class="about"><${Subject} entry=${entry} /></div>`}
-    <div class="deed"><b><${Name}>${entry.user ?? (entry.via === 'broker' ? 'The broker' : 'The cluster')}<//></b> <${Name}>${entry.text}<//>
+    <div class="deed"><b><${Name}>${entry.user ?? (entry.via === 'broker' ? 'The broker' : 'The cluster')}<//></b>${account_mark(entry)} <${Name}>${entry.text}<//>
       <div class="below">${entry.client && html`<${Name}>${/^Mozilla\//.test(entry.client) ? 'a browser' : entry.client}<//> · `}
         ${[entry.address, entry.via !== 'broker' && `over ${entry.via.toUpperCase()}`].filter(Boolean).join(' · ')}</div></div>
     <${Values} entry=${entry} />
