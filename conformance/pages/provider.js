@@ -13,7 +13,7 @@ async function serve(handler) {
   const port = await free_port();
   const server = http.createServer(handler);
   await new Promise((ready) => { server.listen(port, '127.0.0.1', ready); });
-  return { port, end: () => server.close().closeAllConnections() };
+  return { port, end: () => { server.close(); server.closeAllConnections(); } };
 }
 
 /** The library's own pages load a font from the internet. This one takes any account, and consents to everything. */
