@@ -235,15 +235,20 @@ def test_the_settings_of_rabbitmq_apply(container):
     container.ctl("list_queues")
 
 
-def test_the_oauth_keys_of_rabbitmq_apply(container):
+def test_the_oauth_keys_of_rabbitmq_apply_once_the_issuer_is_named(container):
     key = Key("k")
-    container.start(mounts={"/etc/rabbitmq": container.files({"k.pem": key.pem(), "rabbitmq.conf": """
+    mounts = {"/etc/rabbitmq": container.files({"k.pem": key.pem(), "rabbitmq.conf": """
         auth_backends.1 = oauth2
         auth_oauth2.issuer = https://localhost
         auth_oauth2.resource_server_id = mq
         auth_oauth2.scope_prefix = ''
         auth_oauth2.scope_aliases.dev = tag:management
-        auth_oauth2.signing_keys.k = /etc/rabbitmq/k.pem"""})})
+        auth_oauth2.signing_keys.k = /etc/rabbitmq/k.pem"""})}
+    container.start(mounts=mounts)
+    container.ctl("list_queues")
+    assert "set TARRYMQ_OAUTH_ISSUER=https://localhost\n" in container.log()
+    container.end()
+    container.start(mounts=mounts, TARRYMQ_OAUTH_ISSUER="https://localhost")
     container.shell("healthcheck && rabbitmqctl status && rabbitmq-plugins enable rabbitmq_auth_backend_oauth2")
     token = key.sign({"iss": "https://localhost", "aud": "mq", "sub": "app", "exp": 2**32, "scope": "dev read:*/*"})
     container.ctl("list_queues", ":" + token)
