@@ -198,6 +198,19 @@ def test_nonsense_at_the_start_and_later_changes_nothing(site, path):
     assert not site.provider.requests["/else"]
 
 
+def test_tokens_with_many_scopes_have_a_share_of_the_memory(site):
+    token = site.ready(memory_limit_bytes=32 << 20).token(
+        " ".join(f"read:*/{number}{{team}}" for number in range(200)), team="t" * 150)
+    clients: list = []
+    while not refusal(lambda: clients.append(connect(site, token))):
+        assert len(clients) < 60
+    assert len(clients) > 20
+    site.logged("used up their share of memory_limit_bytes")
+    site.admits(site.token())
+    clients.pop().close()
+    until(lambda: not refusal(connect, site, token), "a closed connection gives its part back")
+
+
 def test_the_broker_starts_while_the_provider_is_silent(site):
     site.provider.answering.clear()
     serves_local_users(site.start())

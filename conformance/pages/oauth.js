@@ -236,7 +236,7 @@ check('P6 a name is text in the header, the connections and the audit, which nam
   await publish(world.api);
   await button(page, 'Purge').click();
   const [purge] = await Promise.all([page.waitForResponse('**/contents'), button(page.locator('dialog'), 'Purge').click()]);
-  equal([purge.ok(), await purge.request().headerValue('authorization')], [true, null], 'the purge and its Authorization');
+  equal([purge.ok(), await purge.request().headerValue('authorization')], [true, 'cookie'], 'the purge and its Authorization');
   const connection = await amqp.connect({ hostname: '127.0.0.1', port: world.broker.amqp, username: 'any', password: world.provider.grants[0].access_token });
   try {
     await connection.createChannel();

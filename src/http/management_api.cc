@@ -206,7 +206,7 @@ void ManagementApi::admit(Request& head, Admitted done) {
     auto refusal = route_refusal(context_, *route, vhost, caller, address);
     done(std::move(refusal), std::move(caller));
   };
-  // The cookie comes first, because the browser or a proxy may add a password that it remembers.
+  // The cookie comes first, because a proxy may add a password.
   if (const std::string id = page_session_of(context_, head); !id.empty()) {
     return context_.oauth->check_session(id, [done, let_in](const TokenCheck& check) {
       if (check.grant) return let_in({check.grant->user, check.grant->tags, check.grant});
@@ -218,7 +218,8 @@ void ManagementApi::admit(Request& head, Admitted done) {
     credentials.emplace("", *token);
   if (!credentials) {
     // Many clients send credentials only after a challenge, so a missing header is no failure.
-    if (!head.authorization.empty()) {
+    // Nor is the word that the pages send beside a cookie, which may have expired.
+    if (!head.authorization.empty() && head.authorization != "cookie") {
       log_for("http")->warn(
           "login from {} refused: the Authorization header is not of the form "
           "Basic base64(user:password)",

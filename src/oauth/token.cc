@@ -3,11 +3,19 @@
 #include <set>
 
 #include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/connection_memory.h"
 
 namespace tarry::oauth {
 namespace {
 
 constexpr size_t kScopesMax = 200, kPatternBytesMax = 32 << 10, kUserBytesMax = 255;
+
+/// Each connection keeps its grant, so the large ones share a part of the memory limit.
+constexpr size_t kSmallGrantBytes = 8 << 10;
+constinit MemoryPool large_grants;
+struct CountedGrant : TokenGrant {
+  MemoryClaim claim{large_grants};
+};
 
 /// Gathers the scopes of a token from all their places.
 class ScopeReader {
@@ -27,8 +35,12 @@ class ScopeReader {
   bool has_too_many() const {
     return grant.tags.size() + grant.permissions.size() > kScopesMax || bytes_ > kPatternBytesMax;
   }
+  size_t memory_bytes() const {
+    return grant.permissions.capacity() * sizeof(TokenGrant::Permission) +
+           sizeof(char16_t) * bytes_;
+  }
 
-  TokenGrant grant;
+  CountedGrant grant;
   std::vector<std::string> ignored;
 
  private:
@@ -216,10 +228,19 @@ TokenCheck check_claims(const Json& claims, const Config& config, uint64_t now_m
   ScopeReader reader(claims, config);
   if (reader.has_too_many())
     return invalid("more than 200 of its scopes count, or they have more than 32 KiB together");
+  if (reader.memory_bytes() > kSmallGrantBytes) {
+    if (large_grants.used() > connection_memory.limit / 8) {
+      return refusal(
+          token +
+              " has many scopes, and such tokens have used up their share of memory_limit_bytes",
+          TokenCheck::Fault::unavailable);
+    }
+    reader.grant.claim.set(reader.memory_bytes());
+  }
   reader.grant.user = std::move(user);
   reader.grant.expires_ms = expires_ms;
   reader.grant.ends_ms = expires_ms + grace_ms;
-  return {.grant = std::make_shared<TokenGrant>(std::move(reader.grant)),
+  return {.grant = std::make_shared<CountedGrant>(std::move(reader.grant)),
           .ignored = std::move(reader.ignored)};
 }
 

@@ -227,6 +227,10 @@ class OAuthConversion : public ConversionState {
       return remark(key, "no token works until you set " + lacking_ + " and oauth_issuer");
     }
     rename_url(key, "oauth_issuer");
+    if (is_set("oauth_issuer") && is_rabbitmq_)
+      remark(
+          top_,
+          "here, a topic exchange takes every routing key unless a scope for it has a third part");
     if (is_set("oauth_issuer")) return;
     remark(key, "no token works until you set oauth_issuer to the tokens' claim iss");
     // With keys, the broker needs no URL, and its log then names the issuer of each refused token.

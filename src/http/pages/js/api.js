@@ -23,7 +23,7 @@ const last_log_out = () => keep.get(localStorage, 'log-out ' + location.pathname
 
 if ((keep.get(sessionStorage, 'log-out') ?? '') !== last_log_out()) keep.set(sessionStorage, 'authorization', null);
 let authorization = keep.get(sessionStorage, 'authorization');
-/** This stands in for the authorization after a login at the provider. */
+/** This stands in for the authorization after a login at the provider. It is sent, so that the browser adds no password. */
 const COOKIE = 'cookie';
 const UNDONE = 'Your last action was not completed, because the session had ended. Please repeat it.';
 
@@ -102,7 +102,7 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
       credentials: as === COOKIE ? 'same-origin' : 'omit',   // omit: no cookie, no password that the browser remembers, no dialog after a 401
       cache: 'no-store',
       headers: {
-        ...(as === COOKIE ? {} : { Authorization: as }),
+        Authorization: as,
         ...(body === undefined ? {} : { 'Content-Type': 'application/json' }),
         ...headers,
       },
