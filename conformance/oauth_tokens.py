@@ -180,6 +180,14 @@ def test_a11_invalid_tokens_count_for_the_address_and_expired_ones_do_not(site):
     site.logged("192.0.2.1: logins from this address are temporarily blocked")
 
 
+def test_a11_a_new_key_that_has_to_wait_for_its_fetch_locks_nobody_out(site):
+    site.ready(login_failures_per_minute=3, proxy_protocol_trusted_sources="127.0.0.1")
+    far = b"PROXY TCP4 192.0.2.1 192.0.2.2 1000 5672\r\n"
+    for token in [site.token(key=Key("new"))] * 6:
+        assert refusal(connect, site, token, before=far) == LOGIN_REFUSED
+    assert refusal(connect, site, site.token(), before=far) == ""
+
+
 def test_a12_accounts_of_one_name_are_shown_apart_and_share_the_limits(shared):
     shared.user("twin")
     for limit in "max-connections", "max-channels":

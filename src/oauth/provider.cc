@@ -156,12 +156,16 @@ void Provider::verify(std::string token, OAuth::Done<TokenCheck> done) {
   TokenCheck first = check(token);
   if (first.fault != TokenCheck::Fault::unknown_key) return done(std::move(first));
   if (may_demand(key_set_, kUnknownKeyEveryMs)) fetch_keys();
-  const auto explain = [this, done = std::move(done)](TokenCheck outcome) {
+  const bool is_too_soon = config_->fetches_keys() && !key_set_.is_coming;
+  const auto explain = [this, is_too_soon, done = std::move(done)](TokenCheck outcome) {
     if (outcome.fault != TokenCheck::Fault::unknown_key) return done(std::move(outcome));
     const std::string trouble = key_set_.is_coming ? kStillComing : key_set_.problem;
-    done(trouble.empty() ? refusal(outcome.problem + "; the known keys are " + key_names())
-                         : refusal(outcome.problem + ", and the keys cannot be fetched: " + trouble,
-                                   TokenCheck::Fault::unavailable));
+    outcome.problem += trouble.empty() ? "; the known keys are " + key_names()
+                                       : ", and the keys cannot be fetched: " + trouble;
+    // Without the provider's present keys, the token may well be good.
+    const bool is_certain = trouble.empty() && !is_too_soon;
+    outcome.fault = is_certain ? TokenCheck::Fault::invalid : TokenCheck::Fault::unavailable;
+    done(std::move(outcome));
   };
   if (!key_set_.is_coming) return explain(std::move(first));
   const size_t bytes = token.size();

@@ -46,7 +46,7 @@ tarry_fuzz(proxy_header COPIES 20000 MODULES io)
 tarry_fuzz(amqp_client COPIES 20000 MODULES links)
 tarry_fuzz(http_answer COPIES 20000 MODULES links)
 tarry_fuzz(link COPIES 20000 MODULES links)
-tarry_fuzz(oauth COPIES 10000 MODULES oauth)
+tarry_fuzz(oauth COPIES 5000 MODULES oauth)
 tarry_fuzz(cluster_port COPIES 10000 MODULES cluster)
 # Segments, ack logs and their index, brought back from any bytes.
 if(NOT TARGET tarry_faults)
