@@ -1,9 +1,13 @@
 """The provider's keys and troubles, and the settings. Run it with `tools/test conformance/oauth_provider.py`."""
+import contextlib
+import http.client
 import json
+import signal
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -250,12 +254,48 @@ def test_sighup_turns_tokens_on_and_off_and_keeps_good_settings(site):
     assert site.call(token, "whoami").body["tags"] == ["monitoring"]
     site.reload(oauth_aliases="staff = tag:king")
     site.logged("OAuth keeps its current settings: .*tag:king")
+    assert "the last SIGHUP failed" in problem(site)
     assert site.call(token, "whoami").body["tags"] == ["monitoring"]
     site.reload(oauth_issuer="")
     assert refusal(site.client) == LOGIN_REFUSED and site.call(token, "whoami").status == 401
     client.sync()
     assert "no longer takes tokens" in refusal(renew, client, site.token())
     serves_local_users(site)
+
+
+def test_the_check_tells_of_a_file_that_was_not_reloaded(site):
+    site.ready().configure("[").signal(signal.SIGHUP)
+    reports(site, "the last SIGHUP failed")
+    site.reload()
+    recovers(site)
+
+
+def test_the_check_names_the_claims_with_roles_that_are_not_read(shared):
+    roles = {"roles": ["staff"]}
+    token = shared.token(realm_access=roles, resource_access={"pages": roles}, _claim_names={"groups": "source"},
+                         **{"https://localhost/roles": ["staff"]})
+    ignored = " ".join(shared.api("auth/check_oauth", {"token": token})["token"]["ignored"])
+    for cause in "'realm_access.roles'", "'resource_access.pages.roles'", "'https://localhost/roles'", "too many":
+        assert cause in ignored
+    shared.refuses(shared.token(typ="ID"), "use the access token")
+
+
+@pytest.mark.parametrize("audience", ["pages", "tarrymq"])
+def test_a_logout_shows_the_browser_no_token_that_works_here(site, audience):
+    def visit(path):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", site.http, timeout=60)) as line:
+            line.request("GET", "/oauth/" + path, headers={"Cookie": "; ".join(cookies)})
+            headers = line.getresponse().headers
+        cookies.extend(one.split(";")[0] for one in headers.get_all("Set-Cookie", []))
+        return dict(parse_qsl(urlsplit(headers["Location"]).query))
+
+    cookies: list = []
+    identity = site.token(aud=audience)
+    site.provider.answers["/token"] = 200, {"access_token": site.token(), "id_token": identity}
+    site.ready(oauth_client_id=audience, oauth_pages_url="http://localhost")
+    visit("callback?code=c&state=" + visit("authorize")["state"])
+    site.logged("has logged in to the pages")
+    assert visit("logout").get("id_token_hint") == (identity if audience == "pages" else None)
 
 
 def test_another_issuer_does_not_inherit_the_keys(site):

@@ -55,14 +55,17 @@ std::optional<Settings> reload_settings(const CommandLine& command_line, const S
                                         OAuth& oauth) {
   auto settings = load_settings(command_line);
   if (!settings) {
+    oauth.note_failed_reload();
     log_for("main")->warn("SIGHUP: the settings were not reloaded: {}", settings.error().line);
     return std::nullopt;
   }
   if (const std::string error = set_up_logs(*settings); !error.empty()) {
     log_for("main")->warn("SIGHUP: {}", error);
   }
-  if (const std::string error = oauth.configure(oauth_settings(*settings)); !error.empty())
+  if (const std::string error = oauth.configure(oauth_settings(*settings)); !error.empty()) {
+    oauth.note_failed_reload();
     log_for("main")->error("SIGHUP: OAuth keeps its current settings: {}", error);
+  }
   log_for("main")->info("SIGHUP: reloaded the settings; the log level is {}", settings->log_level);
   for (const std::string_view name : changed_until_restart(running, *settings)) {
     log_for("main")->warn("SIGHUP: {} has changed; restart the broker to apply it", name);

@@ -61,6 +61,10 @@ std::string OAuth::configure(const OAuthSettings& settings) {
   return {};
 }
 
+void OAuth::note_failed_reload() {
+  state_->post([](OAuthThread& own) { own.provider.note_failed_reload(); });
+}
+
 void OAuth::stop() {
   std::unique_ptr<OAuthThread>
       ending;  // It ends after the unlock, since an answer may need the lock.

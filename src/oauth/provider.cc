@@ -47,6 +47,7 @@ int64_t lifetime_ms_of(std::string_view cache_control) {
 void Provider::configure(std::shared_ptr<const Config> config) {
   const bool is_same = config->issuer == config_->issuer;
   config_ = std::move(config);
+  is_outdated_ = false;
   if (!is_same) endpoints_ = {};
   set_keys(is_same && config_->fetches_keys() ? fetched_keys_ : Keys());
   calls_.cancel();
@@ -190,6 +191,9 @@ void Provider::diagnose(bool anew, OAuth::Done<std::vector<OAuthStep>> done) {
 std::vector<OAuthStep> Provider::steps() const {
   const Config& config = *config_;
   std::vector<OAuthStep> all;
+  if (is_outdated_)
+    all.push_back({"reload", false,
+                   "the last SIGHUP failed, so the earlier settings apply; the log says why"});
   all.push_back({"settings", true,
                  "issuer " + in_quotes(config.issuer) + ", audience " +
                      (config.verify_aud ? in_quotes(config.expected_audience()) : "not checked") +

@@ -23,9 +23,12 @@ class Provider {
   Provider(EventLoop& loop, const Clock& clock) : loop_(loop), clock_(clock) {}
 
   void configure(std::shared_ptr<const Config> config);
+  void note_failed_reload() { is_outdated_ = true; }
   const Config& config() const { return *config_; }
   const Endpoints& endpoints() const { return endpoints_; }
 
+  /// The first uses only the keys that are known.
+  TokenCheck check(const std::string& token) const;
   void verify(std::string token, OAuth::Done<TokenCheck> done);
   void diagnose(bool anew, OAuth::Done<std::vector<OAuthStep>> done);
   /// Says whether the provider answers, as far as that can be known without asking it too often.
@@ -62,12 +65,12 @@ class Provider {
   static void wake(Document& document);
   void set_keys(Keys fetched);
   std::string key_names() const;
-  TokenCheck check(const std::string& token) const;
   std::vector<OAuthStep> steps() const;
 
   EventLoop& loop_;
   const Clock& clock_;
   std::shared_ptr<const Config> config_ = std::make_shared<Config>();
+  bool is_outdated_ = false;
   Endpoints endpoints_;
   Keys fetched_keys_, keys_;  // The second also has those of the files.
   Document discovery_{loop_, "discovery document"}, key_set_{loop_, "keys"};

@@ -200,12 +200,15 @@ void Sessions::end(const std::string& handle, const std::string& back_to,
                    const OAuth::Done<std::string>& done) {
   constexpr size_t kHintBytesMax = 3000;  // Proxies refuse an answer with a long header.
   const auto ended = sessions_.extract(handle);
-  const std::string hint = ended ? ended.mapped()->id_token : "";
+  std::string hint = ended ? ended.mapped()->id_token : "";
+  // It stays in the browser's history, so it must be of no use for a login here.
+  const auto grant = provider_.check(hint).grant;
+  if (hint.size() > kHintBytesMax || (grant && !grant->scopes().empty())) hint.clear();
   provider_.probe([=, this](bool answers) {
     const std::string& page = provider_.endpoints().end_session;
     if (!answers || page.empty()) return done(back_to);
     done(with_query(page, {{"client_id", provider_.config().client_id},
-                           {"id_token_hint", hint.size() <= kHintBytesMax ? hint : ""},
+                           {"id_token_hint", hint},
                            {"post_logout_redirect_uri", back_to}}));
   });
 }

@@ -9,6 +9,7 @@ namespace tarry::oauth {
 namespace {
 
 constexpr size_t kScopesMax = 200, kPatternBytesMax = 32 << 10, kUserBytesMax = 255;
+constexpr size_t kIgnoredMax = 20;
 
 /// Each connection keeps its grant, so the large ones share a part of the memory limit.
 constexpr size_t kSmallGrantBytes = 8 << 10;
@@ -25,11 +26,7 @@ class ScopeReader {
     follow(claims, "authorization.permissions.scopes");
     follow(claims, "resource_access." + config.resource_server_id + ".roles");
     for (const std::string& path : config.additional_scopes_keys) follow(claims, path);
-    for (const std::string path : {"roles", "groups", "scp", "permissions", "realm_access.roles"}) {
-      if (claims.contains(path.substr(0, path.find('.'))) &&
-          std::ranges::count(config.additional_scopes_keys, path) == 0)
-        ignored.push_back("the claim '" + path + "': it is not in oauth_additional_scopes_keys");
-    }
+    note_unread_claims();
   }
 
   bool has_too_many() const {
@@ -44,6 +41,29 @@ class ScopeReader {
   std::vector<std::string> ignored;
 
  private:
+  /// These are the places in which the usual providers put roles.
+  void note_unread_claims() {
+    const auto note = [this](const std::string& path) {
+      if (ignored.size() < 2 * kIgnoredMax &&
+          std::ranges::count(config_.additional_scopes_keys, path) == 0)
+        ignored.push_back("the claim " + in_quotes(path) +
+                          ": it is not in oauth_additional_scopes_keys");
+    };
+    for (const auto& claim : claims_.items()) {
+      const std::string& name = claim.key();
+      if (name.ends_with("roles") || name.ends_with("groups") || name == "scp" ||
+          name == "permissions")
+        note(name);
+      if (claim.value().contains("roles")) note(name + ".roles");
+    }
+    for (const auto& client : member(claims_, "resource_access").items()) {
+      if (client.key() != config_.resource_server_id && client.key() != "account")
+        note("resource_access." + client.key() + ".roles");
+    }
+    if (member(claims_, "_claim_names").contains("groups"))
+      ignored.emplace_back("the groups: the provider has left them out, as too many; use roles");
+  }
+
   /// A name may have dots itself, as in https://example.com/roles.
   void follow(const Json& object, std::string_view path) {
     take(member(object, path));
@@ -74,7 +94,6 @@ class ScopeReader {
       why = add(word.substr(prefix.size()));
     else if (needs_no_prefix)
       why = add(word);
-    constexpr size_t kIgnoredMax = 20;
     constexpr std::string_view kUsual[] = {"", "openid", "profile", "email", "offline_access"};
     if (alias != config_.scopes_of_alias.end()) {
       for (const std::string& scope : alias->second) add(scope);
@@ -113,7 +132,8 @@ std::string wrong_parties(const Json& claims, const Config& config) {
   for (const Json& one : audience) add_listed(names, in_quotes(text_of(one)));
   return "its audience (aud) is " + (names.empty() ? "missing" : peer_text(names)) + ", but " +
          (config.audience.empty() ? "oauth_resource_server_id" : "oauth_audience") + " is " +
-         in_quotes(config.expected_audience());
+         in_quotes(config.expected_audience()) +
+         "; use an access token, and have the provider put that audience into it";
 }
 
 uint64_t milliseconds_of(const Json& seconds) {
@@ -213,6 +233,7 @@ TokenCheck check_claims(const Json& claims, const Config& config, uint64_t now_m
   const auto invalid = [&token](const std::string& why) {
     return refusal(token + " is not valid: " + why);
   };
+  if (text_at(claims, "typ") == "ID") return invalid("it is an ID token; use the access token");
   if (const std::string why = wrong_parties(claims, config); !why.empty()) return invalid(why);
   const Json& expiry = member(claims, "exp");
   if (!expiry.is_number()) return invalid("its expiry (exp) is missing or not a number");

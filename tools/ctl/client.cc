@@ -225,7 +225,8 @@ void Client::fail(const std::string& method, const std::string& path, const Answ
     const std::string what =
         reason == "Not management user"
             ? "the token is valid, but has no tag such as management for the HTTP API"
-            : "the broker refused the token, which may have expired; its log says why";
+            : "the broker refused the token, which may have expired, or it lacks the provider's "
+              "keys; its log says why";
     throw Failure{kExitForbidden,
                   what + ". With another login, check_oauth --token FILE explains a token."};
   }

@@ -70,6 +70,8 @@ class OAuth {
 
   /// Returns "" or a line for the operator, in which case the earlier settings stay.
   std::string configure(const OAuthSettings& settings);
+  /// diagnose() reports it until configure() succeeds.
+  void note_failed_reload();
   /// No answer comes after it has returned.
   void stop();
 

@@ -47,8 +47,9 @@ void check_oauth(Context& context, const std::shared_ptr<Request>& request,
   const std::optional<std::string> token = reader.optional_text("token");
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (!context.takes_tokens()) {
-    return responder.send(oauth_report(
-        {{"settings", false, "oauth_issuer is not set, or auth_backends does not have oauth"}}));
+    return responder.send(oauth_report({{"settings", false,
+                                         "oauth_issuer is not set, or auth_backends does not have "
+                                         "oauth; if you have just sent SIGHUP, see the log"}}));
   }
   const auto go_on = [=, &context](const std::vector<OAuthStep>& steps) {
     if (!token) return responder.send(oauth_report(steps));
