@@ -207,6 +207,7 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
   const bool to_reply = is_reply_route(route);
   const RouteTargets* targets = to_reply ? nullptr : targets_of(route, view);
   if (!targets && !to_reply) [[unlikely]] {
+    if (closing_) return nullptr;  // The route has been freed if a transaction held it.
     // A route with a line end in its exchange is never cached, so other publishes need no check.
     const RouteParts names = split_route(route);
     if (!has_line_end(names.exchange)) return nullptr;
