@@ -11,6 +11,7 @@
 #include "settings/toml_library.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/utf16.h"
+#include "tarrymq/runtime/whole_number.h"
 #include "tarrymq/settings/settings.h"
 
 namespace tarry {
@@ -159,10 +160,13 @@ Result<SettingLayer, SettingError> read_settings_file(const std::string& path) {
 std::string setting_line(const SettingRow& row, std::string_view value) {
   std::ostringstream line;
   line << row.name << " = ";
-  if (std::holds_alternative<std::string Settings::*>(row.field))
-    line << std::quoted(value) << "\n";
-  else
+  const auto number = whole_number<uint64_t>(value);  // TOML allows no leading zero, and no unit.
+  if (std::holds_alternative<bool Settings::*>(row.field))
     line << value << "\n";
+  else if (number && std::holds_alternative<uint64_t Settings::*>(row.field))
+    line << *number << "\n";
+  else
+    line << std::quoted(value) << "\n";
   return line.str();
 }
 
