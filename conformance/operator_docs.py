@@ -47,7 +47,8 @@ PAGES_WITH_EXAMPLES = ("settings", "security", "command-line", "monitoring", "op
 OTHER_NAMES = {
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
     "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id", "key_base64",
-    "garbage_collection", "messages_ram", "rule_files", "set_timestamp", "https_proxy", "resource_access",
+    "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
+    "https_proxy", "resource_access", "offline_access", "update_secret",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target",
     "job_arguments", "job_ids", "job_override", "job_settings",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",

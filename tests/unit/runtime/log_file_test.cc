@@ -75,7 +75,7 @@ TEST(LogLevels, OnlyOfCategoriesThatThereAre) {
   EXPECT_EQ(set_log_levels("net=debug,http=off"), "");
   const std::string error = set_log_levels("nett=debug");
   EXPECT_NE(error.find("'nett=debug'"), std::string::npos) << error;
-  EXPECT_NE(error.find("net, queue"), std::string::npos) << error;
+  EXPECT_NE(error.find("net, oauth, queue"), std::string::npos) << error;
   EXPECT_EQ(set_log_levels(""), "");
 }
 
