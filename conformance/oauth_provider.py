@@ -242,6 +242,15 @@ def test_a_stop_or_a_reload_ends_the_wait_for_the_provider(site, waiter, end):
             assert refused.result()
 
 
+def test_a_stop_ends_the_logins_that_wait_for_a_slow_hash(site):
+    site.ready().api("users/slow", {"password_hash": "$2b$13$" + "." * 53, "hashing_algorithm": "bcrypt", "tags": ""},
+                     "PUT")
+    with ThreadPoolExecutor(8) as pool:
+        logins = [pool.submit(connect, site, "wrong", "slow") for _ in range(8)]
+        site.logged("login of user 'slow'")
+        assert site.stop() == 0 and all(login.exception() for login in logins)
+
+
 def test_sighup_turns_tokens_on_and_off_and_keeps_good_settings(site):
     token = site.configure(oauth_issuer="").start().token(scope="staff")
     assert refusal(site.client) == LOGIN_REFUSED and site.call(token, "whoami").status == 401

@@ -84,10 +84,10 @@ struct Core {
   const std::unique_ptr<RuleSweeps> rule_sweeps;
   Signal signal;  // a connection closed, the last write came back
   ConnectionList connections;
-  OpenLogins open_logins;  // slow_hashes calls it, so it ends later.
-  SlowHashes slow_hashes;
+  OpenLogins open_logins;
   LoginGuard login_guard{options.login_failures_per_minute};
   LoginBook login_book;
+  SlowHashes slow_hashes;  // Its answers use the members above, so it ends before them.
   std::shared_ptr<AuditPort> audit;
   std::map<std::string, std::string> stored_records;  // until RecordOperations hands them over
 
