@@ -7,10 +7,8 @@ import base64
 import collections
 import contextlib
 import functools
-import hashlib
 import http.server
 import json
-import secrets
 import socketserver
 import ssl
 import threading
@@ -101,9 +99,6 @@ class IdentityProvider:
         self.answering.set()
         self.requests = collections.Counter()    # by path
         self.last = {}                           # path -> the fields of its last request
-        self.person = {}                         # the arguments of token() for whoever comes to /authorize
-        self.client_secret = None                # If it is set, /token requires it.
-        self.codes, self.refresh_tokens = {}, set()
         self.server = None
 
     def token(self, key=None, header=None, seconds=3600, **claims):
@@ -143,29 +138,7 @@ class IdentityProvider:
         if path == KEYS:
             cache = {} if self.max_age is None else {"Cache-Control": f"public, max-age={self.max_age}"}
             return 200, {"keys": self.keys}, cache
-        if path == "/authorize":
-            code = secrets.token_urlsafe()
-            self.codes[code] = fields["code_challenge"], fields["redirect_uri"]
-            query = urllib.parse.urlencode({"code": code, "state": fields["state"]})
-            return 302, b"", {"Location": f"{fields['redirect_uri']}?{query}"}
-        if path == "/token":
-            return self.exchange(fields)
-        if path == "/logout":
-            self.refresh_tokens.clear()
-            return 302, b"", {"Location": fields.get("post_logout_redirect_uri", "/")}
         return 404, {"error": "not_found"}
-
-    def exchange(self, fields):
-        if self.client_secret and fields.get("client_secret") != self.client_secret:
-            return 401, {"error": "invalid_client"}
-        challenge = base64url(hashlib.sha256(fields.get("code_verifier", "").encode()).digest())
-        if fields.get("refresh_token") in self.refresh_tokens:
-            self.refresh_tokens.remove(fields["refresh_token"])
-        elif self.codes.pop(fields.get("code"), None) != (challenge, fields.get("redirect_uri")):
-            return 400, {"error": "invalid_grant"}
-        self.refresh_tokens.add(refresh := secrets.token_urlsafe())
-        return 200, {"token_type": "Bearer", "access_token": self.token(**self.person), "refresh_token": refresh,
-                     "id_token": self.token(**{**self.person, "aud": fields.get("client_id"), "scope": None})}
 
 
 class Server(socketserver.ThreadingTCPServer):   # HTTPServer would look its own name up.
@@ -183,9 +156,6 @@ class Handler(http.server.BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
         fields = dict(urllib.parse.parse_qsl(form or query))
-        if self.headers.get("Authorization", "").startswith("Basic "):
-            login = base64.b64decode(self.headers["Authorization"][6:]).decode()
-            fields["client_id"], fields["client_secret"] = map(urllib.parse.unquote_plus, login.split(":", 1))
         provider.last[path] = fields
         provider.requests[path] += 1
         provider.answering.wait()
