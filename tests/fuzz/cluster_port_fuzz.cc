@@ -6,6 +6,7 @@
 #include "cluster/transport/handshake.h"
 #include "cluster/transport/link_frames.h"
 #include "fuzz/fuzz_support.h"
+#include "tarrymq/runtime/printable.h"
 
 namespace tarry::transport {
 namespace {
@@ -25,7 +26,7 @@ std::string greet_with(std::string_view bytes, bool dialing, size_t step) {
   }
   FUZZ_CHECK(!handshake.succeeded() && !handshake.client());
   std::string text = handshake.failure() ? handshake.failure()->text : "";
-  FUZZ_CHECK(std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c <= '~'; }));
+  FUZZ_CHECK(printable(text) == text);
   return text;
 }
 
