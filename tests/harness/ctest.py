@@ -36,7 +36,7 @@ class CTestCase(pytest.Item):
                               stderr=subprocess.STDOUT, text=True, errors="replace", preexec_fn=end_with_parent,
                               env=environment)
         if done.returncode != 0:
-            raise Fail(f"{' '.join(self.command)} ended with status {done.returncode}:\n{done.stdout[-8000:]}")
+            raise Fail(f"{' '.join(self.command)} ended with status {done.returncode}:\n{done.stdout[-64000:]}")
         if "[  SKIPPED ]" in done.stdout:
             pytest.skip(" ".join(done.stdout.partition("Skipped\n")[2].partition("[  SKIPPED ]")[0].split()))
 

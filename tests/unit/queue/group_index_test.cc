@@ -18,7 +18,7 @@ namespace {
 class SmallIndex : public QueueWorld {
  public:
   SmallIndex() { process_memory.sizes.scratch_bytes = 8 * ScratchPages::kPageBytes; }
-  ~SmallIndex() override { process_memory.sizes = {}; }
+  ~SmallIndex() override { process_memory.sizes.scratch_bytes = MemorySizes{}.scratch_bytes; }
 
  protected:
   /// Returns the way to the scratch file, which has no name, or "" if it is not open.

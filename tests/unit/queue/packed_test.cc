@@ -14,7 +14,7 @@ class HeldReturns : public FlowWorld {
     process_memory.sizes.due_retry_bytes = 256;
     use_groups();
   }
-  ~HeldReturns() override { process_memory.sizes = {}; }
+  ~HeldReturns() override { process_memory.sizes.due_retry_bytes = MemorySizes{}.due_retry_bytes; }
 
  protected:
   std::string deliver_all(Names names) {

@@ -17,7 +17,7 @@ namespace {
 class WithIds : public FlowWorld {
  public:
   WithIds() { retry_queue(1000); }
-  ~WithIds() override { process_memory.sizes = {}; }
+  ~WithIds() override { process_memory.sizes.scratch_bytes = MemorySizes{}.scratch_bytes; }
 
  protected:
   void use_ids(JobKeep keep = JobKeep::last, uint32_t window_ms = 0) {
