@@ -78,6 +78,10 @@ void SegmentView::set_attempts(uint32_t ordinal, std::string_view attempts, uint
   if (process_memory.attempts.used() / 2 >= process_memory.attempts.size() &&
       !has_attempts(ordinal))
     return;
+  if (!log_->compactor.has_room_for_history(*segment_, !has_attempts(ordinal))) {
+    if (!has_attempts(ordinal)) return;
+    attempts = "";  // A history without its latest attempt would mislead.
+  }
   notes.forget_label(ordinal, count);
   ++segment_->revision;
   if (!log_->writes_events()) {

@@ -70,6 +70,7 @@ class CooledFile final : public File {
 class ScarceFiles final : public FileSystem {
  public:
   std::atomic<bool> full{false}, cold{false};
+  std::atomic<uint64_t> room_bytes{0};  // while it is full
   Result<std::unique_ptr<File>> open(const std::string& path, Open how) override {
     auto file = real_.open(path, how);
     if (file) *file = std::make_unique<CooledFile>(std::move(*file), cold);
@@ -92,7 +93,7 @@ class ScarceFiles final : public FileSystem {
   }
   FileError sync_directory(const std::string& path) override { return real_.sync_directory(path); }
   Result<uint64_t> free_bytes(const std::string& path) override {
-    if (full) return uint64_t{0};
+    if (full) return room_bytes.load();
     return real_.free_bytes(path);
   }
   Result<std::unique_ptr<FileLock>> lock(const std::string& path) override {

@@ -47,6 +47,7 @@ class SegmentView {
   Fetch attempts(uint32_t ordinal, std::string& out) const;
   /// Replaces the history of a record, which has at most 4 KiB. It is as durable as the record's
   /// next change. A first history is not kept while too much memory goes into knowing of them.
+  /// While disk space is short, the history may be removed instead.
   /// `count` may be a result of count_alike().
   void set_attempts(uint32_t ordinal, std::string_view attempts, uint32_t count = 1) const;
   /// Returns how many live records in a row, from 1 to `most`, are known to have `attempts`, which

@@ -65,6 +65,29 @@ Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
 
 }  // namespace
 
+/// Each failure writes a whole history, so histories take several times their size until a rewrite.
+/// The limit falls as the disk fills, which leaves room however many logs share it.
+uint64_t Compactor::history_bytes_max() const {
+  const StoreContext& store = log_.store();
+  const uint64_t free_bytes = store.barrier->alarm().free_bytes();
+  return (free_bytes - std::min(free_bytes, store.options.disk_free_min_bytes)) / 8;
+}
+
+void Compactor::tick(bool idle) {
+  quiet_ticks_ = idle ? quiet_ticks_ + 1 : 0;
+  history_bytes_ = 0;
+  for (const auto& segment : log_.segments) history_bytes_ += segment->attempts().text_bytes();
+  if (history_bytes_ < kSmallHistoriesBytes) {
+    warned_of_histories_ = false;
+  } else if (history_bytes_ > history_bytes_max() / 2 &&
+             !std::exchange(warned_of_histories_, true)) {
+    log_for("storage")->warn(
+        "{}: the histories of failed messages take {} bytes and disk space is short, so some "
+        "messages will keep only their last error",
+        log_.options.label(), history_bytes_);
+  }
+}
+
 bool Compactor::worth_compacting(const Segment& segment, bool pressing) const {
   // Below three quarters gone it costs more than it gives; after a first time, when half of the
   // rest went too. At rest and during a disk alarm the space matters more than the cost. An owner

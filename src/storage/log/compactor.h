@@ -15,13 +15,20 @@ class Compactor {
     return worth_rewriting(segment, true) || worth_compacting(segment, true);
   }
   void events_handed_over(const Segment& segment);
-  void tick(bool idle) { quiet_ticks_ = idle ? quiet_ticks_ + 1 : 0; }
+  void tick(bool idle);
+  /// Reports whether the disk has room to begin a history in the segment, or to extend one.
+  bool has_room_for_history(const Segment& segment, bool begins) const {
+    return segment.attempts().text_bytes() < kSmallHistoriesBytes ||
+           history_bytes_ <= history_bytes_max() / (begins ? 2 : 1);
+  }
   /// Each begins, goes on or does nothing. It returns true if it wants to be asked again soon.
   bool compact_records(Segment& segment);
   bool compact_acks(Segment& segment);
 
  private:
   static constexpr uint64_t kRestTicks = 25;
+  static constexpr uint64_t kSmallHistoriesBytes = uint64_t{64} << 10;
+  uint64_t history_bytes_max() const;
   /// Reports whether nothing was appended, settled or handed over for five seconds.
   bool at_rest() const { return quiet_ticks_ >= kRestTicks; }
   bool worth_compacting(const Segment& segment, bool pressing) const;
@@ -34,6 +41,8 @@ class Compactor {
   LogReader& reader_;
   uint64_t quiet_ticks_ = 0;
   SteadyTime next_rewrite_;  // set after a failure
+  uint64_t history_bytes_ = 0;  // at the last tick
+  bool warned_of_histories_ = false;
 };
 
 }  // namespace tarry

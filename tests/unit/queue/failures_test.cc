@@ -197,6 +197,46 @@ TEST_F(Failures, Rule47_WithoutMemoryForHistoriesTheCountsStayRight) {
   EXPECT_TRUE(search({.limit = 1}).messages.at(0).attempts.empty());
 }
 
+TEST_F(Failures, Rule47_HistoriesGiveWayWhenDiskSpaceIsShort) {
+  constexpr uint64_t kMessages = 1000, kHistoryBytes = kMessages * 224;
+  const std::string error(200, 'e');
+  const auto leave_room = [&](uint64_t bytes) {
+    files_.room_bytes = bytes;
+    files_.full = true;
+    wait_until([&] { return store_->poll_free_bytes() == bytes; });
+  };
+  const auto find = [&](const std::string& body) {
+    return search({.filter = *MessageFilter::parse({{"text", body}}), .limit = 1}).messages.at(0);
+  };
+  declare();
+  publish({"extended", "dropped"});
+  for (uint64_t i = 2; i < kMessages; ++i) publish({"other"});
+  fail(*get(), error, 2000);
+  fail(*get(), error, 3000);
+  for (uint64_t i = 2; i < kMessages; ++i) fail(*get(), error, 60000);
+  advance(1000);
+
+  leave_room(12 * kHistoryBytes);
+  publish({"late"});
+  fail(*get(), "first", 60000);
+  advance(1000);
+  fail(*get(), "second", 60000);
+  wait_until([&] { return find("extended").attempts.size() == 2; });
+  leave_room(4 * kHistoryBytes);
+  advance(1000);
+  fail(*get(), "third", 60000);
+  wait_until([&] { return find("dropped").attempts.empty(); });
+
+  restart();
+  EXPECT_EQ(find("late").attempts.size(), 0u);
+  EXPECT_EQ(find("extended").attempts.size(), 2u);
+  EXPECT_EQ(find("other").attempts.size(), 1u);
+  const FoundMessage dropped = find("dropped");
+  EXPECT_EQ(dropped.attempts.size(), 0u);
+  EXPECT_EQ(dropped.delivery_count, 2u);
+  EXPECT_EQ(bodies({{"error", "third"}}), Texts{"dropped"});
+}
+
 TEST_F(Failures, Rule48_ASearchFindsEveryStateAndChangesNothing) {
   declare();
   fail_new("order 4711 waits", "refused");
