@@ -65,7 +65,8 @@ void ShardDesk::run_later(uint32_t delay_ms, std::function<void()> work) {
   });
   *slot = std::prev(delayed_.end());
   Shard& shard = home_.shard();
-  shard.timers().schedule(delayed_.back().timer, shard.steady_now().plus_ms(delay_ms));
+  // The shard's own time may be from before the caller worked out the delay.
+  shard.timers().schedule(delayed_.back().timer, shard.clock().steady_now().plus_ms(delay_ms));
 }
 
 // -- Publishing
