@@ -39,15 +39,17 @@ void Commands::amend(ClusterState& state) const {
   }
 }
 
-void Commands::step() {
-  open_.remove_if([this](const Open& command) {
+std::vector<std::function<void()>> Commands::step() {
+  std::vector<std::function<void()>> answers;
+  open_.remove_if([&](const Open& command) {
     if (command.needs_lead && refused_without_lead(command.done)) return true;
     auto answer = command.attempt();
     if (!answer && context_.since_ms(command.since_ms) >= kCommandPatienceMs)
       answer = command.on_timeout;
-    if (answer) command.done(*answer);
+    if (answer) answers.emplace_back([done = command.done, given = *answer] { done(given); });
     return answer.has_value();
   });
+  return answers;
 }
 
 void Commands::close() {

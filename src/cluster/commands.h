@@ -5,6 +5,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "cluster/leader.h"
 
@@ -27,7 +28,8 @@ class Commands {
 
   /// Applies the changes that open commands want to the leader's next state.
   void amend(ClusterState& state) const;
-  void step();
+  /// Returns the answers of the commands that have ended. Send them once the status shows that.
+  std::vector<std::function<void()>> step();
   /// Refuses all open commands and all later ones.
   void close();
 

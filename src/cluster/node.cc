@@ -128,7 +128,7 @@ void RunningNode::step() {
   if (stopping_ && !stopped_) return;  // The change source may be gone.
   session_.step();
   greet_guests();
-  commands_.step();
+  const auto answers = commands_.step();
   std::string waiting_for = "This node is stopping.";
   if (leader_) {
     leader_->step([this](ClusterState& state) { commands_.amend(state); });
@@ -145,6 +145,7 @@ void RunningNode::step() {
   member_.step();
   route_clients();
   publish_status(waiting_for);
+  for (const auto& send : answers) send();
   if (stopping_) step_stop();
 }
 

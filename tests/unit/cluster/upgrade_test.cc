@@ -59,6 +59,16 @@ TEST_F(ClusterUpgrade, FinishUpgradeRefusesWhileAMemberIsDown) {
   EXPECT_THAT(finish_upgrade(sim.leader()), HasSubstr("keeps format 4. Start or forget a first."));
 }
 
+TEST_F(ClusterUpgrade, TheStatusHasTheNewFormatWhenFinishUpgradeAnswers) {
+  form();
+  upgrade_all();
+  const std::string leader = sim.leader();
+  uint32_t format = 0;
+  sim.node(leader).finish_upgrade([&](const auto&) { format = sim.status(leader).format; });
+  ASSERT_TRUE(sim.run_until(30'000, [&] { return format != 0; }));
+  EXPECT_EQ(format, 5u);
+}
+
 TEST_F(ClusterUpgrade, AProgramThatIsTooOldIsRefusedBeforeItOpensTheDataEvenWithoutEtcd) {
   form();
   upgrade_all();
