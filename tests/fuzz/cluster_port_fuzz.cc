@@ -26,6 +26,7 @@ std::string greet_with(std::string_view bytes, bool dialing, size_t step) {
   }
   FUZZ_CHECK(!handshake.succeeded() && !handshake.client());
   std::string text = handshake.failure() ? handshake.failure()->text : "";
+  FUZZ_CHECK(std::ranges::none_of(text, [](unsigned char c) { return c < ' ' || c == 0x7f; }));
   FUZZ_CHECK(printable(text) == text);
   return text;
 }
