@@ -66,7 +66,7 @@ Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
 }  // namespace
 
 /// Each failure writes a whole history, so histories take several times their size until a rewrite.
-/// The limit falls as the disk fills, which leaves room however many logs share it.
+/// The limit falls as the disk fills, so each log gets less when many share the disk.
 uint64_t Compactor::history_bytes_max() const {
   const StoreContext& store = log_.store();
   const uint64_t free_bytes = store.barrier->alarm().free_bytes();
