@@ -560,18 +560,25 @@ uint32_t seed_setting(const char* name, uint32_t otherwise) {
   return text != nullptr ? static_cast<uint32_t>(std::strtoul(text, nullptr, 10)) : otherwise;
 }
 
+void play_disturbances(const JournalSizes& journal, uint32_t seed) {
+  std::mt19937 random(seed);
+  ClusterWorld world(journal);
+  for (int step = 0; step < 300 && !testing::Test::HasFailure(); ++step) {
+    SCOPED_TRACE(testing::Message() << "seed " << seed << ", step " << step);
+    disturb(world, random, seed % 2 == 0);
+  }
+}
+
 /// TARRY_SEEDS sets the number of runs, and TARRY_FIRST_SEED sets where they begin.
 TEST_P(Replication, EveryNodeAlwaysHoldsWhatWasConfirmed) {
   const uint32_t first = seed_setting("TARRY_FIRST_SEED", 1);
   const uint32_t end = first + seed_setting("TARRY_SEEDS", 12);
-  for (uint32_t seed = first; seed < end && !HasFailure(); ++seed) {
-    std::mt19937 random(seed);
-    ClusterWorld world(GetParam());
-    for (int step = 0; step < 300 && !HasFailure(); ++step) {
-      SCOPED_TRACE(testing::Message() << "seed " << seed << ", step " << step);
-      disturb(world, random, seed % 2 == 0);
-    }
-  }
+  for (uint32_t seed = first; seed < end && !HasFailure(); ++seed)
+    play_disturbances(GetParam(), seed);
+}
+
+TEST(ReplicationReports, AnAckLogThatIsCutWhileTheJournalIsCleanedIsNotReportedAsDamaged) {
+  play_disturbances(kTinyJournal, 8'000'082);
 }
 
 }  // namespace

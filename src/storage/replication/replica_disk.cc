@@ -58,15 +58,18 @@ void ReplicaDisk::take_back(const std::vector<std::unique_ptr<Submission>>& done
   on_durable_();
 }
 
-bool ReplicaDisk::run_round(bool sync, bool lazily_too) {
+std::string ReplicaDisk::commit_journal() {
   Journal& journal = barrier_.journal();
-  if (journal_changed_) {
-    const FileError error = journal.commit();
-    journal_changed_ = error.failed();
-    journal_failure_ = error ? std::string("could not ") + journal.failed_action() + " " +
-                                   journal.failed_path() + ": " + error.message()
-                             : "";
-  }
+  const FileError error = journal.commit();
+  journal_changed_ = error.failed();
+  journal_failure_ = error ? std::string("could not ") + journal.failed_action() + " " +
+                                 journal.failed_path() + ": " + error.message()
+                           : "";
+  return journal_failure_;
+}
+
+bool ReplicaDisk::run_round(bool sync, bool lazily_too) {
+  if (journal_changed_) (void)commit_journal();
   const bool submits = batch_is_open_ || (sync && has_unsynced());
   if (submits) {
     auto submission = std::make_unique<Submission>();

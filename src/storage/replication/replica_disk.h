@@ -45,6 +45,8 @@ class ReplicaDisk {
   /// Makes everything durable and readable, footers and removals included. Returns "" or the
   /// reason why it could not.
   std::string flush();
+  /// Commits the journal's records without running a round. It returns the same as flush().
+  std::string commit_journal();
   void each_second();
   /// Ends all work. Call it once, last. Returns true if everything was written.
   bool finish();

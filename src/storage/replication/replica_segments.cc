@@ -212,15 +212,19 @@ Applied ReplicaSegments::footer(Segment& segment, const Change& change, ByteSpan
   return {};
 }
 
-/// A start after a crash must not take a cut for a loss.
+/// A start after a crash must not take a cut for a loss. No round may run between this and the cut,
+/// because the journal's cleaner would note the old end again.
 std::string ReplicaSegments::expect_less(Segment& segment, bool ack_log, uint32_t end) {
   SegmentFiles& files = *segment.files;
   if (!ack_log) files.records_end = std::min(files.records_end, end);
+  // The manifest shows only committed records, and the cleaner may just have added one.
+  if ((ack_log ? files.acks() : files.records()).on_disk()) {
+    if (std::string failure = disk_.commit_journal(); !failure.empty()) return failure;
+  }
   Journal& journal = disk_.barrier().journal();
   if (journal.manifest().end_of({files.key(), ack_log}) <= end) return {};
   journal.note_end({files.key(), ack_log}, end, true);
-  disk_.journal_changed();
-  return disk_.flush();
+  return disk_.commit_journal();
 }
 
 Applied ReplicaSegments::cut(Segment& segment, const Change& change) {
