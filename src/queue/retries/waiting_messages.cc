@@ -21,6 +21,16 @@ constexpr size_t kFreeDrainCount = 16;
 constexpr size_t kReturnsMax = size_t{64} << 10, kReturnsMin = 128;
 constexpr uint64_t kReadAgainMs = 10;
 constexpr uint64_t kPostponedPerSecondMax = 32 << 10;
+// A full queue postpones a message by this much if it has no longer delay to go by.
+constexpr uint32_t kPostponementMs = 1000;
+
+/// An operator or a consumer may have asked for an hour, which a full queue must not repeat.
+uint64_t postponement_ms(const QueueContext& queue, const DueEntry& entry) {
+  const auto& settings = queue.settings();
+  const uint64_t usual_ms =
+      settings.retry_enabled ? retry_delay_ms(settings.retry, std::max(entry.counter, 1U)) : 0;
+  return std::clamp<uint64_t>(entry.delay_ms, 1, std::max<uint64_t>(usual_ms, kPostponementMs));
+}
 
 DueEntry recovered_entry(const RecoveredPark& park, uint8_t lane, uint64_t queue_ttl_ms) {
   DueEntry entry{.position = park.position,
@@ -127,8 +137,6 @@ WaitingMessages::Timing WaitingMessages::plan_if_early(Lane& lane, Head& head) {
 
 void WaitingMessages::plan(Lane& lane, const Position& position, const RecordView& record,
                            uint32_t counter, uint64_t due_ms) {
-  // A full queue postpones a message by its delay, which must not be another month.
-  constexpr uint32_t kPostponementMs = 1000;
   ParkEvent event{due_ms, kNeverRejectedMs, counter, kPostponementMs, {}};
   describe_record(event, record);
   event.entry_body_bytes = event.body_bytes;
@@ -354,10 +362,10 @@ void WaitingMessages::expire(Lane& lane, const DueEntry& entry) {
   dead_letters_.kill_undelivered(lane, entry.position, DeathReason::expired, entry.counter);
 }
 
-/// The retry waits for its delay once more (retry-spec 25), or for as many as it takes to pass
+/// The retry waits for one more period (retry-spec 25), or for as many as it takes to pass
 /// now. Nothing is written, because a start that finds the queue full computes the same time.
 void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
-  const uint64_t period_ms = std::max<uint64_t>(entry.delay_ms, 1);
+  const uint64_t period_ms = postponement_ms(queue_, entry);
   const uint64_t periods = (queue_.now_ms() - entry.retry_due_ms) / period_ms + 1;
   const uint64_t due_ms = due_after(entry.retry_due_ms, period_ms * periods);
   uint64_t expires_ms = UINT64_MAX;

@@ -337,7 +337,8 @@ bool Model::come_due(int index, int) {
   } else if (rejects_when_full(copy.queue) && !copy.admitted && !grouped(copy.queue) &&
              count(copy.queue, Place::ready) > 0 && exceeds_limit(copy.queue, &copy)) {
     if (copy.stored_due == 0) copy.stored_due = copy.due;
-    while (copy.due <= now()) copy.due += std::max(copy.period, 1);
+    const int usual = retries(copy.queue) ? retry_delay(copy, std::max(copy.counter, 1)) : 0;
+    while (copy.due <= now()) copy.due += std::clamp(copy.period, 1, std::max(usual, 1000));
     ++counters.postponed;
   } else {
     copy.place = Place::ready;

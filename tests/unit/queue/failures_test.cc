@@ -312,6 +312,27 @@ TEST_F(Failures, Rule49_APostponedMessageKeepsItsTimeOfFailureAndItsExpiry) {
   EXPECT_EQ(after.due_ms, before.rejected_ms + 10'500);
 }
 
+TEST_F(Failures, Rule25_AFullQueueDoesNotRepeatTheDelayOfAnOperatorOrAConsumer) {
+  retry_queue(5000, 1);
+  settings_.max_length = 1;
+  settings_.overflow = Overflow::reject_publish;
+  declare();
+  fail_new("postponed", "timeout");
+  ASSERT_EQ(act({.act = WaitingAct::postpone, .delay_ms = 3'600'000}), 1u);
+  publish({.body = "snoozed"});
+  fail(*get(), "timeout", 3'601'000);
+  publish({.body = "fills"});
+  advance(3'602'000);
+  EXPECT_EQ(get_body(), "fills");
+  advance(2999);
+  EXPECT_EQ(ready(), 0u);
+  advance(1);
+  ASSERT_EQ(ready(), 1u);
+  EXPECT_EQ(get_body(), "postponed");
+  advance(1000);
+  EXPECT_EQ(get_body(), "snoozed");
+}
+
 /// Plays random steps on messages with several priorities and segments. After each step, the counts
 /// and the lists must equal those of a model.
 class RandomFailures : public Failures, public ::testing::WithParamInterface<uint32_t> {
