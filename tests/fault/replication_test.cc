@@ -581,5 +581,9 @@ TEST(ReplicationReports, AnAckLogThatIsCutWhileTheJournalIsCleanedIsNotReportedA
   play_disturbances(kTinyJournal, 8'000'082);
 }
 
+TEST(ReplicationPool, AFileMayComeBackFromThePoolUnderItsOldName) {
+  play_disturbances(kNoJournal, 8'000'786);
+}
+
 }  // namespace
 }  // namespace tarry

@@ -250,11 +250,6 @@ void FaultyFileSystem::reboot(Survives how, uint32_t seed) {
                   [&](const auto& e) { return !names_.contains(e.first) && survives(e.first); });
     for (const Rename& r : renames_) {
       if (how != Survives::some_names || !durable_names_.contains(r.from)) continue;
-      // A rename cannot affect a later file that has durably taken the old name.
-      const auto later = names_.find(r.from);
-      if (later != names_.end() && later->second != r.inode &&
-          later->second == durable_names_.at(r.from))
-        continue;
       const bool done = survives(r.to + " renamed");
       if (done && (names_.contains(r.to) || !survives(r.to + " unlinked")))
         names[r.to] = r.inode;
@@ -511,6 +506,8 @@ FileError FaultyFileSystem::sync_directory(const std::string& path) {
       return r.to.starts_with(prefix) && r.to.rfind('/') < prefix.size();
     });
   }
+  // The old name is settled too, so the rename cannot affect a file that has taken it since.
+  std::erase_if(renames_, [&](const Rename& r) { return parent(r.from) == path; });
   return {};
 }
 
