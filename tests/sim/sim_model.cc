@@ -264,6 +264,11 @@ void Model::delivered(const CopyKey& key, const Seen& seen, uint64_t holder) {
   }
   check_not_with_children(key);
   check_not_with_parent(key, seen.at_ms);
+  copy.ended_waits.clear();
+  for (const Place& place : copy.places) {
+    if (acting(key.queue) && place.kind == Place::Kind::waiting && fits(key, copy, place, seen))
+      copy.ended_waits.push_back(place);
+  }
   copy.places = {Place{Place::Kind::ready, counter, counter}};
   copy.places.back().error = seen.error;
   copy.came_by_ms = std::min(copy.came_by_ms, seen.at_ms);
@@ -420,6 +425,11 @@ void Model::disk_trouble(bool on) {
 
 void Model::crashed() {
   trouble_ = false;
+  // An action without an answer may be undone, unless a later settlement is durable.
+  for (auto& [key, copy] : copies_) {
+    if (copy.places.front().kind == Place::Kind::ready && !copy.places.front().counter_before)
+      copy.places.insert(copy.places.begin(), copy.ended_waits.begin(), copy.ended_waits.end());
+  }
   while (!acting_.empty()) act_done(acting_.begin()->first);
   lose_transient();
   for (auto it = copies_.begin(); it != copies_.end(); ++it) {

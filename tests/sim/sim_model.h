@@ -226,6 +226,7 @@ class Model {
     uint64_t touched = 0;  // number of the last event
     uint64_t delivery = 0;  // number of the last event that was a delivery
     uint64_t boot = 0;     // the run of the broker in which it was last delivered
+    std::vector<Place> ended_waits;  // by an operator who has no answer yet
     bool durably_gone() const { return places.size() == 1 && places[0].kind == Place::Kind::gone; }
   };
   uint64_t unseen_since(const CopyKey& key, const Copy& copy) {

@@ -125,6 +125,7 @@ void Model::act_done(size_t queue) {
   for (auto it = copies_.lower_bound({queue, 0}); it != copies_.end() && it->first.queue == queue;
        ++it) {
     acted_on(it->first, it->second, acting->second);
+    it->second.ended_waits.clear();
   }
   acting_.erase(acting);
 }

@@ -354,6 +354,7 @@ bool Model::die(int copy, int reason) {
   // The maximum age may have been lifted while the record was read.
   if (reason == kMaxAge && !round().starts_broker &&
       now() - copies_[copy].since <= setting(copies_[copy].queue, Option::max_age)) {
+    if (expiry(copies_[copy]) <= now()) return die(copy, kExpired);
     park(copies_[copy]);
     return true;
   }

@@ -151,6 +151,18 @@ TEST_F(Regression, ADeadLetterShowsNoCountOnceRetriesAreOff) {
                     step(remove_override), step(commit, 0, {}, kTransactingClient)});
 }
 
+TEST_F(Regression, ARejectedMessageStillExpiresIfItsMaximumAgeIsLifted) {
+  for (int turns = 0; turns < 6; ++turns) {
+    expect_agreement(
+        {step(declare, 0, {{ttl, 1000}}), step(publish), step(get, 0, {}, kTransactingClient),
+         step(settle, 0, {uncommitted}), step(set_override, 0, {{min, 2500}, {max_age, 1000}}),
+         step(wait, 0, {{ms, 800}}), step(publish), step(wait, 0, {{ms, 400}}), step(publish),
+         step(wait, 0, {{ms, 400}}), step(get, 0, {}, kTransactingClient),
+         step(settle, 0, {uncommitted}), step(remove_override),
+         step(commit, 0, {{after_turns, turns}}, kTransactingClient)});
+  }
+}
+
 TEST_F(Regression, ARequeuedRetryGoesBehindOlderRequeuesFromBeforeARestart) {
   expect_agreement({step(declare, 0, {{min, 1000}}), step(publish, 0, {{count, 2}, {padding, 700}}),
                     step(consume), step(settle, 0, {{pick, 1}}), step(stop, 0, {{ms, 2000}}),
