@@ -21,7 +21,7 @@ constexpr size_t kFreeDrainCount = 16;
 constexpr size_t kReturnsMax = size_t{64} << 10, kReturnsMin = 128;
 constexpr uint64_t kReadAgainMs = 10;
 constexpr uint64_t kPostponedPerSecondMax = 32 << 10;
-// A full queue postpones a message by this much if it has no longer delay to go by.
+// A full queue postpones a planned job by this much, and shortens no other delay below it.
 constexpr uint32_t kPostponementMs = 1000;
 
 /// An operator or a consumer may have asked for an hour, which a full queue must not repeat.
