@@ -92,14 +92,11 @@ uint64_t Copier::advance() {
   return arrived;
 }
 
-uint64_t Copier::rewind() {
-  uint64_t arrived = 0;
-  for (; !flights_.empty(); flights_.pop_front(), ++first_flight_)
-    arrived += has_arrived(flights_.front().result) ? 1 : 0;
+void Copier::rewind() {
+  for (; !flights_.empty(); ++first_flight_) flights_.pop_front();
   failure.reset();
   convoy_ = new_convoy();
   cursor = {place_.offset};
-  return arrived;
 }
 
 /// The letter is routed nowhere, and only tells the broker who holds the copy.

@@ -36,8 +36,8 @@ class Copier {
   uint64_t advance();
   /// Returns true if each copy has had its result.
   bool landed() const { return unanswered_ == 0; }
-  /// Forgets the failure and goes back to the place. Returns how many later copies had arrived.
-  uint64_t rewind();
+  /// Forgets the failure and goes back to the place.
+  void rewind();
 
   struct Failure {
     DeadLetterResult result;

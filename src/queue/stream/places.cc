@@ -1,6 +1,7 @@
 #include "queue/stream/places.h"
 
 #include <algorithm>
+#include <set>
 
 #include "queue/shard/queue_shard_impl.h"
 
@@ -26,6 +27,14 @@ uint8_t KeptPlace::lane() const {
 }
 
 uint64_t KeptPlace::missed() const { return count / kOneMissed; }
+
+uint64_t KeptPlace::copied_ahead() const {
+  std::set<uint64_t> offsets;  // A message has another move for each holder that a start has found.
+  for (const OpenMove& move : moves) {
+    if (move.offset >= offset) offsets.insert(move.offset);
+  }
+  return offsets.size();
+}
 
 std::string KeptPlace::label() const {
   return kind == Kind::feed ? "queue '" + queue_name + "'" : "reader '" + name + "'";

@@ -34,6 +34,8 @@ struct KeptPlace : StreamPlace {
   uint8_t lane() const;
   /// Returns how many messages a reader or a feed has lost to retention.
   uint64_t missed() const;
+  /// Returns how many messages from the place on have arrived already, also before a restart.
+  uint64_t copied_ahead() const;
   /// Returns "reader 'r'" or "queue 'q'".
   std::string label() const;
 };

@@ -170,7 +170,8 @@ void Replay::copy_some() {
 }
 
 void Replay::end_copying(RedriveEnd how, std::string& reason) {
-  const uint64_t ahead = copier_->rewind();
+  const uint64_t ahead = place()->copied_ahead();
+  copier_->rewind();
   count_arrived(ahead);
   if (copier_->in_part > 0) {
     reason +=
@@ -182,7 +183,7 @@ void Replay::end_copying(RedriveEnd how, std::string& reason) {
   } else if (place()->offset <= last_match_) {
     reason += "; to continue, replay from " + std::to_string(place()->offset) + " to " +
               std::to_string(last_match_);
-    if (ahead > 0) reason += ", which repeats " + std::to_string(ahead) + " that other queues took";
+    if (ahead > 0) reason += ", which repeats " + std::to_string(ahead) + " copied already";
   }
   copier_.reset();
 }

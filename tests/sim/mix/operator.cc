@@ -29,6 +29,7 @@ auto Operator::answer(bool may_fail) {
 
 void Operator::attach(Management* management) {
   management_ = management;
+  replay_interrupted_ = true;
   asked_.reset();
 }
 
@@ -183,6 +184,7 @@ void Operator::replay(size_t queue) {
   ReplayRange& range = request.replay.emplace();
   range.from = range.to = {StreamPoint::Kind::offset, next->first};
   replayed_.clear();
+  replay_interrupted_ = false;
   for (uint64_t n = random_.size(2, 100); n > 0 && next != stream.end(); --n, ++next) {
     range.to.value = next->first;
     scene_.ledger.expect(replayed_.emplace_back(queue, next->second));
@@ -201,9 +203,15 @@ void Operator::look_at_replay() {
   if (info && info->state == "running") return;
   replay_id_ = 0;
   if (!info || info->queue != kStream) return;
-  trace("sees a replay " + info->state + " after " + std::to_string(info->moved));
-  // One that has stopped has copied an unbroken beginning.
-  if (info->state != "completed" && info->moved < replayed_.size()) replayed_.resize(info->moved);
+  trace("sees a replay " + info->state + " after " + std::to_string(info->moved) + ": " +
+        info->reason);
+  // One that has stopped has copied an unbroken beginning. A power cut may have left later copies.
+  constexpr std::string_view kRepeats = "which repeats ";
+  uint64_t unbroken = info->moved;
+  if (const size_t at = info->reason.find(kRepeats); replay_interrupted_ && at != std::string::npos)
+    unbroken -= std::stoull(info->reason.substr(at + kRepeats.size()));
+  scene_.report.count("replayed copies behind a gap", info->moved - unbroken);
+  if (info->state != "completed" && unbroken < replayed_.size()) replayed_.resize(unbroken);
   for (const CopyId& id : replayed_) scene_.ledger.promised(id);
 }
 

@@ -51,6 +51,7 @@ class Operator {
   std::function<void()> change_;
   std::vector<uint64_t> replayed_until_;  // No offset is replayed into a queue twice.
   uint64_t replay_id_ = 0;
+  bool replay_interrupted_ = false;  // The broker has restarted since the replay began.
   std::vector<CopyId> replayed_;
 };
 
