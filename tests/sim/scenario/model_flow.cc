@@ -394,7 +394,8 @@ void Model::update_gates(int queue, bool round_ends) {
     for (Copy& copy : copies_) {
       if (copy.queue != queue) continue;
       copy.suspect = copy.losses = copy.in_round = copy.lone = 0;
-      copy.nobodys = copy.delivered && copy.consumer == 0;
+      copy.nobodys =
+          copy.delivered && std::ranges::count(consumers_, copy.consumer, &Consumer::id) == 0;
     }
   }
   const bool has_breaker = flow_setting(queue, breaker) != kUnset;

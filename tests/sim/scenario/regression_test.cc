@@ -304,6 +304,12 @@ TEST_F(Regression, AGetWaitsForTheSyncOfASecondRequeue) {
   }
 }
 
+TEST_F(Regression, AConsumerThatWasCancelledBeforeIsolationCountsForNoConnection) {
+  expect_agreement({step(declare, 0, {{min, 6000}}), step(publish, 0, {{count, 2}}), step(consume),
+                    step(cancel), step(publish), step(get, 0, {}, 1),
+                    step(set_flow, 0, {{breaker, 2}, isolate}), step(settle, 0, {}, 1), step(cut)});
+}
+
 TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {
   expect_agreement({step(declare, 0, {{min, 6000}}), step(publish), step(get), step(settle),
                     step(remove_companion, 0, {if_empty})});

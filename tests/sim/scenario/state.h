@@ -48,7 +48,7 @@ struct Copy {
   int passed = 0;     // a redrive has read past it
   int suspect = 0, losses = 0, losses_alone = 0;
   int in_round = 0, lone = 0;  // see flow-spec 27 and 29
-  int nobodys = 0;             // it was got before suspects were isolated (flow-spec 42)
+  int nobodys = 0;             // it had no consumer when isolation began (flow-spec 42)
   int leads = 0;              // it has shown itself to be the oldest of its ordered group
   int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue
 
