@@ -36,8 +36,11 @@ class PassWatch {
 
 FileError fail_with(boost::system::errc::errc_t error) { return make_error_code(error); }
 
+/// Every write goes to its own file, as large ones do. A follower needs the journal for repairs.
+constexpr JournalSizes kOnlyLargeWrites{1, kTinyJournal.file_bytes, kTinyJournal.kept_bytes};
+
 class Replication : public testing::TestWithParam<JournalSizes> {};
-INSTANTIATE_TEST_SUITE_P(Journals, Replication, testing::Values(kNoJournal, kTinyJournal),
+INSTANTIATE_TEST_SUITE_P(Journals, Replication, testing::Values(kOnlyLargeWrites, kTinyJournal),
                          [](const auto& one) { return one.index == 0 ? "Files" : "Journal"; });
 
 TEST_P(Replication, AConfirmWaitsForEveryAwaitedFollower) {
