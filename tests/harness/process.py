@@ -97,7 +97,10 @@ class Process:
         return ""
 
     def log_end(self, lines: int = 20) -> str:
-        return "".join(self.log().splitlines(keepends=True)[-lines:])
+        """A sanitizer's report comes whole, because its first lines matter most and it may never occur again."""
+        log = self.log()
+        report = re.search(r"(WARNING|ERROR): \w+Sanitizer", log)
+        return log[report.start():] if report else "".join(log.splitlines(keepends=True)[-lines:])
 
     def log_count(self, pattern: str) -> int:
         return len(re.findall(pattern, self.log()))
