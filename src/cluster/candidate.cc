@@ -95,7 +95,8 @@ Standing Candidate::standing() const {
   const Replica::Status status = replica_.status();
   const bool is_enough = session_.view().state->min_in_sync(context_.options.min_in_sync) == 1 &&
                          context_.since_ms(started_ms_) >= kWitnessPatienceMs;
-  return {status.stamp, status.damaged, lease_when_live_ == session_.lease(), is_enough};
+  return {status.stamp, status.damaged, lease_when_live_ == session_.lease(), is_enough,
+          context_.options.restart.follows_hand_over()};
 }
 
 bool Candidate::lead_is_vacant() const {

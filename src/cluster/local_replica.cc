@@ -73,7 +73,8 @@ void LocalReplica::step(const ClusterView& view) {
 /// data would only slow down a successor that shares its cores or its disk.
 bool LocalReplica::lets_successor_start(const ClusterView& view) const {
   const RestartNote& note = context_.options.restart;
-  if (note.setbacks > 0 || context_.since_ms(started_ms_) >= note.hold_back_ms) return false;
+  if (!note.follows_hand_over() || context_.since_ms(started_ms_) >= note.hold_back_ms)
+    return false;
   if (!view.state) return true;
   if (view.state->has_in_sync(context_.options.node, member_.record().token)) return false;
   const ClusterView::Registered* leader = view.find(view.state->leader);

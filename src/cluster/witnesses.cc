@@ -20,10 +20,14 @@ Testimony hear_witnesses(const ClusterView& view, const ClusterState& state, con
       agreed = true;
     } else if (node->trouble.empty()) {
       testimony.ahead.insert(name);
+    } else if (node->stamp != Stamp{} && (mine.damaged || !mine.handed_over)) {
+      testimony.unfit.insert(name);
+      testimony.troubles += fmt::format(" Node {} reports: {}.", name, node->trouble);
     }
   }
-  // If all have spoken and no better node can lead, waiting would not help.
-  const bool is_best = testimony.ahead.empty() && (testimony.silent.empty() || mine.is_enough);
+  // A node that cannot lead just now may still have the only copy of something that was confirmed.
+  const bool may_lack_data = !testimony.silent.empty() || !testimony.unfit.empty();
+  const bool is_best = testimony.ahead.empty() && (!may_lack_data || mine.is_enough);
   testimony.may_lead = mine.warm || (agreed && !mine.damaged) || is_best;
   return testimony;
 }
@@ -31,6 +35,12 @@ Testimony hear_witnesses(const ClusterView& view, const ClusterState& state, con
 std::string Testimony::waiting_for() const {
   if (!ahead.empty())
     return "This node lets " + list_names(ahead, " or ") + " lead, whose copy is more complete.";
+  if (!unfit.empty()) {
+    return fmt::format(
+        "This node waits for {} to lead, whose copy is more complete.{} If that cannot be "
+        "repaired, stop {} and run tarrymqctl cluster recover with --secret-file.",
+        list_names(unfit, " or "), troubles, list_names(unfit, " and "));
+  }
   return "This node has restarted, and must compare its data with a second node that was in sync. "
          "Start " +
          list_names(silent, " or ") +

@@ -15,13 +15,17 @@ struct Standing {
   bool warm = false;
   /// The cluster confirms on a single disk, and the node has given the others time to start.
   bool is_enough = false;
+  /// The process has restarted itself to hand the lead over, so its machine has not been down.
+  bool handed_over = false;
 };
 
 /// What the other nodes in sync say about their data, compared with this node's.
 struct Testimony {
   bool may_lead = false;
   std::set<std::string> ahead;   // They have a better copy, and could lead.
+  std::set<std::string> unfit;   // They have a better copy, but report trouble.
   std::set<std::string> silent;  // They have not said how far their data goes.
+  std::string troubles;          // A sentence for each unfit node.
 
   /// Says in a sentence why the node may not lead.
   std::string waiting_for() const;

@@ -24,6 +24,8 @@ struct RestartNote {
   int64_t hold_back_ms = 0;  // The new process lets the other nodes campaign first for this long.
   uint32_t setbacks = 0;     // how often in a row the node has led in vain
   std::string start_error;   // why the broker did not start, or ""
+
+  bool follows_hand_over() const { return hold_back_ms > 0 && setbacks == 0; }
 };
 
 struct NodeOptions {

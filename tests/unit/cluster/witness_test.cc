@@ -62,6 +62,49 @@ TEST_F(ClusterWitness, ANodeWithoutAWitnessSaysSoAndCanBeRecovered) {
   EXPECT_TRUE(sim.confirms_within(1000));
 }
 
+TEST_F(ClusterWitness, ABadDiskDoesNotLeadWhileTheBetterNodesFailToStart) {
+  for (const bool knows_it : {false, true}) {
+    SimCluster cluster;
+    form(cluster);
+    crash_and_restore(cluster, "a");
+    cluster["a"].disk.damaged = knows_it;
+    cluster["b"].start_error = cluster["c"].start_error = "too many open files";
+    for (const char* name : {"a", "b", "c"}) cluster.start(name);
+    EXPECT_FALSE(cluster.confirms_within(30'000));
+    cluster["b"].start_error = "";
+    EXPECT_TRUE(cluster.confirms_within(60'000));
+    EXPECT_EQ(cluster.violation, "");
+  }
+}
+
+TEST_F(ClusterWitness, ANodeSaysHowToGoOnWithoutBetterNodesThatNeverStart) {
+  form();
+  crash_and_restore(sim, "a");
+  sim["b"].start_error = sim["c"].start_error = "bad store";
+  for (const char* name : {"a", "b", "c"}) sim.start(name);
+  sim.run(3000);
+  EXPECT_THAT(sim.status("a").waiting_for,
+              HasSubstr("bad store. If that cannot be repaired, stop b and c"));
+  for (const char* name : {"b", "c"}) sim.stop(name);
+  sim.run(1000);
+  sim.accepts_loss = true;
+  EXPECT_THAT(recover("a", true), HasSubstr("done: Node a"));
+  EXPECT_TRUE(sim.confirms_within(1000));
+}
+
+TEST_F(ClusterWitness, AHandOverIsUndoneAlthoughFailedStartsHaveRaisedTheStamps) {
+  form();
+  sim["b"].start_error = sim["c"].start_error = "bad definitions";
+  sim["b"].start_ms = sim["c"].start_ms = 200;
+  sim.node("a").hand_over("b", [](const auto&) {});
+  for (const std::string name : {"b", "c"}) {
+    ASSERT_TRUE(sim.run_until(10'000, [&] { return sim.state().leader == name; }));
+    sim[name].disk.stamp = {sim.state().version.epoch, 1};
+  }
+  EXPECT_TRUE(sim.confirms_within(10'000));
+  EXPECT_EQ(sim.leader(), "a");
+}
+
 TEST_F(ClusterWitness, ARecoveryWarnsOfDamage) {
   form();
   crash_and_restore(sim, "");
