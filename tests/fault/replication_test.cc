@@ -584,6 +584,10 @@ TEST(ReplicationReports, AnAckLogThatIsCutWhileTheJournalIsCleanedIsNotReportedA
   play_disturbances(kTinyJournal, 8'000'082);
 }
 
+TEST(ReplicationReports, ATornRecordAfterASkippedRangeIsNoLossAtTheSecondStart) {
+  play_disturbances(kOnlyLargeWrites, 8'401'278);
+}
+
 TEST(ReplicationPool, AFileMayComeBackFromThePoolUnderItsOldName) {
   play_disturbances(kNoJournal, 8'000'786);
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <utility>
 
 #include "storage/segment/record_scanner.h"
 #include "storage/segment/segment_files.h"
@@ -133,11 +134,12 @@ void SegmentSurvey::measure_records(SurveyedSegment& segment, OpenedStream& stre
   SegmentExtent& extent = segment.extent;
   segment.scanned = !has_footer || !trusts_footer;
   if (!segment.scanned) extent.records_end = summary->footer_offset;
+  uint32_t last_start = 0;
   // A skipped range at the very end is the beginning of a write that was cut short.
   while (const uint32_t next = segment.scanned && extent.records_end < size
                                    ? end_of_intact(scanner, extent.records_end, size - 1)
                                    : 0)
-    extent.records_end = next;
+    last_start = std::exchange(extent.records_end, next);
   if (segment.scanned && extent.records_end < size) {
     const auto last = scanner.whole_record(extent.records_end);
     segment.ends_with_record = last && last->kind == RecordKind::record;
@@ -146,6 +148,10 @@ void SegmentSurvey::measure_records(SurveyedSegment& segment, OpenedStream& stre
   extent.sealed = has_footer && extent.records_end == summary->footer_offset;
   segment.damaged = !extent.sealed && extent.records_end < size &&
                     (summary || scanner.next_whole_record(extent.records_end, {0, UINT32_MAX}));
+  if (last_start == 0 || extent.sealed || segment.damaged || segment.ends_with_record) return;
+  // A skipped range goes with the torn record after it, or the next start would find less.
+  const auto before_tear = scanner.whole_record(last_start);
+  if (before_tear && before_tear->kind == RecordKind::skip) extent.records_end = last_start;
 }
 
 uint64_t digest_of_acks(StreamReader& log, uint32_t end) {
