@@ -64,6 +64,9 @@ class Companion {
 
   /// What waits long may leave memory this way.
   void set_cold_keeper(ColdKeeper keeper) { index_->set_cold_keeper(std::move(keeper)); }
+  void on_next_due_corrected(std::function<void()> corrected) {
+    index_->on_next_due_corrected(std::move(corrected));
+  }
 
   /// Takes up to min(out.size(), kDrainCountMax) entries with due_ms <= now_ms, in due order;
   /// returns how many.

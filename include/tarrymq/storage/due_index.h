@@ -116,6 +116,8 @@ class DueIndex {
   /// than are due when a page has still to be read: then the waker is called once it is there.
   virtual size_t take_due(uint64_t now_ms, std::span<DueEntry> out) = 0;
   virtual void set_waker(std::function<void()> waker) = 0;
+  /// After erase(), next_due_ms() may be too early until a read has ended, which calls `corrected`.
+  virtual void on_next_due_corrected(std::function<void()> corrected) = 0;
   /// Drops all entries.
   virtual void clear() = 0;
 

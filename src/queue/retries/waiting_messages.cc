@@ -80,6 +80,8 @@ Companion& WaitingMessages::made_companion() {
                               [this](Task task) { queue_.shard.post(std::move(task)); }};
   companion_ = std::make_unique<Companion>(queue_.store.store().due(), queue_.shard,
                                            std::move(gate), [this] { drain(); });
+  // A turn publishes the figures.
+  companion_->on_next_due_corrected([this] { queue_.schedule(); });
   if (durable) {
     companion_->set_cold_keeper([this](uint8_t lane, uint32_t segment, auto entries) {
       return make_cold(lane, segment, entries);

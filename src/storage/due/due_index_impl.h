@@ -46,6 +46,9 @@ class DueIndexImpl final : public DueIndex {
   std::optional<uint64_t> last_due_ms() const override;
   size_t take_due(uint64_t now_ms, std::span<DueEntry> out) override;
   void set_waker(std::function<void()> waker) override { waker_ = std::move(waker); }
+  void on_next_due_corrected(std::function<void()> corrected) override {
+    corrected_ = std::move(corrected);
+  }
   void clear() override;
   uint64_t last_sequence() const override { return sequence_; }
   void scan(DueKey from, size_t skip, size_t count, Scanned done,
@@ -133,7 +136,7 @@ class DueIndexImpl final : public DueIndex {
   Shard& shard_;
   const std::shared_ptr<DueIndexImpl*>
       self_;  // what tasks under way look at; null when this is gone
-  std::function<void()> waker_;
+  std::function<void()> waker_, corrected_;
 
   uint64_t size_ = 0;
   uint64_t sequence_ = 0;

@@ -161,6 +161,7 @@ void DueIndexImpl::refresh_table_min() {
       if (index->generation_ != generation) return;
       index->table_min_ms_ =
           std::max(index->table_min_ms_, std::min(first_ms, index->spilled_min_ms_));
+      if (index->corrected_) index->corrected_();
     });
   });
 }

@@ -243,6 +243,13 @@ TEST_F(Regression, TheNextDueTimeFollowsADrop) {
        step(settle, 0, {{pick, 2}, multiple, Verdict::nack}), step(drop_waiting, 0, {{count, 1}})});
 }
 
+TEST_F(Regression, TheNextDueTimeFollowsThePurgeOfAGroup) {
+  expect_agreement({step(declare, 0, {{min, 6000}, {group_by, kByHeader}}),
+                    step(publish, 0, {{key, 1}}), step(get), step(settle), step(publish),
+                    step(wait, 0, {{ms, 1000}}), step(get, 0, {}, kOperator),
+                    step(purge_group, 0, {{key, 1}}, kOperator)});
+}
+
 TEST_F(Regression, AHeldLetterKeepsItsCountAcrossARestart) {
   expect_agreement({step(declare, 0, {{dead_letter, 1}, at_least_once}), step(publish), step(get),
                     step(settle), step(get),
