@@ -453,6 +453,7 @@ void Model::crashed() {
 void Model::checkpoint(uint64_t now_ms) {
   if (trouble_ending_) trouble_ = false;
   take_purged();
+  left_since_checkpoint_.clear();
   for (auto& [key, copy] : copies_) {
     if (copy.ttl_ms && !copy.expired_by_ms) copy.expired_by_ms = now_ms + *copy.ttl_ms;
     copy.seen_in_trouble = copy.seen_in_trouble && copy.uncertain;

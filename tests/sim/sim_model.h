@@ -126,6 +126,7 @@ class Model {
   /// What was on its way to a consumer of this queue may come back once more than was seen.
   void unseen_return(size_t queue) {
     ++unseen_[queue];
+    left_since_checkpoint_.insert(queue);
     departure_rounds_[queue] = kDepartureRounds;
   }
   /// Every shard has had a turn since the last call.
@@ -273,6 +274,7 @@ class Model {
   std::vector<QueueSpec> queues_;
   std::map<CopyKey, Copy> copies_;
   std::map<size_t, uint64_t> unseen_;
+  std::set<size_t> left_since_checkpoint_;  // The queues that a receiver has left.
   // A queue learns that a consumer has left after the current round of turns, one turn of the
   // consumer's shard, and one turn of its own. Until then it may still give it new messages.
   static constexpr int kDepartureRounds = 3;

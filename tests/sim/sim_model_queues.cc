@@ -70,6 +70,8 @@ void Model::take_purged() {
     Copy& copy = copies_[key];
     if (copy.touched != touched || copy.places.back().kind == Place::Kind::dead) continue;
     if (queues_[key.queue].max_length > 0) continue;
+    // A purge spares a delivery that is on its way to a client, even if the client has just left.
+    if (left_since_checkpoint_.contains(key.queue)) continue;
     copy.places = {Place{Place::Kind::gone}};
     copy.uncertain = false;
   }

@@ -59,5 +59,21 @@ TEST(SimulationModel, AnOperatorMayDropARetryWhoseLastReturnTheDiskRefused) {
   }
 }
 
+TEST(SimulationModel, APurgeSparesADeliveryOnlyWhileItMayBeOnItsWay) {
+  for (const bool has_come_back : {false, true}) {
+    Model model(std::vector<QueueSpec>(1));
+    const CopyKey copy{0, 1};
+    model.published({{copy}, true, {}, false}, 0, false);
+    model.checkpoint(0);
+    model.unseen_return(0);
+    if (has_come_back) model.checkpoint(0);
+    model.purge_sent(0);
+    model.purge_done(0);
+    model.checkpoint(0);
+    model.delivered(copy, {}, 1);
+    EXPECT_EQ(model.faults().size(), has_come_back ? 1u : 0u);
+  }
+}
+
 }  // namespace
 }  // namespace tarry::sim
