@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "broker/moves/trashes.h"
 #include "sim/sim_machine.h"
 #include "tarrymq/broker/management/failures.h"
 #include "tarrymq/runtime/log.h"
@@ -146,23 +145,6 @@ TEST(TrashBounds, Rule50_AMessageStaysForSevenDays) {
   machine.run();
   EXPECT_EQ(stored_bodies(machine, "any"), "");
   EXPECT_EQ(machine.management().queues->find("/", "lost")->numbers[Figure::trash_lost], 2u);
-}
-
-TEST(TrashBounds, Rule50_TheShareIsTheLargestThatFits) {
-  Random random(1);
-  for (int trial = 0; trial < 2000; ++trial) {
-    std::vector<uint64_t> sizes(1 + random.below(8));
-    for (uint64_t& size : sizes) size = random.below(100);
-    const uint64_t room = random.below(400), share = fair_share(sizes, room);
-    *std::ranges::max_element(sizes) = UINT64_MAX;
-    const auto total_at = [&sizes](uint64_t limit) {
-      uint64_t total = 0;
-      for (const uint64_t size : sizes) total += std::min(size, limit);
-      return total;
-    };
-    ASSERT_LE(total_at(share), room);
-    ASSERT_GT(total_at(share + 1), room);
-  }
 }
 
 }  // namespace

@@ -32,15 +32,6 @@ QueueIdentity trash_identity(const QueueIdentity& owner) {
 
 }  // namespace
 
-uint64_t fair_share(std::vector<uint64_t> sizes, uint64_t room) {
-  std::ranges::sort(sizes);
-  for (size_t i = 0; i + 1 < sizes.size(); ++i) {
-    if (const uint64_t equal = room / (sizes.size() - i); sizes[i] > equal) return equal;
-    room -= sizes[i];
-  }
-  return room;
-}
-
 Trashes::Trashes(Core& core)
     : core_(core), bounds_(core.options.trash), room_(bounds_.bytes), share_(bounds_.bytes) {}
 
@@ -74,7 +65,7 @@ Trashes::Handle Trashes::take(QueueId owner) {
   const std::lock_guard lock(mutex_);
   const auto node = entries_.extract(owner.value);
   if (!node) return nullptr;
-  used_ -= node.mapped().content.bytes;
+  used_.remove(node.mapped().vhost(), node.mapped().content.bytes);
   if (const uint64_t messages = node.mapped().content.messages) {
     const QueueIdentity& queue = node.mapped().owner->identity;
     log_for("broker")->warn("{} is deleted, and with it {} message(s) in its trash",
@@ -99,8 +90,15 @@ const char* Trashes::why_closed() {
 TrashBounds Trashes::bounds_of(QueueId trash) {
   const std::lock_guard lock(mutex_);
   const auto entry = entries_.find(owner_id(trash).value);
-  const uint64_t of_others = used_ - (entry == entries_.end() ? 0 : entry->second.content.bytes);
-  return {std::max(share_, room_ - std::min(room_.load(), of_others)), bounds_.age_ms};
+  if (entry == entries_.end()) return {room_, bounds_.age_ms};
+  const Entry& own = entry->second;
+  // The shares are as old as the last sweep, so room that is free by now counts too.
+  const auto left_by = [&own](uint64_t room, uint64_t used) {
+    return room - std::min(room, used - own.content.bytes);
+  };
+  return {std::max({std::min(own.share, share_), left_by(share_, used_.of(own.vhost())),
+                    left_by(room_, used_.total())}),
+          bounds_.age_ms};
 }
 
 void Trashes::report(QueueId trash, const TrashReport& report) {
@@ -109,9 +107,9 @@ void Trashes::report(QueueId trash, const TrashReport& report) {
   if (found == entries_.end()) return;
   Entry& entry = found->second;
   if (entry.content == report) return;
-  used_ += report.bytes - entry.content.bytes;
+  used_.set(entry.vhost(), used_.of(entry.vhost()) - entry.content.bytes + report.bytes);
   entry.content = {report.messages, report.bytes, report.oldest_ms};
-  const bool begins = used_ > 0 && !std::exchange(sweeping_, true);
+  const bool begins = used_.total() > 0 && !std::exchange(sweeping_, true);
   const Handle owner = entry.owner;
   lock.unlock();
   if (begins) core_.desk()->run_later(kBusySweepMs, [this] { sweep(); });
@@ -124,32 +122,43 @@ uint64_t Trashes::measure_room() {
   const uint64_t reserved =
       core_.store.options().disk_free_min_bytes + std::min(kTrashMarginBytes, 2 * bounds_.bytes);
   // What was removed a moment ago is not free yet, and must not be removed a second time.
-  used_lately_ = {used_, used_lately_[0], used_lately_[1]};
+  used_lately_ = {used_.total(), used_lately_[0], used_lately_[1]};
   const uint64_t without_trash = free_bytes + std::ranges::max(used_lately_);
   room_ = std::min(bounds_.bytes,
                    std::max(without_trash - std::min(without_trash, reserved), kTrashRoomBytesMin));
   return free_bytes - std::min(free_bytes, reserved);
 }
 
+/// Divides the room among the vhosts, and each vhost's share among its queues.
+void Trashes::divide_room() {
+  share_ = used_.share_of(room_);
+  std::map<std::string_view, std::vector<Entry*>> by_vhost;
+  for (auto& [id, entry] : entries_) by_vhost[entry.vhost()].push_back(&entry);
+  for (const auto& [vhost, own] : by_vhost) {
+    std::vector<uint64_t> sizes;
+    sizes.reserve(own.size());
+    for (const Entry* entry : own) sizes.push_back(entry->content.bytes);
+    const uint64_t share = fair_share(std::move(sizes), share_);
+    for (Entry* entry : own) entry->share = share;
+  }
+}
+
 /// Runs for as long as any trash has messages, so that a trash needs no timer and can sleep.
 void Trashes::sweep() {
   std::unique_lock lock(mutex_);
-  if (used_ == 0) {
+  if (used_.total() == 0) {
     sweeping_ = false;
     used_lately_ = {};
-    room_ = share_ = bounds_.bytes;
-    return;
+    room_ = bounds_.bytes;
+    return divide_room();
   }
-  const bool is_calm = measure_room() > kAmpleDiskBytes && used_ == used_lately_[2];
-  std::vector<uint64_t> sizes;
-  sizes.reserve(entries_.size());
-  for (const auto& [id, entry] : entries_) sizes.push_back(entry.content.bytes);
-  share_ = fair_share(std::move(sizes), room_);
+  const bool is_calm = measure_room() > kAmpleDiskBytes && used_.total() == used_lately_[2];
+  divide_room();
   const uint64_t now_ms = core_.clock.wall_now().floor_ms();
   std::vector<Handle> beyond;
   for (const auto& [id, entry] : entries_) {
     const TrashReport& content = entry.content;
-    if (content.bytes > share_ ||
+    if (content.bytes > entry.share ||
         (content.oldest_ms != 0 && content.oldest_ms + bounds_.age_ms <= now_ms))
       beyond.push_back(entry.trash);
   }

@@ -11,14 +11,11 @@
 
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/queue/trash.h"
+#include "tarrymq/runtime/fair_share.h"
 
 namespace tarry {
 
 struct Core;
-
-/// Returns the largest size to which the largest of `sizes` can be cut, or grow, while all of them
-/// together fit into `room`.
-uint64_t fair_share(std::vector<uint64_t> sizes, uint64_t room);
 
 /// Holds the trashes of all queues, and keeps them within their common bounds (retry-spec 50). Any
 /// thread may use it, also under the registry's lock.
@@ -48,9 +45,13 @@ class Trashes final : public TrashKeeper {
   struct Entry {
     Handle owner, trash;
     TrashReport content{};
+    uint64_t share = UINT64_MAX;  // It gives way to others of its vhost only above this size.
+
+    const std::string& vhost() const { return owner->identity.vhost; }
   };
 
   void sweep();
+  void divide_room();
   uint64_t measure_room();
 
   Core& core_;
@@ -60,8 +61,8 @@ class Trashes final : public TrashKeeper {
 
   mutable std::mutex mutex_;           // guards the rest
   std::map<uint64_t, Entry> entries_;  // by the id of the owner
-  uint64_t used_ = 0;
-  uint64_t share_;  // A trash gives up messages for the sake of others only above this size.
+  Holdings used_;                      // in bytes
+  uint64_t share_;  // A vhost gives up messages for the sake of others only above this size.
   std::array<uint64_t, 3> used_lately_{};  // at the last sweeps, the latest first
   bool sweeping_ = false;
 };
