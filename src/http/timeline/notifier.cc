@@ -1,28 +1,18 @@
 #include "http/timeline/notifier.h"
 
 #include "http/json/cluster_name.h"
+#include "http/timeline/chat_text.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/printable.h"
 
 namespace tarry::http {
 namespace {
 
 constexpr uint64_t kNewsAgeMsMax = 86'400'000;
 constexpr size_t kCarriersMax = 1000;
-
-/// Chats take some characters for mentions and links, so an error text gets their look-alikes.
-std::string without_markup(const std::string& text) {
-  std::string plain;
-  for (const char c : printable(text)) {
-    if (c == '(' && plain.ends_with(']')) plain += ' ';
-    plain += c == '<' ? "\u2039" : c == '>' ? "\u203a" : c == '@' ? "\uff20" : std::string(1, c);
-  }
-  return plain;
-}
 
 std::string chat_line(const Incident& one, const std::string& broker) {
   const auto clock = [](uint64_t ms) {
