@@ -303,7 +303,12 @@ void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder)
     if (work == Work::taking) request->held.push_back(std::move(place));
     auditor_.serve(*route, request, responder);
   };
-  if (Places* places = places_for(work)) return places->ask(responder, begin);
+  if (Places* places = places_for(work)) {
+    // Admission has checked the vhost of a path. A request about all vhosts waits as its user's.
+    return places->ask(responder, begin,
+                       route->vhost_capture ? "vhost " + request->capture(*route->vhost_capture)
+                                            : "user " + request->caller.user);
+  }
   responder.go_on_later([begin] { begin(nullptr); });
 }
 

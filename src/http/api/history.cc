@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cmath>
 
+#include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/process_memory.h"
 
 namespace tarry::http {
@@ -17,7 +18,9 @@ struct HistoryChange {
 /// There is one for each queue, so all its values share one list.
 struct HistoryThing {
   int64_t first_ms = 0;
+  int64_t cut_ms = INT64_MIN;  // It has no samples before this, because its vhost had too many.
   uint64_t seen_in_round = 0;
+  uint64_t vhost = 0;                  // a hash of the name
   std::vector<HistoryChange> changes;  // by index and time; a value is 0 before its first change
   uint16_t value_count = 0;
   Keep keep = Keep::minutes;
@@ -82,6 +85,17 @@ bool is_unchanged(const HistoryThing& thing, HistoryBook::Values values) {
   return true;
 }
 
+/// Counts the changes that thinning could remove, and the first value of each series that has some.
+uint64_t weight_of(const HistoryThing& thing) {
+  const std::vector<HistoryChange>& changes = thing.changes;
+  uint64_t weight = 0;
+  for (size_t i = 0; i < changes.size(); ++i) {
+    const bool has_next = i + 1 < changes.size() && changes[i + 1].index == changes[i].index;
+    if (changes[i].at_ms != HistoryChange::kAllAlong) weight += has_next ? 1 : 2;
+  }
+  return weight;
+}
+
 double rate_since(HistoryBook::Round base, const HistoryThing& thing, size_t i, int64_t value,
                   int64_t now_ms) {
   const int64_t passed = now_ms - base.began_ms;
@@ -92,7 +106,11 @@ double rate_since(HistoryBook::Round base, const HistoryThing& thing, size_t i, 
 
 }  // namespace
 
-HistoryBook::HistoryBook() = default;
+HistoryBook::HistoryBook()
+    : week([this](uint64_t queue) {
+        const auto found = queues_.find(queue);
+        return found == queues_.end() ? 0 : found->second->vhost;
+      }) {}
 HistoryBook::~HistoryBook() = default;
 
 HistoryThing& HistoryBook::thing_in(Slot& slot, Values values, int64_t at_ms) const {
@@ -125,14 +143,16 @@ void HistoryBook::begin_round(SteadyTime now) {
   ++round_number_;
 }
 
-void HistoryBook::record(const std::string& name, Values values, Keep keep, Positions in_week) {
+void HistoryBook::record(const std::string& name, Values values, Keep keep, Positions in_week,
+                         std::string_view vhost) {
   const std::lock_guard lock(mutex_);
-  record_in(things_[name], Week::key_of(name), values, keep, in_week);
+  record_in(things_[name], Week::key_of(name), values, keep, in_week, vhost);
 }
 
-void HistoryBook::record(uint64_t queue, Values values, Keep keep, Positions in_week) {
+void HistoryBook::record(uint64_t queue, Values values, Keep keep, Positions in_week,
+                         std::string_view vhost) {
   const std::lock_guard lock(mutex_);
-  record_in(queues_[queue], queue, values, keep, in_week);
+  record_in(queues_[queue], queue, values, keep, in_week, vhost);
 }
 
 void HistoryBook::add_to_week(const HistoryThing& thing, uint64_t key, Values values,
@@ -155,9 +175,10 @@ void HistoryBook::add_to_week(const HistoryThing& thing, uint64_t key, Values va
 }
 
 void HistoryBook::record_in(Slot& slot, uint64_t week_key, Values values, Keep keep,
-                            Positions in_week) {
+                            Positions in_week, std::string_view vhost) {
   HistoryThing& thing = thing_in(slot, values, round_ms_);
   thing.keep = keep;
+  if (!thing.was_recorded) thing.vhost = Week::key_of(vhost);
   thing.seen_in_round = round_number_;
   if (thing.was_recorded && is_unchanged(thing, values)) return;
   add_to_week(thing, week_key, values, in_week);
@@ -201,17 +222,29 @@ void HistoryBook::forget(const std::string& thing) {
 
 void HistoryBook::thin() {
   const uint64_t many = process_memory.sizes.history_changes;
-  const bool full = changes_ > 2 * many;
-  const int64_t fine = changes_ > many ? kFineWhenManyMs : kFineMs;
+  const auto each_thing = [this](const auto& visit) {
+    for (auto& [name, thing] : things_) visit(*thing);
+    for (auto& [id, thing] : queues_) visit(*thing);
+  };
+  std::unordered_map<uint64_t, uint64_t> held;  // by vhost
+  if (changes_ > many)
+    each_thing([&](const HistoryThing& thing) { held[thing.vhost] += weight_of(thing); });
+  std::vector<uint64_t> sizes;
+  sizes.reserve(held.size());
+  for (const auto& [vhost, size] : held) sizes.push_back(size);
+  const uint64_t fine_share = fair_share(sizes, many), share = fair_share(sizes, 2 * many);
   changes_ = 0;
-  if (full) cut_ms_ = round_ms_ - kKeptWhenFullMs;
-  for (auto& [name, thing] : things_) thin(*thing, full, fine);
-  for (auto& [id, thing] : queues_) thin(*thing, full, fine);
+  each_thing([&](HistoryThing& thing) {
+    const uint64_t own = held[thing.vhost];
+    thin(thing, own > share, own > fine_share ? kFineWhenManyMs : kFineMs);
+    changes_ += weight_of(thing);
+  });
 }
 
 void HistoryBook::thin(HistoryThing& thing, bool full, int64_t fine_ms) {
   const bool cut = full && thing.keep != Keep::day;
   const int64_t oldest = round_ms_ - (cut ? kKeptWhenFullMs : kept_ms(thing.keep));
+  if (cut) thing.cut_ms = oldest;
   std::vector<HistoryChange>& changes = thing.changes;
   size_t kept = 0;
   for (size_t i = 0; i < changes.size(); ++i) {
@@ -224,7 +257,6 @@ void HistoryBook::thin(HistoryThing& thing, bool full, int64_t fine_ms) {
     } else {
       const int64_t bucket = bucket_ms(round_ms_ - change.at_ms, fine_ms);
       if (has_next && change.at_ms / bucket == changes[i + 1].at_ms / bucket) continue;
-      changes_ += has_next ? 1 : 2;
     }
     changes[kept++] = change;
   }
@@ -260,8 +292,7 @@ HistoryBook::View HistoryBook::look_at(Slot& slot, uint64_t week_key, Values val
   view.week_key_ = week_key;
   view.now_ms_ = now_ms;
   view.broker_now_ms_ = now_ms + broker_ahead_ms_;
-  view.known_from_ms_ = std::max({thing.first_ms, round_ms_ - kept_ms(thing.keep),
-                                  thing.keep == Keep::day ? INT64_MIN : cut_ms_});
+  view.known_from_ms_ = std::max({thing.first_ms, round_ms_ - kept_ms(thing.keep), thing.cut_ms});
   view.is_whole_ = !thing.is_from_start && view.known_from_ms_ == thing.first_ms;
   view.base_ = base_for(thing, now_ms);
   return view;

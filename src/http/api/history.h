@@ -86,10 +86,12 @@ class HistoryBook {
   /// A round: begin, record what there is, end. What was not recorded in it is forgotten.
   void begin_round(SteadyTime now);
   /// `values`: as many each time, in one order. `in_week` has the positions of Week::kFigures in
-  /// them, or is empty for a thing that is not stored.
-  void record(const std::string& thing, Values values, Keep keep, Positions in_week = {});
+  /// them, or is empty for a thing that is not stored. It counts toward the share of `vhost`.
+  void record(const std::string& thing, Values values, Keep keep, Positions in_week = {},
+              std::string_view vhost = {});
   /// Queues are known by their ids, which are much quicker to look up than names.
-  void record(uint64_t queue, Values values, Keep keep, Positions in_week = {});
+  void record(uint64_t queue, Values values, Keep keep, Positions in_week = {},
+              std::string_view vhost = {});
   void end_round();
   /// Removes the whole past of a thing, whose name another may get.
   void forget(const std::string& thing);
@@ -107,7 +109,8 @@ class HistoryBook {
   using Slot = std::shared_ptr<HistoryThing>;
 
   HistoryThing& thing_in(Slot& slot, Values values, int64_t at_ms) const;
-  void record_in(Slot& slot, uint64_t week_key, Values values, Keep keep, Positions in_week);
+  void record_in(Slot& slot, uint64_t week_key, Values values, Keep keep, Positions in_week,
+                 std::string_view vhost);
   void add_to_week(const HistoryThing& thing, uint64_t key, Values values, Positions positions);
   View look_at(Slot& slot, uint64_t week_key, Values values, SteadyTime now);
   void thin();
@@ -120,8 +123,6 @@ class HistoryBook {
   std::deque<Round> rounds_;             // the last two
   int64_t round_ms_ = 0, began_ms_ = 0;  // of the round that is on, as in Round
   int64_t broker_ahead_ms_ = 0;          // broker time minus steady time
-  int64_t cut_ms_ =
-      INT64_MIN;  // Before it, only the totals have samples, because memory was short.
   uint64_t round_number_ = 0;
   size_t changes_ = 0;
 };

@@ -200,25 +200,27 @@ void sample_everything(Context& context, SteadyTime now) {
               in_week);
   book.record(kNodeThing, node_values(context), Keep::day);
   for (const VhostInfo& vhost : context.broker.vhosts->list()) {
-    book.record(vhost_thing(vhost.name), queue_values(vhost.totals), Keep::day, in_week);
+    book.record(vhost_thing(vhost.name), queue_values(vhost.totals), Keep::day, in_week,
+                vhost.name);
   }
   context.broker.queues->each({}, [&](const QueueSummary& queue) {
     if (!queue.internal) {
       book.record(queue.id, queue_values(queue.numbers), Keep::hour,
-                  queue.exclusive ? HistoryBook::Positions() : in_week);
+                  queue.exclusive ? HistoryBook::Positions() : in_week, queue.vhost);
     } else if (queue.type == QueueType::holding) {  // A companion shares the history of its owner.
-      book.record(queue.id, internal_queue_values(queue.numbers), Keep::hour);
+      book.record(queue.id, internal_queue_values(queue.numbers), Keep::hour, {}, queue.vhost);
     }
   });
   for (const ExchangeInfo& exchange : context.broker.exchanges->list({})) {
     book.record(exchange_thing(exchange.vhost, exchange.name), exchange_values(exchange),
-                Keep::hour);
+                Keep::hour, {}, exchange.vhost);
   }
   for (const auto& connection : context.broker.connections->list({})) {
-    book.record(connection_thing(*connection), connection_values(*connection), Keep::minutes);
+    book.record(connection_thing(*connection), connection_values(*connection), Keep::minutes, {},
+                connection->info.vhost);
     for (const auto& channel : connection->channels()) {
       book.record(channel_thing(*connection, channel->number), channel_values(*channel),
-                  Keep::minutes);
+                  Keep::minutes, {}, connection->info.vhost);
     }
   }
   book.end_round();

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "tarrymq/runtime/fair_share.h"
+
 namespace tarry::http {
 namespace {
 
@@ -13,19 +15,37 @@ struct ReaderCensus {
   Responder responder;
   std::vector<StreamReaders> streams;
   std::function<void(std::vector<StreamReaders>)> then;
-  size_t next = 0, room = kStreamPlacesMax;
+  size_t next = 0;
+  struct Found {
+    StreamReaders* stream;
+    StreamReaderInfo reader;
+  };
+  std::vector<Found> found{};
+
+  void cut() {
+    keep_fairly(
+        found, kStreamPlacesMax,
+        [](const Found& one) { return std::string_view(one.stream->vhost); },
+        [](const Found& one, const Found& other) {
+          return std::pair(one.stream->weight, one.reader.lag) >
+                 std::pair(other.stream->weight, other.reader.lag);
+        });
+  }
 };
 
 void ask_next_stream(const std::shared_ptr<ReaderCensus>& census) {
-  if (census->next == census->streams.size() || census->room == 0)
+  if (census->next == census->streams.size()) {
+    census->cut();
+    for (auto& [stream, reader] : census->found) stream->readers.push_back(std::move(reader));
     return census->then(std::move(census->streams));
+  }
   StreamReaders& one = census->streams[census->next++];
   census->broker.queues->look_at(one.vhost, one.stream, [census, &one](QueueLook look) {
     one.readers = std::move(look.readers);
-    census->responder.go_on_later([census, &readers = one.readers] {
-      std::ranges::sort(readers, std::greater(), &StreamReaderInfo::lag);
-      readers.resize(std::min(readers.size(), census->room));
-      census->room -= readers.size();
+    census->responder.go_on_later([census, &one] {
+      for (StreamReaderInfo& reader : std::exchange(one.readers, {}))
+        census->found.push_back({&one, std::move(reader)});
+      if (census->found.size() >= 2 * kStreamPlacesMax) census->cut();
       ask_next_stream(census);
     });
   });
@@ -36,8 +56,8 @@ void ask_next_stream(const std::shared_ptr<ReaderCensus>& census) {
 void look_at_readers(Management& broker, const Responder& responder,
                      std::vector<StreamReaders> streams,
                      std::function<void(std::vector<StreamReaders>)> then) {
-  std::ranges::sort(streams, std::greater(), &StreamReaders::weight);
-  streams.resize(std::min(streams.size(), kStreamsAskedMax));
+  keep_fairly(streams, kStreamsAskedMax, &StreamReaders::vhost,
+              [](const auto& one, const auto& other) { return one.weight > other.weight; });
   ask_next_stream(std::make_shared<ReaderCensus>(
       ReaderCensus{broker, responder, std::move(streams), std::move(then)}));
 }

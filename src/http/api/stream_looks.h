@@ -16,7 +16,8 @@ struct StreamReaders {
 };
 
 /// Asks at most 1,000 of `streams` for their named readers and fed queues, and keeps the 10,000 of
-/// these that are furthest behind in the heaviest streams. `then` runs where the request is served.
+/// these that are furthest behind in the heaviest streams. The vhosts share both bounds. `then`
+/// runs where the request is served.
 void look_at_readers(Management& broker, const Responder& responder,
                      std::vector<StreamReaders> streams,
                      std::function<void(std::vector<StreamReaders>)> then);

@@ -6,6 +6,8 @@
 #include <tuple>
 #include <utility>
 
+#include "tarrymq/runtime/fair_share.h"
+
 namespace tarry::http {
 namespace {
 
@@ -62,15 +64,19 @@ void Week::Slice::append(const Slice& later) {
   *this = {later.end_ms, is_partial || later.is_partial, std::move(both)};
 }
 
-void Week::Slice::keep(size_t count) {
+void Week::Slice::keep(size_t count, const VhostOf& vhost_of) {
+  const auto holder_of = [&](const Row& row) {
+    return row.key >= kSumBit ? row.key : vhost_of(row.key);
+  };
+  if (rows.size() > count) std::erase_if(rows, [&](const Row& row) { return holder_of(row) == 0; });
   if (rows.size() > count) {
     const auto importance = [](const Row& row) {
       return std::tuple(row.key >= kSumBit, row.failed() + row.died(),
                         row[Figure::published] + row[Figure::delivered_or_got], ~row.key);
     };
-    std::ranges::nth_element(rows, rows.begin() + static_cast<ptrdiff_t>(count), std::greater(),
-                             importance);
-    rows.resize(count);
+    keep_fairly(rows, count, holder_of, [&](const Row& one, const Row& other) {
+      return importance(one) > importance(other);
+    });
     is_partial = true;
   }
   if (!std::ranges::is_sorted(rows, {}, &Row::key)) std::ranges::sort(rows, {}, &Row::key);
@@ -98,8 +104,8 @@ void Week::open(Records& stored, uint64_t bytes_max, uint64_t now_ms) {
     Slice& slice = slices_[head.begin_ms] = {head.end_ms, head.is_partial != 0};
     for (size_t at = sizeof head; at + sizeof(Row) <= bytes.size(); at += sizeof(Row))
       std::memcpy(&slice.rows.emplace_back(), &bytes[at], sizeof(Row));
-    if (slice.rows.size() > slice_rows_max()) changed_.insert(head.begin_ms);
-    slice.keep(slice_rows_max());
+    std::ranges::sort(slice.rows, {}, &Row::key);
+    slice.rows.shrink_to_fit();
   }
   std::set<uint64_t> consumed;
   for (const auto& [begin_ms, slice] : slices_) {
@@ -109,15 +115,15 @@ void Week::open(Records& stored, uint64_t bytes_max, uint64_t now_ms) {
     }
   }
   consumed_.assign(consumed.begin(), consumed.end());
+  // The first round thins the slices, because only then are the vhosts of the queues known.
   round_begin_ms_ = std::max(round_begin_ms_, now_ms);
-  thin(now_ms);
 }
 
 void Week::add(const Row& row) {
   const std::lock_guard lock(mutex_);
   if (rows_max_ == 0) return;
   round_.rows.push_back(row);
-  if (round_.rows.size() >= 2 * slice_rows_max()) round_.keep(slice_rows_max());
+  if (round_.rows.size() >= 2 * slice_rows_max()) round_.keep(slice_rows_max(), vhost_of_);
 }
 
 void Week::end_round(uint64_t now_ms) {
@@ -126,12 +132,12 @@ void Week::end_round(uint64_t now_ms) {
   round.end_ms = std::max(now_ms, round_begin_ms_ + 1);
   const uint64_t begin_ms = std::exchange(round_begin_ms_, round.end_ms);
   if (!round.rows.empty()) {
-    round.keep(slice_rows_max());
+    round.keep(slice_rows_max(), vhost_of_);
     slices_[begin_ms] = round;
     changed_.insert(begin_ms);
     std::erase_if(round.rows, [](const Row& row) { return row.failed() + row.died() == 0; });
     failures_.append(round);
-    failures_.keep(slice_rows_max());
+    failures_.keep(slice_rows_max(), vhost_of_);
   }
   thin(now_ms);
 }
@@ -145,16 +151,19 @@ void Week::thin(uint64_t now_ms) {
     for (auto next = std::next(one); next != slices_.end() && next->first < until_ms;
          next = slices_.erase(next)) {
       one->second.append(next->second);
-      one->second.keep(slice_rows_max());
+      one->second.keep(slice_rows_max(), vhost_of_);
       changed_.insert(one->first);
     }
+    if (one->second.rows.size() <= slice_rows_max()) continue;
+    one->second.keep(slice_rows_max(), vhost_of_);  // An earlier run had more memory.
+    changed_.insert(one->first);
   }
   while (rows > rows_max_) {
     auto& [begin_ms, largest] = *std::ranges::max_element(
         slices_, {}, [](const auto& one) { return one.second.rows.size(); });
-    const size_t removed = largest.rows.size() / 4 + 1;
-    largest.keep(largest.rows.size() - removed);
-    rows -= removed;
+    const size_t before = largest.rows.size();
+    largest.keep(before - before / 4 - 1, vhost_of_);
+    rows -= before - largest.rows.size();
     changed_.insert(begin_ms);
   }
   std::erase_if(changed_, [this](uint64_t begin_ms) { return !slices_.contains(begin_ms); });

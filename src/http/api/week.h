@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <mutex>
 #include <set>
@@ -51,6 +52,8 @@ class Week {
     }
     uint64_t died() const { return (*this)[Figure::dead_lettered] + (*this)[Figure::dropped]; }
   };
+  /// Returns a number for the vhost of a queue, or 0 if the queue is gone. Stored rows have none.
+  using VhostOf = std::function<uint64_t(uint64_t queue)>;
   struct Slice {
     uint64_t end_ms = 0;
     bool is_partial = false;  // The least active rows have been removed.
@@ -58,8 +61,9 @@ class Week {
 
     const Row* find(uint64_t key) const;
     void append(const Slice& later);
-    /// Keeps the sums, then the queues with failures, and then the busiest ones. It also sorts.
-    void keep(size_t count);
+    /// Keeps the sums. Of each vhost's queues, it keeps those with failures, and then the busiest
+    /// ones. It also sorts.
+    void keep(size_t count, const VhostOf& vhost_of);
   };
   struct Step {
     uint64_t begin_ms = 0, end_ms = 0;
@@ -70,6 +74,9 @@ class Week {
     uint64_t since_ms = UINT64_MAX;
     bool is_partial = false;
   };
+
+  /// Only add() and end_round() call `vhost_of`.
+  explicit Week(VhostOf vhost_of) : vhost_of_(std::move(vhost_of)) {}
 
   /// Takes its own records out of `stored`. Until this call, nothing is kept.
   void open(Records& stored, uint64_t bytes_max, uint64_t now_ms);
@@ -90,6 +97,7 @@ class Week {
   size_t slice_rows_max() const;
   void thin(uint64_t now_ms);
 
+  const VhostOf vhost_of_;
   mutable std::mutex mutex_;          // guards what follows
   std::map<uint64_t, Slice> slices_;  // by their beginnings
   std::set<uint64_t> changed_, stored_;

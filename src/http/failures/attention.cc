@@ -4,6 +4,7 @@
 #include "http/api/common.h"
 #include "http/failures/concerns.h"
 #include "http/json/filter_json.h"
+#include "tarrymq/runtime/fair_share.h"
 
 namespace tarry::http {
 namespace {
@@ -28,28 +29,38 @@ Json concern_json(const Concern& concern, TimeOfDay day) {
               {"since", concern.since_ms ? Json(day.from_broker_ms(concern.since_ms)) : Json()}};
 }
 
+/// Keeps all that is wrong with the node, and shares the rest of the list among the vhosts.
 class UrgentConcerns {
  public:
   void add(Concern concern) {
     ++total_;
-    if (kept_.size() == kConcernsMax) {
-      if (!is_more_urgent(concern, kept_.front())) return;
-      std::ranges::pop_heap(kept_, is_more_urgent);
-      kept_.pop_back();
-    }
-    kept_.push_back(std::move(concern));
-    std::ranges::push_heap(kept_, is_more_urgent);
+    (concern.vhost.empty() ? of_node_ : kept_).push_back(std::move(concern));
+    if (kept_.size() >= 10 * kConcernsMax) cut(kConcernsMax);
   }
 
   Json answer(TimeOfDay day) {
-    std::ranges::sort_heap(kept_, is_more_urgent);
+    cut(kConcernsMax - std::min(kConcernsMax, of_node_.size()));
+    kept_.insert(kept_.end(), of_node_.begin(), of_node_.end());
+    std::ranges::sort(kept_, is_more_urgent);
     Json items = Json::array();
     for (const Concern& concern : kept_) items.push_back(concern_json(concern, day));
     return Json{{"items", std::move(items)}, {"more", total_ - kept_.size()}};
   }
 
  private:
-  std::vector<Concern> kept_;  // a heap with the least urgent one on top
+  /// The notices of many vhosts must not hide an outage, so actions can always have half the list.
+  void cut(size_t count) {
+    std::vector<Concern> actions;
+    std::ranges::copy_if(kept_, std::back_inserter(actions), &Concern::needs_action);
+    keep_fairly(actions, count / 2, &Concern::vhost, is_more_urgent);
+    keep_fairly(kept_, count, &Concern::vhost, is_more_urgent);
+    if (std::ranges::count_if(kept_, &Concern::needs_action) >= std::ssize(actions)) return;
+    std::erase_if(kept_, [](const Concern& one) { return one.needs_action; });
+    keep_fairly(kept_, count - actions.size(), &Concern::vhost, is_more_urgent);
+    kept_.insert(kept_.end(), actions.begin(), actions.end());
+  }
+
+  std::vector<Concern> of_node_, kept_;
   size_t total_ = 0;
 };
 

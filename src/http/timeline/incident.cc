@@ -60,6 +60,8 @@ std::string Incident::story() const {
   } else if (ended_ms != 0 && !topic.empty() && topic != kFailuresTopic) {
     story.insert(0, "At the time: ");
   }
+  if (gave_way())
+    story += " It may have gone on, but its vhost had too many incidents to follow this one.";
   if (was_emptied) story += " A user removed messages or the queue.";
   if (episodes > 1) story += " The trouble began " + counted(episodes, "time.", "times.");
   return story;

@@ -40,6 +40,10 @@ struct Incident {
 
   friend bool operator==(const Incident&, const Incident&) = default;
   auto key() const { return std::tie(topic, vhost, queue, subject); }
+  /// Says whether it was closed to make room for another vhost's, although its trouble went on.
+  bool gave_way() const {
+    return !vhost.empty() && kinds.contains(name_of(ConcernKind::unrecorded));
+  }
   bool needs_action() const { return severity != Severity::notice; }
   const char* level() const { return needs_action() ? "action" : "notice"; }
   /// Returns the notification that its state calls for.

@@ -1,6 +1,7 @@
 #include "http/timeline/incident_book.h"
 
 #include <algorithm>
+#include <deque>
 
 #include "http/api/common.h"
 #include "tarrymq/runtime/log.h"
@@ -29,7 +30,9 @@ void log_incident(const Incident& one) {
   const std::string place =
       one.queue.empty() ? "" : " in queue '" + one.queue + "' of vhost '" + one.vhost + "'";
   log_for("broker")->info("incident {} ({}){} {}", one.id, one.kind, place,
-                          one.is_open ? "has begun" : "is over");
+                          one.is_open      ? "has begun"
+                          : one.gave_way() ? "is no longer followed"
+                                           : "is over");
 }
 
 /// Lets an incident's words and counts follow a concern that is as severe as itself.
@@ -65,13 +68,48 @@ void IncidentBook::open(const Records& stored, uint64_t surveyed_ms, uint64_t no
     entry.is_stored = true;
     next_id_ = std::max(next_id_, entry.id + 1);
     entry.is_open = entry.is_open && open_.emplace(entry.key(), &entry).second;
-    if (entry.is_open) ++open_count(entry.topic, entry.severity);
+    if (entry.is_open) count_open(entry, true);
   }
 }
 
-size_t& IncidentBook::open_count(std::string_view topic, Severity severity) {
+Holdings& IncidentBook::open_like(std::string_view topic, Severity severity) {
   return open_counts_.at((topic == kFailuresTopic ? 2U : 0U) +
                          (severity == Severity::notice ? 0U : 1U));
+}
+
+void IncidentBook::count_open(const Entry& entry, bool is_open) {
+  if (entry.vhost.empty()) return;
+  Holdings& alike = open_like(entry.topic, entry.severity);
+  is_open ? alike.add(entry.vhost) : alike.remove(entry.vhost);
+}
+
+bool IncidentBook::make_room(const Survey& survey, const std::string& vhost, const char* topic,
+                             Severity severity) {
+  const Holdings& alike = open_like(topic, severity);
+  if (vhost.empty() || alike.total() < count_max_ / 10) return true;
+  const std::string largest = alike.largest();
+  // With more vhosts than places, a share is less than one incident, which would silence some.
+  if (alike.of(largest) < alike.of(vhost) + 2)
+    return alike.of(vhost) == 0 && open_.size() < count_max_ / 2;
+  // One whose trouble has stopped goes first, and then the newest.
+  const auto rank = [](const Entry* one) { return std::pair(one->ended_ms != 0, one->id); };
+  Entry* leaving = nullptr;
+  for (const auto& [key, one] : open_) {
+    if (one->vhost == largest && &open_like(one->topic, one->severity) == &alike &&
+        (leaving == nullptr || rank(one) > rank(leaving)))
+      leaving = one;
+  }
+  if (leaving == nullptr) return false;
+  const bool goes_on = leaving->ended_ms == 0;
+  if (goes_on) {
+    leaving->kinds.insert(name_of(ConcernKind::unrecorded));
+    leaving->told = Told::ended;  // The news of its end would be false.
+  }
+  if (goes_on && leaving->is_seen)
+    ++parts_.at(leaving->of_queues).unrecorded.at(leaving->needs_action());
+  close(*leaving, survey.day.from_broker_ms(survey.now_ms));
+  if (const uint64_t id = leaving->id; goes_on && !leaving->is_stored) entries_.erase(id);
+  return true;
 }
 
 std::optional<uint64_t> IncidentBook::growth_of(const Concern& concern) {
@@ -114,7 +152,7 @@ void IncidentBook::take(const Survey& survey, const Concern& concern) {
   const Severity severity = severity_of(survey, concern, entry);
   const bool needs_room =
       entry == nullptr || (!entry->needs_action() && severity > entry->severity);
-  if (needs_room && !concern.vhost.empty() && open_count(topic, severity) >= count_max_ / 10) {
+  if (needs_room && !make_room(survey, concern.vhost, topic, severity)) {
     ++parts_.at(survey.of_queues).unrecorded.at(severity != Severity::notice);
     if (entry == nullptr) return;
   } else if (entry == nullptr) {
@@ -123,8 +161,9 @@ void IncidentBook::take(const Survey& survey, const Concern& concern) {
     close(*entry, survey.day.from_broker_ms(survey.now_ms));
     entry = &begin(survey, concern, severity, topic);
   } else if (severity > entry->severity) {
-    --open_count(topic, std::exchange(entry->severity, severity));
-    ++open_count(topic, severity);
+    count_open(*entry, false);
+    entry->severity = severity;
+    count_open(*entry, true);
     entry->kind = name_of(concern.kind);
     entry->is_seen = false;
     entry->unsaved = Unsaved::state;
@@ -172,7 +211,7 @@ IncidentBook::Entry& IncidentBook::begin(const Survey& survey, const Concern& co
       entry.echoes = other.echoes + 1;
   }
   open_[entry.key()] = &entry;
-  ++open_count(topic, severity);
+  count_open(entry, true);
   log_incident(entry);
   return entry;
 }
@@ -183,7 +222,7 @@ void IncidentBook::close(Entry& entry, uint64_t time_of_day_ms) {
   entry.unsaved = Unsaved::state;
   if (entry.echoes >= 2) entry.told = Told::ended;  // The news would start it once more.
   open_.erase(entry.key());
-  --open_count(entry.topic, entry.severity);
+  count_open(entry, false);
   log_incident(entry);
 }
 
@@ -235,23 +274,32 @@ void IncidentBook::add(Incident incident) {
   trim();
 }
 
-/// The vhost and level with the most closed incidents lose their oldest one, so that a flood of
-/// notices, a crash loop or one tenant does not push out the rest.
+/// The vhost with the most incidents loses the oldest closed one of the level that has more, so
+/// that a flood of notices, a crash loop or one tenant does not push out the rest.
 void IncidentBook::trim() {
   if (entries_.size() <= count_max_) return;
-  std::map<std::pair<bool, std::string>, std::vector<uint64_t>> lanes;
-  for (auto one = entries_.rbegin(); one != entries_.rend(); ++one) {
-    const Entry& entry = one->second;
-    if (!entry.is_open) lanes[{entry.needs_action(), entry.vhost}].push_back(entry.id);
+  const auto holder_of = [](const Entry& one) -> std::string_view {
+    const bool is_hidden = !one.vhost.empty() && one.audience == Audience::administrator;
+    return is_hidden ? kDeletedVhosts : one.vhost;
+  };
+  std::map<std::string, std::array<std::deque<uint64_t>, 2>, std::less<>> closed;  // by level
+  Holdings held;  // only of the vhosts that have a closed one to give
+  for (const auto& [id, entry] : entries_) {
+    if (entry.is_open) continue;
+    closed[std::string(holder_of(entry))].at(entry.needs_action()).push_back(id);
+    held.add(holder_of(entry));
   }
-  while (entries_.size() > count_max_ && !lanes.empty()) {
-    const auto largest = std::ranges::max_element(lanes, {}, [](const auto& lane) {
-      return std::pair(lane.second.size(), ~lane.second.back());
-    });
-    const auto oldest = entries_.extract(largest->second.back());
+  for (const auto& [key, entry] : open_) {
+    if (closed.contains(entry->vhost)) held.add(entry->vhost);
+  }
+  while (entries_.size() > count_max_ && held.total() > 0) {
+    const std::string vhost = held.largest();
+    auto& [notices, others] = closed[vhost];
+    std::deque<uint64_t>& lane = notices.size() >= others.size() ? notices : others;
+    const auto oldest = entries_.extract(lane.front());
     if (oldest.mapped().is_stored) erased_.push_back(incident_name(oldest.key()));
-    largest->second.pop_back();
-    if (largest->second.empty()) lanes.erase(largest);
+    lane.pop_front();
+    held.set(vhost, notices.empty() && others.empty() ? 0 : held.of(vhost) - 1);
   }
 }
 

@@ -9,6 +9,7 @@
 
 #include "http/api/week.h"
 #include "http/timeline/incident.h"
+#include "tarrymq/runtime/fair_share.h"
 
 namespace tarry::http {
 
@@ -72,7 +73,11 @@ class IncidentBook {
   void close(Entry& entry, uint64_t time_of_day_ms);
   /// Failures and other trouble, as notices and otherwise, each have their own share of the open
   /// incidents. So queues that nobody ever consumes leave room for an outage.
-  size_t& open_count(std::string_view topic, Severity severity);
+  Holdings& open_like(std::string_view topic, Severity severity);
+  void count_open(const Entry& entry, bool is_open);
+  /// Says whether a vhost may open one more such incident, for which another's may have to close.
+  bool make_room(const Survey& survey, const std::string& vhost, const char* topic,
+                 Severity severity);
   void trim();
 
   const size_t count_max_;
@@ -80,7 +85,7 @@ class IncidentBook {
   mutable std::mutex mutex_;  // guards what follows
   std::map<uint64_t, Entry> entries_;
   std::map<Key, Entry*> open_;  // The keys refer to the entries.
-  std::array<size_t, 4> open_counts_{};
+  std::array<Holdings, 4> open_counts_;       // without those of the node, which always have room
   std::array<Part, 2> parts_;                 // by Survey::of_queues
   std::unordered_map<size_t, Trace> traces_;  // by a hash of the concern's names
   std::vector<std::string> erased_;
