@@ -41,9 +41,9 @@ struct Link::Ends {
             trusted,
             [this, &link] { soon.set(0, [&link] { link.advance(monotonic_ms()); }); }},
         since_ms(now_ms) {
-    ++run.shared.runs;
+    run.shared.runs.add(run.link.vhost);
   }
-  ~Ends() { --run.shared.runs; }
+  ~Ends() { run.shared.runs.remove(run.link.vhost); }
 
   LoopTimer soon;
   Run run;
@@ -121,6 +121,14 @@ void Link::restart() {
       wanted_.definition->source.place.exchange && !status_.held && wanted_.fault.empty();
   next_attempt_ms_ = obstacle.empty() || collects ? 0 : kNever;
   set_state(obstacle.empty() ? State::starting : State::terminated, obstacle);
+}
+
+bool Link::is_connected() const { return ends_ && !ends_->run.finishing; }
+
+void Link::give_way() {
+  ends_->obsolete = true;  // This is no failure, so the link tries again at once.
+  ends_->run.note("it closes its connections, because another vhost's links need their share");
+  finish(kPatienceMs);
 }
 
 void Link::retire(int64_t patience_ms) {

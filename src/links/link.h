@@ -18,6 +18,9 @@ class Link {
   /// Reports whether `wanted` asks for this very link, and if so follows its pause.
   bool follow(const WantedLink& wanted);
   void restart();
+  /// Ends its run in good order, to free the sockets for another vhost.
+  void give_way();
+  bool is_connected() const;
   /// Ends it for good, and waits up to `patience_ms` for what is in flight.
   void retire(int64_t patience_ms);
   /// Its parameter has been deleted, or replaced by `successor`.

@@ -90,6 +90,7 @@ class Engine final : public Links {
     if (state_ == State::stopped) return;
     if (monotonic_ms() >= next_reconcile_ms_) reconcile();
     const int64_t now_ms = monotonic_ms();
+    make_way(shared_.sockets.giving_way(now_ms));
     int starts = 0;
     for (const auto& entry : leaving_) {
       if (entry.second->tick(now_ms, starts < kStartsPerTick)) ++starts;
@@ -97,15 +98,24 @@ class Engine final : public Links {
       if (successor != links_.end()) successor->second->take_over(*entry.second);
     }
     std::erase_if(leaving_, [this](const auto& entry) {
-      return entry.second->gone() || (state_ != State::running && shared_.runs == 0);
+      return entry.second->gone() || (state_ != State::running && shared_.runs.total() == 0);
     });
     for (const auto& [key, link] : links_) {
       if (link->tick(now_ms, starts < kStartsPerTick && !leaving_.contains(key))) ++starts;
     }
-    if (state_ == State::running || shared_.runs > 0)
+    if (state_ == State::running || shared_.runs.total() > 0)
       return timer_.set(state_ == State::running ? kTickMs : kStoppingTickMs, [this] { tick(); });
     state_ = State::stopped;
     stopped_.set_value();
+  }
+
+  /// Closes the last connected link of a vhost. The first ones get the free sockets.
+  void make_way(const std::string& vhost) {
+    if (vhost.empty()) return;
+    const auto last = std::find_if(links_.rbegin(), links_.rend(), [&](const auto& entry) {
+      return std::get<0>(entry.first) == vhost && entry.second->is_connected();
+    });
+    if (last != links_.rend()) last->second->give_way();
   }
 
   void reconcile() {

@@ -20,7 +20,7 @@ void Peer::connect() {
   untried_.pop_back();
   shown_.uri = uri_->shown;
   dialed_ms_ = monotonic_ms();
-  place_ = SocketPlace::take(run_.shared);
+  place_ = run_.take_socket();
   if (!place_) return drop(kNoSocket);
   if (uri_->scheme == LinkUri::Scheme::local) {
     std::array<int, 2> ends{};

@@ -131,7 +131,7 @@ void Routes::probe(int64_t now_ms, int64_t used_ms) {
     route.probe.reset();
     route.probe_place.reset();
     if (!needed || !route.down || route.spare_of || now_ms < route.probe_ms + kPauseMs) continue;
-    route.probe_place = SocketPlace::take(run_.shared);
+    route.probe_place = run_.take_socket();
     if (!route.probe_place) continue;
     route.probe_ms = now_ms;
     const auto done = [&route](const Result<SocketStream, std::string>& stream) {

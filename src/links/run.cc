@@ -13,10 +13,8 @@ int64_t time_of_day_ms() {
   return static_cast<int64_t>(clock.system_now().floor_ms());
 }
 
-std::unique_ptr<SocketPlace> SocketPlace::take(Shared& shared) {
-  if (!shared.options.hold_sockets(shared.sockets + 1)) return nullptr;
-  ++shared.sockets;
-  return std::unique_ptr<SocketPlace>(new SocketPlace(shared));
+std::unique_ptr<SocketPlace> Run::take_socket() {
+  return shared.sockets.take(link.vhost, monotonic_ms());
 }
 
 void Run::fail(std::string why) {
@@ -28,7 +26,7 @@ void Run::fail(std::string why) {
 void Run::note(const std::string& error) {
   constexpr size_t kErrorBytesMax = 1000;
   std::string shown = printable(error, kErrorBytesMax);
-  if (shown != status.last_error) shared.log.warn(label() + ": " + shown);
+  if (shown != status.last_error) shared.log.warn(label() + ": " + shown, link.vhost);
   status.last_error = std::move(shown);
   status.last_error_ms = shared.host.broker_ms();
 }
@@ -51,7 +49,7 @@ Result<DialTarget, std::string> Run::dial_target(const LinkUri& uri) {
   // TCP must not give up before the heartbeats do, because a cut doubles what is in flight.
   constexpr int64_t kSilenceMinS = 60, kSilenceMaxS = 65'000;
   target.silence_s = static_cast<int>(std::clamp(2 * uri.heartbeat_s, kSilenceMinS, kSilenceMaxS));
-  target.sockets = shared.sockets + 1;
+  target.sockets = shared.sockets.count() + 1;
   if (!uri.tls) return target;
   // The broker can read keys that its users cannot, and opening a pipe would stop all links.
   if (!trusted && !uri.cert_file.empty())

@@ -5,6 +5,7 @@
 #include <memory>
 #include <string>
 
+#include "links/sockets.h"
 #include "tarrymq/io/dialer.h"
 #include "tarrymq/links/links.h"
 #include "tarrymq/links/message.h"
@@ -21,27 +22,14 @@ struct Shared {
   EventLoop& loop;
   LinkHost& host;
   const LinkOptions options;
-  size_t sockets = 0, runs = 0;
-  /// All runs have equal shares of the first. The second is for messages larger than a share.
+  Sockets sockets{options.hold_sockets};
+  Holdings runs{};
+  /// The runs have shares of the first. The second is for messages larger than a share.
   MemoryPool shares{}, large{};
   ThrottledLog log{"links"};
   /// Reading the system's authorities takes long, so connections with the same files share them.
   std::map<std::string, std::weak_ptr<ssl_ctx_st>> tls{};
 };
-
-/// The right to hold one socket.
-class SocketPlace {
- public:
-  /// Returns null if the links have all the sockets that they may have.
-  static std::unique_ptr<SocketPlace> take(Shared& shared);
-  ~SocketPlace() { shared_.options.hold_sockets(--shared_.sockets); }
-
- private:
-  explicit SocketPlace(Shared& shared) : shared_(shared) {}
-  Shared& shared_;
-};
-inline constexpr char kNoSocket[] =
-    "no connection is left, and links may use only half of connections_max";
 
 /// What the two ends share during one attempt of a link, from connecting to closing.
 struct Run {
@@ -62,6 +50,7 @@ struct Run {
   bool hurries = false;    // Events are lost until the next attempt, so that comes soon.
   bool done = false;       // The shovel has moved all that it should.
 
+  std::unique_ptr<SocketPlace> take_socket();
   void fail(std::string why);
   /// Shows an error that does not end the run.
   void note(const std::string& error);

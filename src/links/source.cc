@@ -254,7 +254,10 @@ std::optional<uint64_t> Source::admit(uint64_t message_bytes) {
   constexpr uint64_t kShareMax = 32 << 20;
   Shared& shared = run_.shared;
   const uint64_t bytes = message_bytes + kMessageOverheadBytes;
-  const uint64_t share = std::min(kShareMax, shared.shares.size() / shared.runs);
+  // A vhost with few links gets its part, however many another one has.
+  const uint64_t parts =
+      std::min(shared.runs.total(), shared.runs.vhosts() * shared.runs.of(run_.link.vhost));
+  const uint64_t share = std::min(kShareMax, shared.shares.size() / parts);
   skipping_ = run_.finishing || to_take_ == 0U;
   too_large_ = bytes > shared.large.size();
   arriving_.bytes = 0;

@@ -19,12 +19,12 @@ bool UrlTarget::find_connection(const Routes::Tried& tried) {
          !(routes_.is_good(*idle_.back().route, tried) && idle_.back().client->is_reusable()))
     idle_.pop_back();
   if (!idle_.empty()) return true;
-  auto place = SocketPlace::take(run_.shared);
+  auto place = run_.take_socket();
   if (!place) return false;
   Routes::Route* route = routes_.choose(tried);
   // Its only other route was a spare one, which is no longer in use.
   if (!route) route = routes_.choose({});
-  route->server.sockets = run_.shared.sockets;
+  route->server.sockets = run_.shared.sockets.count();
   idle_.push_back(
       {std::move(place), route, std::make_unique<HttpClient>(run_.shared.loop, route->server)});
   return true;

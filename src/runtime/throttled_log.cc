@@ -4,15 +4,15 @@
 
 namespace tarry {
 
-void ThrottledLog::warn(const std::string& line) {
+void ThrottledLog::warn(const std::string& line, const std::string& vhost) {
   constexpr std::chrono::seconds kLogPeriod{30};
   constexpr size_t kLinesPerPeriod = 8;
   if (const auto now = std::chrono::steady_clock::now(); now >= period_end_) {
     period_end_ = now + kLogPeriod;
     written_.clear();
   }
-  if (written_.size() < kLinesPerPeriod && written_.insert(line).second)
-    log_for(module_)->warn("{}", line);
+  std::set<std::string>& own = written_[vhost];
+  if (own.size() < kLinesPerPeriod && own.insert(line).second) log_for(module_)->warn("{}", line);
 }
 
 }  // namespace tarry

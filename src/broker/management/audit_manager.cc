@@ -1,7 +1,6 @@
 // The record of who changed what (docs/security.md).
 #include <algorithm>
 #include <array>
-#include <deque>
 #include <map>
 
 #include "broker/audit_port.h"
@@ -10,6 +9,7 @@
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/audit.h"
+#include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/storage/store.h"
@@ -163,7 +163,9 @@ class AuditManager final : public AuditOperations, public AuditPort {
 
   void record(uint64_t intent, std::vector<AuditEvent> events,
               std::function<void()> then) override {
+    const bool of_vhost = !events.empty() && events.front().kind == "vhost";
     for (AuditEvent& event : events) add(std::move(event), false);
+    if (of_vhost) gather_deleted_vhosts();
     forget(intent);
     if (write() == Stored::yes) return then();
     core_.when_durable(std::move(then));
@@ -180,18 +182,21 @@ class AuditManager final : public AuditOperations, public AuditPort {
   Stored note(const Login* login, const ObjectChange& change) override;
   void restore(std::string key, const std::string& text) override;
   void flush() override {
+    gather_deleted_vhosts();
     show_intents({INT64_MAX});
     write();
   }
 
  private:
   using Item = std::shared_ptr<AuditItem>;
-  /// Routine work, other changes over AMQP, and other changes over HTTP each have a lane. The
-  /// largest lane loses its oldest entry first, so no flood takes more than its share from another.
+  /// In each vhost, routine work, other changes over AMQP, and other changes over HTTP each have a
+  /// lane. The largest vhost loses the oldest entry of its largest lane, so no flood takes more
+  /// than its share from another.
   struct Lane {
-    std::deque<Item> items;
+    std::map<uint64_t, Item> items;  // by id
     size_t bytes = 0;
   };
+  using Lanes = std::array<Lane, 3>;
   /// It is stored as an entry without an id, which an older release erases.
   struct Intent {
     std::string key, text;
@@ -204,16 +209,18 @@ class AuditManager final : public AuditOperations, public AuditPort {
   /// Turns the intents that are due into entries, and says whether there were any.
   bool show_intents(SteadyTime now);
   Stored write();
+  void gather_deleted_vhosts();
   // These five need the mutex.
   void watch_intents();
   void append(json entry, uint64_t intent);
-  void keep(Item item);
-  void erase(Lane& lane, const std::deque<Item>::iterator& place);
+  void keep(Item item, std::string_view vhost);
+  void erase(const std::string& vhost, const AuditItem& item);
   void trim();
 
   Core& core_;
   std::shared_mutex mutex_;  // guards what follows
-  std::array<Lane, 3> lanes_;
+  std::map<std::string, Lanes> lanes_;  // by vhost, and none is empty
+  Holdings counts_, bytes_;
   std::map<uint64_t, Item> unstored_;
   std::vector<std::string> erases_;
   std::map<uint64_t, Intent> intents_;
@@ -302,18 +309,41 @@ void AuditManager::forget(uint64_t intent) {
     if (hidden.mapped().is_stored) erases_.push_back(hidden.mapped().key);
     return;
   }
-  for (Lane& lane : lanes_) {
-    const auto shown = std::ranges::find(lane.items, intent, &AuditItem::intent);
-    if (shown != lane.items.end()) erase(lane, shown);
+  std::vector<std::pair<std::string, Item>> shown;
+  for (const auto& [vhost, lanes] : lanes_) {
+    for (const Lane& lane : lanes) {
+      for (const auto& [id, item] : lane.items) {
+        if (item->intent == intent) shown.emplace_back(vhost, item);
+      }
+    }
   }
+  for (const auto& [vhost, item] : shown) erase(vhost, *item);
 }
 
-void AuditManager::erase(Lane& lane, const std::deque<Item>::iterator& place) {
-  const AuditItem& item = **place;
+void AuditManager::erase(const std::string& vhost, const AuditItem& item) {
   if (item.is_stored) erases_.push_back(item.key);
   unstored_.erase(item.id);
+  counts_.remove(vhost);
+  bytes_.remove(vhost, item.text.size());
+  Lane& lane = lanes_.at(vhost).at(item.lane);
   lane.bytes -= item.text.size();
-  lane.items.erase(place);
+  lane.items.erase(lane.items.find(item.id));
+  if (counts_.of(vhost) == 0) lanes_.erase(vhost);
+}
+
+void AuditManager::gather_deleted_vhosts() {
+  const std::shared_lock vhosts(core_.registry.mutex);
+  const std::unique_lock lock(mutex_);
+  for (auto next = lanes_.begin(); next != lanes_.end();) {
+    const std::string& vhost = next++->first;
+    if (vhost.empty() || vhost == kDeletedVhosts || core_.registry.find_vhost(vhost)) continue;
+    const auto deleted = lanes_.extract(vhost);
+    counts_.set(deleted.key(), 0);
+    bytes_.set(deleted.key(), 0);
+    for (const Lane& lane : deleted.mapped()) {
+      for (const auto& [id, item] : lane.items) keep(item, kDeletedVhosts);
+    }
+  }
 }
 
 void AuditManager::append(json entry, uint64_t intent) {
@@ -322,7 +352,7 @@ void AuditManager::append(json entry, uint64_t intent) {
       entry, definition::parameter_key(kComponent, "", std::to_string(next_id_)), entry.dump());
   item->intent = intent;
   unstored_[item->id] = item;
-  keep(std::move(item));
+  keep(item, item->vhost);
   trim();
 }
 
@@ -337,29 +367,30 @@ void AuditManager::restore(std::string key, const std::string& text) {
     return erases_.push_back(std::move(key));
   auto item = std::make_shared<AuditItem>(entry, std::move(key), text);
   item->is_stored = true;
-  keep(std::move(item));
+  keep(item, item->vhost);
 }
 
-void AuditManager::keep(Item item) {
+void AuditManager::keep(Item item, std::string_view vhost) {
   next_id_ = std::max(next_id_, item->id + 1);
-  Lane& lane = lanes_[item->lane];
-  lane.bytes += item->text.size();
-  const auto place = std::ranges::upper_bound(lane.items, item->id, {}, &AuditItem::id);
-  lane.items.insert(place, std::move(item));
+  Lane& lane = lanes_[std::string(vhost)].at(item->lane);
+  const size_t bytes = item->text.size();
+  if (const uint64_t id = item->id; !lane.items.emplace(id, std::move(item)).second) return;
+  lane.bytes += bytes;
+  counts_.add(vhost);
+  bytes_.add(vhost, bytes);
 }
 
 void AuditManager::trim() {
   const size_t count_max = core_.options.audit_entries_max;
   const size_t bytes_max = std::max(count_max * kAuditBytesPerEntry, kAuditBytesMin);
-  for (;;) {
-    size_t count = 0, bytes = 0;
-    for (const Lane& lane : lanes_) count += lane.items.size(), bytes += lane.bytes;
-    if (count <= count_max && bytes <= bytes_max) return;
-    Lane& largest = *std::ranges::max_element(lanes_, {}, [&](const Lane& lane) {
-      const uint64_t age = lane.items.empty() ? 0 : next_id_ - lane.items.front()->id;
-      return std::pair(count > count_max ? lane.items.size() : lane.bytes, age);
+  while (counts_.total() > count_max || bytes_.total() > bytes_max) {
+    const bool by_count = counts_.total() > count_max;
+    const std::string vhost = (by_count ? counts_ : bytes_).largest();
+    const Lane& largest = *std::ranges::max_element(lanes_.at(vhost), {}, [&](const Lane& lane) {
+      const uint64_t age = lane.items.empty() ? 0 : next_id_ - lane.items.begin()->first;
+      return std::pair(by_count ? lane.items.size() : lane.bytes, age);
     });
-    erase(largest, largest.items.begin());
+    erase(vhost, *largest.items.begin()->second);
   }
 }
 
@@ -399,7 +430,11 @@ std::vector<json> AuditManager::list(const AuditQuery& query) {
   std::vector<Item> all;
   {
     const std::shared_lock lock(mutex_);
-    for (const Lane& lane : lanes_) all.insert(all.end(), lane.items.begin(), lane.items.end());
+    for (const auto& [vhost, lanes] : lanes_) {
+      for (const Lane& lane : lanes) {
+        for (const auto& [id, item] : lane.items) all.push_back(item);
+      }
+    }
   }
   std::ranges::sort(all, std::greater(), &AuditItem::id);
   std::map<std::string, bool> readable;  // by vhost

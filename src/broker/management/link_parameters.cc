@@ -11,6 +11,7 @@
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -290,30 +291,50 @@ std::vector<WantedLink> list_wanted_links(const Core& core) {
     std::shared_ptr<QueueHandle> queue;
     std::pair<std::string, std::string> by;  // the policy's key and value
   };
-  for (const auto& of_vhost : upstreams) {
+  struct Federation {
+    std::vector<Federated> queues;
     std::map<std::pair<std::string, std::string>, std::vector<WantedLink>> chosen;
-    for (const Federated& one : gather<Federated>(core, [&](RegistryReader&reader, auto&out) {
-           reader.each_vhost({of_vhost.first}, [&](const Vhost& vhost) {
-             reader.each_queue_by_name(vhost, "", [&](const QueueEntry& entry) {
-               const auto by = std::ranges::find_if(entry.definition.entries, is_federation_key);
-               if (by != entry.definition.entries.end() && !entry.identity().exclusive)
-                 out.push_back({entry.handle, {by->first, *by->second.text()}});
-             });
-           });
-         })) {
+  };
+  std::map<std::string, Federation> federations;  // by vhost
+  Holdings wanted, given;
+  for (const WantedLink& shovel : links) {
+    wanted.add(shovel.vhost);
+    given.add(shovel.vhost);
+  }
+  for (const auto& of_vhost : upstreams) {
+    auto& [queues, chosen] = federations[of_vhost.first];
+    queues = gather<Federated>(core, [&](RegistryReader& reader, auto& out) {
+      reader.each_vhost({of_vhost.first}, [&](const Vhost& vhost) {
+        reader.each_queue_by_name(vhost, "", [&](const QueueEntry& entry) {
+          const auto by = std::ranges::find_if(entry.definition.entries, is_federation_key);
+          if (by != entry.definition.entries.end() && !entry.identity().exclusive)
+            out.push_back({entry.handle, {by->first, *by->second.text()}});
+        });
+      });
+    });
+    for (const Federated& one : queues) {
       if (!chosen.contains(one.by))
         chosen[one.by] = upstreams_of(core, of_vhost.second, one.by.first, one.by.second);
-      for (const WantedLink& link : chosen[one.by]) {
-        if (links.size() >= core.options.links_max) {
-          log_for("links")->warn(
-              "{} and those after it are not federated: memory_limit_bytes allows {} links",
-              queue_named(one.queue->identity.name, of_vhost.first), core.options.links_max);
-          return links;
+      wanted.add(of_vhost.first, chosen[one.by].size());
+    }
+  }
+  // Only federation gives way, because a shovel that is not wanted counts as deleted.
+  const uint64_t share = wanted.share_of(core.options.links_max);
+  const auto federate = [&](const std::string& vhost, const Federation& federation) {
+    uint64_t count = given.of(vhost);
+    for (const Federated& one : federation.queues) {
+      for (const WantedLink& link : federation.chosen.at(one.by)) {
+        if (count++ >= share) {
+          return log_for("links")->warn(
+              "{} and those after it in its vhost are not federated: memory_limit_bytes allows {} "
+              "links, of which this vhost gets {}",
+              queue_named(one.queue->identity.name, vhost), core.options.links_max, share);
         }
         add(link, one.queue);
       }
     }
-  }
+  };
+  for (const auto& [vhost, federation] : federations) federate(vhost, federation);
   return links;
 }
 

@@ -7,6 +7,7 @@
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/random.h"
 
 namespace tarry {
@@ -53,7 +54,7 @@ class ParameterManager final : public ParameterOperations {
       if (old && old->link && old->value_json == parameter.value_json &&
           (owner.empty() || (parameter.link->imported && owner == old->link->owner)))
         return change.commit(success(false));
-      if (auto begun = begin_link(*parameter.link, old); !begun)
+      if (auto begun = begin_link(parameter.vhost, *parameter.link, old); !begun)
         return change.refuse(begun.error());
       if (old) inherit_place(core_, parameter, *old);
     }
@@ -80,9 +81,21 @@ class ParameterManager final : public ParameterOperations {
   }
 
  private:
+  bool has_room_for_link(const std::string& vhost) const {
+    const size_t count = core_.registry.parameters->size(), room = core_.options.links_max;
+    if (count < room) return true;
+    std::map<std::string_view, size_t> held;
+    for (const auto& [key, one] : *core_.registry.parameters) {
+      if (!one.vhost.empty()) ++held[one.vhost];
+    }
+    const size_t own = held[vhost];
+    return own < assured_share(room, count, held.size());
+  }
+
   /// Completes the record of a link that is being put. The registry's lock is held.
-  Result<void, PeerError> begin_link(LinkRecord& record, const ParameterInfo* old) {
-    if (!old && core_.registry.parameters->size() >= core_.options.links_max) {
+  Result<void, PeerError> begin_link(const std::string& vhost, LinkRecord& record,
+                                     const ParameterInfo* old) {
+    if (!old && !has_room_for_link(vhost)) {
       return bad_request("there are " + std::to_string(core_.options.links_max) +
                          " parameters, which is the most that memory_limit_bytes allows");
     }

@@ -1,6 +1,7 @@
 #include "broker/management/schedule_manager.h"
 
 #include <nlohmann/json.hpp>
+#include <numeric>
 
 #include "broker/management/link_rights.h"
 #include "broker/management/managers.h"
@@ -10,6 +11,7 @@
 #include "broker/stored/formats.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/printable.h"
 
@@ -125,7 +127,14 @@ std::vector<ScheduleInfo> ScheduleManager::list(const Scope& scope, size_t tries
                   [&](const auto& one) { out.push_back(schedule_info(*one.second)); });
     });
   });
-  for (size_t i = 0; i < all.size(); ++i) all[i].problem = problem_of(all[i], i < tries_max);
+  std::vector<size_t> tried(all.size());
+  std::iota(tried.begin(), tried.end(), size_t{0});
+  keep_fairly(
+      tried, tries_max, [&](size_t i) { return std::string_view(all[i].spec->vhost); },
+      std::less());
+  std::ranges::sort(tried);
+  for (size_t i = 0; i < all.size(); ++i)
+    all[i].problem = problem_of(all[i], std::ranges::binary_search(tried, i));
   return all;
 }
 

@@ -8,6 +8,7 @@
 #include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
+#include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -254,14 +255,25 @@ void Redrives::end_stored(uint64_t id) {
   for (Task& then : waiting) then();
 }
 
+/// The newest ones stay in any case, because somebody may be waiting for their result.
 void Redrives::forget_old() {
   DefinitionBatch batch;
   {
+    const std::shared_lock vhosts(core_.registry.mutex);
     std::lock_guard lock(mutex_);
-    while (ended_.size() > kEndedMax) {
-      const uint64_t oldest = ended_.extract(ended_.begin()).value();
-      batch.erases.push_back(definition::redrive_key(oldest));
-      entries_.erase(oldest);
+    if (ended_.size() <= kEndedMax) return;
+    std::vector<uint64_t> kept(ended_.begin(), ended_.end());
+    const std::vector<uint64_t> older(kept.begin(), kept.end() - kEndedMax);
+    const auto vhost_of = [this](uint64_t id) {
+      const std::string& vhost = entries_.at(id).info.vhost;
+      return core_.registry.find_vhost(vhost) ? std::string_view(vhost) : kDeletedVhosts;
+    };
+    keep_fairly(kept, kEndedMax, vhost_of, std::greater());
+    for (const uint64_t id : older) {
+      if (std::ranges::count(kept, id) > 0) continue;
+      batch.erases.push_back(definition::redrive_key(id));
+      ended_.erase(id);
+      entries_.erase(id);
     }
   }
   if (batch.empty()) return;

@@ -21,8 +21,8 @@ struct Core;
 
 /// The redrives of the broker (retry-spec 38): each order is a definition, durable before anything
 /// moves, with its plan once the queue has made it, and with its result at the end. After a restart
-/// those that had not ended go on. Any thread; `mutex_` is never held while a queue or the registry
-/// is called.
+/// those that had not ended go on. Any thread; `mutex_` is never held while a queue is called or
+/// the registry's lock is taken.
 class Redrives {
  public:
   explicit Redrives(Core& core) : core_(core) {}

@@ -87,8 +87,9 @@ void log_lost_target(const Vhost& vhost, const RetryRuleInfo& rule) {
   if (!old || !old->info.settings.dead_letter_queue || rule.settings.dead_letter_queue) return;
   thread_local ThrottledLog log("broker");
   log.warn(named("retry rule", rule.name, vhost.name) +
-           " was replaced by one without its dead_letter_queue '" +
-           *old->info.settings.dead_letter_queue + "'");
+               " was replaced by one without its dead_letter_queue '" +
+               *old->info.settings.dead_letter_queue + "'",
+           vhost.name);
 }
 
 /// Tries the names that begin with `prefix`, and holds the lock only to copy some of them.

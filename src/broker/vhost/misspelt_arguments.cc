@@ -122,7 +122,7 @@ void log_argument_hints(const std::string& vhost, const std::string& queue,
                         const FieldTable& arguments) {
   thread_local ThrottledLog log("broker");
   for (const std::string& hint : argument_hints(arguments))
-    log.warn(queue_named(queue, vhost) + ": " + hint);
+    log.warn(queue_named(queue, vhost) + ": " + hint, vhost);
 }
 
 std::optional<std::string> retry_misspelling(std::string_view argument) {

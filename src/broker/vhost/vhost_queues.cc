@@ -48,7 +48,8 @@ Result<std::string, PeerError> name_prefix(const std::string& vhost, const Field
 void log_unused_initial_offset(const QueueEntry& entry) {
   thread_local ThrottledLog log("broker");
   log.warn(queue_named(entry.identity().name, entry.identity().vhost) +
-           ": x-stream-initial-offset has no effect, because it counts only for a new stream");
+               ": x-stream-initial-offset has no effect, because it counts only for a new stream",
+           entry.identity().vhost);
 }
 
 Result<CheckedQueue, PeerError> check_new_queue(const Core& core, const std::string& vhost,

@@ -46,8 +46,9 @@ DueEntry recovered_entry(const RecoveredPark& park, uint8_t lane, uint64_t queue
 [[gnu::cold]] void warn_of_early_expiry(const QueueContext& queue) {
   thread_local ThrottledLog log("queue");
   log.warn(queue.label() +
-           " has a planned job that expires before it is due, because a TTL counts from the "
-           "publish; raise the TTL or remove it");
+               " has a planned job that expires before it is due, because a TTL counts from the "
+               "publish; raise the TTL or remove it",
+           queue.identity.vhost);
 }
 
 }  // namespace

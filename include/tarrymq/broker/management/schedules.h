@@ -32,8 +32,8 @@ class ScheduleOperations {
   using TurnCounts = std::array<uint64_t, std::size(kTurnResults)>;
 
   virtual ~ScheduleOperations() = default;
-  /// To foresee problems, it tries the routes of the first `tries_max` schedules, and of those
-  /// whose last turn has failed. That costs about as much as a publish.
+  /// To foresee problems, it tries the routes of `tries_max` schedules, which the vhosts share, and
+  /// of those whose last turn has failed. That costs about as much as a publish.
   virtual std::vector<ScheduleInfo> list(const Scope& scope, size_t tries_max) = 0;
   virtual std::optional<ScheduleInfo> find(const std::string& vhost, const std::string& name) = 0;
   virtual void put(ScheduleRequest request, Answer<bool> answer) = 0;
