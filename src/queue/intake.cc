@@ -28,9 +28,11 @@ bool has_been_in_a_queue(const PublishRequest& request) {
   const uint64_t due_ms = due_time_of(queue, header, &mistaken);
   if (mistaken) {
     thread_local ThrottledLog log("queue");
-    log.warn(queue.label() +
-             " does not hold a job back, because its due time is not an integer in milliseconds "
-             "since 1970, an AMQP timestamp or a text such as 2031-05-01T09:00:00Z");
+    log.warn(
+        queue.label() +
+            " does not hold a job back, because its due time is not an integer in milliseconds "
+            "since 1970, an AMQP timestamp or a text such as 2031-05-01T09:00:00Z",
+        queue.identity.vhost);
   }
   return due_ms;
 }
@@ -49,7 +51,8 @@ Intake::Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answ
       waiting_(waiting),
       consumers_(consumers) {
   if (queue.identity.deduplication)
-    deduplicator_ = std::make_unique<Deduplicator>(*queue.identity.deduplication);
+    deduplicator_ =
+        std::make_unique<Deduplicator>(*queue.identity.deduplication, queue.identity.vhost);
 }
 
 void Intake::publish(const PublishRequest& request) {

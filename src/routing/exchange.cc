@@ -94,7 +94,7 @@ struct Exchange::State {
   std::optional<std::string> policy_alternate;
 };
 
-Exchange::Exchange(ExchangeSpec spec, ExchangeArguments arguments)
+Exchange::Exchange(ExchangeSpec spec, ExchangeArguments arguments, std::string_view vhost)
     : spec_(std::move(spec)),
       arguments_(std::move(arguments)),
       cacheable_(arguments_.routes_as != ExchangeType::headers &&
@@ -103,15 +103,16 @@ Exchange::Exchange(ExchangeSpec spec, ExchangeArguments arguments)
                  arguments_.hash_on.what == HashOn::What::routing_key && !arguments_.delays &&
                  !arguments_.deduplication),
       deduplicator_(arguments_.deduplication
-                        ? std::make_unique<Deduplicator>(*arguments_.deduplication)
+                        ? std::make_unique<Deduplicator>(*arguments_.deduplication, vhost)
                         : nullptr),
       state_(std::make_unique<State>(arguments_)) {}
 Exchange::~Exchange() = default;
 
-Result<std::unique_ptr<Exchange>, PeerError> Exchange::create(ExchangeSpec spec) {
+Result<std::unique_ptr<Exchange>, PeerError> Exchange::create(ExchangeSpec spec,
+                                                              std::string_view vhost) {
   auto arguments = check_exchange_arguments(spec);
   if (!arguments) return arguments.error();
-  std::unique_ptr<Exchange> exchange(new Exchange(std::move(spec), std::move(*arguments)));
+  std::unique_ptr<Exchange> exchange(new Exchange(std::move(spec), std::move(*arguments), vhost));
   exchange->claim_.set(kExchangeClaimBytes + claim_of_arguments(exchange->spec_.arguments));
   return exchange;
 }

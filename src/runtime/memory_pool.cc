@@ -1,5 +1,11 @@
 #include "tarrymq/runtime/memory_pool.h"
 
+#include <map>
+#include <mutex>
+#include <string>
+
+#include "tarrymq/runtime/fair_share.h"
+
 namespace tarry {
 
 MemoryClaim& MemoryClaim::operator=(MemoryClaim&& other) noexcept {
@@ -11,15 +17,55 @@ MemoryClaim& MemoryClaim::operator=(MemoryClaim&& other) noexcept {
 }
 
 void MemoryClaim::change(uint64_t bytes) {
-  if (bytes_ == 0) pool_->holders_.fetch_add(1, std::memory_order_relaxed);
-  if (bytes == 0) pool_->holders_.fetch_sub(1, std::memory_order_relaxed);
   pool_->used_.fetch_add(bytes - bytes_, std::memory_order_relaxed);  // wraps when it shrinks
   bytes_ = bytes;
 }
 
-bool MemoryClaim::exceeds_fair_part() const {
-  return pool_->left() == 0 &&
-         bytes_ * pool_->holders_.load(std::memory_order_relaxed) > pool_->size_ / 4;
+struct VhostClaim::Part {
+  std::atomic<uint64_t> used{0}, holders{0};
+};
+
+void VhostClaim::join(std::string_view vhost) {
+  using Key = std::pair<const MemoryPool*, std::string>;
+  struct Parts {
+    std::mutex mutex;
+    std::map<Key, std::weak_ptr<Part>> all;
+    size_t sweep_at = 0;
+  };
+  static auto* const parts = new Parts;  // It outlives the threads that run while the process ends.
+  const uint64_t bytes = claim_.bytes_;
+  claim_.set(0);
+  {
+    const std::lock_guard lock(parts->mutex);
+    if (parts->all.size() > parts->sweep_at) {
+      std::erase_if(parts->all, [](const auto& one) { return one.second.expired(); });
+      parts->sweep_at = 2 * parts->all.size() + 16;
+    }
+    std::weak_ptr<Part>& known = parts->all[Key(claim_.pool_, vhost)];
+    part_ = known.lock();
+    if (!part_) known = part_ = std::make_shared<Part>();
+  }
+  set(bytes);
+}
+
+void VhostClaim::change(uint64_t bytes) {
+  if (part_) {
+    if (claim_.bytes_ == 0 && part_->holders++ == 0) ++claim_.pool_->vhosts_;
+    if (bytes == 0 && --part_->holders == 0) --claim_.pool_->vhosts_;
+    part_->used.fetch_add(bytes - claim_.bytes_, std::memory_order_relaxed);
+  }
+  claim_.change(bytes);
+}
+
+bool VhostClaim::vhost_is_full() const {
+  const MemoryPool& pool = *claim_.pool_;
+  return pool.full() && part_ &&
+         part_->used >= assured_share(pool.size(), pool.used(), pool.vhosts_);
+}
+
+bool VhostClaim::exceeds_fair_part() const {
+  const MemoryPool& pool = *claim_.pool_;
+  return vhost_is_full() && claim_.bytes_ * part_->holders * pool.vhosts_ > pool.size() / 4;
 }
 
 }  // namespace tarry

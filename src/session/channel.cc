@@ -9,6 +9,7 @@ namespace tarry {
 Channel::Channel(ConnectionImpl& connection, uint16_t n, uint32_t s)
     : number(n), serial(s), connection_(connection), figures_(std::make_shared<ChannelFigures>(n)) {
   figures_->active_at_ns.store(connection_.shard().now().ns, std::memory_order_relaxed);
+  unacked_.belong_to(connection_.figures().info.vhost);
 }
 
 Channel::~Channel() = default;

@@ -72,11 +72,12 @@ uint32_t SegmentView::count_alike(uint32_t ordinal, std::string_view attempts,
 
 void SegmentView::set_attempts(uint32_t ordinal, std::string_view attempts, uint32_t count) const {
   FailureNotes& notes = segment_->make_failures();
+  notes.attempts_claim.belong_to(log_->options.vhost);
   if (notes.attempts_claim.excessive() && (!log_->writes_events() || !has_attempts(ordinal)))
     return;
   // Small claims are never excessive, but there may be any number of them.
   if (process_memory.attempts.used() / 2 >= process_memory.attempts.size() &&
-      !has_attempts(ordinal))
+      notes.attempts_claim.vhost_is_full() && !has_attempts(ordinal))
     return;
   if (!log_->compactor.has_room_for_history(*segment_, !has_attempts(ordinal))) {
     if (!has_attempts(ordinal)) return;
@@ -111,6 +112,7 @@ void SegmentView::set_label(uint32_t ordinal, uint16_t label) const {
     // The names of causes need their part of the same pool.
     if (label == 0 || (notes.labels.empty() && process_memory.causes.nearly_full())) return;
     notes.labels.resize(end());
+    notes.labels_claim.belong_to(log_->options.vhost);
     notes.labels_claim.set(notes.labels.capacity() * sizeof label);
   }
   notes.labels[ordinal] = label;

@@ -39,7 +39,10 @@ inline constexpr std::string_view kDeduplicationArguments[] = {
 /// LavinMQ does). A message without the header is never a duplicate. One thread at a time.
 class Deduplicator {
  public:
-  explicit Deduplicator(Deduplication settings) : settings_(std::move(settings)) {}
+  explicit Deduplicator(Deduplication settings, std::string_view vhost = {})
+      : settings_(std::move(settings)) {
+    claim_.belong_to(vhost);
+  }
 
   /// True if a message with this value was seen and has not expired. Else it is noted: for the
   /// message's own x-cache-ttl (an integer, ms) if it has one, else for the settings'. The oldest
@@ -67,7 +70,7 @@ class Deduplicator {
 
   const Deduplication settings_;
   uint64_t bytes_ = 0;
-  MemoryClaim claim_{process_memory.deduplication};
+  VhostClaim claim_{process_memory.deduplication};
   bool warned_ = false;
   std::list<Seen> by_age_;  // oldest first
   std::unordered_map<std::string_view, std::list<Seen>::iterator>

@@ -124,7 +124,8 @@ std::span<const std::string_view> known_exchange_arguments();
 class Exchange {
  public:
   /// 406 for a bad argument (check_exchange_arguments).
-  static Result<std::unique_ptr<Exchange>, PeerError> create(ExchangeSpec spec);
+  static Result<std::unique_ptr<Exchange>, PeerError> create(ExchangeSpec spec,
+                                                             std::string_view vhost = {});
   ~Exchange();
   Exchange(const Exchange&) = delete;
   Exchange& operator=(const Exchange&) = delete;
@@ -200,7 +201,7 @@ class Exchange {
 
  private:
   struct State;
-  Exchange(ExchangeSpec spec, ExchangeArguments arguments);
+  Exchange(ExchangeSpec spec, ExchangeArguments arguments, std::string_view vhost);
 
   const ExchangeSpec spec_;
   const std::shared_ptr<ExchangeFigures> figures_ = std::make_shared<ExchangeFigures>();

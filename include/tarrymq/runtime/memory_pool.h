@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <atomic>
 #include <cstdint>
+#include <memory>
+#include <string_view>
 #include <utility>
 
 namespace tarry {
@@ -25,8 +27,10 @@ class alignas(64) MemoryPool {
 
  private:
   friend class MemoryClaim;
+  friend class VhostClaim;
   uint64_t size_ = UINT64_MAX;
-  std::atomic<uint64_t> used_{0}, holders_{0};
+  std::atomic<uint64_t> used_{0};
+  std::atomic<uint64_t> vhosts_{0};  // that have a VhostClaim on some of it
 };
 
 /// The part of a pool that one holder uses. It returns to the pool when the claim is destroyed.
@@ -43,18 +47,48 @@ class MemoryClaim {
   }
   /// Rounds down to 1 KiB, so that light traffic does not write to the shared counter.
   void set_whole_kib(uint64_t bytes) { set(bytes >> 10 << 10); }
-  /// Rounds down to 32 KiB, so that a hot path rarely touches the pool and a small holder never.
-  void set_roughly(uint64_t bytes) { set(bytes >> 15 << 15); }
-  /// Reports whether the holder should stop growing: the pool is full, and this claim is more than
-  /// a quarter of an equal part. The second condition keeps early holders from starving late ones.
-  bool excessive() const { return bytes_ != 0 && exceeds_fair_part(); }
 
  private:
+  friend class VhostClaim;
   void change(uint64_t bytes);
-  bool exceeds_fair_part() const;
 
   MemoryPool* pool_;
   uint64_t bytes_ = 0;
+};
+
+/// A claim on a pool that is shared among the vhosts first, and then among the holders of each.
+class VhostClaim {
+ public:
+  explicit VhostClaim(MemoryPool& pool) : claim_(pool) {}
+  VhostClaim(const VhostClaim&) = delete;
+  VhostClaim& operator=(const VhostClaim&) = delete;
+  ~VhostClaim() { set(0); }
+
+  /// Only the first call counts, and takes a lock. Until then, the claim is never excessive.
+  void belong_to(std::string_view vhost) {
+    if (!part_) join(vhost);
+  }
+  void set(uint64_t bytes) {
+    if (bytes != claim_.bytes_) change(bytes);
+  }
+  void set_whole_kib(uint64_t bytes) { set(bytes >> 10 << 10); }
+  /// Rounds down to 32 KiB, so that a hot path rarely touches the pool and a small holder never.
+  void set_roughly(uint64_t bytes) { set(bytes >> 15 << 15); }
+
+  /// Reports whether the pool is full, and the vhost has used up its assured_share().
+  bool vhost_is_full() const;
+  /// Reports whether the holder should stop growing: its vhost is full, and this claim is more than
+  /// a quarter of an equal part of the vhost's share. So early holders do not starve late ones.
+  bool excessive() const { return claim_.bytes_ != 0 && exceeds_fair_part(); }
+
+ private:
+  struct Part;  // what one vhost holds of one pool
+  void join(std::string_view vhost);
+  void change(uint64_t bytes);
+  bool exceeds_fair_part() const;
+
+  MemoryClaim claim_;
+  std::shared_ptr<Part> part_;
 };
 
 }  // namespace tarry

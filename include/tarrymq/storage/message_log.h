@@ -176,6 +176,7 @@ class MessageLog {
     bool small_segments = false;
     /// Names the vhost and the queue, for log lines. It is called on the log's shard.
     std::function<std::string()> label = [] { return std::string("a queue"); };
+    std::string_view vhost;              // whose share of the memory it uses; it outlives the log
     uint64_t queue_ttl_ms = UINT64_MAX;  // of the queue, for when waits end that recovery finds
     uint32_t window_ms = 0;              // see JobLog::set_window()
     /// If given, segments with many parked records (StoreOptions::parked_listed_max) are told as

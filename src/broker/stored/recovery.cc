@@ -274,8 +274,8 @@ Result<void, std::string> Recovery::make_names() {
     saturate_amounts(d.arguments);
     auto type = exchange_type_of(d.type);
     if (!type) return "exchange '" + d.name + "' has the unknown type '" + d.type + "'";
-    auto exchange =
-        Exchange::create({d.name, *type, true, d.auto_delete, d.internal, std::move(d.arguments)});
+    auto exchange = Exchange::create(
+        {d.name, *type, true, d.auto_delete, d.internal, std::move(d.arguments)}, vhost->name);
     if (!exchange) return "exchange '" + d.name + "': " + exchange.error().text;
     vhost->add_exchange(std::move(*exchange));
   }

@@ -135,7 +135,8 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
                                 answer] { self->declare_exchange(kept.actor(), declare, answer); });
   }
   auto exchange = Exchange::create({declare.name, *type, declare.durable, declare.auto_delete,
-                                    declare.internal, std::move(declare.arguments)});
+                                    declare.internal, std::move(declare.arguments)},
+                                   name());
   if (!exchange) {
     PeerError error = exchange.error();
     error.text = with_vhost(std::move(error.text), "exchange '" + declare.name + "'", name());

@@ -90,6 +90,7 @@ MessageLog::Options QueueContext::log_options(uint8_t lane) const {
   options.lane = lane;
   options.window_ms = window_ms();
   options.small_segments = is_trash();
+  options.vhost = identity.vhost;
   options.label = [&names = identity] { return queue_label(names); };
   return options;
 }

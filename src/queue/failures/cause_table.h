@@ -18,6 +18,8 @@ class CauseTable {
   /// Marks a message that was read and is no dead letter.
   static constexpr uint16_t kNoLetter = 1;
 
+  explicit CauseTable(std::string_view vhost) { claim_.belong_to(vhost); }
+
   /// Returns the label of a waiting message or a dead letter, and notes when it was seen.
   uint16_t label_for(MessageFacts& facts, uint64_t failed_ms);
   /// Returns null for 0 and kNoLetter.
@@ -44,7 +46,7 @@ class CauseTable {
   std::unordered_map<std::string, uint16_t> by_key_;
   std::map<std::string, size_t, std::less<>> named_by_queue_;
   std::string key_;
-  MemoryClaim claim_{process_memory.causes};
+  VhostClaim claim_{process_memory.causes};
 };
 
 }  // namespace tarry

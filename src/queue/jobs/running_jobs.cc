@@ -12,7 +12,7 @@ bool RunningJobs::companion_is_being_emptied() const {
 }
 
 CauseTable& RunningJobs::causes() {
-  if (!causes_) causes_ = std::make_unique<CauseTable>();
+  if (!causes_) causes_ = std::make_unique<CauseTable>(queue_.identity.vhost);
   return *causes_;
 }
 

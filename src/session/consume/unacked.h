@@ -51,6 +51,7 @@ class Unacked {
   uint64_t count() const { return count_; }
   size_t run_count() const { return runs_.size() - head_ - dead_ + apart_.size(); }
 
+  void belong_to(std::string_view vhost) { claim_.belong_to(vhost); }
   /// Notes deliveries of a queue with retries. Each costs memory when it is rejected.
   void count_retriable(uint64_t count) { retriable_ += count; }
   /// Updates the channel's claim and reports whether it should get no more deliveries for now.
@@ -313,7 +314,7 @@ class Unacked {
   size_t dead_ = 0;  // from head_ on
   uint64_t count_ = 0;
   uint64_t retriable_ = 0;  // since it was last empty
-  MemoryClaim claim_{process_memory.unacknowledged};
+  VhostClaim claim_{process_memory.unacknowledged};
 };
 
 }  // namespace tarry

@@ -18,7 +18,7 @@ namespace tarry {
 class LogContext {
  public:
   LogContext(StoreShard::Impl& home, const MessageLog::Options& o, uint64_t& count, uint64_t& bytes)
-      : options{o.durable, o.small_segments, o.label},
+      : options{o.durable, o.small_segments, o.label, o.vhost},
         place(o.directory, o.queue_id, o.lane),
         shard(home),
         fresh_count(count),
@@ -62,6 +62,7 @@ class LogContext {
   const struct {
     bool durable, small_segments;
     std::function<std::string()> label;
+    std::string_view vhost;
   } options;
   const LogPlace place;
   StoreShard::Impl& shard;

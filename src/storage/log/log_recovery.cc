@@ -134,7 +134,10 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
   segment.may_hold_letters = opening.summary.origins > 0 || opening.summary.refused_letters ||
                              (samples && sample_has_letter(opening));
   if (opening.records.error()) return error_of(opening.records);
-  if (segment.failures && segment.failures->attempts_claim.excessive()) segment.forget_attempts();
+  if (segment.failures) {
+    segment.failures->attempts_claim.belong_to(log_.options.vhost);
+    if (segment.failures->attempts_claim.excessive()) segment.forget_attempts();
+  }
   log_.writer.publish_from(opening.summary.last_published_ms);
   if (options_.see_segment && !segment.all_gone()) {
     if (FileError error = show_segment(opening)) return error;

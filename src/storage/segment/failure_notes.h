@@ -64,7 +64,7 @@ struct FailureNotes {
   ErrorPlaces attempts;
   std::vector<uint16_t> labels;  // by ordinal
   SegmentTally tally;
-  MemoryClaim attempts_claim{process_memory.attempts}, labels_claim{process_memory.causes};
+  VhostClaim attempts_claim{process_memory.attempts}, labels_claim{process_memory.causes};
 
   void claim_attempts() { attempts_claim.set_whole_kib(attempts.memory_bytes()); }
   void forget_label(uint32_t ordinal, uint32_t count = 1) {

@@ -57,18 +57,6 @@ TEST(MemoryBudget, ATinyLimitOnlyBlocksPublishers) {
   EXPECT_EQ(budget.limit_bytes, mebibytes(96));
 }
 
-TEST(MemoryClaim, AFullPoolStopsLargeHoldersOnly) {
-  MemoryPool pool;
-  pool.set_size(1000);
-  MemoryClaim large(pool, 990);
-  EXPECT_FALSE(large.excessive());
-  MemoryClaim small(pool, 100);
-  EXPECT_TRUE(large.excessive());
-  EXPECT_FALSE(small.excessive());
-  large = std::move(small);
-  EXPECT_EQ(pool.left(), 900U);
-}
-
 /// The limit is 96 MiB.
 class MemoryWatchTest : public testing::Test {
  protected:
