@@ -163,13 +163,16 @@ def test_a_replay_obeys_the_keys_of_the_scopes(twin):
         assert status < 300 if allowed else status == 403 and "topic" in answer["reason"], (write, key, answer)
 
 
-def test_a_faults_headers_open_no_queue_to_a_token(twin):
+def test_a_fault_goes_back_only_if_its_token_could_use_the_queue(twin):
     client = twin.client("configure:*/own write:*/own read:*/own")
     client.declare(1, "own")
     client.bind("own", client.exchange("own", "fanout"))
     client.send_headers("own", "", {"NServiceBus.FailedQ": "q"})
     assert client.depth(1, "own") == 1
-    answer = twin.api("messages/%2F/retry", {"filter": {"queue": "q"}})
+    answer = twin.api("messages/%2F/retry", {"filter": {"stored_in": "own"}})
     assert answer["affected"] == 0 and "target" in answer["summary"]
-    twin.api("queues/%2F/own/redrive", {"target": "q"})
-    until(lambda: client.depth(1, "q") == 1, "the fault reaches the named target")
+    reader = twin.client("write:*/own read:*/q")
+    reader.send_headers("own", "", {"NServiceBus.FailedQ": "q"})
+    assert reader.depth(1, "own") == 2
+    assert twin.api("messages/%2F/retry", {"filter": {"queue": "q"}})["affected"] == 1
+    until(lambda: client.depth(1, "q") == 1, "the reader's fault is back")

@@ -1,90 +1,14 @@
 """Tests that frameworks' own error queues count as dead letters, and the names of tasks (retry-spec 51).
 
-The headers are those that the sources of MassTransit, NServiceBus, Spring AMQP and Spring Cloud Stream write.
 Run it with `tools/test conformance/error_queues.py`.
 """
 import json
-import urllib.parse
 
-import pika
 import pytest
-from harness import Http, until
+from fault_rig import DOTNET, FAILED_MS, JAVA, App, masstransit, nservicebus, spring
+from harness import until
 
 pytestmark = pytest.mark.details
-
-FAILED_MS = 1_700_000_000_123
-DOTNET, JAVA = "System.TimeoutException: no answer", "java.net.ConnectException: Connection refused"
-FRAME = "   at Shop.Charge.Consume(ConsumeContext`1 context)"
-
-
-def masstransit(path):
-    return {"MT-Reason": "fault", "MT-Fault-ExceptionType": "System.TimeoutException", "MT-Fault-Message": "no answer",
-            "MT-Fault-StackTrace": FRAME, "MT-Fault-Timestamp": "2023-11-14T22:13:20.1234567Z",
-            "MT-Fault-InputAddress": f"rabbitmq://mq:5673/{path}?durable=false", "MT-Fault-RetryCount": 3,
-            "MT-Redelivery-Count": 2}
-
-
-def nservicebus(queue):
-    return {"NServiceBus.FailedQ": queue, "NServiceBus.TimeOfFailure": "2023-11-14 22:13:20:123456 Z",
-            "NServiceBus.ExceptionInfo.ExceptionType": "System.TimeoutException",
-            "NServiceBus.ExceptionInfo.Message": "no answer", "NServiceBus.Retries.Timestamp": "2023",
-            "NServiceBus.ExceptionInfo.StackTrace": f"{DOTNET}\r\n{FRAME}"}
-
-
-def spring(exchange, key):
-    trace = ("org.springframework.amqp.rabbit.support.ListenerExecutionFailedException: Listener threw exception\n"
-             + "\tat org.springframework.A.b(A.java:1)\n" * 200 + f"Caused by: {JAVA}\n\t... 9 more\n")
-    return {"x-exception-stacktrace": trace, "x-exception-message": "Connection refused",
-            "x-original-exchange": exchange, "x-original-routingKey": key}
-
-
-class App:
-    def __init__(self, broker):
-        self.broker = broker
-        self.connect()
-
-    def connect(self):
-        self.channel = pika.BlockingConnection(pika.URLParameters(self.broker.url)).channel()
-        self.channel.tx_select()
-
-    def restart(self, end):
-        end()
-        self.broker.start()
-        self.connect()
-
-    def declare(self, *queues, exchange=None):
-        for queue in queues:
-            self.channel.queue_declare(queue, durable=True)
-            if exchange:
-                self.channel.exchange_declare(exchange, "fanout", durable=True)
-                self.channel.queue_bind(queue, exchange)
-
-    def publish(self, key, headers, exchange="", bodies=("job",), **more):
-        for body in bodies:
-            self.channel.basic_publish(exchange, key, body, pika.BasicProperties(
-                delivery_mode=2, headers={"own": 1, **headers}, **more))
-        self.channel.tx_commit()
-
-    def dead(self):
-        return {row["queue"]: row["dead"] for row in self.broker.api("failures")["causes"]}
-
-    def found(self, **query):
-        return self.broker.api("messages/%2F?" + urllib.parse.urlencode({"limit": 500, **query}))["items"]
-
-    def ready(self):
-        return sorted(message["stored_in"] for message in self.found(state="ready"))
-
-    def ended(self, number):
-        until(lambda: self.broker.api(f"redrives/{number}")["state"] != "running", "the redrive ends")
-        return self.broker.api(f"redrives/{number}")
-
-    def act(self, action, **body):
-        answer = self.broker.api("messages/%2F/" + action, body)
-        assert all(self.ended(number)["state"] == "completed" for number in answer["redrives"])
-        return answer
-
-    def redrive(self, queue, **body):
-        return self.ended(self.broker.api(f"queues/%2F/{queue}/redrive", body)["id"])
 
 
 @pytest.fixture
@@ -158,22 +82,6 @@ def test_an_unknown_origin_needs_a_target(app):
     assert answer["affected"] == 0 and "leaves 5" in answer["summary"] and "target" in answer["summary"]
     assert app.redrive("errors", target="b", filter={"reason": "error_queue"})["moved"] == 5
     assert app.dead() == {} and app.ready() == ["b"] * 5
-
-
-def test_headers_open_no_queue(app):
-    app.declare("pay")
-    app.declare("own", exchange="own")
-    rights = {"configure": "^own$", "write": "^own$", "read": "^own$"}
-    app.broker.api("users/tenant", {"password": "secret", "tags": "management"}, "PUT")
-    app.broker.api("permissions/%2F/tenant", rights, "PUT")
-    tenant = Http(app.broker.http, "tenant:secret")
-    tenant.api("exchanges/%2F/own/publish", {"routing_key": "", "payload": "", "payload_encoding": "string",
-                                             "properties": {"headers": nservicebus("pay")}})
-    assert "without rights" in app.act("retry", filter={"queue": "pay"})["summary"]
-    assert app.redrive("own", filter={"queue": "pay"})["moved"] == 0
-    app.broker.api("permissions/%2F/tenant", {**rights, "read": "^(own|pay)$"}, "PUT")
-    assert tenant.api("messages/%2F/retry", {"filter": {"queue": "pay"}})["affected"] == 0
-    assert app.act("retry", filter={"queue": "pay"})["affected"] == 1 and app.ready() == ["pay"]
 
 
 def test_each_arrives_once_across_kills(app):

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "amqp/append_be.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_view.h"
@@ -166,10 +167,16 @@ void append_shortened_entries(std::string& out, ByteSpan table, size_t room,
   BrokerHeaders brokers;
   HeaderEntries publishers;
   for (HeaderEntry& entry : entries) {
-    if (is_set_by_broker(entry.name))
+    if (&entry == entries.data() && entry.name == kOriginNote) {
+      // To drop it would give the message rights. An empty one always fits.
+      entry.type = 'A';
+      entry.value = {};
+      room -= entry.size();
+    } else if (is_set_by_broker(entry.name)) {
       brokers.add(entry);
-    else
+    } else {
       publishers.push_back(&entry);
+    }
   }
 
   const bool changes_publishers = encoded_size(publishers) > room;

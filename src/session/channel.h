@@ -134,6 +134,9 @@ class Channel {
   /// `request`: with route, header and body; the rest is filled in. Answers where it went if a
   /// message of which only the body is another would go there too, by the same request; else null.
   const RouteTargets* publish(PublishRequest& request, bool mandatory, const PropertiesView& view);
+  /// Returns false, and posts nothing, if the message needs no note of its origins.
+  bool post_with_note(const RouteTargets& targets, PublishRequest request, bool mandatory,
+                      ByteSpan whole_header, const PropertiesView& view);
   void publish_to_only_queue(PublishRequest& request, bool mandatory, const PropertiesView& view);
   bool check_properties(const PropertiesView& view, uint32_t& ttl_ms);
   bool check_extra_keys(const PropertiesView& view, ByteSpan& header);
@@ -221,7 +224,7 @@ class Channel {
   // deliver.cc
   /// Pauses or resumes some consumers if channel.flow or the unacknowledged deliveries require it.
   void pause_consumers();
-  ByteSpan header_of(const Delivery& delivery);
+  ByteSpan header_of(const Delivery& delivery, bool with_note = false);
   /// Call it after the frames that body.bytes() went into. `tag` is 0 if nothing acknowledges it.
   void send_if_in_file(Body body, uint64_t tag) {
     if (body.in_file()) [[unlikely]]

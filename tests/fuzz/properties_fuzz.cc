@@ -1,7 +1,9 @@
 #include <string>
 
 #include "fuzz/fuzz_support.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/shortened_header.h"
 #include "tarrymq/amqp/table_writer.h"
 
 /// Whatever a client may publish can be rewritten in each way that the broker does it, and is
@@ -10,6 +12,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace tarry;
   const ByteSpan in = fuzz::input(data, size);
   const auto view = PropertiesView::parse(in);
+  if (!view || !has_origin_note(view->headers))
+    FUZZ_CHECK(without_origin_note(in).data() == in.data());
   if (!view) {
     FUZZ_CHECK(!view.error().empty());
     return 0;
@@ -40,5 +44,15 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const auto dead_view = PropertiesView::parse(as_bytes(dead));
   FUZZ_CHECK(dead_view.has_value() && !dead_view->expiration && dead_view->app_id == view->app_id);
   FUZZ_CHECK(PropertiesView::parse(as_bytes(with_headers(in, {})))->headers.empty());
+
+  // No headers that a client writes can widen the note, or make it get lost on the way to a link.
+  if (view->headers.empty()) return 0;
+  const std::string own[] = {"own"};
+  const std::string noted = with_origin_note(in, own);
+  FUZZ_CHECK(origin_note_allows(PropertiesView::parse(as_bytes(noted))->headers, "own"));
+  for (const std::string& header : {noted, shortened_header(as_bytes(noted), 4088)})
+    FUZZ_CHECK(!origin_note_allows(PropertiesView::parse(as_bytes(header))->headers, "other"));
+  if (!headers.find(kOriginNote))
+    FUZZ_CHECK(as_text(without_origin_note(as_bytes(noted))) == as_text(in));
   return 0;
 }

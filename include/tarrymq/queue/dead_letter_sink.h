@@ -13,6 +13,8 @@
 
 namespace tarry {
 
+struct PropertiesView;
+
 /// A dead letter ready to be routed: headers already rewritten (retry-spec 30). Also a message
 /// that a holding queue sends on: it moves in the same way. Borrowed parts live for the call.
 struct DeadLetter {
@@ -77,13 +79,8 @@ class DeadLetterSink {
   virtual std::vector<std::string> queues_behind(const std::string& /*vhost*/,
                                                  std::string_view /*exchange*/,
                                                  std::string_view /*routing_key*/,
-                                                 ByteSpan /*header*/) {
+                                                 const PropertiesView& /*properties*/) {
     return {};
-  }
-  /// Returns true if every user who may write to `exchange` may also read `queue` or publish to it.
-  virtual bool writers_may_use(const std::string& /*vhost*/, std::string_view /*exchange*/,
-                               std::string_view /*queue*/) {
-    return false;
   }
   /// Returns null if queues have no trash.
   virtual TrashKeeper* trashes() { return nullptr; }

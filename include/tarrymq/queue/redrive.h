@@ -60,7 +60,7 @@ enum class RedriveEnd : uint8_t {
   cancelled,
 };
 
-/// Counts the matches in frameworks' error queues that an action leaves there (retry-spec 51).
+/// Counts the matches that an action leaves where they are (retry-spec 51 and 52).
 struct FaultsLeft {
   uint64_t unnamed = 0, without_origin = 0, doubtful = 0;
   /// Says why they stay and how to take them, in sentences that each follow a space.

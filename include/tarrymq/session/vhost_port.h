@@ -171,6 +171,14 @@ class VhostPort {
                                           const PropertiesView* properties,
                                           std::vector<std::shared_ptr<QueueHandle>>& targets) = 0;
 
+  /// Returns the queues for the note (amqp/origin_note.h) of a message that has x-death or a
+  /// framework's error headers, or nothing if it needs no note.
+  virtual std::optional<std::vector<std::string>> usable_origins(
+      const Login&, ByteSpan /*route*/, const PropertiesView&,
+      const std::vector<std::shared_ptr<QueueHandle>>& /*targets*/) {
+    return std::nullopt;
+  }
+
   /// Errors: the user has as many channels as he may (530).
   virtual Result<void, PeerError> may_open_channel(const Login&) { return {}; }
 

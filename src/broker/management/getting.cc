@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "tarrymq/amqp/delivered_header.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/runtime/shard.h"
@@ -20,7 +21,7 @@ GotMessage got_message(const Delivery& delivery, uint64_t still_ready) {
   message.redelivered = delivery.redelivered;
   message.message_count = still_ready;
   std::string buffer;
-  message.header = as_text(delivered_header(buffer, delivery.record.header,
+  message.header = as_text(delivered_header(buffer, without_origin_note(delivery.record.header),
                                             delivery.shown_counter(), delivery.last_error));
   return message;
 }

@@ -1,6 +1,7 @@
 #include "broker/management/http_message.h"
 
 #include "broker/wording.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/runtime/limit_hits.h"
@@ -44,7 +45,17 @@ Result<RoutedPublish, PeerError> route_http_message(const BrokerOptions& options
   std::vector<std::shared_ptr<QueueHandle>> targets;
   auto routed = vhost.route(login, message.exchange, message.routing_key, &checked->view, targets);
   if (!routed) return routed.error();
-  return RoutedPublish{vhost, message, std::move(*checked), std::move(*routed), std::move(targets)};
+  std::optional<std::vector<std::string>> origins;
+  if (const PropertiesView& view = checked->view; view.has_death || view.has_fault) {
+    const std::string route = make_route(message.exchange, message.routing_key);
+    origins = vhost.usable_origins(login, as_bytes(route), view, targets);
+  }
+  return RoutedPublish{vhost,
+                       message,
+                       std::move(*checked),
+                       std::move(*routed),
+                       std::move(targets),
+                       std::move(origins)};
 }
 
 void send_http_message(Core& core, RoutedPublish way,
@@ -57,10 +68,15 @@ void send_http_message(Core& core, RoutedPublish way,
     return done(PublishOutcome::refused);
   if (way.routed.figures) way.routed.figures->add(1, way.targets.size());
   const std::string route = make_route(exchange, way.message.routing_key);
+  std::string noted_header;
+  const auto to_store = [&](std::string_view header) {
+    if (way.origins) header = noted_header = with_origin_note(as_bytes(header), *way.origins);
+    return as_bytes(header);
+  };
   PublishRequest request;
   request.ttl_ms = way.checked.ttl_ms;
   request.route = as_bytes(route);
-  request.header = as_bytes(way.checked.visible_header);
+  request.header = to_store(way.checked.visible_header);
   request.body = as_bytes(way.message.body);
   request.persistent = view.delivery_mode == 2 || way.routed.held_to_be_stored;
   request.priority = view.priority;
@@ -81,7 +97,7 @@ void send_http_message(Core& core, RoutedPublish way,
   std::ranges::copy_if(way.targets, std::back_inserter(holding), holds);
   std::erase_if(way.targets, holds);
   core.desks[0]->publish(request, way.targets, joined);
-  request.header = as_bytes(way.message.header);
+  request.header = to_store(way.message.header);
   core.desks[0]->publish(request, holding, joined);
 }
 

@@ -33,6 +33,7 @@ struct RoutedPublish {
   CheckedMessage checked;
   Routed routed;
   std::vector<std::shared_ptr<QueueHandle>> targets;
+  std::optional<std::vector<std::string>> origins;  // for the note, if it needs one
 };
 
 /// Makes those checks and finds the queues, but changes nothing. Any thread may call it.

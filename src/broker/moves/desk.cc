@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <set>
 
-#include "broker/auth/access.h"
 #include "broker/core.h"
 #include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
@@ -326,13 +325,12 @@ bool ShardDesk::is_limited_by_accident(const QueueIdentity& queue, std::string_v
 
 std::vector<std::string> ShardDesk::queues_behind(const std::string& vhost_name,
                                                   std::string_view exchange,
-                                                  std::string_view routing_key, ByteSpan header) {
+                                                  std::string_view routing_key,
+                                                  const PropertiesView& properties) {
   constexpr size_t kNamedMax = 256;
   const std::shared_lock lock(core_.registry.mutex);
   const auto vhost = core_.registry.find_vhost(vhost_name);
   if (!vhost) return {};
-  const auto parsed = PropertiesView::parse(header);
-  const PropertiesView properties = parsed ? *parsed : PropertiesView();
   std::vector<std::string_view> more;
   (void)append_sender_keys(properties, false, more);
   VhostWalk lookup(*vhost);
@@ -346,19 +344,6 @@ std::vector<std::string> ShardDesk::queues_behind(const std::string& vhost_name,
     names.push_back(queue.type == QueueType::stream ? "" : queue.name);
   }
   return names;
-}
-
-bool ShardDesk::writers_may_use(const std::string& vhost_name, std::string_view exchange,
-                                std::string_view queue) {
-  // The broker cannot know what all tokens allow.
-  if (!exchange.empty() && has_provider(core_.options)) return false;
-  const std::shared_lock lock(core_.registry.mutex);
-  const auto vhost = core_.registry.find_vhost(vhost_name);
-  return vhost && (exchange.empty() || std::ranges::all_of(vhost->rights, [&](const auto& user) {
-                     const Rights& may = user.second;
-                     return !may.write.matches(exchange) || may.write.matches("amq.default") ||
-                            may.read.matches(queue);
-                   }));
 }
 
 TrashKeeper* ShardDesk::trashes() { return core_.trashes.get(); }

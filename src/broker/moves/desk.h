@@ -65,9 +65,8 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   void when_definitions_stored(Task then) override;
   bool is_limited_by_accident(const QueueIdentity& queue, std::string_view key) override;
   std::vector<std::string> queues_behind(const std::string& vhost_name, std::string_view exchange,
-                                         std::string_view routing_key, ByteSpan header) override;
-  bool writers_may_use(const std::string& vhost_name, std::string_view exchange,
-                       std::string_view queue) override;
+                                         std::string_view routing_key,
+                                         const PropertiesView& properties) override;
   TrashKeeper* trashes() override;
   void store_places(QueueId stream, std::vector<StreamPlace> changed,
                     std::vector<StreamPlace> erased, Task then) override;

@@ -41,6 +41,9 @@ class VhostFace final : public VhostPort {
   Result<Routed, PeerError> route(const Login& login, std::string_view exchange,
                                   std::string_view routing_key, const PropertiesView* properties,
                                   std::vector<std::shared_ptr<QueueHandle>>& targets) override;
+  std::optional<std::vector<std::string>> usable_origins(
+      const Login& login, ByteSpan sent_by, const PropertiesView& properties,
+      const std::vector<std::shared_ptr<QueueHandle>>& targets) override;
   Result<void, PeerError> may_open_channel(const Login& login) override;
   bool may_impersonate(const Login& login) override;
   bool seen_before(std::string_view exchange, const PropertiesView& properties,

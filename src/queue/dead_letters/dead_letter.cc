@@ -8,6 +8,7 @@
 #include <tuple>
 
 #include "queue/failures/attempt_history.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_writer.h"
@@ -185,7 +186,7 @@ bool only_gains_headers(const PropertiesView& view) {
   TableReader fields(view.headers);
   for (FieldView field; fields.next(field);) {
     if (field.name.starts_with("x-first-") || field.name.starts_with("x-last-") ||
-        field.name == kAttemptsHeader)
+        field.name == kAttemptsHeader || field.name == kOriginNote)
       return false;
   }
   return true;
@@ -292,6 +293,9 @@ Rewritten rewrite_dead_letter(const Death& death) {
   }
   out.header =
       view ? without_expiration(death.header, *view, headers) : std::string(as_text(death.header));
+  // Whatever its publisher has claimed, it now has an origin in which it has really died.
+  if (has_origin_note(table))
+    out.header = with_origin_note(as_bytes(out.header), std::array{std::string(death.queue)});
   return out;
 }
 

@@ -4,7 +4,6 @@
 #include <vector>
 
 #include "queue/core/json_field.h"
-#include "tarrymq/queue/dead_letter_sink.h"
 #include "tarrymq/queue/redrive.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/utf8.h"
@@ -42,16 +41,16 @@ std::optional<uint64_t> fault_time_ms(std::string text) {
   return parse_instant_ms(text, 0);
 }
 
-std::vector<std::string> queues_behind(const QueueContext& home, RouteParts route,
-                                       ByteSpan header = {}) {
-  DeadLetterSink* sink = home.letter_sink();
-  if (!sink) return {};
-  return sink->queues_behind(home.identity.vhost, route.exchange, route.routing_key, header);
+std::vector<std::string> queues_behind(const FaultHolder& home, RouteParts route,
+                                       const PropertiesView& properties = {}) {
+  if (!home.router) return {};
+  return home.router->queues_behind(home.identity.vhost, route.exchange, route.routing_key,
+                                    properties);
 }
 
 /// The address is rabbitmq://HOST/QUEUE or rabbitmq://HOST/VHOST/QUEUE, with an optional query.
 /// Older versions write none. The name QUEUE_error counts for more, because no publisher chose it.
-std::string masstransit_origin(const QueueContext& home, std::string_view address) {
+std::string masstransit_origin(const FaultHolder& home, std::string_view address) {
   address = address.substr(0, address.find('?'));
   const std::string_view named = address.substr(address.rfind('/') + 1);
   const std::string_view holder = home.identity.name;
@@ -69,14 +68,14 @@ std::string masstransit_origin(const QueueContext& home, std::string_view addres
 
 /// Spring names only the route, which may lead to several queues. Spring Cloud Stream also
 /// publishes to QUEUE.dlq, with the queue's name as the key.
-std::string spring_origin(const QueueContext& home, const RecordView& record, RouteParts first) {
+std::string spring_origin(const FaultHolder& home, RouteParts now, RouteParts first,
+                          const PropertiesView& properties) {
   const std::string& holder = home.identity.name;
-  const RouteParts now = split_route(record.route);
   std::string key(now.routing_key);
   if (holder == key + ".dlq") return key;
   if (now.exchange == first.exchange && key == first.routing_key) return holder;
   if (first.exchange.empty()) return std::string(first.routing_key);
-  const std::vector<std::string> queues = queues_behind(home, first, record.header);
+  const std::vector<std::string> queues = queues_behind(home, first, properties);
   if (std::ranges::count(queues, holder) > 0) return holder;
   const auto found = std::ranges::find_if(queues, [&](const std::string& queue) {
     return queues.size() == 1 || holder == queue + ".dlq" ||
@@ -100,8 +99,9 @@ std::string symfony_class(std::string_view body) {
 
 }  // namespace
 
-std::optional<Fault> read_fault(const QueueContext& home, const RecordView& record,
-                                ByteSpan headers) {
+std::optional<Fault> read_fault(const FaultHolder& home, ByteSpan route,
+                                const PropertiesView& properties) {
+  const ByteSpan headers = properties.headers;
   const auto text = [headers](std::string_view name) { return text_in(headers, name); };
   Fault fault;
   if (find_field(headers, "MT-Fault-Message")) {
@@ -123,7 +123,7 @@ std::optional<Fault> read_fault(const QueueContext& home, const RecordView& reco
     const RouteParts first{text("x-original-exchange"), text("x-original-routingKey")};
     if (first.exchange.size() <= UINT8_MAX && first.routing_key.size() <= UINT8_MAX) {
       fault.route = first;
-      fault.origin = spring_origin(home, record, first);
+      fault.origin = spring_origin(home, split_route(route), first, properties);
     }
     fault.error = text("x-exception-stacktrace");
     // Spring cuts a long trace, perhaps before its cause.
@@ -132,7 +132,6 @@ std::optional<Fault> read_fault(const QueueContext& home, const RecordView& reco
         fault.error.find(message) == std::string::npos)
       fault.error.append(fault.error.empty() ? "" : "\nCaused by: ").append(message);
   }
-  if (fault.origin == home.identity.name) return std::nullopt;
   if (fault.origin.size() > UINT8_MAX) fault.origin.clear();
   return fault;
 }
@@ -155,19 +154,21 @@ bool names_faults(const MessageFilter& filter) {
 }
 
 std::string FaultsLeft::text() const {
-  const auto sentence = [](uint64_t count, const char* rest) {
+  const auto sentence = [](uint64_t count, const std::string& rest) {
     if (count == 0) return std::string();
-    return " This leaves " + std::to_string(count) + (count == 1 ? " message" : " messages") +
-           " that a framework has put into an error queue" + rest;
+    return " This leaves " + std::to_string(count) + (count == 1 ? " message" : " messages") + rest;
   };
-  return sentence(unnamed,
-                  ". To take these too, filter by the reason error_queue, a queue or a cause.") +
+  const std::string of_framework = " that a framework has put into an error queue";
+  return sentence(unnamed, of_framework +
+                               ". To take these too, filter by the reason error_queue, "
+                               "a queue or a cause.") +
          sentence(without_origin,
-                  ", because the headers lead to no single queue. Redrive the error queue with a "
-                  "filter and a target.") +
+                  of_framework +
+                      ", because the headers lead to no single queue. Redrive the error "
+                      "queue with a filter and a target.") +
          sentence(doubtful,
-                  ", because a user without rights to the original queue could have written the "
-                  "headers. Check them, and redrive the error queue with a filter and a target.");
+                  " whose headers name a queue that the publisher could neither read nor publish "
+                  "to. If the headers are right, redrive with a filter and a target.");
 }
 
 bool continues_celery_task(ByteSpan header) {

@@ -4,10 +4,10 @@
 #include <string>
 #include <string_view>
 
-#include "queue/core/queue_context.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_writer.h"
+#include "tarrymq/queue/dead_letter_sink.h"
 #include "tarrymq/queue/message_filter.h"
 
 // Reads what frameworks write into their messages (retry-spec 51).
@@ -25,9 +25,16 @@ struct Fault {
   std::optional<int64_t> retries;
 };
 
-/// Requires PropertiesView::has_fault. Returns nothing for a message that is at work again.
-std::optional<Fault> read_fault(const QueueContext& home, const RecordView& record,
-                                ByteSpan headers);
+/// The queue that has a message, and the router of the calling shard, which may be null.
+struct FaultHolder {
+  const QueueIdentity& identity;
+  DeadLetterSink* router;
+};
+
+/// Requires PropertiesView::has_fault. Returns nothing for a message that has been dealt with. The
+/// origin is the holder itself if the message is at work again.
+std::optional<Fault> read_fault(const FaultHolder& home, ByteSpan route,
+                                const PropertiesView& properties);
 /// Removes what a framework has added to `headers`, and with `counts` also its count of retries.
 void erase_fault(TableWriter& headers, bool counts);
 /// Returns true if an action with this filter takes faults. One that only sweeps by state, time or

@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "queue/failures/attempt_history.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
-#include "tarrymq/queue/dead_letter_sink.h"
 #include "tarrymq/retry/cause.h"
 
 namespace tarry {
@@ -16,7 +16,39 @@ std::string_view text_field(ByteSpan table, std::string_view name, std::string_v
   return field && field->type == 'S' ? as_text(field->value) : fallback;
 }
 
+ArrayReader deaths_in(ByteSpan headers) {
+  const auto history = find_field(headers, "x-death");
+  return ArrayReader(history && history->type == 'A' ? history->value : ByteSpan());
+}
+
+bool has_died_in(ByteSpan headers, std::string_view queue) {
+  ArrayReader entries = deaths_in(headers);
+  for (FieldView entry; entries.next(entry);) {
+    if (entry.type == 'F' && text_field(entry.value, "queue") == queue) return true;
+  }
+  return false;
+}
+
 }  // namespace
+
+LastDeath last_death(ByteSpan headers, RouteParts route) {
+  LastDeath death{{}, {}, route.exchange, route.routing_key, std::nullopt};
+  FieldView entry;
+  if (!deaths_in(headers).next(entry) || entry.type != 'F') return death;
+  death.queue = text_field(entry.value, "queue");
+  death.reason = text_field(entry.value, "reason");
+  route.exchange = text_field(entry.value, "exchange", route.exchange);
+  if (const auto keys = find_field(entry.value, "routing-keys"); keys && keys->type == 'A') {
+    if (FieldView key; ArrayReader(keys->value).next(key) && key.type == 'S')
+      route.routing_key = as_text(key.value);
+  }
+  // A client may have written names that are too long for a route.
+  if (route.exchange.size() <= UINT8_MAX && route.routing_key.size() <= UINT8_MAX) {
+    death.exchange = route.exchange;
+    death.routing_key = route.routing_key;
+  }
+  return death;
+}
 
 bool keeps_dead_letters(const QueueContext& queue) {
   return !queue.serves_delayed_exchange() &&
@@ -57,21 +89,25 @@ void MessageFacts::describe(Standing standing, bool with_fault) {
   if (record.header.empty() || !PropertiesView::parse_into(record.header, properties, malformed))
     properties = {};
   const RouteParts route = record.route.empty() ? RouteParts{} : split_route(record.route);
-  death = {{}, {}, route.exchange, route.routing_key, std::nullopt};
+  death = last_death(properties.has_death ? properties.headers : ByteSpan(), route);
+  // The broker has written the newest death of what it has moved here as a dead letter.
+  is_credible = home_.is_trash() || (record.hops > 0 && record.birthmark != 0) ||
+                origin_note_allows(properties.headers, death.queue);
+  if (!is_credible) death = {death.queue, death.reason, route.exchange, route.routing_key, {}};
   error = stored_error_;
-  bool has_been_here = false;
   TableReader fields(properties.has_death || properties.has_delivery_count ? properties.headers
                                                                            : ByteSpan());
   for (FieldView field; fields.next(field);) {
-    if (field.name == "x-death" && field.type == 'A') has_been_here = read_deaths(field.value);
     if (field.name == "x-delivery-count") death.delivery_count = field_integer(field);
     if (field.name == "x-last-error" && field.type == 'S' && error.empty() &&
         standing != Standing::waiting && standing != Standing::planned)
       error = as_text(field.value);
   }
   // A message that has come back by way of a wait queue is at work again.
-  const bool is_letter = home_.is_trash() || (record.hops > 0 && !death.queue.empty() &&
-                                              !has_been_here && keeps_dead_letters(home_));
+  const bool is_letter =
+      home_.is_trash() ||
+      (record.hops > 0 && !death.queue.empty() && is_credible && keeps_dead_letters(home_) &&
+       !has_died_in(properties.headers, home_.identity.name));
   state = standing == Standing::waiting   ? MessageState::waiting
           : standing == Standing::planned ? MessageState::planned
           : standing == Standing::dying   ? MessageState::moving
@@ -91,8 +127,15 @@ void MessageFacts::describe(Standing standing, bool with_fault) {
 }
 
 void MessageFacts::describe_fault() {
-  fault = read_fault(home_, fetched.record, properties.headers);
+  fault = read_fault({home_.identity, home_.letter_sink()}, fetched.record.route, properties);
+  if (fault && fault->origin == home_.identity.name) fault.reset();
   if (!fault) return;
+  is_credible = fault->origin.empty() || origin_note_allows(properties.headers, fault->origin);
+  // Otherwise its text would show up among the failures and incidents of the queue that it names.
+  if (!is_credible) {
+    fault->origin.clear();
+    fault->route = split_route(fetched.record.route);
+  }
   const std::string& origin = fault->origin.empty() ? home_.identity.name : fault->origin;
   const RouteParts route = fault->route.value_or(RouteParts{"", fault->origin});
   death = {origin, kFaultReason, route.exchange, route.routing_key, fault->retries};
@@ -100,45 +143,10 @@ void MessageFacts::describe_fault() {
   state = MessageState::dead;
 }
 
-bool MessageFacts::stays(bool is_named, bool goes_to_origin, FaultsLeft& left) {
-  if (!fault || (is_named && !goes_to_origin)) return false;
-  if (!is_named || fault->origin.empty()) {
-    ++(is_named ? left.without_origin : left.unnamed);
-    return true;
-  }
-  // Otherwise anybody could have an operator's retry carry a message into any queue.
-  constexpr size_t kCredibleMax = 1000;
-  if (credible_.size() == kCredibleMax) credible_.clear();
-  const std::string_view exchange = split_route(fetched.record.route).exchange;
-  const auto [known, is_new] = credible_.try_emplace(make_route(exchange, fault->origin));
-  if (DeadLetterSink* sink = home_.letter_sink(); is_new && sink)
-    known->second = sink->writers_may_use(home_.identity.vhost, exchange, fault->origin);
-  if (!known->second) ++left.doubtful;
-  return !known->second;
-}
-
-/// Returns true if the message has died in this very queue before.
-bool MessageFacts::read_deaths(ByteSpan history) {
-  ArrayReader entries(history);
-  FieldView entry;
-  if (!entries.next(entry) || entry.type != 'F') return false;
-  death.queue = text_field(entry.value, "queue");
-  death.reason = text_field(entry.value, "reason");
-  const std::string_view exchange = text_field(entry.value, "exchange", death.exchange);
-  std::string_view routing_key = death.routing_key;
-  if (const auto keys = find_field(entry.value, "routing-keys"); keys && keys->type == 'A') {
-    if (FieldView key; ArrayReader(keys->value).next(key) && key.type == 'S')
-      routing_key = as_text(key.value);
-  }
-  // A client may have written names that are too long for a route.
-  if (exchange.size() <= UINT8_MAX && routing_key.size() <= UINT8_MAX) {
-    death.exchange = exchange;
-    death.routing_key = routing_key;
-  }
-  bool here = death.queue == home_.identity.name;
-  while (!here && entries.next(entry))
-    here = entry.type == 'F' && text_field(entry.value, "queue") == home_.identity.name;
-  return here;
+bool MessageFacts::stays(bool is_named, bool goes_to_origin, FaultsLeft& left) const {
+  if (!fault || (is_named && (!goes_to_origin || !fault->origin.empty()))) return false;
+  ++(!is_named ? left.unnamed : is_credible ? left.without_origin : left.doubtful);
+  return true;
 }
 
 bool MessageFacts::is_snoozed() const {

@@ -1,6 +1,5 @@
 #pragma once
 
-#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -20,6 +19,14 @@ bool keeps_dead_letters(const QueueContext& queue);
 inline MessageState letter_state(const QueueContext& queue) {
   return queue.is_trash() ? MessageState::dropped : MessageState::dead;
 }
+
+/// What the newest entry of x-death says. Without one, the names are "".
+struct LastDeath {
+  std::string_view queue, reason, exchange, routing_key;
+  std::optional<int64_t> delivery_count;
+};
+/// Reads a checked header table. `route` stands in for one that the entry lacks.
+LastDeath last_death(ByteSpan headers, RouteParts route);
 
 /// Says what filters, counts and lists need to know about one stored message. A job loads one
 /// message after the other into the same object. The views are valid as long as a Fetched is.
@@ -53,7 +60,7 @@ class MessageFacts {
   /// Returns how many bytes were read, for the budget.
   uint64_t bytes() const;
   /// Returns true, and counts it, if an action must leave this message because it is a fault.
-  bool stays(bool is_named, bool goes_to_origin, FaultsLeft& left);
+  bool stays(bool is_named, bool goes_to_origin, FaultsLeft& left) const;
 
   MessageState state = MessageState::ready;
   std::string_view queue, reason;  // of its death if it is dead; else the queue's name and ""
@@ -61,11 +68,9 @@ class MessageFacts {
   Fetched fetched;
   PropertiesView properties;
   std::string attempts;  // encoded
-  /// From the newest entry of x-death. Without one, the names are "" and the route is the record's.
-  struct {
-    std::string_view queue, reason, exchange, routing_key;
-    std::optional<int64_t> delivery_count;
-  } death;
+  LastDeath death;       // Its route is the record's unless the headers have one that is credible.
+  /// It is false if the headers name an origin that their publisher could not use (retry-spec 52).
+  bool is_credible = true;
   std::optional<Fault> fault;  // If it is set, `death` comes from it.
 
  private:
@@ -75,14 +80,12 @@ class MessageFacts {
   };
   void describe(Standing standing, bool with_fault = true);
   void describe_fault();
-  bool read_deaths(ByteSpan history);
   std::string_view cause_without_text() const;
   const Naming& name_cause();
 
   const QueueContext& home_;
   mutable std::optional<TimeOfDay> day_;
   std::string stored_error_;
-  std::map<std::string, bool> credible_;  // by the exchange and the origin of a fault
   Naming naming_;     // of the previous error, which is often the next one too
   Position next_{};   // the record after the one that was read last
   uint8_t lane_ = 0;  // of that record

@@ -234,7 +234,11 @@ bool Redriving::match(const Candidate& candidate) {
   // A message that died in this very queue has nowhere to go back to.
   const bool has_way = queue_.is_trash() || !order_.target.empty() ||
                        (!facts_.queue.empty() && facts_.queue != queue_.identity.name);
-  if (has_way && facts_match(order_.filter, queue_, facts_)) return true;
+  if (has_way && facts_match(order_.filter, queue_, facts_)) {
+    if (facts_.is_credible || !order_.target.empty()) return true;
+    left = faults_left_;  // It counts only once.
+    ++left.doubtful;
+  }
   if (state_ == State::find) faults_left_ = left;
   return false;
 }

@@ -41,6 +41,7 @@ bool Replay::step() {
   if (copier_) copy_some();
   if (!outcome_ || (copier_ && !copier_->landed())) return false;
   if (copier_) end_copying(outcome_->first, outcome_->second);
+  if (const std::string left = left_.text(); !left.empty()) outcome_->second += "." + left;
   events_.ended(outcome_->first, outcome_->second);
   // The place goes after the end is stored, because a start would otherwise begin again.
   if (KeptPlace* kept = order_.dry_run ? nullptr : place()) {
@@ -62,9 +63,14 @@ bool Replay::match(const StreamRecord& message) {
   facts_.describe_stored(message);
   facts_.queue = facts_.death.queue;
   facts_.reason = facts_.death.reason;
-  return id_matches(order_.filter, parts_.queue.id, 0, position_for(message.offset)) &&
-         facts_match(order_.filter, parts_.queue, facts_) &&
-         (order_.replay.exchange || (!target().empty() && target() != parts_.queue.identity.name));
+  if (!id_matches(order_.filter, parts_.queue.id, 0, position_for(message.offset)) ||
+      !facts_match(order_.filter, parts_.queue, facts_))
+    return false;
+  if (order_.replay.exchange) return true;
+  if (target().empty() || target() == parts_.queue.identity.name) return false;
+  if (facts_.is_credible || !order_.target.empty()) return true;
+  if (!planned_) ++left_.doubtful;
+  return false;
 }
 
 // -- Finding
@@ -101,6 +107,7 @@ void Replay::end_finding() {
     return stop(RedriveEnd::completed,
                 progress_->skipped.load(std::memory_order_relaxed) == 0
                     ? "the stream has no messages in this range"
+                : left_.doubtful > 0 ? "there is nothing to copy"
                 : !order_.filter.terms().empty()
                     ? "no message matches the filter"
                     : "no message has an x-death header that names a queue; name a target");

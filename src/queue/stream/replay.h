@@ -53,6 +53,7 @@ class Replay final : public StreamJob {
   uint64_t end_ = 0, until_ms_ = UINT64_MAX;
   uint64_t matched_ = 0, first_match_ = 0, last_match_ = 0;
   RedriveTargets targets_;  // of a dry run
+  FaultsLeft left_;
   bool planned_ = false;
 
   std::optional<Copier> copier_;

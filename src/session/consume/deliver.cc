@@ -3,6 +3,7 @@
 #include "session/channel.h"
 #include "session/connection_impl.h"
 #include "tarrymq/amqp/delivered_header.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/shortened_header.h"
 #include "tarrymq/runtime/log.h"
 
@@ -20,22 +21,26 @@ namespace {
 }  // namespace
 
 /// The result is valid until the next call.
-ByteSpan Channel::header_of(const Delivery& delivery) {
-  return delivered_header(rewritten_header_, delivery.record.header, delivery.shown_counter(),
-                          delivery.last_error);
+ByteSpan Channel::header_of(const Delivery& delivery, bool with_note) {
+  const ByteSpan stored = delivery.record.header;
+  return delivered_header(rewritten_header_, with_note ? stored : without_origin_note(stored),
+                          delivery.shown_counter(), delivery.last_error);
 }
 
 void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   OutboundBuffer& out = connection_.outbound();
   const uint32_t frame_max = connection_.frame_max();
   const SteadyTime now = connection_.shard().steady_now();
+  // A shovel must not lend its owner's rights to what it carries. A webhook needs no note.
+  const bool with_note = connection_.login().of_link && !consumer.identifies;
   for (const Delivery& d : batch) {
     const uint64_t tag = ++delivery_tag_;
     redelivered_ += d.redelivered;
     ByteSpan route = d.record.route;
     if (consumer.identifies) [[unlikely]]
       route = route_with_identity(*consumer.queue.handle, d);
-    consumer.frames.append(out, tag, d.redelivered, route, connection_.fit_into_frame(header_of(d)),
+    consumer.frames.append(out, tag, d.redelivered, route,
+                           connection_.fit_into_frame(header_of(d, with_note)),
                            d.record.body.bytes(), frame_max);
     send_if_in_file(d.record.body, tag);
     const SettleRun one{Run{d.position, 1}, d.lane, d.counter, consumer.id, d.record.body.size()};

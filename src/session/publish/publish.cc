@@ -6,6 +6,7 @@
 #include "session/consume/own_word.h"
 #include "session/publish/content_frame.h"
 #include "tarrymq/amqp/line_ends.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/retry_names.h"
@@ -255,8 +256,25 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     asked_targets_.clear();  // a route that deduplicates is not in the cache
     routed_.suppressed = true;
   }
+  if (view.has_death || view.has_fault) [[unlikely]] {
+    if (post_with_note(*targets, request, mandatory, header, view)) return nullptr;
+  }
   post(*targets, request, mandatory, header);
   return targets == &asked_targets_ ? nullptr : targets;
+}
+
+[[gnu::noinline]] bool Channel::post_with_note(const RouteTargets& targets, PublishRequest request,
+                                               bool mandatory, ByteSpan whole_header,
+                                               const PropertiesView& view) {
+  if (targets.empty()) return false;
+  const auto origins =
+      connection_.vhost().usable_origins(connection_.login(), request.route, view, targets);
+  if (!origins) return false;
+  const std::string shown = with_origin_note(request.header, *origins);
+  const std::string whole = view.has_bcc ? with_origin_note(whole_header, *origins) : "";
+  request.header = as_bytes(shown);
+  post(targets, request, mandatory, view.has_bcc ? as_bytes(whole) : request.header);
+  return true;
 }
 
 /// The message has been in a queue of another broker, and goes on from where it was there.

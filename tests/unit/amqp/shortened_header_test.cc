@@ -50,6 +50,16 @@ PropertiesBuilder dead_letter_properties() {
   return properties;
 }
 
+TEST(ShortenedHeader, KeepsAnEmptyNoteOfOriginsInFront) {
+  PropertiesBuilder properties;
+  FieldTable& headers = properties.headers.emplace();
+  headers.set("x-tarry-origins", FieldValue::array({euro_signs(2000)}));
+  for (int i = 0; i < 1000; ++i) headers.set(std::to_string(i), FieldValue::int64(i));
+  const auto [name, value] = table_after_shortening(properties).entries.front();
+  EXPECT_EQ(name, "x-tarry-origins");
+  EXPECT_TRUE(value.array()->empty());
+}
+
 /// Names the last step that has been taken.
 std::string last_shortening_step(const FieldTable& headers) {
   const FieldValue *error = headers.find("x-last-error"), *deaths = headers.find("x-death");
