@@ -39,7 +39,7 @@ jobs:
           fetch-depth: 0  # tools/lint compares with main.
           persist-credentials: false
       # tools/setup gets RabbitMQ, Helm and Kubernetes with micromamba. The rest, including Node.js, is Debian's.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

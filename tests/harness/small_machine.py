@@ -5,7 +5,8 @@
         ...
 
 Both apply to every start inside the block and kill the broker at its end. They add to `broker.flags` and
-`broker.environment`, so set those first. Each prints a line that says how it enforces its limit.
+`broker.environment`, so set those first. Each prints a line that says how it enforces its limit, and a memory
+limit that nothing enforces is a warning at the end of the run.
 SMALL_MACHINE_NO_CGROUP=1 and SMALL_MACHINE_NO_MOUNT=1 force the modes that need no privileges.
 """
 import contextlib
@@ -15,24 +16,17 @@ import resource
 import subprocess
 import tempfile
 import threading
+import warnings
 from pathlib import Path
 from typing import Iterator, Sequence
 
 from .broker import Broker
+from .cgroups import parent_for
 from .checks import check
 from .process import Process
 from .shims import faulty_disk, set_fault
 
 MIB = 1 << 20
-
-
-def _own_cgroup(controller: str) -> tuple[str, bool]:
-    """Returns the directory of this process's cgroup, and whether that has version 1."""
-    lines = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
-    paths = {name: path for _, names, path in lines for name in names.split(",")}
-    if controller in paths:
-        return f"/sys/fs/cgroup/{controller}{paths[controller]}", True
-    return "/sys/fs/cgroup" + paths.get("", ""), False
 
 
 @contextlib.contextmanager
@@ -41,7 +35,7 @@ def share_of_a_core(processes: Sequence[Process], share: float) -> Iterator[None
     def enter() -> None:
         (group / "cgroup.procs").write_text(str(os.getpid()))
 
-    parent, is_v1 = _own_cgroup("cpu")
+    parent, is_v1 = parent_for("cpu")
     group, quota_us = Path(tempfile.mkdtemp(prefix="tarrymq-test-", dir=parent)), round(share * 100_000)
     try:
         (group / ("cpu.cfs_quota_us" if is_v1 else "cpu.max")).write_text(str(quota_us))   # in each 100 ms
@@ -55,23 +49,19 @@ def share_of_a_core(processes: Sequence[Process], share: float) -> Iterator[None
         group.rmdir()
 
 
-def _make_cgroup(size: int) -> Path | None:
-    """Returns a new child of this process's memory cgroup that has `size` bytes and no swap, if one can be made."""
-    parent, is_v1 = _own_cgroup("memory")
+def _make_cgroup(size: int) -> Path:
+    """Returns a new memory cgroup that has `size` bytes and no swap. It raises OSError if none can be made."""
+    parent, is_v1 = parent_for("memory")
     limit, swap = ("memory.limit_in_bytes", "memory.swappiness") if is_v1 else ("memory.max", "memory.swap.max")
+    group = Path(tempfile.mkdtemp(prefix="tarrymq-test-", dir=parent))
     try:
-        group = Path(tempfile.mkdtemp(prefix="tarrymq-test-", dir=parent))
-    except OSError:
-        return None
-    try:
-        # Under cgroup v2 the file is missing unless the parent passes the memory controller on.
-        with open(group / limit, "r+") as file:
+        with open(group / limit, "r+") as file:   # Only the kernel may have made the file.
             file.write(str(size))
         if (group / swap).exists():
             (group / swap).write_text("0")
     except OSError:
         group.rmdir()
-        return None
+        raise
     return group
 
 
@@ -91,7 +81,11 @@ class SmallMachine:
 
     def __enter__(self) -> "SmallMachine":
         if not os.environ.get("SMALL_MACHINE_NO_CGROUP"):
-            self.cgroup = _make_cgroup(self.memory_mib * MIB)
+            try:
+                self.cgroup = _make_cgroup(self.memory_mib * MIB)
+            except OSError as error:
+                warnings.warn(f"no memory limit is enforced, because no cgroup can be made ({error.strerror}); "
+                              "only the broker's peak resident size is checked")
         if not self.cgroup and "--memory-limit-bytes" not in self.broker.flags:
             self.broker.flags += ["--memory-limit-bytes", str(self.memory_mib * MIB // 10 * 6)]
         if self.descriptors:
