@@ -124,11 +124,9 @@ def test_other_commands_and_malformed_lists_are_refused(rigs: list[Rig]) -> None
         err = both.run(*words, status=USAGE)[1]
         check(text in err and "hush" not in err, err)
     here, there = (f"127.0.0.1:{rig.broker.http}" for rig in (east, west))
-    for start in f"http://{here},ops", f"{first},ops:hush", "http://ops@localhost,ops":
-        contains(both.run("--uri", f"{start}@{there}", "top", status=USAGE)[1], "must begin with http")
+    for start in f"http://{here},ops", f"{first},ops:hush", "http://ops@localhost,ops":   # Each could be a login.
+        err = both.run("--uri", f"{start}@{there}", "top", status=FORBIDDEN)[1]
+        check("must begin with http" in err and "hush" not in err, err)
     check(len(both.json("top", "--uri", f"{first},{second},")["clusters"]) == 2, "a trailing comma")
-    for password in "12345,abc", "p@ss,word", "a@b:1,c", "p@ss,w:rd", "end,":
-        west.api("PUT", "users/ops", {"password": password, "tags": "management"})
-        both.run("--uri", uri(west.broker.http, password) + ",", "list_queues")
     both.run("help")
     contains(both.run("--uri", first, "list_queues")[0], "pay")

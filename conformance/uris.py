@@ -1,11 +1,13 @@
 """Gives tarrymqctl, its command migrate_waiting and tarrymqperf the URIs that people write, also with TLS."""
+import json
+import random
 import socket
 import subprocess
 from pathlib import Path
 
 import pika
 import pytest
-from harness import CTL, DEADLINE_S, PERF, Broker, check, free_port, quote, skip
+from harness import CTL, DEADLINE_S, PERF, Broker, check, free_port, parameter, quote, skip
 from harness.certificates import Authority
 
 pytestmark = pytest.mark.details
@@ -86,6 +88,28 @@ def test_a_password_may_be_typed_as_it_is(broker: Broker) -> None:
         run(0, CTL, "--uri", f"kim:{typed}@127.0.0.1:{broker.http}", "list_vhosts")
         perf(f"amqp://kim:{typed}@127.0.0.1:{broker.amqp}")
     check("query of --uri is ignored" in perf(f"{broker.url}?heartbeat=30"), "the query is dropped silently")
+
+
+def test_no_password_is_taken_for_a_list_of_addresses(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
+    chance = random.Random(parameter("seed", 1))
+    pieces = [",", ",", "@", ":", " ", "?", "#", "[", "15671", "15672", "localhost", "10.0.0.1", "http:", "x"]
+    passwords = ["15672,x", "15671,", "12345,abc", "p@ss,word", "a@b:1,c", "end,", ",", "x@localhost,y",
+                 "x@10.0.0.1:15672,y:z"]
+    passwords += ["".join(chance.choices(pieces, k=chance.randint(2, 7))) for _ in range(parameter("passwords", 20))]
+    prepare(broker, "s3")
+    for password in passwords:
+        user = chance.choice(["kim", "localhost", "10.0.0.1", "kim@localhost,lee"])
+        broker.api(f"users/{quote(user)}", {"password": password, "tags": "management"}, "PUT")
+        broker.api(f"permissions/%2F/{quote(user)}", {"configure": ".*", "read": ".*", "write": ".*"}, "PUT")
+        place = f"{user}:{password}@127.0.0.1:{broker.http}"
+        monkeypatch.setenv("TARRYMQCTL_URI", chance.choice([place, f"http://{place}/#/queues/a@b,c"]))
+        check("work" in run(0, CTL, "list_queues"), place)
+        look = json.loads(run(0, CTL, "--uri", f"http://{place},http://{place},", "--format", "json", "top"))
+        check({row["uri"] for row in look["queues"]} == {f"http://{quote(user)}@127.0.0.1:{broker.http}"}, place)
+        if password in passwords[:2]:
+            perf(f"amqp://{user}:{password}@127.0.0.1:{broker.amqp}")
+            migrate(broker, f"amqp://{user}:{password}@127.0.0.1:{broker.amqp}", "--dry-run")
+    run(FORBIDDEN, CTL, "--uri", f"http://kim:15672,s3@127.0.0.1:{broker.http}", "list_queues")
 
 
 def test_the_tools_take_an_ipv6_address(broker: Broker) -> None:

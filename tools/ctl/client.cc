@@ -236,7 +236,8 @@ void Client::fail(const std::string& method, const std::string& path, const Answ
     const char* others =
         target_.option == "--uri" ? "--user, --password and " : "its password, its tags and ";
     throw Failure{kExitForbidden,
-                  "login failed for user '" + target_.user + "'; check " + others + target_.option};
+                  "login failed for user '" + target_.user + "'; check " + others + target_.option +
+                      (target_.may_be_list ? std::string(". In a list, ") + kListRule : "")};
   }
   if (answer.status == 403)
     throw Failure{kExitForbidden, "permission denied for user '" + target_.user + "': " + reason};

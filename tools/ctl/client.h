@@ -36,6 +36,9 @@ struct Answer {
   Json json() const;  // null if there is no body; Failure if it is no JSON
 };
 
+inline constexpr const char* kListRule =
+    "each address after a comma must begin with http:// or https://";
+
 /// Where the broker's HTTP API is, and as whom.
 struct Target {
   std::string scheme = "http", host = "127.0.0.1", user = "guest", password = "guest", ca_file;
@@ -45,6 +48,7 @@ struct Target {
   int port = 15672;
   int timeout_s = 60;
   bool insecure = false;
+  bool may_be_list = false;  // A comma in the login may have been meant to end an address.
   /// http://user:password@host:port/prefix; parts that are missing stay as they are. Failure if it
   /// is no such thing.
   void read_uri(const std::string& uri);

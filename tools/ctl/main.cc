@@ -7,6 +7,7 @@
 #include "ctl/command.h"
 #include "ctl/display_text.h"
 #include "ctl/spelling.h"
+#include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/version.h"
 
@@ -70,39 +71,16 @@ void add_options(CLI::App& app, ctl::Session& session) {
       ->capture_default_str();
 }
 
-/// Returns whether what would be sent as the login begins with an address and a comma. An @ or a
-/// number alone does not show that, because p@ss,word and 12345,abc are passwords.
-bool login_hides_address(std::string_view uri) {
-  constexpr size_t kNone = std::string_view::npos;
-  if (const size_t end = uri.find("://"); end != kNone) uri.remove_prefix(end + 3);
-  if (uri.find('@') == kNone) return false;
-  const std::string_view login = uri.substr(0, uri.rfind('@'));
-  for (size_t comma = 0; (comma = login.find(',', comma)) != kNone; ++comma) {
-    const size_t at = login.rfind('@', comma);
-    const std::string_view place = login.substr(0, comma).substr(at + 1);
-    const std::string_view host = place.substr(0, place.rfind(':'));
-    const bool is_ipv4 =
-        std::ranges::count(host, '.') == 3 && host.find_first_not_of("0123456789.") == kNone;
-    if (is_ipv4 || host == "localhost" || place.ends_with(":15671") || place.ends_with(":15672"))
-      return true;
-  }
-  return false;
-}
-
 /// The URI first, then what the other options say over it.
 ctl::Target target_at(const CLI::App& app, const ctl::Target& said, const std::string& uri) {
-  const std::string place = uri.substr(uri.rfind('@') + 1);
-  const size_t scheme_end = place.find("://");
-  if (place.find(',') < place.find('/', scheme_end == std::string::npos ? 0 : scheme_end + 3) ||
-      login_hides_address(uri))
-    throw ctl::Failure{ctl::kExitUsage,
-                       "--uri: each address after a comma must begin with http:// or https://; "
-                       "write a comma in a login as %2C"};
+  if (tarry::UriParts::split(uri, true).server.find(',') != std::string_view::npos)
+    throw ctl::Failure{ctl::kExitUsage, std::string("--uri: ") + ctl::kListRule};
   ctl::Target target;
   target.ca_file = said.ca_file;
   target.insecure = said.insecure;
   target.timeout_s = said.timeout_s;
   target.read_uri(uri);
+  target.may_be_list = tarry::UriParts::split(uri, true).login.value_or("").find(',') != uri.npos;
   if (app.count("--hostname") > 0) target.host = said.host;
   if (app.count("--port") > 0) target.port = said.port;
   if (app.count("--user") > 0) target.user = said.user;
