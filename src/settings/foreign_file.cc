@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "settings/addresses.h"
+#include "tarrymq/runtime/shell_word.h"
 #include "tarrymq/settings/foreign_config.h"
 
 namespace tarry {
@@ -75,7 +76,8 @@ std::string foreign_file_advice(std::string_view text, const std::string& path) 
   if (!is_lavinmq && (has_own || !has_foreign)) return "";
   return std::string("it looks like ") +
          (is_lavinmq ? "LavinMQ's lavinmq.ini" : "RabbitMQ's rabbitmq.conf") +
-         ", but TarryMQ's settings are TOML; convert it with: tarrymqctl convert_config " + path;
+         ", but TarryMQ's settings are TOML; convert it with: tarrymqctl convert_config " +
+         shell_argument(path);
 }
 
 }  // namespace tarry

@@ -39,7 +39,7 @@ size_t display_width(std::string_view text) {
 }
 
 std::string cut_to_width(std::string_view text, size_t columns) {
-  if (display_width(text) <= columns) return std::string(text);
+  if (display_width(text) <= columns || has_command(text)) return std::string(text);
   size_t end = 0;
   for (size_t used = 0; end < text.size();) {
     const Character character = first_character(text.substr(end));

@@ -173,7 +173,8 @@ std::vector<std::string> table_lines(const Json& rows, const std::vector<std::st
     for (size_t i = 0; i < line.size(); ++i) {
       const std::string text = cut_to_width(line[i], widths[i]);
       out += text;
-      if (i + 1 < line.size()) out.append(widths[i] - display_width(text) + kColumnGap, ' ');
+      const size_t room = widths[i] - std::min(widths[i], display_width(text));
+      if (i + 1 < line.size()) out.append(room + kColumnGap, ' ');
     }
   }
   return lines;

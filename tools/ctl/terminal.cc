@@ -6,6 +6,7 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <csignal>
@@ -140,9 +141,16 @@ FullScreen::~FullScreen() {
 void FullScreen::show(const std::vector<std::string>& lines) const {
   const size_t columns = output_columns().value_or(kDefaultColumns), rows = output_rows();
   std::string text;
-  for (size_t row = 0; row < rows; ++row) {
-    text += "\033[" + std::to_string(row + 1) + ";1H\033[K";
-    if (row < lines.size()) text += cut_to_width(lines[row], columns);
+  for (size_t row = 0, next = 0; row < rows; ++next) {
+    const std::string line = next < lines.size() ? cut_to_width(lines[next], columns) : "";
+    // The terminal continues a longer line by itself, so that it is copied as one. A wide character
+    // may leave the last column of a row empty.
+    const size_t width = display_width(line);
+    const size_t end = row + (width <= columns ? 1 : 1 + width / std::max<size_t>(columns - 1, 1));
+    for (size_t last = std::min(end, rows); last > row; --last)
+      text += "\033[" + std::to_string(last) + ";1H\033[K";
+    if (end <= rows) text += line;
+    row = end;
   }
   std::fputs(text.c_str(), stdout);
   std::fflush(stdout);

@@ -2,6 +2,7 @@
 #include <iostream>
 
 #include "ctl/command.h"
+#include "tarrymq/runtime/shell_word.h"
 
 namespace ctl {
 namespace {
@@ -32,7 +33,7 @@ void add_user(Session& session, const UserOptions& options) {
       {{"password", password_or_stdin(options.password)}, {"tags", options.tags}});
   session.say("user '" + options.name +
               "' added. To grant access to a vhost, run: tarrymqctl set_permissions " +
-              options.name + " '.*' '.*' '.*'");
+              tarry::shell_argument(options.name) + " '.*' '.*' '.*'");
 }
 
 void delete_user(Session& session, const UserOptions& options) {

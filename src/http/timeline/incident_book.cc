@@ -5,6 +5,7 @@
 
 #include "http/api/common.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shell_word.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {
@@ -35,11 +36,15 @@ void log_incident(const Incident& one) {
                                            : "is over");
 }
 
+std::string_view beginning_of(std::string_view text) {
+  if (text.size() <= kIncidentTextBytesMax) return text;
+  return utf8_prefix(text, std::min(command_start(text), kIncidentTextBytesMax));
+}
+
 /// Lets an incident's words and counts follow a concern that is as severe as itself.
 void describe_by(const Concern& concern, Incident& one, bool is_first) {
   // A breaker says more than the retries that it holds.
-  if (is_first || concern.kind == ConcernKind::breaker)
-    one.text = utf8_prefix(concern.text, kIncidentTextBytesMax);
+  if (is_first || concern.kind == ConcernKind::breaker) one.text = beginning_of(concern.text);
   if (one.kind.empty() || concern.kind == ConcernKind::breaker) one.kind = name_of(concern.kind);
   if (concern.cause == nullptr) return;
   const CauseRow& row = concern.newest_cause != nullptr ? *concern.newest_cause : *concern.cause;

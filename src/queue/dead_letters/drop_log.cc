@@ -12,24 +12,26 @@ namespace {
 
 constexpr uint64_t kDropLogMs = 1000;
 
-std::string shell_option(const char* name, std::string_view value) {
-  return name + ((value.starts_with('-') ? "=" : " ") + shell_word(std::string(value)));
-}
-
-std::string vhost_option(std::string_view vhost) {
-  return vhost == "/" ? "" : shell_option(" --vhost", vhost);
+/// A shell would drop a null byte, and JSON replace what is not UTF-8. The name might then be that
+/// of another queue.
+std::string trash_command(const char* name, std::string_view vhost, std::string_view queue,
+                          const std::string& rest) {
+  if (vhost.find('\0') != vhost.npos || queue.find('\0') != queue.npos || !is_utf8(queue))
+    return "an action on the messages' ids, because no command can name this queue";
+  return std::string("tarrymqctl ") + name + (vhost == "/" ? "" : shell_option(" --vhost", vhost)) +
+         rest;
 }
 
 }  // namespace
 
 std::string trash_remedy(std::string_view vhost, std::string_view queue) {
-  return "tarrymqctl retry_messages" + vhost_option(vhost) + shell_option(" --queue", queue) +
-         " --state dropped --wait";
+  return trash_command("retry_messages", vhost, queue,
+                       shell_option(" --queue", queue) + " --state dropped --wait");
 }
 
 std::string trash_move_remedy(std::string_view vhost, std::string_view queue) {
-  return "tarrymqctl redrive" + vhost_option(vhost) + " --state dropped --wait --target QUEUE " +
-         (queue.starts_with('-') ? "-- " : "") + shell_word(std::string(queue));
+  return trash_command("redrive", vhost, queue,
+                       " --state dropped --wait --target QUEUE " + shell_argument(queue));
 }
 
 void DropLog::discarded(DeathReason reason, uint64_t count, const char* why) {

@@ -171,7 +171,7 @@ Json plain_ids(Session& session, Json ids) {
 std::string command_for(const Session& session) {
   const Target& target = session.target;
   return "tarrymqctl --uri " + tarry::shell_word(uri_with_user(target)) +
-         (target.ca_file.empty() ? "" : " --cacert " + tarry::shell_word(target.ca_file)) +
+         (target.ca_file.empty() ? "" : tarry::shell_option(" --cacert", target.ca_file)) +
          (target.insecure ? " --insecure" : "");
 }
 

@@ -93,11 +93,13 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
   return rows;
 }
 
-/// Appends printable text in lines of at most `width` columns, of which the later are indented.
+/// Appends printable text in lines of at most `width` columns, of which the later are indented. A
+/// command and what follows it count as one word.
 void add_wrapped(std::vector<std::string>& lines, std::string_view text, size_t width) {
   lines.emplace_back();
   while (!text.empty()) {
-    const std::string_view word = text.substr(0, text.find(' ', 1));
+    const size_t end = text.find(' ', 1);
+    const std::string_view word = tarry::command_start(text) < end ? text : text.substr(0, end);
     if (!lines.back().empty() && display_width(lines.back()) + display_width(word) > width)
       lines.emplace_back("   ");
     lines.back() += word;
