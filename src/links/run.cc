@@ -23,10 +23,19 @@ void Run::fail(std::string why) {
   wake();
 }
 
-void Run::note(const std::string& error) {
+void Run::note(const std::string& error, const std::string& brief) {
   constexpr size_t kErrorBytesMax = 1000;
   std::string shown = printable(error, kErrorBytesMax);
-  if (shown != status.last_error) shared.log.warn(label() + ": " + shown, link.vhost);
+  LogReaders readers;
+  const LinkUri& from = definition.source.uris.front();
+  if (definition.source.uris.size() == 1 && from.scheme == LinkUri::Scheme::local)
+    readers = {LogReaders::Kind::of_queue, *from.vhost, status.source.place.queue.value_or("")};
+  status.error_privacy = {readers, brief == error ? "" : printable(brief, kErrorBytesMax)};
+  const std::string line = label() + ": " + shown, &for_all = status.error_privacy.brief;
+  if (shown != status.last_error && shared.log.admits(line, link.vhost)) {
+    log_private("links", LogLevel::warn, line,
+                {readers, for_all.empty() ? line : label() + ": " + for_all});
+  }
   status.last_error = std::move(shown);
   status.last_error_ms = shared.host.broker_ms();
 }

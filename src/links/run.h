@@ -53,7 +53,8 @@ struct Run {
   std::unique_ptr<SocketPlace> take_socket();
   void fail(std::string why);
   /// Shows an error that does not end the run.
-  void note(const std::string& error);
+  /// If the error tells of a message, `brief` is the same without that.
+  void note(const std::string& error, const std::string& brief = "");
   /// Returns the link's name for logs and connections, such as "shovel 'a' in vhost '/'".
   std::string label() const;
   /// Returns how to reach a host, with the checks of where a link may go.

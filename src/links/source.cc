@@ -292,7 +292,8 @@ void Source::on_delivery(MessagePtr message) {
     const std::string why = "its " + std::to_string(message->body_bytes) +
                             " bytes are more than a link may hold, which is an eighth of "
                             "memory_limit_bytes";
-    return definition_.calls_url() ? retry(*message, "not sent: " + why, {}) : leave(*message, why);
+    return definition_.calls_url() ? retry(*message, "not sent: " + why, {})
+                                   : leave(*message, why, why);
   }
   gate_.try_pass() ? hand_over(std::move(message)) : gate_.wait(std::move(message));
 }
@@ -320,26 +321,28 @@ void Source::accept(const Message& message) {
   release(message);
 }
 
-void Source::refuse(const Message& message, const std::string& why) {
+void Source::refuse(const Message& message, const std::string& why, std::string brief) {
+  if (brief.empty()) brief = why;
   if (acks_at_once_) {
     ++run_.status.refused;
-    run_.note("a message is lost, because ack-mode is no-ack: " + why);
+    const std::string lost = "a message is lost, because ack-mode is no-ack: ";
+    run_.note(lost + why, lost + brief);
     return accept(message);
   }
   // A webhook is the queue's consumer, and its refusal ends a message as any consumer's does.
   if (uri().scheme != LinkUri::Scheme::local ||
       (!definition_.calls_url() && !run_.shared.host.keeps_dead_letters(*uri().vhost, queue_)))
-    return leave(message, why);
+    return leave(message, why, brief);
   ++run_.status.refused;
-  run_.note(why);
+  run_.note(why, brief);
   settle_by_word(message, {{{"x-retry-error", FieldValue::text(why)},
                             {"x-retry-permanent", FieldValue::boolean(true)}}});
 }
 
-void Source::retry(const Message& message, const std::string& why,
-                   std::optional<int64_t> delay_ms) {
+void Source::retry(const Message& message, const std::string& why, std::optional<int64_t> delay_ms,
+                   const std::string& brief) {
   ++run_.status.returned;
-  run_.note(why);
+  run_.note(why, brief);
   FieldTable headers{{{"x-retry-error", FieldValue::text(why)}}};
   if (delay_ms) headers.set("x-retry-delay", FieldValue::int64(*delay_ms));
   settle_by_word(message, std::move(headers));
@@ -358,7 +361,7 @@ void Source::settle_by_word(const Message& message, FieldTable headers) {
 }
 
 /// Such messages fill the consumer's prefetch, and a new consumer has all of it again.
-void Source::leave(const Message& message, const std::string& why) {
+void Source::leave(const Message& message, const std::string& why, const std::string& brief) {
   constexpr size_t kLeftMax = 10'000;
   ++run_.status.refused;
   const auto view = PropertiesView::parse(as_bytes(message.header));
@@ -366,11 +369,13 @@ void Source::leave(const Message& message, const std::string& why) {
       view && view->message_id ? " with the id '" + std::string(*view->message_id) + "'" : "";
   // A stream keeps it in any case. A bookmark that stayed there would repeat all that follows.
   if (const auto offset = stream_.is_stream() ? stream_offset_of(message) : std::nullopt) {
-    run_.note("the message at offset " + std::to_string(*offset) +
-              " stays in the stream, and is not copied: " + why);
+    const std::string stays = "the message at offset " + std::to_string(*offset) +
+                              " stays in the stream, and is not copied: ";
+    run_.note(stays + why, stays + brief);
     return accept(message);
   }
-  run_.note("a message" + id + " stays in the source: " + why);
+  run_.note("a message" + id + " stays in the source: " + why,
+            "a message stays in the source: " + brief);
   if (left_++ == 0) first_left_ms_ = arrived_ms_;
   first_left_tag_ = std::min(first_left_tag_, message.tag);
   release(message);

@@ -33,9 +33,11 @@ class Source final : public Peer {
   /// Acknowledges a message.
   void accept(const Message& message);
   /// Dead-letters a message if its queue is here and can, and otherwise leaves it unacknowledged.
-  void refuse(const Message& message, const std::string& why);
+  /// For `brief` here and below, see Run::note().
+  void refuse(const Message& message, const std::string& why, std::string brief = "");
   /// Lets a queue here deliver the message again.
-  void retry(const Message& message, const std::string& why, std::optional<int64_t> delay_ms);
+  void retry(const Message& message, const std::string& why, std::optional<int64_t> delay_ms,
+             const std::string& brief = "");
 
  private:
   struct Held {
@@ -66,7 +68,7 @@ class Source final : public Peer {
   void cancel();
   void hand_over(MessagePtr message);
   void release(const Message& message);
-  void leave(const Message& message, const std::string& why);
+  void leave(const Message& message, const std::string& why, const std::string& brief);
   void settle_by_word(const Message& message, FieldTable headers);
   bool needs_gate() const;
   void prove_settled();

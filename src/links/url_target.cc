@@ -119,14 +119,17 @@ void UrlTarget::on_answer(const Message& message, const HttpClient::Answer& answ
   const auto asked_ms = retry_after_ms(answer.retry_after, time_of_day_ms() / 1000);
   throttle(answer.status == 429 || answer.status == 503 ? asked_ms.value_or(0) : 0, sent_ms);
   const std::string why = answer_text(answer, run_.definition);
-  if (asked_ms || !blames_message(answer.status)) return source_.retry(message, why, asked_ms);
+  // The receiver's own words are a consumer's error text.
+  const std::string brief = "HTTP status " + std::to_string(answer.status);
+  if (asked_ms || !blames_message(answer.status))
+    return source_.retry(message, why, asked_ms, brief);
   // Many receivers also answer 400 to a wrong signature, which must not drop the whole queue.
   refusals_ = std::min(refusals_, kRefusalsMax) + 1;
   const LinkDefinition::End& from = run_.definition.source;
   if (refusals_ > kRefusalsMax &&
       !run_.shared.host.keeps_dead_letters(*from.uris[0].vhost, *from.place.queue))
-    return source_.retry(message, why, {});
-  source_.refuse(message, why);
+    return source_.retry(message, why, {}, brief);
+  source_.refuse(message, why, brief);
 }
 
 /// An answer may be about one message only, so the pauses of the whole link begin short. In a queue

@@ -13,10 +13,12 @@
 #include <deque>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <string>
 
 #include "tarrymq/runtime/log_file.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/private_log.h"
 
 namespace tarry {
 namespace {
@@ -36,17 +38,36 @@ int64_t ms_of(spdlog::log_clock::time_point time) {
   return std::chrono::duration_cast<std::chrono::milliseconds>(time.time_since_epoch()).count();
 }
 
+/// It belongs to the line that this thread is writing, because spdlog passes only a text on.
+thread_local const LogPrivacy* privacy_of_line = nullptr;
+
 /// The last lines, for HTTP.
 class LineKeeper final : public spdlog::sinks::base_sink<std::mutex> {
  public:
-  std::vector<LogLine> lines(uint64_t after, size_t count, spdlog::level::level_enum least) {
+  struct Kept {
+    spdlog::level::level_enum level;
+    LogLine line;
+    std::optional<LogPrivacy> privacy;
+    size_t text_bytes() const { return line.text.size() + (privacy ? privacy->brief.size() : 0); }
+  };
+
+  std::vector<Kept> lines(uint64_t after, size_t count, spdlog::level::level_enum least) {
     std::lock_guard lock(mutex_);
-    std::vector<LogLine> out;
+    std::vector<Kept> out;
     for (auto line = kept_.rbegin();
          line != kept_.rend() && out.size() < count && line->line.number > after; ++line) {
-      if (line->level >= least) out.push_back(line->line);
+      if (line->level >= least) out.push_back(*line);
     }
     return {out.rbegin(), out.rend()};
+  }
+  void close(std::string_view vhost) {
+    std::lock_guard lock(mutex_);
+    for (Kept& kept : kept_) {
+      if (!kept.privacy) continue;
+      for (LogReaders* readers : {&kept.privacy->readers, &kept.privacy->brief_readers}) {
+        if (!vhost.empty() && readers->vhost == vhost) *readers = {};
+      }
+    }
   }
   uint64_t last() const { return last_.load(std::memory_order_relaxed); }
 
@@ -58,19 +79,16 @@ class LineKeeper final : public spdlog::sinks::base_sink<std::mutex> {
     line.level = level_word(message.level);
     line.category.assign(message.logger_name.data(), message.logger_name.size());
     line.text.assign(message.payload.data(), message.payload.size());
-    text_bytes_ += line.text.size();
-    kept_.push_back({message.level, std::move(line)});
+    kept_.push_back({message.level, std::move(line), std::nullopt});
+    if (privacy_of_line != nullptr) kept_.back().privacy = *privacy_of_line;
+    text_bytes_ += kept_.back().text_bytes();
     for (; kept_.size() > kKeptLines || text_bytes_ > kKeptTextBytes; kept_.pop_front())
-      text_bytes_ -= kept_.front().line.text.size();
+      text_bytes_ -= kept_.front().text_bytes();
     last_.fetch_add(1, std::memory_order_relaxed);
   }
   void flush_() override {}
 
  private:
-  struct Kept {
-    spdlog::level::level_enum level;
-    LogLine line;
-  };
   std::deque<Kept> kept_;
   size_t text_bytes_ = 0;
   std::atomic<uint64_t> last_{0};
@@ -279,10 +297,35 @@ void flush_logs() {
   spdlog::apply_all([](const std::shared_ptr<spdlog::logger>& logger) { logger->flush(); });
 }
 
-std::vector<LogLine> recent_log_lines(uint64_t after, size_t count, std::string_view level) {
+void log_private(std::string_view category, LogLevel level, std::string_view text,
+                 LogPrivacy privacy) {
+  const Logger* log = log_for(category);
+  privacy.brief = printable(privacy.brief, kLineBytesMax);
+  privacy_of_line = &privacy;
+  log->log(level, "{}", text);
+  privacy_of_line = nullptr;
+}
+
+void close_private_lines(std::string_view vhost) { logs().keeper->close(vhost); }
+
+std::vector<LogLine> recent_log_lines(uint64_t after, size_t count, std::string_view level,
+                                      const std::function<bool(const LogReaders&)>& is_among) {
   const auto least =
       level.empty() ? spdlog::level::trace : spdlog::level::from_str(std::string(level));
-  return logs().keeper->lines(after, count, least);
+  std::vector<LogLine> lines;
+  // The keeper's lock is free by now, because `is_among` takes locks under which others log.
+  for (LineKeeper::Kept& kept : logs().keeper->lines(after, count, least)) {
+    if (kept.privacy && !is_among(kept.privacy->readers)) {
+      if (kept.privacy->brief.empty() || !is_among(kept.privacy->brief_readers)) continue;
+      kept.line.text = std::move(kept.privacy->brief);
+    }
+    lines.push_back(std::move(kept.line));
+  }
+  return lines;
+}
+
+std::vector<LogLine> recent_log_lines(uint64_t after, size_t count, std::string_view level) {
+  return recent_log_lines(after, count, level, [](const LogReaders&) { return true; });
 }
 
 uint64_t last_log_line() { return logs().keeper->last(); }

@@ -5,6 +5,10 @@
 namespace tarry {
 
 void ThrottledLog::warn(const std::string& line, const std::string& vhost) {
+  if (admits(line, vhost)) log_for(module_)->warn("{}", line);
+}
+
+bool ThrottledLog::admits(const std::string& line, const std::string& vhost) {
   constexpr std::chrono::seconds kLogPeriod{30};
   constexpr size_t kLinesPerPeriod = 8;
   if (const auto now = std::chrono::steady_clock::now(); now >= period_end_) {
@@ -12,7 +16,7 @@ void ThrottledLog::warn(const std::string& line, const std::string& vhost) {
     written_.clear();
   }
   std::set<std::string>& own = written_[vhost];
-  if (own.size() < kLinesPerPeriod && own.insert(line).second) log_for(module_)->warn("{}", line);
+  return own.size() < kLinesPerPeriod && own.insert(line).second;
 }
 
 }  // namespace tarry

@@ -4,6 +4,8 @@
 #include <optional>
 #include <string>
 
+#include "tarrymq/runtime/private_log.h"
+
 namespace tarry {
 
 /// What one end of a link is attached to.
@@ -37,6 +39,7 @@ struct LinkStatus {
   /// "running", "flow" while it waits to publish again, or "blocked" during the target's alarm.
   std::string blocked_status = "running";
   std::string last_error;
+  LogPrivacy error_privacy{};  // Without a brief text, the error tells nothing of a message.
   uint64_t changed_ms = 0, last_error_ms = 0, next_attempt_ms = 0, connected_since_ms = 0,
            last_message_ms = 0;
 

@@ -13,6 +13,8 @@ class ThrottledLog {
  public:
   explicit ThrottledLog(const char* module = "cluster") : module_(module) {}
   void warn(const std::string& line, const std::string& vhost = {});
+  /// Counts a line that the caller writes itself, and returns whether it may.
+  bool admits(const std::string& line, const std::string& vhost = {});
 
  private:
   const char* module_;

@@ -10,8 +10,8 @@
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/runtime/fair_share.h"
-#include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/private_log.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -24,6 +24,9 @@ constexpr size_t kAuditBytesPerEntry = 1024, kAuditBytesMin = 128 << 10;
 /// A cluster that cannot confirm finishes no write. Further entries then wait in memory.
 constexpr size_t kAuditWritesMax = 1024;
 constexpr uint32_t kIntentHiddenMs = 1000;
+/// The users of a vhost see these. All other entries are for administrators.
+constexpr std::string_view kKindsInVhost[] = {"queue",  "exchange",        "binding",
+                                              "policy", "operator_policy", "retry_rule"};
 
 std::string audit_dump(const json& value) {
   return value.dump(-1, ' ', false, json::error_handler_t::replace);
@@ -64,14 +67,14 @@ json audit_json(AuditEvent event, uint64_t time_ms) {
 }
 
 /// Users' texts are quoted as in JSON, so that none can pose as another field.
-void log_audit_entry(const json& entry) {
+std::string audit_line(const json& entry) {
   std::string line;
   for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "auth", "address",
                             "client", "via", "unfinished", "text", "old", "new"}) {
     if (entry.value(field, json()).is_null()) continue;
     line += (line.empty() ? "" : " ") + (field + ('=' + audit_dump(entry[field])));
   }
-  log_for("audit")->info("{}", printable_json(line));
+  return printable_json(line);
 }
 
 /// Removes what an entry about a queue tells of the content of its messages.
@@ -85,6 +88,26 @@ void hide_message_content(json& entry) {
       if (value->contains(field)) (*value)[field] = kHiddenSecret;
     }
   }
+}
+
+/// The log shows each user what the record does. A queue's entry is whole only for its readers.
+void log_audit_entry(const json& entry) {
+  using enum LogReaders::Kind;
+  const auto text_at = [&](const char* field) {
+    const json value = entry.value(field, json());
+    return value.is_string() ? value.get<std::string>() : "";
+  };
+  const std::string kind = text_at("kind"), vhost = text_at("vhost");
+  LogPrivacy privacy;
+  if (kind == "queue") {
+    json brief = entry;
+    hide_message_content(brief);
+    privacy = {{of_queue, vhost, text_at("name")}, audit_line(brief), {of_vhost, vhost}};
+  } else if (std::ranges::count(kKindsInVhost, kind) > 0) {
+    privacy.readers = {of_vhost, vhost};
+  }
+  if (kind == "vhost" && text_at("action") == "delete") close_private_lines(vhost);
+  log_private("audit", LogLevel::info, audit_line(entry), std::move(privacy));
 }
 
 bool adds_object(const ObjectChange& change) {
@@ -425,8 +448,6 @@ Stored AuditManager::write() {
 }
 
 std::vector<json> AuditManager::list(const AuditQuery& query) {
-  static constexpr std::string_view kKindsInVhost[] = {"queue",  "exchange",        "binding",
-                                                       "policy", "operator_policy", "retry_rule"};
   std::vector<Item> all;
   {
     const std::shared_lock lock(mutex_);

@@ -3,6 +3,7 @@
 #include <map>
 
 #include "http/api/common.h"
+#include "http/api/log_readers.h"
 #include "http/failures/concerns.h"
 #include "http/json/cluster_view.h"
 #include "http/json/filter_json.h"
@@ -116,7 +117,8 @@ void find_link_trouble(Context& context, const Caller& caller, const std::string
                        : is_webhook(link) ? "Webhook '"
                                           : "Shovel '";
     text.append(link.name).append("' ").append(std::get<2>(key));
-    const std::string& why = link.reason.empty() ? link.last_error : link.reason;
+    const std::string why =
+        link.reason.empty() ? last_error_for(context, caller, link) : link.reason;
     if (!link.paused && !why.empty()) text += ": " + why;
     if (!text.ends_with('.')) text += '.';
     if (alike.size() > 1)

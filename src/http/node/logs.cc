@@ -2,7 +2,7 @@
 #include <set>
 
 #include "http/api/common.h"
-#include "tarrymq/runtime/log.h"
+#include "http/api/log_readers.h"
 
 namespace tarry::http {
 namespace {
@@ -10,7 +10,7 @@ namespace {
 constexpr uint64_t kLinesDefault = 200;
 constexpr uint64_t kLinesMax = 10'000;
 
-Response logs(Context&, const Request& request) {
+Response logs(Context& context, const Request& request) {
   auto after = query_integer(request, "after", 0, 0, UINT64_MAX);
   auto count = query_integer(request, "count", kLinesDefault, 0, kLinesMax);
   if (!after || !count) return Response::bad_request(!after ? after.error() : count.error());
@@ -26,7 +26,10 @@ Response logs(Context&, const Request& request) {
   const bool as_text = request.query_text("format") == "text";
   Json lines = Json::array();
   std::string text;
-  for (const LogLine& line : recent_log_lines(*after, *count, level)) {
+  const auto may_see = [&](const LogReaders& readers) {
+    return is_among(context, request.caller, readers);
+  };
+  for (const LogLine& line : recent_log_lines(*after, *count, level, may_see)) {
     if (line.number > last || (!category.empty() && line.category != category)) continue;
     if (as_text) {
       text += utc_text(line.at_ms) + "Z " + std::string(line.level) + " " + line.category + ": " +

@@ -8,6 +8,7 @@
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/runtime/error_text.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/private_log.h"
 
 namespace tarry {
 namespace {
@@ -104,10 +105,12 @@ void Flow::purge() {
   if (groups_) start_index();
 }
 
-void Flow::warn(const std::string& text) {
+void Flow::warn(const std::string& text, const std::string& brief) {
   if (queue_.now_ms() < next_warning_ms_) return;
   next_warning_ms_ = queue_.now_ms() + 1000;
-  queue_.home.impl().log->warn("{} {}", queue_.label(), text);
+  log_private("queue", LogLevel::warn, queue_.label() + " " + text,
+              {{LogReaders::Kind::of_queue, queue_.identity.vhost, queue_.identity.name},
+               queue_.label() + " " + (brief.empty() ? text : brief)});
 }
 
 // -- The turn
@@ -362,9 +365,13 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
         first_probe
             ? "its breaker"
             : "the breaker of " + group_in_log(*settings().group_by, *group.failed_first_probe);
-    warn(printable("holds messages back, because " + whose + " is open and the first probe failed" +
-                       std::string(error.empty() ? "" : ": ").append(error_line(error)),
-                   1024));
+    const auto text_for = [](const std::string& breaker) {
+      return "holds messages back, because " + breaker + " is open and the first probe failed";
+    };
+    warn(printable(
+             text_for(whose) + std::string(error.empty() ? "" : ": ").append(error_line(error)),
+             1024),
+         text_for(first_probe ? whose : "the breaker of a group"));
   }
   const bool spared = group.spared || breaker_.spares(settings(), queue_.now_ms());
   if (!ending.failure || !sorted || group.under_breaker || breaker_.is_open()) return spared;
@@ -394,8 +401,10 @@ void Flow::close_breakers() {
 }
 
 void Flow::note_halt(std::string_view key) {
-  warn("has halted " + group_in_log(*settings().group_by, printable(key)) +
-       " until an operator redelivers, dead-letters or drops its oldest message");
+  const std::string until =
+      " until an operator redelivers, dead-letters or drops its oldest message";
+  warn("has halted " + group_in_log(*settings().group_by, printable(key)) + until,
+       "has halted a group" + until);
 }
 
 void Flow::note_stopped_feed() {

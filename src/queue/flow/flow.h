@@ -124,7 +124,8 @@ class Flow {
   void configure_lanes();
   void start_index();
   void lose_index(const std::string& why);
-  void warn(const std::string& text);
+  /// `brief` is for those who may not read the queue, if the text has a key or an error.
+  void warn(const std::string& text, const std::string& brief = "");
 
   QueueContext& queue_;
   Lanes& lanes_;

@@ -36,8 +36,8 @@ class GroupKey {
   bool lacks_body_ = false;
 };
 
-/// Returns "group 'KEY'", or "a group" if the key comes from a body. Users who may read the log
-/// need not be allowed to read messages.
+/// Returns "group 'KEY'", or "a group" if the key comes from a body. No part of a body belongs
+/// in the log's file.
 std::string group_in_log(const GroupBy& by, std::string_view key);
 
 }  // namespace tarry
