@@ -65,10 +65,9 @@ def test_the_remedy_selects_exactly_its_queue(rig: Rig) -> None:
 
 def test_a_queue_that_no_command_can_name_gets_none(rig: Rig) -> None:
     client = Client(rig.broker.amqp)
-    for count, name in enumerate((b"a\0b", b"a\xffb"), 1):
-        client.declare(1, name, {"x-dead-letter-exchange": "none", "x-message-ttl": 0})
-        client.send("", name)
-        until(lambda: rig.broker.log().count("no command can name this queue") == count, rig.broker.log)
+    client.declare(1, "a\0b", {"x-dead-letter-exchange": "none", "x-message-ttl": 0})
+    client.send("", "a\0b")
+    rig.broker.logged("no command can name this queue")
     client.close()
     assert "tarrymqctl" not in rig.run("top")[0]
 
@@ -89,7 +88,7 @@ def test_a_command_is_whole_at_every_width(rig: Rig, columns: int) -> None:
         terminal.expect(command + "\033[")
 
     publish(rig, queue)
-    rig.run("redrive", "--state", "dropped", "--target=" + queue, "--", queue)
+    rig.run("redrive", "--state", "dropped", "--", queue)
     reason = until(lambda: rig.api("GET", "redrives")[0]["reason"], "the redrive does not stop at the full queue")
     with Terminal(rig, "list_redrives", columns=columns) as terminal:
         shown = re.findall(r"tarrymqctl .*", terminal.finish())

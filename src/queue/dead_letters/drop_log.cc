@@ -12,11 +12,10 @@ namespace {
 
 constexpr uint64_t kDropLogMs = 1000;
 
-/// A shell would drop a null byte, and JSON replace what is not UTF-8. The name might then be that
-/// of another queue.
+/// A shell would drop a null byte, and the name might then be that of another queue.
 std::string trash_command(const char* name, std::string_view vhost, std::string_view queue,
                           const std::string& rest) {
-  if (vhost.find('\0') != vhost.npos || queue.find('\0') != queue.npos || !is_utf8(queue))
+  if (vhost.find('\0') != vhost.npos || queue.find('\0') != queue.npos)
     return "an action on the messages' ids, because no command can name this queue";
   return std::string("tarrymqctl ") + name + (vhost == "/" ? "" : shell_option(" --vhost", vhost)) +
          rest;
