@@ -69,6 +69,28 @@ def test_a24_the_end_closes_with_320_and_held_messages_return(frozen, arguments)
     assert frozen.log_count("ends in") == 1 and not frozen.log_count("breaker")
 
 
+@pytest.mark.parametrize("arguments", [{}, RETRIES, {**RETRIES, "x-isolate-suspects": True}],
+                         ids=["limit", "retries", "suspects"])
+def test_the_end_of_a_token_costs_no_attempt_and_makes_no_suspect(frozen, arguments):
+    keeper = frozen.client()
+    keeper.declare(1, "q", {**arguments, "x-delivery-limit": 1})
+    for _ in range(3):
+        publish(keeper, "", "q")
+    for turn in range(5):
+        client = frozen.client(exp=SOON + turn)
+        client.consume(1, "q")
+        assert [client.next(Delivery).redelivered for _ in range(3)] == [turn > 0] * 3
+        if turn == 4:
+            assert "closed: 530" in refusal(renew, client, frozen.token(exp=1))
+        else:
+            set_clock(frozen, NOW + turn + 1)
+            expires(client)
+    until(lambda: keeper.depth(1, "q") == 3, "the messages are back")
+    assert not frozen.api("queues/%2F/q").get("messages_suspect")
+    held = frozen.api("queues/%2F/q/get", {"count": 3, "ackmode": "ack_requeue_false", "encoding": "auto"})
+    assert [one["properties"].get("headers", {}).get("x-delivery-count", 0) for one in held] == [0] * 3
+
+
 def test_a25_a_new_token_replaces_the_expiry(frozen):
     longer, shorter = frozen.client(exp=SOON), frozen.client()
     renew(longer, frozen.token())

@@ -78,7 +78,9 @@ bool ChannelEnding::give_back(Channel& channel, Slice& slice) {
     channel.tx_.reset();
   }
   // The end of a token says nothing against the messages (flow-spec 26).
-  const bool orderly = farewell_ || connection_.token_has_expired();
+  const Outcome usual = connection_.token_has_ended() ? Outcome::cut_off
+                        : farewell_                   ? Outcome::stopped
+                                                      : Outcome::channel_closed;
   const uint64_t reached = channel.unacked_.reach(channel.delivery_tag_, true, slice);
   channel.unacked_.take_through(reached, [&](const UnackedRun& run, bool whole) {
     note_queue(run.queue->handle);
@@ -87,8 +89,7 @@ bool ChannelEnding::give_back(Channel& channel, Slice& slice) {
     // A link that pauses or loses its target must not use up the attempts of a message.
     channel.give_back(run, connection_.login().of_link ? Outcome::put_back
                            : timed_out                 ? Outcome::timed_out
-                           : orderly                   ? Outcome::stopped
-                                                       : Outcome::channel_closed);
+                                                       : usual);
     if (whole) connection_.queues().release(*run.queue);
   });
   // The channel may leave the connection's list before the turn ends, and the totals of closed

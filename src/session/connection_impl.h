@@ -102,7 +102,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool running() const { return state_ == State::running; }
   VhostPort& vhost() { return *vhost_; }
   const Login& login() const { return *login_; }
-  bool token_has_expired() const { return token_ && token_->has_expired(); }
+  bool token_has_ended() const { return token_ && token_->has_ended(); }
   const SessionSettings& settings() const { return settings_; }
   Requester requester() { return {home_, id_}; }
   Actor actor() { return {login_.get(), id_, requester()}; }

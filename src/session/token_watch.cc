@@ -23,7 +23,7 @@ void TokenWatch::check_time() {
   if (left_ms > kWarningMs) return timer_.schedule_in(std::min(left_ms - kWarningMs, kLookMs));
   const std::string subject = "the token of user '" + printable(login_.user) + "'";
   if (left_ms <= 0) {
-    has_expired_ = true;
+    has_ended_ = true;
     log_for("session")->warn("{}: connection closed: {} has expired", connection_.name(), subject);
     return connection_.close(reply::connection_forced,
                              subject + " has expired; connect again with a new one");
@@ -40,6 +40,7 @@ void TokenWatch::check_time() {
 void TokenWatch::renew(std::string_view token) {
   const auto answered = [this](const Result<Login, PeerError>& renewed) {
     if (!renewed) {
+      has_ended_ = true;
       connection_.fail(nullptr, renewed.error(), method_id::connection_update_secret);
     } else if (connection_.running()) {
       login_.token = renewed->token;

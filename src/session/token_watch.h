@@ -16,7 +16,8 @@ class TokenWatch {
 
   /// Answers connection.update-secret.
   void renew(std::string_view token);
-  bool has_expired() const { return has_expired_; }
+  /// Reports whether the connection was closed for want of a valid token.
+  bool has_ended() const { return has_ended_; }
 
  private:
   void check_time();
@@ -28,7 +29,7 @@ class TokenWatch {
   AccessPort& access_;
   Login& login_;
   ConnectionTimer timer_;
-  bool has_expired_ = false, has_warned_ = false;
+  bool has_ended_ = false, has_warned_ = false;
 };
 
 }  // namespace tarry

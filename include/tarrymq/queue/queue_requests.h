@@ -80,6 +80,7 @@ enum class Outcome : uint8_t {
   stopped,         // The client has closed either of them.
   recovered,       // basic.recover.
   timed_out,       // The consumer timeout has passed.
+  cut_off,         // The token has ended. It requeues the message at once, and does not count.
   // These two return the message to its place and do not count the delivery.
   not_delivered,  // The message never reached the client.
   put_back,       // The HTTP API has peeked at the message (retry-spec 42).

@@ -142,7 +142,7 @@ void Settlement::store_attempts() {
 
 /// Splits the run where the fate of its messages changes.
 void Settlement::settle_each(Outcome outcome, const SettleRun& settled) {
-  const bool undone = outcome == Outcome::not_delivered || outcome == Outcome::put_back;
+  const bool undone = outcome >= Outcome::cut_off;
   // Clients hand back what they have prefetched after they have cancelled (flow-spec 26).
   const bool orderly = outcome == Outcome::stopped ||
                        ((outcome == Outcome::reject_requeue || outcome == Outcome::nack_requeue ||
@@ -201,6 +201,7 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return ho
   Lane& lane = count_settled(settled, outcome);
   if (outcome == Outcome::not_delivered || outcome == Outcome::put_back)
     return put_back(lane, settled);
+  if (outcome == Outcome::cut_off) how = {.free = true};
   if (gives_back(outcome) && (how.free ? !how.delayed : !queue_.counts_deliveries()))
     store_requeued_retries(lane, settled, how.free);
   forget_former_places(lane, settled);
@@ -223,6 +224,7 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return ho
     case Outcome::stopped:
     case Outcome::recovered:
     case Outcome::timed_out:
+    case Outcome::cut_off:
       return give_back(lane, outcome, settled, how);
     case Outcome::not_delivered:
     case Outcome::put_back:

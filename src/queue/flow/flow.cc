@@ -326,7 +326,7 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
   }
   if (has_breaker && weigh(message, ending, error) && ending.comes_back) free = true;
   queue_.counts.add(Figure::free_returns, free);
-  return {free, delayed, ending.lost && suspects_.contains(message)};
+  return {free, delayed, !ending.by_consumer && suspects_.contains(message)};
 }
 
 void Flow::note_successes(std::span<const SettleRun> runs) {

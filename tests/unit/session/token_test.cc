@@ -40,7 +40,7 @@ TEST_F(Token, A24_ItsEndClosesTheConnectionAndIsNoCrashOfTheConsumer) {
   deliver(0, {"held"});
   take();
   expect_end_in(kLifeMs);
-  EXPECT_EQ(queue().settled.at(0).outcome, Outcome::stopped);
+  EXPECT_EQ(queue().settled.at(0).outcome, Outcome::cut_off);
 }
 
 TEST_F(Token, A25_ARenewalReplacesTheEndAndTheKnownRoutes) {
