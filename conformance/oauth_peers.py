@@ -116,7 +116,7 @@ def outcomes(server, token, keys):
 def test_rabbitmq_differs_only_as_documented(site):
     keys = [site.provider.key, Key("curve"), Key("P-521", "ES512"), Key("short", "RS256", 1024)]
     site.provider.keys = [key.jwk() for key in keys]
-    site.ready(oauth_additional_scopes_keys="roles,realm_access.roles", oauth_aliases="staff = configure:*/*",
+    site.ready(oauth_additional_scopes_keys="roles,realm_access.roles,scope", oauth_aliases="staff = configure:*/*",
                oauth_username_claims="upn", oauth_clock_skew_s=0, goodbye_timeout_ms=10_000)
     settings = {"resource_server_id": "tarrymq", "additional_scopes_key": "roles realm_access.roles",
                 "scope_aliases.staff": CONFIGURE, "preferred_username_claims.1": "upn",

@@ -1,13 +1,10 @@
 """The provider's keys and troubles, and the settings. Run it with `tools/test conformance/oauth_provider.py`."""
-import contextlib
-import http.client
 import json
 import signal
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -140,11 +137,35 @@ def test_a22_only_keys_for_signatures_count_and_a_wrong_list_changes_nothing(sit
     site.ready().admits(site.token(key=signing))
     for key in sealing, weak:
         site.refuses(site.token(key=key), "the known keys are 'plain', 'signing'")
-    for answer, cause in (({"key": [sealing.jwk()]}, "no list named 'keys', only 'key'"), ({"keys": []}, "is empty")):
+    for answer, cause in (({"key": [sealing.jwk()]}, "no list named 'keys', only 'key'"), ({"keys": [1]}, "no usable")):
         site.provider.answers[KEYS] = 200, answer
         reports(site, cause)
         site.logged(cause)
         site.admits(site.token(key=plain))
+
+
+def test_a_key_that_a_valid_list_lacks_is_withdrawn_even_if_no_other_is_usable(site):
+    key = site.ready().provider.key
+    for keys, cause in (([{"kty": "OKP", "kid": "new"}], "its type is 'OKP'"), ([], "is empty"),
+                        ([key.jwk(key_ops=["encrypt"])], "key_ops")):
+        site.provider.keys = keys
+        reports(site, cause)
+        site.refuses(site.token(), "'first' is unknown")
+        site.provider.keys = [key.jwk(key_ops=["verify"])]
+        recovers(site)
+        site.admits(site.token())
+
+
+def test_the_check_names_the_steps_that_kubernetes_and_entra_id_need(site):
+    site.provider.answers[DISCOVERY] = 403, {}
+    reports(site.start(), "or set oauth_key_files")
+    site.reload(oauth_key_files=site.file("key.pem", site.provider.key.pem()))
+    token = site.token(sub="system:serviceaccount:shop:worker", scope=None)
+    assert "add 'sub' to" in site.api("auth/check_oauth", {"token": token})["token"]["ignored"][0]
+    site.refuses(site.token(iss="https://sts.windows.net/tenant/"), "requestedAccessTokenVersion")
+    site.reload('[oauth.aliases]\n"system:serviceaccount:shop:worker" = "read:*/*"', oauth_additional_scopes_keys="sub",
+                oauth_key_files=site.dir + "/key.pem")
+    connect(site, token).close()
 
 
 def test_a23_the_providers_certificate_is_verified(folder):
@@ -286,25 +307,6 @@ def test_the_check_names_the_claims_with_roles_that_are_not_read(shared):
     ignored = " ".join(shared.api("auth/check_oauth", {"token": token})["token"]["ignored"])
     for cause in "'realm_access.roles'", "'resource_access.pages.roles'", "'https://localhost/roles'", "too many":
         assert cause in ignored
-    shared.refuses(shared.token(typ="ID"), "use the access token")
-
-
-@pytest.mark.parametrize("audience", ["pages", "tarrymq"])
-def test_a_logout_shows_the_browser_no_token_that_works_here(site, audience):
-    def visit(path):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", site.http, timeout=60)) as line:
-            line.request("GET", "/oauth/" + path, headers={"Cookie": "; ".join(cookies)})
-            headers = line.getresponse().headers
-        cookies.extend(one.split(";")[0] for one in headers.get_all("Set-Cookie", []))
-        return dict(parse_qsl(urlsplit(headers["Location"]).query))
-
-    cookies: list = []
-    identity = site.token(aud=audience)
-    site.provider.answers["/token"] = 200, {"access_token": site.token(), "id_token": identity}
-    site.ready(oauth_client_id=audience, oauth_pages_url="http://localhost")
-    visit("callback?code=c&state=" + visit("authorize")["state"])
-    site.logged("has logged in to the pages")
-    assert visit("logout").get("id_token_hint") == (identity if audience == "pages" else None)
 
 
 def test_another_issuer_does_not_inherit_the_keys(site):

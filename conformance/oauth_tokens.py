@@ -127,6 +127,25 @@ def test_a8_the_audience_is_a_text_or_a_list_with_the_broker(site):
     site.admits(site.token(aud=None))
 
 
+def test_a8_a_token_of_cognito_names_a_known_client_in_place_of_an_audience(site):
+    site.ready(oauth_client_id="pages", oauth_pages_url=site.pages, oauth_service_subjects="worker",
+               oauth_additional_scopes_keys="scope")
+    for client in "pages", "worker":
+        site.admits(site.token(aud=None, token_use="access", client_id=client))
+        site.refuses(site.token(aud="other", token_use="access", client_id=client), "its audience")
+    for client in "other", "", None:
+        site.refuses(site.token(aud=None, token_use="access", client_id=client), "its audience")
+
+
+def test_only_a_plain_access_token_logs_in(shared):
+    for claims in ({"typ": "ID"}, {"token_use": "id"}, {"typ": "Refresh"}, {"header": {"typ": "id_token+jwt"}},
+                   {"header": {"typ": "application/logout+jwt"}},
+                   {"events": {"http://schemas.openid.net/event/backchannel-logout": {}}}):
+        shared.refuses(shared.token(**claims), "use the access token")
+    shared.refuses(shared.token(cnf={"jkt": "key"}), "bound to a key")
+    shared.admits(shared.token(typ="Bearer", token_use="access", nonce="n", header={"typ": "application/at+jwt"}))
+
+
 def test_a9_the_name_is_the_first_text_among_the_claims(site):
     site.ready(oauth_username_claims=["upn", "email"])
     claims = {"upn": "Größe <b>", "email": "e", "sub": "s", "client_id": "c"}
@@ -213,7 +232,7 @@ def test_a13_scopes_are_collected_from_all_places(site):
     def read(name):
         return scopes("read:v/" + name)
 
-    site.ready(oauth_additional_scopes_keys="realm_access.roles, teams.rights,urn:a.b/roles")
+    site.ready(oauth_additional_scopes_keys="scope,realm_access.roles, teams.rights,urn:a.b/roles")
     assert site.scopes_of(
         scope=[read("a"), 5, None, "tarrymq.tag:king", "tarrymq.delete:*/*", "tarrymq.read:*", read("1/2/3")],
         resource_access={"tarrymq": {"roles": [read("b")]}, "other": {"roles": [read("no")]}},
@@ -259,7 +278,7 @@ def test_a15_the_vhost_and_claims_go_in_as_text(shared):
 
 def test_a16_an_alias_turns_a_role_into_scopes(site):
     site.ready('[oauth.aliases]\ndevelopers = ["tag:management", "configure:*/{sub}-*"]\nreaders = ["read:*/*"]',
-               oauth_additional_scopes_keys="groups")
+               oauth_additional_scopes_keys="groups,scope")
     site.admits(site.token(scope="openid developers"))
     assert site.scopes_of(groups=["developers"], resource_access={"tarrymq": {"roles": ["readers"]}}) == {
         "tag:management", "configure:*/operator-*", "read:*/*"}

@@ -47,7 +47,8 @@ def report(broker, token, login=None):
 
 
 def test_check_oauth_says_what_a_token_allows(site, provider):
-    assert re.findall(r"(?m)^ok +(\w+)", ctl(site, "check_oauth")[0]) == ["settings", "discovery", "keys", "pages"]
+    assert re.findall(r"(?m)^(\w+) +(\w+)", ctl(site, "check_oauth")[0]) == [
+        ("ok", "settings"), ("WARNING", "rights"), ("ok", "discovery"), ("ok", "keys"), ("ok", "pages")]
     token = provider.token(sub="a\x1b[2J", scope=scopes("read:%2F/a*") + " rabbitmq.write:*/*", exp=4102444800)
     out, _ = ctl(site, "check_oauth", "--token", "-", given=token.encode())
     for line in "user +a", "expires +2100-01-01", r"allows +read:%2F/a\*", "vhost +/", "ignored .*rabbitmq.write":
@@ -191,6 +192,7 @@ def test_the_keys_of_rabbitmq_give_the_same_rights(provider, tmp_path):
         management.oauth_client_secret = hidden""")
     for cause in "HS256 is not", "always verified", "'tag:administrator' is left", "one resource", "oauth_pages_url":
         assert cause in remarks
+    assert "added 'scope'" in remarks and settings["oauth_additional_scopes_keys"] == "roles,realm_access.roles,scope"
     assert "hidden" not in remarks and settings["oauth_client_secret"] == "hidden"
     token = provider.token(aud="mq", name="n", email="e", roles=["dev"], realm_access={"roles": ["api://cn=a;b.c"]})
     with broker:
@@ -229,5 +231,6 @@ def test_the_keys_of_lavinmq_give_the_same_rights(provider, tmp_path):
         mgmt_base_url = http://localhost:1/mq""")
     with broker:
         shown = report(broker, provider.token(aud="mq", email="e", scope="read:*/*"))
-        assert (shown["user"], shown["scopes"], remarks) == ("e", ["read:*/*"], "")
+        assert (shown["user"], shown["scopes"]) == ("e", ["read:*/*"])
+        assert re.fullmatch("oauth: added 'scope' to oauth_additional_scopes_keys.*\n", remarks)
         assert "http://localhost:1/mq/oauth/callback" in ctl(broker, "check_oauth")[0]

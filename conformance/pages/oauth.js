@@ -310,6 +310,15 @@ check('an administrator with a token names an owner, even a namesake, and export
   none(troubles);
 });
 
+check('a log-out takes a long ID token to the provider', async (world) => {
+  world.provider.rules.name = 'x'.repeat(3500);
+  const { page, troubles } = await logged_in(world);
+  await button(page, 'Log out').click();
+  await button(page, 'Sign out').waitFor();
+  expect(new URL(page.url()).searchParams.get('id_token_hint')?.length > 4000, 'the provider did not get the token');
+  none(troubles);
+});
+
 check('two tabs share a session and outlast a restart, and a log-out ends both for good', async (world) => {
   const { page, context, prompts, troubles } = await logged_in(world);
   const second = await context.newPage();

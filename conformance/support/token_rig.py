@@ -1,11 +1,16 @@
 """A broker with a provider, for the tests of tokens. A script takes the fixtures with `globals().update(FIXTURES)`."""
 import contextlib
+import html
+import http.client
 import json
+import re
 import signal
 from pathlib import Path
+from urllib.parse import urlencode, urlsplit
 
 import pytest
 
+from examples import example
 from harness import Broker
 from harness.client import Client
 from harness.identity_provider import IdentityProvider, bearer, scopes
@@ -39,6 +44,41 @@ def refusal(act, *arguments, **options):
     return ""
 
 
+def manual_settings(issuer, pages_url):
+    """Returns the example of docs/security.md with other addresses."""
+    text = example("oauth", ("docs/security.md",))
+    return text.replace("https://login.example.org/realms/company", issuer).replace("https://mq.example.org", pages_url)
+
+
+class Browser:
+    """Keeps the cookies of all sites in one jar. `visited` has every address."""
+
+    def __init__(self, cookies=()):
+        self.cookies, self.visited = dict(cookies), []
+
+    def step(self, url, form=None):
+        """Returns the status, the text, and the address to which the answer leads."""
+        self.visited.append(url)
+        parts = urlsplit(url)
+        headers = {"Cookie": "; ".join(f"{name}={value}" for name, value in self.cookies.items() if value),
+                   **({"Content-Type": "application/x-www-form-urlencoded"} if form else {})}
+        with contextlib.closing(http.client.HTTPConnection(parts.netloc, timeout=60)) as line:
+            line.request("POST" if form else "GET", f"{parts.path}?{parts.query}", form and urlencode(form), headers)
+            answer = line.getresponse()
+            text = answer.read().decode()
+        self.cookies.update(one.split(";")[0].split("=", 1) for one in answer.headers.get_all("Set-Cookie", []))
+        refresh = re.search(r'http-equiv="refresh" content="0;url=([^"]*)', text)
+        return answer.status, text, html.unescape(refresh[1]) if refresh else answer.headers["Location"]
+
+    def go(self, url, form=None, asking=""):
+        """Returns the last status and text. `asking` is added to the scopes on the way, as in the address bar."""
+        while url:
+            status, text, url = self.step(url.replace("&scope=", "&" + urlencode({"scope": asking + " "}))
+                                          if asking else url, form)
+            form = None
+        return status, text
+
+
 class TokenBroker(Broker):
     """Its settings are in a file, so that reload() can replace them."""
 
@@ -58,6 +98,30 @@ class TokenBroker(Broker):
                     "goodbye_timeout_ms": 100, **settings}
         self.file("settings.toml", "".join(f"{k} = {json.dumps(v)}\n" for k, v in settings.items()) + tables)
         return self
+
+    @property
+    def pages(self):
+        return f"http://127.0.0.1:{self.http}"
+
+    def follow_manual(self, before=""):
+        """Starts it with the manual's example, and with these lines before that."""
+        self.file("settings.toml", f"login_failure_delay_ms = 0\ngoodbye_timeout_ms = 100\nworkers = 2\n{before}\n" +
+                  manual_settings(self.provider.issuer, self.pages))
+        self.start().logged("may have the keys")
+        return self
+
+    def log_in(self, browser=None, asking=""):
+        browser = browser or Browser()
+        browser.go(self.pages + "/oauth/authorize", asking=asking)
+        return browser
+
+    def tags_in(self, browser):
+        """Returns None if the browser has no session."""
+        status, text = browser.go(self.pages + "/api/whoami")
+        return json.loads(text)["tags"] if status == 200 else None
+
+    def problem_in(self, browser):
+        return json.loads(browser.go(self.pages + "/oauth/enabled")[1])["problem"]
 
     def reload(self, tables="", **settings):
         count = self.log_count("SIGHUP: reloaded")

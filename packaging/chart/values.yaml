@@ -27,7 +27,7 @@ oauth:
   audience: ""
   usernameClaims: []         # such as [preferred_username]
   additionalScopesKeys: []   # such as [realm_access.roles]
-  aliases: {}                # such as {mq-developers: ["tag:management", "read:*/*"]}
+  aliases: {}                # such as {mq-developers: ["tag:management", "read:%2F/"]}
   caSecret: ""               # A Secret with the key "ca.crt", if the provider has an authority of its own.
 
   # The login of the pages needs the first two.

@@ -97,12 +97,15 @@ std::optional<Response> route_refusal(Context& context, const Route& route,
                                       const std::string& address) {
   if (!caller.any_tag()) {
     log_for("http")->warn(
-        "login of user '{}' from {} refused: the user has no tag for the HTTP API", caller.user,
-        address);
+        "login of user '{}' from {} refused: the user has no tag for the HTTP API{}", caller.user,
+        address, hint_of(caller.token.get()));
     return Response::error(caller.token ? 401 : 403, "not_authorised", "Not management user");
   }
-  if (!allowed(route.access, caller))
-    return Response::forbidden("the user does not have the tag required for this operation");
+  if (!allowed(route.access, caller)) {
+    return Response::forbidden(
+        std::string("the user does not have the tag required for this operation") +
+        hint_of(caller.token.get()));
+  }
   return vhost ? stranger_to_vhost(context, route, *vhost, caller) : std::nullopt;
 }
 

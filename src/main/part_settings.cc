@@ -79,6 +79,7 @@ OAuthSettings oauth_settings(const Settings& settings) {
   oauth.algorithms = setting_items(settings.oauth_algorithms);
   oauth.username_claims = setting_items(settings.oauth_username_claims);
   oauth.additional_scopes_keys = setting_items(settings.oauth_additional_scopes_keys);
+  oauth.service_subjects = setting_items(settings.oauth_service_subjects);
   oauth.pages_url = setting_items(settings.oauth_pages_url);
   oauth.pages_scopes = setting_items(settings.oauth_pages_scopes);
   return oauth;

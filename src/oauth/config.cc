@@ -102,6 +102,9 @@ std::string read_scopes(Config& config) {
 
 std::string read_pages(Config& config) {
   config.pages.passwords = config.takes_local_users && config.pages_passwords;
+  // Only Entra ID has audiences with api://, and it refuses the parameter.
+  config.pages.may_name_resource =
+      config.audience.find(':') != std::string::npos && !config.audience.starts_with("api://");
   if (config.client_id.empty() && config.pages_url.empty()) return {};
   if (config.client_id.empty() || config.pages_url.empty()) {
     return bad(config.client_id.empty() ? "oauth_client_id" : "oauth_pages_url", "",

@@ -53,6 +53,10 @@ Json jwk_of_pem(const std::string& pem) {
 Result<Key, std::string> Key::from_jwk(const Json& jwk) {
   const std::string type = text_at(jwk, "kty"), use = text_at(jwk, "use");
   if (!use.empty() && use != "sig") return "its use is " + in_quotes(use) + ", not 'sig'";
+  // Some providers describe the private half, which signs.
+  if (const Json& uses = member(jwk, "key_ops");
+      !uses.empty() && !has_text(uses, "verify") && !has_text(uses, "sign"))
+    return std::string("its key_ops do not have 'verify'");
   const bool is_rsa = type == "RSA";
   if (!is_rsa && type != "EC") return "its type is " + in_quotes(type) + ", not RSA or EC";
   Key key;
@@ -118,6 +122,12 @@ Result<Keys, std::string> read_key_set(const Json& set) {
   }
   if (keys.empty()) return unfit;
   return keys;
+}
+
+bool is_key_set(const Json& set) {
+  const Json& listed = member(set, "keys");
+  const auto is_key = [](const Json& jwk) { return member(jwk, "kty").is_string(); };
+  return listed.is_array() && (listed.empty() || std::any_of(listed.begin(), listed.end(), is_key));
 }
 
 Result<Keys, std::string> read_key_file(const std::string& path, const std::string& id) {

@@ -30,6 +30,8 @@ class Key {
 };
 using Keys = std::vector<Key>;
 
+/// Reports whether it is a valid list of keys, which need not have one that the broker can use.
+bool is_key_set(const Json& set);
 /// Both return at least one key, or else an error.
 Result<Keys, std::string> read_key_set(const Json& set);
 /// The file has a key set, one such key, or a public key or certificate in PEM, which gets the

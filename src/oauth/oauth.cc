@@ -90,7 +90,7 @@ void OAuth::verify(std::string token, Done<TokenCheck> done) {
   state_->queued_bytes += token.size() + kAnswerBytes;
   state_->post([this, token = std::move(token), done = std::move(done)](OAuthThread& own) {
     state_->queued_bytes -= token.size() + kAnswerBytes;
-    own.provider.verify(token, done);
+    own.provider.verify(token, oauth::Bearer::client, done);
   });
 }
 

@@ -27,8 +27,11 @@ Result<Endpoints, std::string> Endpoints::read(const Json& document, const Confi
   const Json& methods = member(document, "token_endpoint_auth_methods_supported");
   Endpoints found{
       has_text(methods, "client_secret_post") && !has_text(methods, "client_secret_basic"),
-      address("jwks_uri"), address("authorization_endpoint"), address("token_endpoint"),
-      address("end_session_endpoint")};
+      address("jwks_uri"),
+      address("authorization_endpoint"),
+      address("token_endpoint"),
+      address("end_session_endpoint"),
+      address("revocation_endpoint")};
   if (found.keys.empty() && config.discovers_keys())
     return "its jwks_uri " + in_quotes(text_at(document, "jwks_uri")) + " is not an https URL";
   return found;
@@ -57,6 +60,9 @@ void Provider::configure(std::shared_ptr<const Config> config) {
     document->problem.clear();
     document->pause_ms = 0;
   }
+  if (const OAuthStep rights = describe_rights(*config_);
+      rights.is_warning && config_->takes_tokens)
+    log_for("oauth")->warn("{}", rights.text);
   fetch_keys();
   fetch_discovery();
 }
@@ -66,7 +72,10 @@ void Provider::fetch_discovery() {
   calls_.ask(*config_, discovery_url(), [this](const Calls::Reply& reply) {
     const bool keys_wait = config_->fetches_keys() && keys_url().empty();
     auto read = reply.problem.empty() ? Endpoints::read(reply.body, *config_) : reply.problem;
-    const std::string problem = read ? "" : discovery_url() + ": " + read.error();
+    std::string problem = read ? "" : discovery_url() + ": " + read.error();
+    if (reply.status == 401 || reply.status == 403)
+      problem +=
+          ", and the broker has no login there; open it to everybody, or set oauth_key_files";
     if (read) endpoints_ = std::move(*read);
     if (keys_wait) {
       key_set_.is_coming = false;
@@ -83,7 +92,8 @@ void Provider::fetch_keys() {
   if (url.empty()) return fetch_discovery();
   calls_.ask(*config_, url, [this, url](const Calls::Reply& reply) {
     auto read = reply.problem.empty() ? read_key_set(reply.body) : reply.problem;
-    if (read) set_keys(std::move(*read));
+    // The provider has withdrawn what a valid list lacks, whether or not the rest is of use.
+    if (reply.problem.empty() && is_key_set(reply.body)) set_keys(read ? std::move(*read) : Keys());
     if (!read && config_->discovers_keys()) fetch_discovery();  // They may have moved.
     finish(key_set_, read ? "" : url + ": " + read.error(), reply.cache_control);
   });
@@ -148,13 +158,13 @@ std::string Provider::key_names() const {
   return printable(names, 500);
 }
 
-TokenCheck Provider::check(const std::string& token) const {
+TokenCheck Provider::check(const std::string& token, Bearer bearer) const {
   if (!config_->takes_tokens) return refusal("the broker no longer takes tokens");
-  return check_token(token, *config_, keys_, clock_.system_now().floor_ms());
+  return check_token(token, *config_, keys_, clock_.system_now().floor_ms(), bearer);
 }
 
-void Provider::verify(std::string token, OAuth::Done<TokenCheck> done) {
-  TokenCheck first = check(token);
+void Provider::verify(std::string token, Bearer bearer, OAuth::Done<TokenCheck> done) {
+  TokenCheck first = check(token, bearer);
   if (first.fault != TokenCheck::Fault::unknown_key) return done(std::move(first));
   if (may_demand(key_set_, kUnknownKeyEveryMs)) fetch_keys();
   const bool is_too_soon = config_->fetches_keys() && !key_set_.is_coming;
@@ -170,7 +180,8 @@ void Provider::verify(std::string token, OAuth::Done<TokenCheck> done) {
   };
   if (!key_set_.is_coming) return explain(std::move(first));
   const size_t bytes = token.size();
-  await(key_set_, bytes, [this, token = std::move(token), explain] { explain(check(token)); });
+  await(key_set_, bytes,
+        [this, token = std::move(token), bearer, explain] { explain(check(token, bearer)); });
 }
 
 void Provider::probe(OAuth::Done<bool> done) {
@@ -198,6 +209,7 @@ std::vector<OAuthStep> Provider::steps() const {
                  "issuer " + in_quotes(config.issuer) + ", audience " +
                      (config.verify_aud ? in_quotes(config.expected_audience()) : "not checked") +
                      ", scope prefix " + in_quotes(config.scope_prefix)});
+  all.push_back(describe_rights(config));
   const auto add = [&](const char* name, const Document& document, const std::string& url) {
     const std::string problem = document.is_coming ? url + ": " + kStillComing : document.problem;
     all.push_back({name, problem.empty(), problem.empty() ? url : problem});

@@ -10,7 +10,7 @@ struct Endpoints {
   static Result<Endpoints, std::string> read(const Json& document, const Config& config);
 
   bool wants_secret_in_form = false;
-  std::string keys, authorization, token, end_session;
+  std::string keys, authorization, token, end_session, revocation;
 };
 
 /// Returns how long an answer with this Cache-Control is kept.
@@ -28,8 +28,8 @@ class Provider {
   const Endpoints& endpoints() const { return endpoints_; }
 
   /// The first uses only the keys that are known.
-  TokenCheck check(const std::string& token) const;
-  void verify(std::string token, OAuth::Done<TokenCheck> done);
+  TokenCheck check(const std::string& token, Bearer bearer) const;
+  void verify(std::string token, Bearer bearer, OAuth::Done<TokenCheck> done);
   void diagnose(bool anew, OAuth::Done<std::vector<OAuthStep>> done);
   /// Says whether the provider answers, as far as that can be known without asking it too often.
   void probe(OAuth::Done<bool> done);

@@ -252,7 +252,7 @@ void ConnectionList::close_all(uint16_t code, const std::string& text) {
 
 void ConnectionList::close_of_user(std::string_view user, uint16_t code, const std::string& text) {
   auto local = of_user(user);
-  std::erase_if(local, [](const auto& one) { return one->info.by_token; });
+  std::erase_if(local, [](const auto& one) { return one->info.by_token(); });
   close_each(local, {code, text});
 }
 

@@ -196,7 +196,7 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   info.local_host = peer_.local_host;
   info.local_port = peer_.local_port;
   info.user = login_->user;
-  info.by_token = token_ != nullptr;
+  info.subject = login_->subject;
   info.vhost = vhost_->name();
   info.mechanism = mechanism_;
   info.connected_at_ms = shard().clock().system_now().floor_ms();

@@ -51,6 +51,7 @@ class OAuthConversion : public ConversionState {
     }
     is_rabbitmq_ ? convert_rabbitmq() : convert_lavinmq();
     convert_issuer();
+    keep_scopes_of_people();
     if (backends.contains("local")) return;
     if (is_set("oauth_issuer")) return require("auth_backends", "oauth", key);
     settings_.erase("default_user_loopback_only");
@@ -211,6 +212,7 @@ class OAuthConversion : public ConversionState {
   void convert_client(const std::string& key) {
     const std::string client = take(key).value_or("");
     if (client.empty()) return;
+    has_pages_ = true;
     if (!is_rabbitmq_) rename_url("oauth.mgmt_base_url", "oauth_pages_url");
     if (is_set("oauth_pages_url")) set("oauth_client_id", client, key);
     if (is_set("oauth_client_id")) return;
@@ -218,6 +220,23 @@ class OAuthConversion : public ConversionState {
     remark(key, "the pages have no button until you set oauth_client_id = \"" + client +
                     "\" and oauth_pages_url; the provider must allow the redirect to "
                     "/oauth/callback below that URL");
+  }
+
+  /// The other brokers believe everybody's scopes, which here needs a word of its own.
+  void keep_scopes_of_people() {
+    constexpr std::string_view kName = "oauth_additional_scopes_keys";
+    std::string claims = text_of(kName);
+    if ((claims.empty() && !has_pages_) || std::ranges::count(setting_items(claims), "scope") > 0)
+      return;
+    const std::string key = is_set(kName) ? settings_.at(kName).key : top_;
+    if (in_lower_case(claims).find("group") != std::string::npos)
+      remark(key, "here, a group counts only as an alias in oauth_aliases, not as a scope");
+    add_to_list(claims, "scope");
+    settings_.erase(kName);
+    set(kName, claims, key);
+    remark(key,
+           "added 'scope' to oauth_additional_scopes_keys, so that people keep their scopes; "
+           "remove it unless the provider checks who may ask for which scope");
   }
 
   void convert_issuer() {
@@ -240,6 +259,7 @@ class OAuthConversion : public ConversionState {
 
   const bool is_rabbitmq_ = file_.format == ForeignFile::Format::rabbitmq;
   const std::string top_ = is_rabbitmq_ ? "auth_oauth2" : "oauth";
+  bool has_pages_ = false;
   std::string lacking_;  // a setting without which no token may work
 };
 

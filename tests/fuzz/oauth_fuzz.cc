@@ -71,7 +71,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     FUZZ_CHECK(!check.grant);
     check_outcome(check);
   }
-  check_outcome(check_claims(document, config(), kNowMs));
+  for (const Bearer bearer : {Bearer::client, Bearer::pages})
+    check_outcome(check_claims(nullptr, document, config(), kNowMs, bearer));
 
   const auto read = read_key_set(document);
   FUZZ_CHECK(read ? !read->empty() : fuzz::is_one_line(read.error()));

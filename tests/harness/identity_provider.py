@@ -93,8 +93,11 @@ class IdentityProvider:
         self.max_age = None                      # of the keys, in seconds
         self.discovery = {"issuer": self.issuer, "jwks_uri": self.issuer + KEYS,
                           "authorization_endpoint": self.issuer + "/authorize",
-                          "token_endpoint": self.issuer + "/token", "end_session_endpoint": self.issuer + "/logout"}
-        self.answers = {}                        # path -> (status, body[, headers]), or the bytes of a whole answer
+                          "token_endpoint": self.issuer + "/token", "end_session_endpoint": self.issuer + "/logout",
+                          "revocation_endpoint": self.issuer + "/revoke"}
+        self.person = {}                         # the claims of whoever logs in, who gets every scope on request
+        # path -> (status, body[, headers]), the bytes of a whole answer, or a function of the fields for either
+        self.answers = {}
         self.answering = threading.Event()       # While it is clear, requests are counted and then wait.
         self.answering.set()
         self.requests = collections.Counter()    # by path
@@ -130,9 +133,26 @@ class IdentityProvider:
     def __exit__(self, *_):
         self.stop()
 
+    def back_to_client(self, asked, **result):
+        query = urllib.parse.urlencode({"state": asked["state"], **result})
+        return 302, b"", {"Location": f"{asked['redirect_uri']}?{query}"}
+
+    def tokens_for(self, form):
+        """The code and the refresh token are the login's request itself."""
+        request = form.get("code") or form["refresh_token"]
+        asked = json.loads(request)
+        return {"access_token": self.token(**{"scope": asked["scope"], **self.person}), "refresh_token": request,
+                "id_token": self.token(aud=asked["client_id"], nonce=asked["nonce"], scope=None)}
+
     def answer(self, path, fields):
         if path in self.answers:
-            return self.answers[path]
+            return self.answers[path](fields) if callable(self.answers[path]) else self.answers[path]
+        if path == "/authorize":
+            return self.back_to_client(fields, code=json.dumps(fields))
+        if path == "/token":
+            return 200, self.tokens_for(fields)
+        if path in ("/logout", "/revoke"):
+            return 200, {}
         if path == DISCOVERY:
             return 200, self.discovery
         if path == KEYS:

@@ -84,6 +84,8 @@ void show_audit(Session& session, const VhostFilter& vhosts, const AuditOptions&
   std::vector<std::string> columns{"time",  "user", "address", "client",
                                    "vhost", "kind", "name",    "text"};
   if (std::ranges::any_of(rows, is_by_token)) columns.insert(columns.begin() + 2, "auth");
+  if (std::ranges::any_of(rows, [](const Json& row) { return row.contains("subject"); }))
+    columns.insert(columns.begin() + 3, "subject");
   if (options.values) columns.insert(columns.end(), {"old", "new"});
   session.print_list(std::move(rows), columns);
   if (has_more) session.say(kOlderEntries);

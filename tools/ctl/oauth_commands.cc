@@ -64,10 +64,15 @@ void print_oauth_report(const Json& report) {
   const auto add = [&rows](const char* result, const Json& name, const Json& text) {
     rows.push_back({{"result", result}, {"name", name}, {"text", text}});
   };
-  for (const Json& step : report.at("steps"))
-    add(step.at("ok") == true ? "ok" : "FAILED", step.at("name"), step.at("text"));
+  for (const Json& step : report.at("steps")) {
+    const char* result = step.at("ok") != true      ? "FAILED"
+                         : step.contains("warning") ? "WARNING"
+                                                    : "ok";
+    add(result, step.at("name"), step.at("text"));
+  }
   if (const Json& token = report.at("token"); token.is_object()) {
     add("", "user", token.at("user"));
+    if (token.contains("subject")) add("", "subject", token.at("subject"));
     add("", "expires", tarry::instant_text(token.at("expires_at")));
     for (const Json& one : token.at("scopes")) add("", "allows", one);
     for (const Json& one : token.at("vhosts")) add("", "vhost", one);

@@ -51,11 +51,18 @@ struct TokenGrant {
   bool allows_key(std::string_view right, std::string_view vhost, std::string_view exchange,
                   std::optional<std::string_view> key) const;
 
-  std::string user;
+  std::string user, subject;  // Several subjects may have one name, and are different accounts.
+  const char* hint = "";      // It ends a refusal, and names the setting that withholds a right.
   std::vector<std::string> tags;
   std::vector<Permission> permissions;
   uint64_t expires_ms = 0, ends_ms = 0;  // by the system's clock; the second includes the grace
 };
+
+/// Both return "" for a local user, who has no token.
+inline const char* hint_of(const TokenGrant* token) { return token == nullptr ? "" : token->hint; }
+inline std::string_view subject_of(const TokenGrant* token) {
+  return token == nullptr ? std::string_view() : token->subject;
+}
 
 /// The outcome of a check. Its texts are printable, and never contain the token.
 struct TokenCheck {

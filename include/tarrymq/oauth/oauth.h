@@ -16,6 +16,7 @@ struct OAuthSettings {
   std::string issuer, jwks_uri, ca, resource_server_id = "tarrymq", audience;
   std::string scope_prefix = "{id}.", aliases;
   std::vector<std::string> key_files, algorithms, username_claims, additional_scopes_keys;
+  std::vector<std::string> service_subjects;
   bool verify_aud = true, pages_passwords = true;
   uint64_t clock_skew_s = 30;
   std::string client_id, client_secret, client_secret_file;
@@ -34,11 +35,14 @@ struct PagesOffer {
   std::vector<PagesAddress> addresses;  // none if the pages do not use the provider
   std::string provider;                 // its host
   bool passwords = true;
+  bool may_name_resource = false;  // The audience has the form that RFC 8707 demands.
 };
 
 /// The login of a browser that is on its way to the provider or back.
 struct BrowserLogin {
   std::string redirect_uri, state, verifier;
+  std::string handle;  // The browser keeps it for all its logins. It can only end a session.
+  bool names_resource = false;  // It also asks for the audience as RFC 8707 does.
 };
 
 inline constexpr uint64_t kPageSessionSecondsMax = 8ULL * 3600;
@@ -46,7 +50,8 @@ inline constexpr uint64_t kPageSessionSecondsMax = 8ULL * 3600;
 struct PageSession {
   std::string problem{};  // If it is not empty, there is no session.
   bool provider_refused = false;
-  std::string id{}, handle{};  // The handle can only end the session.
+  bool needs_resource = false;  // Another login with `names_resource` may succeed.
+  std::string id{};
   uint64_t lifetime_s = 0;
 };
 
@@ -55,6 +60,7 @@ struct OAuthStep {
   std::string name;
   bool ok = true;
   std::string text;
+  bool is_warning = false;
 };
 
 /// Verifies tokens, and keeps the sessions of the pages. A process has one, so that a follower
@@ -88,6 +94,7 @@ class OAuth {
   /// Answers with the provider's page for this login, or with "" if the provider is not available.
   void begin_login(const BrowserLogin& login, const std::string& prompt,
                    const Done<std::string>& done);
+  /// The new session replaces the one with the same handle.
   void finish_login(const BrowserLogin& login, const std::string& code,
                     const Done<PageSession>& done);
   void check_session(const std::string& id, const Done<TokenCheck>& done);

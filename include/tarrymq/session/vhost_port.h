@@ -34,6 +34,7 @@ struct Login {
   /// If it is set, it alone gives the rights, and a local user of the same name is somebody else.
   std::shared_ptr<const TokenGrant> token{};
   uint64_t token_ends_ms = 0;  // by the system's clock
+  std::string subject{};       // of the token of a connection
 };
 
 /// Where a log-in comes from: some users may only come from this machine, and failures are counted
@@ -213,7 +214,9 @@ struct ConnectionInfo {
   FieldTable client_properties;
   std::shared_ptr<const TlsFacts> tls{};  // null: without TLS
   std::string local_host{};
-  bool by_token = false;
+  std::string subject{};  // as in the Login
+
+  bool by_token() const { return !subject.empty(); }
 };
 
 /// Port: log-in and vhosts, implemented by broker. Any shard.

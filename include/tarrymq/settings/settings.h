@@ -36,7 +36,8 @@ struct Settings {
   std::string auth_backends, oauth_issuer, oauth_resource_server_id, oauth_audience,
       oauth_username_claims, oauth_scope_prefix, oauth_additional_scopes_keys, oauth_aliases,
       oauth_algorithms, oauth_jwks_uri, oauth_key_files, oauth_ca, oauth_client_id,
-      oauth_client_secret, oauth_client_secret_file, oauth_pages_url, oauth_pages_scopes;
+      oauth_client_secret, oauth_client_secret_file, oauth_pages_url, oauth_pages_scopes,
+      oauth_service_subjects;
   uint64_t oauth_clock_skew_s;
   bool oauth_verify_aud, oauth_pages_passwords;
   // cluster_settings.h parses these and fills in their defaults.

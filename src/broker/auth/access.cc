@@ -32,7 +32,14 @@ bool has_local_user(const Core& core, const std::string& user) {
 }
 
 Login token_login(const std::shared_ptr<const TokenGrant>& grant) {
-  return {.user = grant->user, .token = grant, .token_ends_ms = grant->ends_ms};
+  return {.user = grant->user,
+          .token = grant,
+          .token_ends_ms = grant->ends_ms,
+          .subject = grant->subject};
+}
+
+std::string refused_for(const Login& login) {
+  return " refused for user '" + login.user + "'" + hint_of(login.token.get());
 }
 
 /// A token that is given as the user by mistake must not reach the log.
@@ -128,8 +135,7 @@ Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Righ
     if (pattern.matches(matched)) return {};
   }
   return PeerError::access_refused(std::string(word) + " access to " +
-                                   named(kind, matched, vhost.name) + " refused for user '" +
-                                   login->user + "'");
+                                   named(kind, matched, vhost.name) + refused_for(*login));
 }
 
 Result<void, PeerError> check_topic_right(const Vhost& vhost, const Login* login, Right right,
@@ -146,9 +152,9 @@ Result<void, PeerError> check_topic_right(const Vhost& vhost, const Login* login
              !rights || (writes ? rights->write : rights->read).matches(routing_key)) {
     return {};
   }
-  return PeerError::access_refused(
-      std::string(writes ? "write" : "read") + " access to topic '" + std::string(routing_key) +
-      "' in " + exchange_named(exchange, vhost.name) + " refused for user '" + login->user + "'");
+  return PeerError::access_refused(std::string(writes ? "write" : "read") + " access to topic '" +
+                                   std::string(routing_key) + "' in " +
+                                   exchange_named(exchange, vhost.name) + refused_for(*login));
 }
 
 bool may_write_every_key(const Vhost& vhost, const Login& login, std::string_view topic_exchange) {
@@ -279,13 +285,14 @@ void Access::log_in(std::string user, std::string password, LoginOrigin from,
 /// The client has logged in, so it may hear the reason.
 void Access::renew(const Login& login, const std::string& vhost, std::string token,
                    Answer<Login> answer) {
-  const auto decide = [user = login.user, vhost,
+  const auto decide = [user = login.user, subject = login.subject, vhost,
                        answer = std::move(answer)](const TokenCheck& check) {
-    const std::string why = !check.grant                ? check.problem
-                            : check.grant->user != user ? "it belongs to another user"
-                            : !check.grant->opens(vhost)
-                                ? "it has no permission in vhost '" + vhost + "'"
-                                : "";
+    const std::string why = !check.grant ? check.problem
+                            : check.grant->user != user || check.grant->subject != subject
+                                ? "it belongs to another user"
+                            : !check.grant->opens(vhost) ? "it has no permission in vhost '" +
+                                                               vhost + "'" + check.grant->hint
+                                                         : "";
     if (why.empty()) return answer(token_login(check.grant));
     answer(PeerError::connection(530, "the new token was refused: " + why));
   };
@@ -323,7 +330,7 @@ Result<std::shared_ptr<VhostPort>, PeerError> Access::open_vhost(const Login& lo
     if (!vhost) return PeerError::connection(530, "vhost " + std::string(name) + " not found");
     if (!vhost->is_open_to(login.user, login.token.get()) && !login.unrestricted) {
       return PeerError::connection(
-          530, "access to vhost '" + std::string(name) + "' refused for user '" + login.user + "'");
+          530, "access to vhost '" + std::string(name) + "'" + refused_for(login));
     }
     of_vhost = vhost->limit("max-connections");
     auto user = core_.registry.users->find(login.user);

@@ -9,6 +9,7 @@
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/audit.h"
+#include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/private_log.h"
@@ -63,14 +64,16 @@ json audit_json(AuditEvent event, uint64_t time_ms) {
              {"new", audit_value(std::move(event.new_value))},
              {"text", audit_text(event.text)}};
   if (event.by.token) entry["auth"] = "oauth";
+  if (event.by.token && event.by.token->subject != event.by.user)
+    entry["subject"] = audit_text(event.by.token->subject);
   return entry;
 }
 
 /// Users' texts are quoted as in JSON, so that none can pose as another field.
 std::string audit_line(const json& entry) {
   std::string line;
-  for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "auth", "address",
-                            "client", "via", "unfinished", "text", "old", "new"}) {
+  for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "auth", "subject",
+                            "address", "client", "via", "unfinished", "text", "old", "new"}) {
     if (entry.value(field, json()).is_null()) continue;
     line += (line.empty() ? "" : " ") + (field + ('=' + audit_dump(entry[field])));
   }

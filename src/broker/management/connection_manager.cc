@@ -6,6 +6,7 @@
 #include "broker/registry/in_force.h"
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/broker/management/connections.h"
+#include "tarrymq/oauth/grant.h"
 
 namespace tarry {
 namespace {
@@ -90,7 +91,7 @@ class ConnectionManager final : public ConnectionOperations {
     auto own = open.of_user(*scope.user);
     std::erase_if(own, [&](const auto& one) {
       return (!scope.vhost.empty() && one->info.vhost != scope.vhost) ||
-             (!scope.by_name_alone && one->info.by_token != (scope.token != nullptr));
+             (!scope.by_name_alone && one->info.subject != subject_of(scope.token.get()));
     });
     return own;
   }

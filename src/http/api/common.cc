@@ -6,6 +6,7 @@
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
+#include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/utf16.h"
@@ -82,6 +83,10 @@ Login login_of(const Request& request) {
   return login;
 }
 
+bool is_own(const Caller& caller, const ConnectionInfo& connection) {
+  return connection.user == caller.user && connection.subject == subject_of(caller.token.get());
+}
+
 Result<std::string, Response> owner_for(Context& context, const Request& request) {
   const Caller& caller = request.caller;
   const std::string* named = request.query_value("owner");
@@ -118,7 +123,7 @@ std::optional<Response> vhost_refusal(Context& context, const Request& request,
 
 Response vhost_forbidden(const Caller& caller, const std::string& vhost) {
   return Response::forbidden("access to vhost '" + vhost + "' refused for user '" + caller.user +
-                             "'");
+                             "'" + hint_of(caller.token.get()));
 }
 
 Result<std::string, Response> listed_vhost(Context& context, const Request& request,

@@ -29,6 +29,7 @@ inline std::string exchange_of_path(const std::string& name) {
 
 Login login_of(const Request& request);
 inline Login login_of(const Caller& caller) { return {.user = caller.user, .token = caller.token}; }
+bool is_own(const Caller& caller, const ConnectionInfo& connection);
 /// Returns the local user who is to own a link or a schedule: the one in the query, or the caller.
 Result<std::string, Response> owner_for(Context& context, const Request& request);
 /// Operations on what is in a vhost that Management does not check by permissions: the vhost must

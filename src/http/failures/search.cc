@@ -37,8 +37,7 @@ constexpr std::array kCsvColumns{"id",
 /// who may list the connection.
 Json holder_json(Management& broker, const Caller& caller, const MessageHolder& holder) {
   const auto connection = broker.connections->find(holder.connection);
-  const bool shown = connection && (caller.monitoring() ||
-                                    caller.is(connection->info.user, connection->info.by_token));
+  const bool shown = connection && (caller.monitoring() || is_own(caller, connection->info));
   return {{"name", holder.name},
           {"consumer_tag", shown ? text_or_null(holder.consumer_tag) : Json()},
           {"connection", shown ? Json(connection->info.name) : Json()},

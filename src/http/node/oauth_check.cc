@@ -9,8 +9,10 @@ namespace {
 
 Response oauth_report(const std::vector<OAuthStep>& steps, Json token = nullptr) {
   Json lines = Json::array();
-  for (const OAuthStep& step : steps)
+  for (const OAuthStep& step : steps) {
     lines.push_back({{"name", step.name}, {"ok", step.ok}, {"text", step.text}});
+    if (step.is_warning) lines.back()["warning"] = true;
+  }
   return Response::json(Json{{"ok", std::ranges::all_of(steps, &OAuthStep::ok)},
                              {"steps", std::move(lines)},
                              {"token", std::move(token)}});
@@ -33,8 +35,9 @@ Response token_report(Context& context, std::vector<OAuthStep> steps, const Toke
   steps.push_back({"token", true, "valid for user '" + peer_text(grant.user) + "'"});
   steps.push_back({"scopes", is_useful,
                    "the token opens " + opened + ", and has " + (grant.may_use_api() ? "a" : "no") +
-                       " tag for the HTTP API and the pages"});
+                       " tag for the HTTP API and the pages" + grant.hint});
   return oauth_report(steps, {{"user", grant.user},
+                              {"subject", grant.subject},
                               {"expires_at", grant.expires_ms},
                               {"scopes", grant.scopes()},
                               {"vhosts", vhosts},

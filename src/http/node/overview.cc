@@ -94,7 +94,8 @@ std::string view_of(const Caller& caller) {
   if (!caller.token) return caller.user;
   std::string vhosts;
   for (const auto& permission : caller.token->permissions) vhosts += permission.vhost.text() + "/";
-  return caller.user + '\0' + std::to_string(std::hash<std::string>()(vhosts));
+  return caller.user + '\0' + caller.token->subject + '\0' +
+         std::to_string(std::hash<std::string>()(vhosts));
 }
 
 Response get_overview(Context& context, const Request& request) {

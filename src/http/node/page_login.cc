@@ -19,7 +19,9 @@ namespace tarry::http {
 namespace {
 
 constexpr size_t kLoginSecretBytes = 43, kPlaceBytesMax = 1000, kProblemBytesMax = 1800;
-constexpr uint64_t kLoginSeconds = 300;
+constexpr uint64_t kLoginSeconds = 300, kResourceSeconds = 30ULL * 86'400;
+/// It ends the cookie of a login that has named the resource. Base64 does not have it.
+constexpr char kResourceMark = '.';
 
 /// The configured address of the pages that a request has used, and its cookies.
 struct Site : PagesAddress {
@@ -71,6 +73,26 @@ struct Site : PagesAddress {
 /// Several tabs may log in at once, so each login has a cookie of its own.
 std::string login_cookie_of(const std::string& state) { return "login_" + state.substr(0, 8); }
 
+bool is_login_secret(const std::string& text) {
+  return text.size() == kLoginSecretBytes && text == percent_encode(text);
+}
+
+/// All logins of a browser have one handle, even if they overlap, so that it has one session.
+std::string handle_of_browser(const Site& site, const Request& request) {
+  const std::string kept = site.cookie(request, "browser");
+  return is_login_secret(kept) ? kept : random_name(kLoginSecretBytes);
+}
+
+/// Proxies refuse an answer with a long header, so a long address goes into a page.
+Response lead_to(const std::string& address) {
+  constexpr size_t kLocationBytesMax = 3300;
+  if (address.size() <= kLocationBytesMax) return Site::redirect_to(address);
+  std::string page =
+      R"(<!doctype html><title>TarryMQ</title><meta http-equiv="refresh" content="0;url=)";
+  for (const char c : address) page += c == '&' ? "&amp;" : c == '"' ? "&quot;" : std::string(1, c);
+  return {200, "text/html; charset=utf-8", page + "\">", {{"Cache-Control", "no-store"}}};
+}
+
 bool is_sent_by_another_site(const Request& request) {
   return request.fetch_site == "cross-site" || request.fetch_site == "same-site";
 }
@@ -96,15 +118,18 @@ void send_to_provider(OAuth& oauth, const Site& site, const Request& request,
   if (request_target(place).size() > kPlaceBytesMax) place.clear();
   if (prompt != "none" && prompt != "login") prompt.clear();
   const BrowserLogin login{site.url + "/oauth/callback", random_name(kLoginSecretBytes),
-                           random_name(kLoginSecretBytes)};
+                           random_name(kLoginSecretBytes), handle_of_browser(site, request),
+                           !site.cookie(request, "resource").empty()};
   oauth.begin_login(login, prompt, [=](const std::string& page) {
     if (page.empty()) {
       return responder.send(
           site.back_to(place, "the provider is not available; tarrymqctl check_oauth says why"));
     }
     Response response = Site::redirect_to(page);
-    site.set(response, login_cookie_of(login.state),
-             login.state + login.verifier + base64url_encode(place), kLoginSeconds);
+    std::string kept = login.state + login.verifier + base64url_encode(place);
+    if (login.names_resource) kept += kResourceMark;
+    site.set(response, login_cookie_of(login.state), kept, kLoginSeconds);
+    site.set(response, "browser", login.handle, kPageSessionSecondsMax + kLoginSeconds);
     responder.send(std::move(response));
   });
 }
@@ -119,12 +144,22 @@ std::string error_of_provider(const Request& request) {
          (text.empty() ? "" : ": " + peer_text(text));
 }
 
+/// Some providers take the audience only from `resource`, and others refuse that parameter. So a
+/// browser sends it once a login without it has brought a token for somebody else.
+Response try_with_resource(const Site& site, const std::string& state, const std::string& place) {
+  Response response = Site::redirect_to(site.url + "/oauth/authorize?to=" + percent_encode(place));
+  site.set(response, login_cookie_of(state));
+  site.set(response, "resource", "yes", kResourceSeconds);
+  return response;
+}
+
 void take_back_from_provider(OAuth& oauth, LoginGuard& guard, const Site& site,
                              const Request& request, const Responder& responder) {
   const std::string state = request.query_text("state"), code = request.query_text("code");
-  const std::string kept = site.cookie(request, login_cookie_of(state));
-  if (state.size() != kLoginSecretBytes || state != percent_encode(state) ||
-      kept.size() < 2 * kLoginSecretBytes ||
+  std::string kept = site.cookie(request, login_cookie_of(state));
+  const bool names_resource = kept.ends_with(kResourceMark);
+  if (names_resource) kept.pop_back();
+  if (!is_login_secret(state) || kept.size() < 2 * kLoginSecretBytes ||
       CRYPTO_memcmp(kept.data(), state.data(), kLoginSecretBytes) != 0) {
     return responder.send(site.back_to(
         "", "this login did not begin in this browser within the last 5 minutes; try again"));
@@ -132,30 +167,42 @@ void take_back_from_provider(OAuth& oauth, LoginGuard& guard, const Site& site,
   const std::string place = base64url_decode(kept.substr(2 * kLoginSecretBytes)).value_or("");
   const LoginOrigin from{request.peer_host, request.peer_loopback};
   const SteadyTime now = SystemClock().steady_now();
-  const auto finish = [=, &guard](const PageSession& session) {
+  const BrowserLogin login{site.url + "/oauth/callback", state,
+                           kept.substr(kLoginSecretBytes, kLoginSecretBytes),
+                           handle_of_browser(site, request), names_resource};
+  const bool may_try_resource = !names_resource && oauth.pages().may_name_resource;
+  const auto finish = [=, &guard, &oauth](const PageSession& session) {
+    if (session.needs_resource && may_try_resource)
+      return responder.send(try_with_resource(site, state, place));
     Response response = site.back_to(place, session.problem);
     site.set(response, login_cookie_of(state));
     site.set(response, "session", session.id, session.lifetime_s);
-    site.set(response, "logout", session.handle, session.id.empty() ? 0 : kPageSessionSecondsMax);
+    site.set(response, "logout", session.id.empty() ? "" : login.handle,
+             session.id.empty() ? 0 : kPageSessionSecondsMax);
     if (session.provider_refused) guard.failed(from, now);
-    if (session.id.empty())
+    if (session.id.empty()) {
       log_for("oauth")->warn("login to the pages from {} refused: {}", from.address,
                              session.problem);
+      if (names_resource) site.set(response, "resource");
+      // The browser loses the cookies of its earlier session, and could no longer end that.
+      oauth.end_session(login.handle, "", [](const std::string&) {});
+    }
     responder.send(std::move(response));
   };
-  if (code.empty() || code.size() > 8192) return finish({error_of_provider(request)});
+  if (code.empty() || code.size() > 8192) {
+    return finish({.problem = error_of_provider(request),
+                   .needs_resource = request.query_text("error") == "invalid_target"});
+  }
   if (!guard.may_try(from, now))
     return finish({"the address is blocked for a while (login_failures_per_minute)"});
-  oauth.finish_login(
-      {site.url + "/oauth/callback", state, kept.substr(kLoginSecretBytes, kLoginSecretBytes)},
-      code, finish);
+  oauth.finish_login(login, code, finish);
 }
 
 void log_out(OAuth& oauth, const Site& site, const Request& request, const Responder& responder) {
   if (is_sent_by_another_site(request))
     return responder.send(Response::forbidden("refused: the request comes from another site"));
   oauth.end_session(site.cookie(request, "logout"), site.url + "/", [=](const std::string& page) {
-    Response response = Site::redirect_to(page);
+    Response response = lead_to(page);
     site.set(response, "session");
     site.set(response, "logout");
     responder.send(std::move(response));

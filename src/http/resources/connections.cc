@@ -36,7 +36,7 @@ Json connection_json(Context& context, const ConnectionFigures& connection, cons
   out.put("name", info.name);
   out.put("vhost", info.vhost);
   out.put("user", info.user);
-  if (info.by_token) out.put("auth", "oauth");
+  if (info.by_token()) out.put("auth", "oauth");
   out.put("node", context.node);
   out.put("type", "network");
   out.put("protocol", "AMQP 0-9-1");
@@ -81,7 +81,7 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
   out.put("name", channel_name(info, channel));
   out.put("number", channel.number);
   out.put("user", info.user);
-  if (info.by_token) out.put("auth", "oauth");
+  if (info.by_token()) out.put("auth", "oauth");
   out.put("vhost", info.vhost);
   out.put("node", context.node);
   out.put("state", read(channel.flow_active) ? "running" : "flow");
@@ -114,7 +114,7 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
 }
 
 bool may_see(const Caller& caller, const ConnectionInfo& info) {
-  return caller.monitoring() || caller.is(info.user, info.by_token);
+  return caller.monitoring() || is_own(caller, info);
 }
 
 Response not_their_connection() {
@@ -221,8 +221,7 @@ Response delete_connection(Context& context, const Request& request) {
   const auto found = find_connection(context, request);
   if (!found) return found.error();
   const Connection& connection = *found;
-  if (!request.caller.administrator() &&
-      !request.caller.is(connection->info.user, connection->info.by_token)) {
+  if (!request.caller.administrator() && !is_own(request.caller, connection->info)) {
     return Response::forbidden("only an administrator can close another user's connection");
   }
   const bool closed =

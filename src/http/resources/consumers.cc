@@ -57,7 +57,7 @@ Json consuming_channel_json(Context& context, const ConsumerInfo& consumer) {
     channel["connection_name"] = info.name;
     channel["name"] = info.name + " (" + std::to_string(consumer.channel) + ")";
     channel["user"] = info.user;
-    if (info.by_token) channel["auth"] = "oauth";
+    if (info.by_token()) channel["auth"] = "oauth";
     channel["peer_host"] = info.peer_host;
     channel["peer_port"] = info.peer_port;
   }

@@ -29,9 +29,7 @@ struct Caller {
   std::shared_ptr<const TokenGrant> token{};  // null for a local user
 
   /// A local user and the user of a token are two accounts, even if they have one name.
-  bool is(std::string_view name, bool by_token = false) const {
-    return name == user && by_token == (token != nullptr);
-  }
+  bool is(std::string_view local_user) const { return local_user == user && !token; }
   bool has_tag(std::string_view tag) const;
   bool administrator() const { return has_tag("administrator"); }
   bool monitoring() const { return administrator() || has_tag("monitoring"); }

@@ -7,7 +7,7 @@ import { useNow } from './use.js';
 export const Badge = ({ kind = '', title, children }) => html`<span class="badge ${kind}" title=${title}>${children}</span>`;
 
 /** @param {{auth?: string}} of Marks the user of this object if the account is one of the provider. */
-export const account_mark = (of) => of.auth === 'oauth' && html` <${Badge} title="An account of the provider, not a local user">OAuth<//>`;
+export const account_mark = (of) => of.auth === 'oauth' && html` <${Badge} title=${of.subject ? `The account ${of.subject} of the provider` : 'An account of the provider, not a local user'}>OAuth<//>`;
 
 /** @param {{user: string, auth?: string}} of */
 export const user_of = (of) => of.user && html`<${Name}>${of.user}<//>${account_mark(of)}`;
