@@ -177,6 +177,26 @@ TEST_F(Attention, TheRestIsListedIfFailuresCannotBeCounted) {
   EXPECT_EQ(items()[0]["text"], "Failed messages cannot be counted: a file cannot be read");
 }
 
+TEST_F(Attention, TheVhostsShareTheList) {
+  broker.permission_list.push_back({"guest", "neighbour", ".*", ".*", ".*"});
+  for (int i = 0; i < 2500; ++i) queue(std::to_string(i), {{Figure::breaker_open, 1}}, "neighbour");
+  queue("resting", {{Figure::paused, 1}});
+  const std::vector<std::string> lines = said();
+  EXPECT_EQ(lines.size(), 100U);
+  EXPECT_EQ(lines.back(), "notice paused resting");
+}
+
+TEST_F(Attention, TheNoticesOfManyVhostsHideNoOutage) {
+  for (int i = 0; i < 150; ++i) {
+    broker.permission_list.push_back({"guest", std::to_string(i), ".*", ".*", ".*"});
+    queue("resting", {{Figure::paused, 1}}, std::to_string(i));
+  }
+  for (int i = 0; i < 20; ++i) queue(std::to_string(i), {{Figure::breaker_open, 1}});
+  const std::vector<std::string> lines = said();
+  EXPECT_EQ(lines.size(), 100U);
+  EXPECT_EQ(std::ranges::count(lines, "notice paused resting"), 80);
+}
+
 TEST_F(Attention, OnlyTheHundredMostUrgentAreListed) {
   for (uint64_t i = 1; i <= 250; ++i) queue("q" + std::to_string(i), {{Figure::ready, i}});
   const nlohmann::json answer = get("/api/attention").json();

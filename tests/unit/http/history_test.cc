@@ -47,6 +47,22 @@ TEST_F(History, AFullBookKeepsWhatRatesNeed) {
   EXPECT_EQ(look(value).rate(0), 1);
 }
 
+TEST_F(History, AFullBookCutsOnlyTheVhostWithTheMost) {
+  process_memory.sizes.history_changes = 300;
+  for (value = 1; value <= 100; ++value) {
+    clock.advance_ms(HistoryBook::kRoundMs);
+    book.begin_round(clock.steady_now());
+    book.record("q", std::span(&value, 1), Keep::hour, {}, "shop");
+    for (uint64_t id = 1; id <= 100; ++id)
+      book.record(id, std::span(&value, 1), Keep::hour, {}, "neighbour");
+    book.end_round();
+    ASSERT_LE(book.kept_changes(), 600U);
+  }
+  process_memory.sizes = {};
+  const std::vector<int64_t> found = samples({495, 5});
+  for (size_t i = 0; i < 100; ++i) EXPECT_EQ(found.at(i), 100 - static_cast<int64_t>(i));
+}
+
 TEST_F(History, ANewThingHasNoRateUntilASecondHasPassed) {
   EXPECT_EQ(look(1000).rate(0), 0);
   clock.advance_ms(999);

@@ -163,6 +163,44 @@ TEST_F(Incidents, AFloodStaysWithinTheBoundAndSparesOtherVhosts) {
   EXPECT_THAT(stories(), ::testing::Contains(::testing::HasSubstr("Too many queues")));
 }
 
+TEST_F(Incidents, TheVhostWithTheMostOpenOnesGivesWayAndNoFalseEndIsTold) {
+  std::vector<Concern> concerns;
+  const auto add = [&](const char* vhost, int count) {
+    for (int i = 0; i < count; ++i) concerns.push_back(failing(10, std::to_string(i), vhost));
+  };
+  const auto open_in = [this](const char* vhost) {
+    return std::ranges::count_if(
+        all(), [vhost](const Incident& one) { return one.is_open && one.vhost == vhost; });
+  };
+  add("neighbour", 50);
+  pass(2, concerns);
+  EXPECT_EQ(open_in("neighbour"), 5);
+  restart(1);
+  add("shop", 2);
+  pass(20, concerns);
+  EXPECT_EQ(open_in("shop"), 2);
+  EXPECT_EQ(open_in("neighbour"), 3);
+  EXPECT_EQ(told, Lines(5 + 1 + 2, "action began"));  // One is about what did not fit.
+  EXPECT_THAT(stories(), ::testing::Contains(::testing::HasSubstr("may have gone on")).Times(2));
+
+  for (const char* vhost : {"a", "b", "c", "d", "e", "f", "g"}) add(vhost, 3);
+  pass(2, concerns);
+  for (const char* vhost : {"neighbour", "shop", "a", "g"}) EXPECT_EQ(open_in(vhost), 1) << vhost;
+}
+
+TEST_F(Incidents, NeitherTwoLevelsNorDeletedVhostsTakeMoreThanOneShare) {
+  const auto add = [this](const std::string& vhost, Severity severity) {
+    book->add({.vhost = vhost, .severity = severity});
+  };
+  for (int i = 0; i < 16; ++i) add("shop", Severity::outage);
+  for (int i = 0; i < 100; ++i) {
+    add("neighbour", i % 2 == 0 ? Severity::outage : Severity::notice);
+    add("trial" + std::to_string(i), Severity::outage);
+    book->hide_vhost("trial" + std::to_string(i), 0);
+  }
+  EXPECT_EQ(std::ranges::count(all(), "shop", &Incident::vhost), 16);
+}
+
 TEST_F(Incidents, StoredOnesKeepOpeningAndBrokenOnesAreErased) {
   const std::string stored = Json::parse(R"({"id": 7, "topic": "failures", "vhost": "/",
       "queue": "q", "subject": "", "kind": "breaker", "kinds": ["breaker"], "text": "t",

@@ -4,6 +4,7 @@
 #include <atomic>
 #include <future>
 
+#include "held_sink.h"
 #include "http/json/message_json.h"
 #include "http/server/places.h"
 #include "http/server/transport.h"
@@ -74,6 +75,28 @@ TEST_F(LongAnswers, OnlyALongOneIsChunkedAndTheConnectionGoesOn) {
   reply = client.call("GET", "/2");
   EXPECT_EQ(reply.headers["content-length"], "2048");
   EXPECT_EQ(reply.body.size(), 2048u);
+}
+
+TEST(Places, ThePartiesTakeTurns) {
+  struct Client : http_test::HeldSink {
+    using HeldSink::HeldSink;
+    void hold(std::shared_ptr<void> given) override { place = std::move(given); }
+    std::shared_ptr<void> place;
+  };
+  std::vector<std::function<void()>> later;
+  std::optional<Response> answer;
+  Places places(1);
+  std::string order;
+  for (const char party : std::string("aaaaabbc")) {
+    const auto client = std::make_shared<Client>(later, answer);
+    const auto begin = [&order, party, client](const auto&) {
+      order += party;
+      client->place.reset();
+    };
+    places.ask(Responder(client), begin, {party});
+  }
+  while (!later.empty()) std::exchange(later, {}).front()();
+  EXPECT_EQ(order, "aabcabaa");
 }
 
 TEST_F(LongAnswers, Http10GetsNoChunks) {

@@ -10,6 +10,7 @@ namespace tarry::http {
 namespace {
 
 constexpr uint64_t kWeekMinuteMs = 60'000, kWeekHourMs = 60 * kWeekMinuteMs;
+constexpr uint64_t kFirstOfShop = 1'000'000;  // the id of a queue in another vhost
 
 class StoredWeek : public ::testing::Test {
  protected:
@@ -30,7 +31,8 @@ class StoredWeek : public ::testing::Test {
     static constexpr std::array<size_t, 12> kInOrder{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11};
     now_ms += after_ms;
     book->begin_round(steady());
-    for (const auto& [id, values] : queues) book->record(id, values, Keep::hour, kInOrder);
+    for (const auto& [id, values] : queues)
+      book->record(id, values, Keep::hour, kInOrder, id < kFirstOfShop ? "/" : "shop");
     book->end_round();
     Records changes;
     book->week.take_changes(changes);
@@ -113,6 +115,19 @@ TEST_F(StoredWeek, BeyondItsBoundItKeepsTheFailingAndTheBusiestAndSaysSo) {
   EXPECT_FALSE(is_partial);
   EXPECT_EQ(hourly(2, Figure::published, 60).front(), 0);
   EXPECT_TRUE(is_partial);
+}
+
+TEST_F(StoredWeek, AQuietQueueKeepsItsPastBesideAVhostOfFailingOnes) {
+  restart(128 << 10);
+  for (int step = 0; step < 200; ++step) {
+    for (uint64_t id = 1; id <= 200; ++id) of(id, Figure::rejected) += 5;
+    ++of(kFirstOfShop, Figure::published);
+    round(5 * kWeekMinuteMs);
+  }
+  now_ms += 30 * kWeekHourMs;  // The start merges all slices.
+  restart(64 << 10);
+  EXPECT_EQ(hourly(kFirstOfShop, Figure::published, 60).front(), 200);
+  EXPECT_FALSE(is_partial);
 }
 
 TEST_F(StoredWeek, TheStoredBytesStayTheSame) {
