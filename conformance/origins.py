@@ -82,11 +82,36 @@ def test_only_the_rights_at_the_publish_count(app):
     assert (sorted(take(app, "billing")), take(app, "shipping")) == (sorted(CLAIMS), {})
 
 
-@pytest.mark.parametrize("write, arrive", [("errors|amq.default", sorted(CLAIMS)), ("errors|shipping", ["spring"])])
-def test_a_publisher_that_could_have_sent_it_there_needs_no_right_to_read(app, write, arrive):
+@pytest.mark.parametrize("write, billing", [("errors|amq.default", 5), ("errors|shipping", 0)])
+def test_a_publisher_that_could_have_sent_it_there_needs_no_right_to_read(app, write, billing):
     publish_all(service(app, "gateway", write))
     send_back(app)
-    assert sorted(take(app, "shipping")) == arrive
+    assert (sorted(take(app, "shipping")), depth(app, "billing")) == (sorted(CLAIMS), billing)
+
+
+@pytest.mark.parametrize("write, moved", [("errors|amq.direct", 1), ("errors|amq.fanout", 0)])
+def test_the_route_that_the_headers_name_counts_if_the_publisher_may_use_it(app, write, moved):
+    app.channel.queue_bind("shipping", "amq.direct", "parcels")
+    gateway = service(app, "gateway", write)
+    for key in "parcels", "other":
+        gateway.publish("", death("shipping", "amq.direct", key), "errors")
+    assert app.redrive("errors")["moved"] == moved
+
+
+@pytest.mark.parametrize("as_is", [False, True])
+def test_rights_end_at_their_vhost_unless_an_administrator_moves_messages_as_they_are(app, as_is):
+    app.broker.api("vhosts/tenant", {}, "PUT")
+    app.broker.api("permissions/tenant/guest", {"configure": ".*", "write": ".*", "read": ".*"}, "PUT")
+    app.broker.api("queues/tenant/out", {}, "PUT")
+    for claim in death, nservicebus:
+        app.broker.api("exchanges/tenant/amq.default/publish", {
+            "routing_key": "out", "payload": "", "payload_encoding": "string",
+            "properties": {"headers": claim("billing")}})
+    app.broker.api("parameters/shovel/%2F/s", {"value": {
+        "src-uri": "amqp:///tenant", "src-queue": "out", "dest-uri": "amqp://", "dest-queue": "errors",
+        "dest-as-is": as_is}}, "PUT")
+    until(lambda: depth(app, "errors") == 2, "the messages have arrived")
+    assert send_back(app)["moved"] == (2 if as_is else 0)
 
 
 def test_a_later_binding_or_queue_gives_a_message_no_other_origin(app):

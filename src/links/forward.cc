@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "links/run.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/table_view.h"
 
 namespace tarry::links {
@@ -59,6 +60,16 @@ bool has_lost_its_copies(const FieldTable& headers, const std::string& key) {
            return keys && keys->array() &&
                   (keys->array()->size() < 2 || keys->array()->front() != FieldValue::text(key));
          });
+}
+
+/// Returns true if the link can carry messages from one vhost of this broker to another.
+bool crosses_vhosts(const LinkDefinition& link) {
+  return std::ranges::any_of(link.source.uris, [&](const LinkUri& from) {
+    return std::ranges::any_of(link.target.uris, [&](const LinkUri& to) {
+      return from.scheme == LinkUri::Scheme::local && to.scheme == LinkUri::Scheme::local &&
+             from.vhost != to.vhost;
+    });
+  });
 }
 
 }  // namespace
@@ -164,6 +175,7 @@ Forwarder::Outcome Forwarder::prepare(Message& message) {
   if (!PropertiesView::parse_into(as_bytes(message.header), view, fault)) return Outcome::malformed;
   const bool drops_user = view.user_id && !definition.keeps_user_id && *view.user_id != target_user;
   if (definition.as_is) return prepare_as_is(message, drops_user);
+  const bool names_origin = view.has_death || view.has_fault;
   if (drops_user || view.has_cc || view.has_bcc || view.has_delivery_count ||
       definition.is_federation() || definition.forward_headers || definition.timestamp_header ||
       !definition.properties.empty() || find_field(view.headers, kShovelled)) {
@@ -181,6 +193,9 @@ Forwarder::Outcome Forwarder::prepare(Message& message) {
       set_property(properties, name, value);
     message.header = properties.build(message.body_bytes);
   }
+  // The rights of its publisher, and the queues in which it has failed, are of another vhost.
+  if (names_origin && crosses_vhosts(definition))
+    message.header = with_origin_note(as_bytes(message.header), {});
   const LinkPlace& to = status.target.place;
   if (to.queue || to.exchange) message.exchange = to.exchange.value_or("");
   if (to.queue || to.key) message.key = to.queue ? *to.queue : *to.key;

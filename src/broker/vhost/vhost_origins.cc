@@ -24,10 +24,13 @@ std::optional<std::vector<std::string>> VhostFace::usable_origins(
     const auto is_origin = [&](const auto& queue) { return queue->identity.name == origin.queue; };
     if (std::ranges::any_of(targets, is_origin) || has_right(Right::read, "queue", origin.queue))
       return true;
-    std::vector<std::shared_ptr<QueueHandle>> reached;
-    return origin.route &&
-           route(login, origin.route->exchange, origin.route->routing_key, nullptr, reached) &&
-           std::ranges::any_of(reached, is_origin);
+    const auto leads_there = [&](RouteParts way) {
+      std::vector<std::shared_ptr<QueueHandle>> reached;
+      return route(login, way.exchange, way.routing_key, nullptr, reached) &&
+             std::ranges::any_of(reached, is_origin);
+    };
+    // MassTransit and NServiceBus give each queue an exchange of its name.
+    return (origin.route && leads_there(*origin.route)) || leads_there({origin.queue, ""});
   };
   // An origin can depend on the name of the error queue. Each look may take a walk of its own.
   constexpr size_t kHoldersMax = 16;

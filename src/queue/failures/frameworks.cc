@@ -167,8 +167,8 @@ std::string FaultsLeft::text() const {
                       ", because the headers lead to no single queue. Redrive the error "
                       "queue with a filter and a target.") +
          sentence(doubtful,
-                  " whose headers name a queue that the publisher could neither read nor publish "
-                  "to. If the headers are right, redrive with a filter and a target.");
+                  " whose headers name a queue to which the publisher had no known right. "
+                  "If the headers are right, redrive with a filter and a target.");
 }
 
 bool continues_celery_task(ByteSpan header) {
