@@ -51,7 +51,7 @@ def test_a_person_on_the_pages_gets_only_the_rights_of_roles(manual):
     {"azp": "cli", "client_id": "cli", "preferred_username": "service-account-cli"}], ids=str)
 def test_the_scopes_in_a_persons_token_count_nowhere(manual, claims):
     assert not any(manual.scopes_of(scope=wish, **claims) for wish in WISHES)
-    token, count = manual.token(**claims), manual.log_count(hint := "refused.*oauth_service_subjects.*has 'scope'")
+    token, count = manual.token(**claims), manual.log_count(hint := "refused.*oauth_service_subjects.*put 'scope'")
     assert refusal(connect, manual, token).startswith("closed: 530") and manual.call(token, "whoami").status == 401
     manual.logged(hint, count + 2)
     client = connect(manual, manual.token(**claims, **with_role("mq-developers")))
@@ -67,6 +67,12 @@ def test_the_scopes_in_a_persons_token_count_nowhere(manual, claims):
 def test_the_scopes_of_a_service_count_beside_the_roles_of_people(manual, claims):
     manual.admits(manual.token(**claims))
     assert "tag:administrator" in manual.scopes_of(scope="mq-operators", **claims)
+
+
+def test_a_token_without_a_subject_is_a_persons_if_it_names_one(manual):
+    for name in "username", "user_name", "preferred_username", "email", "upn":
+        assert not manual.scopes_of(scope=ADMINISTRATOR, sub=None, client_id="cli", **{name: "alice"})
+    assert manual.scopes_of(scope=ADMINISTRATOR, sub=None, client_id="cli")
 
 
 def test_the_settings_say_whose_scopes_count(site):
@@ -94,12 +100,13 @@ def test_every_claim_that_repeats_the_request_counts_only_for_services(site):
 
 
 def test_groups_roles_and_assigned_scopes_are_kept_apart(site):
-    names = "groups", "cognito:groups", "https://localhost/Groups", "memberOf", "email"
+    names = "groups", "cognito:groups", "https://localhost/Groups", "memberOf", "email", "team", "orgs"
     roles = "roles", "permissions", "https://group.localhost/mq"
     site.ready(oauth_additional_scopes_keys=[*names, *roles, "extra_scope"], oauth_aliases=OPERATORS)
     for value, counts_in in (
             (["mq-operators"], {*names, *roles, "extra_scope"}), ("mq-operators", {*names, *roles, "extra_scope"}),
-            ([ADMINISTRATOR], {*roles, "extra_scope"}), ("other " + ADMINISTRATOR, {*roles, "extra_scope"}),
+            ([ADMINISTRATOR], {*roles, "extra_scope"}), ("former " + ADMINISTRATOR, {*roles[1:], "extra_scope"}),
+            (f"{ADMINISTRATOR} {ADMINISTRATOR}", {*roles, "extra_scope"}),
             ({"tarrymq": ["tag:administrator"]}, {*roles, "extra_scope"}), ("former mq-operators", {"extra_scope"}),
             (["former mq-operators"], set())):
         assert {claim for claim in (*names, *roles, "extra_scope") if site.scopes_of(**{claim: value})} == counts_in

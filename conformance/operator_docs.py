@@ -6,7 +6,7 @@ settings, fields, routes, metrics and alerts that the pages name exist. The mark
     <!-- example -->          A shell script that must succeed. Any NAME below, except `start`, also means this.
     <!-- example: start -->   A shell script whose last line starts a broker, or a configuration file. The broker must
                               become ready. A directly following `client` block runs against it.
-    <!-- example: NAME -->    A script that a check of its own also uses.
+    <!-- example: NAME -->    A script that a check of its own also uses, or settings that only such a check uses.
 
 The default ports become free ones, the package's paths move into a temporary directory, and a line
 `systemctl ACTION tarrymq` acts on the page's broker.
@@ -48,7 +48,7 @@ OTHER_NAMES = {
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
     "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id", "key_base64",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
-    "https_proxy", "resource_access", "offline_access", "update_secret",
+    "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target",
     "job_arguments", "job_ids", "job_override", "job_settings",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
@@ -201,7 +201,7 @@ def examples_work(page: str) -> None:
     need("curl")
     blocks = examples(page)
     check(blocks, "the page has no examples")
-    scripts = [one for one in blocks if one.name not in ("start", "client")]
+    scripts = [one for one in blocks if one.name not in ("start", "client") and one.language != "toml"]
     if scripts:
         with running_site() as site:
             for one in scripts:

@@ -16,6 +16,7 @@ enum class ClaimKind : uint8_t {
   scopes,  // The provider's administrator has written scopes into it.
   roles,
   names,  // Of groups or of the account. People can often choose them.
+  other,  // It counts like roles, but one text may mix scopes with other words, as in RabbitMQ.
 };
 
 ClaimKind kind_of_claim(std::string_view path) {
@@ -28,11 +29,16 @@ ClaimKind kind_of_claim(std::string_view path) {
   };
   if (is_below({"scope", "scopes", "scp", "authorization_details"})) return ClaimKind::asked;
   if (name.ends_with("scope") || name.ends_with("scopes")) return ClaimKind::scopes;
-  if (name.ends_with("roles") || name.ends_with("permissions")) return ClaimKind::roles;
+  if (name.ends_with("roles") || name.ends_with("role")) return ClaimKind::roles;
+  if (name.ends_with("permissions")) return ClaimKind::other;
+  const auto ends_with_any = [&name](std::initializer_list<std::string_view> ends) {
+    return std::ranges::any_of(ends, [&name](std::string_view end) { return name.ends_with(end); });
+  };
   const bool has_names = has("group") || has("memberof") || has("member_of") ||
-                         name.ends_with("teams") || name.ends_with("username") ||
+                         ends_with_any({"team", "teams", "org", "orgs", "organization",
+                                        "organizations", "username", "user_name"}) ||
                          is_below({"sub", "name", "nickname", "email", "upn", "azp", "client_id"});
-  return has_names ? ClaimKind::names : ClaimKind::roles;
+  return has_names ? ClaimKind::names : ClaimKind::other;
 }
 
 /// Only marks count that a person cannot get by the choice of a name or a scope.
@@ -45,9 +51,13 @@ bool is_of_a_service(const Json& claims, const Config& config) {
   if (subject == client + "@clients") return true;                  // Auth0
   if (client == config.client_id) return false;
   if (subject == client) return true;  // RFC 9068, 2.2
-  return has_client_id && std::ranges::all_of(config.username_claims, [&](const std::string& name) {
-           return !claims.contains(name) || text_at(claims, name) == client;
-         });
+  const auto names_nobody_else = [&](const std::string& name) {
+    return !claims.contains(name) || text_at(claims, name) == client;
+  };
+  constexpr const char* kOfPeople[] = {"username", "user_name", "preferred_username", "email",
+                                       "upn"};
+  return has_client_id && std::ranges::all_of(config.username_claims, names_nobody_else) &&
+         std::ranges::all_of(kOfPeople, names_nobody_else);
 }
 
 bool trusts_all_scopes(const Config& config) {
@@ -70,8 +80,8 @@ struct Withholding {
 constexpr Withholding kAskedWord{
     "a person could have asked for it; list the sub of a service in oauth_service_subjects, or add "
     "'scope' to oauth_additional_scopes_keys if the provider checks each person's scopes",
-    "; scopes count only for services (oauth_service_subjects), unless "
-    "oauth_additional_scopes_keys has 'scope'"};
+    "; scopes count for services (oauth_service_subjects); put 'scope' in "
+    "oauth_additional_scopes_keys only if the provider checks them"};
 constexpr Withholding kNamedLikeScope{
     "a group or a name counts only as an alias in oauth_aliases",
     "; a group or a name counts only as an alias in oauth_aliases"};
@@ -155,8 +165,18 @@ class RightsReader {
       for (const Json& one : own) take_word(text_of(one), kind, by_server, true);
     } else {
       const bool is_list = kind == ClaimKind::asked || kind == ClaimKind::scopes;
-      for (const std::string_view word : parts_of(text_of(own), " "))
-        take_word(word, kind, by_server, is_list);
+      const auto words = parts_of(text_of(own), " ");
+      const auto has_prefix = [this](std::string_view word) {
+        return word.starts_with(config_.scope_prefix);
+      };
+      const bool is_one_role =
+          kind == ClaimKind::roles && !by_server && !std::ranges::all_of(words, has_prefix);
+      for (const std::string_view word : words) {
+        if (is_one_role && has_prefix(word))
+          withhold(word, kPartOfRole);
+        else
+          take_word(word, kind, by_server, is_list);
+      }
     }
   }
 

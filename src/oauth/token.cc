@@ -21,7 +21,7 @@ std::string wrong_kind(const Json& header, const Json& claims) {
   for (const std::string& mark : {text_at(header, "typ"), text_at(claims, "typ"),
                                   text_at(claims, "token_use"), text_at(claims, "token_type")}) {
     std::string kind = in_lower_case(mark.substr(mark.rfind('/') + 1));
-    kind = kind.substr(0, kind.find_first_of("_+-"));
+    kind.resize(std::min(kind.size(), kind.find_first_of("_+-")));
     if (kind == "id") return "it is an ID token; use the access token";
     if (kind == "refresh" || kind == "offline" || kind == "logout" || kind == "secevent")
       return "its type is " + in_quotes(mark) + "; use the access token";
