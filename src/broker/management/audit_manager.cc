@@ -189,9 +189,10 @@ class AuditManager final : public AuditOperations, public AuditPort {
 
   void record(uint64_t intent, std::vector<AuditEvent> events,
               std::function<void()> then) override {
-    const bool of_vhost = !events.empty() && events.front().kind == "vhost";
+    const bool ends_vhost =
+        !events.empty() && events.front().kind == "vhost" && events.front().action == "delete";
     for (AuditEvent& event : events) add(std::move(event), false);
-    if (of_vhost) gather_deleted_vhosts();
+    if (ends_vhost) gather_deleted_vhosts();
     forget(intent);
     if (write() == Stored::yes) return then();
     core_.when_durable(std::move(then));
