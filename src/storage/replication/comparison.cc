@@ -19,7 +19,7 @@ constexpr SegmentKey kBeyondAllSegments{UINT64_MAX, UINT8_MAX, UINT32_MAX};
 }  // namespace
 
 Comparison::Comparison(ChangeLog& log, std::string member, ChangeFrameWriter& writer,
-                       Holdings theirs)
+                       FollowerHoldings theirs)
     : log_(log),
       catalog_(log.catalog_),
       member_(std::move(member)),

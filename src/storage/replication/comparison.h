@@ -16,7 +16,7 @@
 namespace tarry {
 
 /// What a follower says that it has.
-struct Holdings {
+struct FollowerHoldings {
   uint32_t comparison = 0;
   std::map<SegmentKey, SegmentHolding> segments = {};
   std::map<uint64_t, uint32_t> body_sizes = {};
@@ -32,7 +32,8 @@ class Comparison {
   enum class Step : uint8_t { advanced, waiting, failed, finished };
 
   /// Needs the log's mutex. `writer` is used under that mutex, and only until end().
-  Comparison(ChangeLog& log, std::string member, ChangeFrameWriter& writer, Holdings theirs);
+  Comparison(ChangeLog& log, std::string member, ChangeFrameWriter& writer,
+             FollowerHoldings theirs);
 
   /// Does a bounded piece of work, and blocks on the disk for it. Only one thread calls it.
   Step step();
@@ -97,7 +98,7 @@ class Comparison {
   ChangeCatalog& catalog_;
   const std::string member_;
   ChangeFrameWriter& writer_;
-  const Holdings theirs_;
+  const FollowerHoldings theirs_;
   /// The follower may be elected at any moment, so no state of its store may be a wrong one.
   const bool was_in_sync_;
 

@@ -48,7 +48,7 @@ class FollowerFeed final : public ChangeFeed {
   ChangeLog& log_;
   const std::string member_;
   const std::shared_ptr<ChangeChannel> channel_;
-  Holdings incoming_;  // Only receive() uses it.
+  FollowerHoldings incoming_;  // Only receive() uses it.
 
   // The log's mutex guards these.
   ChangeFrameWriter writer_;
