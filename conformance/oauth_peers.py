@@ -29,7 +29,7 @@ DIFFERENCES: dict[str, object] = {
     **dict.fromkeys(("*/a+b for a+b", "*/*ab for abab", "*/{vhost}q for /q", "eu.1 with write:*/*",
                      "eu.1 with write:*/* write:*/other/us.*", "topic binding"), (OK, "403")),
     "12 KiB": (OK, "cut"), "resource_access": (OK, "530"), "{home}/q for q": (OK, "530"),
-    "*/50% for 50%": ("530", "403"), "name in sub": ("operator", "unknown"),
+    "*/50% for 50%": ("530", "403"), "name in sub": ("operator", "unknown"), "roles as text": ("530", OK),
     "tag:management tag:king": (["management"], ["king", "management"]),
     "renewal: expired": ("530", OK), "renewal: no vhost": ("530", OK),
     "renewal: fewer rights": ("consumers: 0", "consumers: 1"), "after the expiry": ("320", "403")}
