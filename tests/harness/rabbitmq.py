@@ -24,12 +24,12 @@ class RabbitMQ(Process):
     """As a context it is started on entry and ended on exit. After `kill`, `start` brings it back with its data."""
 
     def __init__(self, plugins: Sequence[str] = (), settings: str = "", *, measured: Path | None = None,
-                 amqp: int = 0) -> None:
+                 amqp: int = 0, parent: str | None = None) -> None:
         """`measured` is the program for a benchmark. It gets all processors, and no plugin that was not asked for."""
         self.program = measured or Path(parameter("rabbitmq", f"{ROOT}/build/rabbitmq/bin/rabbitmq-server"))
         if not self.program.exists():
             skip("RabbitMQ is not installed (tools/setup clients)")
-        self.dir = tempfile.mkdtemp(prefix="tarrymq-test-rabbitmq-")
+        self.dir = tempfile.mkdtemp(prefix="tarrymq-test-rabbitmq-", dir=parent)
         self.host = "127.0.0.1"
         self.amqp, self.http, distribution, epmd = free_ports(4)
         self.amqp = amqp or self.amqp

@@ -1,0 +1,193 @@
+"""Makes the program of a seed.
+
+Each program uses a random part of the features. One that was always on could hide the faults of another, as a short
+length limit would hide those of a backlog.
+"""
+import dataclasses
+import random
+from typing import Callable, Collection
+
+from .steps import (CHANNELS, EXCHANGES, QUEUES, Bind, Cancel, Close, Commit, Consume, Delete, Drain, Exchange, Get,
+                    Prefetch, Publish, Purge, Queue, Recover, Rollback, Select, Settle, Step, Table)
+
+# The share of the programs that have each feature
+FEATURES = {
+    "prefetch": 0.7, "channel-prefetch": 0.35, "limits": 0.5, "ttl": 0.35, "priorities": 0.3, "dead-letters": 0.5,
+    "cc": 0.35, "transactions": 0.3, "confirms": 0.5, "bursts": 0.5, "single-active": 0.25, "rivals": 0.4,
+    "quorum": 0.3, "routing": 0.4, "deletions": 0.2,
+    "failures": 0.85,   # Without it, every delivery is acknowledged, and none returns to its queue.
+}
+KEYS = ("red", "green", "red.green", "red.green.blue", "red..blue", "")
+PATTERNS = ("#", "*", "red.*", "red.#", "#.blue", "*.*", "*.green.#", "#.*.#")
+LENGTH = 40
+NEVER_MS = 3_600_000
+
+
+class Author:
+    def __init__(self, seed: int, without: Collection[str]) -> None:
+        self.dice = random.Random(seed)
+        self.features = {name for name, share in FEATURES.items() if self.chance(share)} - set(without)
+        self.queues = QUEUES[:self.dice.choice((2, 2, 3) if "dead-letters" in self.features else (1, 1, 2, 3))]
+        self.exchanges = {name: self.dice.choice(("direct", "fanout", "topic", "headers"))
+                          for name in EXCHANGES[:self.dice.randint(2, 3) if "routing" in self.features else 1]}
+        self.channels = self.dice.sample(CHANNELS, self.dice.choice((2, 3, 3)))
+        self.modes = {channel: "tx" if self.uses("transactions") else "confirm" if self.uses("confirms", 0.8) else ""
+                      for channel in self.channels}
+        self.readers: list[int] = []   # The channels that have asked for messages, which are worth a settlement
+        self.consumed: set[str] = set()
+        self.program: list[Step] = []
+
+    def chance(self, share: float) -> bool:
+        return self.dice.random() < share
+
+    def uses(self, feature: str, share: float = 0.5) -> bool:
+        return feature in self.features and self.chance(share)
+
+    def any_queue(self) -> str:
+        return self.dice.choice(self.queues + self.queues[:1])
+
+    def any_exchange(self) -> str:
+        return self.dice.choice(list(self.exchanges))
+
+    def any_channel(self) -> int:
+        return self.dice.choice(self.channels)
+
+    def any_reader(self) -> int:
+        return self.dice.choice(self.readers or self.channels)
+
+    def any_key(self, exchange: str) -> str:
+        return self.dice.choice(KEYS[:self.dice.choice((2, len(KEYS)))]) if exchange else self.any_queue()
+
+    def labels(self) -> Table:
+        return {name: self.dice.choice((7, "seven")) for name in ("size", "shape", "x-mark") if self.chance(0.4)}
+
+    def queue(self, name: str) -> Queue:
+        arguments: Table = {}
+        if quorum := self.uses("quorum", 0.7):
+            arguments["x-queue-type"] = "quorum"
+            if self.chance(0.5):
+                arguments["x-delivery-limit"] = self.dice.randrange(3)
+        elif self.uses("priorities", 0.7):
+            arguments["x-max-priority"] = self.dice.choice((1, 2, 5))
+        if self.uses("limits", 0.6):
+            if self.chance(0.7):
+                arguments["x-max-length"] = self.dice.choice((0, 1, 1, 2, 3, 5))
+            if "x-max-length" not in arguments or self.chance(0.15):
+                arguments["x-max-length-bytes"] = self.dice.choice((0, 4, 8, 13, 20))
+            if mode := self.dice.choice(("", "drop-head", "reject-publish", "" if quorum else "reject-publish-dlx")):
+                arguments["x-overflow"] = mode
+        if self.uses("ttl", 0.4):
+            arguments["x-message-ttl"] = self.dice.choice((0, 0, 0, NEVER_MS))
+        if self.uses("dead-letters", 0.9 if name == QUEUES[0] else 0.4):
+            exchange = arguments["x-dead-letter-exchange"] = "" if self.chance(0.5) else self.any_exchange()
+            if self.chance(0.3 if "cc" in self.features else 0.5 if exchange else 0.8):
+                arguments["x-dead-letter-routing-key"] = self.any_key(exchange) if exchange else self.dice.choice(
+                    self.queues + self.queues[1:])
+        if self.uses("single-active", 0.7):
+            arguments["x-single-active-consumer"] = True
+        return Queue(name, arguments, auto_delete=not quorum and self.uses("deletions", 0.3))
+
+    def exchange(self, name: str) -> Exchange:
+        arguments = {"alternate-exchange": self.any_exchange()} if self.uses("routing", 0.3) else {}
+        return Exchange(name, self.exchanges[name], arguments, auto_delete=self.uses("deletions", 0.3))
+
+    def binding(self) -> Bind:
+        source = self.any_exchange()
+        target = self.any_exchange() if self.uses("routing", 0.25) else self.dice.choice(self.queues)
+        if self.exchanges[source] == "headers":
+            match = self.dice.choice(("all", "any", "all-with-x", "any-with-x"))
+            return Bind(source, target, arguments={"x-match": match, **self.labels()})
+        is_pattern = self.exchanges[source] == "topic" and self.chance(0.7)
+        return Bind(source, target, self.dice.choice(PATTERNS) if is_pattern else self.any_key(source))
+
+    def open(self, channel: int) -> list[Step]:
+        steps: list[Step] = [Select(self.modes[channel], channel=channel)] if self.modes[channel] else []
+        if self.uses("prefetch", 0.7):
+            steps.append(Prefetch(self.dice.randint(1, 3), channel=channel))
+        if self.uses("channel-prefetch", 0.7):
+            steps.append(Prefetch(self.dice.choice((1, 2, 3, 6)), shared=True, channel=channel))
+        return steps
+
+    def publish(self) -> list[Step]:
+        exchange = self.any_exchange() if self.chance(0.7 if "routing" in self.features else 0.2) else ""
+        headers = self.labels() if "headers" in self.exchanges.values() else {}
+        for name in ("CC", "BCC"):
+            if self.uses("cc"):
+                headers[name] = [self.any_key(exchange if self.chance(0.7) else self.dice.choice(("", "x0")))]
+        return self.perhaps_committed(Publish(
+            self.any_key(exchange), f"m{len(self.program):02}" + "_" * self.dice.choice((0, 0, 1, 3)), exchange,
+            count=self.dice.randint(2, 8) if self.uses("bursts", 0.4) else 1, headers=headers,
+            priority=self.dice.choice((0, 1, 2, 5, 255)) if self.uses("priorities", 0.8) else None,
+            expiration=str(self.dice.choice((0, 0, NEVER_MS))) if self.uses("ttl", 0.3) else None,
+            persistent=self.chance(0.3), mandatory=self.chance(0.3), channel=self.any_channel()))
+
+    def perhaps_committed(self, step: Step) -> list[Step]:
+        commits = self.modes[step.channel] == "tx" and self.chance(0.4)
+        return [step, Commit(channel=step.channel)] if commits else [step]
+
+    def consume(self) -> list[Step]:
+        queue = self.any_queue()
+        if queue in self.consumed and not self.features & {"rivals", "single-active"}:
+            return []
+        self.consumed.add(queue)
+        self.readers.append(channel := self.any_channel())
+        return [Consume(queue, f"c{len(self.program):02}", no_ack=self.chance(0.12), exclusive=self.chance(0.06),
+                        priority=self.dice.choice((-1, 1, 2)) if self.uses("rivals") else 0, channel=channel)]
+
+    def get(self) -> list[Step]:
+        self.readers.append(channel := self.any_channel())
+        return [Get(self.any_queue(), no_ack=self.chance(0.2), channel=channel)]
+
+    def settle(self) -> list[Step]:
+        how = self.dice.choice(("nack", "reject")) if self.uses("failures", 0.6) else "ack"
+        return self.perhaps_committed(Settle(
+            how, self.dice.randrange(4), requeue=how != "ack" and self.chance(0.5),
+            multiple=how != "reject" and self.chance(0.35), channel=self.any_reader()))
+
+    def prefetch(self) -> list[Step]:
+        return [Prefetch(self.dice.randrange(4), shared, channel=self.any_channel())
+                for shared, feature in ((False, "prefetch"), (True, "channel-prefetch")) if self.uses(feature, 0.6)]
+
+    def end_transaction(self) -> list[Step]:
+        channel = self.any_channel()
+        return [self.dice.choice((Commit, Commit, Rollback))(channel=channel)] if self.modes[channel] == "tx" else []
+
+    def leave(self) -> list[Step]:
+        channel = self.any_reader()
+        if self.uses("failures", 0.25):
+            return [Recover(channel=channel)]
+        self.consumed.clear()
+        if self.uses("failures", 0.4):
+            return [Close(channel=channel), *self.open(channel)]
+        return [Cancel(self.dice.randrange(3), channel=channel)]
+
+    def rearrange(self) -> list[Step]:
+        earlier = self.dice.choice([step for step in self.program if isinstance(step, (Queue, Exchange, Bind))])
+        if isinstance(earlier, Bind):
+            step: Step = dataclasses.replace(earlier, undo=not earlier.undo) if self.chance(0.5) else self.binding()
+        elif self.uses("deletions", 0.6):
+            step = Delete(earlier.name, if_unused=self.chance(0.3), if_empty=self.chance(0.3))
+        else:
+            step = Purge(self.any_queue()) if self.chance(0.4) else earlier
+        return [dataclasses.replace(step, channel=self.any_channel())]
+
+    def write(self) -> list[Step]:
+        self.program += [*map(self.exchange, self.exchanges), *map(self.queue, self.queues)]
+        self.program += [self.binding() for _ in range(2 * len(self.exchanges))]
+        for channel in self.channels:
+            self.program += self.open(channel)
+        if self.chance(0.5):
+            self.program += self.consume()
+        weights: dict[Callable[[], list[Step]], int] = {
+            self.publish: 32, self.settle: 26, self.get: 10, self.consume: 9, self.leave: 6, self.end_transaction: 6,
+            self.prefetch: 3, self.rearrange: 9 if "deletions" in self.features else 4}
+        end = len(self.program) + LENGTH
+        while len(self.program) < end:
+            self.program += self.dice.choices(list(weights), list(weights.values()))[0]()
+        if "failures" in self.features:
+            self.program += [Close(channel=channel) for channel in self.channels]
+        return self.program + [Drain(queue) for queue in self.queues]
+
+
+def draw(seed: int, without: Collection[str] = ()) -> list[Step]:
+    return Author(seed, without).write()

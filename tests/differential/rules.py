@@ -1,0 +1,218 @@
+"""Recognises the known differences. The table in known.py says which function belongs to which, and how it is used.
+
+Keep each rule narrow, because it hides every fault that looks the same. Where TarryMQ may keep or deliver more than
+RabbitMQ, the rule checks that it has not lost anything instead.
+"""
+from typing import Iterable
+
+from . import steps
+from .mismatch import Mismatch
+from .player import Channel, Source
+from .situation import Situation, possible_targets
+from .steps import QUEUES, Table
+
+# -- Rules that rewrite an event
+
+
+def drop_history(_: Situation, __: Source, event: Table) -> None:
+    event.pop("x-tarry-attempts", None)
+
+
+def drop_counts_of_letters(now: Situation, _: Source, event: Table) -> None:
+    if any(now.is_quorum(death["queue"]) for death in event.get("x-death", [])):
+        event.pop("x-delivery-count", None)
+        event.pop("redelivered", None)
+
+
+def sort_keys_of_letters(now: Situation, _: Source, event: Table) -> None:
+    if deaths := event.get("x-death"):
+        event["x-death"] = [{**death, "routing-keys": sorted(death["routing-keys"])} for death in deaths]
+        if any("x-dead-letter-routing-key" in now.arguments(death["queue"]) for death in deaths):
+            event.pop("CC", None)
+            for death in event["x-death"][:-1]:
+                del death["routing-keys"]
+
+
+def drop_quorum_consumers(now: Situation, source: Source, event: Table) -> None:
+    if source.kind == "queue" and now.is_quorum(source.queue):
+        del event["consumers"]
+
+
+# -- Rules that leave a step out
+
+
+def reroutes_transaction(now: Situation) -> bool:
+    may_delete = isinstance(now.step, (steps.Cancel, steps.Close)) and any(
+        now.is_auto_delete(consumer.queue) for consumer in now.channel.consumers.values())
+    return (may_delete or isinstance(now.step, (steps.Queue, steps.Exchange, steps.Bind, steps.Delete))) and any(
+        channel.publishes for channel in now.ours.channels.values())
+
+
+def cancels_busy_active(now: Situation) -> bool:
+    if not isinstance(now.step, steps.Cancel):
+        return False
+    consumer = now.channel.picked_by(now.step)
+    return now.is_single_active(consumer.queue) and any(one.consumer == consumer.tag for one in now.channel.unsettled())
+
+
+def gets_from_active_quorum(now: Situation) -> bool:
+    return (isinstance(now.step, (steps.Get, steps.Drain)) and now.is_quorum(now.step.queue)
+            and now.is_single_active(now.step.queue))
+
+
+def consumes_quorum_exclusively(now: Situation) -> bool:
+    return isinstance(now.step, steps.Consume) and now.step.exclusive and now.is_quorum(now.step.queue)
+
+
+def limits_channel_of_quorum(now: Situation) -> bool:
+    if isinstance(now.step, steps.Consume):
+        return now.is_quorum(now.step.queue) and now.channel.shared_prefetch > 0
+    queues = [one.queue for one in now.channel.consumers.values()] + [one.queue for one in now.channel.unsettled()]
+    return isinstance(now.step, steps.Prefetch) and now.step.shared and any(map(now.is_quorum, queues))
+
+
+def deletes_quorum_conditionally(now: Situation) -> bool:
+    return (isinstance(now.step, steps.Delete) and (now.step.if_unused or now.step.if_empty)
+            and now.is_quorum(now.step.name))
+
+
+def follows_channel_prefetch(now: Situation) -> bool:
+    return isinstance(now.step, steps.Prefetch) and not now.step.shared and now.channel.shared_prefetch > 0
+
+
+def limits_channel_after_get(now: Situation) -> bool:
+    return isinstance(now.step, steps.Prefetch) and now.step.shared and any(
+        not one.consumer for one in now.channel.unsettled())
+
+
+def expires_behind_backlog(now: Situation) -> bool:
+    return isinstance(now.step, steps.Publish) and now.step.expiration == "0" and any(
+        map(now.ours.ready.get, possible_targets(now.step)))
+
+
+def feeds_itself(now: Situation, channel: Channel) -> bool:
+    """Tells whether the messages that a closing channel gives back may reach one of its own consumers."""
+    held = {one.queue for one in channel.unsettled()}
+    fed = now.letter_reach(filter(now.may_drop_requeued, held))
+    for queue in filter(now.is_quorum, held):
+        readers = {one.consumer for one in channel.unsettled() if one.queue == queue}
+        if len(readers | {tag for tag, consumer in channel.consumers.items() if consumer.queue == queue}) > 1:
+            fed.add(queue)
+    return any(consumer.queue in fed for consumer in channel.consumers.values())
+
+
+def closes_channel_that_feeds_itself(now: Situation) -> bool:
+    return isinstance(now.step, steps.Close) and feeds_itself(now, now.channel)
+
+
+# -- Rules that end a program whether it differs or not
+
+
+def has_lost_channel_that_is_fed(now: Situation) -> bool:
+    """A commit that fails has still given its messages to the queues that had room."""
+    fed = now.receivers() if isinstance(now.step, steps.Commit) else set()
+    return bool(now.theirs.effects.closed) and any(
+        feeds_itself(now, channel) or any(consumer.queue in fed for consumer in channel.consumers.values())
+        for channel in now.ours.effects.closed)
+
+
+def has_failed_to_commit_settlements(now: Situation) -> bool:
+    return all(player.effects.closed and player.effects.has_committed_settlements for player in now.players)
+
+
+# -- Rules that name the queues whose order is open after a step
+
+
+def merged_queues(now: Situation) -> Iterable[str]:
+    origins = [now.publish_targets(), *map(now.dead_letter_targets, now.letter_sources())]
+    return [queue for queue in QUEUES if sum(queue in targets for targets in origins) > 1]
+
+
+def quorum_queues_with_returns(now: Situation) -> Iterable[str]:
+    return filter(now.is_quorum, now.requeued_to())
+
+
+def quorum_queues_with_priorities(now: Situation) -> Iterable[str]:
+    return filter(now.is_quorum, now.receivers()) if now.highest_priority > 4 else []
+
+
+def full_priority_queues(now: Situation) -> Iterable[str]:
+    return [queue for queue in now.receivers() | now.requeued_to()
+            if now.has_priorities(queue) and now.overflow(queue) == "drop-head" and now.may_be_full(queue)]
+
+
+def priority_queues_with_batches(now: Situation) -> Iterable[str]:
+    is_batch = len(now.ours.effects.published) + len(now.ours.effects.settled()) > 1 or now.letter_sources()
+    return [queue for queue in now.receivers() | now.requeued_to()
+            if is_batch and now.has_priorities(queue) and now.ours.delivered(queue)]
+
+
+def targets_of_mixed_rejections(now: Situation) -> Iterable[str]:
+    readers = {(one.queue, one.consumer) for one in now.ours.effects.rejected}
+    return now.letter_reach(queue for queue, _ in readers) if len(readers) > 1 else []
+
+
+# -- Rules that explain a mismatch
+
+
+def is_other_turn(now: Situation, mismatch: Mismatch) -> bool:
+    """The same messages have gone to other consumers of the same priority."""
+    sources = mismatch.sources()
+
+    def is_among_equals(queue: str) -> bool:
+        priorities = [now.ours.subscribed[source.name].priority for source in sources if source.queue == queue]
+        first, second = mismatch.delivered(queue)
+        return first == second and len(priorities) > 1 and len(set(priorities)) == 1 and not now.is_single_active(queue)
+
+    return all(source.kind == "consumer" for source in sources) and all(map(is_among_equals, mismatch.queues()))
+
+
+def is_other_share(now: Situation, mismatch: Mismatch) -> bool:
+    """The room under a channel's prefetch may go to any of its consumers, but all of it must be used."""
+    for number in now.ours.channels.keys() & now.theirs.channels.keys():
+        ours, theirs = now.ours.channels[number], now.theirs.channels[number]
+        is_full = 0 < ours.shared_prefetch <= min(len(ours.unsettled()), len(theirs.unsettled()))
+        if is_full and sum(source.name in ours.consumers for source in mismatch.sources()) > 1:
+            return True
+    return False
+
+
+def is_overshoot(now: Situation, _: Mismatch) -> bool:
+    return any(now.gain(queue) > 0 or now.may_be_full(queue) and now.lead(queue) >= 0
+               for queue in now.receivers() if now.is_quorum(queue) and now.overflow(queue) == "reject-publish")
+
+
+def is_served_though_full(now: Situation, _: Mismatch) -> bool:
+    return any(now.overflow(queue).startswith("reject-publish") and now.may_be_full(queue, ready=0)
+               and now.lead(queue) > 0 for queue in now.receivers())
+
+
+def is_requeued_though_full(now: Situation, mismatch: Mismatch) -> bool:
+    return any(now.overflow(queue) == "drop-head" and now.ours.delivered(queue) and now.gain(queue) >= 0
+               for queue in now.requeued_to() & mismatch.queues())
+
+
+def is_served_between_settlements(now: Situation, mismatch: Mismatch) -> bool:
+    settled = now.ours.effects.settled()
+    if isinstance(now.step, steps.Commit):
+        is_several = bool(settled) and len(settled) + len(now.ours.effects.published) > 1
+    else:
+        is_several = isinstance(now.step, (steps.Settle, steps.Recover)) and len({one.consumer for one in settled}) > 1
+    return is_several and any(now.ours.delivered(queue) and now.gain(queue) >= 0 for queue in mismatch.queues())
+
+
+def is_expired_early(now: Situation, mismatch: Mismatch) -> bool:
+    return any(queue in mismatch.queues() and now.gain(queue) >= -count and now.lead(queue) >= 0
+               and (now.ours.ready.get(queue) or now.ours.effects.ready_before.get(queue))
+               for queue, count in now.expired().items())
+
+
+def is_kept_in_cycle(now: Situation, _: Mismatch) -> bool:
+    return any(now.gain(target) > 0 for queue in now.letter_sources() for target in now.letter_reach([queue])
+               if "x-delivery-limit" in now.arguments(target) and target in now.letter_reach([target]))
+
+
+def is_unlimited_without_acks(now: Situation, mismatch: Mismatch) -> bool:
+    return any(now.is_quorum(source.queue) and now.ours.subscribed[source.name].no_ack
+               and not mismatch.has_equal_counts(source) and now.gain(source.queue) >= 0
+               for source in mismatch.sources() if source.kind == "consumer")

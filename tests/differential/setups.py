@@ -1,0 +1,79 @@
+"""Starts and prepares the brokers that are compared."""
+import contextlib
+import dataclasses
+import os
+import shlex
+import shutil
+import subprocess
+import tempfile
+import urllib.parse
+from typing import Iterator
+
+from harness import PROGRAM, Broker, check
+from harness.rabbitmq import RabbitMQ
+
+from .connection import Address
+
+HELP = """A set-up is one of these:
+  rabbitmq                             a RabbitMQ of its own, which `tools/setup clients` installs
+  'tarrymq --workers 2'                the built broker with these flags
+  'old/tarrymq --workers 1'            another build
+  "tarrymq + protect '.*'"             the broker after one or more commands of tarrymqctl
+  amqp://guest:guest@127.0.0.1:5672/   a running broker"""
+# A comparison makes thousands of connections and queues, and nobody reads their statistics.
+RABBITMQ_SETTINGS = """log.connection.level = none
+management_agent.disable_metrics_collector = true
+raft.wal_max_size_bytes = 64000000
+"""
+
+
+@dataclasses.dataclass(frozen=True)
+class SetUp:
+    name: str
+    address: Address
+
+
+def address_of(url: str) -> Address:
+    parts, decode = urllib.parse.urlsplit(url), urllib.parse.unquote
+    return Address(parts.hostname or "127.0.0.1", parts.port or 5672, decode(parts.username or "guest"),
+                   decode(parts.password or "guest"), decode(parts.path[1:]) or "/")
+
+
+def memory_folder() -> str | None:
+    """A sync takes no time in memory. A container may have too little of it there, and TMPDIR names another place."""
+    is_roomy = os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 4 << 30
+    return "/dev/shm" if is_roomy and "TMPDIR" not in os.environ else None
+
+
+def prepare(broker: Broker, command: list[str]) -> None:
+    program = os.path.join(os.path.dirname(broker.program), "tarrymqctl")
+    done = subprocess.run([program, "--uri", f"http://guest:guest@{broker.host}:{broker.http}", *command],
+                          stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    check(done.returncode == 0, f"tarrymqctl {shlex.join(command)} failed: {done.stdout}{done.stderr}")
+
+
+@contextlib.contextmanager
+def started(text: str) -> Iterator[SetUp]:
+    """HELP describes the text. A broker of TarryMQ must stop cleanly afterwards."""
+    if text.startswith("amqp://"):
+        address = address_of(text)
+        yield SetUp(f"{address.host}:{address.port}", address)
+    elif text == "rabbitmq":
+        with RabbitMQ(settings=RABBITMQ_SETTINGS, parent=memory_folder()) as rabbitmq:
+            yield SetUp(text, address_of(rabbitmq.url))
+    else:
+        commands: list[list[str]] = [[]]
+        for word in shlex.split(text):
+            if word == "+":
+                commands.append([])
+            else:
+                commands[-1].append(word)
+        program, *flags = commands[0] or [""]
+        program = PROGRAM if program == "tarrymq" else program
+        check(os.path.isfile(program), f"there is no program '{program}'. {HELP}")
+        with (tempfile.TemporaryDirectory(prefix="tarrymq-test-", dir=memory_folder()) as folder,
+              Broker(folder, *flags, program=os.path.abspath(program)) as broker):
+            for command in commands[1:]:
+                prepare(broker, command)
+            yield SetUp(text, address_of(broker.url))
+            check(broker.stop() == 0, f"{text} did not stop cleanly: {broker.log_end()}")
