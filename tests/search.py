@@ -27,7 +27,7 @@ def stand_in(folder, name, script):
 
 def test_plays_each_simulation():
     need(f"{BUILD}/sim_test")
-    status, output = search(BUILD, "--seeds 2 --from 1")
+    status, output = search(BUILD, "--seeds 2 --from 1 sim scenario cluster replication")
     assert (status, output.count(": 2 seeds passed, 0 failed, 0 undecided\n") >= 4) == (0, True), output
 
 
@@ -73,6 +73,19 @@ def test_fuzzes_the_other_targets_after_a_finding(folder):
     status, output = search(folder, "--seconds 1 --jobs 1 fuzz", shutil.copy(SEARCH, folder + "/tools"))
     assert status == 1 and output.endswith(" inputs in 2 targets, 1 failed\n"), output
     assert "fuzz: bad fails: build/fuzz/tests/fuzz/fuzz_bad -timeout=20 -rss_limit_mb=4096 crash-1\n" in output
+
+
+@pytest.mark.parametrize("script, status, end", [
+    ("echo 3 seeds passed; echo 3 seeds passed", 0, "rabbitmq: 3 seeds passed, 0 failed"),
+    ("echo 3 seeds passed; echo 'Seed 8 fails. Replay it with: again'; echo 2 seeds passed; exit 1", 1,
+     "rabbitmq: seed 8 fails: again\nrabbitmq: 2 seeds passed, 1 failed"),
+    ("echo 3 seeds passed; exit 2", 1, " --workers 2' --from 7 --seeds 3\nrabbitmq: 0 seeds passed, 1 failed"),
+], ids=["clean", "finding", "unfinished"])
+def test_counts_the_comparison_with_rabbitmq(folder, script, status, end):
+    stand_in(folder, "tarrymq", "")
+    stand_in(folder, "tools/compare", script)
+    result, output = search(folder, "--seeds 3 --from 7 rabbitmq", shutil.copy(SEARCH, folder + "/tools"))
+    assert result == status and output.endswith(end + "\n"), output
 
 
 @pytest.mark.parametrize("line, status", [("", 130), ("Seed 1 fails. Replay it", 1)], ids=["clean", "finding"])
