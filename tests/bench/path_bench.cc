@@ -1,17 +1,27 @@
 // The path of a message from a publisher's bytes to a consumer's bytes, through session, routing,
 // queue and log, on one thread, without sockets and on a disk in memory: always the same work, so
 // that its instructions can be counted (tests/bench/instructions).
-//   path_bench transient|durable|hop|varied MESSAGES
-//     transient  16 bytes, no confirms, automatic ack
-//     durable    persistent, one multiple ack for 100
-//     hop        transient, the publisher on another shard than the queue and its consumer
-//     varied     transient, each message with a message id of its own
+//   path_bench KIND MESSAGES
+//     transient    16 bytes, no confirms, automatic ack
+//     durable      persistent, one multiple ack for 100
+//     hop          transient, the publisher on another shard than the queue and its consumer
+//     varied       transient, each message with a message id of its own
+// The other kinds are persistent, have one multiple ack for each batch, and include the commits.
+//     requeue      Each message is rejected once, and comes back at once.
+//     retry        Each message is rejected once, waits, and comes back.
+//     lone_retry   Only every second message is, so that no neighbours fail together.
+//     dead_letter  Each message is rejected for good, and is consumed from the dead-letter queue.
+//     breaker      The queue has a breaker and isolates suspects, and nothing fails.
+//     groups       The messages have 100 keys, and nothing fails.
+//     group_retry  The messages have 100 keys, and each is retried once.
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
 #include <cstdlib>
 #include <memory>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "perf/wire.h"
 #include "sim/sim_disk.h"
@@ -32,6 +42,59 @@ using perf::method_frame;
 constexpr uint64_t kBatch = 700;  // what one read of 64 KiB brings
 constexpr uint32_t kAckEvery = 100;
 constexpr size_t kDeliverTagAt = 13;  // behind frame head, class, method and the consumer tag "c"
+constexpr uint32_t kKeys = 100;
+constexpr int64_t kRetryDelayMs = 10;
+
+enum class Fate : uint8_t { acked, requeued, retried, dead };  // of a first delivery
+
+struct Kind {
+  std::string_view name;
+  bool durable = true;
+  bool commits = true;  // The barrier runs within the measured part.
+  Fate fate = Fate::acked;
+  uint64_t fails_every = 1;
+  bool groups = false, breaker = false;
+
+  uint64_t failures_in(uint64_t messages) const {
+    return fate == Fate::acked ? 0 : messages / fails_every;
+  }
+};
+constexpr Kind kKinds[] = {
+    {.name = "transient", .durable = false, .commits = false},
+    {.name = "durable", .commits = false},
+    {.name = "hop", .durable = false, .commits = false},
+    {.name = "varied", .durable = false, .commits = false},
+    {.name = "requeue", .fate = Fate::requeued},
+    {.name = "retry", .fate = Fate::retried},
+    {.name = "lone_retry", .fate = Fate::retried, .fails_every = 2},
+    {.name = "dead_letter", .fate = Fate::dead},
+    {.name = "breaker", .breaker = true},
+    {.name = "groups", .groups = true},
+    {.name = "group_retry", .fate = Fate::retried, .groups = true},
+};
+
+using Arguments = std::vector<std::pair<std::string, std::string>>;
+
+Arguments arguments_of(const Kind& kind) {
+  Arguments all;
+  if (kind.fate == Fate::retried || kind.breaker)
+    all.emplace_back("x-delayed-retry-min", std::to_string(kRetryDelayMs));
+  if (kind.fate == Fate::dead) {
+    all.emplace_back("x-dead-letter-exchange", "");
+    all.emplace_back("x-dead-letter-routing-key", "dead");
+  }
+  if (kind.groups) all.emplace_back("x-group-by", "header:key");
+  if (kind.breaker) {
+    all.emplace_back("x-breaker-failures", "5");
+    all.emplace_back("x-isolate-suspects", "true");
+  }
+  return all;
+}
+
+[[noreturn]] void give_up(const char* why) {
+  std::fprintf(stderr, "path_bench: %s\n", why);
+  std::abort();
+}
 
 std::string publish_with_id(uint64_t id) {
   constexpr std::string_view kBody = "a 16-byte body..";
@@ -92,9 +155,10 @@ class Wire final : public OutboundPort, public TurnHook {
 };
 
 struct Path {
-  explicit Path(std::string_view kind)
-      : durable(kind == "durable"),
-        hop(kind == "hop"),
+  explicit Path(const Kind& which)
+      : kind(which),
+        durable(kind.durable),
+        hop(kind.name == "hop"),
         shard(ShardId(0), clock),
         other(ShardId(1), clock) {
     StoreOptions options;
@@ -121,20 +185,18 @@ struct Path {
     run_as_shard(to, [&] { consumer = std::make_unique<Wire>(*broker, to, settings); });
     log_in(*publisher);
     log_in(*consumer);
-    Encoder declare;
-    declare.u16(0).short_string("path").u8(durable ? 2 : 0).raw(perf::encode_table({}));
-    tell(*publisher, method_frame(1, 50, 10, declare.bytes));
-    Encoder consume;
-    consume.u16(0)
-        .short_string("path")
-        .short_string("c")
-        .u8(durable ? 0 : 2)
-        .raw(perf::encode_table({}));
-    tell(*consumer, method_frame(1, 60, 20, consume.bytes));
+    declare_and_consume("path", "c", arguments_of(kind));
+    if (kind.fate == Fate::dead) declare_and_consume("dead", "d", {});
     consumer->counting = true;
-    const auto message = perf::encode_publish("", "path", durable, "a 16-byte body..", 131072);
-    for (uint64_t i = 0; i < kBatch; ++i)
-      batch += kind == "varied" ? publish_with_id(i) : message.bytes;
+    auto message =
+        perf::encode_publish("", "path", durable, "a 16-byte body..", 131072, kind.groups);
+    for (uint64_t i = 0; i < kBatch; ++i) {
+      if (kind.groups) perf::store64(&message.bytes[message.blanks.key], i % kKeys);
+      batch += kind.name == "varied" ? publish_with_id(i) : message.bytes;
+    }
+    const std::string rejection =
+        method_frame(1, 60, 90, Encoder().u64(0).u8(kind.fate != Fate::dead).bytes);
+    for (uint64_t i = 0; i < kind.failures_in(kBatch); ++i) rejections += rejection;
   }
   ~Path() {
     run_as_shard(shard, [&] { publisher.reset(); });
@@ -152,6 +214,18 @@ struct Path {
     tell(wire, method_frame(0, 10, 31, Encoder().u16(2047).u32(131072).u16(0).bytes));
     tell(wire, method_frame(0, 10, 40, Encoder().short_string("/").short_string("").u8(0).bytes));
     tell(wire, method_frame(1, 20, 10, Encoder().short_string("").bytes));
+  }
+  void declare_and_consume(std::string_view queue, std::string_view tag,
+                           const Arguments& arguments) {
+    Encoder declare, consume;
+    declare.u16(0).short_string(queue).u8(durable ? 2 : 0).raw(perf::encode_table(arguments));
+    tell(*publisher, method_frame(1, 50, 10, declare.bytes));
+    consume.u16(0)
+        .short_string(queue)
+        .short_string(tag)
+        .u8(durable ? 0 : 2)
+        .raw(perf::encode_table({}));
+    tell(*consumer, method_frame(1, 60, 20, consume.bytes));
   }
   /// Bytes for the broker, then turns until all is quiet.
   void tell(Wire& wire, std::string_view bytes) {
@@ -173,6 +247,39 @@ struct Path {
     if (!acks.empty()) run_as_shard(consumer->shard(), [&] { consumer->offer(as_bytes(acks)); });
   }
 
+  /// Takes the batch that has just been published to its end.
+  void work_off_batch() {
+    const uint64_t first = acked + 1, failures = kind.failures_in(kBatch);
+    pump_until_tag(acked + kBatch);
+    if (failures > 0) reject_from(first);
+    if (kind.fate == Fate::retried) {
+      pump();
+      pump();
+      if (consumer->tag != acked + kBatch) give_up("a retry did not wait");
+      clock.advance_ms(kRetryDelayMs + 1);
+    }
+    acked += kBatch + failures;
+    pump_until_tag(acked);
+    const std::string ack = method_frame(1, 60, 80, Encoder().u64(acked).u8(1).bytes);
+    run_as_shard(shard, [&] { consumer->offer(as_bytes(ack)); });
+    pump();
+  }
+  /// The frames are made in advance, so that the client's work adds next to nothing to the count.
+  void reject_from(uint64_t tag) {
+    constexpr size_t kTagAt = perf::kFrameHead + 4, kFrameBytes = perf::kFrameOverhead + 13;
+    for (size_t at = kTagAt; at < rejections.size(); at += kFrameBytes, tag += kind.fails_every)
+      perf::store64(&rejections[at], tag);
+    run_as_shard(shard, [&] { consumer->offer(as_bytes(rejections)); });
+  }
+  void pump_until_tag(uint64_t tag) {
+    constexpr int kTurnsMax = 1000;
+    for (int turns = 0; consumer->tag < tag; ++turns) {
+      if (turns == kTurnsMax) give_up("a delivery is missing");
+      pump();
+    }
+  }
+
+  const Kind& kind;
   const bool durable, hop;
   ManualClock clock;
   FaultyFileSystem files;
@@ -182,7 +289,7 @@ struct Path {
   SessionSettings settings;
   std::unique_ptr<Broker> broker;
   std::unique_ptr<Wire> publisher, consumer;
-  std::string batch;
+  std::string batch, rejections;
   uint64_t acked = 0;
 };
 
@@ -198,19 +305,25 @@ extern "C" [[gnu::noinline]] void tarry_measured_path(void* path, uint64_t messa
       p.other.run_turn_for_test();
       p.shard.run_turn_for_test();  // hears that they were taken
     }
-    if (p.durable) p.acknowledge();
+    if (p.kind.commits) {
+      p.work_off_batch();
+    } else if (p.durable) {
+      p.acknowledge();
+    }
   }
 }
 
 int main(int argc, char** argv) {
-  std::string kind = argc > 1 ? argv[1] : "";
-  const auto kinds = {"transient", "durable", "hop", "varied"};
-  if (argc != 3 || std::find(kinds.begin(), kinds.end(), kind) == kinds.end()) {
-    std::fprintf(stderr, "usage: path_bench transient|durable|hop|varied MESSAGES\n");
+  const std::string name = argc > 1 ? argv[1] : "";
+  const Kind* kind = std::ranges::find(kKinds, name, &Kind::name);
+  if (argc != 3 || kind == std::end(kKinds)) {
+    std::string names;
+    for (const Kind& one : kKinds) names.append(names.empty() ? "" : "|").append(one.name);
+    std::fprintf(stderr, "usage: path_bench %s MESSAGES\n", names.c_str());
     return 2;
   }
   uint64_t messages = (std::strtoull(argv[2], nullptr, 10) + kBatch - 1) / kBatch * kBatch;
-  Path path(kind);
+  Path path(*kind);
   tarry_measured_path(&path, kBatch * 20);  // buffers have their size, what is looked up is known
   constexpr int kQuiet = 20;
   for (int i = 0; i < kQuiet; ++i) path.pump();
@@ -222,7 +335,7 @@ int main(int argc, char** argv) {
   for (int i = 0; i < kQuiet; ++i) path.pump();
   uint64_t delivered = path.consumer->delivered - before;
   std::printf("{\"kind\":\"%s\",\"messages\":%llu,\"delivered\":%llu,\"ns_per_message\":%.1f}\n",
-              kind.c_str(), static_cast<unsigned long long>(messages),
+              name.c_str(), static_cast<unsigned long long>(messages),
               static_cast<unsigned long long>(delivered), ns / static_cast<double>(messages));
-  return delivered == messages ? 0 : 1;
+  return delivered == messages + kind->failures_in(messages) ? 0 : 1;
 }
