@@ -228,6 +228,7 @@ class FlowWorld : public QueueWorld {
   }
   void fill_disk(bool full = true) {
     files_.full = full;
+    store_->poll_free_bytes();  // By itself, the store looks only once a second.
     wait_until([&] { return store_->refuses_appends() == full; });
   }
   /// The notes of deliveries are written lazily, and an earlier crash may lose a redelivered flag.
