@@ -1,0 +1,107 @@
+// A queue finds the message that should go next, wherever it is and however many others surround it
+// (flow-spec 22, 23 and 27, and job-spec 7).
+#include <gtest/gtest.h>
+
+#include "support/flow_world.h"
+
+namespace tarry::test {
+namespace {
+
+class Choice : public FlowWorld {
+ protected:
+  static constexpr int64_t kDelayMs = 50;
+
+  Choice() {
+    retry_queue(kDelayMs, 1, 1000);
+    settings_.jobs = std::make_shared<FlowSettings>(
+        FlowSettings{.job_due_by = KeySource{KeySource::Kind::header, "at"}});
+  }
+  void plan(Names names, int64_t in_ms) {
+    FieldTable headers;
+    headers.set("at",
+                FieldValue::int64(static_cast<int64_t>(clock_.system_now().floor_ms()) + in_ms));
+    send(names, {.headers = headers});
+  }
+  /// Publishes the messages, and leaves them unacknowledged with a consumer that takes no others.
+  void send_and_hold(Names names) {
+    send(names);
+    work(1);
+    cancel(1);
+    ASSERT_EQ(split(seen()).size(), split(names).size());
+  }
+};
+
+struct HealthyJobRow {
+  const char* name;
+  bool groups;
+  const char* key;
+  bool planned;
+};
+void PrintTo(const HealthyJobRow& row, std::ostream* out) { *out << row.name; }
+
+constexpr HealthyJobRow kHealthyJobRows[] = {
+    {"NoGroups_Published", false, "", false},
+    {"OneKey_Published", true, "a", false},
+    {"OneKey_Planned", true, "a", true},
+};
+
+class HealthyJob : public Choice, public ::testing::WithParamInterface<HealthyJobRow> {};
+INSTANTIATE_TEST_SUITE_P(UnderABreaker, HealthyJob, ::testing::ValuesIn(kHealthyJobRows),
+                         ::testing::PrintToStringParamName());
+
+TEST_P(HealthyJob, F22_ItWaitsOnlyForTheFirstPause) {
+  const std::string key = GetParam().key, healthy = key + "9";
+  if (GetParam().groups) use_groups();
+  flow_.breaker_failures = 5;
+  flow_.breaker_probe_max_ms = 10'000;
+  apply();
+  send(many(key, 5));
+  nack(gets());
+  work(1, 1);
+  for (const int64_t pause_ms : {100, 200, 400, 800, 1600, 3200, 6400, 10'000}) {
+    ASSERT_EQ(after(pause_ms - 1), "") << pause_ms;
+    const std::string probe = after(1);
+    ASSERT_NE(probe, "") << pause_ms;
+    ASSERT_EQ(nack(probe), "");
+  }
+  if (GetParam().planned) {
+    plan(healthy, 2000);
+    ASSERT_EQ(after(1999), "");
+    advance(1);
+  } else {
+    send(healthy);
+  }
+  EXPECT_EQ(after(100), healthy);
+}
+
+/// Connection 2 holds "busy1", so it may not get suspects. It also holds "plain1".
+class BehindSuspects : public Choice {
+ protected:
+  void lose_300() {
+    flow_.isolate_suspects = true;
+    apply();
+    std::string names;  // Others lie between the suspects, so that they do not form one run.
+    for (int n = 0; n < 300; ++n) append(names, "a" + std::to_string(n) + " b" + std::to_string(n));
+    send_and_hold(names);
+    ack(many("b", 300));
+    send("plain1 busy1");
+    ASSERT_EQ(split(gets(2, 2)).size(), 2u);
+    lose(1);
+  }
+  void expect_only_the_ordinary_one() {
+    ASSERT_EQ(figure(Figure::suspects), 300u);
+    ASSERT_EQ(ready(), 301u);
+    EXPECT_EQ(gets(2, 2), "plain1/1");
+  }
+};
+
+TEST_F(BehindSuspects, F27_ADueRetryGoesToABusyConnection) {
+  settings_.retry.type = RetryType::all;  // The suspects become due retries too.
+  lose_300();
+  nack("plain1");
+  advance(kDelayMs);
+  expect_only_the_ordinary_one();
+}
+
+}  // namespace
+}  // namespace tarry::test
