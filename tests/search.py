@@ -83,7 +83,7 @@ def test_fuzzes_the_other_targets_after_a_finding(folder):
 ], ids=["clean", "finding", "unfinished"])
 def test_counts_the_comparison_with_rabbitmq(folder, script, status, end):
     stand_in(folder, "tarrymq", "")
-    stand_in(folder, "tools/compare", script)
+    stand_in(folder, "tools/compare_brokers", script)
     result, output = search(folder, "--seeds 3 --from 7 rabbitmq", shutil.copy(SEARCH, folder + "/tools"))
     assert result == status and output.endswith(end + "\n"), output
 
