@@ -110,8 +110,6 @@ class Player:
 
     def look(self) -> View:
         """Returns all that the present step has led to so far."""
-        if any("x-queue-type" in one or "x-dead-letter-exchange" in one for one in self.queues.values()):
-            self.observer.await_disk()
         for queue, counts in zip(list(self.queues), self.observer.counts(self.named(list(self.queues)))):
             if counts:
                 self.ready[queue] = counts[0]

@@ -3,7 +3,7 @@ import contextlib
 import copy
 import dataclasses
 import time
-from typing import Sequence
+from typing import Iterator, Sequence
 
 from harness.wire import Gone
 
@@ -89,22 +89,32 @@ class Referee:
         """Returns whether the program can go on."""
         lost: dict[Player, View] = {}
 
-        def look(player: Player, step: Step | None) -> View:
+        @contextlib.contextmanager
+        def noting_loss(player: Player) -> Iterator[None]:
             try:
-                if step:
-                    player.play(step)
-                return lost.get(player) or normalised(player.look(), situation, known)
+                yield
             except (Gone, TimeoutError) as error:
-                return lost.setdefault(player, {Source("answer", "of the connection"): [{"lost": str(error)}]})
+                lost[player] = {Source("answer", "of the connection"): [{"lost": str(error)}]}
+
+        def look(player: Player) -> View:
+            if player not in lost:
+                with noting_loss(player):
+                    if waits_for_disk:
+                        player.observer.await_disk()
+                    return normalised(player.look(), situation, known)
+            return lost[player]
 
         first, second = situation.players
-        views = look(first, situation.step), look(second, situation.step)
-        alike, changed = 1, time.monotonic()
+        for player in situation.players:
+            with noting_loss(player):
+                player.play(situation.step)
+        looks, waits_for_disk = 1 if situation.is_inert() else self.looks, situation.may_wait_for_disk()
+        views, alike, changed = None, 0, time.monotonic()
         while True:
             looked = time.monotonic()
-            last, views = views, (look(first, None), look(second, None))
+            last, views = views, (look(first), look(second))
             alike, changed = (alike + 1, changed) if views == last else (1, time.monotonic())
-            if alike < self.looks:
+            if alike < looks:
                 continue
             reordered = situation.reordered | {
                 queue: one.name for one in known if one.reorders for queue in one.reorders(situation)}

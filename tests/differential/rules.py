@@ -3,6 +3,7 @@
 Keep each rule narrow, because it hides every fault that looks the same. Where TarryMQ may keep or deliver more than
 RabbitMQ, the rule checks that it has not lost anything instead.
 """
+import operator
 from typing import Iterable
 
 from . import steps
@@ -60,8 +61,12 @@ def gets_from_active_quorum(now: Situation) -> bool:
             and now.is_single_active(now.step.queue))
 
 
-def consumes_quorum_exclusively(now: Situation) -> bool:
-    return isinstance(now.step, steps.Consume) and now.step.exclusive and now.is_quorum(now.step.queue)
+def contests_exclusive_quorum(now: Situation) -> bool:
+    step = now.step
+    if not isinstance(step, steps.Consume) or not now.is_quorum(step.queue) or now.is_single_active(step.queue):
+        return False
+    return any(step.exclusive or other.exclusive for channel in now.ours.channels.values()
+               for other in channel.consumers.values() if other.queue == step.queue)
 
 
 def limits_channel_of_quorum(now: Situation) -> bool:
@@ -148,23 +153,33 @@ def priority_queues_with_batches(now: Situation) -> Iterable[str]:
 
 
 def targets_of_mixed_rejections(now: Situation) -> Iterable[str]:
-    readers = {(one.queue, one.consumer) for one in now.ours.effects.rejected}
+    effects = now.ours.effects
+    readers = {(one.queue, one.consumer) for one in effects.rejected}
+    readers |= {(one.queue, one.consumer) for one in effects.requeued if now.may_drop_requeued(one.queue)}
     return now.letter_reach(queue for queue, _ in readers) if len(readers) > 1 else []
 
 
 # -- Rules that explain a mismatch
 
 
+def rivals(now: Situation, mismatch: Mismatch) -> list[list[steps.Consume]]:
+    """Returns the consumers that differ, by queue, if the brokers have only dealt the same messages in another way."""
+    sources, queues = mismatch.sources(), mismatch.queues()
+    if any(source.kind != "consumer" for source in sources) or any(
+            now.is_single_active(queue) or operator.ne(*mismatch.delivered(queue)) for queue in queues):
+        return []
+    groups = [[now.ours.subscribed[source.name] for source in sources if source.queue == queue] for queue in queues]
+    return groups if all(len(group) > 1 for group in groups) else []
+
+
 def is_other_turn(now: Situation, mismatch: Mismatch) -> bool:
-    """The same messages have gone to other consumers of the same priority."""
-    sources = mismatch.sources()
+    groups = rivals(now, mismatch)
+    return bool(groups) and all(len({consumer.priority for consumer in group}) == 1 for group in groups)
 
-    def is_among_equals(queue: str) -> bool:
-        priorities = [now.ours.subscribed[source.name].priority for source in sources if source.queue == queue]
-        first, second = mismatch.delivered(queue)
-        return first == second and len(priorities) > 1 and len(set(priorities)) == 1 and not now.is_single_active(queue)
 
-    return all(source.kind == "consumer" for source in sources) and all(map(is_among_equals, mismatch.queues()))
+def is_turn_lost_under_channel_prefetch(now: Situation, mismatch: Mismatch) -> bool:
+    return any(now.ours.channels.get(consumer.channel, Channel()).shared_prefetch
+               for group in rivals(now, mismatch) for consumer in group)
 
 
 def is_other_share(now: Situation, mismatch: Mismatch) -> bool:

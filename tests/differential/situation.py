@@ -4,7 +4,7 @@ from typing import Iterable
 
 from .mismatch import Mismatch
 from .player import Channel, Player
-from .steps import QUEUES, Close, Publish, Step, Table
+from .steps import QUEUES, Bind, Close, Exchange, Prefetch, Publish, Rollback, Select, Settle, Step, Table
 
 LIMITS = ("x-max-length", "x-max-length-bytes")
 
@@ -126,6 +126,16 @@ class Situation:
     def receivers(self) -> set[str]:
         """Returns the queues that may have been given a new message in the present step."""
         return self.publish_targets().union(*map(self.dead_letter_targets, self.letter_sources()))
+
+    def is_inert(self) -> bool:
+        """Tells whether the step that has just been played can have set no message in motion."""
+        effects = self.ours.effects
+        return not (effects.published or effects.settled() or effects.closed) and (
+            isinstance(self.step, (Exchange, Bind, Select, Publish, Settle, Rollback))
+            or isinstance(self.step, Prefetch) and not self.channel.consumers)
+
+    def may_wait_for_disk(self) -> bool:
+        return not self.is_inert() and (any(map(self.is_quorum, self.ours.queues)) or bool(self.letter_sources()))
 
     def finish_step(self, reordered: dict[str, str]) -> None:
         """A queue that drops from another order passes other messages on. An empty queue has no order."""
