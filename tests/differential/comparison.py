@@ -26,7 +26,7 @@ def compare(*arguments, text=None):
 def test_a_planted_difference_is_shrunk_and_can_be_replayed():
     status, output = compare(PLAIN, SHORT, "--seeds=1", "--from=2", "--shrink=600", "--patience=2", *CALM)
     assert status == 1 and "0 seeds passed and 1 failed" in output, output
-    finding = re.search(r"^Seed 2 fails\. Replay it with: tools/compare_brokers .* --seed 2\n(.*?)\n\n", output, re.M | re.S)
+    finding = re.search(r"^Seed 2 fails\. Replay it with: .* --seed 2\n(.*?)\n\n", output, re.M | re.S)
     queue, *publishes = steps.from_text(finding[1])
     assert isinstance(queue, steps.Queue) and sum(publish.count for publish in publishes) == 3, output
 

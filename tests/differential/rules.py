@@ -85,9 +85,9 @@ def follows_channel_prefetch(now: Situation) -> bool:
     return isinstance(now.step, steps.Prefetch) and not now.step.shared and now.channel.shared_prefetch > 0
 
 
-def limits_channel_after_get(now: Situation) -> bool:
-    return isinstance(now.step, steps.Prefetch) and now.step.shared and any(
-        not one.consumer for one in now.channel.unsettled())
+def limits_channel_late(now: Situation) -> bool:
+    return isinstance(now.step, steps.Prefetch) and now.step.shared and (
+        bool(now.channel.settlements) or any(not one.consumer for one in now.channel.unsettled()))
 
 
 def expires_behind_backlog(now: Situation) -> bool:
@@ -190,6 +190,12 @@ def is_other_share(now: Situation, mismatch: Mismatch) -> bool:
         if is_full and sum(source.name in ours.consumers for source in mismatch.sources()) > 1:
             return True
     return False
+
+
+def is_requeue_overtaken(now: Situation, mismatch: Mismatch) -> bool:
+    return now.channel.shared_prefetch > 0 and any(
+        now.ours.effects.ready_before.get(queue) and now.ours.delivered(queue) and now.lead(queue) == 0
+        and operator.ne(*mismatch.delivered(queue)) for queue in now.requeued_to())
 
 
 def is_overshoot(now: Situation, _: Mismatch) -> bool:
