@@ -3,6 +3,7 @@ import collections
 import dataclasses
 import functools
 import multiprocessing
+import signal
 import textwrap
 from typing import Collection, Iterator, Sequence
 
@@ -64,9 +65,16 @@ def play_batch(plan: Plan, seeds: Sequence[int]) -> list[Result]:
     return results
 
 
+def become_worker() -> None:
+    """The pool ends its workers with SIGTERM. An inherited handler in Python misses that while they wait for work."""
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    end_with_parent()
+
+
 def play_seeds(plan: Plan, seeds: Sequence[int], jobs: int) -> Iterator[Result]:
     batches = [seeds[start:start + BATCH] for start in range(0, len(seeds), BATCH)]
-    with multiprocessing.Pool(jobs, end_with_parent) as pool:
+    with multiprocessing.Pool(jobs, become_worker) as pool:
         for results in pool.imap_unordered(functools.partial(play_batch, plan), batches):
             yield from results
 
