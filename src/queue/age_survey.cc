@@ -66,12 +66,14 @@ uint64_t AgeSurvey::ready_since_ms(const QueueParts& parts) {
   for (Lane* lane : parts.lanes.all()) {
     const FailureLog log(*lane->log);
     if (lane->log->fresh_count() > 0) see(log.first_fresh_ms(ms));
-    if (!lane->requeued.empty()) see(log.published_ms(lane->requeued.front().run.first, ms));
-    if (lane->paced && !lane->paced->runs().empty())
-      see(log.published_ms(lane->paced->runs().front().run.first, ms));
-    if (lane->returns.empty()) continue;
-    if (const auto due = lane->returns.first_by_due()) oldest_ms = std::min(oldest_ms, due->due_ms);
-    packed = std::min(packed, lane->returns.packed_from(0));
+    const CameBack& back = lane->came_back();
+    for (const Place place : {Place::requeued, Place::paced}) {
+      if (const auto first = back.first(place)) see(log.published_ms(first->run.first, ms));
+    }
+    if (const auto due = back.first(Place::due); due && due->packed)
+      packed = std::min(packed, due->key());
+    if (const auto due = back.first(Place::due, kAnyPast, {ReadyRun::kByPosition + 1, 0}))
+      oldest_ms = std::min(oldest_ms, due->order);
   }
   // A packed retry has no due time, so it counts from when it became the first of them.
   if (std::exchange(first_packed_, packed) != packed) first_packed_ms_ = parts.queue.now_ms();

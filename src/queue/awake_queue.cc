@@ -155,9 +155,10 @@ void AwakeQueue::stat(bool is_use, Requester from, uint64_t token) {
 void AwakeQueue::purge(Requester from, uint64_t token,
                        const std::function<void(uint64_t)>& report) {
   if (holds_commands()) return ids_->hold([=, this] { purge(from, token, report); });
-  const uint64_t purged = message_count();
+  const uint64_t purged = held().messages();
   if (report && !queue_.gone()) report(purged);
-  lanes_.purge();
+  queue_.balance.ended[size_t(EndCause::purged)] += lanes_.ready() + waiting_.count();
+  for (Lane* lane : lanes_.all()) lane->purge();
   waiting_.purge();
   expiry_.purge();
   retries_.purge();
@@ -197,7 +198,9 @@ void AwakeQueue::apply(QueueSettings settings) {
   if ((queue_.has_groups() || ids_) && !logged_deaths) dead_letters_.log_all_deaths();
   if (queue_.counts_deliveries() && !counted_before) settlement_.begin_counting();
   if (!needs_turn) return;
-  if (refuses_when_full(queue_.settings()) && !refused_before) waiting_.note_all_admitted();
+  if (refuses_when_full(queue_.settings()) && !refused_before) {
+    for (Lane* lane : lanes_.all()) lane->admit_all();
+  }
   if (queue_.ttl_ms() != ttl_before_ms) {
     expiry_.watch_again();
     retime_waiting(parts());
@@ -224,7 +227,7 @@ QueueLook AwakeQueue::look() {
   }
   Lane* lane = lanes_.highest_ready();
   Head head;
-  if (!lane || lanes_.head_of(*lane, head) != Fetch::ok) return look;
+  if (!lane || lane->head(head) != Fetch::ok) return look;
   if (const auto view = PropertiesView::parse(head.fetched.record.header))
     look.head_timestamp_s = view->timestamp;
   return look;

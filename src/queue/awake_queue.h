@@ -28,6 +28,19 @@ struct SleepingQueue {
   bool waits_for_definition = false;
 };
 
+/// Counts a queue's messages by the places of README.md.
+struct HeldCounts {
+  uint64_t ready, waiting, unacked, dying, letters, moving;  // `letters` are some of `dying`.
+
+  /// This is what clients are told, and what a purge removes.
+  uint64_t messages() const { return ready + waiting; }
+  uint64_t with_deliveries() const { return messages() + unacked; }
+  uint64_t all() const { return with_deliveries() + dying + moving; }
+};
+
+/// The simulations set this, to check each queue at the end of each turn.
+inline void (*audit_queue)(const QueueParts&) = nullptr;
+
 /// A queue that has something to do. It owns the parts that README.md describes, passes each
 /// command to the part that handles it, and keeps the order of a turn. A command only changes
 /// state. Whatever follows from it, such as replies, deliveries, dead letters and confirms, happens
@@ -134,7 +147,10 @@ class AwakeQueue {
     return {queue_, lanes_,   work_,    dead_letters_, expiry_,
             jobs_,  waiting_, retries_, consumers_,    settlement_};
   }
-  uint64_t message_count() const { return lanes_.ready() + retries_.waiting_count(); }
+  HeldCounts held() const {
+    return {lanes_.ready(),        retries_.waiting_count(),     settlement_.unacked(),
+            dead_letters_.count(), dead_letters_.letter_count(), jobs_.move_count()};
+  }
 
   QueueShard& home() { return queue_.home; }
   bool other_parts_idle() const;
@@ -167,10 +183,10 @@ class AwakeQueue {
                        queue_.identity.type == QueueType::quorum};
   DeadLetterStage dead_letters_{queue_, lanes_, work_, answers_};
   Expiry expiry_{queue_, lanes_, work_, dead_letters_};
-  RunningJobs jobs_{queue_, lanes_, answers_};
+  RunningJobs jobs_{queue_, lanes_, answers_, dead_letters_};
   WaitingMessages waiting_{queue_, lanes_, work_, dead_letters_, expiry_, jobs_};
   Retries retries_{queue_, lanes_, answers_, dead_letters_, expiry_, waiting_};
-  Settlement settlement_{queue_, lanes_, answers_, dead_letters_, expiry_, retries_, consumers_};
+  Settlement settlement_{queue_, lanes_, answers_, expiry_, retries_, consumers_};
   AutoDeletion auto_deletion_{queue_, dead_letters_, consumers_};
   Deliveries deliveries_{queue_,   lanes_,     answers_,    dead_letters_, expiry_,
                          waiting_, consumers_, settlement_, auto_deletion_};

@@ -133,8 +133,8 @@ void Intake::publish(const PublishRequest& request) {
   }
   accept(request);
   if (room == Room::to_die) [[unlikely]] {
-    (void)lane->log->take_fresh(*position, static_cast<uint32_t>(request.body.size()));
-    dead_letters_.kill_and_log(*lane, *position, DeathReason::maxlen, 0);
+    lane->take(*position, request.body.size());
+    dead_letters_.end(*lane, {*position, 1}, EndCause::maxlen, 0, "");
   }
 }
 

@@ -46,7 +46,7 @@ bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,
   parts.queue.refresh_time();
   // Recovery has found the message dying, fresh or waiting. It has to leave that place.
   const auto logged = parts.dead_letters.claim_recovered(origin.lane, position);
-  if (!logged && !lane->log->take_fresh(position, origin.body_bytes)) {
+  if (!logged && !lane->take(position, origin.body_bytes)) {
     lane->log->take_back(position);
     parts.waiting.mark_moving(origin.lane, position);
     tidy_waiting(parts);

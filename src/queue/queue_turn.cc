@@ -51,12 +51,12 @@ void AwakeQueue::run_turn() {
   dead_letters_.send_letters();
   jobs_.run();
   if (queue_.is_trash()) [[unlikely]]
-    trim_trash(queue_, lanes_, work_, jobs_.move_count());
+    trim_trash(queue_, lanes_, work_, dead_letters_, jobs_.move_count());
 
   // 4. Answer the commands that depend on all of that, and end the queue if it is time.
   run_late_commands();
   if (!queue_.gone() && !queue_.ending() && auto_deletion_.take_due()) {
-    warn_of_waiting_messages(queue_, waiting_.count() + dead_letters_.letter_count());
+    warn_of_waiting_messages(queue_, held().waiting + held().letters);
     begin_ending();
   }
   if (queue_.gone()) return figures_.publish(parts());
@@ -70,17 +70,19 @@ void AwakeQueue::run_turn() {
   work_.end_turn();
   waiting_.end_turn();
   if (flow_) [[unlikely]]
-    flow_->end_turn(message_count() + settlement_.unacked(), waiting_.planned_count());
+    flow_->end_turn(held().with_deliveries(), waiting_.planned_count());
   if (consumers_.room_awaited()) [[unlikely]]
     consumers_.report_room(federation_need_of(parts()));
   if (need_waiter_) [[unlikely]]
     report_need();
   expiry_.set_timer();
-  if (message_count() + settlement_.unacked() + dead_letters_.count() + jobs_.move_count() == 0) {
+  if (held().all() == 0) {
     lanes_.note_empty();
     jobs_.note_empty();
   }
   figures_.publish(parts());
+  if (audit_queue) [[unlikely]]
+    audit_queue(parts());
 }
 
 /// Deliveries come first, because a message that a consumer can take now neither expires by a TTL
@@ -95,7 +97,7 @@ void AwakeQueue::deliver_and_trim() {
 }
 
 void AwakeQueue::end_turn_of_ids() {
-  ids_->end_turn(message_count() + settlement_.unacked() + jobs_.move_count());
+  ids_->end_turn(held().all() - held().dying);
   if (!queue_.has_ids() && ids_->idle()) ids_.reset();
 }
 
@@ -135,17 +137,17 @@ void AwakeQueue::run_late_commands() {
 void AwakeQueue::run_remove(const LateCommand& command) {
   // Other dead letters do not count, because the queue sends them before it ends.
   const auto would_lose_letters = [this] {
-    return dead_letters_.letter_count() > 0 &&
+    return held().letters > 0 &&
            (dead_letters_.holds_refused_letters() || dead_letters_.waits_for_disk());
   };
   QueueReply reply;
   if (command.if_unused && consumers_.count() > 0) {
     reply.error = PeerError::precondition_failed(queue_.label(" in use"));
   } else if (command.if_empty &&
-             (message_count() > 0 || holds_commands() || would_lose_letters())) {
+             (held().messages() > 0 || holds_commands() || would_lose_letters())) {
     reply.error = PeerError::precondition_failed(queue_.label(" not empty"));
   } else {
-    reply.message_count = message_count();
+    reply.message_count = held().messages();
     begin_ending();
     if (!queue_.gone()) return answers_.reply_at_turn_end(command.from, command.token, reply);
   }

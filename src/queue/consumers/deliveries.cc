@@ -164,8 +164,7 @@ void Deliveries::serve(Consumer& consumer) {
     }
     Lane* lane = lanes_.highest_ready();
     if (!lane) break;
-    if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable() &&
-        !lane->log->may_have_urgent() && !has_due_times(queue_)) {
+    if (lane->has_only_fresh() && !has_due_times(queue_)) {
       count += take_fresh(*lane, consumer, most - count);
     } else if (const uint32_t taken = take_returns(*lane, consumer, most - count)) {
       count += taken;
@@ -200,7 +199,7 @@ uint32_t Deliveries::take_fresh(Lane& lane, Consumer& consumer, uint32_t most) {
       break;
     }
     if (check_expiry && expiry_.has_expired(fetched.record, false)) {
-      Head head{Head::From::fresh, fetched, fetched.counter, fetched.redelivered};
+      Head head{true, fetched, fetched.counter, fetched.redelivered};
       kill_expired(lane, head);
       if (blocked_) break;
       continue;
@@ -222,39 +221,41 @@ uint32_t Deliveries::take_fresh(Lane& lane, Consumer& consumer, uint32_t most) {
   }
   const auto taken = std::span(consumer.batch).last(count);
   if (redelivered > 0 || (count > 0 && log.wants_notes_from(taken[0].position))) [[unlikely]] {
-    for (const Delivery& one : taken) lanes_.note_delivery(lane, one.position, one.counter);
+    for (const Delivery& one : taken) lane.note_delivery(one.position, one.counter);
   }
   count_delivered(consumer, count, bytes, redelivered);
   return count;
 }
 
-/// Takes neighbouring retries that came due together. It leaves all that is unusual to take_one().
+/// Takes neighbours that came back together. It leaves all that is unusual to take_one().
 uint32_t Deliveries::take_returns(Lane& lane, Consumer& consumer, uint32_t most) {
-  most = static_cast<uint32_t>(std::min<uint64_t>(most, lane.returns.front_run()));
-  if (most < 2) return 0;
-  const DueReturns::Entry first = lane.returns.front();
-  if (first.counter == 0) return 0;
+  const auto ready = lane.next_back();
+  if (!ready || ready->counter == 0 || ready->place == Place::paced ||
+      (ready->place == Place::requeued &&
+       (has_due_times(queue_) || !queue_.store.passed(ready->ticket))))
+    return 0;
+  most = std::min(most, ready->run.count);
   const bool show_counter = queue_.counts_deliveries();
   uint32_t count = 0;
   uint64_t bytes = 0;
   for (Fetched fetched; count < most && consumer.batch_bytes < pass_bytes_; ++count) {
-    if (lane.log->read(nth_of({first.position, most}, count), fetched) != Fetch::ok ||
+    if (lane.log->read(nth_of(ready->run, count), fetched) != Fetch::ok ||
         expiry_.has_expired(fetched.record, true))
       break;
-    consumer.batch.push_back({fetched.record, fetched.position, lane.number, first.counter, true,
+    consumer.batch.push_back({fetched.record, fetched.position, lane.number, ready->counter, true,
                               show_counter, error_of(lane, fetched)});
     consumer.batch_bytes += cost_of(fetched.record) + consumer.batch.back().last_error.size();
     bytes += fetched.record.body.size();
   }
   if (count == 0) return 0;
-  lanes_.hand_out_returns(lane, count);
+  lane.hand_out(*ready, count, bytes);
   count_delivered(consumer, count, bytes, count);
   return count;
 }
 
 bool Deliveries::take_one(Lane& lane, Consumer& consumer) {
   Head head;
-  if (lanes_.head_of(lane, head) != Fetch::ok) {
+  if (lane.head(head) != Fetch::ok) {
     // A lane has no head if its last records were damaged. The other lanes go on in the next turn.
     blocked_ = true;
     return false;
@@ -268,7 +269,7 @@ uint32_t Deliveries::take_in_turns(Consumer& consumer, uint32_t most) {
   Flow& flow = *queue_.flow;
   flow.follow_changes();
   Lane* lane = flow.is_calm() && !has_due_times(queue_) ? lanes_.highest_ready() : nullptr;
-  if (!lane || !lane->changes) return 0;
+  if (!lane || !lane->reports_changes()) return 0;
   MessageLog& log = *lane->log;
   const bool check_expiry = expiry_.applies_to(*lane);
   ScratchPages& pages = queue_.home.impl().scratch;
@@ -277,16 +278,15 @@ uint32_t Deliveries::take_in_turns(Consumer& consumer, uint32_t most) {
   flow.with_groups([&](Groups& groups) {
     Head head;
     const Fetched& fetched = head.fetched;
-    while (count < most && consumer.batch_bytes < pass_bytes_ && lane->changes->empty() &&
+    while (count < most && consumer.batch_bytes < pass_bytes_ && !lane->has_changes() &&
            !flow.has_read_enough()) {
       const Ref member = groups.next_fresh(*lane, head);
       if (member == 0 || (check_expiry && expiry_.has_expired(fetched.record, false))) break;
       const uint64_t key = position_key(fetched.position), size = fetched.record.body.size();
       if (std::exchange(next_key, key + 1) != key && in_a_row > 0)
         count_delivered(consumer, std::exchange(in_a_row, 0), std::exchange(bytes, 0), 0);
-      head.from == Head::From::fresh
-          ? log.take()
-          : void(log.take_fresh(fetched.position, static_cast<uint32_t>(size)));
+      head.at_cursor ? log.take()
+                     : void(log.take_fresh(fetched.position, static_cast<uint32_t>(size)));
       consumer.batch.push_back({fetched.record, fetched.position, lane->number, 0, false,
                                 queue_.counts_deliveries(), error_of(*lane, fetched)});
       consumer.batch_bytes += cost_of(fetched.record) + consumer.batch.back().last_error.size();
@@ -305,8 +305,7 @@ uint32_t Deliveries::take_in_turns(Consumer& consumer, uint32_t most) {
   const auto taken = std::span(consumer.batch).last(count);
   const bool all_passed = log.cursor_has_passed(position_of(last_key));
   for (const Delivery& one : taken) {
-    if (!all_passed || log.wants_notes_from(one.position))
-      lanes_.note_delivery(*lane, one.position, 0);
+    if (!all_passed || log.wants_notes_from(one.position)) lane->note_delivery(one.position, 0);
   }
   flow.note_calm_deliveries(taken, consumer);
   return count;
@@ -335,7 +334,7 @@ bool Deliveries::take_head(Lane& lane, Head& head, Consumer& consumer) {
     blocked_ = timing == Timing::blocked;
     return false;
   }
-  lanes_.hand_out(lane, head, false);
+  lane.hand_out(head, false);
   consumer.batch.push_back({record, head.fetched.position, lane.number, head.counter,
                             head.redelivered, queue_.counts_deliveries(),
                             error_of(lane, head.fetched)});

@@ -24,7 +24,7 @@ Fetch Gets::find(Request& request, Pick& pick) {
                : fetch;
   }
   pick.lane = lanes_.highest_ready();
-  return pick.lane ? lanes_.head_of(*pick.lane, pick.head) : Fetch::none;
+  return pick.lane ? pick.lane->head(pick.head) : Fetch::none;
 }
 
 /// Returns false if the request has to wait.
@@ -58,7 +58,7 @@ void Gets::hand_out(const Request& request, Pick& pick) {
   Lane& lane = *pick.lane;
   Head& head = pick.head;
   const Fetched& fetched = head.fetched;
-  lanes_.hand_out(lane, head, request.peek);
+  lane.hand_out(head, request.peek);
   if (queue_.flow && !request.peek) queue_.flow->note_handed_out(pick, request.from.connection, {});
   if (request.no_ack) {
     queue_.counts.add(Figure::got_no_ack);

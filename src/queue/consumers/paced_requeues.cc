@@ -14,11 +14,8 @@ constexpr uint64_t kPacedLogMs = 10'000;
 }  // namespace
 
 void PacedRequeues::requeue(Lane& lane, const Run& run, uint32_t counter, uint64_t body_bytes) {
-  lane.log->requeue(run, counter, false);
-  if (!lane.paced) lane.paced = std::make_unique<PacedRuns>();
-  lane.paced->add({run, counter, true, body_bytes, 0});
-  expiry_.watch_requeued(lane, run);
-  queue_.watch_disk();
+  if (!lane.is_pacing() || !lane.has_paced()) lane.allow_paced(0);
+  lane.put_back({.run = run, .counter = counter, .place = Place::paced, .body_bytes = body_bytes});
 
   unlogged_ += run.count;
   if (queue_.now_ms() < last_log_ms_ + kPacedLogMs) return;
@@ -32,8 +29,13 @@ void PacedRequeues::requeue(Lane& lane, const Run& run, uint32_t counter, uint64
 /// A requeue that was counted just before the store noticed the failure waits for a write that may
 /// take hours, and blocks the messages behind it. It continues with its previous counter instead.
 void PacedRequeues::pace_unstored_requeues(Lane& lane) {
-  for (const RequeuedRuns::Entry& entry : lane.requeued.take_unstored(queue_.store))
-    requeue(lane, entry.run, entry.counter - 1, entry.body_bytes);
+  const CameBack& back = lane.came_back();
+  const bool packed_too = !queue_.store.passed(back.counters_ticket());
+  for (auto one = back.from(0, packed_too); one; one = back.from(one->end_key(), packed_too)) {
+    if (queue_.store.passed(one->ticket)) continue;
+    const uint64_t body_bytes = lane.take(one->run.first, {}, one->run.count)->body_bytes;
+    requeue(lane, one->run, one->counter - 1, body_bytes);
+  }
 }
 
 void PacedRequeues::check_disk() {
@@ -41,18 +43,15 @@ void PacedRequeues::check_disk() {
   uint64_t paced_lanes = 0;
   for (Lane* lane : lanes_.all()) {
     if (refuses && queue_.waits_for_barrier()) pace_unstored_requeues(*lane);
-    if (!lane->paced) continue;
-    if (!refuses) lane->paced->allow_all();
-    if (lane->paced->in_use()) ++paced_lanes;
+    if (!refuses) lane->allow_paced(std::nullopt);
+    if (lane->has_paced()) ++paced_lanes;
   }
   if (!refuses || paced_lanes == 0) return;
   // Other messages go first, or a slow consumer would never reach them. They run out, because the
   // queue accepts no publishes now.
   const uint64_t share =
       lanes_.unpaced() > 0 ? 0 : std::max<uint64_t>(kPacedPerCheck / paced_lanes, 1);
-  for (Lane* lane : lanes_.all()) {
-    if (lane->paced) lane->paced->allow(share);
-  }
+  for (Lane* lane : lanes_.all()) lane->allow_paced(share);
   queue_.watch_disk();
 }
 

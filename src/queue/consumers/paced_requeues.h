@@ -2,7 +2,6 @@
 
 #include <cstdint>
 
-#include "queue/ready/expiry.h"
 #include "queue/ready/lanes.h"
 
 namespace tarry {
@@ -12,8 +11,7 @@ namespace tarry {
 /// rejections. They are therefore delivered again at a limited rate.
 class PacedRequeues {
  public:
-  PacedRequeues(QueueContext& queue, Lanes& lanes, Expiry& expiry)
-      : queue_(queue), lanes_(lanes), expiry_(expiry) {}
+  PacedRequeues(QueueContext& queue, Lanes& lanes) : queue_(queue), lanes_(lanes) {}
 
   /// Requeues messages with the counter that they had, and writes nothing.
   void requeue(Lane& lane, const Run& run, uint32_t counter, uint64_t body_bytes);
@@ -25,7 +23,6 @@ class PacedRequeues {
 
   QueueContext& queue_;
   Lanes& lanes_;
-  Expiry& expiry_;
   uint64_t last_log_ms_ = 0, unlogged_ = 0;
 };
 

@@ -12,21 +12,19 @@
 
 namespace tarry {
 
-/// Counts the messages that are with consumers, and carries out what consumers do with them
-/// (retry-spec sections 2 and 3). A settled message is removed, requeued at once, given to Retries
-/// or killed.
+/// Counts the messages that are with consumers, and carries out what judge() decides
+/// when a delivery ends (retry-spec sections 2 and 3).
 class Settlement {
  public:
-  Settlement(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
-             Expiry& expiry, Retries& retries, Consumers& consumers)
+  Settlement(QueueContext& queue, Lanes& lanes, Answers& answers, const Expiry& expiry,
+             Retries& retries, Consumers& consumers)
       : queue_(queue),
         lanes_(lanes),
         answers_(answers),
-        dead_letters_(dead_letters),
         expiry_(expiry),
         retries_(retries),
         consumers_(consumers),
-        paced_(queue, lanes, expiry) {}
+        paced_(queue, lanes) {}
 
   uint64_t unacked() const { return unacked_; }
   uint64_t unacked_bytes() const { return unacked_bytes_; }
@@ -68,25 +66,19 @@ class Settlement {
   void store_attempts();
   void settle_run(Outcome outcome, const SettleRun& settled, Return how);
   void settle_each(Outcome outcome, const SettleRun& settled);
-  void end_withdrawn(Outcome outcome, const SettleRun& settled);
-  void give_back(Lane& lane, Outcome outcome, const SettleRun& settled, Return how);
-  bool may_halt() const;
-  bool cannot_count() const { return queue_.counts_deliveries() && queue_.disk_refuses(); }
-  bool has_reached_limit(const SettleRun& settled) const;
-  uint32_t shown_count(const SettleRun& settled) const {
-    return queue_.counts_deliveries() ? settled.counter : 0;
-  }
+  Return weigh(const SettleRun& settled, const Position& position, const Ending& ending,
+               std::string_view error = {});
+  void carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end, OwnWord* word = nullptr);
   void requeue(Lane& lane, const SettleRun& settled, bool free);
-  Ticket store_counter(Lane& lane, const Run& run, uint32_t counter);
-  void put_back(Lane& lane, const SettleRun& settled);
-  void put_back_requeued(Lane& lane, const Run& run, uint32_t counter, uint64_t body_bytes);
-  void add_requeued(Lane& lane, const RequeuedRuns::Entry& entry);
+  /// Returns true if a counter may be only in memory, although the queue shows it.
+  bool may_be_unstored(uint32_t counter) const {
+    return uncounted_out_ && counter > 0 && queue_.counts_deliveries();
+  }
 
   QueueContext& queue_;
   Lanes& lanes_;
   Answers& answers_;
-  DeadLetterStage& dead_letters_;
-  Expiry& expiry_;
+  const Expiry& expiry_;
   Retries& retries_;
   Consumers& consumers_;
 

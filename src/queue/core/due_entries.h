@@ -14,10 +14,7 @@ enum class DueKind : uint8_t {
   // In the companion:
   retry,           ///< The delay is over, and the message returns.
   expire_waiting,  ///< The message expires before its retry is due.
-  // In the expiry indexes, by the place where the message is:
-  expire_fresh,
-  expire_requeued,
-  expire_returned,  ///< `retry_due_ms` is its key in Lane::returns.
+  expire_ready,    // In the expiry indexes.
 };
 
 inline DueKind kind_of(const DueEntry& entry) { return static_cast<DueKind>(entry.kind); }

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -7,6 +8,7 @@
 #include <utility>
 
 #include "queue/core/lazy_timer.h"
+#include "queue/ready/end_cause.h"
 #include "tarrymq/queue/dead_letter_sink.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/queue/queue_shard.h"
@@ -15,9 +17,11 @@
 
 namespace tarry {
 
+class Expiry;
 class Flow;
 class JobIds;
 class ShardActor;
+class SparseMap;
 
 /// A queue that waits for the disk looks at it this often.
 inline constexpr int64_t kDiskCheckMs = 1000;
@@ -47,6 +51,13 @@ class QueueContext {
   const QueueIdentity& identity;
   Flow* flow = nullptr;  // It exists while the settings have a `flow`.
   JobIds* ids = nullptr;
+  Expiry* expiry = nullptr;
+  const SparseMap* suspects = nullptr;  // of the flow, by message_id()
+  /// The audit of the tests compares these with the logs, and resets them.
+  struct {
+    uint32_t stored = 0;
+    std::array<uint32_t, kEndCauses> ended{};
+  } balance;
   QueueCounters counts;
   const std::shared_ptr<QueueProfile>& profile() const { return profile_; }
   QueueFigures& figures() const { return profile_->figures; }

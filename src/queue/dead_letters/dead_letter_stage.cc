@@ -42,20 +42,24 @@ bool DeadLetterStage::waits_for_disk() const {
 
 // -- Entry points
 
-void DeadLetterStage::kill(Lane& lane, const Run& run, DeathReason reason,
-                           uint32_t delivery_count) {
-  if (!queue_.has_dead_letter_exchange()) {
-    if (reason == DeathReason::delivery_limit || reason == DeathReason::max_age)
-      return drop({lane.number, run, reason, delivery_count}, kNoExchange);
-    if (is_accident(reason)) {
-      return drop({lane.number, run, reason, delivery_count},
-                  "a policy for other queues also limits this dead-letter queue");
-    }
-    lane.log->settle(run);
-    return drops_.discarded(reason, run.count, kNoExchange);
+void DeadLetterStage::end(Lane& lane, const Run& run, EndCause cause, uint32_t delivery_count,
+                          std::optional<std::string_view> error) {
+  const auto [reason, trash] = rule_of(cause);
+  if (!reason) return lane.settle(run, cause);
+  const bool sent = queue_.has_dead_letter_exchange() || cause == EndCause::delay_over;
+  if (!sent && !trash && !is_accident(*reason)) {
+    lane.settle(run, cause);
+    return drops_.discarded(*reason, run.count, kNoExchange);
   }
-  add_dying({lane.number, run, reason, delivery_count});
+  DyingRun dying{lane.number, run, *reason, delivery_count};
+  if ((dying.logged = error.has_value())) {
+    lane.log->mark_dying(run.first,
+                         {static_cast<uint8_t>(*reason), delivery_count, queue_.now_ms(), *error});
+  }
   queue_.schedule();
+  if (sent) return add_dying(std::move(dying));
+  drop(std::move(dying),
+       trash ? kNoExchange : "a policy for other queues also limits this dead-letter queue");
 }
 
 bool DeadLetterStage::is_accident(DeathReason reason) const {
@@ -65,23 +69,10 @@ bool DeadLetterStage::is_accident(DeathReason reason) const {
                                            queue_.is_limited_by_accident("max-length-bytes"));
 }
 
-void DeadLetterStage::kill_and_log(Lane& lane, const Position& position, DeathReason reason,
-                                   uint32_t delivery_count, std::string_view error) {
-  const bool drops = !queue_.has_dead_letter_exchange();
-  if (drops && reason == DeathReason::expired)
-    return kill(lane, {position, 1}, reason, delivery_count);
-  lane.log->mark_dying(position,
-                       {static_cast<uint8_t>(reason), delivery_count, queue_.now_ms(), error});
-  DyingRun dying = dying_run_of({lane.number, position, reason, delivery_count}, true);
-  if (drops) return drop(std::move(dying), kNoExchange);
-  add_dying(std::move(dying));
-  queue_.schedule();
-}
-
 void DeadLetterStage::drop(DyingRun dying, const char* why) {
   queue_.schedule();
   if (!drops_.dropped(dying.reason, dying.run.count, why)) {
-    if (!queue_.gone()) lanes_.at(dying.lane).log->settle(dying.run);
+    if (!queue_.gone()) lanes_.at(dying.lane).settle(dying.run, cause_of(dying.reason));
     return;
   }
   dying.dropped = true;
@@ -101,10 +92,6 @@ void DeadLetterStage::drop(const Move& move, const char* why) {
   if (!drops_.dropped(move.letter.reason, 1, why)) return;
   ++dropped_count_;
   send_refused(move.refused->request, {.letter = {.position = {}, .dropped = true}});
-}
-
-void DeadLetterStage::release_delayed(Lane& lane, const Position& position) {
-  add_dying({lane.number, {position, 1}, DeathReason::unused, 0});
 }
 
 DeadLetterStage::DyingRun DeadLetterStage::dying_run_of(const HeldLetters::Letter& letter,
@@ -180,8 +167,8 @@ bool DeadLetterStage::store_refused(const PublishRequest& request, ByteSpan head
   const auto position = lane->log->append(parts);
   if (!position) return false;
   lanes_.note_appended(request.persistent);
-  (void)lane->log->take_fresh(*position, static_cast<uint32_t>(request.body.size()));
-  kill_and_log(*lane, *position, DeathReason::maxlen, 0);
+  lane->take(*position, request.body.size());
+  end(*lane, {*position, 1}, EndCause::maxlen, 0, "");
   lane->log->close_move(nowhere);
   return true;
 }
@@ -220,7 +207,7 @@ bool DeadLetterStage::start_move() {
   const Fetch fetch = lane.log->read(position, fetched);
   if (fetch == Fetch::pending) return false;
   // A retry is owed on time and a letter is not, until so many wait that they would stop retries.
-  const bool yields = !lane.returns.empty() && dying_count_ < kMovesMax / 2;
+  const bool yields = lane.came_back().count(Place::due) > 0 && dying_count_ < kMovesMax / 2;
   work_.count_letter(fetched.record.body.size() + (yields ? kYieldingLetterCost : 0));
   if (dying.guessed && fetch == Fetch::ok && !queue_.serves_delayed_exchange())
     guess_death(dying, fetched);
@@ -259,7 +246,7 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
     out = make_delayed_letter(queue_, record);
     if (!out) {
       end_try(move, false);
-      return lane.log->settle({position, 1});
+      return lane.settle({position, 1}, EndCause::delay_over);
     }
   } else if (queue_.settings().dead_letter_exchange || dropped) {
     const std::string error = fetched.has_error ? lane.log->park_error(position) : std::string();
@@ -318,7 +305,8 @@ void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
 void DeadLetterStage::end_move(const Move& move) {
   if (move.letter.dropped) --dropped_count_;
   if (queue_.gone()) return;
-  if (move.has_source) lanes_.at(move.letter.lane).log->settle({move.letter.position, 1});
+  if (move.has_source)
+    lanes_.at(move.letter.lane).settle({move.letter.position, 1}, cause_of(move.letter.reason));
   queue_.schedule();
 }
 
@@ -428,7 +416,7 @@ bool DeadLetterStage::resume_move(Lane& lane, const Position& position,
   const bool has_exchange =
       queue_.settings().dead_letter_exchange || queue_.serves_delayed_exchange();
   if (!has_exchange || !queue_.letter_sink()) {
-    lane.log->settle({position, 1});
+    lane.settle({position, 1}, EndCause::moved);
     return false;
   }
   // The ticket waits until the followers of a new leader have the copies too.
@@ -448,8 +436,7 @@ bool DeadLetterStage::resume_move(Lane& lane, const Position& position,
 void DeadLetterStage::guess_death(DyingRun& dying, const Fetched& fetched) const {
   if (queue_.now_ms() >= fetched.record.expires_ms(queue_.ttl_ms())) {
     dying.reason = DeathReason::expired;
-    dying.delivery_count =
-        lanes_.last_shown(lanes_.at(dying.lane), fetched.position, fetched.counter);
+    dying.delivery_count = lanes_.at(dying.lane).last_shown(fetched.position, fetched.counter);
     return;
   }
   const auto& limit = queue_.settings().delivery_limit;

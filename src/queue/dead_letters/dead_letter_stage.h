@@ -22,7 +22,7 @@ namespace tarry {
 /// to 32). The messages of a delayed exchange leave in the same way. A message goes through these
 /// states:
 ///
-///     kill() -> dying -> send_letters() -> moving -> move_done() -> settled in the log
+///      end() -> dying -> send_letters() -> moving -> move_done() -> settled in the log
 ///                 ^                                       |
 ///                 '------- try_held() <------ held <------'
 ///
@@ -62,22 +62,18 @@ class DeadLetterStage {
     return queue_.settings().dead_letter_at_least_once || queue_.serves_delayed_exchange();
   }
 
-  // -- Entry points. The messages must no longer be ready, waiting or unacknowledged.
+  // -- Entry points
 
-  /// Kills messages that a consumer has given back. `delivery_count` is the count that their last
-  /// delivery carried.
-  void kill(Lane& lane, const Run& run, DeathReason reason, uint32_t delivery_count);
-  /// Kills a ready or waiting message. `counter` is the count that its next delivery would carry.
-  void kill_undelivered(Lane& lane, const Position& position, DeathReason reason,
-                        uint32_t counter) {
-    kill(lane, {position, 1}, reason, lanes_.last_shown(lane, position, counter));
+  /// This is the exit of the queue, and rule_of() says where each cause leads. The messages must no
+  /// longer be ready, waiting or unacknowledged. `delivery_count` is what their last delivery
+  /// carried. Pass an `error`, which may be empty, if a confirm promises the death of one message.
+  /// That is then logged at once, so that the confirm does not have to wait for the targets.
+  void end(Lane& lane, const Run& run, EndCause cause, uint32_t delivery_count = 0,
+           std::optional<std::string_view> error = {});
+  /// Ends a ready or waiting message. `counter` is the count that its next delivery would carry.
+  void end_undelivered(Lane& lane, const Position& position, EndCause cause, uint32_t counter) {
+    end(lane, {position, 1}, cause, lane.last_shown(position, counter));
   }
-  /// Works like kill(), but logs the death first. Use it if a confirm promises the death, so that
-  /// the confirm does not have to wait for the targets.
-  void kill_and_log(Lane& lane, const Position& position, DeathReason reason,
-                    uint32_t delivery_count, std::string_view error = {});
-  /// Routes a message whose x-delay has ended.
-  void release_delayed(Lane& lane, const Position& position);
   /// Dead-letters a publish that the full queue has refused. Returns true if the letter was
   /// appended to the log. `header` replaces the request's.
   bool kill_refused(const PublishRequest& request, ByteSpan header);

@@ -2,14 +2,15 @@
 
 namespace tarry {
 
-void trim_trash(QueueContext& trash, Lanes& lanes, WorkShare& work, uint64_t leaving) {
+void trim_trash(QueueContext& trash, Lanes& lanes, WorkShare& work, DeadLetterStage& exit,
+                uint64_t leaving) {
   TrashKeeper& keeper = *trash.trashes();
   const TrashBounds bounds = keeper.bounds_of(trash.id);
   TrashReport report;
   Head head;
   for (Lane* lane = lanes.find(0); lane != nullptr;) {
     report.bytes = FailureLog(*lane->log).held_bytes();
-    if (lanes.head_of(*lane, head) != Fetch::ok) break;
+    if (lane->head(head) != Fetch::ok) break;
     const RecordView& record = head.fetched.record;
     const bool too_old = record.published_ms + bounds.age_ms <= trash.now_ms();
     if ((!too_old && report.bytes <= bounds.bytes) || !work.may_step()) {
@@ -17,8 +18,7 @@ void trim_trash(QueueContext& trash, Lanes& lanes, WorkShare& work, uint64_t lea
       break;
     }
     work.count_step(record);
-    lanes.remove_head(*lane, head);
-    lane->log->settle({head.fetched.position, 1});
+    exit.end(*lane, lane->take(head).run, EndCause::trimmed);
     ++(too_old ? report.too_old : report.pushed_out);
   }
   report.messages = lanes.ready() + leaving;

@@ -13,16 +13,6 @@
 namespace tarry {
 namespace {
 
-constexpr size_t kChangesKept = 4096;
-
-void configure_lane(Lane& lane, const FlowSettings& settings) {
-  lane.returns.set_by_position(settings.group_by.has_value());
-  const bool follows = settings.group_by || settings.isolate_suspects;
-  if (follows == (lane.changes != nullptr)) return;
-  lane.changes = follows ? std::make_unique<std::vector<Run>>() : nullptr;
-  lane.log->report_changes_to(lane.changes.get());
-}
-
 struct FlowFigures {
   GroupTurns::Counts counts{};
   uint64_t breaker_open = 0, paused = 0, unsorted = 0, suspects = 0, held_back = 0;
@@ -48,11 +38,16 @@ Flow::Flow(QueueContext& queue, Lanes& lanes, WorkShare& work, const Consumers& 
       pages_(queue.home.impl().scratch),
       suspects_(queue, consumers) {
   queue_.flow = this;
+  queue_.suspects = &suspects_.all();
 }
 
 Flow::~Flow() {
   queue_.flow = nullptr;
-  for (Lane* lane : lanes_.all()) configure_lane(*lane, {});
+  queue_.suspects = nullptr;
+  for (Lane* lane : lanes_.all()) {
+    lane->report_changes(false);
+    lane->forget_suspects();
+  }
   publish(queue_.figures(), {});
   if (groups_) {
     groups_.reset();
@@ -66,9 +61,7 @@ void Flow::configure() {
   const FlowSettings& now = settings();
   if (now.breaker_failures == 0) close_breaker();
   if (now.isolate_suspects != before.isolate_suspects) {
-    suspects_.ready().for_each([this](uint64_t message) {  // Their groups have to know.
-      lanes_.at(lane_of_message(message)).changes->push_back({position_of_message(message), 1});
-    });
+    for (Lane* lane : lanes_.all()) lane->forget_suspects();
     suspects_.reset(now.isolate_suspects);
   }
   const auto ordered = [](const FlowSettings& one) { return one.group_order != GroupOrder::none; };
@@ -82,12 +75,15 @@ void Flow::configure() {
 }
 
 void Flow::configure_lanes() {
-  for (Lane* lane : lanes_.all()) configure_lane(*lane, settings());
+  for (Lane* lane : lanes_.all()) {
+    lane->report_changes(has_groups() || settings().isolate_suspects);
+    if (has_groups() && lane->came_back().unpacked_due_count() > 0) lane->pack();
+  }
 }
 
 void Flow::start_index() {
   groups_.reset();
-  if (has_groups()) groups_ = std::make_unique<Groups>(queue_, lanes_, work_, suspects_);
+  if (has_groups()) groups_ = std::make_unique<Groups>(queue_, lanes_, work_, breaker_);
   ++index_number_;
   streak_.clear();  // The new index has other hashes, so a group would count twice.
   failed_.clear();
@@ -118,15 +114,14 @@ void Flow::warn(const std::string& text, const std::string& brief) {
 bool Flow::follow_changes() {
   bool changed = false;
   for (Lane* lane : lanes_.all()) {
-    if (!lane->changes || lane->changes->empty()) continue;
+    if (!lane->has_changes()) continue;
     changed = true;
-    for (const Run& run : *lane->changes) {
+    for (const Run& run : lane->changes()) {
       for (uint32_t i = 0; i < run.count && suspects_.has_losses(); ++i)
         suspects_.follow(*lane, nth_of(run, i));
     }
-    with_groups([&](Groups& groups) { groups.follow(*lane, *lane->changes); });
-    lane->changes->clear();
-    if (lane->changes->capacity() > kChangesKept) lane->changes->shrink_to_fit();
+    with_groups([&](Groups& groups) { groups.follow(*lane, lane->changes()); });
+    lane->clear_changes();
   }
   return changed;
 }
@@ -149,16 +144,14 @@ uint64_t Flow::held_until_ms() const {
 }
 
 bool Flow::has_new_probe() const {
-  if (!breaker_.is_open()) return false;
-  if (groups_) return groups_->turns().has_new();
-  return std::ranges::any_of(lanes_.all(), [](Lane* lane) { return lane->log->fresh_count() > 0; });
+  return breaker_.is_open() && (groups_ ? groups_->turns().has_new() : lanes_.new_count() > 0);
 }
 
 bool Flow::has_failed(uint64_t message) const { return std::ranges::count(failed_, message) > 0; }
 
 bool Flow::may_deliver() const {
   if (held_until_ms() != 0) return false;
-  return groups_ ? groups_->may_deliver() : lanes_.highest_ready() || !suspects_.ready().empty();
+  return groups_ ? groups_->may_deliver() : lanes_.highest_ready() || lanes_.suspect_count() > 0;
 }
 
 Deliverable Flow::deliverable() const {
@@ -168,7 +161,7 @@ Deliverable Flow::deliverable() const {
     now.messages = std::min(ready, groups_->turns().counts().deliverable);
     now.starved = !groups_->turns().has_turn_besides_suspects();
   } else {
-    const uint64_t others = ready - std::min<uint64_t>(ready, suspects_.ready().size());
+    const uint64_t others = ready - lanes_.suspect_count();
     now.messages = std::min(ready, others + 1);
     now.starved = others == 0;
   }
@@ -211,7 +204,7 @@ bool Flow::suspect_waits() const {
     const GroupTurns& turns = groups_->turns();
     return turns.has_suspect() && !(yields && turns.has_turn_besides_suspects());
   }
-  const size_t ready = suspects_.ready().size();
+  const uint64_t ready = lanes_.suspect_count();
   return ready > 0 && !(yields && lanes_.unpaced() > ready);
 }
 
@@ -230,10 +223,9 @@ Fetch Flow::next(ConnectionId connection, Pick& pick) {
   if (access == Access::suspects) return find(Want::suspect, pick);
   Want want = streak_.empty() ? Want::usual : Want::new_first;
   if (breaker_.is_open()) want = breaker_.probes_newest() ? Want::newest_new : Want::oldest_new;
-  if (access != Access::all || (!suspect && (groups_ || suspects_.ready().empty())))
+  if (access != Access::all || (!suspect && (groups_ || lanes_.suspect_count() == 0)))
     return find(want, pick);
   // A full disk cannot count a loss, so a message that kills the worker would block all others.
-  // Suspects that yield go last, because the search for others may give up among so many of them.
   Fetch fetch = !suspect || queue_.disk_refuses() ? Fetch::none : find(Want::suspect, pick);
   // Only other messages can show whether one that has just failed met an outage.
   if (fetch == Fetch::pending ||
@@ -288,8 +280,8 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
   for (Lane* lane : lanes_.all()) {
     if (!with_groups([&](Groups& groups) { groups.advance_cursor(*lane); }))
       lane->log->advance_cursor();
+    if (groups_) lane->pack();
   }
-  if (groups_) lanes_.pack_requeued();
   uint64_t next_ms =
       std::min(paused() ? settings().paused_until_ms : UINT64_MAX, suspects_.wake_ms());
   if (const uint64_t held_ms = messages > 0 ? held_until_ms() : 0)
@@ -326,7 +318,7 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
   }
   if (has_breaker && weigh(message, ending, error) && ending.comes_back) free = true;
   queue_.counts.add(Figure::free_returns, free);
-  return {free, delayed, !ending.by_consumer && suspects_.contains(message)};
+  return {free, delayed};
 }
 
 void Flow::note_successes(std::span<const SettleRun> runs) {
@@ -378,15 +370,21 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   if (failed_.size() < settings().breaker_failures) {
     if (!has_failed(message)) failed_.push_back(message);
   } else if (ending.at_limit) {  // Without groups, the breaker would be open and spare it.
-    breaker_.open(queue_.now_ceil_ms());
+    open_breaker();
     return true;
   }
   if (std::ranges::count(streak_, group.identity) == 0) streak_.push_back(group.identity);
-  if (streak_.size() >= settings().breaker_failures) breaker_.open(queue_.now_ceil_ms());
+  if (streak_.size() >= settings().breaker_failures) open_breaker();
   return false;
 }
 
+void Flow::open_breaker() {
+  breaker_.open(queue_.now_ceil_ms());
+  if (groups_) groups_->turns().review_all();
+}
+
 void Flow::close_breaker() {
+  if (groups_ && breaker_.is_open()) groups_->turns().review_all();
   breaker_ = {};
   streak_.clear();
   failed_.clear();

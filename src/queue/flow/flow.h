@@ -8,6 +8,7 @@
 
 #include "queue/core/lazy_timer.h"
 #include "queue/flow/groups.h"
+#include "queue/flow/suspects.h"
 
 namespace tarry {
 
@@ -36,10 +37,6 @@ class Flow {
   bool lets_all_pass() const { return !has_groups() && restricts_nothing(); }
   /// Returns true if nothing but the turns of groups, if there are any, decides what goes next.
   bool is_calm() const { return restricts_nothing() && streak_.empty(); }
-  /// Returns true if this due retry must be found by its position.
-  bool chooses_by_position(const Lane& lane, const Position& position) const {
-    return has_groups() || suspects_.contains(message_id(lane.number, position));
-  }
 
   /// Call this when the queue's settings have changed.
   void configure();
@@ -120,6 +117,7 @@ class Flow {
   bool suspect_waits() const;
   Fetch find(Want want, Pick& pick);
   bool weigh(uint64_t message, const Ending& ending, std::string_view error);
+  void open_breaker();
   void close_breaker();
   void configure_lanes();
   void start_index();

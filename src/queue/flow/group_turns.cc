@@ -114,7 +114,7 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
   if (breaker_is_open(group)) {
     want = group.breaker.probes_newest() ? Want::newest_new : Want::oldest_new;
   } else if (group.key_bytes > 0 && (want != Want::usual || group.streak != 0)) {
-    want = Want::new_first;
+    want = probe ? Want::oldest_new : Want::new_first;
   }
   if (want == Want::usual) return next;
   const int priority = index_.see_member(next).rank / 4;
@@ -169,6 +169,10 @@ void GroupTurns::review(Ref ref, Group& group) {
     const Ref next = next_of(group, Want::usual), suspect = next_of(group, Want::suspect);
     if (const Member* one = next ? &index_.see_member(next) : nullptr; one && !one->away)
       line = one->paced ? Line::paced : one->is_new ? Line::fresh : Line::again;
+    // A probe takes a new message from behind the others (flow-spec 23).
+    if (line == Line::again && queue_breaker_.is_open() &&
+        index_.see_member(next_of(group, Want::oldest_new)).is_new)
+      line = Line::fresh;
     const bool yields =
         next && breaker_is_open(group) && (line == Line::fresh || !group.breaker.probes_suspect());
     with_suspects = suspect && !index_.see_member(suspect).away && !yields;

@@ -43,8 +43,9 @@ class GroupTurns {
     uint64_t deliverable = 0;  // the ready messages that their groups would let go now
   };
 
-  GroupTurns(QueueContext& queue, WorkShare& work, ScratchPages& pages, GroupIndex& index)
-      : queue_(queue), work_(work), pages_(pages), index_(index) {
+  GroupTurns(QueueContext& queue, WorkShare& work, ScratchPages& pages, GroupIndex& index,
+             const Breaker& queue_breaker)
+      : queue_(queue), work_(work), pages_(pages), index_(index), queue_breaker_(queue_breaker) {
     configure();
   }
 
@@ -54,6 +55,7 @@ class GroupTurns {
   /// go on are found in the background.
   void configure();
   void close_breakers();
+  void review_all() { reviewed_ = 0; }
 
   // -- For Groups
 
@@ -138,6 +140,7 @@ class GroupTurns {
   WorkShare& work_;
   ScratchPages& pages_;
   GroupIndex& index_;
+  const Breaker& queue_breaker_;
 
   Counts counts_;
   std::shared_ptr<const GroupExceptions> exceptions_;

@@ -15,12 +15,12 @@ constexpr uint64_t kBacklogBeyondCache = 2048;  // messages
 
 }  // namespace
 
-Groups::Groups(QueueContext& queue, Lanes& lanes, WorkShare& work, const Suspects& suspects)
+Groups::Groups(QueueContext& queue, Lanes& lanes, WorkShare& work, const Breaker& queue_breaker)
     : queue_(queue),
       lanes_(lanes),
       work_(work),
-      suspects_(suspects),
       pages_(queue.home.impl().scratch),
+      turns_(queue, work, pages_, index_, queue_breaker),
       unsorted_ends_(queue.store.ticket()) {}
 
 // -- Sorting
@@ -155,20 +155,18 @@ void Groups::advance_cursor(Lane& lane) {
       !turns_.is_ordered(index_.see_group(member.group)))
     return remove(ref);
   const bool held = found == RecordState::held;
-  const bool returned = held && lane.returns.find(DueReturns::kByPosition, position);
-  const auto requeued = held && !returned ? lane.find_requeued(position) : std::nullopt;
+  const auto ready = held ? lane.came_back().find(position) : std::nullopt;
+  const bool returned = ready && ready->place == Place::due;
   Member::State state = found == RecordState::halted ? Member::halted : Member::waiting;
-  const bool planned = held && !requeued && FailureLog(*lane.log).was_planned(position);
-  if (planned) state = Member::planned;
-  if (found == RecordState::fresh || returned || requeued) state = Member::ready;
+  if (held && FailureLog(*lane.log).was_planned(position)) state = Member::planned;
+  if (found == RecordState::fresh || ready) state = Member::ready;
   if (found == RecordState::out) {
     if (member.state != Member::absent) return;  // It is reported again when it comes back or ends.
     state = Member::unacked;
   }
-  if (found != RecordState::fresh && !planned && (!requeued || requeued->redelivered))
-    member.is_new = false;
-  member.suspect = suspects_.contains(message_id(lane.number, position));
-  member.paced = requeued && lane.paced && lane.paced->runs().find(position);
+  if (found != RecordState::fresh) member.is_new = ready && ready->past == Past::none;
+  member.suspect = ready && ready->past == Past::suspect;
+  member.paced = ready && ready->place == Place::paced;
   member.away = false;
   turns_.set_state(index_.group(member.group), member, state);
   if (!turns_.is_ordered(index_.see_group(member.group))) {
@@ -215,12 +213,12 @@ Fetch Groups::next(Want want, Pick& pick) {
     const Position position = position_of_member(pick.member);
     Member& member = index_.member(pick.member);
     // Only this group has to wait until the message's raised counter is durable.
-    const auto requeued = member.is_new ? std::nullopt : lane.requeued.find(position);
+    const auto requeued = member.is_new ? std::nullopt : lane.came_back().find(position);
     if (requeued && !queue_.store.passed(requeued->ticket) && turns_.wait_for_sync(member.group)) {
       turns_.review(member.group);
       continue;
     }
-    const Fetch fetch = lanes_.head_at(lane, position, pick.head, member.body_bytes);
+    const Fetch fetch = lane.head_at(position, pick.head, member.body_bytes);
     if (fetch != Fetch::none) return fetch;
     member.away = true;  // If it is damaged instead, its log reports that as a change.
     turns_.review(member.group);
@@ -254,9 +252,9 @@ void Groups::prefetch_turns(const Lane& lane, Ref group) {
   // The cursor reads far ahead, which pays only if the turns follow the log.
   const bool long_backlog = log.fresh_count() > kBacklogBeyondCache;
   const bool in_order = std::exchange(was_at_cursor_, log.cursor_is_at(position)) || !long_backlog;
-  head.from = in_order && was_at_cursor_ ? Head::From::fresh : Head::From::ahead_of_cursor;
+  head.at_cursor = in_order && was_at_cursor_;
   if (!in_order && pages_.all_in_memory()) prefetch_turns(lane, member.group);
-  const Fetch fetch = head.from == Head::From::fresh
+  const Fetch fetch = head.at_cursor
                           ? log.peek(head.fetched)
                           : log.read_scattered(position, member.body_bytes, head.fetched);
   return fetch == Fetch::ok && head.fetched.position == position && !head.fetched.redelivered ? ref
@@ -271,8 +269,9 @@ void Groups::prefetch_turns(const Lane& lane, Ref group) {
   turns_.note_delivery(group, member, message);
 }
 
-uint64_t Groups::drop_ready(std::string_view key, uint64_t most) {
-  const Ref group = index_.find_group(key, index_.hash_of(key));
+uint64_t Groups::take_ready(std::string_view key, uint64_t most,
+                            const std::function<void(Lane&, const Run&)>& end) {
+  const Ref group = most == 0 ? 0 : index_.find_group(key, index_.hash_of(key));
   uint64_t dropped = 0;
   // The index follows later, so its lists do not change during this walk.
   for (Ref list = group ? index_.group(group).first : 0; list;
@@ -281,8 +280,9 @@ uint64_t Groups::drop_ready(std::string_view key, uint64_t most) {
     do {
       Lane& lane = lanes_.at(lane_of_message(index_.message_of(ref)));
       const Member& member = index_.member(ref);
-      if (member.state == Member::ready)
-        dropped += lane.drop_ready(position_of_member(ref), member.body_bytes);
+      const auto taken = lane.take(position_of_member(ref), member.body_bytes);
+      if (taken) end(lane, taken->run);
+      dropped += taken.has_value();
       ref = member.next;
     } while (ref != list && dropped < most);
     if (dropped == most) break;

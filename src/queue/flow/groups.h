@@ -8,7 +8,6 @@
 #include "queue/core/work_share.h"
 #include "queue/flow/group_index.h"
 #include "queue/flow/group_turns.h"
-#include "queue/flow/suspects.h"
 
 namespace tarry {
 
@@ -17,7 +16,7 @@ namespace tarry {
 /// and finds the message that GroupTurns names. Flow catches the ScratchPages::Lost of any call.
 class Groups {
  public:
-  Groups(QueueContext& queue, Lanes& lanes, WorkShare& work, const Suspects& suspects);
+  Groups(QueueContext& queue, Lanes& lanes, WorkShare& work, const Breaker& queue_breaker);
 
   GroupTurns& turns() { return turns_; }
   const GroupTurns& turns() const { return turns_; }
@@ -40,8 +39,9 @@ class Groups {
   /// Call this for the records that a log reports as changed.
   void follow(Lane& lane, std::span<const Run> runs);
   void advance_cursor(Lane& lane);
-  /// Removes up to `most` ready messages of a group, and returns how many it has found.
-  uint64_t drop_ready(std::string_view key, uint64_t most);
+  /// Takes up to `most` ready messages of a group for `end`, and returns how many it has found.
+  uint64_t take_ready(std::string_view key, uint64_t most,
+                      const std::function<void(Lane&, const Run&)>& end);
 
  private:
   bool sort_lane(Lane& lane);
@@ -59,11 +59,10 @@ class Groups {
   QueueContext& queue_;
   Lanes& lanes_;
   WorkShare& work_;
-  const Suspects& suspects_;
   ScratchPages& pages_;
 
   GroupIndex index_{pages_};
-  GroupTurns turns_{queue_, work_, pages_, index_};
+  GroupTurns turns_;
   std::vector<Position> sorted_;  // by lane: where sorting goes on
   uint64_t member_count_ = 0;
   bool was_at_cursor_ = false;  // the latest message of next_fresh()

@@ -17,7 +17,7 @@ constexpr uint64_t kStopsOfLongJob = 20;
 }  // namespace
 
 void Suspects::reset(bool isolate) {
-  all_ = ready_ = {};
+  all_ = {};
   losses_ = {};
   by_connection_.clear();
   by_consumer_.clear();
@@ -81,7 +81,6 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
     }
     --held.room;
     held.round.set(message);
-    ready_.erase(message);
   }
   if (consumer == ConsumerId{}) {
     gets_[message] = connection;
@@ -163,17 +162,10 @@ void Suspects::forget(uint64_t message) {
 
 void Suspects::follow(const Lane& lane, const Position& position) {
   const uint64_t message = message_id(lane.number, position);
-  if (losses_.empty() || !losses_.find(message)) return;
-  if (lane.returns.find(DueReturns::kByPosition, position) || lane.find_requeued(position)) {
-    if (contains(message)) ready_.set(message);
-    return;
-  }
-  ready_.erase(message);
-  if (lane.log->state_of(position) == RecordState::ended) forget(message);
+  if (losses_.find(message) && lane.log->state_of(position) == RecordState::ended) forget(message);
 }
 
 void Suspects::forget_purged(const Lanes& lanes) {
-  ready_ = {};
   losses_.for_each([&](uint64_t message) {
     if (!lanes.find_live(lane_of_message(message), position_of_message(message))) forget(message);
   });

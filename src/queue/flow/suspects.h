@@ -36,9 +36,8 @@ class Suspects {
   void reset(bool isolate);
   uint64_t count() const { return all_.size(); }
   bool contains(uint64_t message) const { return !all_.empty() && all_.find(message); }
-  const SparseMap& ready() const { return ready_; }
-  /// Returns the ready one that a queue without groups delivers next. There must be one.
-  uint64_t next() const { return ready_.key_from(last_failed_ + 1).value_or(*ready_.key_from(0)); }
+  const SparseMap& all() const { return all_; }
+  uint64_t last_failed() const { return last_failed_; }
   /// The others go first, so that an outage does not use up the attempts of this one.
   void note_failure(uint64_t message) { last_failed_ = message; }
 
@@ -83,7 +82,7 @@ class Suspects {
 
   const QueueContext& queue_;
   const Consumers& consumers_;
-  SparseMap all_, ready_;  // by message_id()
+  SparseMap all_;          // by message_id()
   SparseMap losses_;       // in a row, also of messages that are no suspects
   std::unordered_map<ConnectionId, Held> by_connection_;
   std::unordered_map<ConsumerId, Holder> by_consumer_;  // A consumer may leave before it settles.

@@ -38,7 +38,6 @@ struct Deliverable {
 /// What becomes of a message that comes back.
 struct Return {
   bool free = false, delayed = false;
-  bool suspect = false;  // A run of requeued messages has only suspects, or none.
   bool withdrawn = false;
   friend bool operator==(const Return&, const Return&) = default;
 };

@@ -8,7 +8,7 @@ namespace tarry {
 
 /// Finds the message of the wanted kind in a queue without groups, which needs no index for that.
 /// Only Want::suspect gives a suspect.
-Fetch next_ungrouped(Lanes& lanes, Suspects& suspects, const Breaker& breaker, Want want,
+Fetch next_ungrouped(Lanes& lanes, const Suspects& suspects, const Breaker& breaker, Want want,
                      Pick& pick);
 
 }  // namespace tarry

@@ -11,6 +11,7 @@ JobIds::JobIds(const QueueParts& parts, Answers& answers)
     : queue_(parts.queue),
       lanes_(parts.lanes),
       answers_(answers),
+      dead_letters_(parts.dead_letters),
       known_(parts.queue, parts.lanes, parts.work),
       withdrawals_(parts, answers) {
   queue_.ids = this;
@@ -67,7 +68,10 @@ bool JobIds::keep_origin(const PublishRequest& duplicate) {
   parts.header = duplicate.header.first(0);
   parts.body = parts.header;
   const auto position = lane->log->append(parts);
-  return position && lane->drop_ready(*position, 0);
+  if (!position) return false;
+  ++queue_.balance.stored;
+  dead_letters_.end(*lane, lane->take(*position, 0)->run, EndCause::duplicate);
+  return true;
 }
 
 bool JobIds::note_stored(const Lane& lane, const Position& position, const RecordParts& record) {

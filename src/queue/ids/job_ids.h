@@ -69,6 +69,7 @@ class JobIds {
   QueueContext& queue_;
   Lanes& lanes_;
   Answers& answers_;
+  DeadLetterStage& dead_letters_;
   KnownIds known_;
   Withdrawals withdrawals_;
   AnnouncedAcks announced_;

@@ -24,15 +24,12 @@ bool Withdrawals::withdraw(uint64_t message, uint32_t body_bytes, bool after_bar
 bool Withdrawals::take_out(Lane& lane, const Position& position, uint32_t body_bytes) const {
   const RecordState state = lane.log->state_of(position);
   if (state == RecordState::out) return false;
-  if (state == RecordState::fresh) return lane.log->take_fresh(position, body_bytes);
-  if (!lane.take_requeued(position, body_bytes) &&
-      !lane.returns.take(lane.returns.due_ms_of(position), position, body_bytes)) {
-    parts_.waiting.companion()->mark_stale(
-        {.position = position,
-         .body_bytes = body_bytes,
-         .planned = FailureLog(*lane.log).was_planned(position),
-         .retry_due_ms = state == RecordState::halted ? kHaltedMs : 0});
-  }
+  if (lane.take(position, body_bytes)) return true;
+  parts_.waiting.companion()->mark_stale(
+      {.position = position,
+       .body_bytes = body_bytes,
+       .planned = FailureLog(*lane.log).was_planned(position),
+       .retry_due_ms = state == RecordState::halted ? kHaltedMs : 0});
   lane.log->take_back(position);
   return true;
 }
@@ -68,7 +65,7 @@ void Withdrawals::tidy() {
   if (more && (due || stale >= kSmall)) tidy_waiting(parts_);
   for (Lane* lane : parts_.lanes.all()) {
     if (due && all_stored()) lane->forget_settled_withdrawals();
-    more |= !lane->withdrawn.empty();
+    more |= lane->has_withdrawals();
   }
   if (!more) return;
   if (due) tidy_ms_ = queue.now_ms() + kPauseMs;

@@ -10,7 +10,7 @@
 namespace tarry {
 
 /// Takes messages out of a queue from wherever they are, without a dead letter (job-spec 10).
-/// Lane::withdrawn has those that cannot be settled yet.
+/// Their lanes know those that cannot be settled yet.
 class Withdrawals {
  public:
   Withdrawals(const QueueParts& parts, Answers& answers) : parts_(parts), answers_(answers) {}

@@ -9,13 +9,6 @@
 
 namespace tarry {
 
-/// Names a message of any lane in one word. A segment has fewer than 2^24 records.
-constexpr uint64_t message_id(uint8_t lane, const Position& position) {
-  return position_key(position) | uint64_t{lane} << 24;
-}
-constexpr uint8_t lane_of_message(uint64_t id) { return static_cast<uint8_t>(id >> 24); }
-constexpr Position position_of_message(uint64_t id) { return position_of(id & ~0xff000000ULL); }
-
 /// Reading a scratch page from its file counts as this much background work.
 inline constexpr uint64_t kStepsPerScratchLoad = 16;
 

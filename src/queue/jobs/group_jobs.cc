@@ -116,7 +116,9 @@ class GroupPurge final : public GroupJob {
     if (!left_) left_ = look.ready;  // Publishers must not keep the purge going.
     if (!parts_.work.may_step()) return false;
     const uint64_t most = std::min<uint64_t>(*left_, kGroupStepsAtOnce);
-    const uint64_t dropped = most > 0 ? groups.drop_ready(key_, most) : 0;
+    const uint64_t dropped = groups.take_ready(key_, most, [this](Lane& lane, const Run& run) {
+      parts_.dead_letters.end(lane, run, EndCause::purged);
+    });
     parts_.work.count_steps(dropped);
     answer_.purged += dropped;
     *left_ -= dropped;

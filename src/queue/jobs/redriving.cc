@@ -136,24 +136,6 @@ void Redriving::begin_walk() {
   lane_ = nullptr;
 }
 
-void Redriving::open_lane(size_t number) {
-  lane_ = lanes_.find(static_cast<uint8_t>(number));
-  early_.clear();
-  early_at_ = 0;
-  early_nth_ = 0;
-  packed_from_ = 0;
-  fresh_from_ = {};
-  if (!lane_) return;
-  lane_->for_each_unpacked_run([&](const RequeuedRuns::Entry& entry) {
-    early_.push_back({entry.run, 0});
-  });
-  lane_->returns.for_each_unpacked([&](uint64_t due_ms, const DueReturns::Entry& entry) {
-    early_.push_back({{entry.position, 1}, due_ms});
-  });
-  std::sort(early_.begin(), early_.end(),
-            [](const Early& a, const Early& b) { return a.run.first < b.run.first; });
-}
-
 /// Returns false if the walk of this lane ends before `position`.
 bool Redriving::reaches(const Position& position) const {
   if (!has_plan()) return position < lane_ends_[lane_->number];
@@ -161,29 +143,15 @@ bool Redriving::reaches(const Position& position) const {
   return end && position <= end->last;
 }
 
-/// Finds the lane's next message that has come back. A listed one may have been packed since.
-Fetch Redriving::next_early(Candidate& out) {
+Fetch Redriving::next_came_back(Candidate& out) {
   for (;;) {
-    const auto packed = lane_->packed_from(packed_from_);
-    const Early* early = early_at_ < early_.size() ? &early_[early_at_] : nullptr;
-    if (early && packed && packed->position < position_key(nth_of(early->run, early_nth_)))
-      early = nullptr;
-    if (!early && (!packed || !reaches(position_of(packed->position)))) break;
-    const Position position =
-        early ? nth_of(early->run, early_nth_) : position_of(packed->position);
-    const Fetch fetch = lane_->log->read(position, out.fetched);
-    if (fetch == Fetch::pending) return fetch;
-    out.fresh = false;
-    out.due_ms = early ? early->due_ms : packed->due_ms;
-    packed_from_ = position_key(position) + 1;
-    if (early && ++early_nth_ == early->run.count) {
-      ++early_at_;
-      early_nth_ = 0;
-    }
-    if (fetch == Fetch::ok && reaches(position)) return fetch;
+    const auto next = lane_->came_back().from(came_back_from_);
+    if (!next || !reaches(next->run.first)) break;
+    const Fetch fetch = lane_->log->read(next->run.first, out.fetched);
+    if (fetch != Fetch::pending) came_back_from_ = next->key() + 1;
+    if (fetch != Fetch::none) return fetch;
   }
-  early_at_ = early_.size();
-  packed_from_ = UINT64_MAX;
+  came_back_from_ = UINT64_MAX;
   return Fetch::none;
 }
 
@@ -192,11 +160,13 @@ Fetch Redriving::next(Candidate& out) {
   for (;;) {
     if (!lane_) {
       if (lanes_left_ == 0) return Fetch::none;
-      open_lane(--lanes_left_);
+      lane_ = lanes_.find(static_cast<uint8_t>(--lanes_left_));
+      came_back_from_ = 0;
+      fresh_from_ = {};
       continue;
     }
     out.lane = lane_;
-    if (const Fetch early = next_early(out); early != Fetch::none) return early;
+    if (const Fetch early = next_came_back(out); early != Fetch::none) return early;
     const Fetch fetch = lane_->log->next_fresh(fresh_from_, out.fetched);
     if (fetch == Fetch::pending) return fetch;
     const Position& position = out.fetched.position;
@@ -205,8 +175,6 @@ Fetch Redriving::next(Candidate& out) {
       continue;
     }
     fresh_from_ = {position.segment, position.ordinal + 1, 0};
-    out.fresh = true;
-    out.due_ms = 0;
     return Fetch::ok;
   }
 }
@@ -308,9 +276,9 @@ bool Redriving::find_some() {
 }
 
 void Redriving::discard(Candidate& candidate) {
-  Flight flight;
-  if (!take_out(candidate, flight)) return;
-  candidate.lane->log->settle({flight.position, 1});
+  const auto taken = take_out(candidate);
+  if (!taken) return;
+  parts_.dead_letters.end(*candidate.lane, taken->run, EndCause::dropped);
   ++plan_.matched;
 }
 
@@ -341,10 +309,10 @@ bool Redriving::move_some() {
     if (fetch == Fetch::none) break;
     count_match(candidate);
     if (!is_planned(candidate)) continue;
-    Flight flight;
-    if (!match(candidate) || !take_out(candidate, flight)) continue;
+    const auto taken = match(candidate) ? take_out(candidate) : std::nullopt;
+    if (!taken) continue;
     pace_.count();
-    send(candidate, std::move(flight));
+    send(candidate, {candidate.lane->number, *taken, target()});
   }
   std::string reason = moved_ + flights_.size() >= plan_.matched
                            ? "all matching messages were moved"
@@ -354,40 +322,22 @@ bool Redriving::move_some() {
   return true;
 }
 
-/// Returns false if the message has left its place since the walk found it.
-bool Redriving::take_out(Candidate& candidate, Flight& flight) {
-  Lane& lane = *candidate.lane;
-  const Position& position = candidate.fetched.position;
-  flight.lane = lane.number;
-  flight.position = position;
-  flight.body_bytes = static_cast<uint32_t>(candidate.fetched.record.body.size());
-  flight.counter = candidate.fetched.counter;
-  flight.redelivered = candidate.fetched.redelivered;
-  flight.due_ms = candidate.due_ms;
-  flight.fresh = candidate.fresh;
-  if (candidate.fresh) {
-    if (!lane.log->take_fresh(position, flight.body_bytes)) return false;
-    lanes_.note_no_delivery(lane, {position, 1}, flight.counter);
-    return true;
+/// Returns nothing if the message has left its place since the walk found it.
+std::optional<ReadyRun> Redriving::take_out(const Candidate& candidate) {
+  const Fetched& fetched = candidate.fetched;
+  auto taken = candidate.lane->take(fetched.position, fetched.record.body.size());
+  if (taken) taken->body_bytes = fetched.record.body.size();
+  if (taken && taken->place == Place::fresh) {
+    taken->counter = fetched.counter;
+    candidate.lane->note_no_delivery(taken->run, fetched.counter);
   }
-  if (candidate.due_ms > 0) {
-    auto taken = lane.returns.take(candidate.due_ms, position, flight.body_bytes);
-    if (!taken) return false;
-    flight.counter = taken->counter;
-  } else {
-    auto taken = lane.take_requeued(position, flight.body_bytes);
-    if (!taken) return false;
-    flight.counter = taken->counter;
-    flight.redelivered = taken->redelivered;
-  }
-  lane.log->take_back(position);
-  return true;
+  return taken;
 }
 
 void Redriving::send(const Candidate& candidate, Flight flight) {
   const auto& death = facts_.death;
   const RecordView& record = candidate.fetched.record;
-  flight.target = target();
+  const Position position = flight.taken.run.first;
   OutgoingLetter out;
   out.header = as_text(record.header);
   uint8_t priority = 0;
@@ -424,10 +374,10 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
     letter.counter =
         static_cast<uint32_t>(std::clamp<int64_t>(death.delivery_count.value_or(0), 0, UINT32_MAX));
   }
-  letter.origin = {queue_.id, flight.lane, flight.position.segment, flight.position.ordinal, true};
-  letter.origin.birthmark = birthmark_of(record, queue_.id, flight.lane, flight.position);
-  flying_bytes_ += flight.body_bytes;
-  const uint64_t token = parts_.jobs.begin_move(shared_from_this(), flight.lane, flight.position);
+  letter.origin = {queue_.id, flight.lane, position.segment, position.ordinal, true};
+  letter.origin.birthmark = birthmark_of(record, queue_.id, flight.lane, position);
+  flying_bytes_ += flight.taken.body_bytes;
+  const uint64_t token = parts_.jobs.begin_move(shared_from_this(), flight.lane, position);
   flights_[token] = std::move(flight);
   out.send(queue_, token);
 }
@@ -437,14 +387,14 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
   if (it == flights_.end()) return;
   const Flight flight = std::move(it->second);
   flights_.erase(it);
-  flying_bytes_ -= flight.body_bytes;
+  flying_bytes_ -= flight.taken.body_bytes;
   if (result == DeadLetterResult::stored) {
     ++moved_;
     progress_->moved.store(moved_, std::memory_order_relaxed);
-    parts_.jobs.drop_source(token, flight.lane, flight.position);
+    parts_.jobs.drop_source(token, flight.lane, flight.taken.run.first);
     return again();
   }
-  put_back(flight);
+  lanes_.at(flight.lane).put_back(flight.taken);
   progress_->failed.fetch_add(1, std::memory_order_relaxed);
   const bool missing =
       result == DeadLetterResult::no_route || result == DeadLetterResult::no_exchange;
@@ -459,23 +409,6 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
   stop(RedriveEnd::stopped,
        "queue '" + flight.target + "' in vhost '" + queue_.identity.vhost + "' " + why);
   again();
-}
-
-void Redriving::put_back(const Flight& flight) {
-  Lane& lane = lanes_.at(flight.lane);
-  if (lane.release_withdrawn(flight.position)) return;
-  const Run one{flight.position, 1};
-  if (flight.fresh && lane.log->restore_fresh(flight.position, flight.body_bytes))
-    return parts_.expiry.watch_fresh(lane, flight.position);
-  lane.log->requeue(one, flight.counter, false);
-  if (flight.due_ms > 0) {
-    lane.returns.add(flight.due_ms, {flight.position, flight.counter, flight.body_bytes});
-    parts_.expiry.watch_returned(lane, flight.position, flight.due_ms);
-  } else {
-    const bool redelivered = flight.redelivered || flight.counter > 0;
-    lane.add_requeued({one, flight.counter, redelivered, flight.body_bytes, 0});
-    parts_.expiry.watch_requeued(lane, one);
-  }
 }
 
 }  // namespace tarry

@@ -32,31 +32,19 @@ class Redriving final : public QueueJob {
  private:
   enum class State : uint8_t { find, planned, first_barrier, move, last_moves, last_barrier, done };
   /// Ready messages before a lane's cursor. `due_ms` is that of a returned retry, and 0 otherwise.
-  struct Early {
-    Run run;
-    uint64_t due_ms = 0;
-  };
   struct Candidate {
     Lane* lane = nullptr;
     Fetched fetched;
-    bool fresh = true;
-    uint64_t due_ms = 0;
   };
-  /// A message on its way, with everything that is needed to put it back.
+  /// A message on its way.
   struct Flight {
-    bool fresh = false;
     uint8_t lane;
-    Position position;
-    uint32_t counter;
-    bool redelivered;
-    uint32_t body_bytes;
-    uint64_t due_ms;
+    ReadyRun taken;
     std::string target;
   };
 
   void begin_walk();
-  void open_lane(size_t number);
-  Fetch next_early(Candidate& out);
+  Fetch next_came_back(Candidate& out);
   Fetch next(Candidate& out);
   bool has_plan() const { return state_ == State::move || resumed_; }
   const RedrivePlan::End* planned_end(uint8_t lane) const;
@@ -77,9 +65,8 @@ class Redriving final : public QueueJob {
   void count_target(const std::string& queue);
   std::string why_nothing() const;
   bool move_some();
-  bool take_out(Candidate& candidate, Flight& flight);
+  std::optional<ReadyRun> take_out(const Candidate& candidate);
   void send(const Candidate& candidate, Flight flight);
-  void put_back(const Flight& flight);
   void stop(RedriveEnd how, std::string reason);
 
   const QueueParts parts_;
@@ -98,14 +85,10 @@ class Redriving final : public QueueJob {
   RedriveEnd end_ = RedriveEnd::completed;
   std::string reason_;
 
-  // The walk starts at the highest lane. In each lane it visits early_ and then the fresh messages.
+  // The walk starts at the highest lane. In each lane it visits the fresh messages last.
   size_t lanes_left_ = 0;
   Lane* lane_ = nullptr;
-  std::vector<Early> early_;
-  size_t early_at_ = 0;
-  uint32_t early_nth_ = 0;
-  uint64_t packed_from_ =
-      0;  // Packed messages are not listed, but visited between those of early_.
+  uint64_t came_back_from_ = 0;  // position_key
   Position fresh_from_;
 
   uint64_t moved_ = 0;

@@ -65,7 +65,7 @@ void RunningJobs::move_done(uint64_t token, DeadLetterResult result) {
 }
 
 void RunningJobs::drop_source(uint64_t token, uint8_t lane, const Position& position) {
-  lanes_.at(lane).log->settle({position, 1});
+  dead_letters_.end(lanes_.at(lane), {position, 1}, EndCause::moved);
   answers_.report_drop_when_durable(token);
   queue_.schedule();
 }

@@ -5,7 +5,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "queue/core/answers.h"
+#include "queue/dead_letters/dead_letter_stage.h"
 #include "queue/failures/cause_table.h"
 #include "queue/jobs/queue_job.h"
 #include "tarrymq/runtime/lazy_container.h"
@@ -15,8 +15,8 @@ namespace tarry {
 /// Runs the jobs of one queue, and keeps track of the messages that they move to other queues.
 class RunningJobs {
  public:
-  RunningJobs(QueueContext& queue, Lanes& lanes, Answers& answers)
-      : queue_(queue), lanes_(lanes), answers_(answers) {}
+  RunningJobs(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters)
+      : queue_(queue), lanes_(lanes), answers_(answers), dead_letters_(dead_letters) {}
 
   const std::vector<std::shared_ptr<QueueJob>>& all() const { return jobs_; }
   bool companion_is_being_emptied() const;
@@ -62,6 +62,7 @@ class RunningJobs {
   QueueContext& queue_;
   Lanes& lanes_;
   Answers& answers_;
+  DeadLetterStage& dead_letters_;
   std::vector<std::shared_ptr<QueueJob>> jobs_;
   LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
   std::unique_ptr<CauseTable> causes_;

@@ -317,7 +317,7 @@ void WaitingAction::treat(std::span<DueFound> taken, const std::vector<Read>& fe
         dead_letter(*lane, found, fetched[i]);
         break;
       case WaitingAct::drop:
-        lane->log->settle({entry.position, 1});
+        parts_.dead_letters.end(*lane, {entry.position, 1}, EndCause::dropped);
         ++outcome_.affected;
         break;
       case WaitingAct::retime:
@@ -373,7 +373,7 @@ void WaitingAction::dead_letter(Lane& lane, const DueFound& found, const Read& r
   lane.log->take_back(position);
   OutgoingLetter out =
       make_dead_letter(queue_, read.record, DeathReason::rejected,
-                       lanes_.last_shown(lane, position, entry.counter), read.error, read.attempts);
+                       lane.last_shown(position, entry.counter), read.error, read.attempts);
   out.letter.origin = {queue_.id, entry.lane, position.segment, position.ordinal};
   out.letter.origin.birthmark = birthmark_of(read.record, queue_.id, entry.lane, position);
   const uint64_t token = parts_.jobs.begin_move(shared_from_this(), entry.lane, position);
@@ -396,7 +396,7 @@ void WaitingAction::move_done(uint64_t token, DeadLetterResult result) {
   }
   if (result == DeadLetterResult::no_room) {
     // Some targets may have their copy already, so the message must not be retried here as well.
-    const uint32_t shown = lanes_.last_shown(lanes_.at(entry.lane), entry.position, entry.counter);
+    const uint32_t shown = lanes_.at(entry.lane).last_shown(entry.position, entry.counter);
     parts_.dead_letters.hold_for_disk({entry.lane, entry.position, DeathReason::rejected, shown});
     ++outcome_.affected;
     outcome_.reason =

@@ -30,8 +30,8 @@ Expiry::Attempt Expiry::kill_head(Lane& lane, Head& head) {
   if (!dead_letters_.has_room()) return Attempt::no_room;
   if (!work_.may_step()) return Attempt::no_budget;
   work_.count_step(head.fetched.record);
-  lanes_.remove_head(lane, head);
-  dead_letters_.kill_undelivered(lane, head.fetched.position, DeathReason::expired, head.counter);
+  lane.take(head);
+  dead_letters_.end_undelivered(lane, head.fetched.position, EndCause::expired, head.counter);
   return Attempt::killed;
 }
 
@@ -46,35 +46,26 @@ void Expiry::note_published_with_ttl(Lane& lane, const Position& position,
     return;
   }
   // A message ahead of this one lives longer, so watching the head would not find this one in time.
-  DueEntry entry = make_due_entry(DueKind::expire_fresh, expires_ms, lane.number, position);
+  DueEntry entry = make_due_entry(DueKind::expire_ready, expires_ms, lane.number, position);
   entry.counter = request.counter;
   entry.body_bytes = static_cast<uint32_t>(request.body.size());
-  add_entry(entry);
+  add_entry(entry, fresh_index_);
 }
 
 void Expiry::watch_again() {
   if (came_back_index_) came_back_index_->clear();
-  for (Lane* lane : lanes_.all()) {
-    if (!applies_to(*lane)) continue;
-    lane->for_each_unpacked_run(
-        [&](const RequeuedRuns::Entry& entry) { watch_requeued(*lane, entry.run); });
-    lane->returns.for_each_unpacked([&](uint64_t due_ms, const DueReturns::Entry& entry) {
-      watch_returned(*lane, entry.position, due_ms);
-    });
-    watch_packed(*lane, 0);
-  }
+  for (Lane* lane : lanes_.all()) watch(*lane, {{}, 0});
 }
 
-void Expiry::watch_packed(Lane& lane, uint64_t from_key) {
+void Expiry::watch_from(Lane& lane, uint64_t key) {
   constexpr int kAtOnce = 256;
   for (int n = 0; n < kAtOnce; ++n) {
-    const auto next = lane.packed_from(from_key);
+    const auto next = lane.came_back().from(key);
     if (!next) return;
-    const DueKind kind = next->due_ms > 0 ? DueKind::expire_returned : DueKind::expire_requeued;
-    watch(lane, {position_of(next->position), 1}, kind, next->due_ms);
-    from_key = next->position + 1;
+    watch(lane, next->run);
+    key = next->end_key();
   }
-  watch_requeued(lane, {position_of(from_key), 0});
+  watch(lane, {position_of(key), 0});
 }
 
 // -- Finding out when messages expire
@@ -85,7 +76,7 @@ void Expiry::run_checks() {
     const Check check = checks_.front();
     if (check.run.count == 0) {
       checks_.pop_front();
-      watch_packed(lanes_.at(check.lane), position_key(check.run.first));
+      watch_from(lanes_.at(check.lane), position_key(check.run.first));
       continue;
     }
     Fetched fetched;
@@ -95,12 +86,12 @@ void Expiry::run_checks() {
     if (check.run.count == 1) checks_.pop_front();
     if (fetch == Fetch::none) continue;
     if (n >= kFreeExpiryChecks) work_.count_step(fetched.record);
-    if (check.kind != DueKind::expire_waiting) {
-      index(check, fetched);
+    if (check.postponed_until_ms == 0) {
+      index(lanes_.at(check.lane), fetched);
     } else {
       const uint64_t expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
       first_postponed_expiry_ms_ = std::min(first_postponed_expiry_ms_, expires_ms);
-      if (expires_ms <= check.retry_due_ms) postponed_expires_ = true;
+      if (expires_ms <= check.postponed_until_ms) postponed_expires_ = true;
     }
   }
 }
@@ -116,7 +107,7 @@ bool Expiry::search_recovered(Lane& lane) {
     if (fetch != Fetch::ok) break;
     bytes += fetched.record.header.size() + fetched.record.body.bytes().size();
     if (fetched.record.expires_ms(UINT64_MAX) < lane.ttl_search->greatest_expiry_ms)
-      index({lane.number, {fetched.position, 1}, DueKind::expire_fresh, 0}, fetched);
+      index(lane, fetched);
   }
   work_.count_steps(records, std::min(bytes, kSearchBytes));
   if (fetch == Fetch::none) lane.ttl_search.reset();
@@ -124,19 +115,17 @@ bool Expiry::search_recovered(Lane& lane) {
   return fetch == Fetch::ok;
 }
 
-void Expiry::index(const Check& check, const Fetched& fetched) {
-  const bool fresh = check.kind == DueKind::expire_fresh;
+void Expiry::index(const Lane& lane, const Fetched& fetched) {
+  const bool fresh = lane.log->is_fresh(fetched.position);
   const uint64_t expires_ms = fetched.record.expires_ms(fresh ? UINT64_MAX : queue_.ttl_ms());
   if (expires_ms == UINT64_MAX) return;
-  DueEntry entry = make_due_entry(check.kind, expires_ms, check.lane, fetched.position);
+  DueEntry entry = make_due_entry(DueKind::expire_ready, expires_ms, lane.number, fetched.position);
   entry.counter = fetched.counter;
   entry.body_bytes = static_cast<uint32_t>(fetched.record.body.size());
-  entry.retry_due_ms = check.retry_due_ms;
-  add_entry(entry);
+  add_entry(entry, fresh ? fresh_index_ : came_back_index_);
 }
 
-void Expiry::add_entry(const DueEntry& entry) {
-  auto& index = kind_of(entry) == DueKind::expire_fresh ? fresh_index_ : came_back_index_;
+void Expiry::add_entry(const DueEntry& entry, std::unique_ptr<DueIndex>& index) {
   if (!index) {
     index = DueIndex::create(queue_.store.store().due(), queue_.shard);
     index->set_waker([this] { queue_.schedule(); });
@@ -164,7 +153,7 @@ void Expiry::drop_stale_entries() {
     work_.count_steps(count);
     for (const DueEntry& entry : std::span(entries).first(count)) {
       const Lane* lane = lanes_.find(entry.lane);
-      if (lane && lane->log->is_fresh(entry.position)) add_entry(entry);
+      if (lane && lane->log->is_fresh(entry.position)) add_entry(entry, fresh_index_);
     }
   }
   old_fresh_index_.reset();
@@ -202,25 +191,13 @@ void Expiry::expire_indexed() {
   }
 }
 
-/// The entry may be stale, because the message may have left the place that it names.
+/// The entry may be stale, because the message may not be ready any more.
 void Expiry::expire_entry(const DueEntry& entry) {
-  Lane* lane = lanes_.find_live(entry.lane, entry.position);
-  if (!lane) return;
-  uint32_t counter = entry.counter;
-  if (kind_of(entry) == DueKind::expire_fresh) {
-    if (!lane->log->take_fresh(entry.position, entry.body_bytes)) return;
-  } else if (kind_of(entry) == DueKind::expire_requeued) {
-    const auto taken = lane->take_requeued(entry.position, entry.body_bytes);
-    if (!taken) return;
-    counter = taken->counter;
-    lane->log->take_back(entry.position);
-  } else {
-    const auto taken = lane->returns.take(entry.retry_due_ms, entry.position, entry.body_bytes);
-    if (!taken) return;
-    counter = taken->counter;
-    lane->log->take_back(entry.position);
-  }
-  dead_letters_.kill_undelivered(*lane, entry.position, DeathReason::expired, counter);
+  Lane* lane = lanes_.find(entry.lane);
+  const auto taken = lane ? lane->take(entry.position, entry.body_bytes) : std::nullopt;
+  if (!taken) return;
+  dead_letters_.end_undelivered(*lane, entry.position, EndCause::expired,
+                                taken->place == Place::fresh ? entry.counter : taken->counter);
 }
 
 void Expiry::expire_heads(Lane& lane, bool ttl_zero_too) {
@@ -232,7 +209,7 @@ void Expiry::expire_heads(Lane& lane, bool ttl_zero_too) {
     if (!missed_its_chance && queue_.now_ms() < expires_ms) return;
     work_.count_step(fetched.record);
     lane.log->take();
-    dead_letters_.kill_undelivered(lane, fetched.position, DeathReason::expired, fetched.counter);
+    dead_letters_.end_undelivered(lane, fetched.position, EndCause::expired, fetched.counter);
   }
 }
 

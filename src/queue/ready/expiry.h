@@ -24,7 +24,9 @@ class Expiry {
   };
 
   Expiry(QueueContext& queue, Lanes& lanes, WorkShare& work, DeadLetterStage& dead_letters)
-      : queue_(queue), lanes_(lanes), work_(work), dead_letters_(dead_letters) {}
+      : queue_(queue), lanes_(lanes), work_(work), dead_letters_(dead_letters) {
+    queue.expiry = this;
+  }
 
   bool applies_to(const Lane& lane) const {
     return queue_.ttl_ms() != UINT64_MAX || lane.own_ttl_seen;
@@ -43,17 +45,10 @@ class Expiry {
   /// `first` says that the lane had no fresh message before this one.
   void note_published_with_ttl(Lane& lane, const Position& position, const PublishRequest& request,
                                bool first);
-  /// These messages have come back to a lane. Their records are read later to find their expiry.
-  void watch_requeued(Lane& lane, const Run& run) { watch(lane, run, DueKind::expire_requeued, 0); }
-  void watch_returned(Lane& lane, const Position& position, uint64_t retry_due_ms) {
-    watch(lane, {position, 1}, DueKind::expire_returned, retry_due_ms);
-  }
-  void watch_fresh(Lane& lane, const Position& position) {
-    watch(lane, {position, 1}, DueKind::expire_fresh, 0);
-  }
-  /// This retry was postponed while its record could not be read.
-  void watch_postponed(Lane& lane, const Position& position, uint64_t retry_due_ms) {
-    watch(lane, {position, 1}, DueKind::expire_waiting, retry_due_ms);
+  /// These messages are ready again, or are retries that were postponed while their records could
+  /// not be read. Their records are read later to find their expiry.
+  void watch(Lane& lane, const Run& run, uint64_t postponed_until_ms = 0) {
+    if (applies_to(lane)) checks_.push_back({lane.number, run, postponed_until_ms});
   }
   /// Starts over with the messages that came back. A change of the queue's TTL requires this.
   void watch_again();
@@ -83,19 +78,15 @@ class Expiry {
  private:
   struct Check {
     uint8_t lane;
-    Run run;  // An empty one stands for all packed messages from its position on.
-    DueKind kind;
-    uint64_t retry_due_ms;
+    Run run;  // An empty one stands for all that came back, from its position on.
+    uint64_t postponed_until_ms;
   };
 
-  void watch(Lane& lane, const Run& run, DueKind kind, uint64_t retry_due_ms) {
-    if (applies_to(lane)) checks_.push_back({lane.number, run, kind, retry_due_ms});
-  }
-  void watch_packed(Lane& lane, uint64_t from_key);
+  void watch_from(Lane& lane, uint64_t key);
   void run_checks();
   bool search_recovered(Lane& lane);
-  void index(const Check& check, const Fetched& fetched);
-  void add_entry(const DueEntry& entry);
+  void index(const Lane& lane, const Fetched& fetched);
+  void add_entry(const DueEntry& entry, std::unique_ptr<DueIndex>& index);
   void drop_stale_entries();
   void expire_indexed();
   void expire_entry(const DueEntry& entry);
@@ -109,7 +100,7 @@ class Expiry {
   /// Fresh messages that expire by their own TTL before some message ahead of them does.
   std::unique_ptr<DueIndex> fresh_index_;
   std::unique_ptr<DueIndex> old_fresh_index_;  // its live entries are on their way to that one
-  /// Requeued and returned messages. These entries depend on the queue's TTL.
+  /// Messages that came back. These entries depend on the queue's TTL.
   std::unique_ptr<DueIndex> came_back_index_;
   Fifo<Check> checks_;
   uint64_t first_postponed_expiry_ms_ = UINT64_MAX;

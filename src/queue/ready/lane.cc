@@ -1,305 +1,307 @@
 #include "queue/ready/lane.h"
 
 #include <algorithm>
-#include <iterator>
 
-#include "tarrymq/runtime/invariant.h"
+#include "queue/ready/expiry.h"
 #include "tarrymq/storage/job_log.h"
 
 namespace tarry {
-namespace {
-
-bool has_passed(const StoreShard& store, Ticket ticket) {
-  return ticket == 0 || store.passed(ticket);
-}
-
-}  // namespace
-
-void RequeuedRuns::add(const Entry& entry) {
-  TARRY_INVARIANT(entry.run.count > 0);
-  by_position_.insert_or_assign(key_of(entry), entry);
-  count_ += entry.run.count;
-  body_bytes_ += entry.body_bytes;
-}
-
-uint64_t RequeuedRuns::take_front(std::optional<uint64_t> body_bytes) {
-  if (packed_) [[unlikely]]
-    return take(front().run.first, body_bytes)->body_bytes;
-  auto it = by_position_.begin();
-  Entry entry = it->second;
-  uint64_t bytes =
-      entry.run.count == 1
-          ? entry.body_bytes
-          : std::min(entry.body_bytes, body_bytes.value_or(entry.body_bytes / entry.run.count));
-  --count_;
-  body_bytes_ -= bytes;
-  if (entry.run.count == 1) {
-    by_position_.erase(it);
-    return bytes;
-  }
-  // The key grows by one and stays below the next run's, so the node can be used again.
-  auto node = by_position_.extract(it);
-  Entry& rest = node.mapped();
-  rest.body_bytes -= bytes;
-  rest.run = {nth_of(entry.run, 1), entry.run.count - 1};
-  node.key() = key_of(rest);
-  by_position_.insert(by_position_.begin(), std::move(node));
-  return bytes;
-}
-
-std::optional<RequeuedRuns::Entry> RequeuedRuns::find(const Position& position) const {
-  for (const bool urgent : {false, true}) {
-    const auto behind = by_position_.upper_bound({!urgent, position_key(position)});
-    if (behind == by_position_.begin()) continue;
-    const Entry& entry = std::prev(behind)->second;
-    if (entry.run.first.segment == position.segment &&
-        position.ordinal - entry.run.first.ordinal < entry.run.count)
-      return entry;
-  }
-  return find_packed(position_key(position));
-}
-
-std::optional<RequeuedRuns::Entry> RequeuedRuns::find_packed(uint64_t key) const {
-  if (!packed_) return std::nullopt;
-  for (const bool normal : {true, false}) {
-    const auto one = packed_->messages[normal].find(key);
-    if (!one) continue;
-    const Run run{position_of(key), 1};
-    const Ticket ticket = one->counter > 0 ? packed_->ticket : 0;
-    return Entry{run, one->counter, one->redelivered, one->body_bytes, ticket, !normal};
-  }
-  return std::nullopt;
-}
-
-std::optional<RequeuedRuns::Entry> RequeuedRuns::first_from(Key key) const {
-  const auto it = by_position_.lower_bound(key);
-  for (; packed_; key = {true, 0}) {
-    const auto found = packed_->messages[key.first].key_from(key.second);
-    if (found && (it == by_position_.end() || Key{key.first, *found} < it->first))
-      return find_packed(*found);
-    if (key.first) break;
-  }
-  return it == by_position_.end() ? std::nullopt : std::optional(it->second);
-}
-
-std::optional<RequeuedRuns::Entry> RequeuedRuns::first_that(
-    const std::function<bool(const Entry&)>& wanted, bool backwards) const {
-  size_t left = 128;
-  if (backwards) {
-    for (auto it = by_position_.rbegin(); it != by_position_.rend() && left > 0; ++it, --left) {
-      if (wanted(it->second)) return it->second;
-    }
-    if (!packed_) return std::nullopt;
-  }
-  for (auto entry = first_from({}); entry && left > 0; --left) {
-    if (wanted(*entry)) return entry;
-    entry = first_from({!entry->urgent, position_key(entry->run.first) + 1});
-  }
-  return std::nullopt;
-}
-
-std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position,
-                                                      std::optional<uint64_t> body_bytes) {
-  if (auto one = find_packed(position_key(position))) {
-    auto& messages = packed_->messages;
-    one->body_bytes =
-        messages[!one->urgent].take(position_key(position), body_bytes.value_or(one->body_bytes));
-    --count_;
-    body_bytes_ -= one->body_bytes;
-    if (messages[0].size() + messages[1].size() == 0) packed_.reset();
-    return one;
-  }
-  const auto found = find(position);
-  if (!found) return std::nullopt;
-  const Entry whole = *found;
-  const uint32_t index = position.ordinal - whole.run.first.ordinal;
-  count_ -= whole.run.count;
-  body_bytes_ -= whole.body_bytes;
-  by_position_.erase(key_of(whole));
-
-  const uint64_t each = whole.body_bytes / whole.run.count;
-  Entry one = whole;
-  one.run = {nth_of(whole.run, index), 1};
-  one.body_bytes = whole.run.count == 1 ? whole.body_bytes : each;
-  uint64_t left = whole.body_bytes - one.body_bytes;
-  if (index > 0) {
-    Entry before = whole;
-    before.run.count = index;
-    before.body_bytes = std::min(left, each * index);
-    left -= before.body_bytes;
-    add(before);
-  }
-  if (index + 1 < whole.run.count) {
-    Entry behind = whole;
-    behind.run = {nth_of(whole.run, index + 1), whole.run.count - index - 1};
-    behind.body_bytes = left;
-    add(behind);
-  }
-  return one;
-}
-
-std::vector<RequeuedRuns::Entry> RequeuedRuns::take_unstored(const StoreShard& store) {
-  std::vector<Entry> taken;
-  for (const auto& [key, entry] : by_position_) {
-    if (!has_passed(store, entry.ticket)) taken.push_back(entry);
-  }
-  for (const Entry& entry : taken) {
-    by_position_.erase(key_of(entry));
-    count_ -= entry.run.count;
-    body_bytes_ -= entry.body_bytes;
-  }
-  pack_after_ = 0;
-  if (!packed_ || has_passed(store, packed_->ticket)) return taken;
-  for (uint64_t key = 0; (key = packed_from(key)) != UINT64_MAX; ++key) {
-    if (find_packed(key)->counter > 0) taken.push_back(*take(position_of(key)));
-  }
-  if (packed_) packed_->ticket = 0;
-  return taken;
-}
-
-void RequeuedRuns::store_counters(const std::function<Ticket(const Run&, uint32_t)>& store) {
-  for (auto& [key, entry] : by_position_) {
-    if (entry.counter > 0) entry.ticket = store(entry.run, entry.counter);
-  }
-  for (uint64_t key = 0; (key = packed_from(key)) != UINT64_MAX;) {
-    Entry entry = *find_packed(key);
-    for (auto next = find_packed(++key); next && next->counter == entry.counter;
-         next = find_packed(++key))
-      ++entry.run.count;
-    if (entry.counter > 0) pack_after_ = packed_->ticket = store(entry.run, entry.counter);
-  }
-}
-
-RequeuedRuns::Entry RequeuedRuns::next_from(uint64_t key) const {
-  const auto entry = first_from({true, key});
-  return entry ? *entry : front();
-}
-
-size_t RequeuedRuns::pack(const StoreShard& store) {
-  if (!has_passed(store, pack_after_)) return by_position_.size();
-  for (auto it = by_position_.begin(); it != by_position_.end();) {
-    const auto& [key, entry] = *it;
-    if (!has_passed(store, entry.ticket)) {
-      pack_after_ = std::max(pack_after_, entry.ticket);
-      ++it;
-      continue;
-    }
-    if (!packed_) packed_ = std::make_unique<Packed>();
-    for (uint32_t i = 0; i < entry.run.count; ++i) {
-      const uint64_t share = (entry.body_bytes + i) / entry.run.count;  // These add up exactly.
-      packed_->messages[key.first].add(key.second + i, {entry.counter, entry.redelivered, share});
-    }
-    it = by_position_.erase(it);
-  }
-  return by_position_.size();
-}
-
-uint64_t RequeuedRuns::packed_from(uint64_t key) const {
-  if (!packed_) return UINT64_MAX;
-  return std::min(packed_->messages[0].key_from(key).value_or(UINT64_MAX),
-                  packed_->messages[1].key_from(key).value_or(UINT64_MAX));
-}
-
-void PacedRuns::add(const RequeuedRuns::Entry& entry) {
-  if (!pacing_) allow(0);
-  runs_.add(entry);
-}
-
-void PacedRuns::allow(uint64_t count) {
-  pacing_ = true;
-  allowance_ = std::min(count, runs_.count());
-}
-
-void PacedRuns::allow_all() {
-  pacing_ = false;
-  cursor_ = 0;
-}
-
-void PacedRuns::take_next(uint64_t body_bytes) {
-  const Position position = next().run.first;
-  (void)runs_.take(position, body_bytes);
-  out_.insert(position_key(position));
-  if (!pacing_) return;
-  --allowance_;
-  cursor_ = position_key(position) + 1;
-}
-
-void PacedRuns::forget(const Run& run) {
-  for (uint32_t i = 0; i < run.count && !out_.empty(); ++i)
-    out_.erase(position_key(nth_of(run, i)));
-}
-
-bool PacedRuns::put_back(const RequeuedRuns::Entry& one) {
-  if (out_.erase(position_key(one.run.first)) == 0) return false;
-  runs_.add(one);
-  ++allowance_;
-  return true;
-}
-
-void Lane::add_requeued(RequeuedRuns::Entry entry) {
-  while (entry.run.count > 0) {
-    RequeuedRuns::Entry part = entry;
-    part.urgent = log->is_urgent(entry.run.first);
-    part.run.count = log->equally_urgent(entry.run);
-    if (part.run.count < entry.run.count)
-      part.body_bytes = entry.body_bytes / entry.run.count * part.run.count;
-    requeued.add(part);
-    entry.body_bytes -= part.body_bytes;
-    entry.run = {nth_of(entry.run, part.run.count), entry.run.count - part.run.count};
-  }
-}
 
 /// After a restart, the earlier requeues are behind the cursor again. A retry that has overtaken
 /// them and is then requeued takes its old place among them (retry-spec 24).
-bool Lane::requeued_comes_first(bool by_age) const {
-  if (requeued.empty()) return false;
-  const RequeuedRuns::Entry front = requeued.front();
-  if (front.urgent) return true;
-  const Position& first = front.run.first;
-  if (log->fresh_count() == 0 || log->cursor_has_passed(first)) return true;
+std::optional<ReadyRun> Lane::requeued_before_fresh(Pasts pasts, bool by_age) const {
+  const auto first = came_back_.first(Place::requeued, pasts);
+  if (!first || first->order == ReadyRun::kUrgent || log->fresh_count() == 0 ||
+      log->cursor_has_passed(first->run.first))
+    return first;
   Fetched next;
   const Fetch fetch = log->peek(next);
-  if (fetch != Fetch::ok) return fetch == Fetch::none;
-  return (!by_age && !next.redelivered) || position_key(first) < position_key(next.position);
+  if (fetch != Fetch::ok) return fetch == Fetch::none ? first : std::nullopt;
+  return (!by_age && !next.redelivered) || first->key() < position_key(next.position)
+             ? first
+             : std::nullopt;
 }
 
-std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position,
-                                                       std::optional<uint64_t> body_bytes) {
-  auto taken = requeued.take(position, body_bytes);
-  return taken || !paced ? taken : paced->runs().take(position, body_bytes);
+std::optional<ReadyRun> Lane::next_paced(Pasts pasts) const {
+  if (!paced_may_go()) return std::nullopt;
+  const auto next = came_back_.first(Place::paced, pasts, {ReadyRun::kByPosition, paced_cursor_});
+  return next ? next : came_back_.first(Place::paced, pasts);
 }
 
-std::optional<RequeuedRuns::Entry> Lane::find_requeued(const Position& position) const {
-  const auto found = requeued.find(position);
-  return found || !paced ? found : paced->runs().find(position);
+// -- Reading
+
+Fetch Lane::head(Head& out, Pasts pasts) {
+  while (const auto next = next_back(pasts)) {
+    if (const Fetch fetch = read(*next, out); fetch != Fetch::none) return fetch;
+  }
+  return fresh_head(out);
 }
 
-std::optional<DueReturns::Key> Lane::packed_from(uint64_t key) const {
-  const uint64_t retry = returns.packed_from(key);
-  const uint64_t first = std::min(
-      {retry, requeued.packed_from(key), paced ? paced->runs().packed_from(key) : UINT64_MAX});
-  if (first == UINT64_MAX) return std::nullopt;
-  return DueReturns::Key{first == retry ? DueReturns::kByPosition : 0, first};
+/// As in RabbitMQ 4.0, two of three turns go to the first urgent message and the third to the
+/// oldest message, so that normal ones do not starve.
+Fetch Lane::fresh_head(Head& out) {
+  constexpr uint8_t kUrgentTurnsMax = 2;
+  Fetch fetch = log->peek(out.fetched);
+  out.urgent_turn = fetch == Fetch::ok && log->may_have_urgent() && urgent_turns < kUrgentTurnsMax;
+  out.at_cursor = !out.urgent_turn || log->is_urgent(out.fetched.position);
+  if (!out.at_cursor && (fetch = log->peek_urgent(out.fetched)) == Fetch::none)
+    return fresh_head(out);
+  out.counter = out.fetched.counter;
+  out.redelivered = out.fetched.redelivered;
+  return fetch;
 }
 
-bool Lane::drop_ready(const Position& position, uint32_t body_bytes) {
-  const bool taken = log->take_fresh(position, body_bytes) ||
-                     returns.take(DueReturns::kByPosition, position, body_bytes) ||
-                     take_requeued(position, body_bytes);
-  if (taken) log->settle({position, 1});
+Fetch Lane::head_at(const Position& position, Head& out, uint32_t body_bytes) {
+  if (!log->is_fresh(position)) {
+    auto ready = came_back_.find(position);
+    if (ready && position.offset != 0) ready->run.first = position;
+    return ready ? read(*ready, out, body_bytes) : Fetch::none;
+  }
+  out.at_cursor = log->cursor_is_at(position);
+  const Fetch fetch = out.at_cursor ? log->peek(out.fetched)
+                                    : log->read_scattered(position, body_bytes, out.fetched);
+  out.counter = out.fetched.counter;
+  out.redelivered = out.fetched.redelivered;
+  return fetch == Fetch::ok && out.fetched.position != position ? Fetch::none : fetch;
+}
+
+Fetch Lane::read(const ReadyRun& ready, Head& out, std::optional<uint32_t> scattered_bytes) {
+  if (ready.ticket != 0 && !queue_.store.passed(ready.ticket)) {
+    queue_.schedule_after_barrier();
+    queue_.watch_disk();
+    return Fetch::pending;
+  }
+  const Position& position = ready.run.first;
+  const Fetch fetch = scattered_bytes ? log->read_scattered(position, *scattered_bytes, out.fetched)
+                                      : log->read(position, out.fetched);
+  if (fetch == Fetch::none) came_back_.take(position);  // The log has reported the damage.
+  out.at_cursor = false;
+  out.counter = ready.counter;
+  out.redelivered = ready.past != Past::none;
+  return fetch;
+}
+
+// -- Leaving and coming back
+
+std::optional<ReadyRun> Lane::take(const Position& position, std::optional<uint64_t> body_bytes,
+                                   uint32_t count) {
+  if (auto taken = came_back_.take(position, body_bytes, count)) {
+    log->take_back(position, count);
+    return taken;
+  }
+  if (!log->take_fresh(position, static_cast<uint32_t>(body_bytes.value_or(0)))) return {};
+  return ReadyRun{
+      .run = {position, 1}, .place = Place::fresh, .body_bytes = body_bytes.value_or(0)};
+}
+
+ReadyRun Lane::take(const Head& head) {
+  ReadyRun taken{.run = {head.fetched.position, 1}, .place = Place::fresh};
+  if (head.at_cursor) {
+    log->take();
+  } else {
+    taken = take(head.fetched.position, head.fetched.record.body.size()).value_or(taken);
+  }
+  if (taken.place == Place::fresh) urgent_turns = head.urgent_turn ? urgent_turns + 1 : 0;
   return taken;
 }
+
+/// This alone decides the kind of a message. A caller can only tell it of an earlier delivery.
+inline Past Lane::past_of(const ReadyRun& ready, const Position& position) const {
+  if (queue_.suspects && queue_.suspects->find(message_id(number, position))) return Past::suspect;
+  const bool is_new = ready.past == Past::none && ready.counter == 0 &&
+                      ready.place != Place::paced && !log->was_delivered(position) &&
+                      (ready.place != Place::due || FailureLog(*log).was_planned(position));
+  return is_new ? Past::none : Past::delivered;
+}
+
+/// Returns how many messages at the start of the run share their line and their order.
+inline uint32_t Lane::count_alike(const ReadyRun& ready) const {
+  if (ready.run.count == 1 || is_withdrawn(ready.run.first)) return 1;
+  const uint32_t most =
+      ready.place == Place::requeued ? log->equally_urgent(ready.run) : ready.run.count;
+  if (ready.counter > 0 && !has_withdrawals() && (!queue_.suspects || queue_.suspects->empty()))
+    return most;
+  const Past past = past_of(ready, ready.run.first);
+  uint32_t count = 1;
+  while (count < most && past_of(ready, nth_of(ready.run, count)) == past &&
+         !is_withdrawn(nth_of(ready.run, count)))
+    ++count;
+  return count;
+}
+
+void Lane::put_back(ReadyRun ready, bool store) {
+  while (ready.run.count > 0) {
+    ReadyRun part = ready.split(count_alike(ready));
+    const Position& first = part.run.first;
+    if (release_withdrawn(first)) continue;
+    if (queue_.expiry) queue_.expiry->watch(*this, part.run);
+    if (part.place == Place::fresh) {
+      if (log->restore_fresh(first, static_cast<uint32_t>(part.body_bytes))) continue;
+      part.place = Place::requeued;  // The cursor has passed it.
+    }
+    log->requeue(part.run, part.counter, store);
+    // A counter must be on the disk before a client sees it (retry-spec 16).
+    if (store && queue_.identity.durable) part.ticket = queue_.store.ticket();
+    part.past = past_of(part, first);
+    part.packed = false;
+    if (part.place == Place::requeued && log->is_urgent(first)) part.order = ReadyRun::kUrgent;
+    // What Flow may hold back must not take the room of other due retries.
+    if (part.place == Place::due && (part.past == Past::suspect || queue_.has_groups()))
+      part.order = ReadyRun::kByPosition;
+    if (part.place == Place::paced) queue_.watch_disk();
+    came_back_.add(part);
+  }
+}
+
+void Lane::purge() {
+  log->purge();
+  came_back_ = {};
+}
+
+// -- Deliveries
+
+void Lane::hand_out(const Head& head, bool peek) {
+  const ReadyRun taken = take(head);
+  const Position& position = head.fetched.position;
+  if (taken.place == Place::due) {
+    due_out_.set(taken.key(), taken.order);
+    uncounted_due_out_ |= taken.counter == 0;
+  }
+  if (taken.place == Place::paced) {  // It has been delivered with this counter before.
+    paced_out_.set(taken.key());
+    if (allowance_ > 0U) --*allowance_;
+    if (allowance_) paced_cursor_ = taken.end_key();
+  } else if (peek) {
+    note_no_delivery({position, 1}, head.counter);
+  } else if (!head.at_cursor || head.counter > 0 || log->wants_notes_from(position)) {
+    note_delivery(position, head.counter);
+  }
+}
+
+[[gnu::flatten]] void Lane::hand_out(const ReadyRun& ready, uint32_t count, uint64_t body_bytes) {
+  if (ready.place == Place::due) due_out_.set(ready.key(), ready.order, count);
+  came_back_.take(ready.run.first, body_bytes, count);
+  log->take_back(ready.run.first, count);
+  note_delivery(ready.run.first, ready.counter, count);
+}
+
+void Lane::undo_delivery(const SettleRun& settled, bool store) {
+  ReadyRun rest{.run = settled.run, .counter = settled.counter, .body_bytes = settled.body_bytes};
+  while (rest.run.count > 0) {
+    ReadyRun part = rest.split(may_be_due(rest.counter) || has_paced() ? 1 : rest.run.count);
+    if (paced_out_.find(part.key())) {
+      part.place = Place::paced;
+      if (allowance_) ++*allowance_;
+    } else {
+      note_no_delivery(part.run, part.counter);
+    }
+    if (const auto order = due_out_.find(part.key())) {
+      part.place = Place::due;
+      part.order = *order;
+    }
+    put_back(part, store && part.place == Place::requeued);
+  }
+  end_delivery(settled);
+}
+
+void Lane::forget_places(const SettleRun& settled) {
+  if (!paced_out_.empty()) paced_out_.erase(position_key(settled.run.first), settled.run.count);
+  if (!may_be_due(settled.counter)) return;
+  due_out_.erase(position_key(settled.run.first), settled.run.count);
+  if (due_out_.empty()) uncounted_due_out_ = false;
+}
+
+void Lane::unpark(const SettleRun& settled, uint32_t counter) {
+  for (uint32_t i = 0; i < settled.run.count && may_be_due(settled.counter); ++i) {
+    const Position position = nth_of(settled.run, i);
+    if (due_out_.find(position_key(position))) log->requeue({position, 1}, counter, true);
+  }
+}
+
+void Lane::note_delivery(const Position& position, uint32_t counter, uint32_t count) const {
+  if (counter > 0 && !queue_.counts_deliveries()) return;
+  // Only a dead letter reveals which count was shown, so other queues save the extra write.
+  log->note_delivery(position, counter,
+                     counter == 0 || queue_.settings().dead_letter_exchange.has_value(), count);
+}
+
+/// A count that no delivery has noted needs no correction, which would erase the note of a first
+/// delivery ahead of the cursor.
+void Lane::note_no_delivery(const Run& run, uint32_t counter) const {
+  if (counter == 0 || queue_.counts_deliveries()) log->note_no_delivery(run, counter);
+}
+
+uint32_t Lane::last_shown(const Position& position, uint32_t counter) const {
+  if (!queue_.counts_deliveries() || counter == 0) return 0;
+  return log->counter_was_shown(position) ? counter : counter - 1;
+}
+
+void Lane::allow_paced(std::optional<uint64_t> count) {
+  allowance_ = count ? std::min(*count, came_back_.count(Place::paced)) : count;
+  if (!count) paced_cursor_ = 0;
+}
+
+// -- Changes of the settings
+
+void Lane::store_counters() {
+  for (auto next = came_back_.from(0); next;) {
+    ReadyRun ready = *next;
+    while ((next = came_back_.from(ready.end_key())) && next->key() == ready.end_key() &&
+           next->counter == ready.counter && next->place == ready.place)
+      ready.run.count += next->run.count;
+    if (ready.place != Place::requeued || ready.counter == 0) continue;
+    log->requeue(ready.run, ready.counter, true);
+    if (queue_.identity.durable) came_back_.set_counters_ticket(queue_.store.ticket());
+  }
+}
+
+void Lane::admit_all() {
+  for (auto due = came_back_.first(Place::due); due;
+       due = came_back_.first(Place::due, kAnyPast, {due->order, due->key() + 1}))
+    log->note_admitted(due->run.first);
+  due_out_.for_each([&](uint64_t key) { log->note_admitted(position_of(key)); });
+}
+
+void Lane::forget_suspects() {
+  for (const Place place : {Place::due, Place::requeued, Place::paced}) {
+    while (auto suspect = came_back_.first(place, kSuspects)) {
+      suspect->body_bytes = came_back_.take(suspect->run.first, {}, suspect->run.count)->body_bytes;
+      suspect->past = Past::delivered;
+      came_back_.add(*suspect);
+      if (changes_) changes_->push_back(suspect->run);
+    }
+  }
+}
+
+void Lane::pack() {
+  constexpr size_t kRunsWorthATurn = 64;
+  if (came_back_.pack(queue_.store) >= kRunsWorthATurn) queue_.schedule_after_barrier();
+}
+
+void Lane::report_changes(bool on) {
+  if (on == reports_changes()) return;
+  changes_ = on ? std::make_unique<std::vector<Run>>() : nullptr;
+  log->report_changes_to(changes_.get());
+}
+
+void Lane::clear_changes() {
+  constexpr size_t kChangesKept = 4096;
+  changes_->clear();
+  if (changes_->capacity() > kChangesKept) changes_->shrink_to_fit();
+}
+
+// -- Withdrawn messages
 
 void Lane::set_withdrawn(const Position& position, uint64_t reasons) {
   const bool live = log->live(position);
   if (reasons == 0 || !live) {
-    if (!withdrawn.empty()) withdrawn.get().erase(position_key(position));
-    if (live) log->settle({position, 1});
+    if (!withdrawn_.empty()) withdrawn_.get().erase(position_key(position));
+    if (live) settle({position, 1}, EndCause::withdrawn);
     return;
   }
-  withdrawn.get().set(position_key(position), reasons);
+  withdrawn_.get().set(position_key(position), reasons);
   if (reasons == kOut) JobLog(*log).store_end(position);
-  if (changes) changes->push_back({position, 1});
+  if (changes_) changes_->push_back({position, 1});
 }
 
 bool Lane::release_withdrawn(const Position& position, uint64_t reason) {
@@ -309,112 +311,9 @@ bool Lane::release_withdrawn(const Position& position, uint64_t reason) {
 }
 
 void Lane::forget_settled_withdrawals() {
-  withdrawn.view().for_each([this](uint64_t key) {
-    if (!log->live(position_of(key))) withdrawn.get().erase(key);
+  withdrawn_.view().for_each([this](uint64_t key) {
+    if (!log->live(position_of(key))) withdrawn_.get().erase(key);
   });
-}
-
-void DueReturns::set_by_position(bool on) {
-  all_by_position_ = on;
-  if (!on || by_due_.empty()) return;
-  while (!by_due_.empty()) {
-    const Entry entry = entry_of(by_due_.front().first, by_due_.front().value);
-    take_front_run(1);
-    add(kByPosition, entry);
-  }
-}
-
-void DueReturns::add(uint64_t due_ms, const Entry& entry, uint32_t count) {
-  const uint64_t key = position_key(entry.position);
-  if (all_by_position_ || due_ms == kByPosition) [[unlikely]] {
-    if (!by_position_) by_position_ = std::make_unique<PackedMessages>();
-    for (uint32_t i = 0; i < count; ++i)
-      by_position_->add(key + i, {.counter = entry.counter, .body_bytes = entry.body_bytes});
-  } else {
-    by_due_.set(due_ms, key, {entry.position.offset, entry.counter, entry.body_bytes}, count);
-    if (due_times_) [[unlikely]] {
-      for (uint32_t i = 0; i < count; ++i) (*due_times_)[key + i] = due_ms;
-      if (due_times_->size() > 2 * by_due_.size()) due_times_.reset();
-    }
-  }
-  count_ = by_due_.size() + (by_position_ ? by_position_->size() : 0);
-  body_bytes_ += uint64_t{count} * entry.body_bytes;
-}
-
-uint64_t DueReturns::due_ms_of(const Position& position) {
-  if (!due_times_) {
-    due_times_ = std::make_unique<std::unordered_map<uint64_t, uint64_t>>();
-    for_each_unpacked([this](uint64_t due_ms, const Entry& entry) {
-      (*due_times_)[position_key(entry.position)] = due_ms;
-    });
-  }
-  const auto it = due_times_->find(position_key(position));
-  return it == due_times_->end() ? kByPosition : it->second;
-}
-
-std::optional<DueReturns::Key> DueReturns::first_by_due() const {
-  return by_due_.empty() ? std::nullopt
-                         : std::optional(Key{by_due_.front().group, by_due_.front().first});
-}
-
-std::optional<DueReturns::Key> DueReturns::first_that(
-    const std::function<bool(const Entry&)>& wanted, bool backwards) const {
-  auto it = backwards ? by_due_.nodes().end() : by_due_.nodes().begin();
-  for (size_t left = std::min<size_t>(by_due_.size(), 128); left > 0;) {
-    const auto& node = *(backwards ? --it : it++);
-    for (uint64_t i = 0; i < node.end - node.first && left > 0; ++i, --left) {
-      const uint64_t key = backwards ? node.end - 1 - i : node.first + i;
-      if (wanted(entry_of(key, node.value))) return Key{node.group, key};
-    }
-  }
-  return std::nullopt;
-}
-
-void DueReturns::take_front(std::optional<uint64_t> body_bytes) {
-  if (by_position_) [[unlikely]]
-    return void(take(kByPosition, position_of(packed_from(0)), body_bytes));
-  take_front_run(1);
-}
-
-void DueReturns::take_front_run(uint32_t count) {
-  count_ -= count;
-  body_bytes_ -= uint64_t{count} * by_due_.front().value.body_bytes;
-  by_due_.erase_front(count);
-}
-
-std::optional<DueReturns::Entry> DueReturns::find(uint64_t due_ms, const Position& position) const {
-  if (const auto one = by_position_ ? by_position_->find(position_key(position)) : std::nullopt)
-    return Entry{position, one->counter, static_cast<uint32_t>(one->body_bytes)};
-  const Facts* facts = by_due_.find(due_ms, position_key(position));
-  return facts ? std::optional(entry_of(position_key(position), *facts)) : std::nullopt;
-}
-
-std::optional<DueReturns::Entry> DueReturns::take(uint64_t due_ms, const Position& position,
-                                                  std::optional<uint64_t> body_bytes) {
-  const auto entry = find(due_ms, position);
-  if (!entry) return entry;
-  --count_;
-  if (by_due_.erase(due_ms, position_key(position))) {
-    body_bytes_ -= entry->body_bytes;
-    return entry;
-  }
-  body_bytes_ -= by_position_->take(position_key(position), body_bytes.value_or(entry->body_bytes));
-  if (by_position_->size() == 0) by_position_.reset();
-  return entry;
-}
-
-void DueReturns::for_each_unpacked(const std::function<void(uint64_t, const Entry&)>& see) const {
-  for (const auto& node : by_due_.nodes()) {
-    for (uint64_t key = node.first; key < node.end; ++key)
-      see(node.group, entry_of(key, node.value));
-  }
-}
-
-void DueReturns::clear() {
-  by_due_ = {};
-  due_times_.reset();
-  by_position_.reset();
-  count_ = body_bytes_ = 0;
 }
 
 }  // namespace tarry

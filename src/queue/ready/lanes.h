@@ -13,25 +13,6 @@
 
 namespace tarry {
 
-/// The message that a lane serves next.
-struct Head {
-  enum class From : uint8_t {
-    returned,
-    requeued,
-    paced,
-    fresh,
-    // These are not the first in their place.
-    ahead_of_cursor,
-    among_returned,
-    among_requeued,
-  } from;
-  Fetched fetched;
-  uint32_t counter;
-  bool redelivered;
-  bool urgent_turn = false;
-  uint64_t due_ms = 0;  // of one that is among_returned
-};
-
 /// What is left of a queue's lanes while it sleeps.
 struct SleepingLanes {
   std::unique_ptr<MessageLog> log;  // null if there is no lane
@@ -39,8 +20,7 @@ struct SleepingLanes {
   uint8_t number = 0;
 };
 
-/// Owns the lanes of a queue, one for each priority, and decides which ready message is the next
-/// (retry-spec 24). A lane is created with its first message.
+/// Owns the lanes of a queue, one for each priority. A lane is created with its first message.
 class Lanes {
  public:
   using List = std::vector<std::unique_ptr<Lane>>;
@@ -90,47 +70,27 @@ class Lanes {
   uint64_t ready_bytes() const { return sum<&Lane::ready_bytes>(); }
   uint64_t unpaced() const { return sum<&Lane::unpaced>(); }
   uint64_t unpaced_bytes() const { return sum<&Lane::unpaced_bytes>(); }
+  uint64_t new_count() const { return sum<&Lane::new_count>(); }
+  uint64_t suspect_count() const { return sum<&Lane::suspect_count>(); }
   /// Counts the due retries that need the shard's budget.
   size_t unpacked_returns() const;
-  /// A queue with groups calls this in each turn, because its requeues may wait for a long time.
-  void pack_requeued();
   /// Updates the figures for disk and memory use. This visits every segment.
   void publish_sizes();
-
-  // -- The next message
 
   Lane* highest_ready() const {
     for (size_t i = existing_.size(); i-- > 0;) {
       Lane* lane = existing_[i];
-      if (lane->unpaced() > 0 || lane->paced_deliverable()) return lane;
+      if (lane->has_deliverable()) return lane;
     }
     return nullptr;
   }
-  /// Finds the next message of a lane and leaves it there. After Fetch::pending, a turn follows.
-  Fetch head_of(Lane& lane, Head& out);
-  static Fetch fresh_head_of(Lane& lane, Head& out);
-  /// Makes any ready message the head. The result is Fetch::none if it is not ready. `body_bytes`
-  /// may be a guess, and `due_ms` is needed for a retry that is not kept by position.
-  Fetch head_at(Lane& lane, const Position& position, Head& out, uint32_t body_bytes = 0,
-                uint64_t due_ms = DueReturns::kByPosition);
-  /// Takes the head for a client. A peek does not count as a delivery.
-  void hand_out(Lane& lane, Head& head, bool peek);
-  /// Takes some of DueReturns::front_run(), whose counter must not be 0, for a consumer.
-  void hand_out_returns(Lane& lane, uint32_t count) const;
-  /// Takes a head that is not going to come back.
-  void remove_head(Lane& lane, Head& head);
-  /// Tells the log that a message was delivered with this counter.
-  void note_delivery(Lane& lane, const Position& position, uint32_t counter,
-                     uint32_t count = 1) const;
-  void note_no_delivery(Lane& lane, const Run& run, uint32_t counter) const;
-  /// Returns the x-delivery-count of the last delivery of a message whose counter is now `counter`.
-  uint32_t last_shown(const Lane& lane, const Position& position, uint32_t counter) const;
-  /// Removes all ready messages.
-  void purge();
 
   // -- What the queue has held since it was last empty
 
-  void note_appended(bool persistent) { ++(persistent ? persistent_seen_ : transient_seen_); }
+  void note_appended(bool persistent) {
+    ++(persistent ? persistent_seen_ : transient_seen_);
+    ++queue_.balance.stored;
+  }
   void note_letter() { queue_.figures().may_hold_letters.store(true, std::memory_order_relaxed); }
   bool may_hold_persistent() const { return persistent_seen_ > 0; }
   bool may_hold_transient() const { return transient_seen_ > 0; }
@@ -166,8 +126,6 @@ class Lanes {
   Lane* create(uint8_t number);
   Lane& adopt(uint8_t number, std::unique_ptr<MessageLog> log);
   void note_high_priority(Lane& lane) const;
-  bool waits_for_counter(const RequeuedRuns::Entry& entry);
-  static void take_head(Lane& lane, Head& head);
 
   QueueContext& queue_;
   List by_number_;  // null where a lane does not exist

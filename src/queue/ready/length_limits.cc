@@ -14,43 +14,32 @@ bool exceeds_limits(const QueueSettings& settings, const Lanes& lanes, uint64_t 
           lanes.unpaced_bytes() + more_bytes > *settings.max_length_bytes);
 }
 
-/// Only the record of a packed message tells its size. Returns false while that is being read.
-bool read_packed_size(Lane& lane, const Position& position, std::optional<uint64_t>& body_bytes) {
-  const auto packed = lane.packed_from(position_key(position));
-  if (!packed || packed->position != position_key(position)) return true;
+/// Only its record tells the size of a packed message. Returns false while that is being read.
+bool kill_came_back(Lane& lane, const ReadyRun& victim, DeadLetterStage& dead_letters) {
   Fetched fetched;
-  const Fetch fetch = lane.log->read(position, fetched);
-  if (fetch == Fetch::ok) body_bytes = fetched.record.body.size();
-  return fetch != Fetch::pending;
+  const Fetch fetch = victim.packed ? lane.log->read(victim.run.first, fetched) : Fetch::none;
+  if (fetch == Fetch::pending) return false;
+  lane.take(victim.run.first,
+            fetch == Fetch::ok ? std::optional(fetched.record.body.size()) : std::nullopt);
+  dead_letters.end_undelivered(lane, victim.run.first, EndCause::maxlen, victim.counter);
+  return true;
 }
 
-/// The victim is the oldest message of the lowest priority. Returned retries go last.
+/// The victim is the oldest message of the lowest priority. Due retries go last.
 bool kill_one_victim(Lanes& lanes, DeadLetterStage& dead_letters) {
-  std::optional<uint64_t> body_bytes;
   for (Lane* lane : lanes.all()) {
-    if (lane->requeued_comes_first(true)) {
-      const RequeuedRuns::Entry entry = lane->requeued.front();
-      if (!read_packed_size(*lane, entry.run.first, body_bytes)) return false;
-      (void)lane->requeued.take_front(body_bytes);  // Sizes within a run are estimates.
-      lane->log->take_back(entry.run.first);
-      dead_letters.kill_undelivered(*lane, entry.run.first, DeathReason::maxlen, entry.counter);
-      return true;
-    }
+    if (const auto requeued = lane->requeued_before_fresh(kAnyPast, true))
+      return kill_came_back(*lane, *requeued, dead_letters);
     if (lane->log->fresh_count() == 0) continue;
     Fetched fetched;
     if (lane->log->peek(fetched) != Fetch::ok) return false;
     lane->log->take();
-    dead_letters.kill_undelivered(*lane, fetched.position, DeathReason::maxlen, fetched.counter);
+    dead_letters.end_undelivered(*lane, fetched.position, EndCause::maxlen, fetched.counter);
     return true;
   }
   for (Lane* lane : lanes.all()) {
-    if (lane->returns.empty()) continue;
-    const DueReturns::Entry entry = lane->returns.front();
-    if (!read_packed_size(*lane, entry.position, body_bytes)) return false;
-    lane->returns.take_front(body_bytes);
-    lane->log->take_back(entry.position);
-    dead_letters.kill_undelivered(*lane, entry.position, DeathReason::maxlen, entry.counter);
-    return true;
+    if (const auto due = lane->came_back().first(Place::due))
+      return kill_came_back(*lane, *due, dead_letters);
   }
   return false;
 }

@@ -6,7 +6,7 @@ namespace tarry {
 
 void PackedMessages::add(uint64_t key, const Facts& facts) {
   const size_t before = size();
-  values_.set(key, uint64_t{facts.counter} * 2 + facts.redelivered);
+  values_.set(key, facts.counter);
   Sum& sum = sums_[key / SparseMap::kBlockKeys];
   sum.count += size() - before;
   sum.body_bytes += facts.body_bytes;
@@ -16,7 +16,7 @@ std::optional<PackedMessages::Facts> PackedMessages::find(uint64_t key) const {
   const auto value = values_.find(key);
   if (!value) return std::nullopt;
   const Sum& sum = sums_.at(key / SparseMap::kBlockKeys);
-  return Facts{static_cast<uint32_t>(*value / 2), *value % 2 == 1, sum.body_bytes / sum.count};
+  return Facts{static_cast<uint32_t>(*value), sum.body_bytes / sum.count};
 }
 
 uint64_t PackedMessages::take(uint64_t key, uint64_t body_bytes) {

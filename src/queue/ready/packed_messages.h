@@ -15,7 +15,6 @@ class PackedMessages {
  public:
   struct Facts {
     uint32_t counter = 0;
-    bool redelivered = false;
     uint64_t body_bytes = 0;
   };
 

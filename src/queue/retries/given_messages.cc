@@ -32,7 +32,7 @@ void park_appended(const QueueParts& parts, Lane& lane, const Position& position
   const uint64_t expires_ms = ttl_ms == UINT64_MAX ? UINT64_MAX : due_after(now_ms, ttl_ms);
   set_wait(entry, due_after(now_ms, entry.delay_ms), expires_ms);
   parts.waiting.note_expiry(expires_ms);
-  (void)lane.log->take_fresh(position, entry.body_bytes);  // It has just been appended.
+  lane.take(position, entry.body_bytes);  // It has just been appended.
   lane.log->park(position,
                  {entry.retry_due_ms, now_ms, entry.counter, entry.delay_ms, message.last_error});
   parts.waiting.park(entry);

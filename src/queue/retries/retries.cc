@@ -46,89 +46,75 @@ bool Retries::is_undecided(uint8_t lane, const Position& position) {
   });
 }
 
-void Retries::reject(Lane& lane, const SettleRun& settled, Kind kind) {
+void Retries::reject(Lane& lane, const SettleRun& settled, const DeliveryEnd& end, OwnWord* word) {
   const auto each = static_cast<uint32_t>(settled.body_bytes / settled.run.count);
-  const RetrySettings& retry = queue_.settings().retry;
-  const bool alike = kind == Kind::counted && retry.jitter_percent == 0 && !retry.max_age_ms &&
-                     !expiry_.applies_to(lane) && !(queue_.flow && queue_.flow->halts());
+  const QueueSettings& settings = queue_.settings();
+  const bool alike = settled.run.count > 1 && !end.free && settings.retry.jitter_percent == 0 &&
+                     judge(end, settings).fate == DeliveryVerdict::Fate::wait;
   for (uint32_t i = 0, count = 0; i < settled.run.count; i += count) {
     const Position position = nth_of(settled.run, i);
     count = alike && position.offset == 0 ? settled.run.count - i : 1;
-    decide(lane,
-           {lane.number, kind, position, settled.counter, each,
-            delay_ms_of(settled.counter, std::nullopt), queue_.now_ceil_ms(), nullptr, count});
+    uint32_t delay_ms = delay_ms_of(end.counter, word ? word->delay_ms : std::nullopt);
+    if (word && word->only_lengthens && word->delay_ms && settings.retry_enabled)
+      delay_ms = std::max(delay_ms, delay_ms_of(end.counter, std::nullopt));
+    decide(lane, {lane.number, end, position, each, delay_ms, queue_.now_ceil_ms(),
+                  word ? std::make_unique<OwnWord>(std::move(*word)) : nullptr, count});
   }
-}
-
-void Retries::reject(Lane& lane, OwnWord word, Kind kind) {
-  const SettleRun settled = word.delivery;
-  uint32_t delay_ms = delay_ms_of(settled.counter, word.delay_ms);
-  if (word.only_lengthens && word.delay_ms && queue_.settings().retry_enabled)
-    delay_ms = std::max(delay_ms, delay_ms_of(settled.counter, std::nullopt));
-  decide(lane, {lane.number, kind, settled.run.first, settled.counter,
-                static_cast<uint32_t>(settled.body_bytes), delay_ms, queue_.now_ceil_ms(),
-                std::make_unique<OwnWord>(std::move(word))});
 }
 
 void Retries::decide(Lane& lane, Rejection rejection) {
+  using Fate = DeliveryVerdict::Fate;
   const QueueSettings& settings = queue_.settings();
-  std::optional<DeathReason> death;
-  if (rejection.kind == Kind::dropped) death = DeathReason::rejected;
-  if (rejection.kind == Kind::counted && settings.delivery_limit &&
-      rejection.counter >= *settings.delivery_limit)
-    death = DeathReason::delivery_limit;
-  const bool strict = queue_.flow && queue_.flow->halts();
-  if (death && !strict) return kill(lane, rejection, *death);
-  const auto max_age_ms = settings.retry.max_age_ms;
-  const bool may_be_copied = rejection.word && !rejection.word->published_hashes.empty();
-  if (!death && !expiry_.applies_to(lane) && !max_age_ms && !may_be_copied)
-    return park(lane, rejection, nullptr);
-  // If the log cannot be read, the message is parked now, so that no commit or confirm is held up.
-  // Its expiry is then checked when it is due.
-  if (!lane.log->read_failure().empty()) return park(lane, rejection, nullptr, death.has_value());
+  DeliveryVerdict verdict = judge(rejection.end, settings);
   Fetched fetched;
-  switch (lane.log->read(rejection.position, fetched)) {
-    case Fetch::pending:
-      return undecided_.push_back(std::move(rejection));
-    case Fetch::none:  // The record is damaged, and the log has reported it.
-      if (rejection.word) answers_.confirm_settlement(*rejection.word, Answers::Verdict::refused);
-      return;
-    case Fetch::ok:
-      break;
+  const RecordView* record = nullptr;
+  if (verdict.fate == Fate::read) {
+    // If the log cannot be read, the message is parked now, so that no commit or confirm is held
+    // up. Its expiry is then checked when it is due.
+    if (lane.log->read_failure().empty()) {
+      const Fetch fetch = lane.log->read(rejection.position, fetched);
+      if (fetch == Fetch::pending) return undecided_.push_back(std::move(rejection));
+      if (fetch == Fetch::none) {  // The record is damaged, and the log has reported it.
+        if (rejection.word) answers_.confirm_settlement(*rejection.word, Answers::Verdict::refused);
+        return;
+      }
+      record = &fetched.record;
+    }
+    const RecordFacts facts = record ? facts_of(rejection, *record) : RecordFacts{};
+    verdict = judge(rejection.end, settings, &facts);
   }
-  if (may_be_copied &&
-      std::ranges::count(rejection.word->published_hashes, body_hash(fetched.record.body)) > 0) {
-    death = DeathReason::rejected;
-    rejection.word->error = kCopiedByWorker;
+  if (verdict.fate == Fate::end) {
+    return end_delivered(lane, {rejection.position, rejection.count}, verdict.cause,
+                         rejection.end.counter, rejection.word.get());
   }
-  const uint64_t now_ms = queue_.now_ms();
-  const uint64_t born_ms =
-      std::max(fetched.record.published_ms, due_time_of(queue_, fetched.record.header));
-  const uint64_t age_ms = now_ms - std::min(now_ms, born_ms);
-  if (!death && max_age_ms && age_ms > *max_age_ms) death = DeathReason::max_age;
-  if (death && !strict) return kill(lane, rejection, *death);
-  if (death) {
-    const GroupKey key(*settings.flow->group_by, fetched.record);
-    if (key.text().empty()) return kill(lane, rejection, *death);
-    if (now_ms < fetched.record.expires_ms(queue_.ttl_ms())) queue_.flow->note_halt(key.text());
-  }
-  if (now_ms >= fetched.record.expires_ms(queue_.ttl_ms()))
-    return kill(lane, rejection, DeathReason::expired);
-  park(lane, rejection, &fetched.record, death.has_value());
+  if (verdict.fate == Fate::halt && record && queue_.flow)
+    queue_.flow->note_halt(GroupKey(*settings.flow->group_by, *record).text());
+  park(lane, rejection, record, verdict.fate == Fate::halt);
 }
 
-void Retries::kill(Lane& lane, const Rejection& rejection, DeathReason reason) {
-  // Retries may have been turned off since the rejection was accepted.
-  const uint32_t shown = queue_.counts_deliveries() ? rejection.counter : 0;
-  if (!rejection.word) {
-    // They go one by one, because the stage's limits count entries.
-    const Run run{rejection.position, rejection.count};
-    for (uint32_t i = 0; i < run.count; ++i)
-      dead_letters_.kill(lane, {nth_of(run, i), 1}, reason, shown);
-    return;
+RecordFacts Retries::facts_of(Rejection& rejection, const RecordView& record) const {
+  const QueueSettings& settings = queue_.settings();
+  OwnWord* word = rejection.word.get();
+  const bool copied = word && !word->published_hashes.empty() &&
+                      std::ranges::count(word->published_hashes, body_hash(record.body)) > 0;
+  if (copied) word->error = kCopiedByWorker;
+  const uint64_t now_ms = queue_.now_ms();
+  const uint64_t born_ms = std::max(record.published_ms, due_time_of(queue_, record.header));
+  return {copied,
+          now_ms - std::min(now_ms, born_ms) > settings.retry.max_age_ms.value_or(UINT64_MAX),
+          now_ms >= record.expires_ms(queue_.ttl_ms()),
+          halts(settings) && !GroupKey(*settings.flow->group_by, record).text().empty()};
+}
+
+void Retries::end_delivered(Lane& lane, const Run& run, EndCause cause, uint32_t counter,
+                            const OwnWord* word) {
+  if (cause == EndCause::withdrawn) {
+    for (uint32_t i = 0; i < run.count; ++i) lane.release_withdrawn(nth_of(run, i));
+  } else {
+    dead_letters_.end(lane, run, cause, queue_.counts_deliveries() ? counter : 0,
+                      word ? std::optional<std::string_view>(word->error) : std::nullopt);
   }
-  dead_letters_.kill_and_log(lane, rejection.position, reason, shown, rejection.word->error);
-  answers_.confirm_settlement(*rejection.word);
+  if (word) answers_.confirm_settlement(*word);
 }
 
 /// `counter` belongs to the rejected delivery. No delay exceeds kDelayMsMax, so it fits in 32 bits.
@@ -145,8 +131,8 @@ uint32_t Retries::delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms
 /// Logs a park event, from which a restart rebuilds the wait, and gives the companion an entry that
 /// wakes the queue. `record` is given if the message may expire and could be read.
 void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* record, bool halt) {
-  const bool free = rejection.kind == Kind::free && !halt;
-  const uint32_t counter = free ? rejection.counter : raised(rejection.counter);
+  const bool free = rejection.end.free && !halt;
+  const uint32_t counter = free ? rejection.end.counter : raised(rejection.end.counter);
   const uint32_t delay_ms = halt ? 0 : rejection.delay_ms;
   const uint64_t due_ms = due_after(rejection.rejected_ms, halt ? kHaltedMs : delay_ms);
   ParkEvent event{due_ms, rejection.rejected_ms, counter, delay_ms,
@@ -186,11 +172,10 @@ void Retries::decide_again() {
     Rejection rejection = std::move(undecided_.front());
     undecided_.pop_front();
     Lane& lane = lanes_.at(rejection.lane);
-    if (!lane.release_withdrawn(rejection.position)) {
-      decide(lane, std::move(rejection));
-    } else if (rejection.word) {
-      answers_.confirm_settlement(*rejection.word);
-    }
+    rejection.end.withdrawn = lane.is_withdrawn(rejection.position);
+    rejection.end.delayed = true;  // This holds even if the settings have changed since.
+    rejection.end.record_matters |= expiry_.applies_to(lane);
+    decide(lane, std::move(rejection));
     if (undecided_.empty()) queue_.home.impl().resume_stop();
   }
   if (waiting_replies_.empty()) return;
@@ -214,7 +199,7 @@ void Retries::forget_undecided(Answers::Verdict verdict) {
 
 void Retries::purge() {
   for (const Rejection& rejection : undecided_)
-    lanes_.at(rejection.lane).log->settle({rejection.position, 1});
+    dead_letters_.end(lanes_.at(rejection.lane), {rejection.position, 1}, EndCause::purged);
   forget_undecided(Answers::Verdict::accepted);
 }
 

@@ -10,13 +10,13 @@
 #include "queue/core/fifo.h"
 #include "queue/dead_letters/dead_letter_stage.h"
 #include "queue/ready/expiry.h"
+#include "queue/retries/verdict.h"
 #include "queue/retries/waiting_messages.h"
 
 namespace tarry {
 
-/// Decides what happens to a message that comes back to a queue with retries (retry-spec 17). It
-/// dies if it is over the delivery limit, too old or expired. Otherwise it gets its delay and waits
-/// in WaitingMessages. In a strict group it waits for an operator instead of dying.
+/// Gives a message that judge() has delayed its delay, and parks it in WaitingMessages. In a strict
+/// group it may wait for an operator instead.
 ///
 /// Age and expiry are in the message's record. If that has to be read from the disk first, the
 /// rejection is *undecided* and is taken up again in a later turn.
@@ -37,14 +37,11 @@ class Retries {
   }
   bool is_undecided(uint8_t lane, const Position& position);
 
-  enum class Kind : uint8_t {
-    counted,
-    free,     ///< The counter stays, and the delivery limit is not checked (flow-spec 21).
-    dropped,  ///< It was rejected for good, but may have to halt (flow-spec 13).
-  };
-  void reject(Lane& lane, const SettleRun& settled, Kind kind = Kind::counted);
-  /// Rejects one message with the delay and the error text that its consumer has given.
-  void reject(Lane& lane, OwnWord word, Kind kind = Kind::counted);
+  /// `word` has the delay and the error text that a consumer has given, and gets its confirm here.
+  void reject(Lane& lane, const SettleRun& settled, const DeliveryEnd& end, OwnWord* word);
+  /// Ends delivered messages, and confirms the `word` that has settled them.
+  void end_delivered(Lane& lane, const Run& run, EndCause cause, uint32_t counter,
+                     const OwnWord* word);
   /// Sends the reply when all settlements so far have been decided and are durable.
   void reply_when_durable(PendingReply reply);
 
@@ -58,9 +55,8 @@ class Retries {
  private:
   struct Rejection {
     uint8_t lane;
-    Kind kind;
+    DeliveryEnd end;
     Position position;
-    uint32_t counter;  // the x-delivery-count of the rejected delivery
     uint32_t body_bytes;
     uint32_t delay_ms;  // is fixed at once, because the settings may change while it is undecided
     uint64_t rejected_ms;
@@ -70,9 +66,9 @@ class Retries {
 
   void decide(Lane& lane, Rejection rejection);
   void decide_again();
-  void kill(Lane& lane, const Rejection& rejection, DeathReason reason);
+  RecordFacts facts_of(Rejection& rejection, const RecordView& record) const;
   uint32_t delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms);
-  void park(Lane& lane, const Rejection& rejection, const RecordView* record, bool halt = false);
+  void park(Lane& lane, const Rejection& rejection, const RecordView* record, bool halt);
   void forget_undecided(Answers::Verdict verdict);
   void release_replies();
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <array>
 
-#include "queue/flow/flow.h"
 #include "queue/ready/length_limits.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/retry/policy.h"
@@ -116,7 +115,7 @@ void WaitingMessages::plan_appended(Lane& lane, const Position& position, const 
   record.published_ms = parts.published_ms;
   record.ttl_ms = parts.ttl_ms;
   record.body = parts.body;
-  (void)lane.log->take_fresh(position, static_cast<uint32_t>(parts.body.size()));
+  lane.take(position, parts.body.size());
   plan(lane, position, record, parts.counter, due_ms);
 }
 
@@ -132,7 +131,7 @@ WaitingMessages::Timing WaitingMessages::plan_if_early(Lane& lane, Head& head) {
   }
   if (!work_.may_step()) return Timing::blocked;
   work_.count_step(fetched.record);
-  lanes_.remove_head(lane, head);
+  lane.take(head);
   if (head.redelivered && head.counter == 0) lane.log->note_free_return(fetched.position, 0);
   plan(lane, fetched.position, fetched.record, head.counter, due_ms);
   return Timing::planned;
@@ -232,7 +231,7 @@ bool WaitingMessages::others_keep_up() const {
 
 /// The queues of a shard share one limit, but each may always hold a few returns.
 size_t WaitingMessages::returns_max() const {
-  const uint64_t shard_max = process_memory.sizes.due_retry_bytes / DueReturns::kEntryBytes;
+  const uint64_t shard_max = process_memory.sizes.due_retry_bytes / CameBack::kRunBytes;
   const uint64_t others = queue_.home.impl().returns_count - returns_reported_;
   const size_t least = std::clamp<size_t>(shard_max, 2, kReturnsMin);
   return std::clamp<size_t>(shard_max - std::min(shard_max, others), least, kReturnsMax);
@@ -245,7 +244,8 @@ void WaitingMessages::report_returns(size_t count) {
 }
 
 Lane* WaitingMessages::lane_of_taken(const DueEntry& entry) {
-  if (!moving_.empty() && moving_.get().erase(place_of(entry)) > 0) return nullptr;
+  if (!moving_.empty() && moving_.get().erase(message_id(entry.lane, entry.position)) > 0)
+    return nullptr;
   Lane* lane = lanes_.find_live(entry.lane, entry.position);
   if (!lane) companion_->forget_stale(entry);
   return lane;
@@ -256,7 +256,7 @@ uint32_t WaitingMessages::count_alike(std::span<const DueEntry> due) const {
   const DueEntry& first = due.front();
   Lane* lane = lanes_.find(first.lane);
   if (due.size() == 1 || due[1].position.ordinal != first.position.ordinal + 1 || !lane ||
-      !lane->withdrawn.empty() || !moving_.empty() || queue_.serves_delayed_exchange() ||
+      lane->has_withdrawals() || !moving_.empty() || queue_.serves_delayed_exchange() ||
       refuses_when_full(queue_.settings()) || expiry_.applies_to(*lane))
     return 1;
   uint32_t count = 0;
@@ -265,8 +265,7 @@ uint32_t WaitingMessages::count_alike(std::span<const DueEntry> due) const {
         one.position.offset != 0 || one.lane != first.lane || kind_of(one) != DueKind::retry ||
         one.postponed || one.planned || one.retry_due_ms != first.retry_due_ms ||
         one.counter != first.counter || one.body_bytes != first.body_bytes ||
-        !lane->log->live(one.position) ||
-        (queue_.flow && queue_.flow->chooses_by_position(*lane, one.position)))
+        !lane->log->live(one.position))
       break;
     ++count;
   }
@@ -278,7 +277,7 @@ void WaitingMessages::end_wait(DueEntry entry, uint32_t count) {
   if (!lane) return;
   if (queue_.serves_delayed_exchange()) {
     lane->log->take_back(entry.position);
-    return dead_letters_.release_delayed(*lane, entry.position);
+    return dead_letters_.end(*lane, {entry.position, 1}, EndCause::delay_over);
   }
   if (retiming_ && !retime_due_entry(*lane, entry)) [[unlikely]]
     return;
@@ -291,13 +290,11 @@ void WaitingMessages::end_wait(DueEntry entry, uint32_t count) {
   // The queue may have lost its groups by the next start.
   if (refuses_when_full(queue_.settings())) lane->log->note_admitted(entry.position);
   FailureLog(*lane->log).note_due(entry.position, count);
-  uint64_t place = entry.retry_due_ms;
-  if (queue_.flow && queue_.flow->chooses_by_position(*lane, entry.position)) [[unlikely]] {
-    place = DueReturns::kByPosition;
-    if (lane->changes) lane->changes->push_back({entry.position, 1});
-  }
-  lane->returns.add(place, {entry.position, entry.counter, entry.body_bytes}, count);
-  expiry_.watch_returned(*lane, entry.position, place);
+  lane->put_back({.run = {entry.position, count},
+                  .counter = entry.counter,
+                  .place = Place::due,
+                  .body_bytes = uint64_t{count} * entry.body_bytes,
+                  .order = entry.retry_due_ms});
   if (entry.planned) return;
   const uint64_t owed_ms = std::min(queue_.now_ms(), std::max(entry.retry_due_ms, room_since_ms_));
   queue_.counts.add(Figure::retries_redelivered, count);
@@ -349,20 +346,9 @@ void WaitingMessages::end_lap() {
   lap_ends_ms_ = companion_->last_due_ms().value_or(0);
 }
 
-void WaitingMessages::note_all_admitted() {
-  for (Lane* lane : lanes_.all()) {
-    lane->returns.for_each_unpacked([&](uint64_t, const DueReturns::Entry& entry) {
-      lane->log->note_admitted(entry.position);
-    });
-    for (uint64_t key = 0; (key = lane->returns.packed_from(key)) != UINT64_MAX; ++key)
-      lane->log->note_admitted(position_of(key));
-    lane->returns_out.for_each([&](uint64_t key) { lane->log->note_admitted(position_of(key)); });
-  }
-}
-
 void WaitingMessages::expire(Lane& lane, const DueEntry& entry) {
   lane.log->take_back(entry.position);
-  dead_letters_.kill_undelivered(lane, entry.position, DeathReason::expired, entry.counter);
+  dead_letters_.end_undelivered(lane, entry.position, EndCause::expired, entry.counter);
 }
 
 /// The retry waits for one more period (retry-spec 25), or for as many as it takes to pass
@@ -378,7 +364,7 @@ void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
       expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
       note_expiry(expires_ms);
     } else {
-      expiry_.watch_postponed(lane, entry.position, due_ms);
+      expiry_.watch(lane, {entry.position, 1}, due_ms);
     }
   } else if (expiry_.applies_to(lane)) {
     note_expiry(first_expiry_ms_);

@@ -69,8 +69,6 @@ class WaitingMessages {
   void end_turn() {
     if (companion_) resume();
   }
-  /// Call this when a policy makes the queue refuse messages when it is full.
-  void note_all_admitted();
   void purge();
   void close();
 
@@ -101,13 +99,14 @@ class WaitingMessages {
   // -- A job removes the entries of withdrawn messages, and of those that recovery finds moving.
 
   void mark_moving(uint8_t lane, const Position& position) {
-    moving_.get().insert({lane, position_key(position)});
+    moving_.get().insert(message_id(lane, position));
   }
   /// Returns true if the caller must start that job.
   bool begin_tidying() { return !std::exchange(tidying_, true); }
   void end_tidying() { tidying_ = false; }
   bool is_stale(const DueEntry& entry) const {
-    return moving_.contains(place_of(entry)) || !lanes_.find_live(entry.lane, entry.position);
+    return moving_.contains(message_id(entry.lane, entry.position)) ||
+           !lanes_.find_live(entry.lane, entry.position);
   }
   /// Returns the lane of an entry that has left the companion, or null if it was stale.
   Lane* lane_of_taken(const DueEntry& entry);
@@ -120,11 +119,6 @@ class WaitingMessages {
   void recover_batch(uint8_t lane, const ParkedBatch& batch);
 
  private:
-  using Place = std::pair<uint8_t, uint64_t>;  // lane and position_key
-  static Place place_of(const DueEntry& entry) {
-    return {entry.lane, position_key(entry.position)};
-  }
-
   /// Retries that the queue had let in before the start, and that have yet to return.
   struct Admitted {
     uint64_t count, body_bytes, last_due_ms;
@@ -159,7 +153,7 @@ class WaitingMessages {
   const RunningJobs& jobs_;
 
   std::unique_ptr<Companion> companion_;
-  LazyContainer<std::set<Place>> moving_;
+  LazyContainer<std::set<uint64_t>> moving_;  // by message_id()
   size_t returns_reported_ = 0;            // this queue's part of the shard's returns_count
   uint64_t room_since_ms_ = 0;             // when consumers last made room for returns
   uint64_t first_expiry_ms_ = UINT64_MAX;  // no waiting message expires before this

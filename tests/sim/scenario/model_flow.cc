@@ -141,7 +141,7 @@ Leave Model::gate_leave(int queue, int slot, int at) const {
       });
       if (own.probe_out || !own.probe_was_old || !has_new || at < own.probed + kFirstProbeMs)
         return Leave::held;
-      most_leave = Leave::allowed;
+      if (grouped(queue)) most_leave = Leave::allowed;  // Its group may be held.
     }
   }
   if (own.rate == kUnset) return most_leave;
@@ -413,6 +413,12 @@ void Model::update_gates(int queue, bool round_ends) {
     const Offers next = group_offers(queue, group, now(), Asked::line);
     int line = kUnset;
     if (!next.empty()) line = is_new(copies_[next[0].copy]) ? kNewLine : kRetryLine;
+    const auto may_probe = [&](const Copy& c) {  // flow-spec 23
+      return is_member(c, queue, group) && c.place == Place::ready && is_new(c);
+    };
+    if (line != kUnset && whole.opened != 0 && !ordered(queue, group) &&
+        std::ranges::any_of(copies_, may_probe))
+      line = kNewLine;
     own.may_stand_aside |= whole.opened != 0 && own.may_have_failed;
     const bool aside = own.may_stand_aside && line == kNewLine;
     // A raised counter may be known to be durable only when the queue asks, at the group's turn.

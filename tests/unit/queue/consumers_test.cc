@@ -124,57 +124,6 @@ TEST(Consumers, OneThatLeavesTheRingTwiceIsHarmless) {
   EXPECT_EQ(consumers.next(), nullptr);
 }
 
-RequeuedRuns::Entry run_at(uint32_t ordinal, uint32_t count, uint64_t bytes) {
-  return {{{1, ordinal, ordinal * 10}, count}, 1, true, bytes, 0};
-}
-
-TEST(RequeuedRuns, AreServedInTheOrderOfTheLog) {
-  RequeuedRuns runs;
-  runs.add(run_at(10, 2, 20));
-  runs.add(run_at(3, 1, 5));
-  std::vector<uint32_t> order;
-  while (!runs.empty()) {
-    order.push_back(runs.front().run.first.ordinal);
-    (void)runs.take_front(std::nullopt);
-  }
-  EXPECT_EQ(order, (std::vector<uint32_t>{3, 10, 11}));
-  EXPECT_EQ(runs.body_bytes(), 0u);
-}
-
-TEST(RequeuedRuns, OneOutOfTheMiddleSplitsARunAndKeepsTheSums) {
-  RequeuedRuns runs;
-  runs.add(run_at(5, 5, 50));
-  EXPECT_FALSE(runs.take({1, 10, 0}));
-  EXPECT_FALSE(runs.take({2, 6, 0}));
-  auto taken = runs.take({1, 7, 0});
-  ASSERT_TRUE(taken);
-  EXPECT_EQ(taken->body_bytes, 10u);
-  EXPECT_EQ(runs.count(), 4u);
-  EXPECT_EQ(runs.body_bytes(), 40u);
-  EXPECT_FALSE(runs.take({1, 7, 0}));
-  std::vector<uint32_t> order;
-  while (!runs.empty()) {
-    order.push_back(runs.front().run.first.ordinal);
-    (void)runs.take_front(10);
-  }
-  EXPECT_EQ(order, (std::vector<uint32_t>{5, 6, 8, 9}));
-  EXPECT_EQ(runs.body_bytes(), 0u);
-}
-
-TEST(DueReturns, AreServedByDueTimeWhateverTheirPosition) {
-  DueReturns returns;
-  returns.add(30, {{1, 1, 0}, 1, 7});
-  returns.add(10, {{1, 9, 0}, 2, 8});
-  returns.add(10, {{1, 4, 0}, 3, 9});
-  EXPECT_EQ(returns.body_bytes(), 24u);
-  EXPECT_EQ(returns.front().position.ordinal, 4u);
-  EXPECT_FALSE(returns.take(11, {1, 9, 0}));
-  EXPECT_TRUE(returns.take(10, {1, 9, 0}));
-  returns.take_front();
-  EXPECT_EQ(returns.front_due_ms(), 30u);
-  EXPECT_EQ(returns.body_bytes(), 7u);
-}
-
 TEST(AppendRuns, JoinWhatIsConsecutiveInOneLaneWithOneCounter) {
   std::vector<Delivery> batch(5);
   const uint32_t ordinals[] = {4, 5, 6, 8, 9};

@@ -108,10 +108,10 @@ struct Middle {
   Consumers consumers{false};
   DeadLetterStage dead_letters{queue, lanes, work, answers};
   tarry::Expiry expiry{queue, lanes, work, dead_letters};
-  RunningJobs jobs{queue, lanes, answers};
+  RunningJobs jobs{queue, lanes, answers, dead_letters};
   WaitingMessages waiting{queue, lanes, work, dead_letters, expiry, jobs};
   Retries retries{queue, lanes, answers, dead_letters, expiry, waiting};
-  Settlement settlement{queue, lanes, answers, dead_letters, expiry, retries, consumers};
+  Settlement settlement{queue, lanes, answers, expiry, retries, consumers};
 };
 
 TEST_F(QueuePart, ContextMergesRequestsForATurn) {
@@ -142,8 +142,8 @@ TEST_F(QueuePart, LanesServeTheHighestPriorityWhateverOrderTheyWereCreatedIn) {
       ASSERT_NE(next, nullptr);
       EXPECT_EQ(next->number, expected);
       Head head;
-      ASSERT_EQ(lanes_->head_of(*next, head), Fetch::ok);
-      lanes_->hand_out(*next, head, false);
+      ASSERT_EQ(next->head(head), Fetch::ok);
+      next->hand_out(head, false);
     }
   });
   EXPECT_EQ(lanes_->ready(), 0U);
@@ -202,7 +202,7 @@ TEST_F(QueuePart, DeadLetterStageKeepsTheSourceUntilTheTargetHasStoredIt) {
   DeadLetterStage stage(*context_, *lanes_, *work_, *answers_);
   const SettleRun message = deliver_one();
   step([&] {
-    stage.kill(lane(), message.run, DeathReason::rejected, 0);
+    stage.end(lane(), message.run, EndCause::rejected);
     stage.send_letters();
   });
   ASSERT_EQ(letters_->letters.size(), 1U);
@@ -237,9 +237,7 @@ TEST_F(QueuePart, ExpiryKillsFreshAndRequeuedMessagesInTheOrderOfTheirExpiry) {
   const Position second = publish_with_ttl(200);
   step([&] {
     ASSERT_TRUE(lane().log->take_fresh(second, 4));
-    lane().log->requeue({second, 1}, 1, false);
-    lane().requeued.add({{second, 1}, 1, true, 4, 0});
-    expiry.watch_requeued(lane(), {second, 1});
+    lane().put_back({.run = {second, 1}, .counter = 1, .body_bytes = 4});
   });
   advance(301);
   step([&] {
@@ -276,8 +274,11 @@ TEST_F(QueuePart, RetriesGiveTheThirdRetryItsDelayAndKillAtTheLimit) {
   Middle parts{*context_, *lanes_, *work_, *answers_};
   const SettleRun third = deliver_one(2), fourth = deliver_one(3);
   step([&] {
-    parts.retries.reject(lane(), third);
-    parts.retries.reject(lane(), fourth);
+    for (const SettleRun& one : {third, fourth}) {
+      parts.retries.reject(
+          lane(), one,
+          {.outcome = Outcome::reject_requeue, .counter = one.counter, .delayed = true}, nullptr);
+    }
   });
   EXPECT_FALSE(is_live(fourth));
   ASSERT_EQ(parts.retries.waiting_count(), 1U);
@@ -314,9 +315,8 @@ TEST_F(QueuePart, SettlementCountsARequeueButNotAMessageThatWasNeverDelivered) {
     parts.settlement.settle(Outcome::not_delivered, std::span(&undelivered, 1));
     parts.settlement.settle(Outcome::reject_requeue, std::span(&rejected, 1));
   });
-  std::vector<uint32_t> counters;
-  lane().for_each_unpacked_run([&](const auto& run) { counters.push_back(run.counter); });
-  EXPECT_EQ(counters, (std::vector<uint32_t>{0, 1}));
+  EXPECT_EQ(lane().came_back().find(undelivered.run.first).value().counter, 0U);
+  EXPECT_EQ(lane().came_back().find(rejected.run.first).value().counter, 1U);
   EXPECT_EQ(parts.settlement.unacked(), 0U);
 }
 

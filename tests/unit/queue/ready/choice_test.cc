@@ -40,9 +40,9 @@ struct HealthyJobRow {
 void PrintTo(const HealthyJobRow& row, std::ostream* out) { *out << row.name; }
 
 constexpr HealthyJobRow kHealthyJobRows[] = {
-    {"NoGroups_Published", false, "", false},
-    {"OneKey_Published", true, "a", false},
-    {"OneKey_Planned", true, "a", true},
+    {"NoGroups_Published", false, "", false}, {"NoGroups_Planned", false, "", true},
+    {"NoKey_Published", true, "", false},     {"NoKey_Planned", true, "", true},
+    {"OneKey_Published", true, "a", false},   {"OneKey_Planned", true, "a", true},
 };
 
 class HealthyJob : public Choice, public ::testing::WithParamInterface<HealthyJobRow> {};
@@ -74,6 +74,44 @@ TEST_P(HealthyJob, F22_ItWaitsOnlyForTheFirstPause) {
   EXPECT_EQ(after(100), healthy);
 }
 
+/// Probes search from both ends by turns, so each job has 300 retries on either side.
+TEST_F(Choice, J7_ADueJobAmongManyDueRetriesIsTheProbe) {
+  flow_.breaker_failures = 5;
+  apply();
+  send_and_hold(many("a", 300) + " " + many("b", 300));
+  nack(many("a", 300));
+  plan("job1 job2", kDelayMs + 10);
+  advance(20);
+  nack(many("b", 300));
+  advance(100);
+  ASSERT_EQ(ready(), 602u);
+  ASSERT_EQ(gets(), "job2");
+  nack("job2");
+  advance(200);
+  EXPECT_EQ(gets(), "job1");
+}
+
+TEST_F(Choice, F23_APeekedNewMessageBehindManyRequeuedOnesIsTheProbe) {
+  flow_.breaker_failures = 1;
+  apply();
+  send_and_hold("bad1 " + many("a", 2000));
+  tell("bad1", word("", 3'600'000));
+  recover(many("a", 2000));
+  send("new1 new2");
+  sink_.replies.clear();
+  on_shard([&] {
+    for (int n = 0; n < 2002; ++n) queue_->peek(here(), ++token_);
+  });
+  wait_until([&] { return sink_.replies.size() == 2002; });
+  for (const auto& reply : sink_.replies) out_[reply.got.value().body] = reply.got.value();
+  end(Outcome::put_back, many("a", 2000) + " new1 new2");
+  advance(100);
+  ASSERT_EQ(gets(), "new2");
+  nack("new2");
+  advance(200);
+  EXPECT_EQ(gets(), "new1");
+}
+
 /// Connection 2 holds "busy1", so it may not get suspects. It also holds "plain1".
 class BehindSuspects : public Choice {
  protected:
@@ -95,11 +133,28 @@ class BehindSuspects : public Choice {
   }
 };
 
+TEST_F(BehindSuspects, F27_ARequeuedMessageGoesToABusyConnection) {
+  lose_300();
+  recover("plain1");
+  expect_only_the_ordinary_one();
+}
+
 TEST_F(BehindSuspects, F27_ADueRetryGoesToABusyConnection) {
   settings_.retry.type = RetryType::all;  // The suspects become due retries too.
   lose_300();
   nack("plain1");
   advance(kDelayMs);
+  expect_only_the_ordinary_one();
+}
+
+TEST_F(BehindSuspects, F27_SoDoesOneThatCameDueWhileTheQueueHadGroups) {
+  settings_.retry.type = RetryType::all;
+  use_groups();
+  lose_300();
+  nack("plain1");
+  advance(kDelayMs);
+  flow_.group_by.reset();
+  apply();
   expect_only_the_ordinary_one();
 }
 

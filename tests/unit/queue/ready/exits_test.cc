@@ -45,7 +45,7 @@ class Exits : public FlowWorld, public ::testing::WithParamInterface<std::tuple<
         EXPECT_EQ(redrive_one(DeadLetterResult::refused), RedriveEnd::stopped);
         expect_counts(2, "after the refusal");
       }
-      leave(refused_first);
+      leave();
       expect_counts(1, "after it has left");
       expect_only_the_neighbour();
     }
@@ -143,7 +143,7 @@ class Exits : public FlowWorld, public ::testing::WithParamInterface<std::tuple<
     advance(kPaceMs);
   }
 
-  void leave(bool refused_first) {
+  void leave() {
     switch (exit_) {
       case Exit::delivery:
         work(2, 1);
@@ -166,8 +166,7 @@ class Exits : public FlowWorld, public ::testing::WithParamInterface<std::tuple<
         EXPECT_EQ(letters(), leaves_ + " to dead as expired");
         return;
       case Exit::limit:
-        // A refused redrive ends the exemption, which it should not. So that cell has room for one.
-        limit_length(row_.exempt_from_limits && !refused_first ? 0 : 1);
+        limit_length(row_.exempt_from_limits ? 0 : 1);
         EXPECT_EQ(letters(), row_.exempt_from_limits ? "" : leaves_ + " to dead as maxlen");
         limit_length(std::nullopt);
         if (row_.exempt_from_limits) finish(gets(1));
@@ -242,12 +241,7 @@ class Exits : public FlowWorld, public ::testing::WithParamInterface<std::tuple<
   void expect_only_the_neighbour() {
     fill_disk(false);
     advance(kPaceMs);
-    // A paced message that is put back may lose its redelivered flag, which it should not.
-    if (row_.kind == Ready::paced && exit_ == Exit::purge) {
-      EXPECT_EQ(name_of(gets()), stays_);
-    } else {
-      EXPECT_EQ(gets(), stays_ + row_.mark);
-    }
+    EXPECT_EQ(gets(), stays_ + row_.mark);
     EXPECT_EQ(seen() + letters(), "");
     EXPECT_EQ(act({WaitingAct::drop}), failed_);
     tried_.push_back({row_.name, queue_, queue_->id, settings_, stays_});

@@ -1,0 +1,149 @@
+#include "queue/ready/came_back.h"
+
+#include <algorithm>
+
+#include "tarrymq/runtime/invariant.h"
+
+namespace tarry {
+
+/// Leaves out the messages before `from_key`.
+inline ReadyRun CameBack::view(ReadyRun ready, uint64_t from_key) const {
+  if (from_key > ready.key()) ready.split(static_cast<uint32_t>(from_key - ready.key()));
+  if (ready.place == Place::requeued && ready.counter > 0)
+    ready.ticket = std::max(ready.ticket, counters_ticket_);
+  return ready;
+}
+
+std::optional<ReadyRun> CameBack::unpack(const Packed::value_type& packed,
+                                         std::optional<uint64_t> key) const {
+  const auto one = key ? packed.second.find(*key) : std::nullopt;
+  if (!one) return std::nullopt;
+  const auto [place, past, order] = packed.first;
+  return view({{position_of(*key), 1}, one->counter, place, past, true, one->body_bytes, order});
+}
+
+std::optional<ReadyRun> CameBack::find(const Position& position) const {
+  const uint64_t key = position_key(position);
+  if (const auto it = runs_.lower_bound(key); it != runs_.end() && it->second.ready.key() <= key)
+    return view(it->second.ready, key).split(1);
+  for (const auto& packed : packed_) {
+    if (const auto one = unpack(packed, key)) return one;
+  }
+  return std::nullopt;
+}
+
+/// Each redelivery calls this, and usually all messages have the same past.
+std::optional<ReadyRun> CameBack::first(Place place, Pasts pasts) const {
+  if (count(place) == 0) return std::nullopt;
+  if (!packed_.empty() || count(Past::none) + count(Past::suspect) > 0 ||
+      pasts.first == Past::suspect || pasts.second == Past::none)
+    return first(place, pasts, {});
+  return view(lines_[line_of(place, Past::delivered)].begin()->ready);
+}
+
+std::optional<ReadyRun> CameBack::first(Place place, Pasts pasts, Key from) const {
+  std::optional<ReadyRun> best;
+  const auto offer = [&](const std::optional<ReadyRun>& one) {
+    if (one && (!best || Key{one->order, one->key()} < Key{best->order, best->key()})) best = one;
+  };
+  for (size_t n = line_of(place, pasts.first); n <= line_of(place, pasts.second); ++n) {
+    const auto it = lines_[n].lower_bound(from);
+    if (it != lines_[n].end())
+      offer(view(it->ready, it->ready.order == from.first ? from.second : 0));
+  }
+  for (const auto& packed : packed_) {
+    const auto [its_place, past, order] = packed.first;
+    if (its_place == place && past >= pasts.first && past <= pasts.second && order >= from.first)
+      offer(unpack(packed, packed.second.key_from(order == from.first ? from.second : 0)));
+  }
+  return best;
+}
+
+std::optional<ReadyRun> CameBack::last(Place place, Past past) const {
+  const Line& line = lines_[line_of(place, past)];
+  if (line.empty()) return first(place, {past, past});
+  return view(line.rbegin()->ready, line.rbegin()->ready.end_key() - 1);
+}
+
+std::optional<ReadyRun> CameBack::from(uint64_t key, bool packed_too) const {
+  const auto it = runs_.lower_bound(key);
+  auto best = it == runs_.end() ? std::nullopt : std::optional(view(it->second.ready, key));
+  for (auto packed = packed_.begin(); packed_too && packed != packed_.end(); ++packed) {
+    const auto found = packed->second.key_from(key);
+    if (found && (!best || *found < best->key())) best = unpack(*packed, found);
+  }
+  return best;
+}
+
+void CameBack::add(const ReadyRun& ready) {
+  TARRY_INVARIANT(ready.run.count > 0 && ready.place != Place::fresh);
+  ReadyRun added = ready;
+  added.packed |= ready.place == Place::due && ready.order == ReadyRun::kByPosition;
+  tally(added, 1);
+  if (!added.packed) return link(added);
+  PackedMessages& packed = packed_[{ready.place, ready.past, ready.order}];
+  for (uint32_t i = 0; i < ready.run.count; ++i)  // These shares add up exactly.
+    packed.add(ready.key() + i, {ready.counter, (ready.body_bytes + i) / ready.run.count});
+}
+
+std::optional<ReadyRun> CameBack::take(const Position& position, std::optional<uint64_t> body_bytes,
+                                       uint32_t count) {
+  const uint64_t key = position_key(position);
+  std::optional<ReadyRun> taken;
+  auto it = runs_.begin();  // Most messages leave in the order of the log.
+  if (it != runs_.end() && it->first < key) it = runs_.lower_bound(key);
+  if (it != runs_.end() && it->second.ready.key() <= key) {
+    ReadyRun& rest = it->second.ready;
+    if (rest.key() < key) link(rest.split(static_cast<uint32_t>(key - rest.key())));
+    taken = rest.split(count, body_bytes);
+    if (rest.run.count == 0) unlink(it);
+  }
+  for (auto packed = packed_.begin(); !taken && packed != packed_.end(); ++packed) {
+    if (!(taken = unpack(*packed, key))) continue;
+    taken->body_bytes = packed->second.take(key, body_bytes.value_or(taken->body_bytes));
+    if (packed->second.size() == 0) packed_.erase(packed);
+    break;
+  }
+  if (taken) tally(*taken, UINT64_MAX);
+  return taken;
+}
+
+size_t CameBack::pack(const StoreShard& store) {
+  if (unpacked_due_ == 0 && !store.passed(pack_after_)) return runs_.size();
+  for (auto it = runs_.begin(); it != runs_.end();) {
+    ReadyRun ready = it++->second.ready;
+    pack_after_ = std::max(pack_after_, ready.ticket);
+    if (!store.passed(ready.ticket)) continue;
+    take(ready.run.first, {}, ready.run.count);
+    ready.packed = true;
+    ready.order = std::min(ready.order, ReadyRun::kByPosition);
+    add(ready);
+  }
+  return runs_.size();
+}
+
+inline void CameBack::link(const ReadyRun& ready) {
+  const auto it = runs_.try_emplace(runs_.end(), ready.end_key() - 1);
+  TARRY_INVARIANT(it->second.ready.run.count == 0);
+  it->second.ready = ready;
+  Line& line = lines_[line_of(ready.place, ready.past)];
+  if (line.empty() || LastKey()(*line.rbegin()) < LastKey()(it->second))
+    return line.push_back(it->second);
+  line.insert(it->second);
+}
+
+inline void CameBack::unlink(Runs::iterator run) {
+  const ReadyRun& ready = run->second.ready;
+  lines_[line_of(ready.place, ready.past)].erase(Line::s_iterator_to(run->second));
+  runs_.erase(run);
+}
+
+/// `sign` is 1, or UINT64_MAX to subtract.
+inline void CameBack::tally(const ReadyRun& ready, uint64_t sign) {
+  by_place_[size_t(ready.place)].count += sign * ready.run.count;
+  by_place_[size_t(ready.place)].body_bytes += sign * ready.body_bytes;
+  by_past_[size_t(ready.past)] += sign * ready.run.count;
+  if (ready.place == Place::due && !ready.packed) unpacked_due_ += sign * ready.run.count;
+}
+
+}  // namespace tarry

@@ -1,0 +1,77 @@
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+
+#include "tarrymq/queue/death_reason.h"
+
+namespace tarry {
+
+/// Why a message leaves its queue. docs/dead-letters.md describes each of these.
+enum class EndCause : uint8_t {
+  rejected,
+  expired,
+  maxlen,
+  delivery_limit,
+  max_age,
+  delay_over,  // in the holding queue of a delayed exchange
+  given_up,    // by a word of its consumer, such as x-retry-permanent
+  acked,
+  moved,      // by an operator, to a queue that has stored it
+  withdrawn,  // cancelled or replaced
+  duplicate,
+  purged,
+  dropped,  // by an operator
+  trimmed,  // from the trash
+  count_,
+};
+inline constexpr size_t kEndCauses = size_t(EndCause::count_);
+
+/// What a cause leads to.
+struct EndRule {
+  /// With a reason, the message goes to the dead-letter exchange, and to the trash if no queue
+  /// takes it there. It counts under that reason as dead-lettered or dropped.
+  std::optional<DeathReason> reason{};
+  /// Without an exchange, the trash keeps it and the log warns. Otherwise it is discarded.
+  bool trash = false;
+};
+
+#pragma GCC diagnostic push
+#pragma GCC diagnostic error "-Wswitch"  // A new cause needs its row.
+// clang-format off
+constexpr EndRule rule_of(EndCause cause) {
+  switch (cause) {
+    case EndCause::rejected:       return {DeathReason::rejected, false};
+    case EndCause::expired:        return {DeathReason::expired, false};
+    case EndCause::maxlen:         return {DeathReason::maxlen, false};
+    case EndCause::delivery_limit: return {DeathReason::delivery_limit, true};
+    case EndCause::max_age:        return {DeathReason::max_age, true};
+    case EndCause::delay_over:     return {DeathReason::unused, true};
+    case EndCause::given_up:       return {DeathReason::rejected, true};
+    case EndCause::acked:          return {};
+    case EndCause::moved:          return {};
+    case EndCause::withdrawn:      return {};
+    case EndCause::duplicate:      return {};
+    case EndCause::purged:         return {};
+    case EndCause::dropped:        return {};
+    case EndCause::trimmed:        return {};
+    case EndCause::count_:         break;
+  }
+  return {};
+}
+// clang-format on
+#pragma GCC diagnostic pop
+
+/// A letter keeps only its reason, so `given_up` is `rejected` from then on.
+constexpr EndCause cause_of(DeathReason reason) {
+  auto cause = EndCause::rejected;
+  while (rule_of(cause).reason != reason) cause = EndCause(size_t(cause) + 1);
+  return cause;
+}
+
+// The lane ends these itself, without DeadLetterStage::end().
+static_assert(!rule_of(EndCause::acked).reason && !rule_of(EndCause::withdrawn).reason &&
+              !rule_of(EndCause::purged).reason);
+
+}  // namespace tarry
