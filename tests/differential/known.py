@@ -99,6 +99,9 @@ KNOWN = [
           [Queue("q0", {"x-max-length": 0, **letters_to("q1")}), Queue("q1"),
            Publish("q0", "a", count=2, headers={"CC": ["q1"]}), Consume("q1", "c")],
           reorders=rules.merged_queues, is_race=True),
+    Known("last-letters",
+          [Queue("q0", {"x-message-ttl": 0, **letters_to("q1")}, auto_delete=True), Queue("q1"), CONSUME, A, Close()],
+          explains=rules.is_letter_of_deleted_queue, is_race=True),
     Known("limit-cycle", [Queue("q0", {**QUORUM, "x-delivery-limit": 0, **letters_to("q0")}), A, GET, REQUEUE],
           explains=rules.is_kept_in_cycle),
 

@@ -187,7 +187,9 @@ def is_other_share(now: Situation, mismatch: Mismatch) -> bool:
     for number in now.ours.channels.keys() & now.theirs.channels.keys():
         ours, theirs = now.ours.channels[number], now.theirs.channels[number]
         is_full = 0 < ours.shared_prefetch <= min(len(ours.unsettled()), len(theirs.unsettled()))
-        if is_full and sum(source.name in ours.consumers for source in mismatch.sources()) > 1:
+        differing = [ours.consumers[source.name] for source in mismatch.sources() if source.name in ours.consumers]
+        # A consumer without acknowledgements needs room too, but uses none.
+        if is_full and (len(differing) > 1 or any(one.no_ack for one in differing) and len(ours.consumers) > 1):
             return True
     return False
 
@@ -231,6 +233,11 @@ def is_expired_early(now: Situation, mismatch: Mismatch) -> bool:
 def is_kept_in_cycle(now: Situation, _: Mismatch) -> bool:
     return any(now.gain(target) > 0 for queue in now.letter_sources() for target in now.letter_reach([queue])
                if "x-delivery-limit" in now.arguments(target) and target in now.letter_reach([target]))
+
+
+def is_letter_of_deleted_queue(now: Situation, _: Mismatch) -> bool:
+    gone = [queue for queue in now.requeued_to() if now.is_auto_delete(queue) and queue not in now.ours.queues]
+    return any(now.gain(target) > 0 for target in now.letter_reach(filter(now.may_drop_requeued, gone)))
 
 
 def is_unlimited_without_acks(now: Situation, mismatch: Mismatch) -> bool:
