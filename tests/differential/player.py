@@ -293,7 +293,8 @@ class Player:
         for number, event, properties in connection.events():
             if isinstance(event, Closed) and event.connection:
                 raise Gone(f"closed with {event.code}")
-            channel = self.channels[number]
+            if (channel := self.channels.get(number)) is None:
+                continue   # RabbitMQ's queues may still deliver behind its channel.close.
             if isinstance(event, Closed):
                 connection.method(number, 20, 41)
                 self.note("answer", number, {"closed": event.code})

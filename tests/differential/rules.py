@@ -235,6 +235,13 @@ def is_kept_in_cycle(now: Situation, _: Mismatch) -> bool:
                if "x-delivery-limit" in now.arguments(target) and target in now.letter_reach([target]))
 
 
+def is_served_before_letter(now: Situation, _: Mismatch) -> bool:
+    waiting = {consumer.queue for consumer in now.channel.consumers.values()}
+    return bool(now.ours.effects.settled()) and any(
+        now.may_drop(queue) and now.ours.delivered(queue) and now.gain(queue) > 0
+        for queue in waiting & now.letter_reach(now.letter_sources()))
+
+
 def is_letter_of_deleted_queue(now: Situation, _: Mismatch) -> bool:
     gone = [queue for queue in now.requeued_to() if now.is_auto_delete(queue) and queue not in now.ours.queues]
     return any(now.gain(target) > 0 for target in now.letter_reach(filter(now.may_drop_requeued, gone)))
