@@ -221,6 +221,40 @@ TEST_F(QueuePart, DeadLetterStageKeepsTheSourceUntilTheTargetHasStoredIt) {
   EXPECT_TRUE(answers_->has_unreported_drops());
 }
 
+/// These queues have no trash, so what it would have kept counts as lost.
+TEST_F(QueuePart, TheExitFollowsTheRuleOfEachCause) {
+  build();
+  DeadLetterStage stage(*context_, *lanes_, *work_, *answers_);
+  for (size_t n = 0; n < 2 * kEndCauses; ++n) {
+    const auto cause = EndCause(n % kEndCauses);
+    if (cause == EndCause::delay_over) continue;  // Only a holding queue has it.
+    SCOPED_TRACE(n);
+    const bool has_exchange = n >= kEndCauses;
+    if (has_exchange) dead_letter_to("dead");
+    change_settings();
+    const EndRule rule = rule_of(cause);
+    const SettleRun message = deliver_one();
+    context_->counts = QueueCounters();
+    letters_->letters.clear();
+    step([&] {
+      stage.end(lane(), message.run, cause);
+      stage.send_letters();
+    });
+    ASSERT_EQ(letters_->letters.size(), size_t{has_exchange && rule.reason});
+    for (const auto& letter : letters_->letters) {
+      EXPECT_TRUE(is_live(message));
+      step([&] { stage.move_done(letter.token, DeadLetterResult::stored); });
+    }
+    EXPECT_FALSE(is_live(message));
+    EXPECT_EQ(context_->counts[Figure::trash_lost], uint64_t{rule.trash && !has_exchange});
+    QueueCounters expected;
+    const figure_cells::ByReason dead = Figure::dead_lettered, dropped = Figure::dropped;
+    if (rule.reason) expected.add(has_exchange ? dead : dropped, *rule.reason);
+    expected.add(Figure::trash_lost, context_->counts[Figure::trash_lost]);
+    EXPECT_EQ(context_->counts.cells(), expected.cells());
+  }
+}
+
 TEST_F(QueuePart, ExpiryKillsFreshAndRequeuedMessagesInTheOrderOfTheirExpiry) {
   dead_letter_to("dead");
   build();
