@@ -50,19 +50,18 @@ def describe(outcome: Outcome, names: tuple[str, str]) -> str:
     return as_text(outcome.played) + textwrap.indent(outcome.mismatch.describe(names), "# ")
 
 
+def play_seed(plan: Plan, referee: Referee, seed: int) -> Result:
+    outcome = referee.play(draw(seed, plan.without), plan.patience_s)
+    if not outcome.mismatch:
+        return Result(seed, outcome)
+    shortest = shrink(referee, outcome, plan.shrink_s, plan.patience_s) if plan.shrink_s else outcome
+    note = "" if shortest else "\n# It has not shown again."
+    return Result(seed, outcome, describe(shortest or outcome, referee.names) + note)
+
+
 def play_batch(plan: Plan, seeds: Sequence[int]) -> list[Result]:
-    results = []
     with plan.referee() as referee:
-        for seed in seeds:
-            outcome, finding = referee.play(draw(seed, plan.without), plan.patience_s), ""
-            if outcome.mismatch and plan.shrink_s:
-                shortest = shrink(referee, outcome, plan.shrink_s, plan.patience_s)
-                finding = describe(shortest or outcome, referee.names)
-                finding += "" if shortest else "\n# It has not shown again."
-            elif outcome.mismatch:
-                finding = describe(outcome, referee.names)
-            results.append(Result(seed, outcome, finding))
-    return results
+        return [play_seed(plan, referee, seed) for seed in seeds]
 
 
 def become_worker() -> None:

@@ -100,7 +100,7 @@ KNOWN = [
            Publish("q0", "a", count=2, headers={"CC": ["q1"]}), Consume("q1", "c")],
           reorders=rules.merged_queues, is_race=True),
     Known("letter-or-room",
-          [Queue("q0", {"x-max-length": 0, **letters_to("q0")}), Prefetch(1, shared=True), CONSUME, A, REJECT],
+          [Queue("q0", {"x-max-length": 1, **letters_to("q0")}), A, Prefetch(1, shared=True), CONSUME, B, REJECT],
           explains=rules.is_served_before_letter, is_race=True),
     Known("last-letters",
           [Queue("q0", {"x-message-ttl": 0, **letters_to("q1")}, auto_delete=True), Queue("q1"), CONSUME, A, Close()],
