@@ -3,6 +3,7 @@
 #include <cmath>
 #include <cstdlib>
 
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/table_view.h"
 
 namespace tarry {
@@ -76,7 +77,7 @@ ReleasedMessage release_from_delay(ByteSpan header, const PropertiesView& proper
       if (key.text()) out.more_keys.push_back(*key.text());
     }
   }
-  headers->erase("BCC");
+  hide_blind_keys(*headers);  // Older releases stored it in any place.
   const uint64_t ms = delay_of(properties).ms;
   const int64_t negated =
       ms > static_cast<uint64_t>(INT64_MAX) ? INT64_MIN : -static_cast<int64_t>(ms);

@@ -17,13 +17,32 @@ std::optional<FieldView> origin_note_of(ByteSpan table) {
 
 }  // namespace
 
-ByteSpan remove_origin_note(ByteSpan header) {
-  const auto view = PropertiesView::parse(header);
-  if (!view || !has_origin_note(view->headers)) return header;
-  thread_local std::string published;
-  published.clear();
-  append_without_header(published, header, *view, kOriginNote);
-  return as_bytes(published);
+ByteSpan remove_hidden_headers(ByteSpan header, bool keeps_note) {
+  thread_local std::string without_keys, without_note;
+  auto view = PropertiesView::parse(header);
+  if (view && view->has_bcc) {
+    without_keys.clear();
+    append_without_header(without_keys, header, *view, kBlindKeys);
+    // An entry behind BCC is no note, although it is the first one now.
+    keeps_note = keeps_note || !has_origin_note(view->headers);
+    header = as_bytes(without_keys);
+    view = PropertiesView::parse(header);
+  }
+  if (keeps_note || !view || !has_origin_note(view->headers)) return header;
+  without_note.clear();
+  append_without_header(without_note, header, *view, kOriginNote);
+  return as_bytes(without_note);
+}
+
+void hide_blind_keys(FieldTable& headers) {
+  FieldValue* found = headers.find(kBlindKeys);
+  if (!found) return;
+  auto& entries = headers.entries;
+  const bool has_note = entries.front().first == kOriginNote;
+  FieldValue keys = std::move(*found);
+  headers.erase(kBlindKeys);
+  if (keys.array() && !keys.array()->empty())
+    entries.emplace(entries.begin() + (has_note ? 1 : 0), std::string(kBlindKeys), std::move(keys));
 }
 
 std::string with_origin_note(ByteSpan header, std::span<const std::string> queues) {

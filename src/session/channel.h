@@ -136,15 +136,13 @@ class Channel {
   const RouteTargets* publish(PublishRequest& request, bool mandatory, const PropertiesView& view);
   /// Returns false, and posts nothing, if the message needs no note of its origins.
   bool post_with_note(const RouteTargets& targets, PublishRequest request, bool mandatory,
-                      ByteSpan whole_header, const PropertiesView& view);
+                      const PropertiesView& view);
   void publish_to_only_queue(PublishRequest& request, bool mandatory, const PropertiesView& view);
   bool check_properties(const PropertiesView& view, uint32_t& ttl_ms);
   bool check_extra_keys(const PropertiesView& view, ByteSpan& header);
   /// Returns null if the channel has failed, or if the exchange's name has a line end.
   const RouteTargets* targets_of(ByteSpan route, const PropertiesView& view);
-  /// `whole_header`: with BCC, for those that only hold it.
-  void post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
-            ByteSpan whole_header);
+  void post(const RouteTargets& targets, PublishRequest& request, bool mandatory);
   bool is_duplicate(const RouteTargets& targets, ByteSpan route, const PropertiesView& view);
   void settle_noted(uint64_t tag, bool multiple, bool ack);
   void return_unroutable(ByteSpan route, ByteSpan header, Body body);
@@ -162,8 +160,7 @@ class Channel {
   void stop_input_for_returns(bool stop);
 
   // wide_publish.cc
-  void post_in_slices(const RouteTargets& targets, const PublishRequest& request,
-                      ByteSpan whole_header);
+  void post_in_slices(const RouteTargets& targets, const PublishRequest& request);
 
   // publish_alike.cc
   /// The publishes behind one that went to `targets`, while all that is before their bodies are the
@@ -311,7 +308,7 @@ class Channel {
   /// The figures of the exchange that gave asked_targets_, if its message may be unroutable.
   std::shared_ptr<ExchangeFigures> asked_exchange_;
   struct {
-    bool held = false, nowhere = false, deduplicates = false, held_to_be_stored = false;
+    bool nowhere = false, deduplicates = false, held_to_be_stored = false;
     bool suppressed = false;
   } routed_;                      // of the last route (Routed), none of it for one from the cache
   std::string rewritten_header_;  // scratch

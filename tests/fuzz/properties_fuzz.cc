@@ -12,8 +12,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace tarry;
   const ByteSpan in = fuzz::input(data, size);
   const auto view = PropertiesView::parse(in);
-  if (!view || !has_origin_note(view->headers))
-    FUZZ_CHECK(without_origin_note(in).data() == in.data());
+  if (!view || !(has_origin_note(view->headers) || view->has_bcc))
+    FUZZ_CHECK(without_hidden_headers(in).data() == in.data());
   if (!view) {
     FUZZ_CHECK(!view.error().empty());
     return 0;
@@ -52,7 +52,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   FUZZ_CHECK(origin_note_allows(PropertiesView::parse(as_bytes(noted))->headers, "own"));
   for (const std::string& header : {noted, shortened_header(as_bytes(noted), 4088)})
     FUZZ_CHECK(!origin_note_allows(PropertiesView::parse(as_bytes(header))->headers, "other"));
-  if (!headers.find(kOriginNote))
-    FUZZ_CHECK(as_text(without_origin_note(as_bytes(noted))) == as_text(in));
+  if (!headers.find(kOriginNote) && !view->has_bcc)
+    FUZZ_CHECK(as_text(without_hidden_headers(as_bytes(noted))) == as_text(in));
   return 0;
 }

@@ -27,7 +27,7 @@ std::string delay_in_words(const PropertiesView& properties);
 uint64_t delayed_until(uint64_t now_ms, uint64_t delay_ms);
 
 /// A message that leaves the delay: its x-delay is negated (as RabbitMQ's plugin does), so that no
-/// exchange delays it again and consumers can see what it was; the BCC header is gone.
+/// exchange delays it again and consumers can see what it was; the BCC header is hidden.
 struct ReleasedMessage {
   std::string header;                  // content header payload
   std::vector<std::string> more_keys;  // from CC and BCC

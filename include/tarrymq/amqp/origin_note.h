@@ -14,13 +14,16 @@
 //
 // The note is the first entry of the stored table, so it goes wherever the message goes. It only
 // takes rights away, so a client gains nothing by writing one. Only links get to see it.
+//
+// The header BCC is stored too, because a dead letter is routed with its keys (retry-spec 30). It
+// is the first entry besides the note, and nobody gets to see it.
 
 namespace tarry {
 
-inline constexpr std::string_view kOriginNote = "x-tarry-origins";
+inline constexpr std::string_view kOriginNote = "x-tarry-origins", kBlindKeys = "BCC";
 
-/// Returns false if the content header certainly has no note. It runs for every delivery.
-inline bool may_have_origin_note(ByteSpan header) {
+/// Returns false if the content header certainly has neither. It runs for every delivery.
+inline bool may_have_hidden_headers(ByteSpan header) {
   size_t at = kContentHeaderFixedBytes;
   if (header.size() <= at + kOriginNote.size()) return false;
   const auto flags = load_be<uint16_t>(&header[at - sizeof(uint16_t)]);
@@ -29,15 +32,20 @@ inline bool may_have_origin_note(ByteSpan header) {
     if ((flags & text) != 0 && at < header.size()) at += 1 + std::to_integer<size_t>(header[at]);
   }
   at += sizeof(uint32_t) + 1;  // the sizes of the table and of its first name
-  return at < header.size() && as_text(header.subspan(at)).starts_with(kOriginNote);
+  if (at >= header.size()) return false;
+  const std::string_view name = as_text(header.subspan(at));
+  return name.starts_with(kOriginNote) || name.starts_with(kBlindKeys);
 }
 
-/// The slow path of without_origin_note().
-ByteSpan remove_origin_note(ByteSpan header);
-/// Returns the content header as it was published. It is valid until this thread's next call.
-inline ByteSpan without_origin_note(ByteSpan header) {
-  return may_have_origin_note(header) ? remove_origin_note(header) : header;
+/// The slow path of without_hidden_headers().
+ByteSpan remove_hidden_headers(ByteSpan header, bool keeps_note);
+/// Returns the content header as a client may see it. It is valid until this thread's next call.
+inline ByteSpan without_hidden_headers(ByteSpan header, bool keeps_note = false) {
+  return may_have_hidden_headers(header) ? remove_hidden_headers(header, keeps_note) : header;
 }
+
+/// Moves BCC to the place where it is hidden, or removes it if it has no keys.
+void hide_blind_keys(FieldTable& headers);
 
 /// Returns the content header with a note of these queues in place of any other.
 std::string with_origin_note(ByteSpan header, std::span<const std::string> queues);

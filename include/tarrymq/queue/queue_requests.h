@@ -23,7 +23,7 @@ struct Requester {
 /// One message for one queue. The spans and `origin` only have to be valid during the call.
 struct PublishRequest {
   ByteSpan route;   // The exchange and the routing key, as short strings.
-  ByteSpan header;  // The payload of the content header, without BCC.
+  ByteSpan header;  // The payload of the content header, with BCC hidden.
   Body body;        // For a quorum queue, it must not be in a transient file.
   bool persistent = false;  // A quorum queue takes it to be true.
   uint8_t priority = 0;

@@ -16,8 +16,8 @@ namespace tarry {
 Result<void, PeerError> check_user_and_expiration(const PropertiesView& view, const Login& login,
                                                   VhostPort& vhost, uint32_t& ttl_ms);
 
-/// Checks the headers CC and BCC. It returns the content header as consumers may see it, without
-/// BCC.
+/// Checks the headers CC and BCC. It returns the content header as queues store it, with BCC
+/// hidden (amqp/origin_note.h).
 Result<std::string, PeerError> check_sender_keys(const PropertiesView& view, ByteSpan header);
 
 struct JobCancel {

@@ -78,7 +78,7 @@ struct Routed {
   bool cacheable = false;  // depends on exchange and key alone, until topology_version() changes
   std::shared_ptr<ExchangeFigures>
       figures{};      // where this publish, and those by the same route, are to be counted
-  bool held = false;  // a target holds it for its x-delay: such a one gets the header with BCC
+  bool held = false;  // a target holds it for its x-delay
   bool nowhere =
       false;  // held, but when the delay is over it would go nowhere: unroutable if that matters
   bool deduplicates = false;  // the exchange does: ask seen_before when it is published for good

@@ -21,7 +21,7 @@ GotMessage got_message(const Delivery& delivery, uint64_t still_ready) {
   message.redelivered = delivery.redelivered;
   message.message_count = still_ready;
   std::string buffer;
-  message.header = as_text(delivered_header(buffer, without_origin_note(delivery.record.header),
+  message.header = as_text(delivered_header(buffer, without_hidden_headers(delivery.record.header),
                                             delivery.shown_counter(), delivery.last_error));
   return message;
 }

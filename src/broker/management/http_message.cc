@@ -30,11 +30,11 @@ Result<CheckedMessage, PeerError> check_http_message(const BrokerOptions& option
   uint32_t ttl_ms = kNoTtl;
   if (auto checked = check_user_and_expiration(*view, login, vhost, ttl_ms); !checked)
     return bad_request(checked.error().text);
-  auto visible = check_sender_keys(*view, as_bytes(message.header));
-  if (!visible) return visible.error();
+  auto stored = check_sender_keys(*view, as_bytes(message.header));
+  if (!stored) return stored.error();
   if (auto right = vhost.may_publish(login, message.exchange, message.routing_key); !right)
     return right.error();
-  return CheckedMessage{*view, std::move(*visible), ttl_ms};
+  return CheckedMessage{*view, std::move(*stored), ttl_ms};
 }
 
 Result<RoutedPublish, PeerError> route_http_message(const BrokerOptions& options, VhostFace vhost,
@@ -68,37 +68,24 @@ void send_http_message(Core& core, RoutedPublish way,
     return done(PublishOutcome::refused);
   if (way.routed.figures) way.routed.figures->add(1, way.targets.size());
   const std::string route = make_route(exchange, way.message.routing_key);
-  std::string noted_header;
-  const auto to_store = [&](std::string_view header) {
-    if (way.origins) header = noted_header = with_origin_note(as_bytes(header), *way.origins);
-    return as_bytes(header);
-  };
+  std::string& header = way.checked.stored_header;
+  if (way.origins) header = with_origin_note(as_bytes(header), *way.origins);
   PublishRequest request;
   request.ttl_ms = way.checked.ttl_ms;
   request.route = as_bytes(route);
-  request.header = to_store(way.checked.visible_header);
+  request.header = as_bytes(header);
   request.body = as_bytes(way.message.body);
   request.persistent = view.delivery_mode == 2 || way.routed.held_to_be_stored;
   request.priority = view.priority;
   request.has_delivery_count = view.has_delivery_count;
   request.has_fault = view.has_fault;
-  const auto first = std::make_shared<std::optional<PublishOutcome>>();
-  const auto joined = [=, vhost = way.vhost](PublishOutcome outcome) mutable {
-    const auto other = std::exchange(*first, outcome);
-    if (!other) return;
-    outcome = std::max(outcome, *other);
-    // The next attempt is no duplicate.
-    if (outcome != PublishOutcome::stored && !noted.empty()) vhost.forget_seen(exchange, noted);
-    done(outcome);
-  };
-  // Messages that wait for their x-delay keep the whole header, because they are routed later.
-  const auto holds = [](const auto& queue) { return queue->identity.type == QueueType::holding; };
-  std::vector<std::shared_ptr<QueueHandle>> holding;
-  std::ranges::copy_if(way.targets, std::back_inserter(holding), holds);
-  std::erase_if(way.targets, holds);
-  core.desks[0]->publish(request, way.targets, joined);
-  request.header = to_store(way.message.header);
-  core.desks[0]->publish(request, holding, joined);
+  core.desks[0]->publish(request, way.targets,
+                         [=, vhost = way.vhost](PublishOutcome outcome) mutable {
+                           // The next attempt is no duplicate.
+                           if (outcome != PublishOutcome::stored && !noted.empty())
+                             vhost.forget_seen(exchange, noted);
+                           done(outcome);
+                         });
 }
 
 std::optional<PeerError> publish_alarm(const Core& core) {

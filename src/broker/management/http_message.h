@@ -17,7 +17,7 @@ struct HttpMessage {
 
 struct CheckedMessage {
   PropertiesView view;         // It borrows the header that was handed in.
-  std::string visible_header;  // what consumers may see
+  std::string stored_header;   // with BCC hidden
   uint32_t ttl_ms = kNoTtl;
 };
 

@@ -83,7 +83,7 @@ void apply_effective(Core& core, QueueHandle& handle) {
 }
 
 /// Checks each message as if it were published with the exchange and routing key that its consumer
-/// will see, and removes what the consumer must not see.
+/// will see, and hides what the consumer must not see.
 Result<void, PeerError> check_given(Core& core, const Login& login, const std::string& vhost_name,
                                     std::vector<GivenMessage>& messages) {
   std::shared_lock lock(core.registry.mutex);
@@ -96,7 +96,7 @@ Result<void, PeerError> check_given(Core& core, const Login& login, const std::s
         check_http_message(core.options, face, login,
                            {message.exchange, message.routing_key, message.header, message.body});
     if (!checked) return checked.error();
-    message.header = std::move(checked->visible_header);
+    message.header = std::move(checked->stored_header);
   }
   return {};
 }

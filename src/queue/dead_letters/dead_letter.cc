@@ -102,6 +102,13 @@ ByteSpan elements_of(ByteSpan headers, std::string_view name) {
   return field && field->type == 'A' ? field->value : ByteSpan();
 }
 
+void append_keys(std::vector<std::string>& keys, ByteSpan headers, std::string_view name) {
+  ArrayReader elements(elements_of(headers, name));
+  for (FieldView key; elements.next(key);) {
+    if (key.type == 'S') keys.emplace_back(as_text(key.value));
+  }
+}
+
 /// The queues between this death and the last one that a consumer caused, newest first, of those
 /// since the last publish by a client. Within an automatic stretch no {queue, reason} repeats (it
 /// would have been cut off), so the n-th newest entry is the n-th newest death.
@@ -182,7 +189,8 @@ void set_failures(TableWriter& headers, const Death& death, const std::string& a
 
 /// Returns true if dying changes nothing that the message has, and only adds headers.
 bool only_gains_headers(const PropertiesView& view) {
-  if (view.has_death || view.has_cc || view.has_delivery_count || view.expiration) return false;
+  if (view.has_death || view.has_cc || view.has_bcc || view.has_delivery_count || view.expiration)
+    return false;
   TableReader fields(view.headers);
   for (FieldView field; fields.next(field);) {
     if (field.name.starts_with("x-first-") || field.name.starts_with("x-last-") ||
@@ -263,10 +271,7 @@ Rewritten rewrite_dead_letter(const Death& death) {
   }
 
   std::vector<std::string> keys{std::string(routing_key)};
-  ArrayReader copies(view && view->has_cc ? elements_of(table, "CC") : ByteSpan());
-  for (FieldView key; copies.next(key);) {
-    if (key.type == 'S') keys.emplace_back(as_text(key.value));
-  }
+  if (view && view->has_cc) append_keys(keys, table, "CC");
 
   std::vector<PastDeath> past = well_formed(history);
   std::string merged;
@@ -286,10 +291,11 @@ Rewritten rewrite_dead_letter(const Death& death) {
   out.has_delivery_count = headers.has("x-delivery-count");
 
   if (death.new_routing_key) {
-    headers.erase("CC");
+    for (const char* name : {"CC", "BCC"}) headers.erase(name);
     out.routing_keys.emplace_back(*death.new_routing_key);
   } else {
     out.routing_keys = std::move(keys);
+    if (view && view->has_bcc) append_keys(out.routing_keys, table, "BCC");
   }
   out.header =
       view ? without_expiration(death.header, *view, headers) : std::string(as_text(death.header));

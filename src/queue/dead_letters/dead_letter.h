@@ -27,7 +27,7 @@ struct Death {
 /// The message as it goes to the dead-letter exchange.
 struct Rewritten {
   std::string header;
-  std::vector<std::string> routing_keys;  // the first is the message's; more are CC keys
+  std::vector<std::string> routing_keys;  // the first is the message's; more are from CC and BCC
   std::vector<std::string> cycle_queues;  // entering one would close an automatic cycle
   uint8_t hops = 0;
   uint8_t priority = 0;

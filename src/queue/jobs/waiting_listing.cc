@@ -32,7 +32,7 @@ void copy_content(const RecordView& record, uint64_t payload_bytes, WaitingMessa
   const RouteParts names = split_route(record.route);
   message.exchange = names.exchange;
   message.routing_key = names.routing_key;
-  message.header = as_text(without_origin_note(record.header));
+  message.header = as_text(without_hidden_headers(record.header));
   message.task = task_name(record);
   message.body_bytes = record.body.size();
   const uint64_t shown = std::min<uint64_t>(payload_bytes, record.body.size());

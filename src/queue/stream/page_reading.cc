@@ -53,7 +53,7 @@ void PageReading::add(const StreamRecord& found) {
   message.stored_ms = record.published_ms;
   message.exchange = route.exchange;
   message.routing_key = route.routing_key;
-  message.header = as_text(without_origin_note(record.header));
+  message.header = as_text(without_hidden_headers(record.header));
   message.last_error = facts_.error;
   message.body_bytes = record.body.size();
   const uint64_t shown =

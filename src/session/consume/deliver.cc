@@ -22,8 +22,8 @@ namespace {
 
 /// The result is valid until the next call.
 ByteSpan Channel::header_of(const Delivery& delivery, bool with_note) {
-  const ByteSpan stored = delivery.record.header;
-  return delivered_header(rewritten_header_, with_note ? stored : without_origin_note(stored),
+  return delivered_header(rewritten_header_,
+                          without_hidden_headers(delivery.record.header, with_note),
                           delivery.shown_counter(), delivery.last_error);
 }
 

@@ -119,13 +119,13 @@ bool Channel::check_properties(const PropertiesView& view, uint32_t& ttl_ms) {
 }
 
 bool Channel::check_extra_keys(const PropertiesView& view, ByteSpan& header) {
-  auto visible = check_sender_keys(view, header);
-  if (!visible) {
-    connection_.fail(this, visible.error());
+  auto stored = check_sender_keys(view, header);
+  if (!stored) {
+    connection_.fail(this, stored.error());
     return false;
   }
   if (view.has_bcc) {
-    rewritten_header_ = std::move(*visible);
+    rewritten_header_ = std::move(*stored);
     header = as_bytes(rewritten_header_);
   }
   return true;
@@ -168,7 +168,7 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
   if (counts && !asked_targets_.empty() &&
       connection_.spread().first_reaches(asked_targets_.front()->id))
     connection_.note_copies(kOtherQueueBytes);
-  routed_ = {routed->held, routed->nowhere, routed->deduplicates, routed->held_to_be_stored};
+  routed_ = {routed->nowhere, routed->deduplicates, routed->held_to_be_stored};
   if (routed->cacheable && !extra_keys) {
     const auto* kept = routes_.put(route, version, asked_targets_, std::move(routed->figures));
     asked_targets_.clear();
@@ -233,7 +233,7 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
       publish_through_file({route, header, request.body, mandatory}, false);
       return nullptr;
     }
-    publish_reply(route, mandatory, request.header, request.body);
+    publish_reply(route, mandatory, without_hidden_headers(request.header, true), request.body);
     return nullptr;
   }
   request.persistent = view.delivery_mode == 2 || routed_.held_to_be_stored;
@@ -257,23 +257,21 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     routed_.suppressed = true;
   }
   if (view.has_death || view.has_fault) [[unlikely]] {
-    if (post_with_note(*targets, request, mandatory, header, view)) return nullptr;
+    if (post_with_note(*targets, request, mandatory, view)) return nullptr;
   }
-  post(*targets, request, mandatory, header);
+  post(*targets, request, mandatory);
   return targets == &asked_targets_ ? nullptr : targets;
 }
 
 [[gnu::noinline]] bool Channel::post_with_note(const RouteTargets& targets, PublishRequest request,
-                                               bool mandatory, ByteSpan whole_header,
-                                               const PropertiesView& view) {
+                                               bool mandatory, const PropertiesView& view) {
   if (targets.empty()) return false;
   const auto origins =
       connection_.vhost().usable_origins(connection_.login(), request.route, view, targets);
   if (!origins) return false;
-  const std::string shown = with_origin_note(request.header, *origins);
-  const std::string whole = view.has_bcc ? with_origin_note(whole_header, *origins) : "";
-  request.header = as_bytes(shown);
-  post(targets, request, mandatory, view.has_bcc ? as_bytes(whole) : request.header);
+  const std::string noted = with_origin_note(request.header, *origins);
+  request.header = as_bytes(noted);
+  post(targets, request, mandatory);
   return true;
 }
 
@@ -298,13 +296,13 @@ void Channel::publish_to_only_queue(PublishRequest& request, bool mandatory,
     const int64_t count = field_integer(*find_field(view.headers, "x-delivery-count")).value_or(0);
     request.counter = static_cast<uint32_t>(std::clamp<int64_t>(count, 0, INT32_MAX));
   }
-  post(*targets, request, mandatory, request.header);
+  post(*targets, request, mandatory);
 }
 
-void Channel::post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
-                   ByteSpan whole_header) {
+void Channel::post(const RouteTargets& targets, PublishRequest& request, bool mandatory) {
   connection_.count_size(request.body.size());
   if (targets.empty() && !routed_.suppressed) {
+    request.header = without_hidden_headers(request.header, true);
     count_unroutable(targets, mandatory);
     if (mandatory && unproven_) {
       connection_.note_published();
@@ -335,22 +333,13 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
                        request.body.bytes().size();
   if (targets.size() > 1) {
     connection_.note_copies((targets.size() - 1) * bytes);
-    if (targets.size() > kTargetsAtOnce) return post_in_slices(targets, request, whole_header);
+    if (targets.size() > kTargetsAtOnce) return post_in_slices(targets, request);
   }
-  if (!routed_.held) [[likely]] {
-    QueueSpread& spread = connection_.spread();
-    if (!targets.empty()) spread.count_message(bytes);
-    for (const auto& queue : targets) {
-      spread.count_copy(queue->id, bytes);
-      connection_.placement().note_use(queue->shard(), 1);
-      connection_.before_publish(queue);
-      queue->publish(request);
-    }
-    return;
-  }
-  const ByteSpan shown = request.header;
+  QueueSpread& spread = connection_.spread();
+  if (!targets.empty()) spread.count_message(bytes);
   for (const auto& queue : targets) {
-    request.header = queue->identity.type != QueueType::holding ? shown : whole_header;
+    spread.count_copy(queue->id, bytes);
+    connection_.placement().note_use(queue->shard(), 1);
     connection_.before_publish(queue);
     queue->publish(request);
   }

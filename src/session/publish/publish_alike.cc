@@ -34,7 +34,7 @@ size_t Channel::publish_alike(const RouteTargets& targets, PublishRequest& reque
     request.header = {at + header_at, request.header.size()};
     request.body = {body, static_cast<size_t>(body_size)};
     request.publish_number = 0;
-    post(targets, request, mandatory, request.header);
+    post(targets, request, mandatory);
     used = end;
     ++count;
   }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/queue_handle.h"
@@ -54,7 +55,9 @@ Result<std::string, PeerError> check_sender_keys(const PropertiesView& view, Byt
         value->to_text() + "' of type '" + std::string(value->type_name()) +
         "', expected an array of strings");
   }
-  return table->erase("BCC") ? with_headers(header, *table) : std::string(as_text(header));
+  if (!view.has_bcc) return std::string(as_text(header));
+  hide_blind_keys(*table);
+  return with_headers(header, *table);
 }
 
 bool is_job_cancel(const PropertiesView& view) {

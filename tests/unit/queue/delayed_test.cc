@@ -65,7 +65,7 @@ TEST_F(Holding, WhatItSendsIsTheMessageWithItsDelayNegated) {
   const FieldTable headers = letter.headers();
   EXPECT_EQ(headers.find("x-delay")->integer(), -50);
   EXPECT_NE(headers.find("CC"), nullptr);
-  EXPECT_EQ(headers.find("BCC"), nullptr);
+  EXPECT_EQ(headers.entries.front().first, "BCC") << "the place in which it is hidden";
   EXPECT_EQ(headers.find("x-death"), nullptr);
   EXPECT_EQ(PropertiesView::parse(as_bytes(letter.header))->expiration, "10");
   EXPECT_TRUE(letter.persistent);
