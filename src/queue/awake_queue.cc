@@ -103,13 +103,14 @@ void AwakeQueue::start() {
 bool AwakeQueue::hand_over_all() {
   dead_letters_.log_all_deaths();
   for (Lane* lane : lanes_.all()) lane->log->hand_over_all();
-  return !retries_.has_undecided() && (!ids_ || ids_->all_stored());
+  return !retries_.has_undecided() && !intake_.holds_commands() && (!ids_ || ids_->all_stored());
 }
 
 void AwakeQueue::close() {
   queue_.mark_gone();
   jobs_.close();
   close_parts();
+  intake_.close();
   if (ids_) ids_->close();
   lanes_.release();
 }
@@ -117,12 +118,15 @@ void AwakeQueue::close() {
 void AwakeQueue::cancel_job(const CancelRequest& request) {
   queue_.schedule();
   if (!ids_ || queue_.gone()) return answers_.confirm(request, Answers::Verdict::refused);
+  if (intake_.holds_commands() || intake_.waits_for_ids())
+    return intake_.hold([=, this] { cancel_job(request); }, request.id.size());
   queue_.refresh_time();
   ids_->cancel(request);
 }
 
 void AwakeQueue::announce_acks(CommitAcks acks) {
   queue_.schedule();
+  deliveries_.expect_acks(acks.runs);
   if (ids_ && !queue_.gone()) ids_->announce(std::move(acks));
 }
 
@@ -133,6 +137,8 @@ void AwakeQueue::consume(ConsumeRequest request, uint64_t token) {
 
 void AwakeQueue::cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries) {
   if (last_deliveries) {
+    if (intake_.waits_for_room())
+      return intake_.hold([=, this] { cancel(consumer, from, token, true); });
     late_commands_.push_back({LateCommand::Kind::cancel, from, token, consumer});
     return queue_.schedule();
   }
@@ -141,12 +147,14 @@ void AwakeQueue::cancel(ConsumerId consumer, Requester from, uint64_t token, boo
 }
 
 void AwakeQueue::get(bool no_ack, Requester from, uint64_t token, bool peek) {
+  if (intake_.waits_for_room()) return intake_.hold([=, this] { get(no_ack, from, token, peek); });
   auto_deletion_.note_use();
   gets_.add({from, token, no_ack, peek});
   queue_.schedule();
 }
 
 void AwakeQueue::stat(bool is_use, Requester from, uint64_t token) {
+  if (intake_.waits_for_room()) return intake_.hold([=, this] { stat(is_use, from, token); });
   if (is_use) auto_deletion_.note_use();
   late_commands_.push_back({LateCommand::Kind::stat, from, token});
   queue_.schedule();
@@ -154,7 +162,7 @@ void AwakeQueue::stat(bool is_use, Requester from, uint64_t token) {
 
 void AwakeQueue::purge(Requester from, uint64_t token,
                        const std::function<void(uint64_t)>& report) {
-  if (holds_commands()) return ids_->hold([=, this] { purge(from, token, report); });
+  if (intake_.holds_commands()) return intake_.hold([=, this] { purge(from, token, report); });
   const uint64_t purged = held().messages();
   if (report && !queue_.gone()) report(purged);
   queue_.balance.ended[size_t(EndCause::purged)] += lanes_.ready() + waiting_.count();
@@ -168,12 +176,14 @@ void AwakeQueue::purge(Requester from, uint64_t token,
 }
 
 void AwakeQueue::sync(Requester from, uint64_t token) {
-  if (holds_commands()) return ids_->hold([=, this] { sync(from, token); });
+  if (intake_.holds_commands()) return intake_.hold([=, this] { sync(from, token); });
   retries_.reply_when_durable({from, token});
   queue_.schedule();
 }
 
 void AwakeQueue::remove(bool if_unused, bool if_empty, Requester from, uint64_t token) {
+  if (intake_.waits_for_room())
+    return intake_.hold([=, this] { remove(if_unused, if_empty, from, token); });
   late_commands_.push_back({LateCommand::Kind::remove, from, token, {}, if_unused, if_empty});
   queue_.schedule();
 }

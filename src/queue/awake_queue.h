@@ -156,7 +156,6 @@ class AwakeQueue {
   bool other_parts_idle() const;
   void make_flow();
   void configure_ids();
-  bool holds_commands() const { return ids_ && ids_->holds_commands(); }
 
   // The turn (queue_turn.cc)
   void deliver_and_trim();
@@ -191,7 +190,8 @@ class AwakeQueue {
   Deliveries deliveries_{queue_,   lanes_,     answers_,    dead_letters_, expiry_,
                          waiting_, consumers_, settlement_, auto_deletion_};
   Gets gets_{queue_, lanes_, answers_, expiry_, waiting_, settlement_};
-  Intake intake_{queue_, lanes_, work_, answers_, dead_letters_, expiry_, waiting_, consumers_};
+  Intake intake_{queue_,  lanes_,   work_,      answers_,   dead_letters_,
+                 expiry_, waiting_, consumers_, deliveries_};
   FigurePublisher figures_;
   std::unique_ptr<Flow> flow_;  // It uses only the parts down to consumers_.
   std::unique_ptr<JobIds> ids_;

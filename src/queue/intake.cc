@@ -3,11 +3,14 @@
 #include "queue/flow/flow.h"
 #include "queue/ids/job_ids.h"
 #include "queue/ready/length_limits.h"
+#include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry {
 namespace {
+
+constexpr uint64_t kHeldBytesMax = 256 << 10;
 
 bool is_redriven(const PublishRequest& request) { return request.origin && request.origin->sole; }
 
@@ -41,7 +44,7 @@ bool has_been_in_a_queue(const PublishRequest& request) {
 
 Intake::Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers,
                DeadLetterStage& dead_letters, Expiry& expiry, WaitingMessages& waiting,
-               const Consumers& consumers)
+               const Consumers& consumers, Deliveries& deliveries)
     : queue_(queue),
       lanes_(lanes),
       work_(work),
@@ -49,20 +52,24 @@ Intake::Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answ
       dead_letters_(dead_letters),
       expiry_(expiry),
       waiting_(waiting),
-      consumers_(consumers) {
+      consumers_(consumers),
+      deliveries_(deliveries) {
   if (queue.identity.deduplication)
     deduplicator_ =
         std::make_unique<Deduplicator>(*queue.identity.deduplication, queue.identity.vhost);
 }
 
 void Intake::publish(const PublishRequest& request) {
+  // A move does not wait for the ids (job-spec 15).
+  if (holds_commands() && (lacked_room_ || !has_been_in_a_queue(request))) [[unlikely]]
+    return hold_publish(request);
   QueueContext& queue = queue_;
   if (!request.persistent && queue.identity.type == QueueType::quorum) [[unlikely]] {
     PublishRequest stored = request;
     stored.persistent = true;
     return publish(stored);
   }
-  queue.schedule();
+  if (!releasing_) queue.schedule();  // One that has to wait again must not make the queue spin.
   if (queue.gone()) [[unlikely]]
     return answers_.confirm(request, Answers::Verdict::refused);
   queue.refresh_time();
@@ -140,13 +147,57 @@ void Intake::publish(const PublishRequest& request) {
 
 /// Returns false if the publish has been answered, or waits until the queue knows its ids.
 [[gnu::noinline]] bool Intake::passes_ids(const PublishRequest& request) {
-  const JobIds::Check check = queue_.ids->check(request, has_been_in_a_queue(request));
-  if (check == JobIds::Check::wait) {
-    queue_.ids->hold(
-        [this, copy = std::make_shared<OwnedPublish>(request)] { publish(copy->request); },
-        request.header.size() + request.body.size());
-  }
+  const auto check = queue_.ids->check(request, has_been_in_a_queue(request), waits_for_ids());
+  if (check == JobIds::Check::wait) hold_publish(request);
   return check == JobIds::Check::store;
+}
+
+bool Intake::waits_for_ids() const {
+  return queue_.ids && !queue_.ids->known().complete() && !(releasing_ && ids_fail_);
+}
+
+[[gnu::noinline]] void Intake::hold_publish(const PublishRequest& request) {
+  waits_again_ = releasing_;  // It is still the first one.
+  if (waits_again_) return;
+  hold([this, copy = std::make_shared<OwnedPublish>(request)] { publish(copy->request); },
+       request.header.size() + request.body.size());
+}
+
+void Intake::hold(std::function<void()> command, uint64_t bytes) {
+  constexpr uint64_t kCommandBytes = 512;
+  held_.push_back(std::move(command));
+  held_bytes_ += kCommandBytes + bytes;
+  if (held_bytes_ > kHeldBytesMax && !lacked_room_)
+    queue_.figures().holds_up_publishers.store(true, std::memory_order_relaxed);
+  queue_.schedule();
+}
+
+void Intake::begin_turn() {
+  if (queue_.ids) ids_fail_ = queue_.gone() || queue_.ending() || !queue_.ids->known().read();
+  if (holds_commands()) release(false);
+}
+
+bool Intake::release(bool after_pass) {
+  bool ran = false;
+  releasing_ = true;
+  if (after_pass) published_at_pass_ = queue_.counts[Figure::published];
+  for (; !held_.empty() && !waits_for_ids(); held_.pop_front(), ran = true) {
+    held_.front()();
+    if (std::exchange(waits_again_, false)) break;
+  }
+  releasing_ = false;
+  published_at_pass_ = UINT64_MAX;
+  if (ran) queue_.schedule();
+  if (held_.empty()) {
+    held_bytes_ = 0;
+    lacked_room_ = false;
+    queue_.home.impl().resume_stop();
+  } else if (ran || !after_pass) {
+    return ran;  // Publishers need not pause if this turn takes the rest.
+  }
+  queue_.figures().holds_up_publishers.store(held_bytes_ > kHeldBytesMax,
+                                             std::memory_order_relaxed);
+  return ran;
 }
 
 /// Applies the overflow settings reject-publish and reject-publish-dlx (retry-spec 25).
@@ -156,10 +207,19 @@ Intake::Room Intake::check_room(const PublishRequest& request) {
   // all room while its stream has a backlog, so no other move could ever find any.
   if ((request.origin || request.hops > 0) && queue_.settings().overflow == Overflow::hold_feed)
     return Room::enough;
-  // The messages that a consumer takes at the end of this turn do not count.
-  const bool may_hold_back = queue_.flow && !queue_.flow->lets_all_pass();
-  const Consumer* consumer = may_hold_back ? nullptr : consumers_.next();
-  if (consumer && consumer->capacity() > lanes_.unpaced()) return Room::enough;
+  const uint64_t ready = lanes_.unpaced();
+  const bool before_pass = ready == 0 || published_at_pass_ != queue_.counts[Figure::published];
+  const bool served_first = deliveries_.come_first(before_pass);
+  // There is no need to wait if one consumer is about to take this message and all before it.
+  const Consumer* next = consumers_.next();
+  if (served_first && (!queue_.flow || queue_.flow->lets_all_pass()) &&
+      (ready == 0 || (next && next->capacity() > ready)))
+    return Room::enough;
+  if (ready > 0 && (served_first || (before_pass && expiry_.has_ttl_zero()))) {
+    lacked_room_ = true;
+    hold_publish(request);
+    return Room::none;
+  }
   bool stored = false;
   // A redriven message needs no dead letter, because its source keeps it (retry-spec 38).
   if (queue_.settings().overflow == Overflow::reject_publish_dlx && !is_redriven(request)) {

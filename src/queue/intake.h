@@ -1,9 +1,10 @@
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 
-#include "queue/consumers/consumers.h"
+#include "queue/consumers/deliveries.h"
 #include "queue/core/answers.h"
 #include "queue/dead_letters/dead_letter_stage.h"
 #include "queue/ready/expiry.h"
@@ -11,23 +12,36 @@
 
 namespace tarry {
 
-/// Appends published messages to their lane, or refuses them, and queues their confirms.
+/// Appends published messages to their lane, or refuses them, and queues their confirms. A publish
+/// waits in memory while the job ids are unknown, or while the next pass may make room for it.
 class Intake {
  public:
   Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers,
          DeadLetterStage& dead_letters, Expiry& expiry, WaitingMessages& waiting,
-         const Consumers& consumers);
+         const Consumers& consumers, Deliveries& deliveries);
 
   void publish(const PublishRequest& request);
-  bool idle() const { return !deduplicator_; }
+  bool idle() const { return !deduplicator_ && held_.empty(); }
+  void close() { held_.clear(); }
+
+  /// Returns true if a command that must follow the earlier publishes has to go to hold().
+  bool holds_commands() const { return !held_.empty() && !releasing_; }
+  /// That wait is brief, so even commands that only look at the queue join it.
+  bool waits_for_room() const { return lacked_room_ && holds_commands(); }
+  bool waits_for_ids() const;
+  void hold(std::function<void()> command, uint64_t bytes = 0);
+  void begin_turn();
+  /// Runs the held commands until one has to wait again. Returns true if it has run any.
+  bool release(bool after_pass);
 
  private:
   enum class Room : uint8_t {
     enough,
-    none,    // the publish has been refused
+    none,    // the publish has been refused, or waits
     to_die,  // it is stored only to be dead-lettered at once
   };
 
+  void hold_publish(const PublishRequest& request);
   bool passes_ids(const PublishRequest& request);
   Room check_room(const PublishRequest& request);
   void accept(const PublishRequest& request) {
@@ -45,7 +59,12 @@ class Intake {
   Expiry& expiry_;
   WaitingMessages& waiting_;
   const Consumers& consumers_;
+  Deliveries& deliveries_;
 
+  Fifo<std::function<void()>> held_;
+  uint64_t held_bytes_ = 0;
+  uint64_t published_at_pass_ = UINT64_MAX;  // is set during a release after a pass
+  bool releasing_ = false, waits_again_ = false, lacked_room_ = false, ids_fail_ = false;
   std::unique_ptr<Deduplicator> deduplicator_;
   std::string header_;  // scratch space for header_to_store()
 };

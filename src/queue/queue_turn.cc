@@ -34,8 +34,7 @@ void AwakeQueue::run_turn() {
   if (queue_.serves_delayed_exchange()) park_delayed_messages(queue_, lanes_, waiting_);
   retries_.begin_turn();
   settlement_.begin_turn();
-  if (ids_) [[unlikely]]
-    ids_->begin_turn();
+  intake_.begin_turn();
 
   // 2. Serve clients. A consume-ok has to precede the first delivery. A client that has cancelled
   // the last consumer of an auto-delete queue expects the queue to be gone with the cancel-ok.
@@ -85,14 +84,16 @@ void AwakeQueue::run_turn() {
     audit_queue(parts());
 }
 
-/// Deliveries come first, because a message that a consumer can take now neither expires by a TTL
-/// of 0 nor counts against a length limit.
+/// A consumer with room is served before a length limit or a TTL acts (retry-spec 53).
 void AwakeQueue::deliver_and_trim() {
-  deliveries_.deliver();
-  const bool consumer_can_take = deliveries_.consumer_can_take();
-  expiry_.expire(consumer_can_take);
+  bool waits = false;
+  do {
+    deliveries_.deliver();
+    waits = deliveries_.come_first();
+    expiry_.expire(waits);
+  } while (intake_.holds_commands() && intake_.release(true));
   if (expiry_.take_postponed_expiry()) retime_waiting(parts());
-  if (!consumer_can_take && !refuses_when_full(queue_.settings()))
+  if (!waits && !refuses_when_full(queue_.settings()))
     drop_overflow(queue_, lanes_, work_, dead_letters_);
 }
 
@@ -102,7 +103,7 @@ void AwakeQueue::end_turn_of_ids() {
 }
 
 void AwakeQueue::report_need() {
-  if (holds_commands()) return;  // The queue has more than it counts.
+  if (intake_.holds_commands()) return;  // The queue has more than it counts.
   const auto need = queue_.gone() ? QueueNeed{} : need_of(parts(), need_waiter_->bytes);
   if (!need) return;
   queue_.figures().set(Figure::feed_stalled_ms, 0);
@@ -144,7 +145,7 @@ void AwakeQueue::run_remove(const LateCommand& command) {
   if (command.if_unused && consumers_.count() > 0) {
     reply.error = PeerError::precondition_failed(queue_.label(" in use"));
   } else if (command.if_empty &&
-             (held().messages() > 0 || holds_commands() || would_lose_letters())) {
+             (held().messages() > 0 || intake_.holds_commands() || would_lose_letters())) {
     reply.error = PeerError::precondition_failed(queue_.label(" not empty"));
   } else {
     reply.message_count = held().messages();
@@ -177,7 +178,7 @@ void AwakeQueue::begin_ending() {
 
 /// Replaces the usual turn while the queue is ending.
 void AwakeQueue::continue_ending() {
-  if (ids_) ids_->begin_turn();
+  intake_.begin_turn();
   retries_.begin_turn();
   if (Companion* companion = waiting_.companion()) companion->pause();
   if (!dead_letters_.holds_refused_letters()) dead_letters_.try_held();
@@ -206,10 +207,8 @@ void AwakeQueue::end() {
   release_lanes();
   if (DeadLetterSink* broker = queue_.letter_sink()) broker->queue_removed(queue_.handle());
   answers_.reply_after_removal(succeeded, std::nullopt);
-  if (ids_) {
-    ids_->begin_turn();  // This refuses the commands that it holds.
-    ids_->close();
-  }
+  intake_.begin_turn();  // This refuses the commands that it holds.
+  if (ids_) ids_->close();
   refuse_commands();
 }
 

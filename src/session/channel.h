@@ -204,6 +204,10 @@ class Channel {
   /// Settles all deliveries up to `tag`, in slices if there are many.
   void settle_through(uint64_t tag, Outcome outcome);
   void give_back(const UnackedRun& run, Outcome outcome);
+  void free_room(const UnackedRun& run) {
+    if (run.settle.consumer.value != 0 && !(tx_ && tx_->room_is_free))
+      shared_prefetch_->remove(run.count());
+  }
   void hold(const UnackedRun& one);
   void watch_deadlines(const QueueRef& queue, ConsumerId consumer, uint64_t first_tag,
                        uint64_t count) {
@@ -333,9 +337,7 @@ class Channel {
   std::unique_ptr<ReplyConsumer> replies_;                // of direct reply-to
 
   uint16_t prefetch_ = 0;      // of consumers to come; 0: none
-  uint32_t global_limit_ = 0;  // 0: none
-  uint64_t limited_out_ =
-      0;  // unacknowledged deliveries to consumers (settled ones of a tx included)
+  const std::shared_ptr<SharedPrefetch> shared_prefetch_ = std::make_shared<SharedPrefetch>();
   uint64_t granted_out_ = 0;         // granted to consumers and not used
   CreditLine waiting_;
 

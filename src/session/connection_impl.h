@@ -240,7 +240,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void note_published() { published_in_read_ = true; }
   /// Call it before a queue gets a publish.
   void before_publish(const std::shared_ptr<QueueHandle>& queue) {
-    if (queue->figures().has_job_ids.load(std::memory_order_relaxed)) [[unlikely]]
+    if (queue->figures().judges_publishes.load(std::memory_order_relaxed)) [[unlikely]]
       id_traffic().before_command(queue);
   }
   bool waits_for_ids() const { return id_traffic_ && id_traffic_->stops_input(); }

@@ -190,7 +190,9 @@ class QueueFigures {
   std::atomic<bool> limits_bytes{false};         // max-length-bytes is set.
   std::atomic<bool> retry_enabled{false};
   std::atomic<bool> has_job_ids{false};
-  /// Many publishes wait in its memory until it has read its ids, so connections must pause.
+  /// It has job ids or refuses publishes when full, so its answer depends on earlier settlements.
+  std::atomic<bool> judges_publishes{false};
+  /// Many publishes wait in its memory for that answer, so connections must pause.
   std::atomic<bool> holds_up_publishers{false};
   std::atomic<bool> has_flow{false};             // It has flow settings or a pause.
   std::atomic<bool> may_hold_letters{false};     // It has had one since it was last empty.

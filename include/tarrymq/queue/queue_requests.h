@@ -1,6 +1,9 @@
 #pragma once
 
+#include <algorithm>
+#include <atomic>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -45,6 +48,31 @@ struct PublishRequest {
 /// Listings leave out longer arguments of a consumer, and only a stream is given them.
 inline constexpr size_t kShownArgumentBytesMax = 4096;
 
+/// The prefetch that all consumers of a channel share. Only the channel writes it. Queues read it
+/// from any thread, to learn whether credit is worth waiting for.
+class SharedPrefetch {
+ public:
+  /// Returns 0 if there is no limit.
+  uint32_t limit() const { return limit_.load(std::memory_order_relaxed); }
+  /// Returns the unacknowledged deliveries to consumers, with those that a transaction has settled.
+  uint64_t used() const { return used_.load(std::memory_order_relaxed); }
+  /// `held` is what one consumer has by its queue's count, which includes deliveries on their way.
+  bool has_room(uint32_t held) const {
+    return limit() == 0 || std::max<uint64_t>(used(), held) < limit();
+  }
+
+  void set_limit(uint32_t limit) { limit_.store(limit, std::memory_order_relaxed); }
+  void add(uint64_t count) { used_.store(used() + count, std::memory_order_relaxed); }
+  void remove(uint64_t count) {
+    const uint64_t before = used();
+    used_.store(before - std::min(before, count), std::memory_order_relaxed);
+  }
+
+ private:
+  std::atomic<uint64_t> used_{0};
+  std::atomic<uint32_t> limit_{0};
+};
+
 struct ConsumeRequest {
   ConsumerId consumer;
   std::string tag;
@@ -58,6 +86,7 @@ struct ConsumeRequest {
   std::string description;       // Names the connection and the channel in listings.
   std::string arguments{};       // The encoded field table. It may be empty.
   std::string name{};            // Names the consumer in the history of a failed message.
+  std::shared_ptr<const SharedPrefetch> shared_prefetch{};  // Without it, the channel seems full.
 };
 
 /// The deliveries that a deadline has taken from a consumer, and that it has yet to answer. They

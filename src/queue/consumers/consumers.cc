@@ -22,6 +22,12 @@ ConsumerInfo Consumer::info() const {
 
 bool Consumer::would_take() const { return !paused && active && room_in_prefetch() > 0; }
 
+bool Consumer::has_room() const {
+  if (!request.channel_limited || credit > 0) return would_take();
+  const auto& shared = request.shared_prefetch;
+  return would_take() && shared && shared->has_room(request.no_ack ? 0 : held());
+}
+
 Consumer& Consumers::add(ConsumeRequest request) {
   TARRY_INVARIANT(!by_id_.contains(request.consumer));
   const bool active = !single_active_ || (all_.empty() && !leavers_.contains(chosen_));
@@ -65,6 +71,7 @@ std::list<Consumer> Consumers::take_all() {
   rings_.clear();
   standby_.clear();
   needy_.clear();
+  held_up_.clear();
   able_holders_.clear();
   unable_holders_.clear();
   channel_limited_count_ = 0;
@@ -164,13 +171,32 @@ void Consumers::refresh(Consumer& consumer) {
   if (consumer.capacity() > 0) {
     enlist(consumer);
   } else {
-    unlist(consumer);
+    set_aside(consumer);
   }
   if (consumer.request.channel_limited) sort_by_credit(consumer);
   if (consumer.active || consumer.outstanding > 0 || consumer.id() != chosen_) return;
   standby_.insert_before(standby_.lower_bound(consumer),
                          consumer);  // It is the oldest of its rank.
   choose_active();
+}
+
+void Consumers::set_aside(Consumer& consumer) {
+  unlist(consumer);
+  consumer.held_up.unlink();
+  consumer.found_full = false;
+  if (consumer.would_take()) held_up_.push_front(consumer);
+}
+
+/// A full channel may get room through another queue, so some of those are looked at again.
+bool Consumers::any_has_room() {
+  constexpr size_t kLookedAtAgainMax = 32;
+  for (size_t left = std::min(count(), kLookedAtAgainMax);
+       !next() && !held_up_.empty() && left > 0;) {
+    if (held_up_.front().has_room()) return true;
+    left -= std::exchange(held_up_.front().found_full, true);
+    held_up_.splice(held_up_.end(), held_up_, held_up_.begin());
+  }
+  return next() != nullptr;
 }
 
 void Consumers::sort_by_credit(Consumer& consumer) {

@@ -24,6 +24,7 @@ namespace tarry {
 struct Consumer {
   ConsumeRequest request;
   uint32_t outstanding = 0;    // deliveries that it has not settled
+  uint32_t committing = 0;     // of those, the ones that a commit is about to settle
   uint32_t credit = 0;         // deliveries that its channel has granted, if it is channel-limited
   bool credit_wanted = false;  // the channel has been asked for credit
   OverdueTags overdue;         // They are not in `outstanding`.
@@ -51,15 +52,18 @@ struct Consumer {
   int64_t rank() const { return request.priority - (overdue.hung ? int64_t{1} << 32 : 0); }
   static constexpr uint64_t kTravellingBytesMax = 1 << 20;
   bool prefetch_counts() const { return request.prefetch != 0 && !request.no_ack; }
+  uint32_t held() const { return outstanding - committing; }
   uint32_t room_in_prefetch() const {
     if (overdue.count >= OverdueTags::kCountMax) return 0;
     if (!prefetch_counts()) return UINT32_MAX;
-    return request.prefetch - std::min(request.prefetch, outstanding + overdue.count);
+    return request.prefetch - std::min(request.prefetch, held() + overdue.count);
   }
   /// Returns how many more messages it may get, whatever their size.
   uint32_t capacity() const;
   /// Returns true if it could take a message, given credit from its channel.
   bool would_take() const;
+  /// Returns true if it can take a message, or lacks only an answer from its connection's shard.
+  bool has_room() const;
 
   /// Consumers links those of one priority that have capacity. Both are null for the others.
   struct Ring {
@@ -70,7 +74,8 @@ struct Consumer {
   using RankHook = boost::intrusive::set_member_hook<Unlinking>;
   using ListHook = boost::intrusive::list_member_hook<Unlinking>;
   RankHook on_standby, in_need_of_credit;
-  ListHook holding_credit;
+  ListHook holding_credit, held_up;
+  bool found_full = false;  // by any_has_room(), since its latest change
 };
 
 /// Decides which consumer gets the next message. Those of the highest priority that have capacity
@@ -114,6 +119,7 @@ class Consumers {
 
   /// Returns the consumer to serve, or null. It stays until it is rotated or loses its capacity.
   Consumer* next() const { return rings_.empty() ? nullptr : rings_.begin()->second; }
+  bool any_has_room();
   /// Returns true if `consumer` is the only one of its priority that has capacity.
   bool alone(const Consumer& consumer) const { return consumer.ring.next == &consumer; }
   /// The next one of its priority is served first.
@@ -121,7 +127,7 @@ class Consumers {
   /// Call this after changing anything that capacity() depends on, or `credit_wanted`.
   void refresh(Consumer& consumer);
   /// Skips a consumer that has had its share of this pass, until refresh().
-  void set_aside(Consumer& consumer) { unlist(consumer); }
+  void set_aside(Consumer& consumer);
 
   std::vector<ConsumerInfo> infos() const;
   size_t channel_limited_count() const { return channel_limited_count_; }
@@ -146,10 +152,11 @@ class Consumers {
   using Ranking = boost::intrusive::multiset<
       Consumer, boost::intrusive::member_hook<Consumer, Consumer::RankHook, Hook>,
       boost::intrusive::compare<HigherPriority>, boost::intrusive::constant_time_size<false>>;
-  using CreditHolders = boost::intrusive::list<
-      Consumer,
-      boost::intrusive::member_hook<Consumer, Consumer::ListHook, &Consumer::holding_credit>,
-      boost::intrusive::constant_time_size<false>>;
+  template <Consumer::ListHook Consumer::*Hook>
+  using Line =
+      boost::intrusive::list<Consumer,
+                             boost::intrusive::member_hook<Consumer, Consumer::ListHook, Hook>,
+                             boost::intrusive::constant_time_size<false>>;
 
   void sort_by_credit(Consumer& consumer);
   void enlist(Consumer& consumer);
@@ -162,7 +169,8 @@ class Consumers {
   std::unordered_map<ConsumerId, std::list<Consumer>::iterator> by_id_;
   Ranking<&Consumer::on_standby> standby_;  // wait to become the single active consumer
   Ranking<&Consumer::in_need_of_credit> needy_;
-  CreditHolders able_holders_, unable_holders_;         // by would_take()
+  Line<&Consumer::holding_credit> able_holders_, unable_holders_;  // by would_take()
+  Line<&Consumer::held_up> held_up_;  // has all that would take a message, but are in no ring
   std::map<int64_t, Consumer*, std::greater<>> rings_;  // front of each non-empty ring
   size_t channel_limited_count_ = 0;
   ConsumerId chosen_;  // the single active consumer, which may have left

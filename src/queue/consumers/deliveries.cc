@@ -19,13 +19,16 @@ constexpr uint64_t kGatedWhenShort = 1024;
 // One message must not make thousands of channels grant credit and take it back.
 constexpr uint64_t kCreditNotesMin = 32, kCreditNotesMax = 256;
 constexpr int64_t kCreditWaitMs = 2;  // A channel that is full does not answer.
+constexpr uint64_t kLookAgainMs = 5;
 
 }  // namespace
 
 // -- Consumers
 
 std::optional<PeerError> Deliveries::add_consumer(ConsumeRequest request) {
-  // RabbitMQ refuses an exclusive consumer on a queue with a single active one, with this text.
+  // Beside a single active consumer, RabbitMQ's classic queues refuse the flag, with this text.
+  if (queue_.identity.single_active_consumer && queue_.identity.type == QueueType::quorum)
+    request.exclusive = false;
   const bool taken = consumers_.count() > 0 || queue_.identity.single_active_consumer;
   if (consumers_.exclusive() || (request.exclusive && taken))
     return PeerError::access_refused(queue_.label(" in exclusive use"));
@@ -68,6 +71,18 @@ void Deliveries::grant(ConsumerId id, uint32_t credits) {
   queue_.schedule();
 }
 
+void Deliveries::expect_acks(std::span<const SettleRun> runs) {
+  // Without a limit, the room would only hasten the backlog.
+  const QueueSettings& settings = queue_.settings();
+  if (!settings.max_length && !settings.max_length_bytes && lanes_.ready() > 0) return;
+  for (const SettleRun& acks : runs) {
+    Consumer* consumer = consumers_.find(acks.consumer);
+    if (!consumer || consumer->overdue.count > 0) continue;  // Its runs may be settled already.
+    consumer->committing += std::min(consumer->held(), acks.run.count);
+    consumers_.refresh(*consumer);
+  }
+}
+
 void Deliveries::note_arrived(ConsumerId id, uint64_t bytes) {
   Consumer* consumer = consumers_.find(id);
   if (!consumer) return;
@@ -86,8 +101,10 @@ void Deliveries::end() {
 // -- A pass
 
 void Deliveries::deliver() {
-  if (queue_.flow) [[unlikely]]
+  if (queue_.flow) [[unlikely]] {
     queue_.flow->prepare();
+    if (round_ends_ms_ == 0) syncs_ = 0;
+  }
   if (in_line_ && !expiry_.has_ttl_zero()) return;
   run_pass();
   if (consumers_.channel_limited_count() > 0) tend_credit();
@@ -120,9 +137,31 @@ void Deliveries::run_pass() {
   if (blocked_ || in_line_ || !consumers_.next() || !has_deliverable()) return;
   if (refused_ > 0 && dealt == 0) return;  // A settlement asks for the next turn.
   if (allowed > 0) return queue_.schedule();
-  if (memory_timer_.scheduled()) return;
-  queue_.shard.timers().schedule(memory_timer_.get([this] { queue_.schedule(); }),
-                                 queue_.shard.steady_now().plus_ms(kMemoryRetryMs));
+  if (!memory_timer_.scheduled())
+    queue_.schedule_at(memory_timer_, queue_.now_ms() + kMemoryRetryMs);
+}
+
+/// A round lasts until as many messages have left as were ready at its beginning. Its limit keeps
+/// consumers that always have room, and never catch up, from suspending the limits for good.
+bool Deliveries::come_first(bool before_pass) {
+  const Flow* flow = queue_.flow && !queue_.flow->lets_all_pass() ? queue_.flow : nullptr;
+  const bool offers =
+      before_pass || (lanes_.unpaced() > 0 && refused_ == 0 &&
+                      (!flow || flow->may_deliver() || flow->delivers_soon(awaited_, syncs_)));
+  if (!offers || !consumers_.any_has_room()) {
+    if (std::exchange(round_ends_ms_, 0) != 0) first_timer_.cancel();
+    return false;
+  }
+  const uint64_t now_ms = queue_.now_ms(), published = queue_.counts[Figure::published];
+  if (round_ends_ms_ == 0 || lanes_.unpaced() <= published - published_before_round_) {
+    round_ends_ms_ = now_ms + kServedFirstMsMax;
+    published_before_round_ = published;
+    syncs_ = 0;
+  }
+  if (now_ms >= round_ends_ms_) return false;
+  // Nobody tells this queue if another one fills the channel.
+  if (!first_timer_.scheduled()) queue_.schedule_at(first_timer_, now_ms + kLookAgainMs);
+  return true;
 }
 
 void Deliveries::wait_in_line() {

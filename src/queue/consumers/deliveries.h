@@ -37,6 +37,8 @@ class Deliveries {
   void set_paused(ConsumerId id, bool paused);
   void set_channel_limited(ConsumerId id, bool limited);
   void grant(ConsumerId id, uint32_t credits);
+  /// A commit settles only after its publishes, but those need the room already.
+  void expect_acks(std::span<const SettleRun> runs);
   /// A batch of this size has reached its connection on another shard.
   void note_arrived(ConsumerId id, uint64_t bytes);
 
@@ -44,14 +46,15 @@ class Deliveries {
 
   /// Runs one pass. Then it asks channels for credit that is needed, and returns what is not.
   void deliver();
-  /// Returns true if ready messages are about to go to a consumer.
-  bool consumer_can_take() const {
-    return consumers_.next() != nullptr && (!queue_.flow || (refused_ == 0 && has_deliverable()));
-  }
+  /// Returns true while the length limits and TTLs must wait, because a consumer with room is about
+  /// to get a message (retry-spec 53). A turn then follows. `before_pass` says that the queue has
+  /// changed since the last pass, so that any message may be deliverable.
+  bool come_first(bool before_pass = false);
   /// The queue has ended. Cancels all consumers, in slices if there are many.
   void end();
   void close() {
     memory_timer_.cancel();
+    first_timer_.cancel();
     credit_timer_.cancel();
   }
 
@@ -87,9 +90,13 @@ class Deliveries {
   AutoDeletion& auto_deletion_;
 
   LazyTimer memory_timer_;  // runs while deliveries wait for memory
+  LazyTimer first_timer_;   // runs while they come first
   LazyTimer credit_timer_;  // runs while only some channels have been asked for credit
   bool asks_all_ = false;   // that has not been enough
   bool in_line_ = false;    // the next pass waits in the shard's line
+  uint64_t round_ends_ms_ = 0, published_before_round_ = 0;
+  Ticket awaited_ = 0;  // This and the next are for Flow::delivers_soon().
+  uint8_t syncs_ = 0;
   // These belong to the current pass.
   std::vector<ConsumerId> served_;  // have something in their batch
   Fifo<std::string> error_texts_;   // the batches point at these

@@ -19,7 +19,7 @@ void Gets::refuse_all(const QueueReply& reply) {
 Fetch Gets::find(Request& request, Pick& pick) {
   if (Flow* flow = request.peek ? nullptr : queue_.flow) {
     const Fetch fetch = flow->next(request.from.connection, pick);
-    return fetch == Fetch::none && flow->get_should_wait(request.awaited, request.syncs)
+    return fetch == Fetch::none && flow->delivers_soon(request.awaited, request.syncs)
                ? Fetch::pending
                : fetch;
   }

@@ -17,7 +17,7 @@ class Gets {
     uint64_t token = 0;
     bool no_ack = false;
     bool peek = false;   ///< It does not count as a delivery, and Flow does not apply.
-    uint8_t syncs = 0;   ///< Flow::get_should_wait() uses these two.
+    uint8_t syncs = 0;   ///< Flow::delivers_soon() uses these two.
     Ticket awaited = 0;
   };
 

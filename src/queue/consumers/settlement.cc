@@ -67,6 +67,7 @@ Lane& Settlement::count_settled(const SettleRun& settled, Outcome outcome) {
     if (!consumer->request.no_ack)
       count_work(consumer->workload.settle(settled, queue_.now_ms()), outcome);
     consumer->outstanding -= std::min(consumer->outstanding, count);
+    consumer->committing -= std::min(consumer->committing, count);
     consumers_.refresh(*consumer);
   } else if (Workload* workload = consumers_.other_workload(settled.consumer)) {
     const WorkDone done = workload->settle(settled, queue_.now_ms());

@@ -262,7 +262,7 @@ void Flow::note_calm_deliveries(std::span<const Delivery> deliveries, const Cons
 }
 
 /// Otherwise a program that gets messages until none is left would stop too early.
-bool Flow::get_should_wait(Ticket& ticket, uint8_t& syncs) const {
+bool Flow::delivers_soon(Ticket& ticket, uint8_t& syncs) const {
   constexpr uint8_t kSyncsMax = 4;  // Another settlement may come in during each.
   if (!groups_ || held_until_ms() != 0 || groups_->may_deliver()) return false;
   if (!groups_->all_sorted() && !groups_->stalled()) return true;
@@ -270,6 +270,7 @@ bool Flow::get_should_wait(Ticket& ticket, uint8_t& syncs) const {
   if (awaited != 0 && queue_.store.passed(ticket) && syncs < kSyncsMax) {
     ticket = awaited;
     ++syncs;
+    return true;  // Even if that one has just passed, its groups move only in the next turn.
   }
   return awaited != 0 && !queue_.store.passed(ticket);
 }

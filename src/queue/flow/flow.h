@@ -66,9 +66,9 @@ class Flow {
     constexpr uint64_t kLoadsPerPass = 256;
     return pages_.loads() > loads_before_pass_ + kLoadsPerPass;
   }
-  /// Returns true if a get that has found nothing should wait for sorting or for a sync. `ticket`
-  /// and `syncs` are 0 at first and belong to the get.
-  bool get_should_wait(Ticket& ticket, uint8_t& syncs) const;
+  /// Returns true if nothing can go yet, but sorting or a sync is worth waiting for. A turn then
+  /// follows. `ticket` and `syncs` are 0 at first and belong to the one who waits.
+  bool delivers_soon(Ticket& ticket, uint8_t& syncs) const;
   Return note_settled(uint8_t lane, const Position& position, ConsumerId consumer, Ending ending,
                       std::string_view error = {});
   /// This is note_settled() for acknowledgements.

@@ -17,11 +17,10 @@ JobIds::JobIds(const QueueParts& parts, Answers& answers)
   queue_.ids = this;
 }
 
-JobIds::Check JobIds::check(const PublishRequest& request, bool moved) {
+JobIds::Check JobIds::check(const PublishRequest& request, bool moved, bool may_wait) {
   const auto id = arriving_ = known_.id_in(request.header);
-  // A message without an id must not overtake the earlier ones of its channel.
-  if (!moved && (id ? must_wait() : holds_commands())) return Check::wait;
   if (!id) return Check::store;
+  if (!moved && may_wait) return Check::wait;
   replaces_ = !moved && queue_.settings().jobs->job_keep == JobKeep::last;
   if (known_.may_grow()) return moved || replaces_ ? Check::store : check_duplicate(request, *id);
   if (moved) {
@@ -83,7 +82,6 @@ bool JobIds::note_stored(const Lane& lane, const Position& position, const Recor
 }
 
 void JobIds::cancel(const CancelRequest& request) {
-  if (must_wait()) return hold([this, request] { cancel(request); }, request.id.size());
   std::optional<Withdrawn> done;
   if (queue_.has_ids() && !queue_.gone() && !queue_.ending() && known_.complete())
     done = withdraw(known_.hash_of(request.id), nullptr);
@@ -115,26 +113,6 @@ std::optional<JobIds::Withdrawn> JobIds::withdraw(const IdHash& id,
   return whole ? std::optional(done) : std::nullopt;
 }
 
-void JobIds::hold(std::function<void()> command, uint64_t bytes) {
-  constexpr uint64_t kCommandBytes = 512, kHeldBytesMax = 256 << 10;
-  held_.push_back(std::move(command));
-  held_bytes_ += kCommandBytes + bytes;
-  if (held_bytes_ > kHeldBytesMax)
-    queue_.figures().holds_up_publishers.store(true, std::memory_order_relaxed);
-}
-
-void JobIds::begin_turn() {
-  const bool refuses = queue_.gone() || queue_.ending() || !known_.read();
-  if (held_.empty()) return;
-  releasing_ = true;
-  for (; !held_.empty() && (refuses || known_.complete()); held_.pop_front()) held_.front()();
-  releasing_ = false;
-  if (!held_.empty()) return;
-  held_bytes_ = 0;
-  queue_.figures().holds_up_publishers.store(false, std::memory_order_relaxed);
-  queue_.home.impl().resume_stop();
-}
-
 void JobIds::end_turn(uint64_t messages) {
   known_.sweep(messages);
   withdrawals_.end_turn();
@@ -142,7 +120,6 @@ void JobIds::end_turn(uint64_t messages) {
 }
 
 void JobIds::close() {
-  held_.clear();
   known_.clear();
   withdrawals_.close();
 }

@@ -1,7 +1,6 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <optional>
 #include <utility>
 
@@ -29,29 +28,22 @@ class JobIds {
   enum class Check : uint8_t {
     store,     ///< Call note_stored() right after the record has been appended.
     answered,  ///< It was a duplicate, or has been refused.
-    wait,      ///< Pass it to hold().
+    wait,      ///< The ids are not known yet.
   };
   /// `moved` says that the message has been in a queue before (job-spec 15).
-  Check check(const PublishRequest& request, bool moved);
+  Check check(const PublishRequest& request, bool moved, bool may_wait);
   /// Returns false if the publish must not be confirmed, because it may have replaced too little.
   bool note_stored(const Lane& lane, const Position& position, const RecordParts& record);
   void cancel(const CancelRequest& request);
   void announce(CommitAcks acks) { announced_.add(std::move(acks)); }
 
-  // -- Commands that wait until the ids are known
-
-  /// Returns true if a command that must follow the earlier publishes has to go to hold().
-  bool holds_commands() const { return !held_.empty() && !releasing_; }
-  void hold(std::function<void()> command, uint64_t bytes = 0);
-
   // -- The turn
 
-  void begin_turn();
   /// Call this right before Answers::ask_barrier(). `messages` are all that may be live.
   void end_turn(uint64_t messages);
   /// Returns false if a clean stop has to wait.
-  bool all_stored() const { return held_.empty() && withdrawals_.all_stored(); }
-  bool idle() const { return held_.empty() && withdrawals_.idle() && known_.idle(); }
+  bool all_stored() const { return withdrawals_.all_stored(); }
+  bool idle() const { return withdrawals_.idle() && known_.idle(); }
   void close();
 
  private:
@@ -60,7 +52,6 @@ class JobIds {
     bool all_in_time = true;
   };
 
-  bool must_wait() const { return holds_commands() || (!known_.complete() && !releasing_); }
   Check check_duplicate(const PublishRequest& request, const IdHash& id);
   bool keep_origin(const PublishRequest& duplicate);
   /// Returns nothing if the index has failed. `successor` is null for a cancel.
@@ -77,10 +68,6 @@ class JobIds {
   // What check() has found for note_stored().
   std::optional<IdHash> arriving_;
   bool replaces_ = false;
-
-  Fifo<std::function<void()>> held_;
-  uint64_t held_bytes_ = 0;
-  bool releasing_ = false;
 };
 
 }  // namespace tarry

@@ -23,7 +23,8 @@ uint64_t first_expiry_ms(const std::unique_ptr<DueIndex>& index) {
 bool Expiry::has_expired(const RecordView& record, bool came_back) const {
   const uint64_t expires_ms = record.expires_ms(queue_.ttl_ms());
   const bool ttl_zero = expires_ms == record.published_ms;
-  return ttl_zero ? came_back || expires_ms < queue_.now_ms() : expires_ms <= queue_.now_ms();
+  const uint64_t now_ms = std::min(queue_.now_ms(), stands_since_ms_);
+  return ttl_zero ? came_back || expires_ms < now_ms : expires_ms <= now_ms;
 }
 
 Expiry::Attempt Expiry::kill_head(Lane& lane, Head& head) {
@@ -40,7 +41,7 @@ void Expiry::note_published_with_ttl(Lane& lane, const Position& position,
   // The queue's TTL is left out, because it ends in the order of the log whatever its value is.
   const uint64_t expires_ms = queue_.now_ceil_ms() + request.ttl_ms;
   lane.own_ttl_seen = true;
-  if (request.ttl_ms == 0) has_ttl_zero_ = true;
+  note_ttl(std::min<uint64_t>(request.ttl_ms, queue_.ttl_ms()));
   if (first || expires_ms >= lane.greatest_own_expiry) {
     lane.greatest_own_expiry = expires_ms;
     return;
@@ -162,6 +163,10 @@ void Expiry::drop_stale_entries() {
 // -- Killing
 
 void Expiry::expire(bool consumer_can_take) {
+  const uint64_t now_ms = queue_.now_ms(),
+                 earliest_ms = now_ms - std::min(now_ms, kServedFirstMsMax);
+  stands_since_ms_ =
+      consumer_can_take ? std::clamp(stands_since_ms_, earliest_ms, now_ms) : UINT64_MAX;
   for (Lane* lane : lanes_.all()) {
     if (search_recovered(*lane)) break;
   }
@@ -180,10 +185,10 @@ void Expiry::expire_indexed() {
   for (;;) {
     const uint64_t fresh_ms = first_expiry_ms(fresh_index_);
     const uint64_t came_back_ms = first_expiry_ms(came_back_index_);
-    if (std::min(fresh_ms, came_back_ms) > queue_.now_ms()) return;
+    if (std::min(fresh_ms, came_back_ms) > due_until_ms()) return;
     if (!dead_letters_.has_room() || !work_.may_step()) return;
     DueIndex& first = fresh_ms <= came_back_ms ? *fresh_index_ : *came_back_index_;
-    const uint64_t until_ms = std::min(queue_.now_ms(), std::max(fresh_ms, came_back_ms));
+    const uint64_t until_ms = std::min(due_until_ms(), std::max(fresh_ms, came_back_ms));
     const size_t count = first.take_due(until_ms, due);
     for (const DueEntry& entry : std::span(due).first(count)) expire_entry(entry);
     work_.count_steps(count);
@@ -206,7 +211,7 @@ void Expiry::expire_heads(Lane& lane, bool ttl_zero_too) {
     if (lane.log->peek(fetched) != Fetch::ok) return;
     const uint64_t expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
     const bool missed_its_chance = ttl_zero_too && expires_ms == fetched.record.published_ms;
-    if (!missed_its_chance && queue_.now_ms() < expires_ms) return;
+    if (!missed_its_chance && due_until_ms() < expires_ms) return;
     work_.count_step(fetched.record);
     lane.log->take();
     dead_letters_.end_undelivered(lane, fetched.position, EndCause::expired, fetched.counter);
@@ -214,6 +219,7 @@ void Expiry::expire_heads(Lane& lane, bool ttl_zero_too) {
 }
 
 void Expiry::set_timer() {
+  if (stands_since_ms_ != UINT64_MAX) return timer_.cancel();  // Another turn is sure to follow.
   // Without room or budget nothing can expire, and whatever makes room asks for a turn.
   if (!dead_letters_.has_room() || work_.in_line(BackgroundWork::kSteps)) return timer_.cancel();
   uint64_t next_ms = std::min(first_expiry_ms(fresh_index_), first_expiry_ms(came_back_index_));

@@ -12,6 +12,9 @@
 
 namespace tarry {
 
+/// Length limits and TTLs wait this long for consumers that have room (retry-spec 53).
+inline constexpr uint64_t kServedFirstMsMax = 1000;
+
 /// Kills ready messages when their TTL ends, wherever they are in the queue (retry-spec 26). Most
 /// messages expire in the order of the log, so it is enough to watch the head of each lane. The
 /// others get an entry in an index. Waiting messages expire in WaitingMessages.
@@ -40,7 +43,7 @@ class Expiry {
 
   void note_published_without_ttl(Lane& lane) {
     lane.greatest_own_expiry = UINT64_MAX;
-    if (queue_.ttl_ms() == 0) has_ttl_zero_ = true;
+    if (queue_.ttl_ms() != UINT64_MAX) note_ttl(queue_.ttl_ms());
   }
   /// `first` says that the lane had no fresh message before this one.
   void note_published_with_ttl(Lane& lane, const Position& position, const PublishRequest& request,
@@ -60,7 +63,7 @@ class Expiry {
 
   // -- Steps
 
-  /// Kills what has expired. A message with a TTL of 0 is kept while a consumer can take it.
+  /// Kills what has expired. The TTLs stand still while a consumer can take a message.
   void expire(bool consumer_can_take);
   /// Returns true if a message may expire unless this turn delivers it.
   bool has_ttl_zero() const { return has_ttl_zero_ || queue_.ttl_ms() == 0; }
@@ -82,6 +85,12 @@ class Expiry {
     uint64_t postponed_until_ms;
   };
 
+  /// The next pass may come in a later turn, so the TTLs stand still from the publish on.
+  void note_ttl(uint64_t ttl_ms) {
+    has_ttl_zero_ |= ttl_ms == 0;
+    stands_since_ms_ = std::min(stands_since_ms_, queue_.now_ms());
+  }
+  uint64_t due_until_ms() const { return std::min(queue_.now_ms(), stands_since_ms_ - 1); }
   void watch_from(Lane& lane, uint64_t key);
   void run_checks();
   bool search_recovered(Lane& lane);
@@ -103,7 +112,7 @@ class Expiry {
   /// Messages that came back. These entries depend on the queue's TTL.
   std::unique_ptr<DueIndex> came_back_index_;
   Fifo<Check> checks_;
-  uint64_t first_postponed_expiry_ms_ = UINT64_MAX;
+  uint64_t first_postponed_expiry_ms_ = UINT64_MAX, stands_since_ms_ = UINT64_MAX;
   LazyTimer timer_;
   bool has_ttl_zero_ = false;
   bool postponed_expires_ = false;

@@ -65,7 +65,7 @@ void Channel::on(const method::BasicConsume& m) {
   consumer.identifies = connection_.login().of_link && find_field(m.arguments, kIdentifyArgument);
   consumer.timeout_ms = timeout_ms;
   consumer_timeouts_ = consumer_timeouts_ || timeout_ms;
-  consumer.limited = global_limit_ != 0;
+  consumer.limited = shared_prefetch_->limit() != 0;
   const bool is_stream = (*queue)->identity.type == QueueType::stream;  // It checks the rest.
   ConsumeRequest request;
   request.consumer = consumer.id;
@@ -77,10 +77,12 @@ void Channel::on(const method::BasicConsume& m) {
   request.priority = priority;
   request.prefetch = m.no_ack && !is_stream ? 0 : prefetch_;
   if (is_stream && connection_.qos_is_of_the_channel()) {
-    request.prefetch = global_limit_;  // This client cannot ask for a prefetch of its own.
+    request.prefetch =
+        shared_prefetch_->limit();  // This client cannot ask for a prefetch of its own.
     consumer.limited = false;
   }
   request.channel_limited = consumer.limited;
+  request.shared_prefetch = shared_prefetch_;
   constexpr size_t kEmptyTable = 4;
   if (m.arguments.size() > kEmptyTable &&
       (m.arguments.size() <= kShownArgumentBytesMax || is_stream))

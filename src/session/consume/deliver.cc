@@ -58,7 +58,7 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     watch_deadlines(consumer.queue, consumer.id, delivery_tag_ + 1 - batch.size(), batch.size());
   }
   if (!consumer.no_ack) {
-    limited_out_ += batch.size();
+    shared_prefetch_->add(batch.size());
     watch_rejections(consumer.queue);
   }
   if (consumer.granted > 0) {

@@ -145,7 +145,7 @@ void Channel::extend_deadline(const UnackedRun& run, uint64_t tag, uint32_t exte
 }
 
 void Channel::send_word(const UnackedRun& run, OwnWord word) {
-  if (run.settle.consumer.value != 0) limited_out_ -= std::min<uint64_t>(limited_out_, run.count());
+  free_room(run);
   rejected_ += run.count();
   if (deadlines_ && !deadlines_->end(run)) {
     if (word.publish_number != 0) on_confirm(answer_to(word.publish_number, true));

@@ -17,12 +17,12 @@ void Channel::on(const method::BasicQos& m) {
   if (!m.global && !connection_.qos_is_of_the_channel()) {
     prefetch_ = m.prefetch_count;
   } else {
-    const bool was_limited = global_limit_ != 0;
-    global_limit_ = m.prefetch_count;
-    if (was_limited != (global_limit_ != 0)) limit_consumers(!was_limited);
+    const bool was_limited = shared_prefetch_->limit() != 0;
+    shared_prefetch_->set_limit(m.prefetch_count);
+    if (was_limited != (m.prefetch_count != 0)) limit_consumers(!was_limited);
   }
   figures_->prefetch.store(prefetch_, std::memory_order_relaxed);
-  figures_->global_prefetch.store(global_limit_, std::memory_order_relaxed);
+  figures_->global_prefetch.store(shared_prefetch_->limit(), std::memory_order_relaxed);
   connection_.touch(*this);
   send_after_jobs(method::BasicQosOk{});
 }
@@ -50,8 +50,8 @@ void Channel::forget_credit(Consumer& consumer) {
 }
 
 uint64_t Channel::credit_left() const {
-  const uint64_t used = limited_out_ + granted_out_;
-  return used >= global_limit_ ? 0 : global_limit_ - used;
+  const uint64_t used = shared_prefetch_->used() + granted_out_, limit = shared_prefetch_->limit();
+  return limit - std::min(limit, used);
 }
 
 void Channel::credit_wanted(Consumer& consumer) {

@@ -15,7 +15,7 @@ void Channel::give_back(const UnackedRun& run, Outcome outcome) {
   if (outcome == Outcome::drop && rejections_ &&
       run.queue->handle->figures().retries_rejected.load(std::memory_order_relaxed)) [[unlikely]]
     return rejections_->retry(run);
-  if (run.settle.consumer.value != 0) limited_out_ -= std::min<uint64_t>(limited_out_, run.count());
+  free_room(run);
   if (outcome == Outcome::ack) {
     acked_ += run.count();
   } else if (outcome == Outcome::reject_requeue || outcome == Outcome::nack_requeue ||

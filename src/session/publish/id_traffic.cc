@@ -76,7 +76,7 @@ void IdTraffic::answer(uint64_t number, ConfirmRange result) {
 }
 
 void IdTraffic::before_command(const std::shared_ptr<QueueHandle>& queue) {
-  connection_.queues().flush();  // An id that has just been acknowledged is free again.
+  connection_.queues().flush();  // An acknowledgement frees an id, and makes room.
   if (!queue->figures().holds_up_publishers.load(std::memory_order_relaxed)) return;
   awaited_.insert(queue);
   if (!timer_.scheduled()) timer_.schedule_in(kHeldUpPollMs);

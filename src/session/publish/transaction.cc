@@ -15,9 +15,9 @@ void announce_acks(const Transaction& tx, Requester from, uint32_t channel_seria
   std::map<QueueId, std::pair<QueueHandle*, std::vector<SettleRun>>> by_queue;
   for (const Transaction::Settlement& one : tx.settlements) {
     QueueHandle& queue = *one.run.queue->handle;
-    if (one.word || one.outcome != Outcome::ack ||
-        !queue.figures().has_job_ids.load(std::memory_order_relaxed))
-      continue;
+    // A queue with job ids takes all announced runs for acknowledgements (job-spec 18).
+    const bool has_ids = queue.figures().has_job_ids.load(std::memory_order_relaxed);
+    if (!one.makes_room() || (has_ids && one.outcome != Outcome::ack)) continue;
     auto& [handle, runs] = by_queue[queue.id];
     handle = &queue;
     runs.push_back(one.run.settle);
@@ -104,6 +104,10 @@ void Channel::on(const method::TxCommit&) {
   }
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
+  // The publishes may need the room that the settlements make (retry-spec 53).
+  for (const Transaction::Settlement& one : tx_->settlements) {
+    if (one.makes_room()) free_room(one.run);
+  }
   if (tx_->has_messages) announce_acks(*tx_, connection_.requester(), serial);
   tx_->committing = true;
   tx_->has_messages = false;
@@ -214,7 +218,9 @@ void Channel::commit_settlements() {
     for (; work->settled < work->settlements.size(); ++work->settled) {
       if (!slice.has_room()) return false;
       const Transaction::Settlement& s = work->settlements[work->settled];
+      tx_->room_is_free = s.makes_room();
       s.word ? send_word(s.run, *s.word) : give_back(s.run, s.outcome);
+      tx_->room_is_free = false;
       const auto& queue = s.run.queue->handle;
       if (work->known.insert(queue.get()).second) work->queues.push_back(queue);
       connection_.queues().release(*s.run.queue);

@@ -20,6 +20,10 @@ struct Transaction {
     UnackedRun run;  // holds a use of its queue
     Outcome outcome;
     std::shared_ptr<OwnWord> word = nullptr;  // by a publish to amq.retry
+    /// A requeue makes no room, because its own message comes next.
+    bool makes_room() const {
+      return !word && (outcome == Outcome::ack || outcome == Outcome::drop);
+    }
   };
   HeldPublishes publishes;
   bool has_messages = false;  // Not all of the publishes are cancels.
@@ -44,6 +48,7 @@ struct Transaction {
   bool publishing = false;   // not all publishes were given to the queues yet
   bool resting = false;      // the next slice waits for a read or for the next turn
   bool syncing = false;      // the settlements were given to the queues
+  bool room_is_free = false;  // that of the settlement which is being applied
   uint64_t stores_left = 0;  // publishes that a queue has not answered for
   uint64_t refused = 0;
   LeadCheck::Mark mark = 0;

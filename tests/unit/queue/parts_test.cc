@@ -402,8 +402,11 @@ TEST_F(QueuePart, IntakeRefusesAPublishAtOnceWhenTheQueueIsFull) {
   settings_.overflow = Overflow::reject_publish;
   build();
   Middle parts{*context_, *lanes_, *work_, *answers_};
+  AutoDeletion deletion(*context_, parts.dead_letters, parts.consumers);
+  Deliveries deliveries(*context_, *lanes_, *answers_, parts.dead_letters, parts.expiry,
+                        parts.waiting, parts.consumers, parts.settlement, deletion);
   Intake intake(*context_, *lanes_, *work_, *answers_, parts.dead_letters, parts.expiry,
-                parts.waiting, parts.consumers);
+                parts.waiting, parts.consumers, deliveries);
   step([&] {
     intake.publish(request(1));
     intake.publish(request(2));

@@ -10,6 +10,7 @@ class HeldUpPublisher : public SessionTest {
     access.vhost->add("q");
     access.vhost->add("other");
     queue().figures.has_job_ids = true;
+    queue().figures.judges_publishes = true;
     queue().figures.holds_up_publishers = true;
     open_connection();
     open_channel(1);
