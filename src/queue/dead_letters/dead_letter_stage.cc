@@ -209,8 +209,11 @@ bool DeadLetterStage::start_move() {
   // A retry is owed on time and a letter is not, until so many wait that they would stop retries.
   const bool yields = lane.came_back().count(Place::due) > 0 && dying_count_ < kMovesMax / 2;
   work_.count_letter(fetched.record.body.size() + (yields ? kYieldingLetterCost : 0));
-  if (dying.guessed && fetch == Fetch::ok && !queue_.serves_delayed_exchange())
+  if (queue_.serves_delayed_exchange()) {
+    dying.reason = DeathReason::unused;  // A start does not know this one.
+  } else if (dying.guessed && fetch == Fetch::ok) {
     guess_death(dying, fetched);
+  }
 
   Move move{
       {lane.number, position, dying.reason, dying.delivery_count, dying.was_held, dying.dropped}};

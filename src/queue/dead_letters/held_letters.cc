@@ -90,8 +90,7 @@ void HeldLetters::try_ended(bool got_through) {
 void HeldLetters::add_recovered(uint8_t lane, const RecoveredDying& dying) {
   // The byte comes from the disk, so it may be a reason that this version does not know.
   const bool known = dying.reason < kDeathReasons.size();
-  DeathReason reason = known ? kDeathReasons[dying.reason] : DeathReason::rejected;
-  if (queue_.serves_delayed_exchange()) reason = DeathReason::unused;
+  const DeathReason reason = known ? kDeathReasons[dying.reason] : DeathReason::rejected;
   add({lane, dying.position, reason, dying.delivery_count});
   hurry_ = true;
 }
