@@ -1,13 +1,14 @@
 """Plays AMQP programs on TarryMQ and on a real RabbitMQ, and compares what the clients see.
 
 Run it with `tools/test conformance/random_programs.py`. docs/internals/comparison.md says more.
+TARRY_TEST_SEED and TARRY_TEST_PROGRAMS choose the random programs.
 """
 import pytest
 from differential import campaign
 from differential.known import KNOWN
 from differential.referee import Referee
 from differential.setups import started
-from harness import DEADLINE_S
+from harness import DEADLINE_S, parameter
 
 pytestmark = [pytest.mark.clients, pytest.mark.together]
 
@@ -26,6 +27,20 @@ def rabbitmq():
 def referee(rabbitmq):
     with started("tarrymq --workers 1") as ours, Referee(rabbitmq, ours, looks=LOOKS) as one:
         yield one
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_random_programs_show_only_known_differences(rabbitmq, workers):
+    first, count = parameter("seed", 1), parameter("programs", 50)
+    with started(f"tarrymq --workers {workers}") as ours:
+        plan = campaign.Plan(rabbitmq, ours, patience_s=DEADLINE_S / 2, shrink_s=0, looks=LOOKS)
+        results = []
+        with plan.referee() as referee:
+            for seed in range(first + (workers - 1) * count, first + workers * count):
+                results.append(result := campaign.play_seed(plan, referee, seed))
+                assert not result.finding, f"tools/compare_brokers shrinks this seed, {seed}:\n{result.finding}"
+    # Rules that end or empty most programs would let anything pass.
+    assert sum(len(result.outcome.played) for result in results) > 25 * count, campaign.summary(results)
 
 
 @pytest.mark.parametrize("known", KNOWN, ids=lambda known: known.name)
