@@ -247,6 +247,15 @@ def is_letter_of_deleted_queue(now: Situation, _: Mismatch) -> bool:
     return any(now.gain(target) > 0 for target in now.letter_reach(filter(now.may_drop_requeued, gone)))
 
 
+def is_other_successor(now: Situation, mismatch: Mismatch) -> bool:
+    """It takes three consumers for a choice, and TarryMQ must be serving one of them."""
+    busy = {one.queue for channel in now.ours.channels.values() for one in channel.unsettled() if one.consumer}
+    return any(now.is_quorum(queue) and now.is_single_active(queue) and now.gain(queue) >= 0
+               and sum(consumer.queue == queue for consumer in now.ours.subscribed.values()) > 2
+               and (queue in busy or now.ours.delivered(queue))
+               for queue in {source.queue for source in mismatch.sources() if source.kind == "consumer"})
+
+
 def is_unlimited_without_acks(now: Situation, mismatch: Mismatch) -> bool:
     return any(now.is_quorum(source.queue) and now.ours.subscribed[source.name].no_ack
                and not mismatch.has_equal_counts(source) and now.gain(source.queue) >= 0
