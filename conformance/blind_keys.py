@@ -59,6 +59,14 @@ def test_the_keys_of_a_publish_over_http_count_and_the_api_hides_them(broker, cl
     reject(client, "second")
 
 
+def test_a_search_does_not_find_them(broker, client):
+    client.publish(1, "first", "key", b"m", HEADERS | {"inner": {"BCC": "nested"}})
+    until(lambda: client.depth(1, "first") == 1, "the message has not arrived")
+    queries = "text=open", "text=nested", "header=CC", "text=blind", "header=BCC"
+    found = [len(broker.api(f"messages/%2F?state=any&{query}")["items"]) for query in queries]
+    assert found == [1, 1, 1, 0, 0]
+
+
 def test_a_dead_letter_routing_key_replaces_them_for_good(client):
     target = {"x-dead-letter-exchange": "first", "x-dead-letter-routing-key": "new"}
     client.declare(1, "renames", target | {"x-message-ttl": 0})

@@ -6,6 +6,7 @@
 
 #include "queue/failures/attempt_history.h"
 #include "queue/flow/group_key.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
 
@@ -47,9 +48,12 @@ std::optional<std::string> header_text(const FieldView& field) {
   return std::nullopt;
 }
 
+/// A match would let a reader work out the value.
+bool is_hidden(std::string_view header) { return header == kBlindKeys || header == kOriginNote; }
+
 bool has_header(const MessageFilter& filter, ByteSpan headers) {
   if (!filter.header) return true;
-  const auto field = find_field(headers, *filter.header);
+  const auto field = is_hidden(*filter.header) ? std::nullopt : find_field(headers, *filter.header);
   return field && (!filter.value || header_text(*field) == filter.value);
 }
 
@@ -80,13 +84,13 @@ bool has_term(std::string_view text, std::string_view term) {
 }
 
 /// Looks at the values of headers, but not at those of the broker, which would match any count.
-bool value_has_term(const FieldView& field, std::string_view term) {
+bool value_has_term(const FieldView& field, std::string_view term, bool is_top = false) {
   if (field.type == 'S') return has_term(as_text(field.value), term);
   if (field.name == "x-death" || field.name == "x-delivery-count" || field.name == kAttemptsHeader)
     return false;
   FieldView inner;
   for (TableReader table(field.type == 'F' ? field.value : ByteSpan()); table.next(inner);) {
-    if (value_has_term(inner, term)) return true;
+    if (!(is_top && is_hidden(inner.name)) && value_has_term(inner, term)) return true;
   }
   for (ArrayReader array(field.type == 'A' ? field.value : ByteSpan()); array.next(inner);) {
     if (value_has_term(inner, term)) return true;
@@ -99,7 +103,7 @@ bool mentions(const MessageFacts& facts, std::string_view term) {
          has_term(facts.error, term) || has_term(facts.properties.message_id.value_or(""), term) ||
          has_term(facts.properties.correlation_id.value_or(""), term) ||
          has_term(facts.death.routing_key, term) ||
-         value_has_term({{}, 'F', facts.properties.headers}, term);
+         value_has_term({{}, 'F', facts.properties.headers}, term, true);
 }
 
 /// A dead letter matches by the route that it has now, and by the one that it had before.
