@@ -47,6 +47,7 @@ def memory_folder() -> str | None:
 
 def prepare(broker: Broker, command: list[str]) -> None:
     program = os.path.join(os.path.dirname(broker.program), "tarrymqctl")
+    check(os.path.exists(program), f"{program} is missing; a command needs the tool beside its broker")
     done = subprocess.run([program, "--uri", f"http://guest:guest@{broker.host}:{broker.http}", *command],
                           stdin=subprocess.DEVNULL, capture_output=True, text=True)
     check(done.returncode == 0, f"tarrymqctl {shlex.join(command)} failed: {done.stdout}{done.stderr}")
