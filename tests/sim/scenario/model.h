@@ -94,6 +94,7 @@ class Model {
   std::vector<int> takers(int queue) const;
   bool is_active(const Consumer& consumer) const;
   int capacity(const Consumer& consumer) const;
+  int being_committed(const Consumer& consumer) const;
   bool exceeds_limit(int queue, const Copy* added = nullptr) const;
   bool deliverable(const Copy& copy) const;
   void fix_rank(Copy& copy);

@@ -72,12 +72,13 @@ bool Model::offer_deliveries(int queue, int at, Events& events) const {
   for (int priority = kPriorities - 1; priority >= 0 && !owes; --priority) {
     for (int i = 0; i < std::ssize(consumers_); ++i) {
       const Consumer& consumer = consumers_[i];
-      if (consumer.queue != queue || consumer.priority != priority || capacity(consumer) <= 0)
-        continue;
+      if (consumer.queue != queue || consumer.priority != priority) continue;
+      const int room = capacity(consumer);
+      if (room <= 0 && (!is_active(consumer) || room + being_committed(consumer) <= 0)) continue;
       for (const auto& [copy, leave] : offers(queue, consumer.actor, at)) {
-        owes |= leave == Leave::owed;
-        if (deliverable(copies_[copy]))
-          events.push_back({&Model::deliver, copy, i, leave == Leave::owed});
+        const bool owed = leave == Leave::owed && room > 0;
+        owes |= owed;
+        if (deliverable(copies_[copy])) events.push_back({&Model::deliver, copy, i, owed});
       }
     }
   }
@@ -130,6 +131,24 @@ int Model::capacity(const Consumer& consumer) const {
   int left = consumer.prefetch;
   for (const Copy& copy : copies_) left -= copy.consumer == consumer.id;
   return left;
+}
+
+/// Counts the deliveries whose room a commit may give away before it settles them, and so also if
+/// it fails (retry-spec 53).
+int Model::being_committed(const Consumer& consumer) const {
+  int count = 0;
+  for (int number = 0; number < std::ssize(progress_); ++number) {
+    const Request& sent = request(number);
+    if (sent.step.action != Action::commit || progress_[number].phase == 0) continue;
+    for (const Settlement& one : sent.settlements) {
+      count += (one.verdict == Verdict::ack || one.verdict == Verdict::discard) &&
+               std::ranges::any_of(copies_, [&](const Copy& copy) {
+                 return copy.consumer == consumer.id && copy.place == Place::out &&
+                        copy.actor == sent.step.actor && copy.settlement.tag == one.tag;
+               });
+    }
+  }
+  return count;
 }
 
 /// The next consumer takes over when the last one has left and settled everything.
