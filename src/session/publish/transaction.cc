@@ -238,7 +238,9 @@ void Channel::commit_settlements() {
           });
       work->queues[work->asked]->sync(connection_.requester(), token);
     }
-    if (connection_.open_channel(number, serial)) note_synced();
+    if (!connection_.open_channel(number, serial)) return true;
+    connection_.touch(*this);  // A queue may answer only when it has the credit that is free now.
+    note_synced();
     return true;
   });
 }

@@ -14,6 +14,28 @@ class Tx : public SessionTest {
   }
 };
 
+TEST_F(Tx, TheRoomOfARequeueIsGrantedBeforeTheQueueHasAnswered) {
+  open();
+  say(1, method::BasicQos{0, 1, true});
+  expect(1, method_id::basic_qos_ok);
+  consume();
+  const ConsumerId id = queue().consumers[0].consumer;
+  on_shard([&] { home.find_sink(connection->id())->on_credit_wanted(id); });
+  deliver(0, {"a"});
+  take();
+  on_shard([&] { home.find_sink(connection->id())->on_credit_wanted(id); });
+  queue().hold_replies = true;
+  queue().confirm_at_once = false;
+  publish(1, "", "q", "x");
+  say(1, method::BasicReject{1, true});
+  say(1, method::TxCommit{});
+  EXPECT_EQ(queue().granted.size(), 1u);
+  on_shard([&] { queue().confirm(1, 1); });
+  EXPECT_EQ(queue().granted.size(), 2u);
+  on_shard([&] { queue().release_held(); });
+  expect(1, method_id::tx_commit_ok);
+}
+
 TEST_F(Tx, PublishesThenSettlementsThenSyncThenCommitOk) {
   open();
   consume();
