@@ -29,6 +29,8 @@ TEST_F(Tx, TheRoomOfARequeueIsGrantedBeforeTheQueueHasAnswered) {
   publish(1, "", "q", "x");
   say(1, method::BasicReject{1, true});
   say(1, method::TxCommit{});
+  expect_nothing();
+  ASSERT_EQ(queue().published.size(), 1u);
   EXPECT_EQ(queue().granted.size(), 1u);
   on_shard([&] { queue().confirm(1, 1); });
   EXPECT_EQ(queue().granted.size(), 2u);
