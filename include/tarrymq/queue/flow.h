@@ -54,6 +54,10 @@ using GroupExceptions = std::map<std::string, GroupException, std::less<>>;
 /// The settings that are in effect. The broker leaves out those whose prerequisites are missing.
 struct FlowSettings {
   std::optional<GroupBy> group_by{};
+  /// The kind of a job. The broker copies it to a missing `group_by`, and a queue ignores it.
+  std::optional<GroupBy> breaker_by{};
+  /// Without turns, the groups are *kinds*: they have breakers, and change no order.
+  bool takes_turns = true;
   GroupOrder group_order = GroupOrder::none;
   std::optional<uint64_t> group_limit{};
   std::optional<Rate> group_rate{}, rate{};

@@ -47,6 +47,8 @@ struct QueueSettings {
   std::optional<std::string> dead_letter_routing_key;
   bool dead_letter_at_least_once =
       false;  // what no target takes is held, not dropped (retry-spec 41)
+  /// A TTL or a length limit acts on a message that has not failed as if there were no exchange.
+  bool dead_letters_only_failures = false;
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   std::optional<uint64_t> consumer_timeout_ms;
   std::optional<uint64_t> max_age_ms, segment_bytes;  // of a stream
