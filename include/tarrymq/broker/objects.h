@@ -83,6 +83,7 @@ struct RetryRuleInfo {
   FlowValues flow{};
   std::string apply_to = "queues";    // or classic_queues, quorum_queues or work_queues
   std::vector<std::string> except{};  // the names of queues that it leaves out
+  bool protects = false;              // the mark of the rule that `protect` writes
 };
 /// Returns the retry and flow settings of a rule by their names.
 FieldTable values_of(const RetryRuleInfo& rule);
@@ -97,6 +98,7 @@ struct RetryInfo {
   RetryOverride changes, declared, rule_settings;
   std::string rule;      // name, "" if none
   std::string obstacle;  // why the queue cannot have retries, "" if it can
+  std::string protection;  // the rule of `protect` that fills the gaps of `rule`, or ""
   bool enabled = false;
   RetrySettings effective;                  // only meaningful when enabled
   std::optional<uint64_t> effective_limit;  // policies included

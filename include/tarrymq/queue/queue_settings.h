@@ -16,6 +16,9 @@ struct FlowSettings;
 /// A fed queue has `hold_feed`, which is reject_publish but lets due retries and moves in.
 enum class Overflow : uint8_t { drop_head, reject_publish, reject_publish_dlx, hold_feed };
 
+/// Which messages clients may hand back without that being a failure (flow-spec 4).
+enum class Looks : uint8_t { at_nothing, at_dead_letters, at_replies, at_everything };
+
 /// The properties of a queue that are fixed when it is declared.
 struct QueueIdentity {
   std::string vhost;
@@ -49,6 +52,7 @@ struct QueueSettings {
       false;  // what no target takes is held, not dropped (retry-spec 41)
   /// A TTL or a length limit acts on a message that has not failed as if there were no exchange.
   bool dead_letters_only_failures = false;
+  Looks looks = Looks::at_nothing;
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   std::optional<uint64_t> consumer_timeout_ms;
   std::optional<uint64_t> max_age_ms, segment_bytes;  // of a stream

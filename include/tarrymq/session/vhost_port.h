@@ -158,6 +158,9 @@ class VhostPort {
                                                                      std::string_view name) = 0;
   /// Any queue by name, without checks; null if missing.
   virtual std::shared_ptr<QueueHandle> find_queue(std::string_view name) = 0;
+  /// Says whether a rejection without requeue belongs to the program's own retry loop, so that
+  /// `retry_rejected` leaves it alone.
+  virtual bool keeps_own_retry_loop(std::string_view /*queue*/) { return false; }
 
   /// Changes whenever any exchange, queue or binding of the vhost or any permission does. Cheap;
   /// any thread.
