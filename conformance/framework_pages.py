@@ -10,8 +10,12 @@ import pytest
 
 from examples import shell
 from framework_rig import WORKERS, Rig, ctl
-from frameworks import Amqplib, Celery, Dramatiq, Framework, Golevelup, Java, Nestjs, Pika, Symfony, from_manual
+from frameworks import Framework, from_manual
 from harness import Broker, cases, check
+from row_celery import Celery
+from row_clients import Amqplib, Java, Pika
+from row_nestjs import Golevelup, Nestjs
+from row_symfony import Symfony
 
 pytestmark = pytest.mark.clients
 
@@ -41,9 +45,8 @@ def test_the_manual_has_the_lines_and_keys_of_protect(broker: Broker) -> None:
 
 
 def test_the_workers_have_the_lines_of_the_manual() -> None:
-    sources = {f"{one.name}-lines": one.source for one in (Pika, Java, Amqplib, Celery, Dramatiq, Nestjs)}
-    sources |= {f"{one.name}-attempt": one.source for one in (Pika, Java, Celery, Symfony)}
-    sources |= {"symfony-lines": "tarrymq.yaml", "symfony-stamp": Symfony.source, "amqplib-attempt": "shop.js",
+    sources = {f"{one.name}-attempt": one.source for one in (Pika, Java, Celery, Symfony)}
+    sources |= {"symfony-stamp": Symfony.source, "amqplib-attempt": "shop.js",
                 "nestjs-stop": Nestjs.source, "golevelup-rpc": Golevelup.source}
     for name, source in sources.items():
         for line in from_manual(name).splitlines():
@@ -70,25 +73,26 @@ def test_a_long_schedule_can_be_stepped_through_and_shortened(broker: Broker) ->
             shell(broker, "set +e\n" + from_manual("next-attempt") + "true")  # A short delay may have ended already.
             rig.until(lambda: rig.queue()["retry_stats"]["scheduled"] == len(rig.calls) > calls, "the next failure")
         shell(broker, from_manual("short-delays") + from_manual("next-attempt"))
-        rig.finish(job)
+        rig.bad.append(job)
+        rig.finish()
         assert rig.attempts(job) == list(range(1, 20))
 
 
-def check_the_cause(rig: Rig) -> str:
-    rig.protect("--limit", "2")
+def check_the_cause(rig: Rig) -> None:
     rig.start(workers=1)
     rig.answer = lambda call: "\u00e4" * 3000  # This makes Python's traceback longer than the broker keeps.
     job, = rig.send(1)
-    rig.finish(job)
+    rig.bad.append(job)
+    rig.finish()
     assert rig.attempts(job) == [1, 2, 3]
     row, = rig.broker.api("failures")["causes"]
     assert "the bank does not answer" in row["cause"]
-    return job
 
 
 @pytest.mark.parametrize("framework", [Pika, Java, Amqplib], ids=lambda one: one.name)
 def test_a_client_sends_the_error(framework: type[Framework], broker: Broker) -> None:
     with Rig(broker.start(), framework) as rig:
+        rig.protect(limit=2)
         rejection = from_manual(f"{framework.name}-lines").splitlines()[-1]
         rig.edit(rejection, textwrap.indent(from_manual(f"{framework.name}-error"), " " * 16).strip())
         if framework is Pika:
@@ -98,6 +102,7 @@ def test_a_client_sends_the_error(framework: type[Framework], broker: Broker) ->
 
 def celery(broker: Broker) -> None:
     with Rig(broker, Celery) as rig:
+        rig.protect(limit=2)
         rig.edit("def work", from_manual("celery-error") + "def work")
         rig.edit('name="charge"', 'name="charge", Request=ErrorRequest')
         check_the_cause(rig)
@@ -105,15 +110,17 @@ def celery(broker: Broker) -> None:
 
 def symfony(broker: Broker) -> None:
     with Rig(broker, Symfony) as rig:
+        rig.protect(limit=2)
         (rig.folder / "factory.php").write_text(from_manual("symfony-error"))
         rig.edit("abstract class", "require 'factory.php';\nabstract class")
         rig.edit("$services->set(", "$services->set(ErrorTransportFactory::class)->set(")
         rig.edit("%env(", "errors+%env(")
-        dead = check_the_cause(rig)
+        check_the_cause(rig)
         busy, refused = rig.send(2)
         answers = {busy: ["recoverable", "ok"], refused: ["unrecoverable"]}
         rig.answer = lambda call: answers[call.job].pop(0)
-        rig.finish(dead, refused)
+        rig.bad.append(refused)
+        rig.finish()
 
 
 def check_a_failed_request_runs_once(rig: Rig, queue: str) -> None:
@@ -129,6 +136,7 @@ def check_a_failed_request_runs_once(rig: Rig, queue: str) -> None:
 
 def nestjs(broker: Broker) -> None:
     with Rig(broker, Nestjs) as rig:
+        rig.protect(limit=2)
         rig.edit("const error = () => channel.nack(message, false, !message.properties.replyTo);",
                  from_manual("nestjs-error") + from_manual("nestjs-intercept"))
         check_the_cause(rig)
@@ -137,6 +145,7 @@ def nestjs(broker: Broker) -> None:
 
 def golevelup(broker: Broker) -> None:
     with Rig(broker, Golevelup) as rig:
+        rig.protect(limit=2)
         rig.edit("class Orders", from_manual("nestjs-error") + "class Orders")
         rig.edit("queue: 'orders',", "queue: 'orders', errorHandler: retry,")
         check_the_cause(rig)

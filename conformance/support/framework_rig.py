@@ -1,8 +1,12 @@
 """Runs a framework's workers against a broker, and plays both their supervisor and the bank that each job calls.
 
-A worker sends the bank the line "WORKER JOB ATTEMPT", and its job fails unless the answer is "ok". The bank and the
-supervisor act only within Rig.until(), so no job ends while a case does something else.
+A worker sends the bank the line "WORKER JOB ATTEMPT", and its job fails unless the answer is "ok". With the attempt 0
+the line is a *note*, by which a callback says that it has run. The bank and the supervisor act only within Rig.until(),
+so no job ends while a case does something else.
+
+A column runs twice: under `protect`, and as a *control* without it. Both runs count their harm.
 """
+import collections
 import contextlib
 import dataclasses
 import json
@@ -18,7 +22,7 @@ from typing import Any, Callable, Iterable
 
 from examples import shell
 from frameworks import Framework
-from harness import DEADLINE_S, ROOT, Broker, Process, check, until
+from harness import DEADLINE_S, ROOT, Broker, Fail, Process, check, until
 
 WORKERS = Path(ROOT, "conformance", "workers")
 SPEED = 100_000  # A schedule of four days takes three seconds.
@@ -42,10 +46,10 @@ class Call:
 
 
 class Rig:
-    def __init__(self, broker: Broker, framework: type[Framework]) -> None:
-        self.broker = broker
+    def __init__(self, broker: Broker, framework: type[Framework], protected: bool = True) -> None:
+        self.broker, self.protected = broker, protected
         self.folder = Path(shutil.copytree(WORKERS, Path(broker.dir, "app")))
-        self.framework = framework(self.folder, broker.url)
+        self.framework = framework(self.folder, broker.url, protected)
         self.bank = socket.create_server(("127.0.0.1", 0))
         self.answer: Callable[[Call], str | None] = lambda call: "ok"  # None lets the call wait.
         self.started: list[Process] = []
@@ -54,7 +58,15 @@ class Rig:
         self.waiting: list[Call] = []
         self.sent: list[str] = []
         self.done: list[str] = []
+        self.framework.environment["BANK_PORT"] = str(self.bank.getsockname()[1])
+        self.bad: list[str] = []  # These jobs never succeed.
+        self.notes: list[str] = []
+        self.wanted_notes: list[str] = []
+        self.harm: collections.Counter[str] = collections.Counter()
         self.delays_ms: list[int] = []
+        self.limit = 0
+        self.active_s = time.monotonic()  # when a job was last sent, begun or answered
+        self.bad_runs = 0  # since a job was last sent or done
 
     def __enter__(self) -> "Rig":
         return self
@@ -65,6 +77,7 @@ class Rig:
                 worker.end_group()
         for line in self.bank, *(call.line for call in self.waiting):
             line.close()
+        self.framework.cleanup.close()
 
     def edit(self, old: str, new: str) -> None:
         """Changes the worker's source before it starts."""
@@ -80,17 +93,24 @@ class Rig:
                           for number, unit in re.findall(r"(\d+)([a-z]+)", delays)]
         return ["--delays", ",".join(f"{delay}ms" for delay in self.delays_ms)]
 
-    def protect(self, *options: str) -> None:
-        """The breaker's hold keeps its length, because it has to outlast starts of workers, which get no faster."""
-        ctl(self.broker, "protect", ".*", "--framework", self.framework.name, *self.short_schedule(),
-            "--breaker-probe-max", "100ms", *options)
+    def protect(self, *options: str, limit: int | None = None) -> None:
+        """Runs the command and follows its recipe. A control gets as many retries from its framework instead."""
+        schedule = self.short_schedule()
+        self.limit = len(self.delays_ms) if limit is None else limit
+        if not self.protected:
+            self.framework.environment["RETRIES"] = str(self.limit)
+            return
+        # The breaker's hold keeps its length, because it has to outlast starts of workers, which get no faster.
+        self.framework.apply(ctl(self.broker, "protect", ".*", "--framework", self.framework.name, *schedule,
+                                 *([] if limit is None else ["--limit", str(limit)]),
+                                 "--breaker-probe-max", "100ms", *options)["configuration"])
 
     def start(self, workers: int = 2) -> None:
         """Returns when each worker has done a job."""
         self.framework.prepare()
         for _ in range(workers):
             self.add_worker()
-        self.until(self.queue, "a worker has declared the queue")
+        self.until(self.queue, "a worker has declared the queue", 2 * DEADLINE_S)
 
         def all_have_worked() -> bool:
             if len({call.worker for call in self.calls}) == workers:
@@ -99,15 +119,14 @@ class Rig:
                 self.send(workers, "mail")
             return False
         self.answer = lambda call: "ok" if call.age_s() > 0.1 else None
-        self.until(all_have_worked, "each worker has got a job")
+        self.until(all_have_worked, "each worker has got a job", 2 * DEADLINE_S)
         self.answer = lambda call: "ok"
-        self.finish()
-        self.calls, self.sent, self.done = [], [], []
+        self.until(lambda: set(self.sent) == set(self.done) and not self.holds_jobs(), "the first jobs are done")
+        self.calls, self.sent, self.done, self.notes = [], [], [], []
 
     def add_worker(self) -> Process:
         number = str(len(self.started))
-        worker = Process(self.folder / f"worker-{number}.log", dict(
-            self.framework.environment, WORKER=number, BANK_PORT=str(self.bank.getsockname()[1])))
+        worker = Process(self.folder / f"worker-{number}.log", self.framework.environment | {"WORKER": number})
         worker.spawn(self.framework.command, cwd=self.folder, start_new_session=True)
         self.started.append(worker)
         self.workers.append(worker)
@@ -119,9 +138,13 @@ class Rig:
         self.until(lambda: not worker.running(), "the worker has stopped")
 
     def send(self, count: int, kind: str = "charge", tenant: str = "acme", **options: Any) -> list[str]:
-        jobs = [f"{kind}.{tenant}.{len(self.sent) + number}" for number in range(count)]
+        return self.send_kinds([kind] * count, tenant, **options)
+
+    def send_kinds(self, kinds: list[str], tenant: str = "acme", **options: Any) -> list[str]:
+        jobs = [f"{kind}.{tenant}.{number}" for number, kind in enumerate(kinds, len(self.sent))]
         self.framework.send(jobs, **options)
         self.sent += jobs
+        self.active_s, self.bad_runs = time.monotonic(), 0
         return jobs
 
     def take_calls(self) -> None:
@@ -132,11 +155,17 @@ class Rig:
             line.settimeout(DEADLINE_S)
             with line.makefile() as text:
                 words = text.readline().split()
-            if words:
+            self.active_s = time.monotonic()
+            if not words:  # The worker was killed as it called.
+                line.close()
+            elif words[2] == "0":
+                self.notes.append(words[1])
+                with line, contextlib.suppress(ConnectionError):
+                    line.sendall(b"ok")
+            else:
                 self.calls.append(Call(self.started[int(words[0])], words[1], int(words[2]), line))
                 self.waiting.append(self.calls[-1])
-            else:  # The worker was killed as it called.
-                line.close()
+                self.bad_runs += words[1] in self.bad
 
     def answer_calls(self) -> None:
         for call in list(self.waiting):
@@ -144,8 +173,10 @@ class Rig:
                 self.waiting.remove(call)
                 with call.line, contextlib.suppress(ConnectionError):
                     call.line.sendall(answer.encode())
+                self.active_s = time.monotonic()
                 if answer == "ok":
                     self.done.append(call.job)
+                    self.bad_runs = 0
 
     def replace_ended_workers(self) -> None:
         for worker in [worker for worker in self.workers if not worker.running()]:
@@ -165,8 +196,23 @@ class Rig:
             return f"{what}: {len(self.calls)} calls did {len(set(self.done))} of {len(self.sent)} jobs, {figures}"
         return until(turn, state, seconds, pause_s=0)
 
+    def is_futile(self) -> bool:
+        """Tells whether a bad job only goes in circles, or the jobs are gone, or one worker has taken them all."""
+        quiet_s = time.monotonic() - self.active_s
+        if self.waiting:
+            return quiet_s > 10 and not self.queue().get("messages_ready") or self.bad_runs > self.limit + 3
+        return quiet_s > 3 and not self.holds_jobs() or self.bad_runs > self.limit + 3
+
+    def expect(self, holds: Callable[[], Any], what: str, seconds: float = DEADLINE_S) -> None:
+        """Waits for something that `protect` has to bring about, and that a control may never reach."""
+        self.until(lambda: holds() or not self.protected and self.is_futile(), what, seconds)
+
+    def require(self, holds: object, complaint: str) -> None:
+        """Checks something that only `protect` promises."""
+        check(holds or not self.protected, complaint)
+
     def until_done(self, jobs: Iterable[str]) -> None:
-        self.until(lambda: set(jobs) <= set(self.done), "healthy work goes on")
+        self.expect(lambda: set(jobs) <= set(self.done), "healthy work goes on")
 
     def attempts(self, job: str) -> list[int]:
         return [call.attempt for call in self.calls if call.job == job]
@@ -176,6 +222,10 @@ class Rig:
         response = self.broker.request("GET", f"/api/queues/%2F/{name or self.framework.queue}")
         return response.body if response.status == 200 else {}
 
+    def holds_jobs(self) -> bool:
+        return any(queue.get(figure) for queue in self.broker.api("queues") if self.framework.holds_jobs(queue["name"])
+                   for figure in ("messages", "messages_delayed", "messages_dead_lettering"))
+
     def dead_letters(self) -> list[str]:
         name = self.framework.dead_letter_queue
         if not self.queue(name).get("messages"):
@@ -184,12 +234,39 @@ class Rig:
                                   {"count": 1000, "ackmode": "ack_requeue_true", "encoding": "auto"}, "POST")
         return [re.findall(r"[a-z]+\.[a-z]+\.\d+", letter["payload"])[0] for letter in letters]
 
-    def finish(self, *bad: str) -> None:
-        """Checks that the bad jobs end as one dead letter each, that all others get done, and that nothing is left."""
+    def finish(self) -> None:
+        """Waits for the end and counts the harm. Under `protect`, each healthy job is done and each bad one is kept."""
+        checked_s = 0.0
+
         def settled() -> bool:
-            dead = self.dead_letters()
-            check(set(dead) <= set(bad), f"{len(set(dead) - set(bad))} healthy jobs were dead-lettered")
-            return set(self.sent) == {*self.done, *dead} and not any(
-                map(self.queue().get, ("messages", "messages_delayed", "messages_dead_lettering")))
-        self.until(settled, "every job is done or dead-lettered", DEADLINE_S * (5 if bad else 1))
-        check(sorted(self.dead_letters()) == sorted(bad), f"the dead letters are {self.dead_letters()}")
+            nonlocal checked_s
+            if time.monotonic() < checked_s + 0.1:  # Asking more often would only keep the workers waiting.
+                return False
+            dead, healthy, checked_s = self.dead_letters(), set(self.sent) - set(self.bad), time.monotonic()
+            self.require(not healthy & set(dead), f"{len(healthy & set(dead))} healthy jobs were dead-lettered")
+            return set(self.sent) <= {*self.done, *dead} and not self.holds_jobs()
+        # A control has to write these notes too, or the column would compare nothing.
+        wanted = collections.Counter(self.wanted_notes)
+        try:
+            self.until(lambda: wanted <= collections.Counter(self.notes), "the callbacks have run", 2 * DEADLINE_S)
+        except Fail as timeout:
+            raise Fail(f"{timeout}, without {[*wanted - collections.Counter(self.notes)]}") from None
+        self.expect(settled, "every job is done or dead-lettered", DEADLINE_S * (5 if self.bad else 2))
+        dead, healthy = self.dead_letters(), set(self.sent) - set(self.bad)
+        self.require(sorted(dead) == sorted(self.bad), f"the dead letters are {dead}")
+        self.harm["healthy jobs not done"] = len(healthy - set(self.done))
+        self.harm["healthy jobs dead-lettered"] = len(healthy & set(dead))
+        self.harm["bad jobs not dead-lettered"] = len(set(self.bad) - set(dead))
+        self.harm["wrong callbacks"] = (collections.Counter(self.notes) - wanted).total()
+
+
+def compare(row: type[Framework], column: Callable[[Rig], None]) -> None:
+    """Runs a cell and its control, and checks that `protect` has added to no kind of harm."""
+    def harm(protected: bool) -> collections.Counter[str]:
+        with Broker() as broker, Rig(broker, row, protected) as rig:
+            column(rig)
+            print(f"{row.name}-{column.__name__} {'with' if protected else 'without'} protect:",
+                  f"{len(rig.sent)} jobs, {dict(+rig.harm) or 'no harm'}", *sorted(rig.notes))
+            return rig.harm
+    protected, control = harm(True), harm(False)
+    check(protected <= control, f"protect has made it worse: {dict(+protected)}, against {dict(+control)} without it")

@@ -1,23 +1,31 @@
-"""How to start each framework's worker from conformance/workers, and how to send it jobs.
+"""What a row of framework_matrix.py has to say: how to start its worker from conformance/workers, and how to send jobs.
 
 A job is a text such as "charge.acme.7", which names its kind, its tenant and its number.
+
+A worker's source is the application as its users run it without `protect`, with the number of its own retries in the
+variable RETRIES. For a protected run, comments at the ends of lines say what changes:
+
+    printed[1], printed[2:]    these lines of what `protect` has printed take the line's place
+    unless protected           the line is removed
 """
+import contextlib
 import glob
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
+from typing import Any, Callable
 
 import pika
-import pytest
 
 from examples import example
-from harness import DEADLINE_S, ROOT, need
-from sources import npm_packages
+from harness import DEADLINE_S, ROOT, Process, check, free_ports, need
 
 PAGES = tuple(glob.glob("docs/frameworks/*.md", root_dir=ROOT))
+PYPI = Path(ROOT, "build", "python")  # tools/setup installs conformance/requirements.txt here.
+PYTHON = [sys.executable, "-S"]  # This keeps Debian's packages out.
 
 
 def from_manual(name: str) -> str:
@@ -28,19 +36,47 @@ def kind_and_tenant(job: str) -> list[str]:
     return job.split(".")[:2]
 
 
+def with_printed_lines(source: str, printed: list[str]) -> str:
+    used: list[str] = []
+
+    def replace(mark: re.Match[str]) -> str:
+        first = int(mark["first"])
+        lines = printed[first:int(mark["end"] or len(printed))] if mark["range"] else [printed[first]]
+        used.extend(lines)
+        return "\n".join(mark["indent"] + line for line in lines)
+    source = re.sub(r"^.*(#|//) unless protected\n", "", source, flags=re.M)
+    source = re.sub(r"^(?P<indent> *).*(#|//) printed\[(?P<first>\d+)(?P<range>:(?P<end>\d*))?\]$", replace, source,
+                    flags=re.M)
+    check(set(used) == set(printed), f"the worker has no place for {set(printed) - set(used)}")
+    return source
+
+
 class Framework:
     name: str  # as in "protect --framework"
     source: str
     command: list[str]
+    columns: tuple[Callable[[Any], None], ...]  # Each takes a Rig.
+    in_ci: tuple[Callable[[Any], None], ...] = ()  # These must not depend on the machine's speed.
     queue = "orders"
     dead_letter_queue = "failed-messages"
+    window = 0  # A worker that runs jobs side by side may start one ahead of this many earlier ones.
 
-    def __init__(self, folder: Path, url: str) -> None:
-        self.folder, self.url = folder, url
+    def __init__(self, folder: Path, url: str, protected: bool) -> None:
+        self.folder, self.url, self.protected = folder, url, protected
         self.environment = {"AMQP_URL": url, "PYTHONDONTWRITEBYTECODE": "1"}
+        self.cleanup = contextlib.ExitStack()
+
+    def apply(self, printed: list[str]) -> None:
+        """Follows the recipe that `protect` has printed. This runs before prepare(), and never in a control."""
+        source = self.folder / self.source
+        source.write_text(with_printed_lines(source.read_text(), printed))
 
     def prepare(self) -> None:
         """Runs before the first worker starts, and skips the case if the framework is missing."""
+
+    def holds_jobs(self, queue: str) -> bool:
+        """Tells whether the messages in this queue are jobs that will still run."""
+        return queue != self.dead_letter_queue
 
     def run(self, *command: str) -> None:
         subprocess.run(command, cwd=self.folder, env=os.environ | self.environment, check=True, timeout=2 * DEADLINE_S)
@@ -49,88 +85,44 @@ class Framework:
         """Returns the body and the properties."""
         return job, {"type": kind, "headers": {"tenant": tenant}}
 
-    def send(self, jobs: list[str]) -> None:
-        """Returns when the broker has stored them."""
+    def send(self, jobs: list[str], **options: Any) -> None:
+        """Returns when the broker has stored them. The column `priorities` passes the option `priority`."""
         with pika.BlockingConnection(pika.URLParameters(self.url)) as connection:
             channel = connection.channel()
             channel.tx_select()
             for job in jobs:
                 body, properties = self.message(job, *kind_and_tenant(job))
-                channel.basic_publish("", self.queue, body, pika.BasicProperties(delivery_mode=2, **properties))
+                channel.basic_publish("", self.queue, body,
+                                      pika.BasicProperties(delivery_mode=2, **properties, **options))
             channel.tx_commit()
 
 
-class Pika(Framework):
-    name, source = "pika", "pika_worker.py"
-    command = [sys.executable, source]
-
-
-class Java(Framework):
-    name, source = "java", "Worker.java"
-    command = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "Worker"]
-
+class FromPypi(Framework):
     def prepare(self) -> None:
-        jars = [f"/usr/share/java/{name}.jar" for name in ("amqp-client", "slf4j-api", "slf4j-nop")]
-        need("javac", *jars)
-        self.environment["CLASSPATH"] = ":".join([".", *jars])
-        self.run("javac", "-J-XX:TieredStopAtLevel=1", self.source)
+        need(str(PYPI / "requirements.txt"))
+        self.environment["PYTHONPATH"] = str(PYPI)
 
 
-class Celery(Framework):
-    name, source, queue = "celery", "celery_tasks.py", "celery"
-    command = [sys.executable, "-m", "celery", "-A", "celery_tasks", "worker", "-c", "2", "--without-mingle"]
+class TaskQueue(FromPypi):
+    """Its source is also the sender, which takes one order as JSON from each line of its input and answers "sent"."""
+    sender: Process | None = None
 
-    def prepare(self) -> None:
-        self.celery = pytest.importorskip("celery")
-        self.environment["C_FORCE_ROOT"] = "1"
+    def start_redis(self) -> None:
+        """Makes the application keep results. Call it before the first worker starts."""
+        program = os.path.join(ROOT, "build", "tools", "bin", "redis-server")
+        need(program)
+        port, = free_ports(1)
+        redis = Process(self.folder / "redis.log")
+        redis.spawn([program, "--bind", "127.0.0.1", "--port", port, "--save", ""], cwd=self.folder)
+        self.cleanup.callback(redis.end)
+        redis.logged("Ready to accept connections")
+        self.environment["REDIS_URL"] = f"redis://127.0.0.1:{port}"
 
     def send(self, jobs: list[str], **options: Any) -> None:
-        with self.celery.Celery(broker=self.url, set_as_current=False) as app:
-            with app.connection_for_write(transport_options={"confirm_publish": True}) as connection:
-                for job in jobs:
-                    kind, tenant = kind_and_tenant(job)
-                    app.send_task(kind, [job], {"tenant": tenant}, connection=connection, **options)
-
-
-class Dramatiq(Framework):
-    name, source, queue, dead_letter_queue = "dramatiq", "dramatiq_actors.py", "default", "default.XQ"
-    command = [sys.executable, "-m", "dramatiq", "dramatiq_actors", "--processes", "1", "--threads", "4"]
-
-    def prepare(self) -> None:
-        self.dramatiq = pytest.importorskip("dramatiq")
-
-    def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
-        return self.dramatiq.Message(self.queue, kind, (job,), {"tenant": tenant}, {}).encode().decode(), {}
-
-
-class Symfony(Framework):
-    name, source, queue = "symfony", "symfony_console.php", "messages"
-    command = ["php", source, "messenger:consume", "async", "--sleep=0.02"]
-
-    def prepare(self) -> None:
-        need("php", "/usr/share/php/Symfony/Bundle/FrameworkBundle/autoload.php")
-        self.send([])  # This compiles the container once for all workers.
-
-    def send(self, jobs: list[str]) -> None:
-        self.run("php", self.source, "send", *jobs)
-
-
-class Amqplib(Framework):
-    name, source = "amqplib", "amqplib_worker.js"
-    command = ["node", source]
-
-    def prepare(self) -> None:
-        self.environment["NODE_PATH"] = os.path.join(npm_packages("npm"), "node_modules")
-
-
-class Nestjs(Amqplib):
-    name, source = "nestjs", "nestjs_microservice.js"
-    command = ["node", source]
-
-    def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
-        return json.dumps({"pattern": kind, "data": {"job": job, "tenant": tenant}}), {}
-
-
-class Golevelup(Nestjs):
-    name, source = "golevelup", "nestjs_golevelup.js"
-    command = ["node", source]
+        if not self.sender:
+            self.sender = Process(self.folder / "sender.log", self.environment | {"WORKER": "0"})
+            self.sender.spawn([*PYTHON, "-uc", f"import {Path(self.source).stem} as app, shop; shop.serve(app.send)"],
+                              cwd=self.folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            self.cleanup.callback(self.sender.end)
+        print(json.dumps({"jobs": jobs, **options}), file=self.sender.process.stdin, flush=True)
+        check(self.sender.process.stdout.readline() == "sent\n", "the sender has failed")

@@ -24,7 +24,7 @@ public class Worker {
         try {
             handle(new String(delivery.getBody()), attempt);
         } catch (IOException error) {
-            channel.basicNack(tag, false, true);  // after a failure
+            channel.basicNack(tag, false, true);  // printed[1]
             return;
         }
         channel.basicAck(tag, false);
@@ -42,8 +42,9 @@ public class Worker {
             connection.abort();  // This is close() without its exceptions.
         }));
         var channel = connection.createChannel();
-        channel.queueDeclare("orders", true, false, false, Map.of());
-        channel.basicQos(10);
+        channel.queueDeclare("orders", true, false, false,
+            System.getenv("PRIORITIES") == null ? Map.of() : Map.of("x-max-priority", 9));
+        channel.basicQos(10);  // printed[0]
         channel.basicConsume("orders", false,
             (consumer, delivery) -> work(channel, delivery.getEnvelope().getDeliveryTag(), delivery), consumer -> {});
     }

@@ -1,20 +1,20 @@
 'use strict';
 // An ordinary amqplib worker.
 const amqp = require('amqplib');
-const {handle} = require('./shop');
+const {handle, queueOptions} = require('./shop');
 
 async function main() {
   const connection = await amqp.connect(process.env.AMQP_URL);
   const channel = await connection.createChannel();
-  await channel.assertQueue('orders', {durable: true});
-  await channel.prefetch(10);
+  await channel.assertQueue('orders', queueOptions);
+  await channel.prefetch(10);  // printed[0]
   await channel.consume('orders', async (message) => {
     try {
       await handle(message.content.toString(), message);
       channel.ack(message);
     } catch (error) {
       console.error(error);
-      channel.nack(message);  // after a failure
+      channel.nack(message);  // printed[1]
     }
   });
 }

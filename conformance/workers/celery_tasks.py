@@ -1,12 +1,16 @@
 """An ordinary Celery application."""
 import os
+from typing import Any
 
 from celery import Celery, Task
-from shop import handle
+from shop import ARGUMENTS, handle
 
 app = Celery("shop", broker=os.environ["AMQP_URL"])
-app.conf.task_acks_late = True
-app.conf.task_acks_on_failure_or_timeout = False
+app.conf.task_queue_max_priority = ARGUMENTS.get("x-max-priority")
+# printed[0:]
+OPTIONS: dict[str, Any] = {"bind": True}
+OPTIONS.update(autoretry_for=[Exception], max_retries=int(os.environ["RETRIES"]))  # unless protected
+OPTIONS.update(default_retry_delay=0.05)  # unless protected
 
 
 def work(self: Task, job: str, tenant: str) -> None:
@@ -14,5 +18,12 @@ def work(self: Task, job: str, tenant: str) -> None:
     handle(job, attempt)
 
 
-app.task(work, bind=True, name="charge")
-app.task(work, bind=True, name="mail")
+app.task(work, name="charge", **OPTIONS)
+app.task(work, name="mail", **OPTIONS)
+
+
+def send(jobs: list[str], **options: Any) -> None:
+    with app.connection_for_write(transport_options={"confirm_publish": True}) as connection:
+        for job in jobs:
+            kind, tenant, _ = job.split(".")
+            app.send_task(kind, [job], {"tenant": tenant}, connection=connection, **options)

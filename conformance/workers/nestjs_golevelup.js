@@ -4,7 +4,7 @@ require('reflect-metadata');
 const {RabbitMQModule, RabbitRPC, RabbitSubscribe, defaultNackErrorHandler} = require('@golevelup/nestjs-rabbitmq');
 const {Injectable, Module} = require('@nestjs/common');
 const {NestFactory} = require('@nestjs/core');
-const {handle} = require('./shop');
+const {handle, queueOptions} = require('./shop');
 
 class Orders {
   order({data}, message) {
@@ -20,7 +20,7 @@ class AppModule {}
 // These calls are what TypeScript generates for the decorators.
 RabbitSubscribe({
   queue: 'orders',
-  queueOptions: {durable: true},
+  queueOptions,
 })(Orders.prototype, 'order', Object.getOwnPropertyDescriptor(Orders.prototype, 'order'));
 RabbitRPC({queue: 'quotes', routingKey: 'quotes'})(
   Orders.prototype, 'quote', Object.getOwnPropertyDescriptor(Orders.prototype, 'quote'));

@@ -4,8 +4,8 @@ require('reflect-metadata');
 const {Controller, Module} = require('@nestjs/common');
 const {NestFactory} = require('@nestjs/core');
 const {Ctx, EventPattern, MessagePattern, Payload, Transport} = require('@nestjs/microservices');
-const {tap} = require('rxjs');
-const {handle} = require('./shop');
+const {tap} = require('rxjs');  // eslint-disable-line no-unused-vars -- The printed lines use it.
+const {handle, queueOptions} = require('./shop');
 
 class Orders {
   order({job}, context) {
@@ -31,15 +31,11 @@ async function main() {
   const app = await NestFactory.createMicroservice(AppModule, {
     transport: Transport.RMQ,
     options: {
-      urls: [process.env.AMQP_URL], queue: 'orders', queueOptions: {durable: true},
-      noAck: false, prefetchCount: 10,  // in the transport's options
+      urls: [process.env.AMQP_URL], queue: 'orders', queueOptions,
+      // printed[0]
     },
   });
-  app.useGlobalInterceptors({intercept(context, next) {
-    const [message, channel] = context.switchToRpc().getContext().getArgs();
-    const error = () => channel.nack(message, false, !message.properties.replyTo);
-    return next.handle().pipe(tap({complete: () => channel.ack(message), error}));
-  }});
+  // printed[1:]
   process.once('SIGTERM', () => app.close());
   await app.listen();
 }

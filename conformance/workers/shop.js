@@ -3,6 +3,8 @@
 const net = require('net');
 const {text} = require('stream/consumers');
 
+exports.queueOptions = {durable: true, arguments: process.env.PRIORITIES ? {'x-max-priority': 9} : {}};
+
 exports.handle = async (job, message) => {
   const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
   const bank = net.connect(Number(process.env.BANK_PORT), '127.0.0.1');

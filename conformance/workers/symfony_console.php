@@ -75,7 +75,10 @@ final class ShopKernel extends Kernel
     protected function configureContainer(ContainerConfigurator $container): void
     {
         $container->extension('framework', ['secret' => 'test', 'messenger' => [
-            'transports' => ['async' => ['dsn' => '%env(AMQP_URL)%/messages?confirm_timeout=60']],
+            'transports' => ['async' => [
+                'dsn' => '%env(AMQP_URL)%/messages?confirm_timeout=60',
+                'options' => ['queues' => ['messages' => ['arguments' => getenv('PRIORITIES') ? ['x-max-priority' => 9] : []]]],
+            ]],
             'routing' => [Order::class => 'async'],
         ]]);
         $container->import(__DIR__.'/tarrymq.yaml');
@@ -93,5 +96,9 @@ $bus = $kernel->getContainer()->get('messenger.default_bus');
 foreach (\array_slice($argv, 2) as $job) {
     [$kind, $tenant] = explode('.', $job);
     $message = 'mail' === $kind ? new Mail($job) : new Charge($job);
+    if ($priority = (int) getenv('PRIORITY')) {
+        $bus->dispatch($message, [new AmqpStamp(attributes: ['priority' => $priority, 'headers' => ['type' => Mail::class]])]);
+        continue;
+    }
     $bus->dispatch($message, [new AmqpStamp(attributes: ['headers' => ['type' => $message::class, 'tenant' => $tenant]])]);
 }

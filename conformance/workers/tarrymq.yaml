@@ -1,2 +1,1 @@
-framework: {messenger: {transports: {async: {retry_strategy: {max_retries: 0}}}}}
-services: {messenger.middleware.reject_redelivered_message_middleware: '@messenger.middleware.failed_message_processing_middleware'}
+framework: {messenger: {transports: {async: {retry_strategy: {max_retries: '%env(int:RETRIES)%', delay: 50, multiplier: 1}}}}}  # printed[0:]
