@@ -66,6 +66,7 @@ class QueueHandle {
   virtual void publish(const PublishRequest& request) = 0;
   virtual void settle(Outcome outcome, std::span<const SettleRun> runs) = 0;
   virtual void settle_by_word(OwnWord word) = 0;
+  virtual void settle_late(LateAnswer /*answer*/) {}
   /// Only a queue whose figures have shown `has_job_ids` answers this.
   virtual void cancel_job(CancelRequest /*request*/) {}
   virtual void announce_acks(CommitAcks /*acks*/) {}

@@ -149,6 +149,14 @@ inline uint64_t body_hash(const Body& body) {
   return std::hash<std::string_view>()(as_text(body.bytes())) + body.size();
 }
 
+/// Tells the deliveries of one message apart.
+struct DeliveryTag {
+  ConnectionId connection{};
+  uint32_t channel_serial = 0;
+  uint64_t number = 0;
+  friend bool operator==(const DeliveryTag&, const DeliveryTag&) = default;
+};
+
 /// A consumer's settlement of one delivery by a publish to `amq.retry` (retry-spec 35).
 struct OwnWord {
   SettleRun delivery;                // Covers exactly one message.
@@ -159,12 +167,25 @@ struct OwnWord {
   std::vector<uint64_t> published_hashes{};  // It dies as rejected if one is its body_hash().
   bool free = false;     // It spends no attempt (job-spec 4). `delay_ms` is then set.
   bool overdue = false;  // A deadline settles it in the consumer's place.
+  DeliveryTag tag{};     // of an overdue delivery, for which a LateAnswer follows
   // A publisher that wants a confirm sets the remaining fields, as in PublishRequest. The confirm
   // comes when the settlement is durable, and it is a refusal if the queue is gone.
   uint64_t publish_number = 0;
   uint16_t channel = 0;
   uint32_t channel_serial = 0;
   Requester from;
+};
+
+/// Ends the wait for an overdue delivery, which a deadline has settled before (job-spec 24).
+struct LateAnswer {
+  enum class Kind : uint8_t {
+    ack,
+    other,  // Any other settlement, or the end of the channel.
+    none,   // The time for an answer is over. One of the others still follows.
+  };
+  SettleRun delivery;  // Covers exactly one message.
+  DeliveryTag tag;
+  Kind kind = Kind::none;
 };
 
 /// Withdraws the messages that have an id (job-spec 16).
@@ -183,6 +204,7 @@ struct CommitAcks {
   Requester from;
   uint32_t channel_serial = 0;
   std::vector<SettleRun> runs;
+  bool has_overdue = false;  // A LateAnswer of this channel follows, even if the commit fails.
 };
 
 }  // namespace tarry

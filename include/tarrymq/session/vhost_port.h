@@ -183,6 +183,11 @@ class VhostPort {
     return std::nullopt;
   }
 
+  /// Returns true if a message that was routed to `targets` can get into `queue` (flow-spec 46).
+  virtual bool may_lead_to(const std::vector<QueueId>& targets, const QueueHandle& queue) {
+    return std::ranges::count(targets, queue.id) > 0;
+  }
+
   /// Errors: the user has as many channels as he may (530).
   virtual Result<void, PeerError> may_open_channel(const Login&) { return {}; }
 
