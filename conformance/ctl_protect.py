@@ -52,7 +52,7 @@ def test_a_second_call_changes_only_what_it_names(rig):
     assert changed("--group-by", "user-id", "--no-dead-letter-queue") == ["dead_letter_queue", "group_by"]
     assert changed("--framework", "Celery") == ["job_due_by"]
     contains(rig.run(*call, "--framework", "celery", "--deadline", "10m")[0],
-             "job_deadline: from none to 10m", "task_acks_late", "keeps group_by user-id")
+             "job_deadline: from none to 10m", "task_acks_late", "grouped by user-id")
     entries = rig.api("GET", "audit?kind=retry_rule")["items"]
     assert [e["action"] for e in entries] == ["change"] * 6 + ["create"]
     assert entries[0]["name"] == "protect-shop" and entries[0]["new"] == entries[0]["old"] | {"job_deadline": 600000}
@@ -169,7 +169,7 @@ def test_the_consumers_are_checked(rig, broker):
 
 def test_frameworks_mistakes_and_rights(rig):
     for name in [*rig.json("protect", "a", "--dry-run")["frameworks"], "Symfony Messenger", "Nest.js", "spring-amqp"]:
-        assert rig.json("protect", "a", "--framework", name, "--dry-run")["group_by"]
+        assert rig.json("protect", "a", "--framework", name, "--dry-run")["breaker_by"]
     for options, words in ((("--framework", "rails"), "celery, dramatiq"), (("--off", "braker"), "breaker"),
                            (("--off", "delays"), "needs retries"), (("--multiplier", "2"), "--min"),
                            (("--deadline", "5"), "deadline"), (("--jitter", "5", "--off", "jitter"), "both")):

@@ -57,7 +57,7 @@ std::vector<std::string> setting_keys() {
     if (*key.argument) keys.emplace_back(key.name);
   }
   std::ranges::sort(keys);
-  keys.insert(keys.end(), {tarry::kDeadLetterQueueKey, "apply-to", "except"});
+  keys.insert(keys.end(), {tarry::kDeadLetterQueueKey, "apply-to", "except", "protects"});
   for (const SettingKey& key : kFlowRows) keys.emplace_back(key.name);
   keys.emplace_back("paused");  // of a group
   return keys;

@@ -56,8 +56,11 @@ struct SkippedSetting {
   const SettingKey* key;
   std::string reason;
 };
-/// Removes the settings that have no effect on such a queue, and turns `strict` into `keep` if it
-/// has no retries. The reasons name other settings by their `naming`.
+/// Says whether there is an order, a limit or a rate for groups.
+bool asks_for_groups(const FlowValues& values);
+/// Removes the settings that have no effect on such a queue. It turns `strict` into `keep` if that
+/// has no retries, and `breaker_by` into a missing `group_by` if the values ask for groups. The
+/// reasons name other settings by their `naming`.
 std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries,
                                          const QueueIdentity& queue,
                                          const char* SettingKey::*naming);

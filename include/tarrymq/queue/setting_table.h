@@ -115,6 +115,9 @@ inline constexpr SettingKey kFlow[] = {
     {"job_window", "x-job-window", {duration, 1, 86'400'000}, &FlowSettings::job_window_ms,
      "With first, drop duplicates for this long even if the job has ended, in ms or such as 10m",
      "job_id_by"},
+    {"breaker_by", "", kSourceList, &FlowSettings::breaker_by,
+     "Where the kind of a job comes from, as for group_by; each kind has a breaker, and kinds "
+     "change no order", "breaker_failures"},
 };
 
 /// What an operator may set for one group. The rows name no member of GroupException.

@@ -270,6 +270,7 @@ class Export {
       entry["priority"] = rule->info.priority;
       if (rule->info.apply_to != "queues") entry["apply-to"] = rule->info.apply_to;
       if (!rule->info.except.empty()) entry["except"] = rule->info.except;
+      if (rule->info.protects) entry["protects"] = true;
       entry.update(to_json(rule->info.settings));
       entry.update(to_json(rule->info.flow));
     }

@@ -393,6 +393,7 @@ class DefinitionsParser {
     if (auto read = read_rule_settings(settings, rule); !read) in.fail(read.error());
     rule.apply_to = in.text("apply-to").value_or(rule.apply_to);
     rule.except = in.words("except").value_or(rule.except);
+    rule.protects = in.flag("protects").value_or(false);
     add(in, out_.retry_rules, std::move(rule));
   }
 

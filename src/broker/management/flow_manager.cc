@@ -25,7 +25,7 @@ Result<void, PeerError> check_group_key(const std::string& key) {
 }
 
 Result<void, PeerError> check_has_groups(const QueueEntry& entry) {
-  if (merge_flow(entry.identity(), entry).values.find("group_by")) return {};
+  if (merge_flow(entry.identity(), entry).has_groups()) return {};
   if (entry.identity().type == QueueType::stream)
     return not_on_streams(entry.identity().name, entry.identity().vhost, "groups");
   return bad_request(queue_of(entry) + " has no groups: set group_by first");
@@ -46,7 +46,7 @@ FlowInfo flow_info(const QueueEntry& entry, const Clock& clock) {
   const QueueFlow& flow = entry.flow();
   MergedFlow merged = merge_flow(entry.identity(), entry);
   size_t paused_keys = 0;
-  if (flow.exceptions && merged.values.find("group_by")) {
+  if (flow.exceptions && merged.has_groups()) {
     for (const auto& [key, exception] : *flow.exceptions) paused_keys += exception.paused;
   }
   return {flow.changes,

@@ -7,6 +7,7 @@
 #include "broker/policy/rule_changes.h"
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
+#include "broker/stored/formats.h"
 #include "broker/vhost/walk.h"
 #include "broker/wording.h"
 #include "tarrymq/queue/setting_table.h"
@@ -21,8 +22,14 @@ constexpr int64_t kProtectPriority = -100, kProtectPriorityStep = 10;
 /// What such a rule lacks has been turned off on purpose.
 bool is_from_protect(const RetryRuleInfo& rule) {
   return rule.settings.has_first_delay() &&
-         (rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
+         (rule.protects || rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
 }
+
+/// Up to 0.16, `--framework` set `group_by` to one of these.
+constexpr std::string_view kOldFrameworkKeys[] = {
+    "type",         "header:task",       "json:actor_name",
+    "routing-key",  "json:displayName",  "json:messageType.0",
+    "json:pattern", "header:__TypeId__", "header:type"};
 
 /// A list of delays and a formula replace each other.
 void lay_values_over(FieldTable& values, const FieldTable& upper) {
@@ -36,8 +43,8 @@ void lay_values_over(FieldTable& values, const FieldTable& upper) {
 class ProtectionDraft {
  public:
   ProtectionDraft(RegistryReader& reader, const Vhost& vhost, const ProtectRequest& request,
-                  const Pattern& pattern)
-      : reader_(reader), vhost_(vhost), request_(request), pattern_(pattern) {}
+                  const Pattern& pattern, bool may_mark)
+      : reader_(reader), vhost_(vhost), request_(request), pattern_(pattern), may_mark_(may_mark) {}
 
   Result<Protection, PeerError> make() && {
     rule_ = {vhost_.name, request_.name.empty() ? default_name() : request_.name, "", 0, {}};
@@ -50,10 +57,12 @@ class ProtectionDraft {
     }
     rule_.apply_to = request_.apply_to.value_or(rule_.apply_to);
     lay_values_over(values_, values_of(rule_));
+    if (may_mark_ && is_from_protect(rule_) && !rule_.protects) turn_groups_into_kinds();
+    rule_.protects = may_mark_;
     if (!out_.before) rank();
     rule_.priority = request_.priority.value_or(rule_.priority);
     if (auto merged = merge(); !merged) return merged.error();
-    if (std::ranges::count(request_.off, "except") > 0) rule_.except.clear();
+    if (turns_off("except")) rule_.except.clear();
     for (const std::string& name : request_.except) {
       if (std::ranges::count(rule_.except, name) == 0) rule_.except.push_back(name);
     }
@@ -142,6 +151,24 @@ class ProtectionDraft {
     out_.based_on.push_back(broader.name);
   }
 
+  void turn_groups_into_kinds() {
+    const FieldValue* key = values_.find("group_by");
+    if (!key || std::ranges::count(kOldFrameworkKeys, key->to_text()) == 0 ||
+        asks_for_groups(values_) || asks_for_groups(request_.given))
+      return;
+    values_.set("breaker_by", FieldValue(*key));
+    values_.erase("group_by");
+  }
+
+  bool turns_off(std::string_view key) const { return std::ranges::count(request_.off, key) > 0; }
+
+  /// Without a breaker, or in an older format, kinds remain only as the key of wanted groups.
+  void drop_unusable_kinds(const FieldValue& key) {
+    if (may_mark_ && values_.find("breaker_failures")) return;
+    if (asks_for_groups(values_) && !values_.find("group_by")) values_.set("group_by", key);
+    if (!request_.given.find("breaker_by")) values_.erase("breaker_by");
+  }
+
   Result<void, PeerError> merge() {
     for (const auto& [key, value] : request_.suggested.entries) {
       if (!values_.find(key)) values_.set(key, value);
@@ -151,13 +178,15 @@ class ProtectionDraft {
     for (const std::string& key : request_.off) {
       values_.erase(key);
       for (const SettingKey& row : kFlowRows) {
-        if (row.needs && row.needs == key) values_.erase(row.name);
+        if (row.needs && row.needs == key && row.name != std::string_view("breaker_by"))
+          values_.erase(row.name);
         // This keeps a framework from turning it on again.
         if (row.name == key && row.values.type == ValueRange::Type::boolean)
           values_.set(key, FieldValue::boolean(false));
       }
     }
     lay_values_over(values_, request_.given);
+    if (const FieldValue* key = values_.find("breaker_by")) drop_unusable_kinds(FieldValue(*key));
     rule_.settings = retry_override_of(values_);
     rule_.flow = {};
     for (const SettingKey& row : kFlowRows) {
@@ -211,6 +240,7 @@ class ProtectionDraft {
   const Vhost& vhost_;
   const ProtectRequest& request_;
   const Pattern& pattern_;
+  const bool may_mark_;  // The cluster's format allows it.
   Protection out_;
   RetryRuleInfo& rule_ = out_.rule;
   FieldTable values_;
@@ -223,10 +253,11 @@ Result<Protection, PeerError> draft_protection(const Core& core, const ProtectRe
   if (!pattern) return bad_request("pattern: " + pattern.error());
   if (too_slow_on_names(core.registry, request.vhost, *pattern))
     return bad_request("pattern: " + PatternScan::too_slow(request.pattern));
+  const bool may_mark = check_format(core, kProtectFormat, "").has_value();
   RegistryReader reader(core);
   const auto vhost = core.registry.find_vhost(request.vhost);
   if (!vhost) return no_vhost(request.vhost);
-  return ProtectionDraft(reader, *vhost, request, *pattern).make();
+  return ProtectionDraft(reader, *vhost, request, *pattern, may_mark).make();
 }
 
 }  // namespace tarry

@@ -148,6 +148,7 @@ class ProtectionTrial {
       limit("The setting " + (key->name + (" " + reason)) + ".");
       wanted.erase(key->name);
     }
+    if (merged.has_groups()) wanted.erase("breaker_by");  // Groups have breakers too.
     if (const std::string keys = keys_not_in(merged.values, wanted); !keys.empty())
       limit("Its arguments or its flow override take precedence with: " + keys + ".");
   }

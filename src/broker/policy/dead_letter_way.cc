@@ -33,7 +33,8 @@ const std::string* rule_policy_exchange(const Vhost& vhost, const RetryRule& rul
 }  // namespace
 
 RuleTarget target_of(const Vhost& vhost, const RetryRule& rule) {
-  if (const auto& queue = rule.info.settings.dead_letter_queue) return {rule.info.name, "", *queue};
+  if (const auto& queue = rule.info.settings.dead_letter_queue)
+    return {rule.info.name, "", *queue, rule.info.protects};
   const std::string* exchange = rule_policy_exchange(vhost, rule);
   return exchange ? RuleTarget{rule.info.name, *exchange, ""} : RuleTarget();
 }

@@ -47,6 +47,10 @@ void merge_flow_settings(const QueueIdentity& identity, const QueueEntry& entry,
   const QueueFlow& flow = entry.flow();
   FlowSettings settings = flow_settings_of(merge_flow(identity, entry).values), jobs;
   settings.paused_until_ms = flow.pause_ends_ms();
+  if (settings.breaker_by) {
+    settings.group_by = settings.breaker_by;
+    settings.takes_turns = false;
+  }
   if (settings.group_by) settings.exceptions = flow.exceptions;
   std::swap(jobs.job_due_by, settings.job_due_by);
   std::swap(jobs.job_deadline_ms, settings.job_deadline_ms);

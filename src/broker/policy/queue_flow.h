@@ -13,6 +13,8 @@ namespace tarry {
 struct MergedFlow {
   FlowValues values;  // They are in effect.
   std::vector<SkippedSetting> skipped;
+
+  bool has_groups() const { return values.find("group_by") || values.find("breaker_by"); }
 };
 /// Returns what would be in effect on the queue with this override and this rule, if any.
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bool has_retries,

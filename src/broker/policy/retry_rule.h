@@ -59,6 +59,7 @@ inline bool gives_retries(const RetryRule& rule) {
 /// for one (runtime/rule_policy.h).
 struct RuleTarget {
   std::string rule, exchange, queue;
+  bool takes_only_failures = false;  // The rule protects.
   friend bool operator==(const RuleTarget&, const RuleTarget&) = default;
 };
 

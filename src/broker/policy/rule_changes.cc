@@ -143,6 +143,9 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {
   const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
+  if (auto allowed = check_format(core, kProtectFormat, "rules with the mark protects");
+      !allowed && info.protects)
+    return allowed.error();
   if (auto allowed = check_flow_format(core, info.flow); !allowed) return allowed.error();
   if (auto allowed = check_settings_format(core, info.settings); !allowed) return allowed.error();
   if (auto allowed = check_format(core, kMoveFormat, "rules for one type of queue");

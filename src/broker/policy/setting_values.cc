@@ -206,10 +206,19 @@ RetryOverride with_fallback(RetryOverride settings, RetryOverride fallback) {
   return settings;
 }
 
+bool asks_for_groups(const FlowValues& values) {
+  const FlowSettings flow = flow_settings_of(values);
+  return flow.group_order != GroupOrder::none || flow.group_limit || flow.group_rate;
+}
+
 std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries,
                                          const QueueIdentity& queue,
                                          const char* SettingKey::*naming) {
   std::vector<SkippedSetting> skipped;
+  if (const FieldValue* kinds = values.find("breaker_by");
+      kinds && !values.find("group_by") && asks_for_groups(values))
+    values.set("group_by", FieldValue(*kinds));
+  if (values.find("group_by")) values.erase("breaker_by");
   for (const SettingKey& key : kFlowRows) {
     const std::string_view name = key.name;
     FieldValue* value = values.find(name);
@@ -219,7 +228,8 @@ std::vector<SkippedSetting> drop_skipped(FlowValues& values, bool has_retries,
       values.erase(name);
     };
     const bool is_order = name == "group_order" && *value->text() != "none";
-    if (key.needs && !values.find(key.needs)) {
+    const bool is_met_by_kinds = name == "group_order" && values.find("breaker_by");  // with none
+    if (key.needs && !values.find(key.needs) && !is_met_by_kinds) {
       drop("requires " + std::string(find_setting(kFlowRows, key.needs)->*naming));
     } else if (is_order && queue.max_priority > 0) {
       drop("cannot be combined with x-max-priority");

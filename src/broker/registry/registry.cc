@@ -370,6 +370,7 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
     own.dead_letter_exchange = *way.exchange;
     own.dead_letter_routing_key = way.key ? std::optional(*way.key) : std::nullopt;
     own.dead_letter_at_least_once = true;
+    own.dead_letters_only_failures = way.source == "rule" && entry.rule_target->takes_only_failures;
   }
   // A fed queue is nearly always full, so it would drop a message whenever another came back.
   if (entry.stream_source()) own.overflow = Overflow::hold_feed;

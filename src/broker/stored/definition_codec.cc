@@ -178,6 +178,7 @@ void fields(RetryRuleInfo& rule, Visitor& visit) {
   // An older release would take a list of sources for the name of one header.
   bool has_job_settings = needs_job_format(rule.flow);
   visit({"job_settings", has_job_settings}, has_job_settings);
+  visit({"protects", rule.protects}, rule.protects);
 }
 
 void fields(StreamBookmark& bookmark, Visitor& visit) {

@@ -10,11 +10,13 @@ namespace tarry {
 namespace {
 
 bool is_id_setting(const SettingKey* key) {
-  return key && key >= find_setting(kFlowRows, "job_id_by");
+  return key && key >= find_setting(kFlowRows, "job_id_by") &&
+         key <= find_setting(kFlowRows, "job_window");
 }
 
 bool is_job_setting(const SettingKey* key) {
-  return key && key >= find_setting(kFlowRows, "job_due_by") && !is_id_setting(key);
+  return key && key >= find_setting(kFlowRows, "job_due_by") &&
+         key < find_setting(kFlowRows, "job_id_by");
 }
 
 bool has_job_settings(const FieldTable& table, const char* SettingKey::*naming) {
@@ -43,6 +45,7 @@ Result<void, PeerError> check_flow_format(const Core& core) {
 
 Result<void, PeerError> check_flow_format(const Core& core, const FlowValues& values) {
   if (values.empty()) return {};
+  if (values.find("breaker_by")) return check_format(core, kProtectFormat, "kinds (breaker_by)");
   if (needs_id_format(values))
     return check_format(core, kJobIdFormat, "job ids and keys from message-id");
   if (!needs_job_format(values)) return check_flow_format(core);

@@ -56,7 +56,9 @@ ProtectRequest read_request(const std::string& vhost, BodyReader& reader,
                                         {"suspects", "isolate_suspects"},
                                         {"deadline", "job_deadline"},
                                         {"groups", "group_by"}}) {
-      if (key == part) key = setting;
+      if (key != part) continue;
+      if (key == "groups" && !reader.has("breaker_by")) out.off.emplace_back("breaker_by");
+      key = setting;
     }
     if (key != "except" && !find_setting(kRetryRows, key) && !find_setting(kFlowRows, key)) {
       reader.fail(
@@ -138,6 +140,12 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
         "it.");
   if (const FieldValue* key = rule.flow.find("group_by"))
     out.push_back("Messages are grouped by " + key->to_text() + ", and the groups take turns.");
+  else if (const FieldValue* kind = rule.flow.find("breaker_by"))
+    out.push_back(asks_for_groups(rule.flow)
+                      ? "Messages are grouped by " + kind->to_text() +
+                            ", and the groups take turns."
+                      : "Each kind of job, by " + kind->to_text() +
+                            ", has a breaker of its own. Kinds change no order and take no turns.");
   if (const FieldValue* key = rule.flow.find("job_due_by"))
     out.push_back("A message waits in the broker until the time in " + key->to_text() + ".");
   if (const FieldValue* key = rule.flow.find("job_id_by"))
@@ -227,6 +235,10 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
   out["summary"] = fate_of_a_failure(plan.rule, framework != nullptr);
   put_coverage(out, plan);
   Sentences warnings;
+  if (!plan.rule.protects)
+    warnings.emplace_back(
+        "The cluster uses an older format, so this is a rule as in 0.16, without the framework's "
+        "kinds. Repeat this command after tarrymqctl cluster finish-upgrade.");
   for (const auto& [sentence, queues] : plan.warnings)
     warnings.push_back(some_names(queues) + ": " + sentence);
   for (const auto& [key, value] : asked.suggested.entries) {

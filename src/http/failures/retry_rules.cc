@@ -88,15 +88,15 @@ Response get_rule(Context& context, const Request& request) {
 
 void read_settings_of_rule(BodyReader& reader, RetryRuleInfo& rule) {
   auto others = words_of(kRuleFigures.substr(2));
-  others.insert(others.end(), {"pattern", "priority", "apply-to", "except", "dry_run"});
+  others.insert(others.end(), {"pattern", "priority", "apply-to", "except", "protects", "dry_run"});
   for (const auto& item : reader.body().items()) {
     const std::string& key = item.key();
     if (find_setting(kRetryRows, key) || find_setting(kFlowRows, key) ||
         std::ranges::count(others, key) > 0)
       continue;
     reader.fail("unknown key '" + key + "': expected " + setting_names(kRetryRows) +
-                "; a rule also takes pattern, priority, apply-to, except and dry_run, and the flow "
-                "settings " +
+                "; a rule also takes pattern, priority, apply-to, except, protects and dry_run, "
+                "and the flow settings " +
                 setting_names(kFlowRows));
   }
   if (auto read = read_rule_settings(reader.body(), rule); !read) reader.fail(read.error());
@@ -131,6 +131,7 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
   read_settings_of_rule(reader, rule);
   rule.apply_to = reader.text("apply-to", "queues");
   if (reader.has("except")) rule.except = reader.words("except");
+  rule.protects = reader.flag("protects", false);
   const bool dry_run = asks_for_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   Login login = login_of(*request);
@@ -167,6 +168,7 @@ Json rule_fields(const RetryRuleInfo& rule) {
   out["priority"] = rule.priority;
   if (rule.apply_to != "queues") out["apply-to"] = rule.apply_to;
   if (!rule.except.empty()) out["except"] = rule.except;
+  if (rule.protects) out["protects"] = true;
   return out;
 }
 
@@ -201,6 +203,7 @@ void add_retry_rule_routes(Router& router, Context& context) {
              {"priority", Field::integer},
              "apply-to",
              {"except", Field::words},
+             {"protects", Field::flag},
              kDryRun})
       .body(fields_of(kRetryRows))
       .body(fields_of(kFlowRows))

@@ -122,7 +122,8 @@ Json owner_json(Context& context, const QueueInfo& queue) {
 Json flow_features_json(const FlowSettings* flow) {
   Json out = Json::array();
   if (flow == nullptr) return out;
-  if (flow->group_by) out.push_back(flow->group_order == GroupOrder::none ? "groups" : "order");
+  if (flow->group_by && flow->takes_turns)
+    out.push_back(flow->group_order == GroupOrder::none ? "groups" : "order");
   if (flow->rate || flow->group_rate) out.push_back("rate");
   if (flow->breaker_failures > 0) out.push_back("breaker");
   return out;

@@ -178,11 +178,13 @@ void delete_queue(Context& context, std::shared_ptr<Request> request, Responder 
   if (!queue || queue->internal) return remove_unless(false);
   if (queue->type == QueueType::stream || queue->numbers[Figure::groups] > 0)
     return remove_unless(true);
-  context.broker.flows->show({login_of(*request), queue->vhost, queue->name},
-                             [remove_unless](const Result<FlowInfo, PeerError>& flow) {
-                               remove_unless(flow && (flow->effective.find("group_by") != nullptr ||
-                                                      flow->exceptions > 0));
-                             });
+  context.broker.flows->show(
+      {login_of(*request), queue->vhost, queue->name},
+      [remove_unless](const Result<FlowInfo, PeerError>& flow) {
+        remove_unless(flow &&
+                      (flow->effective.find("group_by") != nullptr ||
+                       flow->effective.find("breaker_by") != nullptr || flow->exceptions > 0));
+      });
 }
 
 /// Answers 204 as RabbitMQ does, unless the caller asks for the number of purged messages.

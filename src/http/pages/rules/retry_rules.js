@@ -74,7 +74,7 @@ function Edit({ close, vhost, rule }) {
   };
   const review = async () => {
     const wanted = { ...v, priority: Number(v.priority), dead_letter_queue: dead.trim() || undefined,
-      except: except ? except.split('\n').filter(Boolean) : undefined,
+      except: except ? except.split('\n').filter(Boolean) : undefined, protects: rule?.protects,
       ...(has.retries && retry_values(texts)), ...(has.flow && filled_in(flow)) };
     const [coverage, rules] = await Promise.all([dry_run(wanted), get(path`retry-rules/${v.vhost}`)]);
     const replaced = rules.find((other) => other.name === v.name);

@@ -124,7 +124,7 @@ export function Queue({ of: [vhost, name] }) {
   const own = q && !q.internal;
   const stream = q?.type === 'stream';
   const flow = useLive(own && !stream ? `${here}/flow` : null);
-  const group_by = flow.data?.effective.group_by ?? '';
+  const group_by = flow.data?.effective.group_by ?? flow.data?.effective.breaker_by ?? '';
   const failures = useLive(own ? causes_path(vhost, { queue: name }) : null).data;
   const stored = useLive(own ? causes_path(vhost, { stored_in: name }) : null).data?.dead;
   const changed = () => { live.again(); flow.again(); };

@@ -84,12 +84,12 @@ function State({ q, data }) {
     ['Probe due', breaker.next_probe_at && html`<${Countdown} at=${breaker.next_probe_at} />`],
     ['Failures', is_open && (breaker.spares ? 'do not count against the delivery limit' : 'count again, because the breaker has been open too long')],
     ['Last error', breaker.last_error && html`<span class="error-text">${visible(breaker.last_error)}</span>`],
-    ['Groups with messages', effective.group_by && (groups(data.groups) || 0)],
+    ['Groups with messages', (effective.group_by ?? effective.breaker_by) && (groups(data.groups) || 0)],
     ['Halted groups', groups(data.groups_halted, 'halted')],
     ['Open group breakers', groups(data.groups_breaker_open, 'breaker')],
     ['Keys with exceptions', data.exceptions > 0 && count(data.exceptions)],
-    ['Messages without a key', effective.group_by && count(data.without_key)],
-    ['Unsorted messages', effective.group_by && count(data.unsorted)],
+    ['Messages without a key', (effective.group_by ?? effective.breaker_by) && count(data.without_key)],
+    ['Unsorted messages', (effective.group_by ?? effective.breaker_by) && count(data.unsorted)],
     ['Suspects', effective.isolate_suspects && count(data.suspects)],
   ]} />`;
 }

@@ -86,7 +86,7 @@ export function QueueGroups({ vhost, name, flow, changed }) {
       <select aria-label="Filter by state" disabled=${key !== ''} onChange=${(e) => search_for({ state: e.target.value }, true)}>
         ${['', ...Object.keys(STATES)].map((s) => html`<option key=${s} value=${s} selected=${s === state}>${s ? STATES[s][2] ?? s : 'every state'}</option>`)}
       </select>
-      <span class="quiet">grouped by <span class="mono name">${flow.effective.group_by}</span></span>
+      <span class="quiet">grouped by <span class="mono name">${flow.effective.group_by ?? flow.effective.breaker_by}</span></span>
     </div>
     ${flow.unsorted > 0 && html`<p class="caution">${many(flow.unsorted, 'message has', 'messages have')} yet to be sorted into groups.</p>`}
     <${Loaded} live=${live}>${(data) => (data.length === 0

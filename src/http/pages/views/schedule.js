@@ -53,6 +53,7 @@ export const FLOW_KEYS = [
   ['breaker_failures', 'Breaker failures', 'so many different messages must fail in a row; 5 suits most queues'],
   ['breaker_probe_max', 'Max probe pause', 'while the breaker is open; by default 10s', 'duration'],
   ['breaker_hold_max', 'Max breaker hold', 'after this, failures count again; by default 24h', 'duration'],
+  ['breaker_by', 'Breaker by', 'the kind of a job, with the values of Group by; each kind has a breaker, and kinds change no order'],
   ['retry_rejected', 'Retry all rejections', 'also those without requeue, which many frameworks send', ['true', 'false']],
   ['job_due_by', 'Due time from', 'a message waits until the time in this header, such as header:eta'],
   ['job_deadline', 'Deadline', 'a delivery that is not settled within this time is retried', 'duration'],
