@@ -19,7 +19,9 @@ from harness import Broker, Fail
 from row_celery import Celery
 from row_clients import Amqplib, Java, Pika
 from row_dramatiq import Dramatiq
+from row_laravel import Laravel, LaravelConsumer
 from row_nestjs import Golevelup, Nestjs
+from row_spring import Spring
 from row_symfony import Symfony
 
 pytestmark = pytest.mark.clients
@@ -28,13 +30,14 @@ Column = Callable[[Rig], None]
 ROWS: list[type[Framework]] = [
     Pika, Java, Amqplib,
     Celery, Dramatiq,
-    Symfony,
+    Symfony, Laravel, LaravelConsumer,
+    Spring,
     Nestjs, Golevelup,
 ]
 
 
 def cells(chosen: list[tuple[type[Framework], Column]]) -> Any:
-    return pytest.mark.parametrize("row, column", [pytest.param(row, column, id=f"{row.name}-{column.__name__}")
+    return pytest.mark.parametrize("row, column", [pytest.param(row, column, id=f"{row.__name__.lower()}-{column.__name__}")
                                                    for row, column in chosen])
 
 
