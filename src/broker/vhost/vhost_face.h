@@ -44,6 +44,7 @@ class VhostFace final : public VhostPort {
   std::optional<std::vector<std::string>> usable_origins(
       const Login& login, ByteSpan sent_by, const PropertiesView& properties,
       const std::vector<std::shared_ptr<QueueHandle>>& targets) override;
+  bool may_lead_to(const std::vector<QueueId>& targets, const QueueHandle& queue) override;
   Result<void, PeerError> may_open_channel(const Login& login) override;
   bool may_impersonate(const Login& login) override;
   bool seen_before(std::string_view exchange, const PropertiesView& properties,

@@ -130,6 +130,8 @@ void Channel::on(const method::BasicCancel& m) {
                                  Consumer* left = connection->find_consumer(id);
                                  if (left && left->channel) left->channel->end_consumer(*left);
                                  connection->drop_consumer(id);
+                                 if (channel && channel->rejections_)
+                                   channel->rejections_->release(id);
                                  if (channel && !no_wait)
                                    connection->send(channel->number, method::BasicCancelOk{tag});
                                });

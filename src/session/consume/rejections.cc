@@ -70,36 +70,72 @@ bool Rejections::may_postpone(uint64_t tag, bool requeue) const {
   const UnackedRun* run = channel_.tx_ ? nullptr : channel_.unacked_.find_run(tag);
   if (!run) return false;
   const QueueFigures& queue = run->queue->handle->figures();
-  if (!requeue) return queue.retries_rejected && tag > marked_after_tag_;
+  if (!requeue) return queue.retries_rejected;
   return queue.isolates_suspects && connection_.rejects_before_cancel() &&
          connection_.find_consumer(run->settle.consumer);
 }
 
-void Rejections::release() {
-  timer_.cancel();
-  for (const uint64_t tag : std::exchange(postponed_, {})) {
-    if (channel_.unacked_.contains(tag))
-      channel_.settle_tag(tag, false, requeue_ ? Outcome::reject_requeue : Outcome::drop);
-  }
+void Rejections::carry_out(uint64_t tag) {
+  if (channel_.unacked_.contains(tag))
+    channel_.settle_tag(tag, false, requeue_ ? Outcome::reject_requeue : Outcome::drop);
 }
 
-void Rejections::note_publish(const PublishRequest& request) {
-  if (channel_.tx_ ? channel_.tx_->committing : channel_.unacked_.count() == 0) return;
-  std::shift_right(published_.begin(), published_.end(), 1);
-  published_[0] = {channel_.delivery_tag_, body_hash(request.body)};
-  if (is_marked_as_retry(request)) marked_after_tag_ = channel_.delivery_tag_;
+void Rejections::release() {
+  timer_.cancel();
+  for (const uint64_t tag : std::exchange(postponed_, {})) carry_out(tag);
+}
+
+/// A client that has its cancel-ok expects these messages to be back in their queue.
+void Rejections::release(ConsumerId consumer) {
+  for (const uint64_t tag : std::exchange(postponed_, {})) {
+    const UnackedRun* run = channel_.unacked_.find_run(tag);
+    run && run->settle.consumer != consumer ? postponed_.push_back(tag) : carry_out(tag);
+  }
+  if (postponed_.empty()) timer_.cancel();
+  connection_.queues().flush();
+}
+
+void Rejections::note_publish(const PublishRequest& request, const RouteTargets& targets) {
+  if (targets.empty() || (channel_.tx_ ? channel_.tx_->committing : channel_.unacked_.count() == 0))
+    return;
+  const auto first_of = [](Latest& latest) -> Published& {
+    std::ranges::rotate(latest, latest.end() - 1);
+    return latest[0];
+  };
+  Published& one = first_of(published_);
+  one.after_tag = channel_.delivery_tag_;
+  one.hash = body_hash(request.body);
+  one.targets.clear();
+  for (const auto& queue : targets) one.targets.push_back(queue->id);
+  if (is_marked_as_retry(request)) first_of(marked_) = one;
+}
+
+bool Rejections::may_come_back(const Published& one, const UnackedRun& run) const {
+  return run.first_tag <= one.after_tag &&
+         connection_.vhost().may_lead_to(one.targets, *run.queue->handle);
 }
 
 void Rejections::retry(const UnackedRun& run) {
-  if (run.first_tag > published_[0].after_tag)
-    return channel_.give_back(run, Outcome::reject_requeue);
+  std::vector<Published*> copies, marked;
+  for (Published& one : published_) {
+    if (may_come_back(one, run)) copies.push_back(&one);
+  }
+  for (Published& one : marked_) {
+    if (may_come_back(one, run)) marked.push_back(&one);
+  }
+  if (copies.empty() && marked.empty()) return channel_.give_back(run, Outcome::reject_requeue);
   for (uint32_t i = 0; i < run.count(); ++i) {
+    const auto follows = [&](const Published* one) { return run.first_tag + i <= one->after_tag; };
     OwnWord word;
-    for (const Published& one : published_) {
-      if (run.first_tag + i <= one.after_tag) word.published_hashes.push_back(one.hash);
+    for (const Published* one : copies) {
+      if (follows(one)) word.published_hashes.push_back(one->hash);
     }
-    word.permanent = run.first_tag + i <= std::exchange(marked_after_tag_, 0);
-    if (word.permanent) word.error = kCopiedByWorker;
+    if (const auto mark = std::find_if(marked.rbegin(), marked.rend(), follows);
+        mark != marked.rend()) {
+      (*mark)->after_tag = 0;
+      word.permanent = true;
+      word.error = kCopiedByWorker;
+    }
     channel_.send_word(part_of(run, i, 1), std::move(word));
   }
 }

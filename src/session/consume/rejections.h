@@ -6,6 +6,7 @@
 
 #include "session/connection_timers.h"
 #include "session/consume/unacked.h"
+#include "session/publish/route_cache.h"
 
 namespace tarry {
 
@@ -20,26 +21,32 @@ class Rejections {
 
   /// Sees each method before the channel does. Returns true if it has postponed a rejection.
   bool take_method(uint32_t method, ByteSpan payload);
-  void note_publish(const PublishRequest& request);
+  void note_publish(const PublishRequest& request, const RouteTargets& targets);
   /// Settles deliveries that were rejected without requeue, on a queue that retries those.
   void retry(const UnackedRun& run);
   /// Carries out the rejections that wait for what the channel does next.
   void release();
+  /// Does so for one consumer, whose queue has carried out its cancel.
+  void release(ConsumerId consumer);
 
  private:
   struct Published {
     uint64_t after_tag = 0, hash = 0;
+    std::vector<QueueId> targets;
   };
+  using Latest = std::array<Published, 8>;  // the latest first
 
   bool may_postpone(uint64_t tag, bool requeue) const;
+  void carry_out(uint64_t tag);
+  bool may_come_back(const Published& one, const UnackedRun& run) const;
 
   ConnectionImpl& connection_;
   Channel& channel_;
   std::vector<uint64_t> postponed_;  // tags in ascending order
   bool requeue_ = false;             // of all of them
   ConnectionTimer timer_;
-  std::array<Published, 8> published_{};  // the latest first
-  uint64_t marked_after_tag_ = 0;         // of a copy that no rejection has claimed yet
+  Latest published_{};
+  Latest marked_{};  // as retries, and not yet claimed by a rejection
 };
 
 }  // namespace tarry

@@ -74,7 +74,8 @@ size_t Channel::on_publish(ByteSpan payload, ByteSpan rest) {
       // The method's frame lies before what we were given, the header's behind it.
       const ByteSpan first(payload.data() - kFrameHeadBytes, rest.data() + head.total_bytes);
       const ByteSpan behind = rest.subspan(used);
-      if (!may_be_alike(first, behind)) return used;
+      // Rejections has to see each body.
+      if (!may_be_alike(first, behind) || rejections_) return used;
       return used + publish_alike(*targets, request, fields.mandatory, first, behind);
     }
   }
@@ -219,8 +220,8 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     return nullptr;
   }
   connection_.touch(*this);
-  if (rejections_) [[unlikely]]
-    rejections_->note_publish(request);
+  if (rejections_ && targets) [[unlikely]]
+    rejections_->note_publish(request, *targets);
   if (tx_ && !tx_->committing) {
     tx_->has_messages = true;
     hold_publish({route, header, request.body, mandatory});
