@@ -11,7 +11,7 @@ import pytest
 from examples import example, shell
 from harness import Broker, until
 from harness.client import Client
-from harness.wire import Delivery
+from harness.wire import Delivery, short
 
 pytestmark = pytest.mark.details
 
@@ -94,6 +94,8 @@ def test_j22_the_attempt_of_a_get_is_a_timeout_and_survives_a_kill(s: Scene) -> 
     s.main = s.connect()
     again = until(lambda: s.main.get("reports", no_ack=False), "the retry")
     assert (again.headers["x-delivery-count"], again.headers["x-last-error"]) == (1, "The deadline has passed")
+    s.expect(overdue=1, messages_unacknowledged=1)
+    s.main.nack(1, again.tag)
     assert s.dead_letter().headers["x-death"][0]["reason"] == "delivery_limit"
 
 
@@ -102,6 +104,73 @@ def test_j23_a_message_that_always_hangs_reaches_the_limit_on_one_worker(s: Scen
     s.worker()
     assert s.dead_letter().body == b"hangs"
     assert counts(s.worker(healthy=True), 1) == [(b"healthy", 0)]
+
+
+@pytest.mark.parametrize("how", ["single", "multiple", "transaction", "get"])
+def test_j24_a_late_acknowledgement_ends_the_job(s: Scene, how: str) -> None:
+    s.declare(SLOW, b"slow", b"behind it")
+    worker = s.connect() if how == "get" else s.worker(2)
+    for _ in range(2):
+        assert worker.get("reports", no_ack=False) if how == "get" else worker.next(Delivery)
+    s.expect(overdue=2, messages_unacknowledged=0)
+    if how != "get":
+        worker.call(1, 60, 30, short("c") + b"\0", (60, 31))  # basic.cancel
+    if how == "transaction":
+        worker.call(1, 90, 10, b"", (90, 11))
+    if how != "multiple":
+        worker.ack(1, 1)
+    worker.ack(1, 2, multiple=how == "multiple")
+    if how == "transaction":
+        worker.call(1, 90, 20, b"", (90, 21))
+        s.broker.kill()
+        s.broker.start()
+    else:
+        until(lambda: s.broker.api("queues/%2F/reports")["message_stats"].get("ack") == 2, "both count")
+        assert "acknowledged after its deadline" in s.broker.log()
+    s.expect(messages=0, messages_delayed=0)
+
+
+def test_j24_a_job_that_was_acknowledged_late_does_not_die_of_its_second_run(s: Scene) -> None:
+    s.declare(ONE_RETRY, b"a")
+    first = s.main.get("reports", no_ack=False)
+    s.expect(overdue=1, messages_ready=1)
+    s.broker.api("queues/%2F/reports/flow", {"job_deadline": "1h"}, "PUT")
+    other = s.worker()
+    second = other.next(Delivery)
+    s.main.ack(1, first.tag)
+    s.main.depth(1, "reports")
+    other.nack(1, second.tag, requeue=False)
+    s.expect(messages=0, messages_delayed=0)
+    assert s.main.depth(1, "dead") == 0
+
+
+@pytest.mark.parametrize("acknowledges", [True, False])
+def test_j22_the_last_attempt_waits_for_its_worker(s: Scene, acknowledges: bool) -> None:
+    s.declare({**ONE_RETRY, "x-delivery-limit": 0}, b"a", deadline_ms=2000)
+    worker = s.worker()
+    tag = worker.next(Delivery).tag
+    s.expect(overdue=1, messages_unacknowledged=1)
+    if acknowledges:
+        worker.ack(1, tag)
+    worker.call(1, 20, 40, bytes(7), (20, 41))  # channel.close
+    s.expect(messages=0, messages_delayed=0)
+    if acknowledges:
+        assert s.main.depth(1, "dead") == 0
+    else:
+        assert s.dead_letter().headers["x-last-error"] == "The deadline has passed"
+
+
+def test_j18_a_commit_that_acknowledges_late_keeps_the_successor(s: Scene) -> None:
+    s.declare({**SLOW, "x-job-id-by": "header:key", "x-job-keep": "first"}, b"first")
+    worker = s.connect()
+    worker.call(1, 90, 10, b"", (90, 11))
+    tag = worker.get("reports", no_ack=False).tag
+    s.expect(overdue=1)
+    worker.publish(1, "", "reports", b"successor", {"key": "k"})
+    worker.ack(1, tag)
+    worker.call(1, 90, 20, b"", (90, 21))
+    s.expect(messages_ready=1, messages_delayed=0, duplicates_dropped=0)
+    assert s.main.get("reports").body == b"successor"
 
 
 @pytest.mark.parametrize("of_channel", [False, True])

@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "queue/consumers/late_acks.h"
 #include "queue/jobs/cause_count.h"
 #include "queue/jobs/group_jobs.h"
 #include "queue/jobs/message_search.h"
@@ -67,7 +68,7 @@ bool AwakeQueue::other_parts_idle() const {
          dead_letters_.idle() && expiry_.idle() && jobs_.idle() && waiting_.idle() &&
          retries_.idle() && settlement_.idle() && auto_deletion_.idle() && gets_.empty() &&
          intake_.idle() && late_commands_.empty() && !need_waiter_ && figures_.ages.idle() &&
-         (!ids_ || ids_->idle());
+         (!withdrawals_ || withdrawals_->idle()) && (!ids_ || ids_->idle());
 }
 
 SleepingQueue AwakeQueue::fall_asleep(std::function<void()> ask_for_turn) {
@@ -103,7 +104,8 @@ void AwakeQueue::start() {
 bool AwakeQueue::hand_over_all() {
   dead_letters_.log_all_deaths();
   for (Lane* lane : lanes_.all()) lane->log->hand_over_all();
-  return !retries_.has_undecided() && !intake_.holds_commands() && (!ids_ || ids_->all_stored());
+  return !retries_.has_undecided() && !intake_.holds_commands() &&
+         (!withdrawals_ || withdrawals_->all_stored());
 }
 
 void AwakeQueue::close() {
@@ -112,7 +114,18 @@ void AwakeQueue::close() {
   close_parts();
   intake_.close();
   if (ids_) ids_->close();
+  if (withdrawals_) withdrawals_->close();
   lanes_.release();
+}
+
+void AwakeQueue::settle_late(const LateAnswer& answer) {
+  if (queue_.gone()) return;
+  queue_.refresh_time();
+  queue_.schedule();
+  if (ids_) ids_->announced().note_late_answer(answer);
+  if (answer.kind == LateAnswer::Kind::ack)
+    acknowledge_late(parts(), made_withdrawals(), answer.delivery);
+  retries_.end_reprieve(answer);
 }
 
 void AwakeQueue::cancel_job(const CancelRequest& request) {
@@ -127,7 +140,7 @@ void AwakeQueue::cancel_job(const CancelRequest& request) {
 void AwakeQueue::announce_acks(CommitAcks acks) {
   queue_.schedule();
   deliveries_.expect_acks(acks.runs);
-  if (ids_ && !queue_.gone()) ids_->announce(std::move(acks));
+  if (ids_ && !queue_.gone()) ids_->announced().add(std::move(acks));
 }
 
 void AwakeQueue::consume(ConsumeRequest request, uint64_t token) {
@@ -196,7 +209,7 @@ void AwakeQueue::apply(QueueSettings settings) {
   const bool counted_before = queue_.counts_deliveries();
   const uint64_t ttl_before_ms = queue_.ttl_ms();
   const bool refused_before = refuses_when_full(queue_.settings());
-  const bool logged_deaths = queue_.has_groups() || ids_;
+  const bool had_groups = queue_.has_groups();
   queue_.set_settings(std::move(settings));
   make_flow();
   if (flow_) {
@@ -204,8 +217,8 @@ void AwakeQueue::apply(QueueSettings settings) {
     flow_->configure();
   }
   configure_ids();
-  if (ids_) queue_.schedule();
-  if ((queue_.has_groups() || ids_) && !logged_deaths) dead_letters_.log_all_deaths();
+  if (withdrawals_) queue_.schedule();
+  if (queue_.has_groups() && !had_groups) dead_letters_.log_all_deaths();
   if (queue_.counts_deliveries() && !counted_before) settlement_.begin_counting();
   if (!needs_turn) return;
   if (refuses_when_full(queue_.settings()) && !refused_before) {
@@ -226,7 +239,16 @@ void AwakeQueue::make_flow() {
 
 void AwakeQueue::configure_ids() {
   if (ids_) return ids_->known().configure();
-  if (queue_.has_ids()) ids_ = std::make_unique<JobIds>(parts(), answers_);
+  if (queue_.has_ids()) ids_ = std::make_unique<JobIds>(parts(), answers_, made_withdrawals());
+}
+
+/// Only the log can tell a withdrawal that a message is already dying.
+Withdrawals& AwakeQueue::made_withdrawals() {
+  if (!withdrawals_) {
+    withdrawals_ = std::make_unique<Withdrawals>(parts(), answers_);
+    dead_letters_.log_all_deaths();
+  }
+  return *withdrawals_;
 }
 
 QueueLook AwakeQueue::look() {

@@ -89,6 +89,7 @@ class AwakeQueue {
     settlement_.settle(outcome, runs);
   }
   void settle_by_word(OwnWord word) { settlement_.settle(std::move(word)); }
+  void settle_late(const LateAnswer& answer);
   void cancel_job(const CancelRequest& request);
   void announce_acks(CommitAcks acks);
   void consume(ConsumeRequest request, uint64_t token);
@@ -156,10 +157,11 @@ class AwakeQueue {
   bool other_parts_idle() const;
   void make_flow();
   void configure_ids();
+  Withdrawals& made_withdrawals();
 
   // The turn (queue_turn.cc)
   void deliver_and_trim();
-  void end_turn_of_ids();
+  void end_turn_of_withdrawals();
   void report_need();
   void run_late_commands();
   void run_remove(const LateCommand& command);
@@ -194,6 +196,7 @@ class AwakeQueue {
                  expiry_, waiting_, consumers_, deliveries_};
   FigurePublisher figures_;
   std::unique_ptr<Flow> flow_;  // It uses only the parts down to consumers_.
+  std::unique_ptr<Withdrawals> withdrawals_;  // It exists at least while ids_ does.
   std::unique_ptr<JobIds> ids_;
 
   Fifo<LateCommand> late_commands_;

@@ -62,8 +62,8 @@ void AwakeQueue::run_turn() {
 
   // 5. Confirm, and prepare the next turn.
   if (!queue_.identity.durable) answers_.hold_replies_for_sources(lanes_);
-  if (ids_) [[unlikely]]
-    end_turn_of_ids();
+  if (withdrawals_) [[unlikely]]
+    end_turn_of_withdrawals();
   answers_.ask_barrier();
   answers_.send_confirms();
   work_.end_turn();
@@ -97,9 +97,13 @@ void AwakeQueue::deliver_and_trim() {
     drop_overflow(queue_, lanes_, work_, dead_letters_);
 }
 
-void AwakeQueue::end_turn_of_ids() {
-  ids_->end_turn(held().all() - held().dying);
-  if (!queue_.has_ids() && ids_->idle()) ids_.reset();
+void AwakeQueue::end_turn_of_withdrawals() {
+  if (ids_) ids_->end_turn(held().all() - held().dying);
+  withdrawals_->end_turn();
+  if (queue_.has_ids()) return;
+  ids_.reset();
+  const auto& jobs = queue_.settings().jobs;
+  if (withdrawals_->idle() && !(jobs && jobs->job_deadline_ms != 0)) withdrawals_.reset();
 }
 
 void AwakeQueue::report_need() {
@@ -184,7 +188,7 @@ void AwakeQueue::continue_ending() {
   if (!dead_letters_.holds_refused_letters()) dead_letters_.try_held();
   dead_letters_.send_letters();
   if (has_unfinished_moves()) {
-    if (ids_) end_turn_of_ids();
+    if (withdrawals_) end_turn_of_withdrawals();
     answers_.ask_barrier();
     answers_.send_confirms();
     return queue_.watch_disk();
@@ -209,6 +213,7 @@ void AwakeQueue::end() {
   answers_.reply_after_removal(succeeded, std::nullopt);
   intake_.begin_turn();  // This refuses the commands that it holds.
   if (ids_) ids_->close();
+  if (withdrawals_) withdrawals_->close();
   refuse_commands();
 }
 

@@ -181,3 +181,19 @@ def a_confirmed_cancel_holds_after_a_failover(cluster: Cluster) -> None:
     leader.kill()
     leader = cluster.start()[0]
     check([finds(leader, job) for job in "ab"] == [False, True], "the new leader has other jobs")
+
+
+def a_committed_late_acknowledgement_holds_after_a_failover(cluster: Cluster) -> None:
+    leader = cluster.form()[0]
+    wire = connect(leader)
+    wire.declare(1, "q", {"x-delayed-retry-min": 1, "x-job-deadline": 1000})
+    for body in b"done", b"left":
+        wire.publish(1, "", "q", body)
+    wire.call(1, 90, 10, b"", (90, 11))   # tx.select
+    tag = wire.get("q", no_ack=False).tag
+    cluster.wait_for(lambda: wire.depth(1, "q") == 2, "the job is taken back")
+    wire.ack(1, tag)
+    wire.call(1, 90, 20, b"", (90, 21))   # tx.commit
+    leader.kill()
+    wire = connect(cluster.start()[0])
+    check(wire.depth(1, "q") == 1 and wire.get("q").body == b"left", "the new leader has other jobs")

@@ -1,5 +1,5 @@
-// A replacement, a cancel and a publish into a window, with a crash at every call of the disk and
-// at the confirm, and with all that a disk may show afterwards.
+// A replacement, a cancel, a publish into a window and a late acknowledgement, with a crash at
+// every call of the disk and at the confirm, and with all that a disk may show afterwards.
 #include <gtest/gtest.h>
 
 #include "sim/sim_link.h"
@@ -55,12 +55,27 @@ class JobMachine : public Machine {
     send("amq.retry", properties, "");
   }
   void hold_job() { say(method::BasicGet{"jobs", false}); }
-  void consume_jobs() {
-    say(method::BasicConsume{"jobs", "all", false, true, false, false, as_bytes(no_fields_)});
+  /// A second channel takes the job, and commits its acknowledgement in acknowledge_job().
+  void begin_job() {
+    say(method::ChannelOpen{}, 2);
+    say(method::TxSelect{}, 2);
+    say(method::BasicGet{"jobs", false}, 2);
+    commits_ = true;
   }
-  /// Returns whether the last publish or cancel has been confirmed.
+  void acknowledge_job() {
+    say(method::BasicAck{1, false}, 2);
+    say(method::TxCommit{}, 2);
+  }
+  void consume_jobs(const char* queue = "jobs") {
+    say(method::BasicConsume{queue, queue, false, true, false, false, as_bytes(no_fields_)});
+  }
+  /// Returns whether the commit, or else the last publish or cancel, has been confirmed.
   bool confirmed() const {
     TextSink one, several;
+    if (commits_) {
+      append_method(one, 2, method::TxCommitOk{});
+      return has_received(one.text);
+    }
     append_method(one, 1, method::BasicAck{publishes_, false});
     append_method(several, 1, method::BasicAck{publishes_, true});
     return has_received(one.text) || has_received(several.text);
@@ -102,6 +117,7 @@ class JobMachine : public Machine {
   const std::string no_fields_ = FieldTable().encode();
   std::shared_ptr<SimLink> link_;
   uint64_t publishes_ = 0;
+  bool commits_ = false;
 };
 
 using JobStep = std::function<void(JobMachine&)>;
@@ -179,6 +195,35 @@ TEST(JobIdCrash, J16_AConfirmedCancelLasts) {
     machine.drain();
     EXPECT_FALSE(machine.has_received("old job"));
   });
+}
+
+TEST(DeadlineCrash, J24_ACommittedLateAcknowledgementLasts) {
+  for (const std::string_view state : {"waiting", "ready", "held", "at its limit"}) {
+    SCOPED_TRACE(state);
+    const auto prepare = [state](JobMachine& machine) {
+      FieldTable arguments;
+      arguments.set("x-job-deadline", FieldValue::int64(10'000));
+      arguments.set("x-delayed-retry-min", FieldValue::int64(state == "waiting" ? kJobHourMs : 1));
+      arguments.set("x-delivery-limit", FieldValue::int64(state == "at its limit" ? 0 : 1));
+      arguments.set("x-dead-letter-exchange", FieldValue::text(""));
+      arguments.set("x-dead-letter-routing-key", FieldValue::text("dead"));
+      machine.declare("dead", {});
+      machine.declare("jobs", std::move(arguments));
+      machine.publish_job("slow job");
+      machine.run();
+      machine.begin_job();
+      for (int s = 0; s < 15; ++s, machine.clock().advance_ms(1000)) machine.run();
+      if (state == "held") machine.hold_job();
+    };
+    int returns = 0;
+    crash_during(prepare, &JobMachine::acknowledge_job, [&](JobMachine& machine, bool confirmed) {
+      machine.consume_jobs("dead");
+      machine.drain();
+      EXPECT_FALSE(confirmed && machine.has_received("slow job"));
+      returns += machine.has_received("slow job");
+    });
+    EXPECT_GT(returns, 0) << "no crash came before the acknowledgement";
+  }
 }
 
 TEST(JobIdCrash, J14_ARepeatedPublishIsStoredOnceEvenIfTheFirstHasEnded) {

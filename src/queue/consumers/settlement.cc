@@ -26,7 +26,7 @@ void count_word(QueueCounters& counts, const OwnWord& word) {
 void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   if (queue_.gone()) return;
   queue_.refresh_time();
-  if ((queue_.flow && outcome > Outcome::auto_ack) || queue_.ids) [[unlikely]] {
+  if ((queue_.flow && outcome > Outcome::auto_ack) || queue_.withdrawals) [[unlikely]] {
     for (const SettleRun& run : runs) settle_each(outcome, run);
   } else {
     if (queue_.flow) queue_.flow->note_successes(runs);

@@ -26,8 +26,9 @@ class Settlement {
         consumers_(consumers),
         paced_(queue, lanes) {}
 
-  uint64_t unacked() const { return unacked_; }
-  uint64_t unacked_bytes() const { return unacked_bytes_; }
+  /// A reprieved message still counts, because its worker may yet acknowledge it.
+  uint64_t unacked() const { return unacked_ + retries_.reprieved_count(); }
+  uint64_t unacked_bytes() const { return unacked_bytes_ + retries_.reprieved_bytes(); }
   bool idle() const { return unacked_ == 0 && !has_late_attempts_; }
   void note_delivered(uint64_t count, uint64_t body_bytes) {
     unacked_ += count;

@@ -22,6 +22,7 @@ class Flow;
 class JobIds;
 class ShardActor;
 class SparseMap;
+class Withdrawals;
 
 /// A queue that waits for the disk looks at it this often.
 inline constexpr int64_t kDiskCheckMs = 1000;
@@ -51,6 +52,7 @@ class QueueContext {
   const QueueIdentity& identity;
   Flow* flow = nullptr;  // It exists while the settings have a `flow`.
   JobIds* ids = nullptr;
+  const Withdrawals* withdrawals = nullptr;  // Without it, no message is withdrawn.
   Expiry* expiry = nullptr;
   const SparseMap* suspects = nullptr;  // of the flow, by message_id()
   /// The audit of the tests compares these with the logs, and resets them.

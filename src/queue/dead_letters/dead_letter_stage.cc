@@ -107,8 +107,8 @@ void DeadLetterStage::add_dying(DyingRun dying) {
   // The ticket is taken now, so that later arrivals do not keep these messages waiting.
   dying.ticket = lanes_.arrival_ticket(lanes_.at(dying.lane), dying.run);
   if (stores_reasons_) store_reason(dying);
-  // Its group goes on now (flow-spec 12), and its id is free.
-  if (queue_.has_groups() || queue_.ids) log_death(dying);
+  // Its group goes on now (flow-spec 12), and it can no longer be withdrawn.
+  if (queue_.has_groups() || queue_.withdrawals) log_death(dying);
   push_dying(std::move(dying));
 }
 

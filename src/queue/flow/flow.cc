@@ -342,6 +342,13 @@ void Flow::note_successes(std::span<const SettleRun> runs) {
   if (has_breaker && !runs.empty()) close_breaker();
 }
 
+void Flow::note_late_success(uint64_t message) {
+  if (settings().breaker_failures == 0) return;
+  if (groups_ && groups_->deliveries_counted())
+    with_groups([&](Groups& groups) { groups.turns().note_late_success(message); });
+  close_breaker();
+}
+
 /// Returns true if an open breaker spares the message.
 bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error) {
   GroupTurns::Standing group{message};

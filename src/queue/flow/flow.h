@@ -73,6 +73,8 @@ class Flow {
                       std::string_view error = {});
   /// This is note_settled() for acknowledgements.
   void note_successes(std::span<const SettleRun> runs);
+  /// The message has succeeded in a delivery that has ended before (job-spec 24).
+  void note_late_success(uint64_t message);
   void note_halt(std::string_view key);
   /// The queue is starved, but has no room for more from its stream.
   void note_stopped_feed();

@@ -373,6 +373,12 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
   }
 }
 
+/// The message may stay with another consumer, so its end cannot be relied on for the review.
+void GroupTurns::note_late_success(uint64_t message) {
+  note_successes(message, 1);
+  if (const Ref ref = index_.find_member(message)) review(index_.see_member(ref).group);
+}
+
 void GroupTurns::close_breaker(Group& group) {
   counts_.breakers_open -= breaker_is_open(group);
   group.breaker = {};

@@ -86,6 +86,7 @@ class GroupTurns {
   Standing note_settled(uint64_t message, const Ending& ending, bool under_queue_breaker);
   /// This is note_settled() for acknowledgements.
   void note_successes(uint64_t first_message, uint32_t count);
+  void note_late_success(uint64_t message);
   /// Lets the groups go on whose wait is over.
   void wake();
   /// Returns when wake() has to be called next, and asks for the syncs that groups wait for.

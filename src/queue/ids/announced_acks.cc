@@ -28,9 +28,18 @@ bool AnnouncedAcks::covers(const PublishRequest& request, uint64_t message) cons
   });
 }
 
+void AnnouncedAcks::note_late_answer(const LateAnswer& answer) {
+  if (answer.kind == LateAnswer::Kind::none) return;
+  for (CommitAcks& commit : commits_) {
+    if (commit.from.connection == answer.tag.connection &&
+        commit.channel_serial == answer.tag.channel_serial)
+      commit.has_overdue = false;
+  }
+}
+
 void AnnouncedAcks::forget_settled(const Lanes& lanes) {
   for (CommitAcks& commit : commits_) {
-    while (!commit.runs.empty()) {
+    while (!commit.has_overdue && !commit.runs.empty()) {
       SettleRun& last = commit.runs.back();
       const Lane* lane = lanes.find(last.lane);
       if (lane && lane->log->state_of(nth_of(last.run, last.run.count - 1)) == RecordState::out)

@@ -15,6 +15,8 @@ class AnnouncedAcks {
   void add(CommitAcks acks);
   /// Returns true if the commit that brings `request` acknowledges the message.
   bool covers(const PublishRequest& request, uint64_t message) const;
+  /// The message of an overdue delivery need not be out, so its commit stays until this call.
+  void note_late_answer(const LateAnswer& answer);
   /// Forgets the commits whose deliveries have all ended. A commit that fails closes its channel,
   /// so what stays of it covers no publish.
   void forget_settled(const Lanes& lanes);

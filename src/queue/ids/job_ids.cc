@@ -7,13 +7,13 @@
 
 namespace tarry {
 
-JobIds::JobIds(const QueueParts& parts, Answers& answers)
+JobIds::JobIds(const QueueParts& parts, Answers& answers, Withdrawals& withdrawals)
     : queue_(parts.queue),
       lanes_(parts.lanes),
       answers_(answers),
       dead_letters_(parts.dead_letters),
-      known_(parts.queue, parts.lanes, parts.work),
-      withdrawals_(parts, answers) {
+      withdrawals_(withdrawals),
+      known_(parts.queue, parts.lanes, parts.work) {
   queue_.ids = this;
 }
 
@@ -115,13 +115,7 @@ std::optional<JobIds::Withdrawn> JobIds::withdraw(const IdHash& id,
 
 void JobIds::end_turn(uint64_t messages) {
   known_.sweep(messages);
-  withdrawals_.end_turn();
   announced_.forget_settled(lanes_);
-}
-
-void JobIds::close() {
-  known_.clear();
-  withdrawals_.close();
 }
 
 }  // namespace tarry

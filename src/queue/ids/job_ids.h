@@ -2,7 +2,6 @@
 
 #include <cstdint>
 #include <optional>
-#include <utility>
 
 #include "queue/ids/announced_acks.h"
 #include "queue/ids/known_ids.h"
@@ -11,12 +10,11 @@
 namespace tarry {
 
 /// Decides what a publish or a cancel does to the messages with its id (job-spec 9 to 19). It
-/// exists while the queue has ids or unfinished withdrawals. Other parts reach it through
-/// QueueContext::ids.
+/// exists while the queue has ids. Other parts reach it through QueueContext::ids.
 class JobIds {
  public:
   /// For a queue without lanes, this may run on any thread.
-  JobIds(const QueueParts& parts, Answers& answers);
+  JobIds(const QueueParts& parts, Answers& answers, Withdrawals& withdrawals);
   ~JobIds() { queue_.ids = nullptr; }
   JobIds(const JobIds&) = delete;
   JobIds& operator=(const JobIds&) = delete;
@@ -35,16 +33,14 @@ class JobIds {
   /// Returns false if the publish must not be confirmed, because it may have replaced too little.
   bool note_stored(const Lane& lane, const Position& position, const RecordParts& record);
   void cancel(const CancelRequest& request);
-  void announce(CommitAcks acks) { announced_.add(std::move(acks)); }
+  AnnouncedAcks& announced() { return announced_; }
 
   // -- The turn
 
-  /// Call this right before Answers::ask_barrier(). `messages` are all that may be live.
+  /// `messages` are all that may be live.
   void end_turn(uint64_t messages);
-  /// Returns false if a clean stop has to wait.
-  bool all_stored() const { return withdrawals_.all_stored(); }
-  bool idle() const { return withdrawals_.idle() && known_.idle(); }
-  void close();
+  bool idle() const { return known_.idle(); }
+  void close() { known_.clear(); }
 
  private:
   struct Withdrawn {
@@ -61,8 +57,8 @@ class JobIds {
   Lanes& lanes_;
   Answers& answers_;
   DeadLetterStage& dead_letters_;
+  Withdrawals& withdrawals_;
   KnownIds known_;
-  Withdrawals withdrawals_;
   AnnouncedAcks announced_;
 
   // What check() has found for note_stored().

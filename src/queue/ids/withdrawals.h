@@ -10,10 +10,16 @@
 namespace tarry {
 
 /// Takes messages out of a queue from wherever they are, without a dead letter (job-spec 10).
-/// Their lanes know those that cannot be settled yet.
+/// Their lanes know those that cannot be settled yet. A queue has this part while it has ids, and
+/// from its first late acknowledgement on.
 class Withdrawals {
  public:
-  Withdrawals(const QueueParts& parts, Answers& answers) : parts_(parts), answers_(answers) {}
+  Withdrawals(const QueueParts& parts, Answers& answers) : parts_(parts), answers_(answers) {
+    parts_.queue.withdrawals = this;
+  }
+  ~Withdrawals() { parts_.queue.withdrawals = nullptr; }
+  Withdrawals(const Withdrawals&) = delete;
+  Withdrawals& operator=(const Withdrawals&) = delete;
 
   /// The message must be live. With `after_barrier`, it stays in the log until all that the queue
   /// has appended is durable (job-spec 12). Returns false if a consumer or a move has it.

@@ -19,7 +19,7 @@ enum class EndCause : uint8_t {
   given_up,    // by a word of its consumer, such as x-retry-permanent
   acked,
   moved,      // by an operator, to a queue that has stored it
-  withdrawn,  // cancelled or replaced
+  withdrawn,  // cancelled, replaced, or acknowledged after its deadline
   duplicate,
   purged,
   dropped,  // by an operator

@@ -110,11 +110,31 @@ void Retries::end_delivered(Lane& lane, const Run& run, EndCause cause, uint32_t
                             const OwnWord* word) {
   if (cause == EndCause::withdrawn) {
     for (uint32_t i = 0; i < run.count; ++i) lane.release_withdrawn(nth_of(run, i));
+  } else if (word && word->overdue) {
+    reprieved_.get()[message_id(lane.number, run.first)] = {*word, cause};
+    reprieved_bytes_ += word->delivery.body_bytes;
   } else {
     dead_letters_.end(lane, run, cause, queue_.counts_deliveries() ? counter : 0,
                       word ? std::optional<std::string_view>(word->error) : std::nullopt);
   }
   if (word) answers_.confirm_settlement(*word);
+}
+
+void Retries::end_reprieve(const LateAnswer& answer) {
+  const SettleRun& late = answer.delivery;
+  for (Rejection& one : undecided_) {  // No other answer will come for it.
+    if (one.word && one.word->tag == answer.tag) one.word->overdue = false;
+  }
+  const uint64_t message = message_id(late.lane, late.run.first);
+  if (!reprieved_.contains(message)) return;
+  Lane& lane = lanes_.at(late.lane);
+  const bool withdrawn = lane.is_withdrawn(late.run.first);
+  if (!withdrawn && reprieved_.get()[message].word.tag != answer.tag) return;
+  auto [word, cause] = std::move(reprieved_.get().extract(message).mapped());
+  reprieved_bytes_ -= word.delivery.body_bytes;
+  word.overdue = false;
+  end_delivered(lane, word.delivery.run, withdrawn ? EndCause::withdrawn : cause,
+                word.delivery.counter, &word);
 }
 
 /// `counter` belongs to the rejected delivery. No delay exceeds kDelayMsMax, so it fits in 32 bits.
@@ -204,6 +224,8 @@ void Retries::purge() {
 }
 
 void Retries::end() {
+  reprieved_.clear();
+  reprieved_bytes_ = 0;
   forget_undecided(Answers::Verdict::refused);
   release_replies();
 }

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <random>
@@ -20,6 +21,9 @@ namespace tarry {
 ///
 /// Age and expiry are in the message's record. If that has to be read from the disk first, the
 /// rejection is *undecided* and is taken up again in a later turn.
+///
+/// A message that a deadline would kill is *reprieved*: it stays out until the LateAnswer for its
+/// delivery comes, which may be an acknowledgement (job-spec 22).
 class Retries {
  public:
   Retries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
@@ -30,7 +34,9 @@ class Retries {
   /// Returns how many messages wait, including the undecided ones.
   uint64_t waiting_count() const { return waiting_.count() + undecided_.size(); }
   bool has_undecided() const { return !undecided_.empty(); }
-  bool idle() const { return undecided_.empty() && waiting_replies_.empty(); }
+  bool idle() const { return undecided_.empty() && waiting_replies_.empty() && reprieved_.empty(); }
+  uint64_t reprieved_count() const { return reprieved_.size(); }
+  uint64_t reprieved_bytes() const { return reprieved_bytes_; }
   /// Returns true if a message that was rejected at or before this time is still undecided.
   bool has_undecided_from(uint64_t time_ms) {
     return !undecided_.empty() && undecided_.front().rejected_ms <= time_ms;
@@ -42,6 +48,8 @@ class Retries {
   /// Ends delivered messages, and confirms the `word` that has settled them.
   void end_delivered(Lane& lane, const Run& run, EndCause cause, uint32_t counter,
                      const OwnWord* word);
+  /// Ends the reprieved message if it is withdrawn by now, or if it has waited for this answer.
+  void end_reprieve(const LateAnswer& answer);
   /// Sends the reply when all settlements so far have been decided and are durable.
   void reply_when_durable(PendingReply reply);
 
@@ -63,6 +71,10 @@ class Retries {
     std::unique_ptr<OwnWord> word = nullptr;  // set if it came as a publish to amq.retry
     uint32_t count = 1;                       // of neighbours, if their records need not be read
   };
+  struct Reprieve {
+    OwnWord word;
+    EndCause cause;
+  };
 
   void decide(Lane& lane, Rejection rejection);
   void decide_again();
@@ -80,6 +92,8 @@ class Retries {
   WaitingMessages& waiting_;
 
   Fifo<Rejection> undecided_;
+  LazyContainer<std::map<uint64_t, Reprieve>> reprieved_;  // by message_id()
+  uint64_t reprieved_bytes_ = 0;
   std::vector<PendingReply> waiting_replies_;  // wait until nothing is undecided
   // This engine has only 8 bytes of state. Its low bits are poor and are not used.
   std::linear_congruential_engine<uint64_t, 6364136223846793005, 1442695040888963407, 0> jitter_;

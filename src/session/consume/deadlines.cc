@@ -10,6 +10,7 @@ namespace {
 
 constexpr int64_t kDeadlineCheckMs = 500;
 constexpr size_t kTakenBackAtOnce = 128;
+constexpr int64_t kDeadlinesOfGrace = 10;
 
 bool is_get(ConsumerId consumer) { return consumer == ConsumerId{}; }
 
@@ -71,7 +72,7 @@ void Deadlines::settle(const UnackedRun& run, Outcome outcome) {
     const auto in_time = static_cast<uint32_t>(
         std::min(late == overdue_.end() ? UINT64_MAX : *late, run.end_tag()) - tag);
     if (in_time == 0) {
-      forget_overdue(part_of(run, done++, 1));
+      answer_late(part_of(run, done++, 1), outcome == Outcome::ack);
     } else {
       connection_.queues().settle(*run.queue, outcome, part_of(run, done, in_time).settle);
       done += in_time;
@@ -82,7 +83,7 @@ void Deadlines::settle(const UnackedRun& run, Outcome outcome) {
 bool Deadlines::end(const UnackedRun& one) {
   stop_clocks(one);
   if (!overdue_.contains(one.first_tag)) return true;
-  forget_overdue(one);
+  answer_late(one, false);
   return false;
 }
 
@@ -94,9 +95,13 @@ void Deadlines::note_answer(const UnackedRun& run, uint64_t passed_tag) {
   if (is_hung(run.settle.consumer)) tell_queue(run, 0);
 }
 
-void Deadlines::forget_overdue(const UnackedRun& one) {
+void Deadlines::answer_late(const UnackedRun& one, bool acked) {
   overdue_.erase(one.first_tag);
+  graces_.erase(one.first_tag);
   if (overdue_.empty()) blamed_.clear();
+  connection_.queues().flush();  // what was settled before it
+  one.queue->handle->settle_late({one.settle, full_tag(one.first_tag),
+                                  acked ? LateAnswer::Kind::ack : LateAnswer::Kind::other});
   tell_queue(one, -1);
 }
 
@@ -124,19 +129,35 @@ void Deadlines::check() {
   std::erase_if(holders_, [](const auto& entry) {
     return entry.second.clocks.empty() && entry.second.overdue.count == 0;
   });
-  if (holders_.empty()) return;
-  std::vector<uint64_t> tags;
+  if (holders_.empty() && graces_.empty()) return;
+  Expired tags;
   for (auto& [consumer, holder] : holders_) find_overdue(consumer, holder, tags);
-  timer_.schedule_in(tags.size() == kTakenBackAtOnce ? 1 : kDeadlineCheckMs);
   std::ranges::sort(tags);
   connection_.queues().flush();
-  for (const uint64_t tag : tags) take_back(tag);
-  connection_.shard().spend(std::ssize(tags) * Slice::kStepsOfCommand);
+  for (const auto& [tag, deadline_ms] : tags) take_back(tag, deadline_ms);
+  const size_t commands = tags.size() + end_graces();
+  timer_.schedule_in(commands >= kTakenBackAtOnce ? 1 : kDeadlineCheckMs);
+  connection_.shard().spend(static_cast<int64_t>(commands) * Slice::kStepsOfCommand);
+}
+
+/// Lets the queues stop waiting for workers that seem to hang for ever. Returns for how many.
+size_t Deadlines::end_graces() {
+  const SteadyTime now = connection_.shard().steady_now();
+  size_t count = 0;
+  std::erase_if(graces_, [&](const auto& entry) {
+    const auto& [one, since, deadline_ms] = entry.second;
+    if (count == kTakenBackAtOnce ||
+        now < std::max(since, alarm_until_).plus_ms(kDeadlinesOfGrace * deadline_ms))
+      return false;
+    one.queue->handle->settle_late({one.settle, full_tag(one.first_tag), LateAnswer::Kind::none});
+    ++count;
+    return true;
+  });
+  return count;
 }
 
 /// Moves the tags whose time is up from the holder's clocks to `tags`.
-void Deadlines::find_overdue(ConsumerId consumer, Holder& holder,
-                             std::vector<uint64_t>& tags) const {
+void Deadlines::find_overdue(ConsumerId consumer, Holder& holder, Expired& tags) const {
   const SteadyTime now = connection_.shard().steady_now();
   auto& clocks = holder.clocks;
   for (auto at = clocks.begin(); at != clocks.end() && tags.size() < kTakenBackAtOnce;) {
@@ -149,18 +170,19 @@ void Deadlines::find_overdue(ConsumerId consumer, Holder& holder,
       ++at;
       continue;
     }
-    tags.push_back(tag);
+    tags.emplace_back(tag, clock.deadline_ms);
     at = clocks.erase(at);
     if (at != clocks.end() && !is_get(consumer))
       at->second.since = std::max(at->second.since, since);
   }
 }
 
-void Deadlines::take_back(uint64_t tag) {
+void Deadlines::take_back(uint64_t tag, uint32_t deadline_ms) {
   const UnackedRun one = delivery_of(tag);
   OwnWord word;
   word.delivery = one.settle;
   word.overdue = true;
+  word.tag = full_tag(tag);
   word.free = !is_get(one.settle.consumer) && !is_to_blame(tag);
   if (word.free) {
     word.delay_ms = 0;
@@ -168,6 +190,7 @@ void Deadlines::take_back(uint64_t tag) {
     word.error = "The deadline has passed";
   }
   overdue_.insert(tag);
+  graces_[tag] = {one, connection_.shard().steady_now(), deadline_ms};
   tell_queue(one, 1);  // This comes first, or the queue would fill the place in the prefetch.
   one.queue->handle->settle_by_word(std::move(word));
 }
@@ -181,6 +204,10 @@ bool Deadlines::is_to_blame(uint64_t tag) {
     blamed_.insert(message_of(std::min(tag, unacked_.first_consumed_after(passed_tag_))));
   }
   return blamed_.contains(message_of(tag));
+}
+
+DeliveryTag Deadlines::full_tag(uint64_t tag) const {
+  return {connection_.requester().connection, channel_.serial, tag};
 }
 
 UnackedRun Deadlines::delivery_of(uint64_t tag) const {

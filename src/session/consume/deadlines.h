@@ -5,6 +5,7 @@
 #include <set>
 #include <tuple>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "session/connection_timers.h"
@@ -15,8 +16,8 @@ namespace tarry {
 class Channel;
 
 /// Gives the overdue deliveries of one channel back to their queues (job-spec 21 to 26). Their tags
-/// stay in the channel's Unacked, so the client can still settle them, and this class keeps those
-/// late answers from the queues. A channel has one from its first delivery with a deadline.
+/// stay in the channel's Unacked, so the client can still settle them, and this class passes those
+/// answers on as late ones. A channel has one from its first delivery with a deadline.
 class Deadlines {
  public:
   Deadlines(ConnectionImpl& connection, Channel& channel, const Unacked& unacked)
@@ -28,10 +29,13 @@ class Deadlines {
   bool extend(const UnackedRun& run, uint64_t tag, uint32_t extension_ms);
   /// The client has settled these deliveries, perhaps in a transaction that is still open.
   void stop_clocks(const UnackedRun& run);
-  /// Ends the deliveries, and settles those that are not overdue with their queue.
+  /// Ends the deliveries, and settles them with their queue.
   void settle(const UnackedRun& run, Outcome outcome);
-  /// Ends one delivery. Returns false if it was overdue, so that its queue must not hear of it.
+  /// Ends one delivery. Returns false if it was overdue, which its queue has then been told.
   bool end(const UnackedRun& one);
+  bool has_overdue(const UnackedRun& run) const {
+    return overdue_.lower_bound(run.first_tag) != overdue_.lower_bound(run.end_tag());
+  }
   /// Under a channel's prefetch, a message goes to the consumer whose credit arrives first. Returns
   /// true for a hung one, whose channel then hears of the request a little later.
   bool postpone_credit(ConsumerId consumer);
@@ -47,16 +51,25 @@ class Deadlines {
     std::map<uint64_t, Countdown> clocks;  // by tag
     OverdueTags overdue;
   };
+  /// An overdue delivery, for whose answer the queue waits if the message has to die otherwise.
+  struct Grace {
+    UnackedRun one;
+    SteadyTime since;
+    uint32_t deadline_ms = 0;
+  };
+  using Expired = std::vector<std::pair<uint64_t, uint32_t>>;         // tags and their deadlines
   using Message = std::tuple<uint64_t, uint8_t, uint64_t, uint32_t>;  // queue, lane and position
 
   bool is_hung(ConsumerId consumer) const;
   void note_answer(const UnackedRun& run, uint64_t passed_tag);
-  void forget_overdue(const UnackedRun& one);
+  void answer_late(const UnackedRun& one, bool acked);
   void tell_queue(const UnackedRun& run, int change);
   void check();
-  void find_overdue(ConsumerId consumer, Holder& holder, std::vector<uint64_t>& tags) const;
-  void take_back(uint64_t tag);
+  void find_overdue(ConsumerId consumer, Holder& holder, Expired& tags) const;
+  void take_back(uint64_t tag, uint32_t deadline_ms);
+  size_t end_graces();
   bool is_to_blame(uint64_t tag);
+  DeliveryTag full_tag(uint64_t tag) const;
   UnackedRun delivery_of(uint64_t tag) const;
   Message message_of(uint64_t tag) const;
 
@@ -66,7 +79,8 @@ class Deadlines {
 
   std::unordered_map<ConsumerId, Holder> holders_;
   std::vector<ConsumerId> wanting_credit_;
-  std::set<uint64_t> overdue_;  // tags
+  std::set<uint64_t> overdue_;        // tags
+  std::map<uint64_t, Grace> graces_;  // by tag
   struct {
     uint64_t tag = 0;
     SteadyTime at;

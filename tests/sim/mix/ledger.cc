@@ -15,6 +15,7 @@ void Ledger::fault(const CopyId& id, const std::string& text) {
 }
 
 void Ledger::change(Copy& copy, State state) const {
+  if (copy.acked_late && state == State::present) state = State::unknown;
   if (std::exchange(copy.state, state) == state) return;
   copy.durable = false;
   copy.changed_ms = now_ms();
@@ -84,6 +85,9 @@ void Ledger::delivered(const Delivery& delivery, bool worker_hangs) {
   ++copy.attempts;
   seen_stored(id);
   seen_live(id, delivery.round);
+  if (copy.acked_late && copy.acked_late->life == life_ && !may_have_died(copy) &&
+      delivery.round > copy.acked_late->round + kRoundsUnderWay && !doubts(Doubt::presence, id))
+    fault(id, "is delivered after its late acknowledgement");
   if (may_be_overdue(delivery)) return;  // It has been so long on its way that it proves nothing.
   if (copy.state == State::gone) fault(id, "is delivered after its end");
   if (copy.held && !may_be_overdue(*copy.held)) fault(id, "is with two workers");
@@ -139,8 +143,10 @@ void Ledger::settled(const Delivery& delivery, Reply reply, uint64_t snooze_ms) 
   copy.rejected |= reply == Reply::reject;
   copy.accounted |= reply == Reply::ack;
   if (copy.held == delivery) copy.held.reset();
-  if (copy.state == State::gone || (late && copy.held && !may_be_overdue(*copy.held))) return;
+  if (copy.state == State::gone) return;
   if (reply == Reply::ack) {
+    if (late && !copy.acked_late) copy.acked_late = moment();
+    if (late) report_.count("late acknowledgements");
     progress_ms_ = now_ms();
     if (!late) copy.ended = moment();
     return change(copy, late ? State::unknown : State::gone);

@@ -150,6 +150,8 @@ class Ledger {
     Moment redriven, ended = kNotYet, withdrawn = kNotYet;
     std::optional<uint64_t> seen_in_life;
     uint64_t live_round = 0;
+    /// The first acknowledgement that may have been late. It ends the copy, unless that has died.
+    std::optional<Moment> acked_late;
     bool rejected = false;            // by a worker, or perhaps by the operator
     bool withdrawn_for_good = false;  // It cannot have died first.
     bool accounted = false;           // It has been listed, or may have been stored and have ended.

@@ -236,7 +236,13 @@ class Chaos : public SessionTest {
         ++times[s.run.run.first.ordinal + i];
       }
     }
-    for (const OwnWord& overdue : q.words) ++times.at(overdue.delivery.run.first.ordinal);
+    for (const OwnWord& overdue : q.words) {
+      ++times.at(overdue.delivery.run.first.ordinal);
+      const auto answers = [&](const LateAnswer& one) {
+        return one.tag == overdue.tag && one.kind != LateAnswer::Kind::none;
+      };
+      ASSERT_EQ(std::ranges::count_if(q.late, answers), 1) << "seed " << seed;
+    }
     for (size_t i = 0; i < times.size(); ++i)
       ASSERT_EQ(times[i], 1) << "seed " << seed << ", message " << i;
   }

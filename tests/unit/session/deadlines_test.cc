@@ -1,4 +1,5 @@
-// The session's part in snoozes and deadlines. conformance/deadlines.py has that of the queue.
+// The session's part in snoozes and deadlines. tests/unit/queue/late_acks_test.cc and
+// conformance/deadlines.py have that of the queue.
 #include "unit/session/harness.h"
 
 namespace tarry::testing {
@@ -32,6 +33,14 @@ class JobDeadlines : public SessionTest {
     for (const OwnWord& one : std::exchange(queue().words, {}))
       letters += static_cast<char>((one.free ? 'a' : 'A') + one.delivery.run.first.ordinal);
     return letters;
+  }
+  /// Returns the late answers since the last call: a tag and + for an acknowledgement, - for any
+  /// other answer, or ? for none.
+  std::string late() {
+    std::string answers;
+    for (const LateAnswer& one : std::exchange(queue().late, {}))
+      answers += std::to_string(one.tag.number) + "+-?"[static_cast<int>(one.kind)];
+    return answers;
   }
   void ack(uint64_t tag, bool multiple = false) {
     say(1, method::BasicAck{tag, multiple});
@@ -133,7 +142,7 @@ TEST_F(JobDeadlines, J23_AHangFromBeforeTheSettingSpendsNoAttemptOfOthers) {
   EXPECT_EQ(after_s(11), "b");
 }
 
-TEST_F(JobDeadlines, J24_LateAnswersOnlyFreeTheirPlaces) {
+TEST_F(JobDeadlines, J24_LateAnswersFreeTheirPlacesAndReachTheQueueAsSuch) {
   say(1, method::ConfirmSelect{});
   send(4);
   EXPECT_EQ(after_s(11), "Abcd");
@@ -147,7 +156,27 @@ TEST_F(JobDeadlines, J24_LateAnswersOnlyFreeTheirPlaces) {
   EXPECT_EQ(queue().overdue.count, 0U);
   ASSERT_EQ(queue().settled.size(), 1U);
   EXPECT_EQ(queue().settled[0].run.run.first.ordinal, 4U);
-  EXPECT_EQ(after_s(11), "");
+  EXPECT_EQ(after_s(200), "");
+  EXPECT_EQ(late(), "2-1+3+4+");
+}
+
+TEST_F(JobDeadlines, J22_TheQueueWaitsTenDeadlinesForAnAnswer) {
+  queue().ready = {"a"};
+  say(1, method::BasicGet{"q", false});
+  EXPECT_EQ(after_s(11), "A");
+  send(1);
+  EXPECT_EQ(after_s(98), "B");
+  EXPECT_EQ(late(), "");
+  after_s(3);
+  EXPECT_EQ(late(), "1?");
+  on_shard([&] { connection->set_blocked(true, "low on disk"); });
+  after_s(20);
+  on_shard([&] { connection->set_blocked(false, ""); });
+  after_s(99);
+  EXPECT_EQ(late(), "");
+  after_s(3);
+  ack(2, true);
+  EXPECT_EQ(late(), "2?1+2+");
 }
 
 TEST_F(JobDeadlines, J24_AHungConsumerGetsTheRestOfItsChannelsCreditLate) {
@@ -183,6 +212,7 @@ TEST_F(JobDeadlines, J25_TheConsumerTimeoutAlsoCoversOverdueTags) {
   send(1);
   EXPECT_EQ(after_s(22), "A");
   expect_channel_close(1, 406, "timed out", 0);
+  EXPECT_EQ(late(), "1-");
   EXPECT_TRUE(queue().settled.empty());
 }
 
@@ -198,8 +228,14 @@ TEST_F(JobDeadlines, J26_ASettlementInATransactionHasNoDeadlineUntilItIsRolledBa
   EXPECT_EQ(after_s(9), "");
   EXPECT_EQ(after_s(2), "A");
   ack(2, true);
+  publish(1, "", "q", "next");
+  EXPECT_EQ(late(), "");
+  queue().order.clear();
   say(1, method::TxCommit{});
   expect(1, method_id::tx_commit_ok);
+  EXPECT_EQ(late(), "1+2+");
+  EXPECT_EQ(queue().order, (std::vector<std::string>{"publish", "late", "late", "sync"}));
+  EXPECT_TRUE(queue().announced.at(0).has_overdue);
   EXPECT_EQ(queue().overdue.count, 0U);
   EXPECT_TRUE(queue().settled.empty());
 }

@@ -93,6 +93,11 @@ class FakeHandle final : public QueueHandle {
     if (DeliverySink* sink = word.from.home->find_sink(word.from.connection))
       sink->on_confirm({&range, 1});
   }
+  void settle_late(LateAnswer answer) override {
+    queue_->order.push_back("late");
+    queue_->late.push_back(answer);
+  }
+  void announce_acks(CommitAcks acks) override { queue_->announced.push_back(std::move(acks)); }
   void consume(ConsumeRequest request, uint64_t token) override {
     queue_->order.push_back("consume");
     const Requester from = request.from;

@@ -39,6 +39,8 @@ class FakeQueue {
   std::vector<Published> published;
   std::vector<Settled> settled;
   std::vector<OwnWord> words;  // by amq.retry
+  std::vector<LateAnswer> late;
+  std::vector<CommitAcks> announced;
   std::vector<ConsumeRequest> consumers;
   std::vector<ConsumerId> cancelled;
   std::vector<std::pair<ConsumerId, bool>> paused, limited;
