@@ -106,7 +106,7 @@ def own_settings(rig: Rig) -> None:
     rig.answer = lambda call: "fail" if call.job == hopeless else "down"
     finish(rig)
     runs = [len(rig.attempts(job)) for job in rig.bad]
-    check(runs == [2, 4 if rig.protected else 6, 1], f"the jobs ran {runs} times")
+    check(runs == [2, 4 if rig.protected else 6, 1], f"the jobs had the attempts {[*map(rig.attempts, rig.bad)]}")
     first_s, second_s = (call.began_s for call in rig.calls if call.job == brief)
     check(second_s - first_s >= 1, "the retry did not wait for $backoff")
 
@@ -115,7 +115,7 @@ def times_out(rig: Rig) -> None:
     """Laravel ends the worker of a job that passes its $timeout. The driver alone does not count that."""
     rig.protect(limit=2)
     rig.start(workers=1)
-    hung, = rig.send(1, "refund", timeout=2)
+    hung, = rig.send(1, "refund", timeout=2, tries=6)
     rig.bad.append(hung)
     rig.send(20)
     rig.answer = lambda call: "hang" if call.job == hung else "ok"
@@ -138,11 +138,21 @@ def unchanged(rig: Rig) -> None:
     check(rig.attempts(rig.bad[0]) == [1, 2, 3], f"the bad job had the attempts {rig.attempts(rig.bad[0])}")
 
 
+def unprotected_queue(rig: Rig) -> None:
+    """The worker has the class, but the rule leaves its queue out. A bad job must still come to an end."""
+    rig.protect("--except", rig.framework.queue, limit=2)
+    rig.start(workers=1)
+    bad, = rig.send(1, "refund")
+    rig.answer = lambda call: "down"
+    rig.until(lambda: rig.notes and not rig.holds_jobs(), "the job is given up")
+    check(rig.notes == [f"failed:{bad}"] and len(rig.calls) < 6, f"the attempts were {rig.attempts(bad)}")
+
+
 class Laravel(Framework):
     name, source, queue = "laravel", "laravel_artisan.php", "default"
     command = ["php", source, "queue:work", "rabbitmq", "--sleep=0.02"]
     columns = columns_with(dependent_jobs, dependent_jobs_fail, releases, unique_jobs, own_settings, times_out,
-                           unchanged)
+                           unchanged, unprotected_queue)
 
     def apply(self, printed: list[str]) -> None:
         *job_class, option, command = printed
