@@ -190,10 +190,15 @@ def a_committed_late_acknowledgement_holds_after_a_failover(cluster: Cluster) ->
     for body in b"done", b"left":
         wire.publish(1, "", "q", body)
     wire.call(1, 90, 10, b"", (90, 11))   # tx.select
-    tag = wire.get("q", no_ack=False).tag
+    wire.qos(1, 1)
+    wire.consume(1, "q")
+    tag = receive(wire, 1)[0].tag
     cluster.wait_for(lambda: wire.depth(1, "q") == 2, "the job is taken back")
+    wire.call(1, 60, 30, short("c") + b"\0", (60, 31))   # basic.cancel
     wire.ack(1, tag)
     wire.call(1, 90, 20, b"", (90, 21))   # tx.commit
     leader.kill()
     wire = connect(cluster.start()[0])
-    check(wire.depth(1, "q") == 1 and wire.get("q").body == b"left", "the new leader has other jobs")
+    check(wire.depth(1, "q") == 1, "the new leader has not one job")
+    wire.consume(1, "q")
+    check(receive(wire, 1)[0].body == b"left", "the acknowledged job is back")
