@@ -61,25 +61,25 @@ def test_a_second_call_changes_only_what_it_names(rig):
     assert rig.json("protect", "^mail", "--jitter", "5")["name"] == "mine"
 
 
-def test_only_work_queues_are_covered(rig, broker):
+def test_all_queues_that_last_are_covered_but_an_unmarked_rule_has_only_work_queues(rig, broker):
     others = dict.fromkeys(("w@h.celery.pidbox", "celeryev.1", "celery_delayed_3", "default.DQ", "default.XQ",
                             "delay_messages__1000_retry", "pay_error", "pay_skipped", "pay.dlq", "pay.reply"), {})
     others |= {"later": {"x-message-ttl": 5, **dead_letters_to("plain")}, "plain.retry": dead_letters_to("plain"),
                "0b0c6f3e-1c1d-3a55-8f5e-0123456789ab": {"x-expires": 86400000}}
     work = {"plain": {}, "ttl": {"x-message-ttl": 60000}, "delay_reports": {}, "send-reply": {},
-            "own": dead_letters_to("morgue"), "fanned": {"x-dead-letter-exchange": "amq.direct"}}
-    declare(rig, work | {"morgue": {}, "bound": {}})
-    declare(rig, {"brief": {}}, auto_delete=True)
-    rig.api("POST", "bindings/%2F/e/amq.direct/q/bound", {"routing_key": "some"})
-    assert rig.json("protect", ".*")["except"] == ["bound", "morgue"]
+            "own": dead_letters_to("morgue"), "morgue": {}}
+    declare(rig, work)
+    declare(rig, {"brief": {}, "x.pidbox": {}}, auto_delete=True)
+    assert "except" not in rig.json("protect", ".*")
     declare(rig, others)
-    covered = dict.fromkeys([*work, "brief"], "protect-all")
+    covered = dict.fromkeys([*work, *others, "brief"], "protect-all")
     with pika.BlockingConnection(pika.URLParameters(broker.url)) as connection:
         connection.channel().queue_declare("private", exclusive=True)
         unnamed = connection.channel().queue_declare("").method.queue
         assert rules_of_queues(rig) == covered
-        assert {one["queue"] for one in rig.json("protect", ".*")["left_out"]} == {
-            *others, "private", unnamed, "morgue", "bound", "failed-messages"}
+        answer = rig.json("protect", ".*")
+        assert {one["queue"] for one in answer["left_out"]} == {"private", unnamed, "x.pidbox", "failed-messages"}
+        assert set(answer["standing_by"]) == set(others)
     assert rig.json("protect", "^pay_error$")["protected"] == ["pay_error"]
     definitions = rig.api("GET", "definitions")
     rig.run("retry_rule_clear", "protect-all")
@@ -87,6 +87,8 @@ def test_only_work_queues_are_covered(rig, broker):
     broker.kill()
     broker.start()
     assert rules_of_queues(rig) == covered | {"pay_error": "protect-pay_error"}
+    rig.run("retry_rule_set", "protect-all", ".*", "--min", "1s", "--apply-to", "work_queues", "--priority", "-100")
+    assert set(rules_of_queues(rig)) == {*work, "brief", "pay_error"}
 
 
 @pytest.mark.parametrize("patterns", [(".*", "^shop", r"^shop\.a$"), (r"^shop\.a$", "^shop", ".*"),
@@ -109,13 +111,13 @@ def test_nothing_is_silently_taken_from_another_rule(rig):
     declare(rig, {"shop.a": {}, "shop.b": {}, "mail": {}})
     rig.run("retry_rule_set", "shop", "^shop", "--group-by", "header:order", "--group-order", "keep")
     broad = rig.json("protect", ".*")
-    assert broad["protected"] == ["mail"]
-    contains(warnings_about(broad, "shop.a"), "Rule 'shop' decides the breaker")
+    assert broad["protected"] == ["mail", "shop.a", "shop.b"]
     assert rig.json("protect", r"^shop\.a$", "--framework", "celery")["protected"] == ["shop.a"]
     flow = rig.api("GET", "queues/%2F/shop.a/flow")["effective"]
     assert (flow["group_by"], flow["group_order"], flow["breaker_failures"]) == ("header:order", "keep", 5)
-    contains(warnings_about(rig.json("protect", ".*", "--priority", "5"), "shop.b"), "loses", "group_order")
-    contains(warnings_about(rig.json("protect", "^shop", "--name", "protect-all"), "mail"), "no longer applies")
+    contains(warnings_about(rig.json("protect", ".*", "--priority", "5"), "shop.b"), "loses", "group_order",
+             "the place of rule 'shop'")
+    contains(warnings_about(rig.json("protect", "^shop", "--name", "protect-all"), "mail"), "loses", "retries")
 
 
 def test_a_framework_is_not_lost_between_rules(rig, broker):
@@ -133,10 +135,10 @@ def test_a_framework_is_not_lost_between_rules(rig, broker):
 
 def test_later_calls_keep_exceptions_and_good_values(rig):
     declare(rig, {"old": {"x-message-ttl": 14 * 86400000, **dead_letters_to("grave")}, "grave": {}})
-    assert rig.json("protect", ".*", "--except", "a", "--off", "breaker")["queues"] == 1
+    assert rig.json("protect", ".*", "--except", "a", "--off", "breaker")["queues"] == 2
     rule = rig.json("protect", ".*", "--except", "b", "--breaker-failures", "3")
-    assert (rule["except"], rule["breaker_hold_max"]) == (["a", "grave", "b"], 7 * 86400000)
-    assert rig.json("protect", ".*", "--off", "except")["except"] == ["grave"]
+    assert (rule["except"], rule["breaker_hold_max"]) == (["a", "b"], 7 * 86400000)
+    assert "except" not in rig.json("protect", ".*", "--off", "except")
     assert "loses" not in warnings_about(rig.json("protect", "^old", "--limit", "30"), "old")
 
 

@@ -1,5 +1,6 @@
 #include "queue/intake.h"
 
+#include "queue/consumers/looks.h"
 #include "queue/flow/flow.h"
 #include "queue/ids/job_ids.h"
 #include "queue/ready/length_limits.h"
@@ -236,7 +237,9 @@ Intake::Room Intake::check_room(const PublishRequest& request) {
 /// A queue that counts deliveries removes a client's x-delivery-count (retry-spec 15). The result
 /// is valid until the next call.
 ByteSpan Intake::header_to_store(const PublishRequest& request) {
-  if (!request.has_delivery_count || !queue_.counts_deliveries()) return request.header;
+  if (!request.has_delivery_count || !queue_.counts_deliveries() ||
+      looks::keeps_count(queue_, request))
+    return request.header;
   const auto view = PropertiesView::parse(request.header);
   if (!view) return request.header;
   header_.clear();

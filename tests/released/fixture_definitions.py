@@ -318,6 +318,8 @@ RETRY_RULES: list[Object] = [
      "max": 3_000_000_000, "limit": 8, "jitter": 0, "max_age": 50 * YEAR, "dead_letter_queue": "dead"},
     {"vhost": "shop", "name": "protect-none", "pattern": "^none", "priority": -100, "apply-to": "work_queues",
      "except": ["none.kept"], "min": 1},
+    {"vhost": "shop", "name": "protect-marked", "pattern": "^marked", "priority": -100, "apply-to": "work_queues",
+     "protects": True, "min": 1, "breaker_failures": 5, "breaker_by": "header:task"},
     {"vhost": "shop", "name": "low", "pattern": "^(ruled|dedup)$", "priority": -1, "min": 1},
     {"vhost": "shop", "name": "turns", "pattern": "^paused$", "priority": 0, "group_by": "routing-key"},
     {"vhost": "shop", "name": "typed", "pattern": "^none$", "priority": 0, "apply-to": "quorum_queues", "min": 1,

@@ -32,7 +32,7 @@ void show_flow(Session& session, const FlowCall& call) {
   if (session.format() == Format::json) return print_object(flow, Format::json);
   if (!flow["held"].is_null()) std::cout << cell(flow["held"]) << "\n";
   const Json rule = at_path(flow, "rule.name");
-  std::cout << "rule: " << (rule.is_null() ? "" : "'" + cell(rule) + "' with ")
+  std::cout << "rule: " << (rule.is_null() ? "" : rule_names(flow) + " with ")
             << settings_text(flow["rule"]) << "\n";
   for (const char* key : {"declared", "override", "effective", "sources"})
     std::cout << key << ": " << settings_text(flow[key]) << "\n";
@@ -52,6 +52,7 @@ Json replace(Session& session, const std::string& route, const char* field, cons
              tarry::SettingKeys keys) {
   const Json before = at_path(session.client().try_get(route), field);
   put_settings(session, route, body, {keys});
+  say_lost_settings(session);
   for (const auto& [name, value] : before.items()) {
     if (body.contains(name) || value.is_null() || value == false) continue;
     session.warn(name + "=" + cell(value) + " is no longer set");
@@ -127,7 +128,10 @@ void add_flow_commands(CLI::App& app, Session& session) {
   add_setting_options(*set, tarry::kFlowRows, o->body);
   add_example(*set, "  tarrymqctl flow_set orders --group-by header:tenant --group-rate 10/s");
   add("flow_clear", "Removes the flow override, so that the arguments and the retry rule apply",
-      [](Session& s, const FlowCall& call) { s.client().remove(call.at("/flow")); });
+      [](Session& s, const FlowCall& call) {
+        s.client().remove(call.at("/flow"));
+        say_lost_settings(s);
+      });
 
   CLI::App* pause =
       add("pause_queue", "Stops the deliveries of a queue, which still takes messages",

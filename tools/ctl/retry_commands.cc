@@ -81,7 +81,7 @@ void show_retry(Session& session, const std::string& vhost, const ScheduleOption
                        !changes.contains("dead_letter_queue") &&
                        at_path(changes, "type") != "disabled";
   std::cout << "retries: " << retry_state(retry) << "\n"
-            << "rule: " << (rule.is_null() ? "" : "'" + cell(rule.at("name")) + "' with ")
+            << "rule: " << (rule.is_null() ? "" : rule_names(retry) + " with ")
             << settings_text(rule) << "\n"
             << "declared: " << settings_text(at_path(retry, "declared")) << "\n"
             << "override: " << settings_text(changes)
@@ -109,6 +109,7 @@ void set_override(Session& session, const std::string& vhost, const ScheduleOpti
   const bool had_retries = has_retries(before);
   o.dead_letters.put(settings, text_at(before, "override.dead_letter_queue"));
   put_settings(session, at, settings, {tarry::kRetryRows});
+  say_lost_settings(session);
   if (const Json removed = removed_settings(at_path(before, "override"), settings);
       !removed.empty())
     session.say("this has removed from the override: " + settings_text(removed));
@@ -134,6 +135,7 @@ void clear_override(Session& session, const std::string& vhost, const ScheduleOp
   const Json before = session.client().try_get(at);
   const bool had_retries = has_retries(before);
   session.client().remove(at);
+  say_lost_settings(session);
   if (const std::string dead = text_at(before, "override.dead_letter_queue"); !dead.empty())
     session.say("no more dead letters go to queue '" + dead +
                 "' by this override; that queue and its messages stay");

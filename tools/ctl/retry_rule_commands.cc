@@ -54,6 +54,19 @@ void print_notable_queues(const Json& rule) {
                        "queues whose own dead-letter exchange takes precedence");
 }
 
+/// `answer` is that of a dry run.
+void say_losses(const Session& session, const Json& answer, bool dry_run) {
+  constexpr size_t kNamesShownMax = 10;
+  for (const Json& loss : at_path(answer, "losses")) {
+    Json names = loss.at("queue_names");
+    if (names.size() > kNamesShownMax) names.erase(names.begin() + kNamesShownMax, names.end());
+    const uint64_t count = number_at(loss, "queues");
+    session.warn(std::string(dry_run ? "this would take " : "this has taken ") +
+                 text_at(loss, "settings") + " from " + counted(count, "queue") + ": " +
+                 cell(names) + (count > names.size() ? " and more" : ""));
+  }
+}
+
 bool gives_retries(const Json& rule) {
   return (rule.contains("min") || rule.contains("delays")) && at_path(rule, "type") != "disabled";
 }
@@ -147,6 +160,7 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
     session.client().remove(path("policies", vhost, setup.policy()));
     session.say("removed policy '" + setup.policy() + "', which the rule no longer needs");
   }
+  say_losses(session, preview, o.dry_run);
   const bool replaced = rule.is_null();  // The broker then answers without a body.
   if (replaced) rule = session.client().get(at);
   add_dead_letter_fields(rule, setup, dead);
@@ -185,9 +199,14 @@ void clear_retry_rule(Session& session, const std::string& vhost, const RuleOpti
   const DeadLetterSetup setup(session, vhost, o.name);
   const std::string dead = setup.present_queue(), at = path("retry-rules", vhost, o.name);
   const std::string of_rule = text_at(session.client().try_get(at), "dead_letter_queue");
+  // An older broker refuses the parameter, and so deletes nothing.
+  const Answer trial = session.client().try_call("DELETE", at + "?dry_run=true");
   // The policy outlives a rule that was deleted over HTTP.
-  if (dead.empty() || session.client().try_call("GET", at).status != 404)
+  if (!o.dry_run && (dead.empty() || session.client().try_call("GET", at).status != 404))
     session.client().remove(at);
+  if (o.dry_run && trial.status != 200) session.client().fail("DELETE", at, trial);
+  if (trial.status == 200) say_losses(session, trial.json(), o.dry_run);
+  if (o.dry_run) return session.say("this was a dry run, and nothing was changed");
   if (!of_rule.empty())
     session.say("no more dead letters go to queue '" + of_rule +
                 "' by this rule; that queue and its messages stay");
@@ -208,8 +227,9 @@ void protect_queues(Session& session, const std::string& vhost, const RuleOption
       put_settings(session, path("protect", vhost), body, {tarry::kRetryRows, tarry::kFlowRows});
   if (session.format() == Format::json) return print_object(answer, Format::json);
   const auto print = [&](const char* key, const std::string& heading, const char* indent = "  ") {
-    if (!answer.at(key).empty()) std::cout << heading;
-    for (const Json& line : answer.at(key)) std::cout << indent << cell(line) << "\n";
+    const Json lines = at_path(answer, key);
+    if (!lines.empty()) std::cout << heading;
+    for (const Json& line : lines) std::cout << (line == "" ? "" : indent) << cell(line) << "\n";
   };
   std::cout << (answer.at("created") == true   ? (o.dry_run ? "Would create" : "Created")
                 : answer.at("changes").empty() ? "Nothing to change in"
@@ -218,11 +238,13 @@ void protect_queues(Session& session, const std::string& vhost, const RuleOption
             << " retry rule '" << cell(answer.at("name")) << "' in vhost '" << printable(vhost)
             << "'.\n";
   print("changes", "");
+  print("conversion", "\nThis converts a rule of an earlier version:\n");
   print("coverage", o.dry_run ? "\nThe result would be:\n" : "\n", o.dry_run ? "  " : "");
   print("summary", "\nWhere the rule is in effect:\n");
   if (const std::string note = text_at(answer, "configuration_note"); !note.empty())
     std::cout << "\n" << printable(note) << "\n";
-  print("configuration", "");
+  print("configuration", "\n", "");  // Python cannot take an indented paste.
+  print("failures", "\n", "");
   print("warnings", "\nWarnings:\n");
   if (o.dry_run) std::cout << "\nThis was a dry run, and nothing was changed.\n";
 }
@@ -287,6 +309,8 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   for (CLI::App* command : {show, set, clear})
     add_required(*command, "name", o->name, "Name of the rule")->check(not_empty());
 
+  clear->add_flag("--dry-run", o->dry_run,
+                  "Say which settings queues would lose, and remove nothing");
   add_required(*set, "pattern", o->pattern, "Regular expression that queue names must match");
   set->add_option("--apply-to", o->apply_to,
                   "queues (the default), work_queues, classic_queues or quorum_queues");

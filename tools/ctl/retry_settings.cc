@@ -120,6 +120,16 @@ Json put_settings(Session& session, const std::string& at, const Json& body,
   }
 }
 
+std::string rule_names(const Json& settings) {
+  const std::string rule = text_at(settings, "rule.name"), below = text_at(settings, "protection");
+  return printable("'" + rule + (below.empty() || below == rule ? "'" : "' over '" + below + "'"));
+}
+
+void say_lost_settings(Session& session) {
+  if (const std::string lost = session.client().last_header("Tarry-Settings-Lost"); !lost.empty())
+    session.warn("the queue has lost " + lost);
+}
+
 std::string settings_text(const Json& settings) {
   std::string text;
   for (const std::string& key : setting_keys()) {

@@ -44,4 +44,9 @@ Json preview_schedule(Session& session, const Json& settings);
 /// Prints the delays in an answer that has the fields schedule, total_ms and deliveries_max.
 void print_schedule(const Json& answer);
 
+/// Names the winning rule of a queue's /retry or /flow, and the one that fills its gaps.
+std::string rule_names(const Json& settings);
+/// Warns of the settings that the last request has taken from a queue.
+void say_lost_settings(Session& session);
+
 }  // namespace ctl

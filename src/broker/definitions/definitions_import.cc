@@ -9,6 +9,7 @@
 #include "broker/definitions/imported_policies.h"
 #include "broker/management/dead_letter_queues.h"
 #include "broker/management/link_parameters.h"
+#include "broker/management/lost_settings.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/policy/dead_letter_way.h"
@@ -91,6 +92,7 @@ class Import : public std::enable_shared_from_this<Import> {
             std::move(all_->retry_rules),
             [&](RetryRuleInfo info) { return prepare_retry_rule(core, std::move(info)); })) {
     if (all_->source_vhost) compare_vhost(*all_->source_vhost);
+    note_losses();
     plan_access();
     plan_rules();
     plan_topology();
@@ -142,6 +144,20 @@ class Import : public std::enable_shared_from_this<Import> {
     if (!wanted.password) return user->password_hash == wanted.info.password_hash;
     return !is_slow_algorithm(user->hashing_algorithm) &&
            password_matches(user->password_hash, user->hashing_algorithm, *wanted.password);
+  }
+
+  void note_losses() {
+    std::map<std::string, RuleChange> changes;  // by vhost
+    for (const auto& rule : retry_rules_) {
+      if (rule.value) changes[rule.vhost].put.put(*rule.value);
+    }
+    for (const auto& [vhost, change] : changes) {
+      for (const auto& [settings, queues] : losses_by(core_, vhost, change)) {
+        note("vhost '" + vhost + "': the file's retry rules take " + settings + " from queue '" +
+             *queues.names.begin() + "'" +
+             (queues.count > 1 ? " and " + std::to_string(queues.count - 1) + " more" : ""));
+      }
+    }
   }
 
   void plan_access() {

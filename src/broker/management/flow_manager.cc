@@ -59,7 +59,8 @@ FlowInfo flow_info(const QueueEntry& entry, const Clock& clock) {
           flow.exceptions ? flow.exceptions->size() : 0,
           paused_keys,
           {},
-          {}};
+          {},
+          flow.protection ? flow.protection->info.name : ""};
 }
 
 class FlowManager final : public FlowOperations {

@@ -3,24 +3,22 @@
 #include <cctype>
 
 #include "broker/management/protection.h"
-#include "broker/policy/dead_letter_way.h"
 #include "broker/policy/rule_changes.h"
+#include "broker/policy/rule_choice.h"
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/formats.h"
-#include "broker/vhost/walk.h"
 #include "broker/wording.h"
 #include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
 namespace {
 
-constexpr std::string_view kProtectPrefix = "protect-";
 /// A rule that somebody writes by hand has the priority 0, and should win.
 constexpr int64_t kProtectPriority = -100, kProtectPriorityStep = 10;
 
 /// What such a rule lacks has been turned off on purpose.
-bool is_from_protect(const RetryRuleInfo& rule) {
+bool is_complete(const RetryRuleInfo& rule) {
   return rule.settings.has_first_delay() &&
          (rule.protects || rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
 }
@@ -51,13 +49,13 @@ class ProtectionDraft {
     if (const auto present = vhost_.retry_rules.find(rule_.name))
       out_.before = rule_ = present->info;
     rule_.pattern = request_.pattern;
-    if (!is_from_protect(rule_)) {
+    if (!is_complete(rule_)) {
       values_ = request_.defaults;
       if (rule_.apply_to == "queues") rule_.apply_to = kWorkQueues;
     }
     rule_.apply_to = request_.apply_to.value_or(rule_.apply_to);
     lay_values_over(values_, values_of(rule_));
-    if (may_mark_ && is_from_protect(rule_) && !rule_.protects) turn_groups_into_kinds();
+    if (is_older_protection(rule_)) turn_groups_into_kinds();
     rule_.protects = may_mark_;
     if (!out_.before) rank();
     rule_.priority = request_.priority.value_or(rule_.priority);
@@ -66,7 +64,6 @@ class ProtectionDraft {
     for (const std::string& name : request_.except) {
       if (std::ranges::count(rule_.except, name) == 0) rule_.except.push_back(name);
     }
-    if (rule_.apply_to == kWorkQueues) except_dead_letter_queues();
     return std::move(out_);
   }
 
@@ -75,7 +72,7 @@ class ProtectionDraft {
     std::string name, stem(kProtectPrefix);
     reader_.each(vhost_.retry_rules, [&](const auto& named) {
       const RetryRuleInfo& other = named.second->info;
-      if (other.pattern == request_.pattern && is_from_protect(other)) name = other.name;
+      if (other.pattern == request_.pattern && is_complete(other)) name = other.name;
     });
     if (!name.empty()) return name;
     for (const char c : request_.pattern.substr(0, 100)) {
@@ -140,8 +137,9 @@ class ProtectionDraft {
   }
 
   void inherit(const RetryRuleInfo& broader) {
-    if (is_from_protect(broader)) values_ = {};
+    if (is_complete(broader)) values_ = {};
     lay_values_over(values_, values_of(broader));
+    if (is_older_protection(broader)) turn_groups_into_kinds();
     if (broader.settings.disables()) values_.erase("type");
     const RetryRule own{rule_, pattern_, {}};
     for (const std::string& name : broader.except) {
@@ -153,7 +151,7 @@ class ProtectionDraft {
 
   void turn_groups_into_kinds() {
     const FieldValue* key = values_.find("group_by");
-    if (!key || std::ranges::count(kOldFrameworkKeys, key->to_text()) == 0 ||
+    if (!may_mark_ || !key || std::ranges::count(kOldFrameworkKeys, key->to_text()) == 0 ||
         asks_for_groups(values_) || asks_for_groups(request_.given))
       return;
     values_.set("breaker_by", FieldValue(*key));
@@ -197,43 +195,6 @@ class ProtectionDraft {
     if (!rule_.settings.has_first_delay() || rule_.settings.disables())
       return bad_request("protection needs retries; to end it, remove rule '" + rule_.name + "'");
     return {};
-  }
-
-  /// Adds the queues that only their sources show to be dead-letter queues.
-  void except_dead_letter_queues() {
-    std::set<std::string> names, exchanges;
-    std::set<QueueId> targets;
-    reader_.each(vhost_.retry_rules, [&](const auto& named) {
-      names.insert(named.second->info.settings.dead_letter_queue.value_or(""));
-    });
-    reader_.each_queue_by_name(vhost_, "", [&](const QueueEntry& entry) {
-      const DeadLetterWay way = dead_letter_way(entry);
-      names.insert(way.queue());
-      // The target of a wait queue is a work queue.
-      const FieldValue* ttl = entry.definition.find("message-ttl");
-      if (!way.exchange || !ruled_queue(entry).is_work ||
-          (ttl && ttl->integer() <= kWaitTtlMsMax) || dead_letters_to_itself(vhost_, entry, way))
-        return;
-      if (!way.key) exchanges.insert(*way.exchange);
-      VhostWalk lookup(vhost_);
-      RouteResult route;
-      walk_route(lookup, {*way.exchange, way.key ? *way.key : entry.identity().name, {}, {}},
-                 route);
-      targets.insert(route.queues.begin(), route.queues.end());
-    });
-    const RetryRule own{rule_, pattern_, {}};
-    reader_.each_queue_by_name(vhost_, pattern_.prefix(), [&](const QueueEntry& entry) {
-      const std::string& name = entry.identity().name;
-      bool is_target = names.contains(name) || targets.contains(entry.handle->id);
-      for (const std::string& source : entry.sources.view())
-        is_target |= exchanges.contains(source);
-      const bool relies_on_rule = entry.retry_rule && entry.retry_rule->info.name == rule_.name &&
-                                  entry.handle->figures()[Figure::consumers] > 0;
-      if (is_target && !relies_on_rule && !entry.declared->dead_letter_exchange &&
-          own.covers(ruled_queue(entry)) && !own.spells_out(name) &&
-          rule_.except.size() < kExceptedQueuesMax)
-        rule_.except.push_back(name);
-    });
   }
 
   RegistryReader& reader_;

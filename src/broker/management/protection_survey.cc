@@ -1,8 +1,9 @@
 // Tries the rule of `protect` on a copy of each queue's entry, and says what is not in effect.
 #include "broker/management/protection.h"
-#include "broker/policy/dead_letter_way.h"
+#include "broker/policy/protected_queue.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
+#include "broker/policy/rule_choice.h"
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/queue/setting_table.h"
@@ -22,24 +23,20 @@ std::string keys_not_in(const FieldTable& actual, const FieldTable& wanted) {
 
 class ProtectionTrial {
  public:
-  ProtectionTrial(const Vhost& vhost, const QueueEntry& entry, const SharedRetryRule& rule,
+  ProtectionTrial(const Vhost& vhost, const QueueEntry& entry, const RuleChange& change,
                   Protection& out)
-      : vhost_(vhost), entry_(entry), rule_(rule), out_(out) {}
+      : vhost_(vhost),
+        entry_(entry),
+        rule_(change.put.begin()->second),
+        out_(out),
+        chosen_(choose_rules(vhost, queue_, &change)) {}
 
   void run(const Registry& registry) {
-    check_losses();
-    if (!rule_->pattern.matches(name_)) return;
-    const std::string kind(why_no_work_queue(entry_.identity(), entry_));
-    if (!rule_->admits(queue_)) {
-      return out_
-          .left_out[rule_->spares(name_)    ? Protection::kOwnTarget
-                    : rule_->excepts(name_) ? "a target of dead letters, or excepted by hand"
-                    : rule_->info.apply_to == kWorkQueues ? kind
-                                                          : "of another type"]
-          .add(name_);
-    }
-    if (!kind.empty()) out_.warn(name_, "It is " + kind + ", but the rule includes it.");
-    copy_entry();
+    if (!rule_->admits(queue_)) return leave_out();
+    const bool seems_idle = role_.kind != QueueRole::work && !rule_->spells_out(name_) &&
+                            entry_.handle->figures()[Figure::consumers] == 0;
+    if (seems_idle && rule_->info.protects) return out_.standing_by.add(name_);
+    try_rules(vhost_, entry_, chosen_, trial_);
     const RetryInfo info = retry_info(registry, vhost_, trial_);
     const std::string obstacle(info.changes.disables()
                                    ? "its override has the type disabled"
@@ -47,12 +44,15 @@ class ProtectionTrial {
     if (!obstacle.empty()) {
       limit("The rule gives it no retries, because " + obstacle + ".");
     } else {
+      check_role();
       check_rivals();
       if (chosen_.retries == rule_)
         check_retries(info, registry.effective(entry_.identity(), trial_));
-      if (chosen_.flow == rule_) check_flow();
+      if (chosen_.flow == rule_ || chosen_.protection == rule_) check_flow();
     }
-    const bool has_effect = obstacle.empty() && (chosen_.retries == rule_ || chosen_.flow == rule_);
+    const bool has_effect =
+        obstacle.empty() &&
+        (chosen_.retries == rule_ || chosen_.flow == rule_ || chosen_.protection == rule_);
     out_.queues[name_] = has_effect && info.enabled ? degree_ : Protection::Degree::none;
   }
 
@@ -62,60 +62,67 @@ class ProtectionTrial {
     out_.warn(name_, sentence);
   }
 
-  void copy_entry() {
-    trial_.handle = entry_.handle;
-    trial_.arguments = entry_.arguments;
-    trial_.declared = entry_.declared;
-    trial_.retry_override = entry_.retry_override;
-    trial_.policy = entry_.policy;
-    trial_.operator_policy = entry_.operator_policy;
-    trial_.definition = entry_.definition;
-    trial_.retry_rule = chosen_.retries;
-    if (chosen_.letters) trial_.rule_target = SharedValue(target_of(vhost_, *chosen_.letters));
+  void leave_out() {
+    std::string reason(rule_->info.apply_to == kWorkQueues ? role_.reason : "of another type");
+    if (rule_->info.apply_to == kWorkQueues && rule_->info.protects &&
+        role_.kind != QueueRole::exclusive)
+      reason = "transient or auto-delete, and " + reason;
+    if (rule_->excepts(name_)) reason = Protection::kExcepted;
+    if (rule_->spares(name_)) reason = Protection::kOwnTarget;
+    out_.left_out[reason].add(name_);
+    if (reason == Protection::kExcepted && out_.before && !out_.before->protects &&
+        entry_.handle->figures()[Figure::consumers] > 0)
+      out_.warn(name_,
+                "It has consumers, but stays in the list except, to which earlier versions added "
+                "queues by themselves. --off except empties that list.");
   }
 
-  void check_losses() {
-    const ChosenRules now = choose_rules(vhost_, queue_);
-    for (const auto kind : {&ChosenRules::retries, &ChosenRules::flow, &ChosenRules::letters}) {
-      const SharedRetryRule &old = now.*kind, &next = chosen_.*kind;
-      if (!old || old == next || (old->info.name == rule_->info.name && rule_->covers(queue_)))
-        continue;
-      if (!next) {
-        out_.warn(name_, "Rule '" + old->info.name + "' no longer applies to it.");
-        return;
-      }
-      FieldTable had =
-          kind == &ChosenRules::flow ? old->info.flow : retry_values_of(old->info.settings);
-      std::erase_if(had.entries, [&](const auto& one) {
-        return (one.first == kDeadLetterQueueKey) != (kind == &ChosenRules::letters);
-      });
-      // An earlier release has made a policy for that rule's dead-letter queue.
-      if (had.empty()) had.set(kDeadLetterQueueKey, FieldValue::text(""));
-      const std::string lost = keys_not_in(values_of(next == rule_ ? out_.rule : next->info), had);
-      if (!lost.empty())
-        out_.warn(name_, "It loses these values of rule '" + old->info.name + "': " + lost + ".");
-    }
+  void check_role() {
+    const std::string kind(role_.reason);
+    const Looks looks = looks_of(entry_.identity(), trial_);
+    if (looks == Looks::at_everything)
+      limit("It is " + kind +
+            ", so only the rejections of subscribed consumers count, and no crash. For full "
+            "protection, protect it by its whole name, as in '^name$'.");
+    else if (looks == Looks::at_nothing && !kind.empty())
+      out_.warn(name_, "It is " + kind + ", but the rule includes it.");
+    if (rule_->info.flow.find("retry_rejected") && keeps_own_retry_loop(vhost_, trial_))
+      out_.warn(name_,
+                "It has a retry loop of its own, which a rejection without requeue still enters. "
+                "flow_set --retry-rejected would replace that.");
   }
 
   void check_rivals() {
+    const ChosenRules now = choose_rules(vhost_, queue_);
     std::map<std::string, std::string> parts;  // by the rule that decides them
-    const auto note = [&](const SharedRetryRule& winner, const std::string& part) {
-      if (!winner || winner == rule_) return;
+    std::set<std::string> beaten;
+    const auto note = [&](SharedRetryRule ChosenRules::*kind, const std::string& part) {
+      const SharedRetryRule &winner = chosen_.*kind, &old = now.*kind;
+      if (winner == rule_ && old && old->info.name != rule_->info.name &&
+          std::ranges::count(out_.based_on, old->info.name) == 0)
+        beaten.insert(old->info.name);
+      if (!winner || winner == rule_ || part.empty()) return;
       std::string& text = parts[winner->info.name];
       text += (text.empty() ? "" : ", ") + part;
     };
-    note(chosen_.retries, "the retries");
-    note(chosen_.letters, "the dead-letter queue");
-    note(chosen_.flow, "the breaker and the other flow settings");
+    note(&ChosenRules::retries, "the retries");
+    note(&ChosenRules::letters, "the dead-letter queue");
+    note(&ChosenRules::flow, chosen_.protection == rule_
+                                 ? keys_not_in(trial_.flow().rule_values(), rule_->info.flow)
+                                 : "the breaker and the other flow settings");
     for (const auto& [rival, text] : parts)
       limit("Rule '" + rival + "' decides " + text +
             ". To change that, protect that rule's pattern.");
+    for (const std::string& rival : beaten)
+      out_.warn(name_, "This rule takes the place of rule '" + rival + "'.");
     if (flow_settings_of(rule_->info.flow).retry_rejected &&
-        !flow_settings_of(chosen_.flow->info.flow).retry_rejected)
+        !flow_settings_of(trial_.flow().rule_values()).retry_rejected)
       limit(
           "A rejection without requeue is dead-lettered at once. Give --framework to the pattern "
           "'" +
-          chosen_.flow->info.pattern + "' too.");
+          (chosen_.protection && chosen_.protection != rule_ ? chosen_.protection : chosen_.flow)
+              ->info.pattern +
+          "' too.");
   }
 
   void check_retries(const RetryInfo& info, const QueueSettings& settings) {
@@ -137,13 +144,15 @@ class ProtectionTrial {
       limit("It is not durable, so a restart of the broker loses its messages.");
     if ((settings.max_length || settings.max_length_bytes) && !entry_.stream_source() &&
         settings.overflow == Overflow::drop_head)
-      limit("Its length limit pushes out the oldest messages if an outage fills it.");
+      limit(
+          std::string("Its length limit pushes out the oldest messages if an outage fills it.") +
+          (settings.dead_letters_only_failures ? " Those that have not failed are not kept." : ""));
   }
 
   void check_flow() {
-    FlowValues wanted = rule_->info.flow;
+    FlowValues wanted = trial_.flow().rule_values();
     const MergedFlow merged =
-        merge_flow(entry_.identity(), entry_, true, entry_.flow().changes, rule_.get());
+        merge_flow(entry_.identity(), trial_, true, entry_.flow().changes, chosen_.flow.get());
     for (const auto& [key, reason] : merged.skipped) {
       limit("The setting " + (key->name + (" " + reason)) + ".");
       wanted.erase(key->name);
@@ -159,7 +168,8 @@ class ProtectionTrial {
   Protection& out_;
   const std::string& name_ = entry_.identity().name;
   const RuledQueue queue_ = ruled_queue(entry_);
-  const ChosenRules chosen_ = choose_rules(vhost_, queue_, rule_);
+  const QueueRole role_ = role_of(entry_.identity(), entry_);
+  const ChosenRules chosen_;
   QueueEntry trial_;
   Protection::Degree degree_ = Protection::Degree::full;
 };
@@ -174,19 +184,17 @@ void survey_protection(const Core& core, const RetryRule& rule, Protection& out)
   if (const auto schedule = retry_schedule(with_override({}, settings), *settings.limit);
       settings.delays && !schedule.delays_ms.empty())
     settings.delays = RetryDelays(schedule.delays_ms);
-  const auto tried = std::make_shared<const RetryRule>(std::move(spelt));
+  RuleChange change;
+  change.put.put(std::make_shared<const RetryRule>(std::move(spelt)));
   RegistryReader reader(core);
   const auto vhost = core.registry.find_vhost(rule.info.vhost);
   if (!vhost) return;
-  const bool moves = out.before && out.before->pattern != rule.info.pattern;
-  reader.each_queue_by_name(
-      *vhost, moves ? "" : rule.pattern.prefix(), [&](const QueueEntry& entry) {
-        const QueueIdentity& queue = entry.identity();
-        if (queue.type == QueueType::stream && rule.pattern.matches(queue.name))
-          out.left_out[Protection::kStream].add(queue.name);
-        if (queue.type != QueueType::stream && queue.type != QueueType::holding)
-          ProtectionTrial(*vhost, entry, tried, out).run(core.registry);
-      });
+  reader.each_queue_by_name(*vhost, rule.pattern.prefix(), [&](const QueueEntry& entry) {
+    const QueueIdentity& queue = entry.identity();
+    if (queue.type == QueueType::holding || !rule.pattern.matches(queue.name)) return;
+    if (queue.type == QueueType::stream) return out.left_out[Protection::kStream].add(queue.name);
+    ProtectionTrial(*vhost, entry, change, out).run(core.registry);
+  });
 }
 
 }  // namespace tarry

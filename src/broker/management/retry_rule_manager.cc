@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "broker/management/dead_letter_queues.h"
+#include "broker/management/lost_settings.h"
 #include "broker/management/managers.h"
 #include "broker/management/protection.h"
 #include "broker/policy/dead_letter_way.h"
@@ -12,6 +13,7 @@
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/policy/work_queues.h"
+#include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/formats.h"
 #include "broker/wording.h"
@@ -27,13 +29,16 @@ namespace {
 struct RuleEffect {
   bool gives_retries = false, gives_flow = false, gives_target = false;
   bool withholds_retries = false;  // It wins with the type `disabled`.
+  bool fills_gaps = false;         // It is the queue's rule of `protect`, whether it wins or not.
   bool has_own_exchange = false;  // So it does not use the dead-letter queue.
   std::string skipped;  // why a part of it has no effect, or ""
   // The rest is set only if it gives retries or the target.
   std::string dead_letter_obstacle;
   bool lacks_exchange = false, asks_for_no_limit = false, is_own_target = false;
 
-  bool covers() const { return gives_retries || withholds_retries || gives_flow || gives_target; }
+  bool covers() const {
+    return gives_retries || withholds_retries || gives_flow || gives_target || fills_gaps;
+  }
 };
 
 /// `for_flow` is the rule if it wins with its flow settings. `for_retries` is the rule that wins
@@ -98,9 +103,11 @@ bool has_rule_name(const SharedRetryRule& rule, const std::string& name) {
 RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std::string& name) {
   const bool wins_retries = has_rule_name(entry.retry_rule, name);
   const bool wins_flow = has_rule_name(entry.flow().rule, name);
-  if (!wins_retries && !wins_flow && entry.rule_target->rule != name) return {};
+  const bool protects = has_rule_name(entry.flow().protection, name);
+  if (!wins_retries && !wins_flow && !protects && entry.rule_target->rule != name) return {};
   RuleEffect out = effect_on(entry, wins_retries, wins_flow ? entry.flow().rule.get() : nullptr,
                              entry.retry_rule.get());
+  out.fills_gaps = protects && !wins_retries;
   add_dead_letter_effect(vhost, entry, name, *entry.rule_target, out);
   return out;
 }
@@ -109,7 +116,7 @@ RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std
 struct RuleCandidate {
   std::string name;
   QueueType type;
-  bool is_work;
+  bool is_work, lasts;
   RuleEffect effect;         // if the pattern matches
   SharedRetryRule stronger;  // It matches the name, and outranks the new rule in one of its kinds.
   // From the rule that is replaced:
@@ -124,7 +131,7 @@ RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const Re
       return other.info.name != rule.info.name && is_of_kind(other) && other.admits(queue);
     });
   };
-  RuleCandidate out{name, queue.type, queue.is_work, {}, {}};
+  RuleCandidate out{name, queue.type, queue.is_work, queue.lasts, {}, {}};
   const auto wins_over = [&](const SharedRetryRule& other) {
     if (!other || outranks(rule, *other)) return true;
     out.stronger = other;
@@ -139,6 +146,10 @@ RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const Re
   const bool wins_retries = decides_retries(rule) && wins_over(other);
   out.effect = effect_on(entry, wins_retries, wins_flow ? &rule : nullptr,
                          wins_retries ? &rule : other.get());
+  if (rule.info.protects && !wins_retries) {
+    const SharedRetryRule rival = best_other(is_from_protect);
+    out.effect.fills_gaps = !rival || outranks(rule, *rival);
+  }
   add_dead_letter_effect(vhost, entry, rule.info.name, target, out.effect);
   if (out.effect.gives_target) out.effect.dead_letter_obstacle.clear();  // It would be declared.
   const RuleEffect now = present_effect(vhost, entry, rule.info.name);
@@ -160,7 +171,7 @@ std::vector<std::string> affected_prefixes(const Vhost& vhost, const RetryRule& 
 }
 
 void add_to_preview(const RetryRule& rule, RuleCandidate queue, RetryRulePreview& out) {
-  if (!rule.covers({queue.name, queue.type, queue.is_work}))
+  if (!rule.covers({queue.name, queue.type, queue.is_work, queue.lasts}))
     queue.effect = {};
   else if (queue.stronger)
     out.overruled.push_back({queue.name, queue.stronger->info.name});
@@ -201,6 +212,8 @@ void add_rule_states(RegistryReader& reader, const Vhost& vhost, std::deque<Retr
     count(retries);
     if (flow != retries) count(flow);
     if (target != retries && target != flow) count(target);
+    const std::string_view protection = name_of(entry.flow().protection);
+    if (protection != retries && protection != flow && protection != target) count(protection);
   });
 }
 
@@ -256,6 +269,33 @@ class RetryRuleManager final : public RetryRuleOperations {
     return out;
   }
 
+  SettingLosses losses_by_put(RetryRuleInfo info) override {
+    const auto rule = check(std::move(info));
+    return rule ? losses_by(*rule) : SettingLosses();
+  }
+
+  SettingLosses losses_by_removal(const std::string& vhost, const std::string& name) override {
+    return tarry::losses_by(core_, vhost, {{}, name});
+  }
+
+  SettingNames settings_of(const std::string& vhost_name, const std::string& queue) override {
+    const std::shared_lock lock(core_.registry.mutex);
+    const auto vhost = core_.registry.find_vhost(vhost_name);
+    const auto entry = vhost ? vhost->find_queue(meant_queue(*vhost, queue)) : nullptr;
+    return entry ? settings_in_effect(*vhost, core_.registry, *entry) : SettingNames();
+  }
+
+  std::vector<RetryRuleInfo> older_protections(const Scope& scope) override {
+    if (!check_format(core_, kProtectFormat, "")) return {};
+    return gather<RetryRuleInfo>(core_, [&](RegistryReader& reader, auto& found) {
+      reader.each_vhost(scope, [&](const Vhost& vhost) {
+        reader.each(vhost.retry_rules, [&](const auto& named) {
+          if (is_older_protection(named.second->info)) found.push_back(named.second->info);
+        });
+      });
+    });
+  }
+
   Result<Protection, PeerError> plan_protection(const Login& login,
                                                 const ProtectRequest& request) override {
     auto plan = draft_protection(core_, request);
@@ -269,6 +309,7 @@ class RetryRuleManager final : public RetryRuleOperations {
       return error;
     }
     survey_protection(core_, **rule, *plan);
+    plan->losses = losses_by(*rule);
     return plan;
   }
 
@@ -290,6 +331,12 @@ class RetryRuleManager final : public RetryRuleOperations {
   }
 
  private:
+  SettingLosses losses_by(const SharedRetryRule& rule) const {
+    RuleChange change;
+    change.put.put(rule);
+    return tarry::losses_by(core_, rule->info.vhost, change);
+  }
+
   Result<SharedRetryRule, PeerError> check(RetryRuleInfo info) const {
     auto rule = check_retry_rule(std::move(info));
     if (rule && too_slow_on_names(core_.registry, (*rule)->info.vhost, (*rule)->pattern))

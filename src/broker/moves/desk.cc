@@ -162,7 +162,7 @@ bool cut_cycles(const Registry& registry, const Vhost& vhost, const DeadLetter& 
         it == vhost.by_id.end() ? nullptr : vhost.find_queue(it->second->identity.name);
     if (!entry) return false;
     const QueueSettings its = registry.effective(it->second->identity, *entry);
-    return its.dead_letter_exchange &&
+    return its.dead_letter_exchange && !its.dead_letters_only_failures &&
            (its.message_ttl_ms || its.max_length || its.max_length_bytes);
   };
   // Otherwise there would be a copy for each order in which a message can visit these queues.

@@ -39,32 +39,15 @@ RuleTarget target_of(const Vhost& vhost, const RetryRule& rule) {
   return exchange ? RuleTarget{rule.info.name, *exchange, ""} : RuleTarget();
 }
 
+bool has_target(const Vhost& vhost, const RetryRule& rule) {
+  return rule.info.settings.dead_letter_queue || rule_policy_exchange(vhost, rule) != nullptr;
+}
+
 SharedRetryRule dead_letter_rule(const Vhost& vhost, const RuledQueue& queue,
                                  std::string_view except) {
   return vhost.retry_rules.winner(queue.name, [&](const RetryRule& rule) {
-    return rule.info.name != except && rule.admits(queue) &&
-           (rule.info.settings.dead_letter_queue || rule_policy_exchange(vhost, rule) != nullptr);
+    return rule.info.name != except && rule.admits(queue) && has_target(vhost, rule);
   });
-}
-
-ChosenRules choose_rules(const Vhost& vhost, const RuledQueue& queue,
-                         const SharedRetryRule& proposed) {
-  const std::string_view replaced = proposed ? proposed->info.name : std::string_view();
-  const auto winner = [&](bool (*is_of_kind)(const RetryRule&)) {
-    return vhost.retry_rules.winner(queue.name, [&](const RetryRule& one) {
-      return is_of_kind(one) && one.info.name != replaced && one.admits(queue);
-    });
-  };
-  ChosenRules out{winner(decides_retries), winner(gives_flow),
-                  dead_letter_rule(vhost, queue, replaced)};
-  if (!proposed || !proposed->covers(queue)) return out;
-  const auto offer = [&](bool is_of_kind, SharedRetryRule& best) {
-    if (is_of_kind && (!best || outranks(*proposed, *best))) best = proposed;
-  };
-  offer(decides_retries(*proposed), out.retries);
-  offer(gives_flow(*proposed), out.flow);
-  offer(!target_of(vhost, *proposed).rule.empty(), out.letters);
-  return out;
 }
 
 DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule) {
@@ -97,11 +80,13 @@ std::string dead_letter_obstacle(const Vhost& vhost, const DeadLetterWay& way) {
 }
 
 bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry, const DeadLetterWay& way) {
-  if (!way.queue().empty()) {
-    const auto target = vhost.find_queue(*way.key);  // Nearly always, the path ends there.
-    return target && dead_letter_way(*target).exchange != nullptr &&
-           !queue_leading_to(vhost, *way.key, entry.identity().name).empty();
-  }
+  if (way.queue().empty()) return may_reach(vhost, way, entry);
+  const auto target = vhost.find_queue(*way.key);  // Nearly always, the path ends there.
+  return target && dead_letter_way(*target).exchange != nullptr &&
+         !queue_leading_to(vhost, *way.key, entry.identity().name).empty();
+}
+
+bool may_reach(const Vhost& vhost, const DeadLetterWay& way, const QueueEntry& entry) {
   const std::string* name = way.exchange;
   if (!name || (!name->empty() && entry.sources.empty())) return false;
   const auto self = Destination::to_queue(entry.handle->id, entry.identity().name);
@@ -123,8 +108,9 @@ std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_
     const QueueType type = entry ? entry->identity().type : QueueType::classic;
     if (type == QueueType::stream) break;
     // The queue may be missing, or a change of the rules may not have reached it yet.
-    const RuledQueue ruled =
-        entry ? ruled_queue(*entry) : RuledQueue{queue, type, why_no_work_queue(queue).empty()};
+    const RuledQueue ruled = entry
+                                 ? ruled_queue(*entry)
+                                 : RuledQueue{queue, type, role_of(queue).kind == QueueRole::work};
     const auto other = dead_letter_rule(vhost, ruled, proposed ? proposed->info.name : "");
     const bool wins =
         proposed && proposed->covers(ruled) && (!other || outranks(*proposed, *other));

@@ -22,18 +22,11 @@ struct DeadLetterWay {
 
 /// Returns where this rule sends dead letters. The result is empty if it does not say.
 RuleTarget target_of(const Vhost& vhost, const RetryRule& rule);
+bool has_target(const Vhost& vhost, const RetryRule& rule);
 /// Returns the rule that wins for this queue among those with a target, or null. The rule with the
 /// name `except` takes no part.
 SharedRetryRule dead_letter_rule(const Vhost& vhost, const RuledQueue& queue,
                                  std::string_view except = {});
-
-/// The rules that win for a queue in each of the three kinds. Each may be null.
-struct ChosenRules {
-  SharedRetryRule retries, flow, letters;
-};
-/// Chooses as if the rule `proposed` were set.
-ChosenRules choose_rules(const Vhost& vhost, const RuledQueue& queue,
-                         const SharedRetryRule& proposed = nullptr);
 
 DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule);
 inline DeadLetterWay dead_letter_way(const QueueEntry& entry) {
@@ -42,8 +35,10 @@ inline DeadLetterWay dead_letter_way(const QueueEntry& entry) {
 
 /// Returns why no dead letter can reach a queue, although the way has an exchange, or "".
 std::string dead_letter_obstacle(const Vhost& vhost, const DeadLetterWay& way);
-/// Returns true if the queue's dead letters come back to it. Without a routing key for them, that
-/// depends on the message, and this returns true if they may.
+/// Returns true if dead letters that take this way get to the queue. Without a routing key for
+/// them, that depends on the message, and this returns true if they may.
+bool may_reach(const Vhost& vhost, const DeadLetterWay& way, const QueueEntry& entry);
+/// The same for the queue's own dead letters, also through the dead-letter queues of rules.
 bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry, const DeadLetterWay& way);
 /// Follows the dead-letter queues of rules and overrides from `queue`, as if the rule `proposed`
 /// were set. Returns the queue on that path whose dead letters go to `goal`, or "".

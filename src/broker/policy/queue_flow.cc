@@ -1,35 +1,36 @@
 #include "broker/policy/queue_flow.h"
 
+#include "broker/policy/protected_queue.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/work_queues.h"
 #include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
-namespace {
 
-/// One id rightly comes several times to a queue for waits, errors or replies, where dropping one
-/// of them would lose a message. So a rule gives ids to such a queue only by name.
-void keep_ids_to_work_queues(const QueueIdentity& identity, const QueueEntry& entry,
-                             const RetryRule& rule, MergedFlow& out) {
-  if (!out.values.find("job_id_by") || rule.spells_out(identity.name)) return;
-  const std::string kind(why_no_work_queue(identity, entry));
-  if (kind.empty()) return;
-  out.values.erase("job_id_by");
-  out.skipped.push_back(
-      {find_setting(kFlowRows, "job_id_by"),
-       "requires a pattern that spells out the queue's name, because it is " + kind});
+void MergedFlow::leave_to_work_queues(std::string_view setting, std::string_view role) {
+  if (role.empty() || !values.find(setting)) return;
+  values.erase(setting);
+  skipped.push_back(
+      {find_setting(kFlowRows, setting),
+       "requires a pattern that spells out the queue's name, because it is " + std::string(role)});
 }
-
-}  // namespace
 
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bool has_retries,
                       const FlowValues& changes, const RetryRule* rule) {
-  MergedFlow out{rule ? rule->info.flow : FlowValues(), {}};
-  if (rule && !changes.find("job_id_by") && !entry.flow().declared.find("job_id_by"))
-    keep_ids_to_work_queues(identity, entry, *rule, out);
-  for (const FlowValues* stronger : {&entry.flow().declared, &changes}) {
-    for (const auto& [name, value] : stronger->entries) out.values.set(name, value);
-  }
+  const RetryRule* protection = rule && rule->info.protects ? rule : entry.flow().protection.get();
+  MergedFlow out = protection ? harmless_flow(identity, entry, *protection) : MergedFlow();
+  const auto lay_over = [&out](const FlowValues& stronger) {
+    for (const auto& [name, value] : stronger.entries) out.values.set(name, value);
+  };
+  if (rule && rule != protection) lay_over(rule->info.flow);
+  // One id rightly comes several times to a queue for waits, errors or replies, where dropping one
+  // of them would lose a message. So a rule gives ids to such a queue only by name.
+  const RetryRule* giver = rule && rule->info.flow.find("job_id_by") ? rule : protection;
+  if (giver && out.values.find("job_id_by") && !giver->spells_out(identity.name))
+    out.leave_to_work_queues("job_id_by", role_of(identity, entry).reason);
+  lay_over(entry.flow().declared);
+  lay_over(changes);
+  std::erase_if(out.skipped, [&](const auto& one) { return out.values.find(one.key->name); });
   for (SkippedSetting& one : drop_skipped(out.values, has_retries, identity, &SettingKey::name))
     out.skipped.push_back(std::move(one));
   return out;

@@ -15,8 +15,10 @@ struct MergedFlow {
   std::vector<SkippedSetting> skipped;
 
   bool has_groups() const { return values.find("group_by") || values.find("breaker_by"); }
+  /// Skips a setting if there is one. `role` says why the queue seems to be no work queue.
+  void leave_to_work_queues(std::string_view setting, std::string_view role);
 };
-/// Returns what would be in effect on the queue with this override and this rule, if any.
+/// Returns what would be in effect on the queue with this override and this winning rule, if any.
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bool has_retries,
                       const FlowValues& changes, const RetryRule* rule);
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry);

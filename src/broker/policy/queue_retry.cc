@@ -21,6 +21,13 @@ RetryOverride declared_retry_settings(const QueueEntry& entry) {
   return out;
 }
 
+/// `rule` gives retries to the queue.
+RetryOverride settings_from_rules(const QueueEntry& entry, const RetryRule& rule) {
+  const RetryRule* protection = entry.flow().protection.get();
+  if (!protection || protection == &rule) return rule.info.settings;
+  return with_fallback(rule.info.settings, protection->info.settings);
+}
+
 void add_dead_letter_info(const Vhost& vhost, const QueueEntry& entry, RetryInfo& info) {
   const DeadLetterWay way = dead_letter_way(entry);
   info.dead_letter_obstacle = dead_letter_obstacle(vhost, way);
@@ -95,7 +102,7 @@ void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry
   }
   RetryOverride merged = with_fallback(*entry.retry_override, declared_retry_settings(entry));
   if (const RetryRule* rule = ruling_retry_rule(identity, entry); rule && gives_retries(*rule))
-    merged = with_fallback(merged, rule->info.settings);
+    merged = with_fallback(merged, settings_from_rules(entry, *rule));
   settings.retry = with_override(settings.retry, merged);
   settings.delivery_limit = merged.limit;
 }
@@ -133,16 +140,18 @@ RetryInfo retry_info(const Registry& registry, const Vhost& vhost, const QueueEn
   info.changes = *entry.retry_override;
   if (const RetryRule* rule = ruling_retry_rule(identity, entry)) {
     info.rule = rule->info.name;
-    info.rule_settings = rule->info.settings;
-    if (!gives_retries(*rule)) (info.rule_settings = {}).type = rule->info.settings.type;
+    info.rule_settings.type = rule->info.settings.type;
+    if (gives_retries(*rule)) info.rule_settings = settings_from_rules(entry, *rule);
   }
+  if (const SharedRetryRule& protection = entry.flow().protection)
+    info.protection = protection->info.name;
   info.effective = effective.retry;
   info.effective_limit = effective.delivery_limit;
   const FieldValue* of_policy = entry.definition.find("delivery-limit");
   info.limit_from_policy = of_policy && of_policy->integer().value_or(-1) >= 0 &&
                            effective.delivery_limit != own.delivery_limit;
   info.dead_letter_exchange = effective.dead_letter_exchange;
-  info.warnings = retry_warnings(info, entry, effective.message_ttl_ms);
+  info.warnings = retry_warnings(info, entry, effective);
   info.holds_dead_letters = effective.dead_letter_at_least_once;
   add_dead_letter_info(vhost, entry, info);
   return info;

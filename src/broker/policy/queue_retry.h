@@ -28,9 +28,8 @@ void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry
 
 RetryInfo retry_info(const Registry& registry, const Vhost& vhost, const QueueEntry& entry);
 /// Returns a sentence for each way in which the override or the rule does not do what it says.
-/// `ttl_ms` is the queue's effective message TTL.
 std::vector<std::string> retry_warnings(const RetryInfo& info, const QueueEntry& entry,
-                                        std::optional<uint64_t> ttl_ms);
+                                        const QueueSettings& effective);
 /// Returns true if the queue's argument, or else its policy, has the delivery limit -1.
 bool asks_for_no_limit(const QueueEntry& entry);
 /// Logs a warning if the queue matches a rule that has to leave it alone (retry-spec 44).

@@ -33,8 +33,15 @@ bool RetryRule::spells_out(std::string_view queue) const {
 
 bool RetryRule::admits(const RuledQueue& queue) const {
   if (spares(queue.name) || excepts(queue.name)) return false;
-  if (info.apply_to == kWorkQueues) return queue.is_work || spells_out(queue.name);
+  if (info.apply_to == kWorkQueues)
+    return queue.is_work || (info.protects && queue.lasts) || spells_out(queue.name);
   return info.apply_to != (queue.type == QueueType::quorum ? "classic_queues" : "quorum_queues");
+}
+
+/// Even `--off suspects` leaves that setting in the rule.
+bool is_older_protection(const RetryRuleInfo& rule) {
+  return !rule.protects && rule.settings.has_first_delay() && rule.flow.find("isolate_suspects") &&
+         (rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
 }
 
 Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
@@ -54,6 +61,8 @@ Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
   if (!settings.has_first_delay() && !settings.disables() &&
       (settings.needs_retries() || (settings.empty() && info.flow.empty())))
     return bad_request(kFirstDelayMissing);
+  if (info.protects && (!settings.has_first_delay() || settings.disables()))
+    return bad_request("protects: such a rule must give retries, so it needs min or delays");
   auto pattern = Pattern::compile(info.pattern);
   if (!pattern) return bad_request("pattern: " + pattern.error());
   return std::make_shared<const RetryRule>(RetryRule{std::move(info), *pattern, pattern->clues()});

@@ -12,13 +12,15 @@
 namespace tarry {
 
 inline constexpr std::string_view kWorkQueues = "work_queues";
+inline constexpr std::string_view kProtectPrefix = "protect-";
 inline constexpr size_t kExceptedQueuesMax = 1000;
 
 /// What decides whether a rule is for a queue. It borrows the name.
 struct RuledQueue {
   std::string_view name;
   QueueType type;
-  bool is_work;  // work_queues.h
+  bool is_work;       // work_queues.h
+  bool lasts = true;  // It is durable, and neither exclusive nor auto-delete.
 };
 
 /// Returns the alternatives of a pattern without anchors, parentheses and escapes.
@@ -53,6 +55,12 @@ inline bool gives_flow(const RetryRule& rule) { return !rule.info.flow.empty(); 
 /// A rule with the type `disabled` only keeps weaker rules from giving retries.
 inline bool gives_retries(const RetryRule& rule) {
   return rule.info.settings.has_first_delay() && !rule.info.settings.disables();
+}
+
+/// Says whether `protect` of 0.16 or earlier seems to have written the rule.
+bool is_older_protection(const RetryRuleInfo& rule);
+inline bool is_from_protect(const RetryRule& rule) {
+  return rule.info.protects || is_older_protection(rule.info);
 }
 
 /// Where a rule sends dead letters: to its queue, or else to the exchange of the policy that stands

@@ -13,10 +13,11 @@ class RetryWarnings {
  public:
   RetryWarnings(const RetryInfo& info, const QueueEntry& entry) : info_(info), entry_(entry) {}
 
-  std::vector<std::string> find(std::optional<uint64_t> ttl_ms) && {
+  std::vector<std::string> find(const QueueSettings& effective) && {
     check_cap();
+    check_breaker(effective.flow.get());
     check_limit();
-    check_lifetime(ttl_ms);
+    check_lifetime(effective.message_ttl_ms);
     check_unused();
     return std::move(found_);
   }
@@ -24,6 +25,8 @@ class RetryWarnings {
  private:
   std::string in_words(std::string_view source) const {
     if (source == "override") return "the override";
+    if (source == "rule" && !info_.protection.empty() && info_.protection != info_.rule)
+      return "retry rule '" + info_.rule + "' or '" + info_.protection + "'";
     if (source == "rule") return "retry rule '" + info_.rule + "'";
     if (source != "policy") return "the queue's arguments";
     if (entry_.operator_policy->empty()) return "policy '" + *entry_.policy + "'";
@@ -49,6 +52,15 @@ class RetryWarnings {
                                    in_words(delay_source_);
     text += ", so " + schedule_in_words() + ".";
     found_.push_back(cap_ms == kDelayMsMax ? text : text + " Set a higher max in the override.");
+  }
+
+  /// Whoever caps the delays of one queue expects its failures to become dead letters soon.
+  void check_breaker(const FlowSettings* flow) {
+    if (!info_.changes.max_ms || !flow || flow->breaker_failures == 0) return;
+    found_.push_back(
+        "The cap does not shorten an outage: after " + std::to_string(flow->breaker_failures) +
+        " failed messages in a row the breaker opens, and an open breaker stops the count of "
+        "attempts. For tests, use: tarrymqctl protect PATTERN --max 10ms --off breaker");
   }
 
   void check_limit() {
@@ -144,8 +156,8 @@ class RetryWarnings {
 }  // namespace
 
 std::vector<std::string> retry_warnings(const RetryInfo& info, const QueueEntry& entry,
-                                        std::optional<uint64_t> ttl_ms) {
-  if (info.enabled) return RetryWarnings(info, entry).find(ttl_ms);
+                                        const QueueSettings& effective) {
+  if (info.enabled) return RetryWarnings(info, entry).find(effective);
   if (!info.changes.needs_retries() || info.changes.disables()) return {};
   if (info.changes.dead_letter_queue)
     return {

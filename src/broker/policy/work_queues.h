@@ -1,7 +1,8 @@
 #pragma once
 
-// Tells work queues from those that serve them, for rules that apply to `work_queues`. It looks
-// only at the queue itself, so that no other declaration can take a rule away from it.
+// Guesses what a queue is for. It looks only at the queue itself, so that no other declaration can
+// take a rule away from it. Stored rules select their queues by it, so it must never take a work
+// queue for another kind, or the reverse, where it did not before.
 
 #include <string_view>
 
@@ -9,17 +10,19 @@
 
 namespace tarry {
 
-/// A longer TTL is taken for a limit on the age of jobs, and not for a delay.
-inline constexpr uint32_t kWaitTtlMsMax = 86'400'000;
+struct QueueRole {
+  enum Kind : uint8_t { work, exclusive, reply, control, wait, wait_or_work, dead_letter };
+  Kind kind = work;
+  std::string_view reason{};  // such as "named like a wait queue", and "" for work
+};
 
-/// Returns why this is no work queue, such as "named like a wait queue", or "".
-std::string_view why_no_work_queue(const QueueIdentity& identity, const QueueEntry& entry);
+QueueRole role_of(const QueueIdentity& identity, const QueueEntry& entry);
 /// The same for a queue of which only the name is known.
-std::string_view why_no_work_queue(std::string_view name);
+QueueRole role_of(std::string_view name);
 
+RuledQueue ruled_queue(const QueueIdentity& identity, const QueueEntry& entry);
 inline RuledQueue ruled_queue(const QueueEntry& entry) {
-  const QueueIdentity& identity = entry.identity();
-  return {identity.name, identity.type, why_no_work_queue(identity, entry).empty()};
+  return ruled_queue(entry.identity(), entry);
 }
 
 }  // namespace tarry

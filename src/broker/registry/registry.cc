@@ -3,9 +3,11 @@
 #include <array>
 
 #include "broker/policy/dead_letter_way.h"
+#include "broker/policy/protected_queue.h"
 #include "broker/policy/queue_arguments.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
+#include "broker/policy/rule_choice.h"
 #include "broker/policy/work_queues.h"
 #include "broker/registry/link_changes.h"
 #include "broker/stored/definition_codec.h"
@@ -49,6 +51,13 @@ void drop_override_source(Vhost& vhost, const QueueEntry& entry) {
 bool is_reserved_name(std::string_view name) { return name.starts_with("amq."); }
 
 bool is_system_exchange(std::string_view name) { return name.empty() || is_reserved_name(name); }
+
+FlowValues QueueFlow::rule_values() const {
+  FlowValues values = protection ? protection->info.flow : FlowValues();
+  if (!rule) return values;
+  for (const auto& [name, value] : rule->info.flow.entries) values.set(name, value);
+  return values;
+}
 
 void QueueFlow::set_pause(std::optional<Pause> given) {
   pause = std::move(given);
@@ -337,16 +346,8 @@ bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& ident
                                   QueueEntry& entry) {
   vhost.mutex.check_exclusive();
   if (identity.type == QueueType::holding || identity.type == QueueType::stream) return false;
-  const bool is_work = vhost.retry_rules.empty() || why_no_work_queue(identity, entry).empty();
-  auto [rule, for_flow, for_letters] = choose_rules(vhost, {identity.name, identity.type, is_work});
-  const bool has_new_flow = for_flow != entry.flow().rule;
-  if (has_new_flow) entry.changed_flow().rule = std::move(for_flow);
-  RuleTarget target = for_letters ? target_of(vhost, *for_letters) : RuleTarget();
-  if (rule == entry.retry_rule && target == *entry.rule_target) return has_new_flow;
-  entry.retry_rule = std::move(rule);
-  entry.rule_target = SharedValue(std::move(target));
-  ++entry.revision;
-  return true;
+  if (vhost.retry_rules.empty()) return give_rules(vhost, {}, entry);
+  return give_rules(vhost, choose_rules(vhost, ruled_queue(identity, entry)), entry);
 }
 
 void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {
@@ -365,6 +366,7 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   if (identity.type == QueueType::stream) return stream_settings(std::move(own), entry.definition);
   merge_retry_settings(identity, entry, own);
   merge_flow_settings(identity, entry, own);
+  own.looks = looks_of(identity, entry);
   own = effective_settings(std::move(own), entry.arguments, entry.definition);
   if (const DeadLetterWay way = dead_letter_way(entry); !way.source.empty()) {
     own.dead_letter_exchange = *way.exchange;

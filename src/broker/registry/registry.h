@@ -49,11 +49,12 @@ using FlatByName = boost::unordered_flat_map<Name, T, NameHash, std::equal_to<>>
 struct QueueFlow {
   FlowValues declared, changes;
   SharedRetryRule rule;  // It wins for this name among the rules with flow settings.
+  SharedRetryRule protection;  // The rule of `protect` supplies what the winning rules lack.
   std::optional<Pause> pause;
   std::shared_ptr<const GroupExceptions> exceptions;  // null if there are none
   MemoryClaim pause_claim{process_memory.definitions}, exceptions_claim{process_memory.definitions};
 
-  FlowValues rule_values() const { return rule ? rule->info.flow : FlowValues(); }
+  FlowValues rule_values() const;
   void set_pause(std::optional<Pause> given);
   /// Returns the value for FlowSettings::paused_until_ms.
   uint64_t pause_ends_ms() const { return pause ? pause->until_ms.value_or(UINT64_MAX) : 0; }

@@ -34,6 +34,7 @@ class VhostFace final : public VhostPort {
   Result<std::shared_ptr<QueueHandle>, PeerError> open_queue(const Actor&,
                                                              std::string_view name) override;
   std::shared_ptr<QueueHandle> find_queue(std::string_view name) override;
+  bool keeps_own_retry_loop(std::string_view queue) override;
   void when_stored(Task then) override { core_.when_durable(std::move(then)); }
   uint64_t topology_version() const override {
     return vhost_->version.load(std::memory_order_acquire);

@@ -1,6 +1,7 @@
 #include <algorithm>
 
 #include "broker/moves/desk.h"
+#include "broker/policy/protected_queue.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/meant_names.h"
@@ -108,6 +109,12 @@ std::shared_ptr<QueueHandle> VhostFace::find_queue(std::string_view queue) {
   std::shared_lock lock(core_.registry.mutex);
   auto entry = vhost_->find_queue(queue);
   return entry ? entry->handle : nullptr;
+}
+
+bool VhostFace::keeps_own_retry_loop(std::string_view queue) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto entry = vhost_->find_queue(queue);
+  return entry && tarry::keeps_own_retry_loop(*vhost_, *entry);
 }
 
 // -- Declaring

@@ -4,7 +4,9 @@
 #include "http/api/common.h"
 #include "http/failures/concerns.h"
 #include "http/json/filter_json.h"
+#include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/runtime/fair_share.h"
+#include "tarrymq/runtime/shell_word.h"
 
 namespace tarry::http {
 namespace {
@@ -64,6 +66,23 @@ class UrgentConcerns {
   size_t total_ = 0;
 };
 
+/// Nothing has happened, so these are no incidents and cause no notification.
+void find_older_rules(Context& context, const Request& request, const TakeConcern& take) {
+  VhostFilter visible(context, request.caller);
+  for (const RetryRuleInfo& rule :
+       context.broker.retry_rules->older_protections(visible.scope(request.scope_vhost))) {
+    if (!visible(rule.vhost)) continue;
+    take({.kind = ConcernKind::older_rule,
+          .text = "Retry rule '" + rule.name +
+                  "' is from an earlier protect, which skips some work queues and can reorder "
+                  "healthy jobs. Convert it with: tarrymqctl protect" +
+                  (rule.vhost == "/" ? "" : shell_option(" --vhost", rule.vhost)) +
+                  shell_option(" --name", rule.name) + " " + shell_argument(rule.pattern),
+          .subject = rule.name,
+          .vhost = rule.vhost});
+  }
+}
+
 void get_attention(Context& context, std::shared_ptr<Request> request, Responder responder) {
   with_attention(context, *request, responder,
                  [responder](const Json& answer) { responder.send(Response::json(answer)); });
@@ -77,6 +96,7 @@ void with_attention(Context& context, const Request& request, const Responder& r
   const TakeConcern take = [urgent](Concern concern) { urgent->add(std::move(concern)); };
   find_node_concerns(context, request.caller, request.scope_vhost, context.broker.node->status(),
                      take);
+  find_older_rules(context, request, take);
   find_queue_concerns(context, login_of(request), request.scope_vhost, responder, take,
                       [&context, urgent, then = std::move(then)] {
                         then(urgent->answer(context.broker.node->time_of_day()));

@@ -35,14 +35,15 @@ enum class ConcernKind : uint8_t {
   dead_letters,
   no_consumer,
   failing,
-  unrecorded
+  unrecorded,
+  older_rule
 };
 inline const char* name_of(ConcernKind kind) {
   constexpr std::array kNames{"alarm",        "cluster",   "notifications", "link",
                               "schedule",     "dropped",   "lost",          "breaker",
                               "stuck",        "halted",    "overtaken",     "no_stream",
                               "feed_stopped", "no_target", "paused",        "dead_letters",
-                              "no_consumer",  "failing",   "unrecorded"};
+                              "no_consumer",  "failing",   "unrecorded",    "older_rule"};
   return kNames.at(static_cast<size_t>(kind));
 }
 

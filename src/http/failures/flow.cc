@@ -1,5 +1,6 @@
 // A queue's flow settings, pause, breakers and groups.
 #include "http/api/common.h"
+#include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/node.h"
@@ -96,6 +97,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
            {"breaker", breaker_json(info.look.breaker, day)},
            {"held", held_json(info, day)}};
   if (!info.rule.empty()) out["rule"]["name"] = info.rule;
+  out["protection"] = info.protection.empty() ? Json() : Json(info.protection);
   out["effective"].update(to_json(info.effective));
   for (const SettingKey& key : kFlowRows) {
     // As for retries, these two have every key, and a setting without a value has no source.
@@ -153,8 +155,9 @@ Result<T, Response> read_change(const Request& request,
 void change_flow(Context& context, std::shared_ptr<Request> request, Responder responder) {
   auto changes = read_change(*request, flow_values_from_json);
   if (!changes) return responder.send(changes.error());
-  context.broker.flows->put_override(queue_request(*request), std::move(*changes),
-                                     no_content(std::move(responder)));
+  context.broker.flows->put_override(
+      queue_request(*request), std::move(*changes),
+      no_content_but_losses(context, *request, std::move(responder)));
 }
 
 void change_exception(Context& context, std::shared_ptr<Request> request, Responder responder) {

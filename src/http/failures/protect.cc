@@ -1,19 +1,19 @@
 // The route behind `tarrymqctl protect` and the button on a queue's page.
 #include "http/api/auditor.h"
 #include "http/failures/frameworks.h"
+#include "http/failures/lost_settings.h"
+#include "http/failures/protect_words.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/lower_case.h"
 
 namespace tarry::http {
 namespace protect {
-
-using Degree = Protection::Degree;
-using Sentences = std::vector<std::string>;
 
 /// The delays outlast a weekend, even if the jitter shortens each of them.
 constexpr const char* kDefaults = R"({
@@ -112,119 +112,19 @@ void check_consumers(Context& context, const std::vector<ConsumerView>& consumer
   }
 }
 
-Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
-  const RetrySettings retry = with_override({}, rule.settings);
-  const RetrySchedule schedule =
-      retry_schedule(retry, rule.settings.limit.value_or(retry.default_limit()));
-  const FlowSettings flow = flow_settings_of(rule.flow);
-  const auto& target = rule.settings.dead_letter_queue;
-  Sentences out{schedule.delays_ms.empty()
-                    ? "A message that fails is not retried."
-                    : "A message that fails is retried " +
-                          counted(schedule.deliveries_max - 1, "time", "times") + " over about " +
-                          rough_duration_text(schedule.total_ms) + ", first after " +
-                          duration_text(schedule.delays_ms[0]) + "."};
-  out[0] += flow.group_order == GroupOrder::strict ? " Then its group halts."
-            : target
-                ? " Then it goes to the queue '" + *target + "'."
-                : " Then it is dropped, unless a dead-letter exchange or another rule keeps it.";
-  if (flow.breaker_failures > 0) {
-    out.push_back("After failures of " + counted(flow.breaker_failures, "message", "messages") +
-                  " in a row, a breaker waits out the outage for up to " +
-                  duration_text(flow.breaker_hold_max_ms) +
-                  ", and further failures cost no attempt.");
-  }
-  if (flow.isolate_suspects)
-    out.emplace_back(
-        "A deployment costs no attempt, and a crash counts only against the message that causes "
-        "it.");
-  if (const FieldValue* key = rule.flow.find("group_by"))
-    out.push_back("Messages are grouped by " + key->to_text() + ", and the groups take turns.");
-  else if (const FieldValue* kind = rule.flow.find("breaker_by"))
-    out.push_back(asks_for_groups(rule.flow)
-                      ? "Messages are grouped by " + kind->to_text() +
-                            ", and the groups take turns."
-                      : "Each kind of job, by " + kind->to_text() +
-                            ", has a breaker of its own. Kinds change no order and take no turns.");
-  if (const FieldValue* key = rule.flow.find("job_due_by"))
-    out.push_back("A message waits in the broker until the time in " + key->to_text() + ".");
-  if (const FieldValue* key = rule.flow.find("job_id_by"))
-    out.push_back("Of two jobs with the same " + key->to_text() + ", only the " +
-                  (flow.job_keep == JobKeep::first ? "first" : "last") + " is kept.");
-  if (flow.job_window_ms > 0)
-    out.push_back("An id stays taken for " + duration_text(flow.job_window_ms) +
-                  ", even if its job is done.");
-  if (flow.job_deadline_ms > 0)
-    out.push_back("A job that exceeds the deadline of " + duration_text(flow.job_deadline_ms) +
-                  " is retried, even if it still runs. The broker cannot stop it, so workers also "
-                  "need a time limit or a liveness probe.");
-  out.emplace_back(flow.retry_rejected ? "A rejection without requeue is a failure too."
-                                       : "A rejection without requeue is dead-lettered at once.");
-  if (!flow.retry_rejected && !has_framework)
-    out.back() += " Many frameworks fail that way, so name yours (--framework).";
-  return out;
-}
-
-Sentences changes_between(const Json& before, const Json& after) {
-  Sentences out;
-  Json both = before;
-  both.update(after);
-  for (const auto& item : both.items()) {
-    const SettingKey* row = find_setting(kRetryRows, item.key());
-    if (!row) row = find_setting(kFlowRows, item.key());
-    const auto shown = [&](const Json& rule) {
-      const Json value = rule.value(item.key(), Json("none"));
-      if (value.is_number() && row && row->values.type == ValueRange::Type::duration)
-        return duration_text(value.get<uint64_t>());
-      return value.is_string() ? value.get<std::string>()
-                               : value.dump(-1, ' ', false, Json::error_handler_t::replace);
-    };
-    if (shown(before) != shown(after))
-      out.push_back(item.key() + ": from " + shown(before) + " to " + shown(after));
-  }
-  return out;
-}
-
-std::string some_names(const NamedQueues& queues) {
-  constexpr uint64_t kShownMax = 20;
-  std::string text;
-  uint64_t shown = 0;
-  for (const std::string& name : queues.names) {
-    if (shown == kShownMax) return text + " and " + std::to_string(queues.count - shown) + " more";
-    text += (shown++ == 0 ? "" : ", ") + name;
-  }
-  return text;
-}
-
-void put_coverage(Json& out, const Protection& plan) {
-  std::map<Degree, NamedQueues> by_degree;
-  for (const auto& [queue, degree] : plan.queues) by_degree[degree].add(queue);
-  Sentences lines;
-  for (const auto& [degree, key, label] :
-       {std::tuple{Degree::full, "protected", "Protected: "},
-        {Degree::partial, "partly_protected", "Protected, except as the warnings say: "},
-        {Degree::none, "unprotected", "Not protected by this rule: "}}) {
-    out[key] = by_degree[degree].names;
-    if (by_degree[degree].count > 0) lines.push_back(label + some_names(by_degree[degree]));
-  }
-  if (lines.empty())
-    lines.emplace_back(
-        "No work queue matches yet. The rule applies to those that are declared later.");
-  out["queues"] = by_degree[Degree::full].count + by_degree[Degree::partial].count;
-  out["left_out"] = Json::array();
-  for (const auto& [reason, queues] : plan.left_out) {
-    lines.push_back("Left out (" + reason + "): " + some_names(queues));
-    for (const std::string& queue : queues.names)
-      out["left_out"].push_back({{"queue", queue}, {"reason", reason}});
-  }
-  if (plan.left_out.size() >
-      plan.left_out.count(Protection::kOwnTarget) + plan.left_out.count(Protection::kStream))
-    lines.emplace_back(
-        "If one of those is a work queue, protect it by its whole name, as in '^name$'.");
-  for (const std::string& rule : plan.based_on)
-    lines.push_back("The rule begins with the values of rule '" + rule +
-                    "', and does not follow its later changes.");
-  out["coverage"] = lines;
+/// The counters begin with the broker, so a message that still waits is a sign too.
+void put_failures(Context& context, const Protection& plan, Json& out) {
+  NamedQueues seen, unseen;
+  context.broker.queues->each({plan.rule.vhost}, [&](const QueueSummary& queue) {
+    const auto found = plan.queues.find(std::string(queue.name));
+    if (found == plan.queues.end() || found->second == Degree::none) return;
+    const QueueNumbers& of = queue.numbers;
+    const bool has_failed = of[Figure::rejected] > of[Figure::snoozed] || of[Figure::overdue] > 0 ||
+                            of[Figure::delayed] > of[Figure::planned];
+    (has_failed ? seen : unseen).add(found->first);
+  });
+  out["failures_seen"] = seen.count > 0;
+  out["failures"] = failures_so_far(seen, unseen);
 }
 
 Json report(const ProtectRequest& asked, const Protection& plan, const Framework* framework) {
@@ -232,13 +132,18 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
   Json out = rule;
   out.update({{"vhost", plan.rule.vhost}, {"name", plan.rule.name}, {"created", !plan.before}});
   out["changes"] = plan.before ? changes_between(rule_fields(*plan.before), rule) : Sentences();
+  out["conversion"] = conversion_of(plan);
+  out["losses"] = losses_json(plan.losses);
   out["summary"] = fate_of_a_failure(plan.rule, framework != nullptr);
   put_coverage(out, plan);
   Sentences warnings;
   if (!plan.rule.protects)
     warnings.emplace_back(
         "The cluster uses an older format, so this is a rule as in 0.16, without the framework's "
-        "kinds. Repeat this command after tarrymqctl cluster finish-upgrade.");
+        "kinds, and dead-letter queues with unusual names need --except. Repeat this command after "
+        "tarrymqctl cluster finish-upgrade.");
+  for (const auto& [settings, queues] : plan.losses)
+    warnings.push_back(some_names(queues) + ": It loses " + settings + ".");
   for (const auto& [sentence, queues] : plan.warnings)
     warnings.push_back(some_names(queues) + ": " + sentence);
   for (const auto& [key, value] : asked.suggested.entries) {
@@ -249,8 +154,9 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
                          ", although the framework's value is " + value.to_text() + ".");
   }
   out["warnings"] = warnings;
-  out["configuration"] = words_of(framework ? framework->lines : "", '\n');
-  out["configuration_note"] = framework ? framework->note : "";
+  const std::string lines = with_limit(framework ? framework->lines : "", plan.rule);
+  out["configuration"] = words_of(lines, '\n');
+  out["configuration_note"] = with_limit(framework ? framework->note : "", plan.rule);
   for (const Framework& one : kFrameworks) out["frameworks"].push_back(one.name);
   return out;
 }
@@ -270,6 +176,7 @@ void serve(Context& context, std::shared_ptr<Request> request, Responder respond
     if (!plan) return responder.send(error_response(plan.error()));
     check_consumers(context, consumers, *plan);
     Json out = report(asked, *plan, framework);
+    put_failures(context, *plan, out);
     out["dry_run"] = dry_run;
     const Json before = plan->before ? rule_fields(*plan->before) : Json(),
                after = rule_fields(plan->rule);

@@ -1,6 +1,7 @@
 // A queue's retries: what was declared, the override, the preview of a schedule (retry-spec 36 and
 // section 8).
 #include "http/api/common.h"
+#include "http/failures/lost_settings.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/retries.h"
@@ -56,6 +57,7 @@ Json retry_json(const RetryInfo& info) {
     out["sources"][kDeadLetterQueueKey] = info.dead_letter_source;
   }
   out["dead_letter_rule"] = info.dead_letter_rule.empty() ? Json() : Json(info.dead_letter_rule);
+  out["protection"] = info.protection.empty() ? Json() : Json(info.protection);
   out["holds_dead_letters"] = info.holds_dead_letters;
   if (info.enabled) {
     put_schedule(out, info.effective, effective.limit);
@@ -93,13 +95,15 @@ void put_retry(Context& context, std::shared_ptr<Request> request, Responder res
   auto changes = retry_override_from_json(*body);
   if (!changes) return responder.send(Response::bad_request(changes.error()));
   context.broker.retries->put_override(login_of(*request), request->capture(0), request->capture(1),
-                                       *changes, no_content(responder));
+                                       *changes,
+                                       no_content_but_losses(context, *request, responder));
 }
 
 void delete_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (refused_as_dry_run(*request, responder)) return;
   context.broker.retries->put_override(login_of(*request), request->capture(0), request->capture(1),
-                                       std::nullopt, no_content(responder));
+                                       std::nullopt,
+                                       no_content_but_losses(context, *request, responder));
 }
 
 Response preview(Context&, const Request& request) {

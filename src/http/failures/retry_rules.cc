@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/retry_rules.h"
 
 #include "http/api/common.h"
+#include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/broker/json_values.h"
@@ -136,27 +137,44 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   Login login = login_of(*request);
   login.unrestricted = request->caller.administrator();  // as for a policy
+  const SettingLosses losses = context.broker.retry_rules->losses_by_put(rule);
   if (dry_run) {
     request->audit.is_dry_run = true;
     const auto preview = context.broker.retry_rules->preview(login, rule);
-    return responder.send(preview ? Response::json(preview_json(*preview))
-                                  : error_response(preview.error()));
+    if (!preview) return responder.send(error_response(preview.error()));
+    Json out = preview_json(*preview);
+    out["losses"] = losses_json(losses);
+    return responder.send(Response::json(out));
   }
   context.broker.retry_rules->put(
-      login, rule, [&context, rule, responder](Result<bool, PeerError> set) {
+      login, rule, [&context, rule, losses, responder](Result<bool, PeerError> set) {
         if (!set) return responder.send(error_response(set.error()));
-        responder.send_later(
-            [&context, rule, is_new = *set] { return rule_stored(context, rule, is_new); });
+        responder.send_later([&context, rule, losses, is_new = *set] {
+          return with_losses(rule_stored(context, rule, is_new), losses);
+        });
       });
 }
 
 void delete_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
     return responder.send(std::move(*refusal));
-  if (!request->query.empty())
-    return responder.send(Response::bad_request("a DELETE of a retry rule takes no parameters"));
-  context.broker.retry_rules->remove(request->capture(0), request->capture(1),
-                                     no_content(std::move(responder)));
+  const std::string &vhost = request->capture(0), &name = request->capture(1);
+  const bool dry_run = request->query.size() == 1 && request->query.begin()->first == "dry_run" &&
+                       request->query.begin()->second == "true";
+  if (!dry_run && !request->query.empty())
+    return responder.send(
+        Response::bad_request("a DELETE of a retry rule takes no parameters but dry_run=true"));
+  RetryRuleOperations& rules = *context.broker.retry_rules;
+  const SettingLosses losses = rules.losses_by_removal(vhost, name);
+  if (dry_run) {
+    request->audit.is_dry_run = true;
+    if (!rules.find(vhost, name)) return responder.send(Response::not_found());
+    return responder.send(Response::json({{"dry_run", true}, {"losses", losses_json(losses)}}));
+  }
+  rules.remove(vhost, name, [responder, losses](const Result<void, PeerError>& removed) {
+    responder.send(removed ? with_losses(Response::no_content(), losses)
+                           : error_response(removed.error()));
+  });
 }
 
 }  // namespace
@@ -209,7 +227,12 @@ void add_retry_rule_routes(Router& router, Context& context) {
       .body(fields_of(kFlowRows))
       .produces("application/json")
       .audit(audit);
-  add(kDelete, path, delete_rule, "Deletes a retry rule").audit(audit);
+  add(kDelete, path, delete_rule, "Deletes a retry rule; a dry run names what queues would lose",
+      "200 204")
+      .on(Work::survey)
+      .query({kDryRun})
+      .produces("application/json")
+      .audit(audit);
 }
 
 }  // namespace tarry::http

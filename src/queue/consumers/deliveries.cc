@@ -390,6 +390,7 @@ void Deliveries::kill_expired(Lane& lane, Head& head) {
                                                                uint64_t bytes,
                                                                uint64_t redelivered) {
   settlement_.note_delivered(count, bytes);
+  if (count > 0) looks::note_deliveries(queue_, std::span(consumer.batch).last(count));
   if (consumer.request.no_ack) {
     queue_.counts.add(Figure::delivered_no_ack, count);
   } else if (count > 0) {

@@ -67,8 +67,8 @@ void Gets::hand_out(const Request& request, Pick& pick) {
   }
   queue_.counts.add(Figure::redelivered, head.redelivered);
   const std::string error = fetched.has_error ? lane.log->park_error(fetched.position) : "";
-  const Delivery delivery{fetched.record,   fetched.position,           lane.number, head.counter,
-                          head.redelivered, queue_.counts_deliveries(), error};
+  Delivery delivery{fetched.record,   fetched.position,           lane.number, head.counter,
+                    head.redelivered, queue_.counts_deliveries(), error};
   settlement_.note_got(delivery, request.from.connection);
   QueueReply reply;
   reply.got = &delivery;

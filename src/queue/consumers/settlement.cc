@@ -26,8 +26,10 @@ void count_word(QueueCounters& counts, const OwnWord& word) {
 void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   if (queue_.gone()) return;
   queue_.refresh_time();
-  if ((queue_.flow && outcome > Outcome::auto_ack) || queue_.withdrawals) [[unlikely]] {
-    for (const SettleRun& run : runs) settle_each(outcome, run);
+  if ((outcome > Outcome::auto_ack && (queue_.flow || looks::is_look(queue_, false))) ||
+      queue_.withdrawals) [[unlikely]] {
+    for (const SettleRun& run : runs)
+      settle_each(is_look(outcome, run) ? Outcome::cut_off : outcome, run);
   } else {
     if (queue_.flow) queue_.flow->note_successes(runs);
     const Return how{.delayed = retries_.delays(outcome)};
@@ -114,6 +116,14 @@ void Settlement::store_attempts() {
   if (queue_.disk_refuses()) return queue_.watch_disk();
   has_late_attempts_ = false;
   for (Lane* lane : lanes_.all()) has_late_attempts_ |= !store_late_attempts(*lane);
+}
+
+/// A look comes back at once and does not count, like a delivery that was cut off.
+bool Settlement::is_look(Outcome outcome, const SettleRun& settled) {
+  if (outcome <= Outcome::auto_ack || outcome == Outcome::drop || outcome >= Outcome::cut_off)
+    return false;
+  return looks::is_look(queue_,
+                        outcome < Outcome::drop && consumers_.find(settled.consumer) != nullptr);
 }
 
 /// Splits the run where the fate of its messages changes.

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "queue/consumers/consumers.h"
+#include "queue/consumers/looks.h"
 #include "queue/consumers/paced_requeues.h"
 #include "queue/failures/attempt_history.h"
 #include "queue/flow/terms.h"
@@ -34,7 +35,8 @@ class Settlement {
     unacked_ += count;
     unacked_bytes_ += body_bytes;
   }
-  void note_got(const Delivery& delivery, ConnectionId by) {
+  void note_got(Delivery& delivery, ConnectionId by) {
+    looks::note_deliveries(queue_, {&delivery, 1});
     note_delivered(1, delivery.record.body.size());
     consumers_.other_workload({})->add(std::span(&delivery, 1), by, queue_.now_ms(), true);
   }
@@ -66,6 +68,7 @@ class Settlement {
   void note_attempts(AttemptKind kind, const SettleRun& settled, std::string_view error = {});
   void store_attempts();
   void settle_run(Outcome outcome, const SettleRun& settled, Return how);
+  bool is_look(Outcome outcome, const SettleRun& settled);
   void settle_each(Outcome outcome, const SettleRun& settled);
   Return weigh(const SettleRun& settled, const Position& position, const Ending& ending,
                std::string_view error = {});

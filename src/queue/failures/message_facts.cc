@@ -21,6 +21,8 @@ ArrayReader deaths_in(ByteSpan headers) {
   return ArrayReader(history && history->type == 'A' ? history->value : ByteSpan());
 }
 
+}  // namespace
+
 bool has_died_in(ByteSpan headers, std::string_view queue) {
   ArrayReader entries = deaths_in(headers);
   for (FieldView entry; entries.next(entry);) {
@@ -28,8 +30,6 @@ bool has_died_in(ByteSpan headers, std::string_view queue) {
   }
   return false;
 }
-
-}  // namespace
 
 LastDeath last_death(ByteSpan headers, RouteParts route) {
   LastDeath death{{}, {}, route.exchange, route.routing_key, std::nullopt};

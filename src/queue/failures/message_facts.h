@@ -27,6 +27,7 @@ struct LastDeath {
 };
 /// Reads a checked header table. `route` stands in for one that the entry lacks.
 LastDeath last_death(ByteSpan headers, RouteParts route);
+bool has_died_in(ByteSpan headers, std::string_view queue);
 
 /// Says what filters, counts and lists need to know about one stored message. A job loads one
 /// message after the other into the same object. The views are valid as long as a Fetched is.

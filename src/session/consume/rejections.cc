@@ -38,6 +38,13 @@ bool Rejections::needed_for(const QueueFigures& queue, const ConnectionImpl& con
          queue.isolates_suspects.load(std::memory_order_relaxed);
 }
 
+bool Rejections::is_final(const UnackedRun& run) const {
+  const QueueHandle& queue = *run.queue->handle;
+  return (run.settle.consumer == ConsumerId{} &&
+          queue.figures().shows_dead_letters.load(std::memory_order_relaxed)) ||
+         connection_.vhost().keeps_own_retry_loop(queue.identity.name);
+}
+
 bool Rejections::take_method(uint32_t method, ByteSpan payload) {
   uint64_t tag = 0;
   bool requeue = false;

@@ -28,6 +28,9 @@ class Rejections {
   void release();
   /// Does so for one consumer, whose queue has carried out its cancel.
   void release(ConsumerId consumer);
+  /// Says whether a rejection without requeue stays one despite `retry_rejected`: it discards a
+  /// dead letter that was fetched by hand, or enters the program's own retry loop.
+  bool is_final(const UnackedRun& run) const;
 
  private:
   struct Published {

@@ -13,7 +13,8 @@ void Channel::hold(const UnackedRun& one) {
 
 void Channel::give_back(const UnackedRun& run, Outcome outcome) {
   if (outcome == Outcome::drop && rejections_ &&
-      run.queue->handle->figures().retries_rejected.load(std::memory_order_relaxed)) [[unlikely]]
+      run.queue->handle->figures().retries_rejected.load(std::memory_order_relaxed) &&
+      !rejections_->is_final(run)) [[unlikely]]
     return rejections_->retry(run);
   free_room(run);
   if (outcome == Outcome::ack) {

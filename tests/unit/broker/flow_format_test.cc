@@ -134,6 +134,20 @@ TEST_F(FlowFormat, J1_AClusterRefusesTheSettingsOfFormat12UntilItsUpgradeIsFinis
       EXPECT_EQ(put_rule({"/", "r", "r", 0, {}, arguments({{name, id}})}), finished) << name;
     EXPECT_EQ(declare(queue("ids", arguments({{"x-job-id-by", id}}))).has_value(), finished);
   }
+  const FlowValues kinds = arguments({{"breaker_by", id}});
+  for (const bool finished : {false, true}) {
+    if (finished) *format = 14;
+    EXPECT_EQ(put_rule({"/", "r", "r", 0, {}, kinds}), finished);
+    EXPECT_EQ(put_rule({"/", "protect-r", "r", 0, retries, {}, "work_queues", {}, true}), finished);
+    // Protection works in either format, and never falls back on groups that take turns.
+    ProtectRequest request{"/", "", "^p", retry_values_of(retries), kinds};
+    request.defaults.set("breaker_failures", FieldValue::int64(5));
+    const auto plan = management().retry_rules->plan_protection({}, request);
+    ASSERT_TRUE(plan);
+    EXPECT_EQ(plan->rule.protects, finished);
+    EXPECT_EQ(plan->rule.flow.find("breaker_by") != nullptr, finished);
+    EXPECT_FALSE(plan->rule.flow.find("group_by"));
+  }
 }
 
 }  // namespace

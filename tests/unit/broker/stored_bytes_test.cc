@@ -154,6 +154,16 @@ class StoredBytes : public BrokerTest {
                                "quorum_queues"}));
     add("retry_rule-except", retry_rule_key("v", "r"),
         value_of(RetryRuleInfo{"v", "r", "", 0, {}, {}, "work_queues", {"a"}}));
+    add("retry_rule-protects", retry_rule_key("v", "r"),
+        value_of(RetryRuleInfo{"v",
+                               "r",
+                               "",
+                               0,
+                               {},
+                               arguments({{"breaker_by", FieldValue::text("type")}}),
+                               "queues",
+                               {},
+                               true}));
   }
 
   void add_parameters() {

@@ -439,6 +439,10 @@ struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
   Result<RetryRulePreview, PeerError> preview(const Login&, RetryRuleInfo rule) override {
     return RetryRulePreview{{rule}};
   }
+  SettingLosses losses_by_put(RetryRuleInfo) override { return {}; }
+  SettingLosses losses_by_removal(const std::string&, const std::string&) override { return {}; }
+  SettingNames settings_of(const std::string&, const std::string&) override { return {}; }
+  std::vector<RetryRuleInfo> older_protections(const Scope&) override { return {}; }
   Result<Protection, PeerError> plan_protection(const Login&, const ProtectRequest&) override {
     return Protection();
   }

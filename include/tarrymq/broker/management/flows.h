@@ -14,6 +14,7 @@ struct FlowInfo {
   size_t exceptions = 0, paused_keys = 0;
   QueueNumbers numbers;
   FlowLook look;
+  std::string protection{};  // the rule of `protect` that fills the gaps of `rule`, or ""
 };
 
 /// Says who asks about which queue.

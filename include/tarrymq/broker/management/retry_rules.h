@@ -25,6 +25,14 @@ struct NamedQueues {
   }
 };
 
+/// The retry and flow settings that a queue has. The word `retries` stands for its schedule, and
+/// `protection` for a rule of `protect`.
+using SettingNames = std::set<std::string>;
+/// Returns those that are gone, with commas.
+std::string lost_settings(const SettingNames& before, const SettingNames& after);
+/// The queues that a change takes settings from, by the text of lost_settings().
+using SettingLosses = std::map<std::string, NamedQueues>;
+
 /// A rule and what it does at present.
 struct RetryRuleState {
   RetryRuleInfo rule;
@@ -63,11 +71,14 @@ struct Protection {
   enum class Degree : uint8_t { none, partial, full };
   static constexpr const char* kOwnTarget = "the rule's dead-letter queue";  // in `left_out`
   static constexpr const char* kStream = "a stream";
+  static constexpr const char* kExcepted = "in the rule's list except";
   RetryRuleInfo rule;
   std::optional<RetryRuleInfo> before;
   std::vector<std::string> based_on;  // the broader rules whose values a new one has copied
   std::map<std::string, Degree> queues;
   std::map<std::string, NamedQueues> left_out, warnings;  // by the reason and by the sentence
+  NamedQueues standing_by;  // They are covered, but have no consumer and seem to be no work queues.
+  SettingLosses losses;
 
   void warn(const std::string& queue, const std::string& sentence) {
     const bool fits = warnings.size() < NamedQueues::kNamesMax || warnings.contains(sentence);
@@ -85,6 +96,13 @@ class RetryRuleOperations {
   virtual std::vector<RetryRuleState> list(const std::string& vhost) = 0;
   virtual std::optional<RetryRuleState> find(const std::string& vhost, const std::string& name) = 0;
   virtual Result<RetryRulePreview, PeerError> preview(const Login& login, RetryRuleInfo rule) = 0;
+  /// These say what put() and remove() would take from queues. An invalid rule takes nothing.
+  virtual SettingLosses losses_by_put(RetryRuleInfo rule) = 0;
+  virtual SettingLosses losses_by_removal(const std::string& vhost, const std::string& name) = 0;
+  /// Any thread may call it. A missing queue has none.
+  virtual SettingNames settings_of(const std::string& vhost, const std::string& queue) = 0;
+  /// Returns the rules that `protect` would convert. It visits no queue.
+  virtual std::vector<RetryRuleInfo> older_protections(const Scope& scope) = 0;
   /// Changes nothing, and visits every queue of the vhost.
   virtual Result<Protection, PeerError> plan_protection(const Login& login,
                                                         const ProtectRequest& request) = 0;

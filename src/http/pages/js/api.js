@@ -34,6 +34,9 @@ export const farewell = store('');
 /** When the broker last answered, and whether the last call got an answer at all. */
 export const reach = store({ ok: true, at: 0 });
 
+/** What the latest change has taken from queues. */
+export const lost_settings = store(null);
+
 /** path`queues/${vhost}/${name}`: each value becomes one segment, whatever it holds. */
 export function path(texts, ...values) {
   return texts.reduce((out, text, i) => out + encodeURIComponent(values[i - 1]) + text);
@@ -123,6 +126,7 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
     log_out('You were logged out: the user or the password has changed.');
   }
   if (!response.ok) throw new ApiError(response.status, await reason_of(response));
+  if (response.headers.has('Tarry-Settings-Lost')) lost_settings.write({ names: response.headers.get('Tarry-Settings-Lost') });
   if (read) return read(response);
   if (response.status === 204) return null;
   const text = await response.text();

@@ -1,4 +1,5 @@
 // Questions, forms and short messages over the page.
+import { lost_settings } from './api.js';
 import { visible } from './format.js';
 import { html, store, useEffect, useRef, useState } from './lib.js';
 import { useStore } from './use.js';
@@ -10,7 +11,7 @@ let next_id = 1;
 /** Shows `view(close)` in a dialog; the promise is what close() got, undefined after Escape. */
 export function ask(title, view) {
   // The news of an earlier action would cover the dialog's buttons.
-  messages.write(messages.read().filter((m) => m.kind !== 'done'));
+  messages.write(messages.read().filter((m) => m.kind === 'failed'));
   return new Promise((answer) => open.write([...open.read(), { id: next_id++, title, view, answer }]));
 }
 
@@ -33,6 +34,7 @@ const dismiss = (id) => messages.write(messages.read().filter((m) => m.id !== id
 
 export const done = (text) => say('done', text);
 export const failed = (text) => say('failed', text);
+lost_settings.watch(({ names }) => say('caution', `The change has taken these settings away: ${names}.`));
 
 /** Does it and tells how it ended. True: it worked. */
 export async function attempt(work, text) {

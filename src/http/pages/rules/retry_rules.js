@@ -8,7 +8,7 @@ import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { RecentChanges } from '../views/timeline.js';
 import { useVhosts } from '../views/exchanges.js';
-import { Coverage, Skipped } from './rule_coverage.js';
+import { Coverage, Losses, Skipped } from './rule_coverage.js';
 import { DEAD_LETTER_KEY, DeadLetterField, FLOW_KEYS, FlowFields, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY,
   filled_in, flow_texts, retry_texts, retry_values, setting_text } from '../views/schedule.js';
 
@@ -16,7 +16,7 @@ const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
 
 const APPLY_TO = [['queues', 'all queues'], ['work_queues', 'work queues'], ['classic_queues', 'classic queues'], ['quorum_queues', 'quorum queues']];
 
-const LISTED_KEYS = [['except', 'Except'], ...RETRY_KEYS, DEAD_LETTER_KEY, ...FLOW_KEYS];
+const LISTED_KEYS = [['protects', 'From protect'], ['except', 'Except'], ...RETRY_KEYS, DEAD_LETTER_KEY, ...FLOW_KEYS];
 /** The form begins with these settings and those that have a value. */
 const MAIN_KEYS = ['min', 'multiplier', 'max', 'limit'];
 
@@ -99,7 +99,7 @@ function Edit({ close, vhost, rule }) {
         <div class="row">
           <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
           <${Choice} label="Apply to" value=${v['apply-to']} onChange=${(to) => change({ 'apply-to': to })} options=${APPLY_TO}
-            hint="work queues are all but reply, control, wait and dead-letter queues" />
+            hint="work queues are all but reply, control, wait and dead-letter queues; a rule from protect covers all durable ones" />
         </div>
         <${Area} label="Except" rows="2" value=${except} onChange=${set_except} hint="queues to leave out, one name on each line" />
         <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
@@ -135,12 +135,15 @@ export function RetryRules({ vhost, list }) {
   const writes = may().policymaker;
   const edit = async (rule) => { if (await edit_rule(rule.vhost, rule)) list.again?.(); };
   const remove = async (rule) => {
+    let trial;
+    if (!await attempt(async () => { trial = await del(`${rule_path(rule)}?dry_run=true`); })) return;
     const sure = await confirm({ title: `Remove retry rule ${rule.name}?`, action: 'Remove',
       text: html`The rule covers ${many(rule.queues, 'queue')}.
         ${rule.dead_letter_queue && html` It will no longer send their dead letters to <${Name}>${rule.dead_letter_queue}<//>, which stays.`}
         ${has_any(rule, FLOW_KEYS) && ' They lose its flow settings at once, also for their backlog.'}
         ${has_any(rule, RETRY_KEYS) && ' Unless another rule, an argument or an override gives them retries, they will requeue rejected '
-          + 'messages at once. Messages that are already waiting still come back at their due time.'}` });
+          + 'messages at once. Messages that are already waiting still come back at their due time.'}
+        <${Losses} of=${trial} />` });
     if (sure && await attempt(() => del(rule_path(rule)), `Retry rule ${rule.name} was removed.`)) list.again?.();
   };
   const covered = (rule) => writes && (() => show_covered(rule));

@@ -41,6 +41,7 @@ const KINDS = {
   no_consumer: ['No consumer', queue_tab('')],
   failing: ['Failing', (item) => (item.cause ? cause_page(item) : queue_tab('')(item))],
   paused: ['Paused', queue_tab('')],
+  older_rule: ['Older rule', () => link(['retries'], { tab: 'rules' })],
 };
 
 export const kind_label = (kind) => KINDS[kind][0];
