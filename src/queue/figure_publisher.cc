@@ -40,7 +40,7 @@ void FigurePublisher::publish(const QueueParts& parts) {
   figures.set(Figure::dead_lettering, parts.dead_letters.letter_count());
   figures.set(Figure::consumers, consumers);
   const QueueSettings& settings = queue.settings();
-  figures.set(Figure::expires_onward, settings.message_ttl_ms && settings.dead_letter_exchange);
+  figures.set(Figure::expires_onward, settings.message_ttl_ms && queue.expires_onward());
   const uint64_t activity = activity_of(queue.counts, ready + delayed, consumers);
   if (std::exchange(marks.last_activity, activity) != activity)
     figures.set(Figure::active_at_ns, static_cast<uint64_t>(queue.time().ns));

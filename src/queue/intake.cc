@@ -226,7 +226,7 @@ Intake::Room Intake::check_room(const PublishRequest& request) {
   if (queue_.settings().overflow == Overflow::reject_publish_dlx && !is_redriven(request)) {
     // The source of a refused dead letter may send it again, after a crash or because it holds it
     // (retry-spec 41). This queue's dead-letter target would then get it twice.
-    if (request.origin && queue_.has_dead_letter_exchange()) return Room::to_die;
+    if (request.origin && dead_letters_.sends_refused()) return Room::to_die;
     stored = dead_letters_.kill_refused(request, header_to_store(request));
   }
   answers_.confirm(request, Answers::Verdict::refused,

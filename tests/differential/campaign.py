@@ -29,6 +29,7 @@ class Plan:
     patience_s: float = PATIENCE_S
     shrink_s: float = 60
     looks: int = 2
+    kinds: bool = False
 
     def referee(self) -> Referee:
         referee = Referee(self.first, self.second, looks=self.looks)
@@ -51,7 +52,7 @@ def describe(outcome: Outcome, names: tuple[str, str]) -> str:
 
 
 def play_seed(plan: Plan, referee: Referee, seed: int) -> Result:
-    outcome = referee.play(draw(seed, plan.without), plan.patience_s)
+    outcome = referee.play(draw(seed, plan.without, plan.kinds), plan.patience_s)
     if not outcome.mismatch:
         return Result(seed, outcome)
     shortest = shrink(referee, outcome, plan.shrink_s, plan.patience_s) if plan.shrink_s else outcome

@@ -24,7 +24,8 @@ NEVER_MS = 3_600_000
 
 
 class Author:
-    def __init__(self, seed: int, without: Collection[str]) -> None:
+    def __init__(self, seed: int, without: Collection[str], kinds: bool) -> None:
+        self.kinds = kinds
         self.dice = random.Random(seed)
         self.features = {name for name, share in FEATURES.items() if self.chance(share)} - set(without)
         self.queues = QUEUES[:self.dice.choice((2, 2, 3) if "dead-letters" in self.features else (1, 1, 2, 3))]
@@ -73,7 +74,7 @@ class Author:
             if self.chance(0.7):
                 arguments["x-max-length"] = self.dice.choice((0, 1, 1, 2, 3, 5))
             if "x-max-length" not in arguments or self.chance(0.15):
-                arguments["x-max-length-bytes"] = self.dice.choice((0, 4, 8, 13, 20))
+                arguments["x-max-length-bytes"] = self.dice.choice((0, 4, 8, 13, 20)) * (25 if self.kinds else 1)
             if mode := self.dice.choice(("", "drop-head", "reject-publish", "" if quorum else "reject-publish-dlx")):
                 arguments["x-overflow"] = mode
         if self.uses("ttl", 0.4):
@@ -119,7 +120,8 @@ class Author:
             count=self.dice.randint(2, 8) if self.uses("bursts", 0.4) else 1, headers=headers,
             priority=self.dice.choice((0, 1, 2, 5, 255)) if self.uses("priorities", 0.8) else None,
             expiration=str(self.dice.choice((0, 0, NEVER_MS))) if self.uses("ttl", 0.3) else None,
-            persistent=self.chance(0.3), mandatory=self.chance(0.3), channel=self.any_channel()))
+            persistent=self.chance(0.3), mandatory=self.chance(0.3), channel=self.any_channel(),
+            kind=self.dice.choice(("add", "add", "pay", "ship", "")) if self.kinds else ""))
 
     def perhaps_committed(self, step: Step) -> list[Step]:
         commits = self.modes[step.channel] == "tx" and self.chance(0.4)
@@ -189,5 +191,5 @@ class Author:
         return self.program + [Drain(queue) for queue in self.queues]
 
 
-def draw(seed: int, without: Collection[str] = ()) -> list[Step]:
-    return Author(seed, without).write()
+def draw(seed: int, without: Collection[str] = (), kinds: bool = False) -> list[Step]:
+    return Author(seed, without, kinds).write()

@@ -5,6 +5,7 @@ q0, q1 and q2, and exchanges x0, x1 and x2. The channels 1 and 2 share a connect
 """
 import ast
 import dataclasses
+import json
 from typing import Any, Sequence
 
 QUEUES, EXCHANGES, CHANNELS = ("q0", "q1", "q2"), ("x0", "x1", "x2"), (1, 2, 3, 4)
@@ -75,9 +76,15 @@ class Publish(Step):
     expiration: str | None = None
     persistent: bool = False
     mandatory: bool = False
+    kind: str = ""   # of its job. The message names it wherever some framework does.
 
     def bodies(self) -> list[str]:
-        return [self.body] if self.count == 1 else [self.body + chr(ord("a") + n) for n in range(self.count)]
+        names = [self.body] if self.count == 1 else [self.body + chr(ord("a") + n) for n in range(self.count)]
+        fields = {**dict.fromkeys(("actor_name", "displayName", "pattern"), self.kind), "messageType": [self.kind]}
+        return [json.dumps({"name": name, **fields}) for name in names] if self.kind else names
+
+    def all_headers(self) -> Table:
+        return {**self.headers, **dict.fromkeys(("task", "type", "__TypeId__") if self.kind else (), self.kind)}
 
 
 @dataclasses.dataclass(frozen=True)

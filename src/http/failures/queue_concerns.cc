@@ -296,11 +296,16 @@ class QueueSurvey {
     const bool are_many =
         waiting.is_recent && count >= kFailingMin && count > in_last_minute(queue, Figure::acked);
     const bool stalls = !are_many && is_stalled(queue, count);
-    if (count == 0 && !stalls) return;
-    std::string text = count == 0 ? "Deliveries keep coming back."
-                                  : counted(count, "message has failed and waits",
-                                            "messages have failed and wait") +
-                                        " for a retry.";
+    const uint64_t suspects = queue.numbers[Figure::suspects];
+    if (count == 0 && suspects == 0 && !stalls) return;
+    std::string text = "Deliveries keep coming back.";
+    if (count > 0) {
+      text = counted(count, "message has failed and waits", "messages have failed and wait") +
+             " for a retry.";
+    } else if (!stalls) {
+      text = counted(suspects, "message was lost with its worker and is a suspect.",
+                     "messages were lost with their workers and are suspects.");
+    }
     if (stalls)
       text += " The queue has " +
               counted(waiting_in(queue.numbers) + queue.numbers[Figure::unacked], "message",

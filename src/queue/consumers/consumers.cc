@@ -33,6 +33,7 @@ Consumer& Consumers::add(ConsumeRequest request) {
   const bool active = !single_active_ || (all_.empty() && !leavers_.contains(chosen_));
   Consumer& consumer = all_.emplace_back();
   consumer.request = std::move(request);
+  consumer.serial = ++added_count_;
   consumer.active = active;
   if (!active) standby_.insert(consumer);
   if (active && single_active_) chosen_ = consumer.id();

@@ -23,6 +23,7 @@ namespace tarry {
 /// A consumer as its queue keeps it.
 struct Consumer {
   ConsumeRequest request;
+  uint64_t serial = 0;         // The queue numbers its consumers from 1.
   uint32_t outstanding = 0;    // deliveries that it has not settled
   uint32_t committing = 0;     // of those, the ones that a commit is about to settle
   uint32_t credit = 0;         // deliveries that its channel has granted, if it is channel-limited
@@ -97,6 +98,11 @@ class Consumers {
   /// The caller must make sure that an exclusive consumer is the only one.
   Consumer& add(ConsumeRequest request);
   Consumer* find(ConsumerId id);
+  uint64_t added_count() const { return added_count_; }
+  /// Returns UINT64_MAX for one that has left.
+  uint64_t serial_of(ConsumerId id) const {
+    return by_id_.contains(id) ? by_id_.at(id)->serial : UINT64_MAX;
+  }
   bool is_hung(ConsumerId id) const { return by_id_.contains(id) && by_id_.at(id)->overdue.hung; }
   /// A single active consumer is succeeded by the oldest one of the highest priority. That happens
   /// only when all its deliveries are settled, or those that come back would be out of order.
@@ -173,6 +179,7 @@ class Consumers {
   Line<&Consumer::held_up> held_up_;  // has all that would take a message, but are in no ring
   std::map<int64_t, Consumer*, std::greater<>> rings_;  // front of each non-empty ring
   size_t channel_limited_count_ = 0;
+  uint64_t added_count_ = 0;
   ConsumerId chosen_;  // the single active consumer, which may have left
   struct Leaver {
     std::string name, tag;

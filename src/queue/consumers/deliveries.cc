@@ -186,14 +186,14 @@ bool Deliveries::rejections_outrun_disk() {
 }
 
 void Deliveries::serve(Consumer& consumer) {
+  const bool chooses = queue_.flow && (queue_.flow->goes_by_groups() || !queue_.flow->is_calm());
   uint32_t most = consumer.capacity();
   if (!consumers_.alone(consumer))
-    most = std::min(most, lanes_.ready() > kLargeBacklog && !queue_.flow ? kBurst : 1);
+    most = std::min(most, lanes_.ready() > kLargeBacklog && !chooses ? kBurst : 1);
   if (consumer.batch.empty() && most > 0) served_.push_back(consumer.id());
 
   uint32_t count = 0;
   bool refused = false;
-  const bool chooses = queue_.flow && (queue_.flow->has_groups() || !queue_.flow->is_calm());
   while (count < most && !blocked_ && consumer.batch_bytes < pass_bytes_) {
     if (chooses) [[unlikely]] {
       const uint32_t taken = take_in_turns(consumer, most - count);

@@ -160,11 +160,12 @@ void Settlement::settle_each(Outcome outcome, const SettleRun& settled) {
 }
 
 /// The end of a withdrawn message is neither a failure nor a success (job-spec 10).
-Return Settlement::weigh(const SettleRun& settled, const Position& position, const Ending& ending,
+Return Settlement::weigh(const SettleRun& settled, const Position& position, Ending ending,
                          std::string_view error) {
   const bool withdrawn = lanes_.at(settled.lane).is_withdrawn(position);
   Return how{.delayed = ending.failure};
   if (queue_.flow) {
+    ending.retried = settled.counter > 0;
     how = queue_.flow->note_settled(settled.lane, position, settled.consumer,
                                     withdrawn ? Ending{.by_consumer = true} : ending, error);
   }

@@ -70,7 +70,7 @@ class Settlement {
   void settle_run(Outcome outcome, const SettleRun& settled, Return how);
   bool is_look(Outcome outcome, const SettleRun& settled);
   void settle_each(Outcome outcome, const SettleRun& settled);
-  Return weigh(const SettleRun& settled, const Position& position, const Ending& ending,
+  Return weigh(const SettleRun& settled, const Position& position, Ending ending,
                std::string_view error = {});
   void carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end, OwnWord* word = nullptr);
   void requeue(Lane& lane, const SettleRun& settled, bool free);

@@ -87,10 +87,15 @@ class QueueContext {
   bool serves_delayed_exchange() const { return identity.type == QueueType::holding; }
   bool is_trash() const { return identity.type == QueueType::trash; }
   bool has_groups() const { return settings_.flow && settings_.flow->group_by; }
+  bool takes_turns() const { return has_groups() && settings_.flow->takes_turns; }
   bool has_ids() const { return settings_.jobs && settings_.jobs->job_id_by; }
   uint32_t window_ms() const { return has_ids() ? settings_.jobs->job_window_ms : 0; }
   bool is_limited_by_accident(std::string_view key) const {
     return letter_sink() != nullptr && letter_sink()->is_limited_by_accident(identity, key);
+  }
+  /// Returns true if a TTL or a length limit makes a letter even of a message that has not failed.
+  bool expires_onward() const {
+    return settings_.dead_letter_exchange && !settings_.dead_letters_only_failures;
   }
   bool has_dead_letter_exchange() const {
     return settings_.dead_letter_exchange && letter_sink() != nullptr;

@@ -12,6 +12,10 @@ namespace {
 constexpr size_t kDyingRunsMin = 128;
 constexpr uint64_t kYieldingLetterCost = 16 << 10;  // About 30 letters spend the budget of a turn.
 constexpr const char* kNoExchange = "no dead-letter exchange is set";
+constexpr const char* kNoFailure =
+    "the rule's dead-letter queue takes only messages that have failed";
+constexpr const char* kHeldByBreaker = "they had not failed, but a breaker was open";
+constexpr const char* kAccident = "a policy for other queues also limits this dead-letter queue";
 
 }  // namespace
 
@@ -58,8 +62,27 @@ void DeadLetterStage::end(Lane& lane, const Run& run, EndCause cause, uint32_t d
   }
   queue_.schedule();
   if (sent) return add_dying(std::move(dying));
-  drop(std::move(dying),
-       trash ? kNoExchange : "a policy for other queues also limits this dead-letter queue");
+  drop(std::move(dying), trash ? kNoExchange : kAccident);
+}
+
+void DeadLetterStage::end_undelivered(Lane& lane, const Position& position, EndCause cause,
+                                      uint32_t counter) {
+  const uint32_t shown = lane.last_shown(position, counter);
+  const auto is_healthy = [&] {
+    const FailureLog log(*lane.log);
+    return counter == 0 && (!log.has_waited(position) || log.was_planned(position));
+  };
+  const bool is_limit = cause == EndCause::expired || cause == EndCause::maxlen;
+  if (!queue_.settings().dead_letters_only_failures || !is_limit || !is_healthy())
+    return end(lane, {position, 1}, cause, shown);
+  const DeathReason reason = *rule_of(cause).reason;
+  const QueueFigures& figures = queue_.figures();
+  // Without the breaker, a worker might have got it.
+  if (figures[Figure::breaker_open] + figures[Figure::groups_breaker_open] > 0)
+    return drop({lane.number, {position, 1}, reason, shown}, kHeldByBreaker);
+  if (is_accident(reason)) return drop({lane.number, {position, 1}, reason, shown}, kAccident);
+  lane.settle({position, 1}, cause);
+  drops_.discarded(reason, 1, kNoFailure);
 }
 
 bool DeadLetterStage::is_accident(DeathReason reason) const {
@@ -118,9 +141,10 @@ void DeadLetterStage::push_dying(DyingRun dying) {
 }
 
 bool DeadLetterStage::kill_refused(const PublishRequest& request, ByteSpan header) {
-  if (!queue_.has_dead_letter_exchange()) {
+  if (!sends_refused()) {
     // The source of a move decides whether the message is dropped, and counts it.
-    if (request.origin == nullptr) drops_.discarded(DeathReason::maxlen, 1, kNoExchange);
+    const char* why = queue_.has_dead_letter_exchange() ? kNoFailure : kNoExchange;
+    if (request.origin == nullptr) drops_.discarded(DeathReason::maxlen, 1, why);
     return false;
   }
   // A refusal cannot wait for room, so the publishers wait instead.

@@ -71,8 +71,9 @@ class DeadLetterStage {
   void end(Lane& lane, const Run& run, EndCause cause, uint32_t delivery_count = 0,
            std::optional<std::string_view> error = {});
   /// Ends a ready or waiting message. `counter` is the count that its next delivery would carry.
-  void end_undelivered(Lane& lane, const Position& position, EndCause cause, uint32_t counter) {
-    end(lane, {position, 1}, cause, lane.last_shown(position, counter));
+  void end_undelivered(Lane& lane, const Position& position, EndCause cause, uint32_t counter);
+  bool sends_refused() const {
+    return queue_.has_dead_letter_exchange() && queue_.expires_onward();
   }
   /// Dead-letters a publish that the full queue has refused. Returns true if the letter was
   /// appended to the log. `header` replaces the request's.

@@ -52,7 +52,7 @@ LastDeath last_death(ByteSpan headers, RouteParts route) {
 
 bool keeps_dead_letters(const QueueContext& queue) {
   return !queue.serves_delayed_exchange() &&
-         (queue.ttl_ms() == UINT64_MAX || !queue.settings().dead_letter_exchange);
+         (queue.ttl_ms() == UINT64_MAX || !queue.expires_onward());
 }
 
 Fetch MessageFacts::load(Lane& lane, const SegmentView& segment, Position position,

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <optional>
 
+#include "queue/ready/came_back.h"
 #include "tarrymq/queue/flow.h"
 
 namespace tarry {
@@ -11,6 +13,9 @@ namespace tarry {
 /// are a closed breaker.
 class Breaker {
  public:
+  /// The best message that is ready for a probe. A fresh one has never been delivered.
+  enum class Candidate : uint8_t { old, newcomer, fresh };
+
   bool is_open() const { return opened_ms_ != 0; }
   uint64_t opened_ms() const { return opened_ms_; }
   void open(uint64_t now_ms) { opened_ms_ = since_ms_ = now_ms; }
@@ -19,16 +24,22 @@ class Breaker {
     return is_open() && now_ms < opened_ms_ + settings.breaker_hold_max_ms;
   }
 
-  /// `has_new` says that a message is ready which has never been delivered.
-  uint64_t next_probe_ms(const FlowSettings& settings, bool has_new) const {
+  /// The *newcomer* is the latest message that was new at its probe. It has failed least, so its
+  /// first retries go ahead of the other old messages (flow-spec 22).
+  std::optional<uint64_t> newcomer() const {
+    return newcomer_turns_ > 0 ? std::optional(newcomer_) : std::nullopt;
+  }
+
+  uint64_t next_probe_ms(const FlowSettings& settings, Candidate best) const {
     constexpr uint64_t kFirstPauseMs = 100;
-    const uint32_t doublings = has_new && probe_was_old_ ? 0 : std::min(probes_, 40u);
+    const bool soon = best == Candidate::newcomer || (best == Candidate::fresh && probe_was_old_);
+    const uint32_t doublings = soon ? 0 : std::min(probes_, 40u);
     const uint64_t pause_ms = probe_out_ ? UINT64_MAX : kFirstPauseMs << doublings;
     return since_ms_ + std::min(pause_ms, settings.breaker_probe_max_ms);
   }
   /// Returns 0 if it lets a delivery go now, and otherwise the time at which it does.
-  uint64_t wait_until_ms(const FlowSettings& settings, uint64_t now_ms, bool has_new) const {
-    const uint64_t next_ms = is_open() ? next_probe_ms(settings, has_new) : 0;
+  uint64_t wait_until_ms(const FlowSettings& settings, uint64_t now_ms, Candidate best) const {
+    const uint64_t next_ms = is_open() ? next_probe_ms(settings, best) : 0;
     return next_ms > now_ms ? next_ms : 0;
   }
   bool probes_newest() const { return probes_ % 2 == 0; }
@@ -36,15 +47,22 @@ class Breaker {
   size_t kind_to_probe(size_t kinds) const { return turn_ % kinds; }
   bool probes_suspect() const { return probe_was_old_ && !probe_was_suspect_; }
 
-  void note_delivery(uint64_t message, uint64_t now_ms, bool is_old, bool is_suspect) {
-    if (is_old && !is_suspect) ++turn_;  // A closed one counts for the probes of its queue.
+  /// `is_old` is true if no new message could have gone instead.
+  void note_delivery(uint64_t message, uint64_t now_ms, Past past, bool is_old) {
+    const bool is_newcomer = newcomer() == message;
+    // A closed one counts for the probes of its queue.
+    if (is_old && past != Past::suspect && !is_newcomer) ++turn_;
     if (!is_open()) return;
-    probe_was_suspect_ = is_suspect;
+    probe_was_suspect_ = past == Past::suspect;
     probe_ = message;
     probe_out_ = true;
-    probe_was_old_ = is_old;
     since_ms_ = now_ms;
     ++probes_;
+    if (is_newcomer) return void(--newcomer_turns_);
+    probe_was_old_ = is_old;
+    if (past != Past::none) return;
+    newcomer_ = message;
+    newcomer_turns_ = kNewcomerTurns;
   }
   /// Returns true if the message was the first probe.
   bool note_settled(uint64_t message, uint64_t now_ms) {
@@ -55,12 +73,15 @@ class Breaker {
   }
 
  private:
+  static constexpr uint8_t kNewcomerTurns = 2;
+
   uint64_t opened_ms_ = 0;
   uint64_t since_ms_ = 0;  // when it opened, or when the latest probe was sent or settled
   uint64_t probe_ = 0;     // the message_id() of that probe
+  uint64_t newcomer_ = 0;  // likewise
   uint32_t probes_ = 0;
-  uint8_t turn_ = 0;
-  bool probe_out_ = false, probe_was_old_ = false, probe_was_suspect_ = false;
+  uint8_t turn_ = 0, newcomer_turns_ = 0;
+  bool probe_out_ : 1 = false, probe_was_old_ : 1 = false, probe_was_suspect_ : 1 = false;
 };
 
 }  // namespace tarry

@@ -59,7 +59,10 @@ void Flow::configure() {
   const auto previous = std::exchange(configured_, queue_.settings().flow);
   const FlowSettings before = previous ? *previous : FlowSettings{};
   const FlowSettings& now = settings();
-  if (now.breaker_failures == 0) close_breaker();
+  if (now.breaker_failures == 0) {
+    close_breaker();
+    has_succeeded_ = false;
+  }
   if (now.isolate_suspects != before.isolate_suspects) {
     for (Lane* lane : lanes_.all()) lane->forget_suspects();
     suspects_.reset(now.isolate_suspects);
@@ -77,7 +80,7 @@ void Flow::configure() {
 void Flow::configure_lanes() {
   for (Lane* lane : lanes_.all()) {
     lane->report_changes(has_groups() || settings().isolate_suspects);
-    if (has_groups() && lane->came_back().unpacked_due_count() > 0) lane->pack();
+    if (goes_by_groups() && lane->came_back().unpacked_due_count() > 0) lane->pack();
   }
 }
 
@@ -123,7 +126,15 @@ bool Flow::follow_changes() {
     with_groups([&](Groups& groups) { groups.follow(*lane, lane->changes()); });
     lane->clear_changes();
   }
+  find_newcomer();
   return changed;
+}
+
+/// The answer is kept, because reading the index may fail and most of those who ask are const.
+void Flow::find_newcomer() {
+  groups_have_newcomer_ = false;
+  if (!breaker_.newcomer()) return;
+  with_groups([this](Groups& groups) { groups_have_newcomer_ = groups.turns().has_newcomer(); });
 }
 
 void Flow::prepare() {
@@ -133,6 +144,7 @@ void Flow::prepare() {
     groups.turns().wake();
     groups.sort();
   });
+  find_newcomer();
   suspects_.begin_pass();
   loads_before_pass_ = pages_.loads();
 }
@@ -140,7 +152,13 @@ void Flow::prepare() {
 /// Returns 0 if the queue as a whole may deliver, and otherwise the time at which it may.
 uint64_t Flow::held_until_ms() const {
   return std::max({paused() ? settings().paused_until_ms : 0, rate_wait_ms(),
-                   breaker_.wait_until_ms(settings(), queue_.now_ms(), has_new_probe())});
+                   breaker_.wait_until_ms(settings(), queue_.now_ms(), best_probe())});
+}
+
+Breaker::Candidate Flow::best_probe() const {
+  if (!breaker_.is_open() || has_new_probe()) return Breaker::Candidate::fresh;
+  const bool has_newcomer = groups_ ? groups_have_newcomer_ : has_ready_newcomer(lanes_, breaker_);
+  return has_newcomer ? Breaker::Candidate::newcomer : Breaker::Candidate::old;
 }
 
 bool Flow::has_new_probe() const {
@@ -151,13 +169,15 @@ bool Flow::has_failed(uint64_t message) const { return std::ranges::count(failed
 
 bool Flow::may_deliver() const {
   if (held_until_ms() != 0) return false;
-  return groups_ ? groups_->may_deliver() : lanes_.highest_ready() || lanes_.suspect_count() > 0;
+  const Groups* groups = deciding_groups();
+  return groups ? groups->may_deliver() : lanes_.highest_ready() || lanes_.suspect_count() > 0;
 }
 
 Deliverable Flow::deliverable() const {
   const uint64_t ready = lanes_.ready();
   Deliverable now;
-  if (groups_) {
+  const Groups* groups = deciding_groups();
+  if (groups) {
     now.messages = std::min(ready, groups_->turns().counts().deliverable);
     now.starved = !groups_->turns().has_turn_besides_suspects();
   } else {
@@ -176,8 +196,8 @@ Deliverable Flow::deliverable() const {
   if (has_groups() && settings().group_order != GroupOrder::none &&
       std::ranges::all_of(*settings().group_by, is_queue))
     return {now.messages};
-  if (paused() || (groups_ && !groups_->all_sorted())) now.starved = false;
-  now.chooses = has_groups() || breaker_.is_open();
+  if (paused() || (groups && !groups->all_sorted())) now.starved = false;
+  now.chooses = goes_by_groups() || breaker_.is_open();
   return now;
 }
 
@@ -190,7 +210,7 @@ uint64_t Flow::deliverable_with(uint64_t outside) const {
   const auto in_a_second = [](const Rate& rate) {
     return std::max<uint64_t>(rate.burst, uint64_t{1000} * rate.count / rate.period_ms);
   };
-  uint64_t count = groups_ ? groups_->turns().counts().deliverable : ready;
+  uint64_t count = deciding_groups() ? groups_->turns().counts().deliverable : ready;
   if (flow.group_rate && !flow.group_limit && flow.group_order == GroupOrder::none &&
       breakers_since_ms() == 0)
     count *= in_a_second(*flow.group_rate) / flow.group_rate->burst;
@@ -199,8 +219,9 @@ uint64_t Flow::deliverable_with(uint64_t outside) const {
 
 /// While the breaker is open, suspects take turns with the other old messages (flow-spec 23).
 bool Flow::suspect_waits() const {
-  const bool yields = breaker_.is_open() && (!breaker_.probes_suspect() || has_new_probe());
-  if (groups_) {
+  const bool yields =
+      breaker_.is_open() && (!breaker_.probes_suspect() || best_probe() != Breaker::Candidate::old);
+  if (deciding_groups()) {
     const GroupTurns& turns = groups_->turns();
     return turns.has_suspect() && !(yields && turns.has_turn_besides_suspects());
   }
@@ -211,7 +232,7 @@ bool Flow::suspect_waits() const {
 Fetch Flow::next(ConnectionId connection, Pick& pick) {
   follow_changes();
   if (held_until_ms() != 0) return Fetch::none;
-  if (groups_ && has_read_enough()) {
+  if (deciding_groups() && has_read_enough()) {
     queue_.schedule();
     return Fetch::pending;
   }
@@ -221,9 +242,9 @@ Fetch Flow::next(ConnectionId connection, Pick& pick) {
       settings().isolate_suspects ? suspects_.access_of(connection, suspect) : Access::all;
   if (access == Access::none) return Fetch::none;
   if (access == Access::suspects) return find(Want::suspect, pick);
-  Want want = streak_.empty() ? Want::usual : Want::new_first;
+  Want want = failed_.empty() ? Want::usual : Want::new_first;
   if (breaker_.is_open()) want = breaker_.probes_newest() ? Want::newest_new : Want::oldest_new;
-  if (access != Access::all || (!suspect && (groups_ || lanes_.suspect_count() == 0)))
+  if (access != Access::all || (!suspect && (deciding_groups() || lanes_.suspect_count() == 0)))
     return find(want, pick);
   // A full disk cannot count a loss, so a message that kills the worker would block all others.
   Fetch fetch = !suspect || queue_.disk_refuses() ? Fetch::none : find(Want::suspect, pick);
@@ -236,7 +257,7 @@ Fetch Flow::next(ConnectionId connection, Pick& pick) {
 }
 
 Fetch Flow::find(Want want, Pick& pick) {
-  if (!groups_) return next_ungrouped(lanes_, suspects_, breaker_, want, pick);
+  if (!deciding_groups()) return next_ungrouped(lanes_, suspects_, breaker_, want, pick);
   Fetch fetch = Fetch::pending;
   with_groups([&](Groups& groups) { fetch = groups.next(want, pick); });
   return fetch;
@@ -245,26 +266,34 @@ Fetch Flow::find(Want want, Pick& pick) {
 void Flow::note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer) {
   const uint64_t message = pick.message();
   if (settings().rate) bucket_.spend(*settings().rate, queue_.time());
-  breaker_.note_delivery(message, queue_.now_ceil_ms(), pick.head.redelivered && !has_new_probe(),
-                         suspects_.contains(message));
+  const bool is_old = pick.head.redelivered && !has_new_probe();
+  breaker_.note_delivery(message, queue_.now_ceil_ms(),
+                         past_of(!pick.head.redelivered, suspects_.contains(message)), is_old);
   if (settings().isolate_suspects) suspects_.note_handed_out(message, connection, consumer);
-  with_groups([&](Groups& groups) { groups.note_handed_out(pick.member, message); });
+  with_groups([&](Groups& groups) { groups.note_handed_out(message); });
+  groups_have_newcomer_ = false;
 }
 
 void Flow::note_calm_deliveries(std::span<const Delivery> deliveries, const Consumer& consumer) {
   if (deliveries.empty()) return;
   for (const Delivery& one : deliveries) {
     if (one.redelivered)
-      breaker_.note_delivery(message_id(one.lane, one.position), queue_.now_ceil_ms(), true, false);
+      breaker_.note_delivery(message_id(one.lane, one.position), queue_.now_ceil_ms(),
+                             Past::delivered, true);
   }
-  if (settings().isolate_suspects)
-    suspects_.count_handed_out(consumer.request.from.connection, consumer.id(), deliveries.size());
+  if (!goes_by_groups()) {
+    with_groups([&](Groups& groups) {
+      for (const Delivery& one : deliveries)
+        groups.note_handed_out(message_id(one.lane, one.position));
+    });
+  }
+  if (settings().isolate_suspects) suspects_.count_handed_out(consumer, deliveries.size());
 }
 
 /// Otherwise a program that gets messages until none is left would stop too early.
 bool Flow::delivers_soon(Ticket& ticket, uint8_t& syncs) const {
   constexpr uint8_t kSyncsMax = 4;  // Another settlement may come in during each.
-  if (!groups_ || held_until_ms() != 0 || groups_->may_deliver()) return false;
+  if (!deciding_groups() || held_until_ms() != 0 || groups_->may_deliver()) return false;
   if (!groups_->all_sorted() && !groups_->stalled()) return true;
   const Ticket awaited = groups_->turns().awaited_ticket();
   if (awaited != 0 && queue_.store.passed(ticket) && syncs < kSyncsMax) {
@@ -281,7 +310,7 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
   for (Lane* lane : lanes_.all()) {
     if (!with_groups([&](Groups& groups) { groups.advance_cursor(*lane); }))
       lane->log->advance_cursor();
-    if (groups_) lane->pack();
+    if (deciding_groups()) lane->pack();
   }
   uint64_t next_ms =
       std::min(paused() ? settings().paused_until_ms : UINT64_MAX, suspects_.wake_ms());
@@ -306,6 +335,7 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
   bool free = false, delayed = ending.failure;
   if (settings().isolate_suspects) {
     using Blame = Suspects::Blame;
+    const bool crashes_again = ending.lost && !ending.orderly && suspects_.contains(message);
     const Blame blame = suspects_.note_settled(message, consumer, ending);
     free = ending.lost && blame != Blame::certain;
     if (free) ending.at_limit = false;
@@ -315,7 +345,9 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
       suspects_.note_failure(message);
     }
     // In a streak, new messages go first, so each worker that exits has different ones.
-    ending.failure = delayed || blame >= (streak_.empty() ? Blame::likely : Blame::possible);
+    ending.failure = delayed || blame >= (failed_.empty() ? Blame::likely : Blame::possible);
+    // It waits like a failure, so that operators see it before anybody knows whom to blame.
+    if (crashes_again && has_breaker) delayed = true;
   }
   if (has_breaker && weigh(message, ending, error) && ending.comes_back) free = true;
   queue_.counts.add(Figure::free_returns, free);
@@ -339,7 +371,9 @@ void Flow::note_successes(std::span<const SettleRun> runs) {
     if (has_breaker && groups_ && groups_->deliveries_counted())
       with_groups([&](Groups& groups) { groups.turns().note_successes(first, one.run.count); });
   }
-  if (has_breaker && !runs.empty()) close_breaker();
+  if (!has_breaker || runs.empty()) return;
+  close_breaker();
+  has_succeeded_ = true;
 }
 
 void Flow::note_late_success(uint64_t message) {
@@ -358,6 +392,7 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
     if (sorted) group = groups.turns().note_settled(message, ending, breaker_.is_open());
   });
   if (ending.success) close_breaker();
+  has_succeeded_ |= ending.success;
   if (ending.failure && !error.empty()) last_error_ = error;
   const bool first_probe = breaker_.note_settled(message, queue_.now_ceil_ms());
   if ((first_probe && ending.failure) || group.failed_first_probe) {
@@ -377,17 +412,20 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   if (!ending.failure || !sorted || group.under_breaker || breaker_.is_open()) return spared;
   if (failed_.size() < settings().breaker_failures) {
     if (!has_failed(message)) failed_.push_back(message);
-  } else if (ending.at_limit) {  // Without groups, the breaker would be open and spare it.
+  } else if (ending.at_limit && !spared) {
     open_breaker();
     return true;
   }
+  // A message that has failed while others succeeded is no sign of an outage.
+  if (ending.retried && has_succeeded_) return spared;
   if (std::ranges::count(streak_, group.identity) == 0) streak_.push_back(group.identity);
   if (streak_.size() >= settings().breaker_failures) open_breaker();
-  return false;
+  return spared;
 }
 
 void Flow::open_breaker() {
   breaker_.open(queue_.now_ceil_ms());
+  has_succeeded_ = false;
   if (groups_) groups_->turns().review_all();
 }
 
@@ -437,7 +475,7 @@ FlowLook Flow::look() const {
   FlowLook look{.rate_reached = rate_wait_ms() != 0 && lanes_.ready() > 0};
   if (groups_) look.without_key = groups_->turns().counts().without_key;
   if (!breaker_.is_open()) return look;
-  look.breaker = {true, breaker_.opened_ms(), breaker_.next_probe_ms(settings(), has_new_probe()),
+  look.breaker = {true, breaker_.opened_ms(), breaker_.next_probe_ms(settings(), best_probe()),
                   breaker_.spares(settings(), queue_.now_ms()), last_error_};
   return look;
 }

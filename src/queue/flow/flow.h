@@ -27,6 +27,11 @@ class Flow {
 
   const FlowSettings& settings() const { return *queue_.settings().flow; }
   bool has_groups() const { return settings().group_by.has_value(); }
+  /// Returns true if the groups decide what goes next. Kinds do only while one may be held back.
+  bool goes_by_groups() const {
+    return has_groups() && (settings().takes_turns || breaker_.is_open() ||
+                            (groups_ && groups_->turns().may_hold_some()));
+  }
   /// Returns true if a message with a key halts when its consumer sends it to its death.
   bool halts() const { return settings().group_order == GroupOrder::strict; }
   /// Returns true while any breaker is open.
@@ -34,9 +39,9 @@ class Flow {
     return breaker_.is_open() || (groups_ && groups_->turns().counts().breakers_open > 0);
   }
   /// Returns true if a consumer with room takes whatever is published now.
-  bool lets_all_pass() const { return !has_groups() && restricts_nothing(); }
+  bool lets_all_pass() const { return !goes_by_groups() && restricts_nothing(); }
   /// Returns true if nothing but the turns of groups, if there are any, decides what goes next.
-  bool is_calm() const { return restricts_nothing() && streak_.empty(); }
+  bool is_calm() const { return restricts_nothing() && failed_.empty(); }
 
   /// Call this when the queue's settings have changed.
   void configure();
@@ -113,10 +118,13 @@ class Flow {
   uint64_t rate_wait_ms() const {
     return settings().rate ? bucket_.wait_until_ms(*settings().rate, queue_.time()) : 0;
   }
+  Groups* deciding_groups() const { return goes_by_groups() ? groups_.get() : nullptr; }
   uint64_t held_until_ms() const;
+  Breaker::Candidate best_probe() const;
   bool has_new_probe() const;
   bool has_failed(uint64_t message) const;
   bool suspect_waits() const;
+  void find_newcomer();
   Fetch find(Want want, Pick& pick);
   bool weigh(uint64_t message, const Ending& ending, std::string_view error);
   void open_breaker();
@@ -135,8 +143,10 @@ class Flow {
   std::shared_ptr<const FlowSettings> configured_;
   RateBucket bucket_;
   Breaker breaker_;
-  std::vector<uint64_t> streak_;  // the groups and keyless messages that have failed in it
-  std::vector<uint64_t> failed_;  // its first messages, whatever their groups
+  std::vector<uint64_t> streak_;  // the groups and keyless messages that count toward opening
+  std::vector<uint64_t> failed_;  // its first messages, whatever their groups and their pasts
+  bool has_succeeded_ = false;    // since the breaker was last open
+  bool groups_have_newcomer_ = false;
   std::string last_error_;
   Suspects suspects_;
   std::unique_ptr<Groups> groups_;

@@ -49,12 +49,14 @@ struct Group {
   std::array<Links, 2> links;      // The second is for Line::suspects.
   uint32_t streak;                 // names the present streak; 0 if there is none
   uint16_t allowance;              // how many deliveries it may have now; UINT16_MAX for any number
-  uint8_t failures;                // in that streak
+  uint8_t failures;                // the different messages in that streak
+  uint8_t fresh_failures;          // those of them that had not failed before the last success
   uint8_t gate_rounds : 3;         // how many syncs it has waited for in a row
   bool gate_again : 1, in_use : 1;
-  bool has_failed : 1;  // since its last success
+  bool has_failed : 1;     // since its last success
+  bool has_succeeded : 1;  // since its breaker was last open
   uint8_t key_bytes;  // 0 for the messages without a key
-  std::array<char, 35> key;
+  std::array<char, 26> key;
   Ref key_rest;
 
   uint32_t& count(Member::State state) { return counts[state - 1]; }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <tuple>
 #include <utility>
 
 #include "tarrymq/storage/store.h"
@@ -92,8 +93,10 @@ GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
   if (breaker_is_open(group)) {
     allowance = 1;
     const Ref probe = next_of(group, Want::usual);
-    const bool is_new = probe && index_.see_member(probe).is_new;
-    until_ms = std::max(until_ms, group.breaker.wait_until_ms(settings(), queue_.now_ms(), is_new));
+    auto best = Breaker::Candidate::old;
+    if (probe && probe == ready_newcomer(group.breaker)) best = Breaker::Candidate::newcomer;
+    if (probe && index_.see_member(probe).is_new) best = Breaker::Candidate::fresh;
+    until_ms = std::max(until_ms, group.breaker.wait_until_ms(settings(), queue_.now_ms(), best));
   }
   return {until_ms == 0 ? GroupState::ready : GroupState::rate, until_ms, allowance};
 }
@@ -123,7 +126,23 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
     if (want == Want::new_first && first.rank / 4 != priority) break;
     if (is_rank_of_new(first.rank)) return want == Want::newest_new ? first.previous : list;
   }
-  return probe ? list_to_probe(group, next) : next;
+  const Ref newcomer = breaker_is_open(group) ? ready_newcomer(group.breaker) : 0;
+  return newcomer ? newcomer : probe ? list_to_probe(group, next) : next;
+}
+
+[[gnu::noinline]] Ref GroupTurns::ready_newcomer(const Breaker& breaker) {
+  const Ref ref = breaker.newcomer() ? index_.find_member(*breaker.newcomer()) : 0;
+  if (ref == 0) return 0;
+  const Member& member = index_.see_member(ref);
+  return member.state == Member::ready && !member.suspect && !member.paced && !member.away ? ref
+                                                                                           : 0;
+}
+
+Ref GroupTurns::queue_newcomer() {
+  const Ref ref = ready_newcomer(queue_breaker_);
+  if (ref == 0) return 0;
+  const Group& group = index_.see_group(index_.see_member(ref).group);
+  return group.line() == Line::again && (!is_ordered(group) || group.first == ref) ? ref : 0;
 }
 
 /// The lists from `first` on take turns, or a bad message in the first would be every probe.
@@ -158,6 +177,7 @@ void GroupTurns::review(Ref ref, Group& group) {
   if (group.streak != 0 &&
       (group.streak < closed_below_ || group.messages() == group.count(Member::planned)))
     close_breaker(group);
+  if (group.messages() == 0) group.has_succeeded = false;
   if (group.line() == Line::gated) {
     if (group.count(Member::ready) > 0) awaited_ = queue_.store.ticket();
     return allow(group, 0);
@@ -270,6 +290,29 @@ bool GroupTurns::has_turn_besides_suspects() const {
          (index_.first_in(Line::paced) && pace_.wait_until_ms(kPaceOnFullDisk, queue_.time()) == 0);
 }
 
+/// Kinds take no turns, so this looks for the one whose next message the queue would deliver first.
+/// A probe goes ahead of them. Returns its group, or 0.
+[[gnu::noinline]] Ref GroupTurns::oldest_in_lines(Want want) {
+  constexpr int kComparedMax = 256;  // Further kinds move up in their line with each delivery.
+  Ref best = 0;
+  std::tuple<int, bool, uint16_t, uint64_t> best_place;
+  for (const Line line : {Line::fresh, Line::failed, Line::again}) {
+    Ref ref = index_.first_in(line);
+    for (int n = 0; ref != 0 && n < kComparedMax; ++n) {
+      const Group& group = index_.see_group(ref);
+      const Ref next = breaker_is_open(group) ? 0 : next_of(group, want);
+      if (next == 0) return ref;
+      const Member& member = index_.see_member(next);
+      // Due messages go first within a priority, and the others go by their positions.
+      const std::tuple place(member.rank / 4, want == Want::new_first && !member.is_new,
+                             uint16_t(member.rank / 2), index_.message_of(next));
+      if (best == 0 || place < best_place) std::tie(best, best_place) = std::pair(ref, place);
+      ref = group.links[0].next == index_.first_in(line) ? 0 : group.links[0].next;
+    }
+  }
+  return best;
+}
+
 Ref GroupTurns::next_with_new(Want want) {
   constexpr int kMovedMax = 256;  // keeps the step short
   const bool probe = is_probe(want);
@@ -290,6 +333,10 @@ Ref GroupTurns::next_in_line(Want want) {
   const Ref paced = index_.first_in(Line::paced);
   if (paced && pace_.wait_until_ms(kPaceOnFullDisk, queue_.time()) == 0 && !queue_.disk_refuses())
     return paced;
+  if (!settings().takes_turns && !is_probe(want)) {
+    const Ref oldest = oldest_in_lines(want);
+    return oldest ? oldest : paced;
+  }
   const Ref again = index_.first_in(Line::again);
   const Ref fresh = next_with_new(want);
   // The backlogs of failing groups must not keep every probe from a group that has only retries.
@@ -301,13 +348,17 @@ Ref GroupTurns::next_in_line(Want want) {
 Ref GroupTurns::next(Want want) {
   const Ref ref = index_.first_in(Line::fresh);
   if (ref == 0 || want != Want::usual || reviewed_ != SIZE_MAX || index_.first_in(Line::failed) ||
-      index_.first_in(Line::again) || index_.first_in(Line::paced))
+      index_.first_in(Line::again) || index_.first_in(Line::paced) || !settings().takes_turns)
     return choose(want);
   const Group& group = index_.see_group(ref);
   return group.streak == 0 && !index_.see_member(group.first).suspect ? group.first : choose(want);
 }
 
 [[gnu::noinline]] Ref GroupTurns::choose(Want want) {
+  if (const Ref newcomer = is_probe(want) && !has_new() ? queue_newcomer() : 0) {
+    review(index_.see_member(newcomer).group);
+    if (queue_newcomer()) return newcomer;
+  }
   while (const Ref ref = next_in_line(want)) {
     if (reviewed_ != SIZE_MAX) {  // The settings may have changed since the group joined its line.
       review(ref);
@@ -325,7 +376,8 @@ void GroupTurns::note_delivery(Group& group, const Member& member, uint64_t mess
     if (const auto& rate = rate_of(group)) group.bucket.spend(*rate, queue_.time());
   }
   if (member.paced && queue_.disk_refuses()) pace_.spend(kPaceOnFullDisk, queue_.time());
-  group.breaker.note_delivery(message, queue_.now_ceil_ms(), !member.is_new, member.suspect);
+  group.breaker.note_delivery(message, queue_.now_ceil_ms(), past_of(member.is_new, member.suspect),
+                              !member.is_new);
   again_is_next_ = member.is_new;
   index_.send_to_back(member.group);
   if (group.links[1].line != Line::none) index_.stand_with_suspects(member.group, false);
@@ -342,6 +394,7 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
   Group& group = index_.group(member.group);
   if (ending.success || ending.failure) group.has_failed = ending.failure;
   if (group.key_bytes == 0) return {message};
+  group.has_succeeded |= ending.success;
   if (ending.success || group.streak < closed_below_) close_breaker(group);
   Standing standing{group.hash, group.breaker.is_open(),
                     group.breaker.spares(settings(), queue_.now_ms())};
@@ -353,8 +406,14 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
     next_streak_ = 1;
     closed_below_ = 0;
   }
-  if (std::exchange(member.streak, group.streak) != group.streak) ++group.failures;
-  if (group.failures >= settings().breaker_failures) {
+  const uint32_t enough = settings().breaker_failures;
+  standing.spared = ending.at_limit && group.failures >= enough;
+  if (std::exchange(member.streak, group.streak) != group.streak) {
+    group.failures += group.failures < enough;
+    group.fresh_failures += !ending.retried || !group.has_succeeded;
+  }
+  if (group.fresh_failures >= enough || standing.spared) {
+    group.has_succeeded = false;
     group.breaker.open(queue_.now_ceil_ms());
     if (counts_.breakers_open++ == 0) counts_.breakers_since_ms = group.breaker.opened_ms();
   }
@@ -368,6 +427,7 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
     if (ref == 0) continue;
     Group& group = index_.group(index_.see_member(ref).group);
     group.has_failed = false;
+    group.has_succeeded = true;
     if (group.key_bytes > 0) close_breaker(group);
     pages_.trim();
   }
@@ -383,7 +443,7 @@ void GroupTurns::close_breaker(Group& group) {
   counts_.breakers_open -= breaker_is_open(group);
   group.breaker = {};
   group.streak = 0;
-  group.failures = 0;
+  group.failures = group.fresh_failures = 0;
 }
 
 void GroupTurns::close_breakers() {

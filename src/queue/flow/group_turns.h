@@ -51,6 +51,10 @@ class GroupTurns {
 
   const Counts& counts() const { return counts_; }
   bool is_ordered(const Group& group) const { return ordered_ && group.key_bytes > 0; }
+  /// Returns false if no breaker and no operator holds any group back.
+  bool may_hold_some() const {
+    return counts_.breakers_open > 0 || !exceptions_by_hash_.empty() || !purging_.empty();
+  }
   /// Call this when the settings have changed. Restrictions apply at once, and the groups that may
   /// go on are found in the background.
   void configure();
@@ -77,6 +81,8 @@ class GroupTurns {
   bool has_turn() const { return has_turn_besides_suspects() || has_suspect(); }
   bool has_turn_besides_suspects() const;
   bool has_new() const { return index_.first_in(Line::fresh) || index_.first_in(Line::failed); }
+  /// Returns true if the newcomer of the queue's breaker is ready, and its group lets it go.
+  bool has_newcomer() { return queue_newcomer() != 0; }
   bool has_suspect() const { return index_.first_in(Line::suspects) != 0; }
   /// Returns the ticket that a group with ready messages waits for, or 0.
   Ticket awaited_ticket() const {
@@ -131,6 +137,9 @@ class GroupTurns {
   void allow(Group& group, uint64_t deliveries);
   Ref next_of(const Group& group, Want want);
   Ref list_to_probe(const Group& group, Ref first);
+  Ref ready_newcomer(const Breaker& breaker);
+  Ref queue_newcomer();
+  Ref oldest_in_lines(Want want);
   Ref next_with_new(Want want);
   Ref next_in_line(Want want);
   void wake_at(Ref ref, uint64_t time_ms);

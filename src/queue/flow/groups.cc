@@ -208,10 +208,10 @@ Position Groups::position_of_member(Ref ref) {
 }
 
 Fetch Groups::next(Want want, Pick& pick) {
-  while (deliveries_counted_ && (pick.member = turns_.next(want)) != 0) {
-    Lane& lane = *(pick.lane = &lanes_.at(lane_of_message(index_.message_of(pick.member))));
-    const Position position = position_of_member(pick.member);
-    Member& member = index_.member(pick.member);
+  while (const Ref ref = deliveries_counted_ ? turns_.next(want) : 0) {
+    Lane& lane = *(pick.lane = &lanes_.at(lane_of_message(index_.message_of(ref))));
+    const Position position = position_of_member(ref);
+    Member& member = index_.member(ref);
     // Only this group has to wait until the message's raised counter is durable.
     const auto requeued = member.is_new ? std::nullopt : lane.came_back().find(position);
     if (requeued && !queue_.store.passed(requeued->ticket) && turns_.wait_for_sync(member.group)) {

@@ -33,6 +33,11 @@ class Groups {
   void sort();
   Fetch next(Want want, Pick& pick);
   void note_handed_out(Ref ref, uint64_t message);
+  /// This is for a message that was chosen without the index, which may not know it yet.
+  void note_handed_out(uint64_t message) {
+    if (const Ref ref = index_.find_member(message)) note_handed_out(ref, message);
+    pages_.trim();
+  }
   /// Works like next() if that would find a new, fresh message of this lane, and returns its
   /// member. Otherwise it returns 0.
   Ref next_fresh(Lane& lane, Head& head);

@@ -1,18 +1,13 @@
 #include "queue/flow/suspects.h"
 
 #include <algorithm>
+#include <bit>
 #include <utility>
 
 namespace tarry {
 namespace {
 
-constexpr uint64_t kIsolationMs = 5000;
 constexpr uint32_t kRoundSizeMax = 65536;
-constexpr uint64_t kStopsOfSuspect = 3;
-// A worker that is already stopping may still be given a round, so the first stops prove nothing.
-constexpr uint64_t kStopsAlone = 3;
-// After its round, a suspect looks like any long job.
-constexpr uint64_t kStopsOfLongJob = 20;
 
 }  // namespace
 
@@ -24,7 +19,8 @@ void Suspects::reset(bool isolate) {
   gets_.clear();
   for (const Consumer& consumer : consumers_.all()) {
     if (!isolate || consumer.outstanding == 0) continue;
-    by_consumer_[consumer.id()] = {consumer.request.from.connection, consumer.outstanding};
+    by_consumer_[consumer.id()] = {consumer.request.from.connection, consumer.outstanding,
+                                   consumer.serial};
     Held& held = by_connection_[consumer.request.from.connection];
     held.deliveries += consumer.outstanding;
     held.idle_ms = queue_.now_ms() + kIsolationMs;
@@ -36,10 +32,19 @@ void Suspects::begin_pass() {
   if (wake_ms_ <= queue_.now_ms()) wake_ms_ = UINT64_MAX;
 }
 
+LossRecord Suspects::record_of(uint64_t message) const {
+  return std::bit_cast<LossRecord>(losses_.find(message).value_or(0));
+}
+
 Suspects::Access Suspects::access_of(ConnectionId connection, bool suspect_waits) {
   const auto found = all_.empty() ? by_connection_.end() : by_connection_.find(connection);
-  if (found == by_connection_.end() || is_idle(found->second)) return Access::all;
+  if (found == by_connection_.end()) return Access::all;
   const Held& held = found->second;
+  if (has_trial(held) && !isolates(held)) {
+    wake_ms_ = std::min(wake_ms_, held.trial_ends_ms);
+    return Access::others;
+  }
+  if (is_idle(held)) return Access::all;
   if (held.round.empty() && !suspect_waits) return Access::others;
   wake_ms_ = std::min(wake_ms_, held.idle_ms);
   if (!held.round.empty()) return suspect_waits && held.room > 0 ? Access::suspects : Access::none;
@@ -56,6 +61,7 @@ void Suspects::choose_connection_to_drain() {
     const ConnectionId connection = consumer.request.from.connection;
     const auto held = by_connection_.find(connection);
     const uint64_t count = held == by_connection_.end() ? 0 : held->second.deliveries;
+    if (count > 0 && has_trial(held->second)) continue;
     if (count > 0 && is_idle(held->second) && consumer.capacity() == 0) continue;  // It may hang.
     if (!consumer.active || count > fewest || (count == fewest && before != connection)) continue;
     fewest = count;
@@ -67,35 +73,41 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
   Held& held = by_connection_[connection];
   const bool joins_round = isolates(held);
   if (is_idle(held)) chosen_ = false;
-  ++held.deliveries;
+  held.is_alone = ++held.deliveries == 1 && contains(message);
   if (!joins_round) {
     held.idle_ms = queue_.now_ms() + kIsolationMs;
     if (!held.round.empty()) held.round = {};
   }
   if (contains(message)) {
-    if (!joins_round) {
+    if (!joins_round)
       held.room = std::exchange(next_round_size_, std::min(2 * next_round_size_, kRoundSizeMax));
-      if (!held.lone && !consumers_.is_hung(consumer)) held.lone = message;
-    } else if (held.lone && held.round.find(*held.lone)) {
-      held.lone.reset();
-    }
+    if (held.suspects_since_ms == 0) held.suspects_since_ms = queue_.now_ms();
+    held.was_hung = consumers_.is_hung(consumer);
     --held.room;
     held.round.set(message);
+    if (const LossRecord record = record_of(message); record.is_prime()) {
+      held.room = 0;
+      ++held.primes;
+      held.on_trial = message;
+      held.trial_ends_ms = queue_.now_ms() + record.trial_ms();
+    }
   }
   if (consumer == ConsumerId{}) {
     gets_[message] = connection;
   } else {
     Holder& holder = by_consumer_[consumer];
-    holder = {connection, holder.deliveries + 1};
+    holder = {connection, holder.deliveries + 1, consumers_.serial_of(consumer)};
   }
 }
 
-void Suspects::count_handed_out(ConnectionId connection, ConsumerId consumer, uint64_t count) {
+void Suspects::count_handed_out(const Consumer& to, uint64_t count) {
+  const ConnectionId connection = to.request.from.connection;
   Held& held = by_connection_[connection];
   held.deliveries += count;
+  held.is_alone = false;
   held.idle_ms = queue_.now_ms() + kIsolationMs;
-  Holder& holder = by_consumer_[consumer];
-  holder = {connection, holder.deliveries + count};
+  Holder& holder = by_consumer_[to.id()];
+  holder = {connection, holder.deliveries + count, to.serial};
 }
 
 void Suspects::count_settled(ConsumerId consumer, uint64_t count) {
@@ -112,18 +124,26 @@ void Suspects::count_settled(ConsumerId consumer, uint64_t count) {
 Suspects::Blame Suspects::note_settled(uint64_t message, ConsumerId consumer,
                                        const Ending& ending) {
   std::optional<ConnectionId> connection;
+  uint64_t serial = UINT64_MAX;
   if (const auto get = gets_.extract(message)) {
     connection = get.mapped();
   } else if (const auto holder = by_consumer_.find(consumer); holder != by_consumer_.end()) {
     connection = holder->second.connection;
+    serial = holder->second.serial;
     if (--holder->second.deliveries == 0) by_consumer_.erase(holder);
   }
+  const bool was_prime = has_losses() && record_of(message).is_prime();
   if (ending.by_consumer) forget(message);
-  if (!connection) return ending.lost ? note_loss(message, {}, ending.orderly) : Blame::none;
+  if (!connection)
+    return ending.lost ? note_loss(message, {}, serial, ending.orderly) : Blame::none;
   Held& held = by_connection_[*connection];
-  Blame blame = ending.lost ? note_loss(message, held, ending.orderly) : Blame::none;
+  Blame blame = ending.lost ? note_loss(message, held, serial, ending.orderly) : Blame::none;
   if (ending.lost && held.deliveries == 1) blame = std::max(blame, Blame::possible);
-  if (held.lone == message) held.lone.reset();
+  // The trial goes on after a loss, and so explains that of the connection's other deliveries.
+  if (was_prime && !ending.lost && held.primes > 0) {
+    --held.primes;
+    if (held.on_trial == message) held.trial_ends_ms = 0;
+  }
   if (held.round.find(message)) {
     held.round.erase(message);
     held.room = 0;
@@ -133,25 +153,36 @@ Suspects::Blame Suspects::note_settled(uint64_t message, ConsumerId consumer,
   return blame;
 }
 
-Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, bool orderly) {
-  constexpr uint64_t kAloneUnit = 32;  // One number holds both counts.
-  static_assert(kStopsOfLongJob < kAloneUnit);
-  const uint64_t before = losses_.find(message).value_or(0);
-  uint64_t losses = before % kAloneUnit, alone = before / kAloneUnit;
-  const bool in_lone_round = held.lone == message && isolates(held) && held.round.find(message);
-  if (losses < kStopsOfLongJob) ++losses;
-  if (in_lone_round && alone < kStopsAlone) ++alone;
-  losses_.set(message, alone * kAloneUnit + losses);
-  // It has outlived its own round. The later one may be to blame, and has to go first next time.
-  if (contains(message) && isolates(held) && !held.round.find(message)) {
+Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, uint64_t serial,
+                                    bool orderly) {
+  LossRecord record = record_of(message);
+  const bool is_tried = has_trial(held) && held.on_trial == message;
+  // Stops lengthen no trial, or deployments would keep tasks apart that a worker only holds.
+  const bool is_guilty =
+      record.is_prime() && held.primes == 1 && !held.was_hung && (is_tried || orderly);
+  const bool alone = held.is_alone && !held.was_hung;
+  // A worker that stops at once for this message alone is hardly being deployed.
+  const bool like_crash = !orderly || (alone && isolates(held));
+  if (has_trial(held) && !is_tried) {
+    if (record.is_prime()) record = {};  // It has outlasted its own trial.
+  } else if (!orderly && record.is_suspect() && held.suspects_since_ms != 0) {
+    record.note_time(queue_.now_ms() - held.suspects_since_ms);
+  }
+  // A rolling deployment may pass a message from one old worker to the next, and counts once.
+  if (!orderly || serial > record.consumers) {
+    record.points = std::min(record.points + (like_crash ? LossRecord::kCrashPoints : 1),
+                             LossRecord::kPrimePoints);
+    record.consumers = consumers_.added_count();
+  }
+  losses_.set(message, std::bit_cast<uint64_t>(record));
+  if (!record.is_suspect()) {
     all_.erase(message);
     return Blame::none;
   }
-  if (!orderly || losses >= kStopsOfSuspect) all_.set(message);
-  if (contains(message)) next_round_size_ = 1;
-  if (held.lone != message) return Blame::none;
-  if (!orderly || alone == kStopsAlone || losses == kStopsOfLongJob) return Blame::certain;
-  return in_lone_round ? Blame::likely : Blame::none;
+  all_.set(message);
+  next_round_size_ = 1;
+  if (is_guilty || (alone && !orderly)) return Blame::certain;
+  return alone && like_crash ? Blame::likely : Blame::none;
 }
 
 void Suspects::forget(uint64_t message) {

@@ -6,6 +6,7 @@
 
 #include "queue/consumers/consumers.h"
 #include "queue/core/queue_context.h"
+#include "queue/flow/loss_record.h"
 #include "queue/flow/terms.h"
 #include "tarrymq/runtime/sparse_map.h"
 
@@ -13,6 +14,8 @@ namespace tarry {
 
 /// Finds the message that ends its workers among those that were lost with it (flow-spec 26 to 29).
 /// Suspects go out in *rounds*, during which their connection gets nothing else from the queue.
+/// One that has been lost often is a *prime suspect*. During its *trial*, which lasts as long as it
+/// needs to end a worker, its connection gets no other suspect.
 class Suspects {
  public:
   enum class Access : uint8_t {
@@ -53,7 +56,7 @@ class Suspects {
   /// While this is false, no message differs from another, and it is enough to count them.
   bool has_losses() const { return !losses_.empty(); }
   /// Requires that there are no suspects.
-  void count_handed_out(ConnectionId connection, ConsumerId consumer, uint64_t count);
+  void count_handed_out(const Consumer& to, uint64_t count);
   /// Requires that there are no losses.
   void count_settled(ConsumerId consumer, uint64_t count);
   /// Call this for each record that its log reports as changed.
@@ -65,25 +68,33 @@ class Suspects {
   struct Holder {
     ConnectionId connection;
     uint64_t deliveries = 0;
+    uint64_t serial = 0;  // of the consumer
   };
   struct Held {
     uint64_t deliveries = 0;
     uint64_t idle_ms = 0;  // From then on the connection counts as idle, whatever it holds.
     SparseMap round;
-    uint32_t room = 0;             // in that round
-    std::optional<uint64_t> lone;  // the oldest suspect that had a round to itself
+    uint32_t room = 0;                         // in that round
+    uint64_t suspects_since_ms = 0;            // when it got its first one, or 0
+    uint64_t primes = 0;                       // that it holds or has just lost
+    uint64_t on_trial = 0, trial_ends_ms = 0;  // the latest of them
+    bool is_alone = false;  // It holds one suspect, and has held nothing else since it got that.
+    bool was_hung = false;  // when it got its latest suspect, which it may never have begun
   };
 
   bool is_idle(const Held& held) const { return queue_.now_ms() >= held.idle_ms; }
   bool isolates(const Held& held) const { return !held.round.empty() && !is_idle(held); }
   void choose_connection_to_drain();
-  Blame note_loss(uint64_t message, const Held& held, bool orderly);
+  bool has_trial(const Held& held) const { return queue_.now_ms() < held.trial_ends_ms; }
+  LossRecord record_of(uint64_t message) const;
+  /// `serial` is that of the consumer that has lost it, or else UINT64_MAX.
+  Blame note_loss(uint64_t message, const Held& held, uint64_t serial, bool orderly);
   void forget(uint64_t message);
 
   const QueueContext& queue_;
   const Consumers& consumers_;
-  SparseMap all_;          // by message_id()
-  SparseMap losses_;       // in a row, also of messages that are no suspects
+  SparseMap all_;     // by message_id()
+  SparseMap losses_;  // LossRecords, also of messages that are no suspects
   std::unordered_map<ConnectionId, Held> by_connection_;
   std::unordered_map<ConsumerId, Holder> by_consumer_;  // A consumer may leave before it settles.
   std::unordered_map<uint64_t, ConnectionId> gets_;     // by message_id()

@@ -18,11 +18,14 @@ enum class Want : uint8_t {
 };
 constexpr bool is_probe(Want want) { return want == Want::oldest_new || want == Want::newest_new; }
 
+constexpr Past past_of(bool is_new, bool is_suspect) {
+  return is_suspect ? Past::suspect : is_new ? Past::none : Past::delivered;
+}
+
 /// The message that may go next. It is still in its place.
 struct Pick {
   Lane* lane = nullptr;
   Head head;
-  uint32_t member = 0;  // its entry in the GroupIndex, if the queue has groups
   uint64_t message() const { return message_id(lane->number, head.fetched.position); }
 };
 
@@ -51,6 +54,7 @@ struct Ending {
   bool by_consumer = false;  // The consumer has settled it in some way.
   bool orderly = false;      // It is lost because the consumer has chosen to stop.
   bool at_limit = false;     // It dies unless its return is free.
+  bool retried = false;      // An earlier return has raised its counter.
 };
 
 }  // namespace tarry

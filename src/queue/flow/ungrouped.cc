@@ -41,6 +41,10 @@ Fetch next_new(Lane& lane, bool newest, Head& head) {
 
 /// In the usual order, one bad message whose retry is always due would be every probe.
 Fetch next_old_probe(Lanes& lanes, const Breaker& breaker, Pick& pick) {
+  if (has_ready_newcomer(lanes, breaker)) {
+    pick.lane = &lanes.at(lane_of_message(*breaker.newcomer()));
+    return pick.lane->head_at(position_of_message(*breaker.newcomer()), pick.head);
+  }
   std::vector<std::pair<Lane*, Position>> kinds;
   for (size_t i = lanes.all().size(); i-- > 0;) {
     Lane* lane = lanes.all()[i];
@@ -56,6 +60,13 @@ Fetch next_old_probe(Lanes& lanes, const Breaker& breaker, Pick& pick) {
 }
 
 }  // namespace
+
+bool has_ready_newcomer(const Lanes& lanes, const Breaker& breaker) {
+  const auto message = breaker.newcomer();
+  const Lane* lane = message ? lanes.find(lane_of_message(*message)) : nullptr;
+  const auto ready = lane ? lane->came_back().find(position_of_message(*message)) : std::nullopt;
+  return ready && ready->past == Past::delivered && ready->place != Place::paced;
+}
 
 Fetch next_ungrouped(Lanes& lanes, const Suspects& suspects, const Breaker& breaker, Want want,
                      Pick& pick) {

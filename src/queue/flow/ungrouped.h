@@ -6,7 +6,9 @@
 
 namespace tarry {
 
-/// Finds the message of the wanted kind in a queue without groups, which needs no index for that.
+bool has_ready_newcomer(const Lanes& lanes, const Breaker& breaker);
+
+/// Finds the message of the wanted kind while no group has a say, which needs no index.
 /// Only Want::suspect gives a suspect.
 Fetch next_ungrouped(Lanes& lanes, const Suspects& suspects, const Breaker& breaker, Want want,
                      Pick& pick);

@@ -146,7 +146,7 @@ void Lane::put_back(ReadyRun ready, bool store) {
     part.packed = false;
     if (part.place == Place::requeued && log->is_urgent(first)) part.order = ReadyRun::kUrgent;
     // What Flow may hold back must not take the room of other due retries.
-    if (part.place == Place::due && (part.past == Past::suspect || queue_.has_groups()))
+    if (part.place == Place::due && (part.past == Past::suspect || queue_.takes_turns()))
       part.order = ReadyRun::kByPosition;
     if (part.place == Place::paced) queue_.watch_disk();
     came_back_.add(part);

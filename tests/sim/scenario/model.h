@@ -183,6 +183,8 @@ class Model {
   bool has_round(int queue, int actor, int at) const;
   void note_round(Copy& copy, int actor);
   bool is_blamed(Copy& copy, bool orderly);
+  bool forget_streak(int queue, int slot);
+  int held_by(int queue, int actor) const;
   bool note_flow_settlement(Copy& copy, const Settlement& settlement, bool& delayed);
   void give_up(Copy& copy, int reason);
   FlowGauges flow_gauges(int queue) const;

@@ -6,33 +6,39 @@
 namespace tarry::scenario {
 namespace {
 
-constexpr int kStopsOfSuspect = 3, kStopsAlone = 3, kStopsOfLongJob = 20;
+constexpr int kCrashPoints = 8, kSuspectPoints = 3;
 
 }  // namespace
 
 bool Model::end_streak(int queue, int slot) {
   Gate& own = gate(queue, slot);
   if (own.streak == 0) return true;
-  own.streak = own.failed_groups = own.opened = own.probed = own.probe_out = 0;
+  own.streak = own.evidence = own.failed_groups = own.opened = own.probed = own.probe_out = 0;
   own.pause = own.probes = own.failed_messages = own.probe_was_old = 0;
   for (Copy& copy : copies_) {
     if (!is_member(copy, queue, slot)) continue;
     copy.failed &= ~breaker_bit(slot);
     copy.probe &= ~breaker_bit(slot);
+    copy.turns[slot == kWhole] = 0;
   }
   return true;
+}
+
+bool Model::forget_streak(int queue, int slot) {
+  gate(queue, slot).has_succeeded = 0;
+  return end_streak(queue, slot);
 }
 
 /// See flow-spec 24.
 void Model::offer_flow(int queue, Events& events) const {
   for (int slot = 1; slot <= kWhole && had_flow(queue); ++slot) {
     const Gate& own = gate(queue, slot);
-    if ((slot == kWhole ? own.opened : own.streak) == 0) continue;
+    if ((slot == kWhole ? own.opened : own.streak + own.has_succeeded) == 0) continue;
     const auto stays = [&](const Copy& copy) {
       return is_member(copy, queue, slot) && !moving(copy);
     };
     if (std::none_of(copies_.begin(), copies_.end(), stays))
-      events.push_back({&Model::end_streak, queue, slot, !has_members(queue, slot)});
+      events.push_back({&Model::forget_streak, queue, slot, !has_members(queue, slot)});
   }
 }
 
@@ -53,33 +59,55 @@ void Model::note_round(Copy& copy, int actor) {
   Gate& whole = gate(copy.queue, kWhole);
   if (!whole.isolates) return;
   const bool joins = has_round(copy.queue, actor, now());
+  const bool prime = copy.losses == kPrimePoints;
+  if (held_by(copy.queue, actor) == 0)
+    whole.suspects_since[actor] = whole.trial_ends[actor] = whole.primes[actor] = 0;
   copy.in_round = copy.suspect;
-  copy.lone = copy.suspect && !joins;
+  copy.on_trial = prime;
+  copy.lone = copy.suspect;
   for (Copy& other : copies_) {
     if (!is_member(other, copy.queue, kWhole) || !other.delivered || other.actor != actor) continue;
-    copy.lone &= !other.lone;
+    if (&other == &copy || other.nobodys) continue;
     other.in_round &= joins;
-    other.lone &= !other.in_round;
+    other.on_trial &= !prime;
+    copy.lone = other.lone = 0;
   }
   if (!joins) whole.idle_at[actor] = now() + kIsolationMs;
   if (!joins && copy.suspect)
     whole.room[actor] = std::exchange(whole.next_round, std::min(2 * whole.next_round, 1024));
-  whole.room[actor] -= copy.suspect;
+  whole.room[actor] = prime ? 0 : whole.room[actor] - copy.suspect;
+  if (copy.suspect && whole.suspects_since[actor] == 0) whole.suspects_since[actor] = now();
+  if (prime) whole.trial_ends[actor] = now() + (kIsolationMs << copy.doublings);
+  whole.primes[actor] += prime;
+}
+
+int Model::held_by(int queue, int actor) const {
+  return static_cast<int>(std::ranges::count_if(copies_, [&](const Copy& copy) {
+    return is_member(copy, queue, kWhole) && copy.delivered && !copy.nobodys && copy.actor == actor;
+  }));
 }
 
 /// Notes a loss (flow-spec 26 and 29).
 bool Model::is_blamed(Copy& copy, bool orderly) {
-  const bool during_round = has_round(copy.queue, copy.actor, now());
-  if (++copy.losses == 1) copy.losses_alone = 0;
-  copy.losses_alone += copy.lone && during_round && copy.in_round;
-  if (copy.suspect && during_round && !copy.in_round) {
-    copy.suspect = 0;
-    return false;
+  Gate& whole = gate(copy.queue, kWhole);
+  const int actor = copy.actor;
+  const bool trial = !copy.nobodys && now() < whole.trial_ends[actor];
+  const bool guilty = copy.losses == kPrimePoints && whole.primes[actor] == 1 &&
+                      ((trial && copy.on_trial) || orderly);
+  const bool like_crash = !orderly || (copy.lone && has_round(copy.queue, actor, now()));
+  if (copy.losses == 0 || (trial && !copy.on_trial && copy.losses == kPrimePoints))
+    copy.losses = copy.doublings = copy.consumers_at_loss = 0;
+  while (!orderly && copy.losses >= kSuspectPoints && (!trial || copy.on_trial) &&
+         (kIsolationMs << copy.doublings) < 2 * (now() - whole.suspects_since[actor]))
+    ++copy.doublings;
+  if (!orderly || copy.losses == 0 || copy.nobodys || copy.consumer == 0 ||
+      copy.holder_serial > copy.consumers_at_loss) {
+    copy.losses = std::min(copy.losses + (like_crash ? kCrashPoints : 1), kPrimePoints);
+    copy.consumers_at_loss = queues_[copy.queue].consumers_added;
   }
-  copy.suspect |= !orderly || copy.losses >= kStopsOfSuspect;
-  if (copy.suspect) gate(copy.queue, kWhole).next_round = 1;
-  return copy.lone &&
-         (!orderly || copy.losses_alone >= kStopsAlone || copy.losses >= kStopsOfLongJob);
+  copy.suspect = copy.losses >= kSuspectPoints;
+  if (copy.suspect) whole.next_round = 1;
+  return guilty || (copy.lone && !orderly);
 }
 
 /// Tells the breakers how a delivery has ended, and returns true if a return is free.
@@ -95,6 +123,8 @@ bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool&
       own.probe_out = 0;
     }
     if (verdict == Verdict::ack) end_streak(queue, slot);
+    if (verdict == Verdict::ack && slot != 0 && flow_setting(queue, Option::breaker) != kUnset)
+      own.has_succeeded = 1;
     open |= own.opened != 0;
     free |= own.opened != 0 && (hold == kUnset || now() - own.opened < hold);  // flow-spec 25
   }
@@ -110,6 +140,7 @@ bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool&
                                            verdict == Verdict::recovered));
   bool failure = delayed;
   if (whole.isolates && (orderly || verdict == Verdict::closed)) {
+    const bool crashes_again = copy.suspect && !orderly;
     const bool blamed = is_blamed(copy, orderly);
     free |= !blamed;
     delayed = blamed ? delayed || failures != kUnset : delayed && !orderly;
@@ -119,9 +150,13 @@ bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool&
     });
     failure = delayed || (is_last && !copy.nobodys && whole.streak > 0) ||
               (copy.lone && copy.in_round && has_round(queue, copy.actor, now()));
-  } else if (verdict != Verdict::put_back) {
-    copy.suspect = copy.losses = 0;
+    delayed |= crashes_again && failures != kUnset;
+  } else {
+    if (copy.losses == kPrimePoints && verdict != Verdict::put_back) --whole.primes[copy.actor];
+    if (copy.on_trial) whole.trial_ends[copy.actor] = 0;
+    if (verdict != Verdict::put_back) copy.suspect = copy.losses = 0;
   }
+  copy.on_trial = 0;
   copy.lone = copy.nobodys = 0;
   if (std::exchange(copy.in_round, 0)) {
     whole.room[copy.actor] = 0;
@@ -136,15 +171,18 @@ bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool&
     const bool by_group = slot == kWhole && group != 0;
     int& marks = by_group ? own.failed_groups : copy.failed;
     const int mark = by_group ? 1 << group : breaker_bit(slot);
-    own.streak += (marks & mark) == 0;
-    const bool saves = slot == kWhole && own.failed_messages >= failures && !free &&
-                       copy.counter >= setting(queue, Option::limit);
+    const bool fresh = copy.counter == 0 || !own.has_succeeded;
+    own.streak = 1;
+    own.evidence += fresh && (marks & mark) == 0;
+    const bool saves =
+        own.failed_messages >= failures && !free && copy.counter >= setting(queue, Option::limit);
     if (own.failed_messages < failures)
       own.failed_messages += (copy.failed & breaker_bit(slot)) == 0;
-    marks |= mark;
+    if (fresh) marks |= mark;
     copy.failed |= breaker_bit(slot);
     free |= saves;
-    if (own.streak < failures && !saves) continue;
+    if ((own.evidence < failures || (!fresh && slot == kWhole)) && !saves) continue;
+    own.has_succeeded = 0;
     own.opened = own.probed = now();
     own.pause = kFirstProbeMs;
   }

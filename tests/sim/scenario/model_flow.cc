@@ -139,8 +139,13 @@ Leave Model::gate_leave(int queue, int slot, int at) const {
       const bool has_new = std::any_of(copies_.begin(), copies_.end(), [&](const Copy& c) {
         return is_member(c, queue, slot) && c.place == Place::ready && is_new(c);
       });
-      if (own.probe_out || !own.probe_was_old || !has_new || at < own.probed + kFirstProbeMs)
-        return Leave::held;
+      const bool has_newcomer = std::any_of(copies_.begin(), copies_.end(), [&](const Copy& c) {
+        return is_member(c, queue, slot) && c.place == Place::ready && !c.suspect &&
+               c.turns[slot == kWhole] > 0;
+      });
+      const bool soon =
+          (has_new && own.probe_was_old) || (has_newcomer && (!has_new || grouped(queue)));
+      if (own.probe_out || !soon || at < own.probed + kFirstProbeMs) return Leave::held;
       if (grouped(queue)) most_leave = Leave::allowed;  // Its group may be held.
     }
   }
@@ -229,7 +234,7 @@ Model::Offers Model::offers_in_turn(int queue, int at) const {
       const bool waits =
           line != kUnset && ((before & owed[line]) != 0 ||
                              (first_line != kUnset && line != first_line && owed[first_line] != 0));
-      if (!waits || at != now()) offers.push_back(offer);
+      if (!waits || at != now() || copies_[offer.copy].turns[1] > 0) offers.push_back(offer);
     }
   }
   return offers;
@@ -270,6 +275,8 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
       if (!has_new(probes) || whole.probe_was_old) suspects.push_back(offer);
     }
   }
+  const auto has_trial = [&](int who) { return holds[who] > 0 && at < whole.trial_ends[who]; };
+  if (has_trial(actor)) suspects.clear();
   if (in_round) {
     found = suspects;
   } else if (!suspects.empty()) {  // flow-spec 28
@@ -279,7 +286,7 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
     for (const Consumer& consumer : consumers_) {
       if (consumer.queue != queue || !is_active(consumer)) continue;
       consumes |= consumer.actor == actor;
-      if (consumer.actor == actor) continue;
+      if (consumer.actor == actor || has_trial(consumer.actor)) continue;
       fewest = std::min(fewest, holds[consumer.actor]);
       if (!is_idle(consumer.actor) || capacity(consumer) > 0)
         fewest_busy = std::min(fewest_busy, holds[consumer.actor]);
@@ -308,13 +315,17 @@ void Model::note_flow_delivery(Copy& copy, bool seen) {
       own.sent = now();
     }
     if (own.opened == 0) continue;
+    int& turns = copy.turns[slot == kWhole];
+    if (turns == 0) own.probe_was_old = copy.redelivered || !is_new(copy);
     for (Copy& other : copies_) {
-      if (is_member(other, queue, slot)) other.probe &= ~breaker_bit(slot);
+      if (!is_member(other, queue, slot)) continue;
+      other.probe &= ~breaker_bit(slot);
+      if (!copy.redelivered) other.turns[slot == kWhole] = 0;
     }
+    turns = copy.redelivered ? std::max(turns - 1, 0) : kNewcomerTurns;
     copy.probe |= breaker_bit(slot);
     own.probed = now();
     own.probe_out = 1;
-    own.probe_was_old = copy.redelivered || !is_new(copy);
     own.pause = std::min(2 * own.pause, kNever / 4);
     ++own.probes;
   }
@@ -391,16 +402,17 @@ void Model::update_gates(int queue, bool round_ends) {
   whole.reorders |= isolates || source != kUnset;
   if (std::exchange(whole.isolates, isolates) != isolates) {
     whole.idle_at.fill(now() + kIsolationMs);
+    whole.suspects_since = whole.trial_ends = whole.primes = {};
     for (Copy& copy : copies_) {
       if (copy.queue != queue) continue;
-      copy.suspect = copy.losses = copy.in_round = copy.lone = 0;
+      copy.suspect = copy.losses = copy.in_round = copy.lone = copy.on_trial = 0;
       copy.nobodys =
           copy.delivered && std::ranges::count(consumers_, copy.consumer, &Consumer::id) == 0;
     }
   }
   const bool has_breaker = flow_setting(queue, breaker) != kUnset;
   change_rate(whole, flow_setting(queue, rate), now());
-  if (!has_breaker) end_streak(queue, kWhole);
+  if (!has_breaker) forget_streak(queue, kWhole);
   for (int group = 0; group < kWhole && grouped(queue); ++group) {
     Gate& own = gate(queue, group);
     if (group != 0) change_rate(own, flow_setting(queue, group_rate, group), now());

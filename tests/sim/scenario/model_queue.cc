@@ -231,6 +231,7 @@ bool Model::deliver(int index, int consumer_index) {
   Copy& copy = copies_[index];
   Consumer& consumer = consumers_[consumer_index];
   copy.consumer = consumer.id;
+  copy.holder_serial = consumer.serial;
   const auto seen = round().deliveries.find(consumer.id);
   if (seen != round().deliveries.end() && consumer.delivered < std::ssize(seen->second)) {
     --deliveries_left_;
@@ -296,7 +297,7 @@ void Model::settle(Copy& copy) {
   const bool free = std::exchange(copy.delivered, 0) && had_flow(queue) &&
                     note_flow_settlement(copy, settlement, fails);
   copy.actor = copy.request = kUnset;
-  copy.consumer = 0;
+  copy.consumer = copy.holder_serial = 0;
   copy.place = verdict == Verdict::ack ? Place::gone : Place::ready;
   if (verdict == Verdict::ack) note_sync(copy, true);
   if (verdict == Verdict::put_back || verdict == Verdict::ack) return;

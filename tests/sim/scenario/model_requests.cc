@@ -277,6 +277,7 @@ bool Model::consume(int number) {
   consumers_.push_back({request(number).consumer, step.queue, step.actor,
                         step.get(Option::priority, 0), step.get(Option::prefetch, kNever), no_ack,
                         exclusive});
+  if (had_flow(step.queue)) consumers_.back().serial = ++queues_[step.queue].consumers_added;
   queues_[step.queue].abandoned_by = kUnset;
   return answer(number, "ok");
 }

@@ -46,11 +46,15 @@ struct Copy {
   int hid_count = 0;  // it went out while its queue did not count
   int was_uncounted = 0;  // its queue has not counted at some time since its last delivery
   int passed = 0;     // a redrive has read past it
-  int suspect = 0, losses = 0, losses_alone = 0;
+  int suspect = 0, losses = 0;  // in points
+  int doublings = 0, on_trial = 0, consumers_at_loss = 0,
+      holder_serial = 0;       // see flow-spec 26 and 28
   int in_round = 0, lone = 0;  // see flow-spec 27 and 29
   int nobodys = 0;             // it had no consumer when isolation began (flow-spec 42)
   int leads = 0;              // it has shown itself to be the oldest of its ordered group
   int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue
+
+  std::array<int, 2> turns{};  // that it has left as the newcomer of those two breakers
 
   int actor = kUnset, consumer = 0;  // who holds it
   Settlement settlement;             // the tag is set while it is out
@@ -92,7 +96,7 @@ struct Queue {
   Definition definition;
   int rule = 0;  // the step that set the retry rule that the queue uses
   int last_use = 0;
-  int active_consumer = 0;
+  int active_consumer = 0, consumers_added = 0;
   int abandoned_by = kUnset;  // its last consumer or its owner has left
   int companion_removed = 0;
   int redrive_left = 0, redrive_next = 0, redrive_may_end = 0;
@@ -108,12 +112,12 @@ enum Line { kNewLine, kRetryLine };
 
 /// A queue with flow settings has a gate for each key, and this one for itself.
 constexpr int kWhole = kKeys;
-constexpr int kFirstProbeMs = 100, kIsolationMs = 5000;
+constexpr int kFirstProbeMs = 100, kIsolationMs = 5000, kPrimePoints = 19, kNewcomerTurns = 2;
 
 struct Gate {
   int rate = kUnset, sent = 0;
   int earliest = 0, latest = 0;  // between these the rate allows a full burst again
-  int streak = 0, failed_groups = 0, failed_messages = 0;
+  int streak = 0, evidence = 0, failed_groups = 0, failed_messages = 0, has_succeeded = 0;
   int may_have_failed = 0, may_stand_aside = 0;  // see flow-spec 23
   int opened = 0;  // 0 while the breaker is closed
   int probes = 0, probe_out = 0, probe_was_old = 0;
@@ -126,6 +130,7 @@ struct Gate {
   int source = kUnset, order = kNoOrder;
   int isolates = 0, next_round = 1;
   std::array<int, kOperator + 1> idle_at{}, room{};  // of each connection
+  std::array<int, kOperator + 1> suspects_since{}, trial_ends{}, primes{};  // likewise
   int counted = 0;      // the queue counts deliveries
   int reorders = 0;     // it has had groups or suspects, so its due retries may be in any order
   int syncs_again = 0;  // a group may need a second sync in this round, and a get waits for one
@@ -136,6 +141,7 @@ struct Consumer {
   int id = 0, queue = 0, actor = 0, priority = 0, prefetch = kNever, no_ack = 0, exclusive = 0;
   int closed = 0;     // its channel is gone, and the queue has not heard of that yet
   int delivered = 0;  // in this round
+  int serial = 0;
 };
 
 struct Progress {

@@ -1,0 +1,27 @@
+#pragma once
+
+#include <cstdint>
+
+namespace tarry {
+
+inline constexpr uint64_t kIsolationMs = 5000;
+
+/// What the losses in a row of one message say about it (flow-spec 26). It fits into one word, and
+/// messages that were lost together have the same.
+struct LossRecord {
+  static constexpr uint64_t kCrashPoints = 8, kSuspectPoints = 3, kPrimePoints = 19;
+
+  uint64_t points : 5 = 0;
+  uint64_t doublings : 5 = 0;   // of its trial
+  uint64_t consumers : 54 = 0;  // that had subscribed by the latest loss that added points
+
+  bool is_suspect() const { return points >= kSuspectPoints; }
+  bool is_prime() const { return points == kPrimePoints; }
+  uint64_t trial_ms() const { return kIsolationMs << doublings; }
+  /// It was lost after at most this time, so its trial has to be twice as long.
+  void note_time(uint64_t ms) {
+    while (trial_ms() < 2 * ms && doublings < 31) ++doublings;
+  }
+};
+
+}  // namespace tarry
