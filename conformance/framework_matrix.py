@@ -21,6 +21,7 @@ from row_clients import Amqplib, Java, Pika
 from row_dramatiq import Dramatiq
 from row_laravel import Laravel, LaravelConsumer
 from row_nestjs import Golevelup, Nestjs
+from row_others import AioPika, Faststream, Kicks, Rascal
 from row_spring import Spring
 from row_symfony import Symfony
 
@@ -33,12 +34,13 @@ ROWS: list[type[Framework]] = [
     Symfony, Laravel, LaravelConsumer,
     Spring,
     Nestjs, Golevelup,
+    Faststream, AioPika, Kicks, Rascal,
 ]
 
 
 def cells(chosen: list[tuple[type[Framework], Column]]) -> Any:
-    return pytest.mark.parametrize("row, column", [pytest.param(row, column, id=f"{row.__name__.lower()}-{column.__name__}")
-                                                   for row, column in chosen])
+    names = [f"{row.__name__.lower()}-{column.__name__}" for row, column in chosen]
+    return pytest.mark.parametrize("row, column", chosen, ids=names)
 
 
 @pytest.mark.timeout(1800)

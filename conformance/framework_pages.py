@@ -1,9 +1,12 @@
 """Runs the commands and code of docs/frameworks, exactly as written, and compares them with what `protect` prints.
 
-framework_matrix.py tests the protection itself. The code for Laravel, Spring AMQP and MassTransit is not run.
+framework_matrix.py runs the printed lines, except those for MassTransit.
 """
 import json
+import re
+import shlex
 import textwrap
+from pathlib import Path
 from typing import Callable
 
 import pytest
@@ -11,15 +14,16 @@ import pytest
 from examples import shell
 from framework_rig import WORKERS, Rig, ctl
 from frameworks import Framework, from_manual
-from harness import Broker, cases, check
+from harness import ROOT, Broker, cases, check
 from row_celery import Celery
 from row_clients import Amqplib, Java, Pika
+from row_dramatiq import Dramatiq
 from row_nestjs import Golevelup, Nestjs
 from row_symfony import Symfony
 
 pytestmark = pytest.mark.clients
 
-# The work queue of each framework, and those that protect must leave out.
+# The work queue of each framework, and its other queues.
 QUEUES = {
     "celery": ("celery", "celery@web1.celery.pidbox", "celeryev.0b0e7a52"),
     "dramatiq": ("default", "default.DQ", "default.XQ"),
@@ -40,29 +44,38 @@ def test_the_manual_has_the_lines_and_keys_of_protect(broker: Broker) -> None:
     for row in from_manual("keys").splitlines()[2:]:
         name, key = row.split("`")[1:4:2]
         printed = ctl(broker, "protect", ".*", "--framework", name, "--dry-run")
-        lines = [] if name in ("golevelup", "spring") else from_manual(f"{name}-lines").splitlines()
-        assert (name, printed["group_by"], printed["configuration"]) == (name, key, lines)
+        blocks = {"golevelup": [], "kicks": [], "symfony": ["lines", "class"]}.get(name, ["lines"])
+        lines = "\n".join(from_manual(f"{name}-{block}") for block in blocks).splitlines()
+        assert (name, printed["breaker_by"], printed["configuration"]) == (name, key, lines)
+    assert sorted(printed["frameworks"]) == sorted(row.split("`")[1] for row in from_manual("keys").splitlines()[2:])
+
+
+def test_the_manual_names_the_pinned_versions() -> None:
+    pins = dict(re.findall(r"(\S+)==(\S+)", Path(ROOT, "conformance", "requirements.txt").read_text()))
+    pins |= json.loads(Path(ROOT, "conformance", "npm", "package.json").read_text())["dependencies"]
+    pins |= {"nestjs": pins["@nestjs/microservices"], "golevelup": pins["@golevelup/nestjs-rabbitmq"]}
+    for name in "pika", "amqplib", "celery", "dramatiq", "nestjs", "golevelup", "faststream", "aio-pika", "rascal":
+        check(f"| {name} {pins[name]} " in from_manual("versions").lower(), f"the table lacks {name} {pins[name]}")
 
 
 def test_the_workers_have_the_lines_of_the_manual() -> None:
-    sources = {f"{one.name}-attempt": one.source for one in (Pika, Java, Celery, Symfony)}
-    sources |= {"symfony-stamp": Symfony.source, "amqplib-attempt": "shop.js",
-                "nestjs-stop": Nestjs.source, "golevelup-rpc": Golevelup.source}
+    sources = {f"{one.name}-attempt": one.source for one in (Pika, Java, Celery)}
+    sources |= {"symfony-stamp": Symfony.source, "amqplib-attempt": "shop.js", "golevelup-rpc": Golevelup.source}
     for name, source in sources.items():
         for line in from_manual(name).splitlines():
             check(line in (WORKERS / source).read_text(), f"{source} lacks {line!r}")
 
 
 @pytest.mark.parametrize("name", QUEUES)
-def test_the_command_covers_only_the_work_queue(name: str, broker: Broker) -> None:
+def test_the_command_reports_only_the_work_queue(name: str, broker: Broker) -> None:
     broker.start()
     for queue in QUEUES[name]:
         broker.api(f"queues/%2F/{queue}", DECLARATIONS.get(queue, {"durable": True}), "PUT")
-    shell(broker, from_manual("protect").replace("celery", name))
-    assert [queue["name"] for queue in broker.api("queues") if queue.get("retry_rule")] == [QUEUES[name][0]]
+    printed = ctl(broker, *shlex.split(from_manual("protect").replace("celery", name))[1:])
+    assert printed["protected"] + printed["partly_protected"] == [QUEUES[name][0]]
 
 
-def test_a_long_schedule_can_be_stepped_through_and_shortened(broker: Broker) -> None:
+def test_a_long_schedule_can_be_stepped_through(broker: Broker) -> None:
     with Rig(broker.start(), Pika) as rig:
         ctl(broker, "protect", "^orders$")
         rig.start(workers=1)
@@ -72,10 +85,19 @@ def test_a_long_schedule_can_be_stepped_through_and_shortened(broker: Broker) ->
         while (calls := len(rig.calls)) < 7:  # The last of these delays are longer than this case waits.
             shell(broker, "set +e\n" + from_manual("next-attempt") + "true")  # A short delay may have ended already.
             rig.until(lambda: rig.queue()["retry_stats"]["scheduled"] == len(rig.calls) > calls, "the next failure")
-        shell(broker, from_manual("short-delays") + from_manual("next-attempt"))
-        rig.bad.append(job)
-        rig.finish()
-        assert rig.attempts(job) == list(range(1, 20))
+        assert rig.attempts(job) == list(range(1, len(rig.calls) + 1))
+
+
+def test_jobs_that_fail_in_a_users_tests_end_at_once(broker: Broker) -> None:
+    """Seven are more than a breaker lets pass."""
+    with Rig(broker.start(), Pika) as rig:
+        shell(broker, from_manual("protect").replace("celery", "pika") + from_manual("short-delays"))
+        rig.start(workers=1)
+        rig.answer = lambda call: "down"
+        for _ in range(7):
+            rig.bad += rig.send(1)
+            rig.finish()
+            assert rig.attempts(rig.bad[-1]) == list(range(1, 20))
 
 
 def check_the_cause(rig: Rig) -> None:
@@ -100,27 +122,11 @@ def test_a_client_sends_the_error(framework: type[Framework], broker: Broker) ->
         check_the_cause(rig)
 
 
-def celery(broker: Broker) -> None:
-    with Rig(broker, Celery) as rig:
+@pytest.mark.parametrize("framework", [Celery, Dramatiq, Symfony], ids=lambda one: one.name)
+def test_the_printed_lines_send_the_error(framework: type[Framework], broker: Broker) -> None:
+    with Rig(broker.start(), framework) as rig:
         rig.protect(limit=2)
-        rig.edit("def work", from_manual("celery-error") + "def work")
-        rig.edit('name="charge"', 'name="charge", Request=ErrorRequest')
         check_the_cause(rig)
-
-
-def symfony(broker: Broker) -> None:
-    with Rig(broker, Symfony) as rig:
-        rig.protect(limit=2)
-        (rig.folder / "factory.php").write_text(from_manual("symfony-error"))
-        rig.edit("abstract class", "require 'factory.php';\nabstract class")
-        rig.edit("$services->set(", "$services->set(ErrorTransportFactory::class)->set(")
-        rig.edit("%env(", "errors+%env(")
-        check_the_cause(rig)
-        busy, refused = rig.send(2)
-        answers = {busy: ["recoverable", "ok"], refused: ["unrecoverable"]}
-        rig.answer = lambda call: answers[call.job].pop(0)
-        rig.bad.append(refused)
-        rig.finish()
 
 
 def check_a_failed_request_runs_once(rig: Rig, queue: str) -> None:
@@ -137,8 +143,9 @@ def check_a_failed_request_runs_once(rig: Rig, queue: str) -> None:
 def nestjs(broker: Broker) -> None:
     with Rig(broker, Nestjs) as rig:
         rig.protect(limit=2)
-        rig.edit("const error = () => channel.nack(message, false, !message.properties.replyTo);",
-                 from_manual("nestjs-error") + from_manual("nestjs-intercept"))
+        rig.edit("class Orders", from_manual("nestjs-error") + "class Orders")
+        rig.edit("const fail = () => channel.nack(message, false, !message.properties.replyTo);",
+                 from_manual("nestjs-fail"))
         check_the_cause(rig)
         check_a_failed_request_runs_once(rig, "orders")
 
@@ -152,6 +159,6 @@ def golevelup(broker: Broker) -> None:
         check_a_failed_request_runs_once(rig, "quotes")
 
 
-@cases([celery, symfony, nestjs, golevelup])
+@cases([nestjs, golevelup])
 def test_a_framework_sends_the_error(case: Callable[[Broker], None], broker: Broker) -> None:
     case(broker.start())

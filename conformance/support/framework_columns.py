@@ -38,6 +38,7 @@ def total_outage(rig: Rig) -> None:
 
 def broker_killed(rig: Rig, *options: str) -> None:
     begin_outage(rig, *options)
+    rig.workers_may_exit = True
     check(not rig.broker.kill(), "the broker had ended before")
     rig.broker.start()
     rig.calls.clear()

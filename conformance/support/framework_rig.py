@@ -54,6 +54,7 @@ class Rig:
         self.answer: Callable[[Call], str | None] = lambda call: "ok"  # None lets the call wait.
         self.started: list[Process] = []
         self.workers: list[Process] = []  # The supervisor replaces these when they end.
+        self.workers_may_exit = False
         self.calls: list[Call] = []
         self.waiting: list[Call] = []
         self.sent: list[str] = []
@@ -66,7 +67,7 @@ class Rig:
         self.delays_ms: list[int] = []
         self.limit = 0
         self.active_s = time.monotonic()  # when a job was last sent, begun or answered
-        self.bad_runs = 0  # since a job was last sent or done
+        self.runs: collections.Counter[str] = collections.Counter()  # of each job, since any was last sent or done
 
     def __enter__(self) -> "Rig":
         return self
@@ -110,12 +111,12 @@ class Rig:
         self.framework.prepare()
         for _ in range(workers):
             self.add_worker()
-        self.until(self.queue, "a worker has declared the queue", 2 * DEADLINE_S)
 
         def all_have_worked() -> bool:
             if len({call.worker for call in self.calls}) == workers:
                 return True
-            if len(self.done) == len(self.sent):
+            queue = self.queue()  # A worker binds its queue before it consumes.
+            if len(self.done) == len(self.sent) and queue and (queue.get("consumers") or not self.framework.exchange):
                 self.send(workers, "mail")
             return False
         self.answer = lambda call: "ok" if call.age_s() > 0.1 else None
@@ -144,7 +145,8 @@ class Rig:
         jobs = [f"{kind}.{tenant}.{number}" for number, kind in enumerate(kinds, len(self.sent))]
         self.framework.send(jobs, **options)
         self.sent += jobs
-        self.active_s, self.bad_runs = time.monotonic(), 0
+        self.active_s = time.monotonic()
+        self.runs.clear()
         return jobs
 
     def take_calls(self) -> None:
@@ -165,7 +167,7 @@ class Rig:
             else:
                 self.calls.append(Call(self.started[int(words[0])], words[1], int(words[2]), line))
                 self.waiting.append(self.calls[-1])
-                self.bad_runs += words[1] in self.bad
+                self.runs[words[1]] += 1
 
     def answer_calls(self) -> None:
         for call in list(self.waiting):
@@ -176,10 +178,11 @@ class Rig:
                 self.active_s = time.monotonic()
                 if answer == "ok":
                     self.done.append(call.job)
-                    self.bad_runs = 0
+                    self.runs.clear()
 
     def replace_ended_workers(self) -> None:
         for worker in [worker for worker in self.workers if not worker.running()]:
+            check(worker.wait() == -signal.SIGKILL or self.workers_may_exit, "a worker has ended by itself")
             worker.end_group()
             self.workers.remove(worker)
             self.add_worker()
@@ -199,9 +202,11 @@ class Rig:
     def is_futile(self) -> bool:
         """Tells whether a bad job only goes in circles, or the jobs are gone, or one worker has taken them all."""
         quiet_s = time.monotonic() - self.active_s
+        if any(self.runs[job] > self.limit + 3 for job in self.bad):
+            return True
         if self.waiting:
-            return quiet_s > 10 and not self.queue().get("messages_ready") or self.bad_runs > self.limit + 3
-        return quiet_s > 3 and not self.holds_jobs() or self.bad_runs > self.limit + 3
+            return quiet_s > 10 and not self.queue().get("messages_ready")
+        return quiet_s > 3 and not self.holds_jobs()
 
     def expect(self, holds: Callable[[], Any], what: str, seconds: float = DEADLINE_S) -> None:
         """Waits for something that `protect` has to bring about, and that a control may never reach."""
@@ -266,7 +271,7 @@ def compare(row: type[Framework], column: Callable[[Rig], None]) -> None:
         with Broker() as broker, Rig(broker, row, protected) as rig:
             column(rig)
             print(f"{row.name}-{column.__name__} {'with' if protected else 'without'} protect:",
-                  f"{len(rig.sent)} jobs, {dict(+rig.harm) or 'no harm'}", *sorted(rig.notes))
+                  f"{len(rig.sent)} jobs, {dict(+rig.harm) or 'no harm'}", f"{len(rig.notes)} notes")
             return rig.harm
     protected, control = harm(True), harm(False)
     check(protected <= control, f"protect has made it worse: {dict(+protected)}, against {dict(+control)} without it")

@@ -58,6 +58,7 @@ class Framework:
     columns: tuple[Callable[[Any], None], ...]  # Each takes a Rig.
     in_ci: tuple[Callable[[Any], None], ...] = ()  # These must not depend on the machine's speed.
     queue = "orders"
+    exchange = ""  # With one, a job's kind is its routing key.
     dead_letter_queue = "failed-messages"
     window = 0  # A worker that runs jobs side by side may start one ahead of this many earlier ones.
 
@@ -92,7 +93,7 @@ class Framework:
             channel.tx_select()
             for job in jobs:
                 body, properties = self.message(job, *kind_and_tenant(job))
-                channel.basic_publish("", self.queue, body,
+                channel.basic_publish(self.exchange, kind_and_tenant(job)[0] if self.exchange else self.queue, body,
                                       pika.BasicProperties(delivery_mode=2, **properties, **options))
             channel.tx_commit()
 

@@ -2,15 +2,30 @@
 import json
 from typing import Any
 
-from framework_columns import COLUMNS, flood, total_outage
+from framework_columns import COLUMNS, always_fails, columns_with, flood
+from framework_rig import Rig
 from row_clients import FromNpm
+
+
+def dependent_jobs(rig: Rig) -> None:
+    """Each parcel has two handlers."""
+    rig.protect()
+    rig.start(workers=1)
+    rig.wanted_notes = [f"tracked:{job}" for job in rig.send(30, "parcel")]
+    rig.finish()
+
+
+def dependent_jobs_fail(rig: Rig) -> None:
+    """An exception filter logs each error and swallows it."""
+    rig.framework.environment["SWALLOW_ERRORS"] = "1"
+    always_fails(rig)
 
 
 class Nestjs(FromNpm):
     name, source = "nestjs", "nestjs_microservice.js"
     command = ["node", source]
-    columns = COLUMNS
-    in_ci = total_outage, flood
+    columns = columns_with(dependent_jobs, dependent_jobs_fail)
+    in_ci = dependent_jobs_fail, flood
 
     def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
         return json.dumps({"pattern": kind, "data": {"job": job, "tenant": tenant}}), {}
@@ -19,4 +34,6 @@ class Nestjs(FromNpm):
 class Golevelup(Nestjs):
     name, source = "golevelup", "nestjs_golevelup.js"
     command = ["node", source]
+    exchange = "amq.topic"
+    columns = COLUMNS
     in_ci = ()

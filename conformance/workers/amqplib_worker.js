@@ -1,10 +1,11 @@
 'use strict';
-// An ordinary amqplib worker.
+// An ordinary amqplib worker. After SIGTERM it closes its connection, and abandons its jobs.
 const amqp = require('amqplib');
 const {handle, queueOptions} = require('./shop');
 
 async function main() {
   const connection = await amqp.connect(process.env.AMQP_URL);
+  process.once('SIGTERM', () => connection.close().then(() => process.exit()));
   const channel = await connection.createChannel();
   await channel.assertQueue('orders', queueOptions);
   await channel.prefetch(10);  // printed[0]

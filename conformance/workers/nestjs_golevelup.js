@@ -19,6 +19,8 @@ class AppModule {}
 
 // These calls are what TypeScript generates for the decorators.
 RabbitSubscribe({
+  exchange: 'amq.topic',
+  routingKey: ['charge', 'mail'],
   queue: 'orders',
   queueOptions,
 })(Orders.prototype, 'order', Object.getOwnPropertyDescriptor(Orders.prototype, 'order'));
@@ -31,4 +33,4 @@ const rabbit = RabbitMQModule.forRoot({
 });
 Module({imports: [rabbit], providers: [Orders]})(AppModule);
 
-NestFactory.createApplicationContext(AppModule);
+NestFactory.createApplicationContext(AppModule).then((app) => app.enableShutdownHooks());

@@ -3,13 +3,17 @@
 require('reflect-metadata');
 const {Controller, Module} = require('@nestjs/common');
 const {NestFactory} = require('@nestjs/core');
-const {Ctx, EventPattern, MessagePattern, Payload, Transport} = require('@nestjs/microservices');
+const {Ctx, EventPattern, MessagePattern, Payload, ServerRMQ} = require('@nestjs/microservices');
 const {tap} = require('rxjs');  // eslint-disable-line no-unused-vars -- The printed lines use it.
-const {handle, queueOptions} = require('./shop');
+const {handle, note, queueOptions} = require('./shop');
 
 class Orders {
   order({job}, context) {
     return handle(job, context.getMessage());
+  }
+
+  track({job}) {
+    return note(`tracked:${job}`);
   }
 
   quote({job}, context) {
@@ -19,7 +23,10 @@ class Orders {
 class AppModule {}
 
 // These calls are what TypeScript generates for the decorators.
-for (const [method, pattern] of Object.entries({order: EventPattern(['charge', 'mail']), quote: MessagePattern('quote')})) {
+const patterns = {
+  order: EventPattern(['charge', 'mail', 'parcel']), track: EventPattern('parcel'), quote: MessagePattern('quote'),
+};
+for (const [method, pattern] of Object.entries(patterns)) {
   Payload()(Orders.prototype, method, 0);
   Ctx()(Orders.prototype, method, 1);
   pattern(Orders.prototype, method, Object.getOwnPropertyDescriptor(Orders.prototype, method));
@@ -28,15 +35,9 @@ Controller()(Orders);
 Module({controllers: [Orders]})(AppModule);
 
 async function main() {
-  const app = await NestFactory.createMicroservice(AppModule, {
-    transport: Transport.RMQ,
-    options: {
-      urls: [process.env.AMQP_URL], queue: 'orders', queueOptions,
-      // printed[0]
-    },
-  });
-  // printed[1:]
-  process.once('SIGTERM', () => app.close());
+  const options = {urls: [process.env.AMQP_URL], queue: 'orders', queueOptions};
+  const app = await NestFactory.createMicroservice(AppModule, {strategy: new ServerRMQ(options)});  // printed[0:]
+  if (process.env.SWALLOW_ERRORS) app.useGlobalFilters({catch: async (error) => console.error(error)});
   await app.listen();
 }
 main();

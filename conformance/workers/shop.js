@@ -5,9 +5,15 @@ const {text} = require('stream/consumers');
 
 exports.queueOptions = {durable: true, arguments: process.env.PRIORITIES ? {'x-max-priority': 9} : {}};
 
-exports.handle = async (job, message) => {
-  const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
+async function call(job, attempt) {
   const bank = net.connect(Number(process.env.BANK_PORT), '127.0.0.1');
   bank.write(`${process.env.WORKER} ${job} ${attempt}\n`);
   if (await text(bank) !== 'ok') throw new Error('the bank does not answer');
+}
+
+exports.handle = (job, message) => {
+  const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
+  return call(job, attempt);
 };
+
+exports.note = (line) => call(line, 0);

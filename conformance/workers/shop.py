@@ -1,4 +1,5 @@
 """The business code of the Python workers. It calls the bank, which the test plays (support/framework_rig.py)."""
+import asyncio
 import json
 import os
 import socket
@@ -8,11 +9,28 @@ from typing import Any, Callable
 ARGUMENTS: dict[str, Any] = {"x-max-priority": 9} if "PRIORITIES" in os.environ else {}
 
 
+def act_on(answer: str) -> None:
+    if answer == "exit":
+        os._exit(1)
+    if answer == "unrecoverable":
+        raise LookupError("there is no such account")
+    if answer != "ok":
+        raise ConnectionError("the bank does not answer") from OSError(answer)
+
+
 def handle(job: str, attempt: int) -> None:
     with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
         bank.sendall(f"{os.environ['WORKER']} {job} {attempt}\n".encode())
-        if (answer := bank.makefile(encoding="utf-8").read()) != "ok":
-            raise ConnectionError("the bank does not answer") from OSError(answer)
+        act_on(bank.makefile(encoding="utf-8").read())
+
+
+async def handle_async(job: str, headers: dict[str, Any]) -> None:
+    answer, bank = await asyncio.open_connection("127.0.0.1", int(os.environ["BANK_PORT"]))
+    bank.write(f"{os.environ['WORKER']} {job} {headers.get('x-delivery-count', 0) + 1}\n".encode())
+    try:
+        act_on((await answer.read()).decode())
+    finally:
+        bank.close()
 
 
 def note(text: str) -> None:

@@ -11,12 +11,26 @@ use Symfony\Bundle\FrameworkBundle\Kernel\MicroKernelTrait;
 use Symfony\Component\DependencyInjection\Loader\Configurator\ContainerConfigurator;
 use Symfony\Component\EventDispatcher\EventSubscriberInterface;
 use Symfony\Component\HttpKernel\Kernel;
-use Symfony\Component\Messenger\Bridge\Amqp\Transport\AmqpReceivedStamp;
 use Symfony\Component\Messenger\Bridge\Amqp\Transport\AmqpStamp;
+use Symfony\Component\Messenger\Event\WorkerMessageFailedEvent;
 use Symfony\Component\Messenger\Event\WorkerMessageReceivedEvent;
 use Symfony\Component\Messenger\Exception\RecoverableMessageHandlingException;
 use Symfony\Component\Messenger\Exception\UnrecoverableMessageHandlingException;
 use Symfony\Component\Messenger\Handler\MessageHandlerInterface;
+use Symfony\Component\Messenger\Stamp\RedeliveryStamp;
+
+if (is_file(__DIR__.'/ProtectedTransportFactory.php')) {
+    require __DIR__.'/ProtectedTransportFactory.php';
+}
+
+// Calls the bank, which the test plays (support/framework_rig.py).
+function call(string $job, int $attempt): string
+{
+    $bank = fsockopen('127.0.0.1', (int) getenv('BANK_PORT'));
+    stream_set_timeout($bank, 3600);
+    fwrite($bank, getenv('WORKER')." $job $attempt\n");
+    return stream_get_contents($bank);
+}
 
 abstract class Order
 {
@@ -27,29 +41,41 @@ final class Charge extends Order {}
 
 final class Mail extends Order {}
 
+final class Parcel extends Order {}
+
+// A parcel has this second handler.
+final class Tracker implements MessageHandlerInterface
+{
+    public function __invoke(Parcel $parcel): void
+    {
+        call("tracked:$parcel->job", 0);
+    }
+}
+
 final class OrderHandler implements MessageHandlerInterface, EventSubscriberInterface
 {
     private int $attempt;
 
     public static function getSubscribedEvents(): array
     {
-        return [WorkerMessageReceivedEvent::class => 'onReceived'];
+        return [WorkerMessageReceivedEvent::class => 'onReceived', WorkerMessageFailedEvent::class => 'onFailed'];
     }
 
     public function onReceived(WorkerMessageReceivedEvent $event): void
     {
-        $envelope = $event->getEnvelope();
-        $attempt = (int) $envelope->last(AmqpReceivedStamp::class)->getAmqpEnvelope()->getHeader('x-delivery-count') + 1;
-        $this->attempt = $attempt;
+        $this->attempt = RedeliveryStamp::getRetryCountFromEnvelope($event->getEnvelope()) + 1;
     }
 
-    // Calls the bank, which the test plays (support/framework_rig.py).
+    public function onFailed(WorkerMessageFailedEvent $event): void
+    {
+        if (getenv('ERROR_LISTENER') && !$event->willRetry()) {
+            call('errback:'.$event->getEnvelope()->getMessage()->job, 0);
+        }
+    }
+
     public function __invoke(Order $order): void
     {
-        $bank = fsockopen('127.0.0.1', (int) getenv('BANK_PORT'));
-        stream_set_timeout($bank, 3600);
-        fwrite($bank, getenv('WORKER')." $order->job $this->attempt\n");
-        match (stream_get_contents($bank)) {
+        match (call($order->job, $this->attempt)) {
             'ok' => null,
             'unrecoverable' => throw new UnrecoverableMessageHandlingException('there is no such account'),
             'recoverable' => throw new RecoverableMessageHandlingException('the bank is busy'),
@@ -78,12 +104,16 @@ final class ShopKernel extends Kernel
             'transports' => ['async' => [
                 'dsn' => '%env(AMQP_URL)%/messages?confirm_timeout=60',
                 'options' => ['queues' => ['messages' => ['arguments' => getenv('PRIORITIES') ? ['x-max-priority' => 9] : []]]],
+                'retry_strategy' => ['max_retries' => (int) getenv('RETRIES'), 'delay' => 50, 'multiplier' => 1],
             ]],
             'routing' => [Order::class => 'async'],
         ]]);
-        $container->import(__DIR__.'/tarrymq.yaml');
+        $container->import(__DIR__.'/*.yaml');
         $services = $container->services()->defaults()->autoconfigure();
-        $services->set(OrderHandler::class);
+        $services->set(OrderHandler::class)->set(Tracker::class);
+        if (class_exists(ProtectedTransportFactory::class)) {
+            $services->set(ProtectedTransportFactory::class);
+        }
     }
 }
 
@@ -95,7 +125,7 @@ $kernel->boot();
 $bus = $kernel->getContainer()->get('messenger.default_bus');
 foreach (\array_slice($argv, 2) as $job) {
     [$kind, $tenant] = explode('.', $job);
-    $message = 'mail' === $kind ? new Mail($job) : new Charge($job);
+    $message = new (__NAMESPACE__.'\\'.ucfirst($kind))($job);
     if ($priority = (int) getenv('PRIORITY')) {
         $bus->dispatch($message, [new AmqpStamp(attributes: ['priority' => $priority, 'headers' => ['type' => Mail::class]])]);
         continue;
