@@ -271,7 +271,8 @@ def compare(row: type[Framework], column: Callable[[Rig], None]) -> None:
         with Broker() as broker, Rig(broker, row, protected) as rig:
             column(rig)
             print(f"{row.name}-{column.__name__} {'with' if protected else 'without'} protect:",
-                  f"{len(rig.sent)} jobs, {dict(+rig.harm) or 'no harm'}", f"{len(rig.notes)} notes")
+                  f"{len(rig.sent)} jobs, {len(rig.calls)} runs, {len(rig.notes)} notes, {len(rig.started)} workers,",
+                  f"runs of bad jobs {[len(rig.attempts(job)) for job in rig.bad]}, {dict(+rig.harm) or 'no harm'}")
             return rig.harm
     protected, control = harm(True), harm(False)
     check(protected <= control, f"protect has made it worse: {dict(+protected)}, against {dict(+control)} without it")

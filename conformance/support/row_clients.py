@@ -1,7 +1,7 @@
 """The rows of the plain clients, which have no retries of their own. Their controls reject in the same way."""
 import os
 
-from framework_columns import COLUMNS, always_fails, exits_in_outage, kills_its_worker
+from framework_columns import COLUMNS, always_fails, exits_in_outage, kills_its_worker, slow_crash
 from frameworks import PYTHON, Framework, FromPypi
 from harness import need
 from sources import npm_packages
@@ -37,4 +37,5 @@ class FromNpm(Framework):
 class Amqplib(FromNpm):
     name, source = "amqplib", "amqplib_worker.js"
     command = ["node", source]
+    in_ci = slow_crash,
     columns = COLUMNS
