@@ -1,6 +1,6 @@
 """The rows of Laravel, with its own polling worker and with the consumer of the driver.
 
-Debian does not have the driver, so CI runs none of these cells. They need PHP 8.4 with pcntl, sockets and SQLite, and
+Debian does not have the driver, so CI runs none of these cells. They need PHP 8.5 with pcntl, sockets and SQLite, and
 TARRY_TEST_LARAVEL has to name a folder whose vendor/autoload.php provides laravel/framework 13.6.0 and
 vladimir-yuldashev/laravel-queue-rabbitmq 14.5.3, as in a project of Composer.
 """
@@ -10,8 +10,10 @@ import os
 import sqlite3
 from typing import Any
 
+import pika
+
 from framework_columns import columns_with
-from framework_rig import Call, Rig
+from framework_rig import Call, Rig, ctl
 from frameworks import Framework
 from harness import check, need, parameter, skip
 
@@ -138,21 +140,32 @@ def unchanged(rig: Rig) -> None:
     check(rig.attempts(rig.bad[0]) == [1, 2, 3], f"the bad job had the attempts {rig.attempts(rig.bad[0])}")
 
 
-def unprotected_queue(rig: Rig) -> None:
-    """The worker has the class, but the rule leaves its queue out. A bad job must still come to an end."""
-    rig.protect("--except", rig.framework.queue, limit=2)
+def fails_after_crash(rig: Rig) -> None:
+    """A redelivered job may have no count yet. A copy of it would look like a success, and close the breaker."""
+    rig.protect(limit=2)
     rig.start(workers=1)
-    bad, = rig.send(1, "refund")
-    rig.answer = lambda call: "down"
-    rig.until(lambda: rig.notes and not rig.holds_jobs(), "the job is given up")
-    check(rig.notes == [f"failed:{bad}"] and len(rig.calls) < 6, f"the attempts were {rig.attempts(bad)}")
+    rig.bad += rig.send(1, "refund")
+    rig.answer = lambda call: call.worker.end_group() if call is rig.calls[0] else "down"
+    finish(rig)
+    check(rig.attempts(rig.bad[0]) == [1, 1, 2, 3], f"the job had the attempts {rig.attempts(rig.bad[0])}")
+    if rig.protected:
+        letter, = rig.broker.api("queues/%2F/failed-messages/get",
+                                 {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}, "POST")
+        check(letter["properties"]["headers"]["laravel"] == {"attempts": 0}, "the dead letter is a copy of the job")
+
+
+def older_rule(rig: Rig) -> None:
+    """A rule from before 0.17 retries every rejection, and still must not bring back what Laravel has given up."""
+    if rig.protected:
+        ctl(rig.broker, "protect", ".*", "--retry-rejected")
+    own_settings(rig)
 
 
 class Laravel(Framework):
     name, source, queue = "laravel", "laravel_artisan.php", "default"
     command = ["php", source, "queue:work", "rabbitmq", "--sleep=0.02"]
     columns = columns_with(dependent_jobs, dependent_jobs_fail, releases, unique_jobs, own_settings, times_out,
-                           unchanged, unprotected_queue)
+                           unchanged, fails_after_crash, older_rule)
 
     def apply(self, printed: list[str]) -> None:
         *job_class, option, command = printed
@@ -170,10 +183,12 @@ class Laravel(Framework):
             self.command = [*self.command, f"--tries={int(self.environment['RETRIES']) + 1}"]
         for folder in "bootstrap/cache", "database/migrations":
             (self.folder / folder).mkdir(parents=True)
-        priorities = ["--max-priority=9"] if "PRIORITIES" in self.environment else []
-        for command in (["make:queue-batches-table"], ["make:queue-failed-table"], ["migrate", "--force"],
-                        ["rabbitmq:queue-declare", self.queue, *priorities]):
+        for command in ["make:queue-batches-table"], ["make:queue-failed-table"], ["migrate", "--force"]:
             self.run("php", self.source, *command, "--quiet")
+        # The driver's rabbitmq:queue-declare takes no number for --max-priority.
+        arguments = {"x-max-priority": 9} if "PRIORITIES" in self.environment else {}
+        with pika.BlockingConnection(pika.URLParameters(self.url)) as connection:
+            connection.channel().queue_declare(self.queue, durable=True, arguments=arguments)
 
     def send(self, jobs: list[str], **options: Any) -> None:
         if jobs:

@@ -112,8 +112,8 @@ namespace App;
 use PhpAmqpLib\{Message\AMQPMessage, Wire\AMQPTable};
 class RetryJob extends \VladimirYuldashev\LaravelQueueRabbitMQ\Queue\Jobs\RabbitMQJob {
     private ?\Throwable $error = null;
-    private function retries(): ?int { return $this->getRabbitMQMessageHeaders()['x-delivery-count'] ?? null; }
-    private function isLast(): bool { return (int) $this->retries() >= {limit}; }
+    private function retries(): int { return $this->getRabbitMQMessageHeaders()['x-delivery-count'] ?? 0; }
+    private function isLast(): bool { return $this->retries() >= {limit}; }
     public function attempts(): int { return parent::attempts() + $this->retries(); }
     public function shouldFailOnTimeout() { return $this->isLast() || parent::shouldFailOnTimeout(); }
     public function fire() {
@@ -123,8 +123,7 @@ class RetryJob extends \VladimirYuldashev\LaravelQueueRabbitMQ\Queue\Jobs\Rabbit
         }
     }
     public function release($delay = 0): void {
-        $unprotected = $this->message->isRedelivered() && $this->retries() === null;
-        if (!$this->error || $unprotected) { parent::release($delay); return; }
+        if (!$this->error) { parent::release($delay); return; }  // A wait for a lock is no failure.
         $this->settle($delay ? ['x-retry-delay' => 1000 * $delay] : []);
         $this->released = true;
     }
