@@ -13,7 +13,9 @@ struct LossRecord {
 
   uint64_t points : 5 = 0;
   uint64_t doublings : 5 = 0;   // of its trial
-  uint64_t consumers : 54 = 0;  // that had subscribed by the latest loss that added points
+  uint64_t was_blamed : 1 = 0;
+  uint64_t verdicts : 16 = 0;   // how often the queue had blamed a message when this one went out
+  uint64_t consumers : 37 = 0;  // that had subscribed by the latest loss that added points
 
   bool is_suspect() const { return points >= kSuspectPoints; }
   bool is_prime() const { return points == kPrimePoints; }

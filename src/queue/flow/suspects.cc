@@ -85,7 +85,13 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
     held.was_hung = consumers_.is_hung(consumer);
     --held.room;
     held.round.set(message);
-    if (const LossRecord record = record_of(message); record.is_prime()) {
+    LossRecord record = record_of(message);
+    // Another message explains the crashes, so this one need not wait for a trial of its own.
+    if (record.verdicts != verdicts_ && !record.was_blamed)
+      record.points = std::min<uint64_t>(record.points, LossRecord::kCrashPoints);
+    record.verdicts = verdicts_;
+    losses_.set(message, std::bit_cast<uint64_t>(record));
+    if (record.is_prime()) {
       held.room = 0;
       ++held.primes;
       held.on_trial = message;
@@ -174,6 +180,9 @@ Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, uint64_t
                              LossRecord::kPrimePoints);
     record.consumers = consumers_.added_count();
   }
+  const bool is_blamed = is_guilty || (alone && !orderly);
+  record.was_blamed |= is_blamed;
+  verdicts_ += is_blamed;
   losses_.set(message, std::bit_cast<uint64_t>(record));
   if (!record.is_suspect()) {
     all_.erase(message);
@@ -181,7 +190,7 @@ Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, uint64_t
   }
   all_.set(message);
   next_round_size_ = 1;
-  if (is_guilty || (alone && !orderly)) return Blame::certain;
+  if (is_blamed) return Blame::certain;
   return alone && like_crash ? Blame::likely : Blame::none;
 }
 

@@ -101,6 +101,7 @@ class Suspects {
   std::optional<ConnectionId> draining_;
   uint64_t last_failed_ = UINT64_MAX, wake_ms_ = UINT64_MAX;
   uint32_t next_round_size_ = 1;
+  uint16_t verdicts_ = 0;  // It counts the blames, and wraps around.
   bool chosen_ = false;
 };
 

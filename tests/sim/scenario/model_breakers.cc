@@ -59,6 +59,8 @@ void Model::note_round(Copy& copy, int actor) {
   Gate& whole = gate(copy.queue, kWhole);
   if (!whole.isolates) return;
   const bool joins = has_round(copy.queue, actor, now());
+  if (std::exchange(copy.is_explained, 0) && !copy.was_blamed)
+    copy.losses = std::min(copy.losses, kCrashPoints);
   const bool prime = copy.losses == kPrimePoints;
   if (held_by(copy.queue, actor) == 0)
     whole.suspects_since[actor] = whole.trial_ends[actor] = whole.primes[actor] = 0;
@@ -96,7 +98,7 @@ bool Model::is_blamed(Copy& copy, bool orderly) {
                       ((trial && copy.on_trial) || orderly);
   const bool like_crash = !orderly || (copy.lone && has_round(copy.queue, actor, now()));
   if (copy.losses == 0 || (trial && !copy.on_trial && copy.losses == kPrimePoints))
-    copy.losses = copy.doublings = copy.consumers_at_loss = 0;
+    copy.losses = copy.doublings = copy.consumers_at_loss = copy.was_blamed = 0;
   while (!orderly && copy.losses >= kSuspectPoints && (!trial || copy.on_trial) &&
          (kIsolationMs << copy.doublings) < 2 * (now() - whole.suspects_since[actor]))
     ++copy.doublings;
@@ -107,7 +109,10 @@ bool Model::is_blamed(Copy& copy, bool orderly) {
   }
   copy.suspect = copy.losses >= kSuspectPoints;
   if (copy.suspect) whole.next_round = 1;
-  return guilty || (copy.lone && !orderly);
+  if (!guilty && (!copy.lone || orderly)) return false;
+  for (Copy& other : copies_) other.is_explained |= other.queue == copy.queue;
+  copy.was_blamed = 1;
+  return true;
 }
 
 /// Tells the breakers how a delivery has ended, and returns true if a return is free.

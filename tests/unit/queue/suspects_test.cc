@@ -356,6 +356,23 @@ TEST_P(Suspected, F29_OnlyTheMessageThatEndsItsWorkerDiesHoweverLongThatTakes) {
   }
 }
 
+TEST_P(Suspected, F29_ABlameSparesTheOtherPrimeSuspectsTheirTrials) {
+  make_suspects("a1 a2 a3");
+  for (uint64_t id = 1; id <= 2; ++id) {
+    work(id);
+    EXPECT_EQ(seen(), "a1/0");
+    EXPECT_EQ(after(5000), "a2/0 a3/0");
+    lose(id);
+  }
+  work(3);
+  EXPECT_EQ(seen(), "a1/0");
+  EXPECT_EQ(after(5000), "");
+  lose(3);
+  work(4);
+  EXPECT_EQ(seen(), "a1/1");
+  EXPECT_EQ(ack("a1"), "a2/0 a3/0");
+}
+
 TEST_P(Suspected, F29_WorkersThatStopAtOnceBlameAMessageFromTheSixthOn) {
   apply();
   send("a1");
