@@ -123,6 +123,7 @@ def times_out(rig: Rig) -> None:
     rig.answer = lambda call: "hang" if call.job == hung else "ok"
     rig.wanted_notes += [f"failed:{hung}"] if rig.protected else []
     rig.finish()
+    rig.require(rig.attempts(hung) == [1, 2, 3], f"the job had the attempts {rig.attempts(hung)}")
 
 
 def unchanged(rig: Rig) -> None:

@@ -115,7 +115,12 @@ class RetryJob extends \VladimirYuldashev\LaravelQueueRabbitMQ\Queue\Jobs\Rabbit
     private function retries(): int { return $this->getRabbitMQMessageHeaders()['x-delivery-count'] ?? 0; }
     private function isLast(): bool { return $this->retries() >= {limit}; }
     public function attempts(): int { return parent::attempts() + $this->retries(); }
-    public function shouldFailOnTimeout() { return $this->isLast() || parent::shouldFailOnTimeout(); }
+    public function shouldFailOnTimeout() {  // Laravel asks this after a timeout, and then ends the worker.
+        if ($this->isLast() || parent::shouldFailOnTimeout()) return true;
+        $this->error = \Illuminate\Queue\TimeoutExceededException::forJob($this);
+        $this->release();
+        return false;
+    }
     public function fire() {
         try { parent::fire(); } catch (\Throwable $error) {
             if ($this->isLast()) $this->fail($error);
