@@ -37,3 +37,6 @@ class Golevelup(Nestjs):
     exchange = "amq.topic"
     columns = COLUMNS
     in_ci = ()
+
+    def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
+        return json.dumps({"job": job, "tenant": tenant}), {}

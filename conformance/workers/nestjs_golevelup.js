@@ -7,8 +7,8 @@ const {NestFactory} = require('@nestjs/core');
 const {handle, queueOptions} = require('./shop');
 
 class Orders {
-  order({data}, message) {
-    return handle(data.job, message);
+  order({job}, message) {
+    return handle(job, message);
   }
 
   quote({data}, message) {
