@@ -67,7 +67,7 @@ class Rig:
         self.delays_ms: list[int] = []
         self.limit = 0
         self.active_s = time.monotonic()  # when a job was last sent, begun or answered
-        self.runs: collections.Counter[str] = collections.Counter()  # of each job, since any was last sent or done
+        self.runs: collections.Counter[str] = collections.Counter()  # of each job, since any was sent or first done
 
     def __enter__(self) -> "Rig":
         return self
@@ -177,8 +177,9 @@ class Rig:
                     call.line.sendall(answer.encode())
                 self.active_s = time.monotonic()
                 if answer == "ok":
+                    if call.job not in self.done:  # In a crash loop, the same jobs succeed without being acknowledged.
+                        self.runs.clear()
                     self.done.append(call.job)
-                    self.runs.clear()
 
     def replace_ended_workers(self) -> None:
         for worker in [worker for worker in self.workers if not worker.running()]:
