@@ -67,6 +67,7 @@ class Rig:
         self.delays_ms: list[int] = []
         self.limit = 0
         self.active_s = time.monotonic()  # when a job was last sent, begun or answered
+        self.held_s = 0.0  # when jobs were last seen waiting for a worker, which may be about to begin them
         self.runs: collections.Counter[str] = collections.Counter()  # of each job, since any was sent or first done
 
     def __enter__(self) -> "Rig":
@@ -207,7 +208,9 @@ class Rig:
             return True
         if self.waiting:
             return quiet_s > 10 and not self.queue().get("messages_ready")
-        return quiet_s > 3 and not self.holds_jobs()
+        if quiet_s > 0.5 and self.holds_jobs():
+            self.held_s = time.monotonic()
+        return time.monotonic() - max(self.active_s, self.held_s) > 3
 
     def expect(self, holds: Callable[[], Any], what: str, seconds: float = DEADLINE_S) -> None:
         """Waits for something that `protect` has to bring about, and that a control may never reach."""
