@@ -286,7 +286,12 @@ class QueueWorld : public ::testing::Test {
   /// kill -9 and a start: with what is on disk at this moment, whatever was in memory.
   void crash() {
     const std::string kept = directory_.path + "-kept";
-    std::filesystem::copy(directory_.path, kept, std::filesystem::copy_options::recursive);
+    std::error_code error;
+    do {  // A copy from which a background thread has taken a file shows no single moment.
+      std::filesystem::remove_all(kept);
+      std::filesystem::copy(directory_.path, kept, std::filesystem::copy_options::recursive, error);
+    } while (error == std::errc::no_such_file_or_directory);
+    ASSERT_FALSE(error) << error.message();
     const QueueId id = queue_->id;
     const QueueIdentity identity = queue_->identity;
     shut();

@@ -8,6 +8,8 @@ namespace tarry {
 namespace {
 
 constexpr uint32_t kRoundSizeMax = 65536;
+/// A later stop lengthens no trial, or deployments would keep tasks apart that a worker only holds.
+constexpr uint64_t kTimedStopMsMax = 600'000;
 
 }  // namespace
 
@@ -87,7 +89,7 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
     held.round.set(message);
     LossRecord record = record_of(message);
     // Another message explains the crashes, so this one need not wait for a trial of its own.
-    if (record.verdicts != verdicts_ && !record.was_blamed)
+    if (record.verdicts != verdicts_ && !record.is_implicated)
       record.points = std::min<uint64_t>(record.points, LossRecord::kCrashPoints);
     record.verdicts = verdicts_;
     losses_.set(message, std::bit_cast<uint64_t>(record));
@@ -163,25 +165,29 @@ Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, uint64_t
                                     bool orderly) {
   LossRecord record = record_of(message);
   const bool is_tried = has_trial(held) && held.on_trial == message;
-  // Stops lengthen no trial, or deployments would keep tasks apart that a worker only holds.
+  // A rolling deployment may pass a message from one old worker to the next, and counts once.
+  const bool counts = !orderly || serial > record.consumers;
   const bool is_guilty =
-      record.is_prime() && held.primes == 1 && !held.was_hung && (is_tried || orderly);
+      record.is_prime() && held.primes == 1 && !held.was_hung && (orderly ? counts : is_tried);
   const bool alone = held.is_alone && !held.was_hung;
   // A worker that stops at once for this message alone is hardly being deployed.
-  const bool like_crash = !orderly || (alone && isolates(held));
+  const bool is_quick = orderly && alone && isolates(held);
   if (has_trial(held) && !is_tried) {
     if (record.is_prime()) record = {};  // It has outlasted its own trial.
-  } else if (!orderly && record.is_suspect() && held.suspects_since_ms != 0) {
-    record.note_time(queue_.now_ms() - held.suspects_since_ms);
+  } else if (record.is_suspect() && held.suspects_since_ms != 0) {
+    const uint64_t held_ms = queue_.now_ms() - held.suspects_since_ms;
+    if (!orderly || held_ms <= kTimedStopMsMax) record.note_time(held_ms);
   }
-  // A rolling deployment may pass a message from one old worker to the next, and counts once.
-  if (!orderly || serial > record.consumers) {
-    record.points = std::min(record.points + (like_crash ? LossRecord::kCrashPoints : 1),
+  if (!is_quick) record.quick_stops = 0;
+  if (counts) {
+    record.points = std::min(record.points + (orderly ? 1 : LossRecord::kCrashPoints),
                              LossRecord::kPrimePoints);
+    record.quick_stops += is_quick && record.quick_stops < LossRecord::kQuickStopsMax;
     record.consumers = consumers_.added_count();
   }
-  const bool is_blamed = is_guilty || (alone && !orderly);
-  record.was_blamed |= is_blamed;
+  const bool is_blamed = is_guilty || (alone && !orderly) ||
+                         (is_quick && record.quick_stops == LossRecord::kQuickStopsMax);
+  record.is_implicated |= is_blamed || has_trial(held);
   verdicts_ += is_blamed;
   losses_.set(message, std::bit_cast<uint64_t>(record));
   if (!record.is_suspect()) {
@@ -191,7 +197,7 @@ Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, uint64_t
   all_.set(message);
   next_round_size_ = 1;
   if (is_blamed) return Blame::certain;
-  return alone && like_crash ? Blame::likely : Blame::none;
+  return is_quick ? Blame::likely : Blame::none;
 }
 
 void Suspects::forget(uint64_t message) {

@@ -59,7 +59,7 @@ void Model::note_round(Copy& copy, int actor) {
   Gate& whole = gate(copy.queue, kWhole);
   if (!whole.isolates) return;
   const bool joins = has_round(copy.queue, actor, now());
-  if (std::exchange(copy.is_explained, 0) && !copy.was_blamed)
+  if (std::exchange(copy.is_explained, 0) && !copy.is_implicated)
     copy.losses = std::min(copy.losses, kCrashPoints);
   const bool prime = copy.losses == kPrimePoints;
   if (held_by(copy.queue, actor) == 0)
@@ -94,24 +94,30 @@ bool Model::is_blamed(Copy& copy, bool orderly) {
   Gate& whole = gate(copy.queue, kWhole);
   const int actor = copy.actor;
   const bool trial = !copy.nobodys && now() < whole.trial_ends[actor];
+  const bool counts = !orderly || copy.losses == 0 || copy.nobodys || copy.consumer == 0 ||
+                      copy.holder_serial > copy.consumers_at_loss;
   const bool guilty = copy.losses == kPrimePoints && whole.primes[actor] == 1 &&
-                      ((trial && copy.on_trial) || orderly);
-  const bool like_crash = !orderly || (copy.lone && has_round(copy.queue, actor, now()));
+                      (orderly ? counts : trial && copy.on_trial);
+  const bool quick = orderly && copy.lone && has_round(copy.queue, actor, now());
   if (copy.losses == 0 || (trial && !copy.on_trial && copy.losses == kPrimePoints))
-    copy.losses = copy.doublings = copy.consumers_at_loss = copy.was_blamed = 0;
-  while (!orderly && copy.losses >= kSuspectPoints && (!trial || copy.on_trial) &&
+    copy.losses = copy.doublings = copy.consumers_at_loss = copy.is_implicated = copy.quick_stops =
+        0;
+  while ((!orderly || now() - whole.suspects_since[actor] <= 600'000) &&
+         copy.losses >= kSuspectPoints && (!trial || copy.on_trial) &&
          (kIsolationMs << copy.doublings) < 2 * (now() - whole.suspects_since[actor]))
     ++copy.doublings;
-  if (!orderly || copy.losses == 0 || copy.nobodys || copy.consumer == 0 ||
-      copy.holder_serial > copy.consumers_at_loss) {
-    copy.losses = std::min(copy.losses + (like_crash ? kCrashPoints : 1), kPrimePoints);
+  if (!quick) copy.quick_stops = 0;
+  if (counts) {
+    copy.losses = std::min(copy.losses + (orderly ? 1 : kCrashPoints), kPrimePoints);
+    copy.quick_stops += quick;
     copy.consumers_at_loss = queues_[copy.queue].consumers_added;
   }
   copy.suspect = copy.losses >= kSuspectPoints;
   if (copy.suspect) whole.next_round = 1;
-  if (!guilty && (!copy.lone || orderly)) return false;
+  copy.is_implicated |= trial;
+  if (!guilty && (!copy.lone || orderly) && !(quick && copy.quick_stops >= 3)) return false;
   for (Copy& other : copies_) other.is_explained |= other.queue == copy.queue;
-  copy.was_blamed = 1;
+  copy.is_implicated = 1;
   return true;
 }
 

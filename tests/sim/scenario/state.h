@@ -49,7 +49,7 @@ struct Copy {
   int suspect = 0, losses = 0;  // in points
   int doublings = 0, on_trial = 0, consumers_at_loss = 0,
       holder_serial = 0;       // see flow-spec 26 and 28
-  int was_blamed = 0;
+  int is_implicated = 0, quick_stops = 0;
   int is_explained = 0;        // its queue has blamed a message since it last went out
   int in_round = 0, lone = 0;  // see flow-spec 27 and 29
   int nobodys = 0;             // it had no consumer when isolation began (flow-spec 42)

@@ -350,7 +350,7 @@ TEST_P(Suspected, F29_OnlyTheMessageThatEndsItsWorkerDiesHoweverLongThatTakes) {
         lose(id, outcome);
         died = dead();
       }
-      EXPECT_EQ(died, "a3:delivery_limit") << seconds;
+      EXPECT_EQ(died, "a3:delivery_limit") << seconds << " s, outcome " << int(outcome);
       drain();
     }
   }
