@@ -54,7 +54,10 @@ def test_the_manual_names_the_pinned_versions() -> None:
     pins = dict(re.findall(r"(\S+)==(\S+)", Path(ROOT, "conformance", "requirements.txt").read_text()))
     pins |= json.loads(Path(ROOT, "conformance", "npm", "package.json").read_text())["dependencies"]
     pins |= {"nestjs": pins["@nestjs/microservices"], "golevelup": pins["@golevelup/nestjs-rabbitmq"]}
-    for name in "pika", "amqplib", "celery", "dramatiq", "nestjs", "golevelup", "faststream", "aio-pika", "rascal":
+    pins["spring boot"], = re.findall(r"<version>(.*)</version>", (WORKERS / "spring" / "pom.xml").read_text())
+    pins["kicks"], = re.findall(r"gem 'kicks', '(.*)'", (WORKERS / "kicks_worker.rb").read_text())
+    for name in ("pika", "amqplib", "celery", "dramatiq", "spring boot", "nestjs", "golevelup", "faststream",
+                 "aio-pika", "kicks", "rascal"):
         check(f"| {name} {pins[name]} " in from_manual("versions").lower(), f"the table lacks {name} {pins[name]}")
 
 
