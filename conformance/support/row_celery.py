@@ -72,7 +72,8 @@ def countdown_across_restart(rig: Rig) -> None:
 
 class Celery(TaskQueue):
     name, source, queue = "celery", "celery_tasks.py", "celery"
-    command = ["sh", "-c", f"exec {shlex.join(PYTHON)} -m celery -A celery_tasks worker -c 2 -n w$WORKER --without-mingle"]
+    command = ["sh", "-c",
+               f"exec {shlex.join(PYTHON)} -m celery -A celery_tasks worker -c 2 -n w$WORKER --without-mingle"]
     columns = columns_with(broker_killed, dependent_jobs, dependent_jobs_fail, last_attempt_in_outage,
                            pool_process_ends, countdown_across_restart, expired_tasks)
     in_ci = partial_outage, dependent_jobs, dependent_jobs_fail, countdown_across_restart

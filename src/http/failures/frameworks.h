@@ -38,7 +38,8 @@ inline constexpr Framework kFrameworks[] = {
      "broker, and use it only if all of the worker's queues are protected:",
      recipes::kDramatiq},
     {"faststream", "", kRejectsWithoutRequeue,
-     "Keep the default AckPolicy.REJECT_ON_ERROR, publish with persist=True, and limit the prefetch:",
+     "Keep the default AckPolicy.REJECT_ON_ERROR, publish with persist=True, and limit the "
+     "prefetch:",
      "broker = RabbitBroker(url, default_channel=Channel(prefetch_count=10))"},
     {"golevelup", "golevelupnestjsrabbitmq nestjsrabbitmq", R"({"breaker_by": "routing-key"})",
      "With its defaults, @golevelup/nestjs-rabbitmq needs no change.", ""},

@@ -30,7 +30,8 @@ class ProtectedRequest(Request):
 
     def reject(self, requeue=False):
         word = amqp.Message("", application_headers={
-            "x-retry-error": self.error[-30000:], "x-retry-permanent": not requeue or is_last(self.request_dict)})
+            "x-retry-error": self.error[-30000:],
+            "x-retry-permanent": not requeue or is_last(self.request_dict)})
         self.message.reject = lambda requeue: amqp.Channel.basic_publish(
             self.message.channel, word, "amq.retry", str(self.message.delivery_tag))
         super().reject(requeue)
@@ -43,7 +44,8 @@ class ProtectedTask(app.Task):
             return super().__call__(*args, **kwargs)
         except Exception as error:
             in_worker = not self.request.called_directly and not self.request.is_eager
-            if in_worker and not is_last(self.request) and not isinstance(error, (TaskPredicate, *self.throws)):
+            expected = isinstance(error, (TaskPredicate, *self.throws))
+            if in_worker and not expected and not is_last(self.request):
                 raise Reject(traceback.format_exc(), requeue=True)  # Celery records no failure.
             raise
 
@@ -97,14 +99,15 @@ class ProtectedRetries(Retries):
             message.word["x-retry-error"] = traceback.format_exc()[-30000:]
             if isinstance(exception, dramatiq.Retry) and exception.delay:
                 message.word["x-retry-delay"] = int(exception.delay)
-            no_copy = types.SimpleNamespace(get_actor=broker.get_actor, enqueue=lambda message, delay: None)
+            no_copy = types.SimpleNamespace(get_actor=broker.get_actor,
+                                            enqueue=lambda message, delay: None)
             super().after_process_message(no_copy, message, exception=exception)
             if message.count >= LIMIT:
                 message.fail()
 
 type(broker).consumer_class = ProtectedConsumer
-broker.middleware = [ProtectedRetries(max_retries=LIMIT, retry_when=one.retry_when) if type(one) is Retries else one
-                     for one in broker.middleware])code";
+broker.middleware = [ProtectedRetries(max_retries=LIMIT, retry_when=one.retry_when)
+                     if type(one) is Retries else one for one in broker.middleware])code";
 
 inline constexpr std::string_view kLaravel =
     R"code(<?php  // app/RetryJob.php
@@ -112,10 +115,13 @@ namespace App;
 use PhpAmqpLib\{Message\AMQPMessage, Wire\AMQPTable};
 class RetryJob extends \VladimirYuldashev\LaravelQueueRabbitMQ\Queue\Jobs\RabbitMQJob {
     private ?\Throwable $error = null;
-    private function retries(): int { return $this->getRabbitMQMessageHeaders()['x-delivery-count'] ?? 0; }
+    private function retries(): int {
+        return $this->getRabbitMQMessageHeaders()['x-delivery-count'] ?? 0;
+    }
     private function isLast(): bool { return $this->retries() >= {limit}; }
     public function attempts(): int { return parent::attempts() + $this->retries(); }
-    public function shouldFailOnTimeout() {  // Laravel asks this after a timeout, and then ends the worker.
+    // Laravel asks this after a timeout, and then ends the worker.
+    public function shouldFailOnTimeout() {
         if ($this->isLast() || parent::shouldFailOnTimeout()) return true;
         $this->error = \Illuminate\Queue\TimeoutExceededException::forJob($this);
         $this->release();
@@ -133,15 +139,19 @@ class RetryJob extends \VladimirYuldashev\LaravelQueueRabbitMQ\Queue\Jobs\Rabbit
         $this->released = true;
     }
     public function fail($error = null) { $this->error = $error; parent::fail($error); }
-    public function markAsFailed(): void { $this->settle(['x-retry-permanent' => true]); $this->failed = true; }
+    public function markAsFailed(): void {
+        $this->settle(['x-retry-permanent' => true]);
+        $this->failed = true;
+    }
     private function settle(array $headers): void {
         if ($this->failed || $this->isDeletedOrReleased()) return;
         $headers['x-retry-error'] = mb_strcut($this->error ?? 'The job called fail().', 0, 4000);
         $word = new AMQPMessage('', ['application_headers' => new AMQPTable($headers)]);
-        $this->rabbitmq->getChannel()->basic_publish($word, 'amq.retry', (string) $this->message->getDeliveryTag());
+        $this->rabbitmq->getChannel()->basic_publish(
+            $word, 'amq.retry', (string) $this->message->getDeliveryTag());
     }
 }
-'options' => ['queue' => ['job' => \App\RetryJob::class]],  // in the connection's entry in config/queue.php
+'options' => ['queue' => ['job' => \App\RetryJob::class]],  // in config/queue.php's connection
 php artisan queue:work rabbitmq --tries={attempts}  # or more)code";
 
 inline constexpr std::string_view kNestjs =
@@ -156,10 +166,12 @@ inline constexpr std::string_view kNestjs =
     });
   }
 }
-const strategy = new ProtectedServer({prefetchCount: 10, gracefulShutdown: true, ...options, noAck: false});
+const strategy = new ProtectedServer(
+  {prefetchCount: 10, gracefulShutdown: true, ...options, noAck: false});
 const app = await NestFactory.createMicroservice(AppModule, {strategy});
 app.useGlobalInterceptors({intercept: (context, next) => next.handle().pipe(tap({error(error) {
-  context.switchToRpc().getContext().getMessage().error = error;  // An exception filter may swallow it.
+  // An exception filter may swallow the error.
+  context.switchToRpc().getContext().getMessage().error = error;
 }}))});
 process.once('SIGTERM', () => app.close());)code";
 
@@ -173,13 +185,17 @@ ContainerCustomizer<SimpleMessageListenerContainer> keepDeadLetters() {
 
 inline constexpr std::string_view kSymfony =
     R"code(# config/packages/tarrymq.yaml
-framework: {messenger: {transports: {async: {retry_strategy: {max_retries: {limit}}}}}}  # the rule's limit
-services: {messenger.middleware.reject_redelivered_message_middleware: '@messenger.middleware.failed_message_processing_middleware'}
+framework:
+  messenger: {transports: {async: {retry_strategy: {max_retries: {limit}}}}}  # the rule's limit
+services:
+  messenger.middleware.reject_redelivered_message_middleware:
+    '@messenger.middleware.failed_message_processing_middleware'
 <?php // src/ProtectedTransportFactory.php
 namespace App;
 
 use Symfony\Component\EventDispatcher\EventSubscriberInterface;
-use Symfony\Component\Messenger\Bridge\Amqp\Transport\{AmqpReceivedStamp, AmqpTransport, Connection};
+use Symfony\Component\Messenger\Bridge\Amqp\Transport\AmqpReceivedStamp;
+use Symfony\Component\Messenger\Bridge\Amqp\Transport\{AmqpTransport, Connection};
 use Symfony\Component\Messenger\Envelope;
 use Symfony\Component\Messenger\Event\WorkerMessageReceivedEvent;
 use Symfony\Component\Messenger\Stamp\{ErrorDetailsStamp, HandledStamp, RedeliveryStamp};
@@ -196,8 +212,10 @@ final class ProtectedTransportFactory implements TransportFactoryInterface, Even
     public function addCount(WorkerMessageReceivedEvent $event): void
     {
         $envelope = $event->getEnvelope();
-        if ($count = (int) $envelope->last(AmqpReceivedStamp::class)?->getAmqpEnvelope()->getHeader('x-delivery-count')) {
-            $event->addStamps(new RedeliveryStamp(RedeliveryStamp::getRetryCountFromEnvelope($envelope) + $count));
+        $received = $envelope->last(AmqpReceivedStamp::class)?->getAmqpEnvelope();
+        if ($count = (int) $received?->getHeader('x-delivery-count')) {
+            $count += RedeliveryStamp::getRetryCountFromEnvelope($envelope);
+            $event->addStamps(new RedeliveryStamp($count));
         }
     }
 
@@ -206,7 +224,8 @@ final class ProtectedTransportFactory implements TransportFactoryInterface, Even
         return str_starts_with($dsn, 'protected+amqp');
     }
 
-    public function createTransport(string $dsn, array $options, SerializerInterface $serializer): TransportInterface
+    public function createTransport(
+        string $dsn, array $options, SerializerInterface $serializer): TransportInterface
     {
         unset($options['transport_name']);
         $connection = Connection::fromDsn(substr($dsn, strlen('protected+')), $options);
@@ -215,7 +234,8 @@ final class ProtectedTransportFactory implements TransportFactoryInterface, Even
         return new class($connection, $serializer, $confirms) extends AmqpTransport {
             private string $retry = '';
 
-            public function __construct(private Connection $amqp, SerializerInterface $serializer, private bool $confirms)
+            public function __construct(
+                private Connection $amqp, SerializerInterface $serializer, private bool $confirms)
             {
                 parent::__construct($amqp, $serializer);
             }
@@ -224,8 +244,10 @@ final class ProtectedTransportFactory implements TransportFactoryInterface, Even
             {
                 $count = RedeliveryStamp::getRetryCountFromEnvelope($envelope);
                 if ($count > 0 && $envelope->last(AmqpReceivedStamp::class)) {
-                    // Only a copy can remember the handlers that have succeeded, or go on after the rule's limit.
-                    $this->retry = $envelope->last(HandledStamp::class) || $count > {limit} ? 'copy' : 'broker';
+                    // Only a copy can remember the handlers that have succeeded,
+                    // or go on after the rule's limit.
+                    $needsCopy = $envelope->last(HandledStamp::class) || $count > {limit};
+                    $this->retry = $needsCopy ? 'copy' : 'broker';
                     if ('broker' === $this->retry) {
                         return $envelope;
                     }
@@ -240,12 +262,15 @@ final class ProtectedTransportFactory implements TransportFactoryInterface, Even
                     $this->ack($envelope);
                     return;
                 }
-                $error = $envelope->last(ErrorDetailsStamp::class)?->getFlattenException()?->getAsString();
-                $tag = $envelope->last(AmqpReceivedStamp::class)->getAmqpEnvelope()->getDeliveryTag();
+                $error = $envelope->last(ErrorDetailsStamp::class)
+                    ?->getFlattenException()?->getAsString();
+                $tag = $envelope->last(AmqpReceivedStamp::class)
+                    ->getAmqpEnvelope()->getDeliveryTag();
                 $exchange = new \AMQPExchange($this->amqp->channel());
                 $exchange->setName('amq.retry');
                 $exchange->publish('', (string) $tag, \AMQP_NOPARAM, ['headers' => [
-                    'x-retry-error' => substr((string) $error, 0, 4000), 'x-retry-permanent' => '' === $retry]]);
+                    'x-retry-error' => substr((string) $error, 0, 4000),
+                    'x-retry-permanent' => '' === $retry]]);
                 if ($this->confirms) {
                     $this->amqp->channel()->waitForConfirm(60);
                 }
