@@ -95,7 +95,7 @@ void Suspects::note_handed_out(uint64_t message, ConnectionId connection, Consum
     losses_.set(message, std::bit_cast<uint64_t>(record));
     if (record.is_prime()) {
       held.room = 0;
-      ++held.primes;
+      held.rivals += record.is_rival();
       held.on_trial = message;
       held.trial_ends_ms = queue_.now_ms() + record.trial_ms();
     }
@@ -140,7 +140,7 @@ Suspects::Blame Suspects::note_settled(uint64_t message, ConsumerId consumer,
     serial = holder->second.serial;
     if (--holder->second.deliveries == 0) by_consumer_.erase(holder);
   }
-  const bool was_prime = has_losses() && record_of(message).is_prime();
+  const LossRecord before = has_losses() ? record_of(message) : LossRecord();
   if (ending.by_consumer) forget(message);
   if (!connection)
     return ending.lost ? note_loss(message, {}, serial, ending.orderly) : Blame::none;
@@ -148,8 +148,8 @@ Suspects::Blame Suspects::note_settled(uint64_t message, ConsumerId consumer,
   Blame blame = ending.lost ? note_loss(message, held, serial, ending.orderly) : Blame::none;
   if (ending.lost && held.deliveries == 1) blame = std::max(blame, Blame::possible);
   // The trial goes on after a loss, and so explains that of the connection's other deliveries.
-  if (was_prime && !ending.lost && held.primes > 0) {
-    --held.primes;
+  if (before.is_prime() && !ending.lost) {
+    held.rivals -= before.is_rival() && held.rivals > 0;
     if (held.on_trial == message) held.trial_ends_ms = 0;
   }
   if (held.round.find(message)) {
@@ -167,17 +167,18 @@ Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, uint64_t
   const bool is_tried = has_trial(held) && held.on_trial == message;
   // A rolling deployment may pass a message from one old worker to the next, and counts once.
   const bool counts = !orderly || serial > record.consumers;
+  const bool has_rival = held.rivals > uint64_t{record.is_rival()};
   const bool is_guilty =
-      record.is_prime() && held.primes == 1 && !held.was_hung && (orderly ? counts : is_tried);
+      record.is_prime() && !has_rival && !held.was_hung && (orderly ? counts : is_tried);
   const bool alone = held.is_alone && !held.was_hung;
   // A worker that stops at once for this message alone is hardly being deployed.
   const bool is_quick = orderly && alone && isolates(held);
-  if (has_trial(held) && !is_tried) {
-    if (record.is_prime()) record = {};  // It has outlasted its own trial.
-  } else if (record.is_suspect() && held.suspects_since_ms != 0) {
-    const uint64_t held_ms = queue_.now_ms() - held.suspects_since_ms;
-    if (!orderly || held_ms <= kTimedStopMsMax) record.note_time(held_ms);
-  }
+  const bool has_outlasted = record.is_prime() && has_trial(held) && !is_tried;
+  const uint64_t held_ms = queue_.now_ms() - held.suspects_since_ms;
+  if (record.is_suspect() && held.suspects_since_ms != 0 &&
+      (!orderly || held_ms <= kTimedStopMsMax))
+    record.note_time(has_outlasted ? 4 * held_ms : held_ms);
+  record.outlasted += has_outlasted && record.is_rival();
   if (!is_quick) record.quick_stops = 0;
   if (counts) {
     record.points = std::min(record.points + (orderly ? 1 : LossRecord::kCrashPoints),
@@ -187,7 +188,7 @@ Suspects::Blame Suspects::note_loss(uint64_t message, const Held& held, uint64_t
   }
   const bool is_blamed = is_guilty || (alone && !orderly) ||
                          (is_quick && record.quick_stops == LossRecord::kQuickStopsMax);
-  record.is_implicated |= is_blamed || has_trial(held);
+  record.is_implicated |= is_blamed || (has_trial(held) && !has_outlasted);
   verdicts_ += is_blamed;
   losses_.set(message, std::bit_cast<uint64_t>(record));
   if (!record.is_suspect()) {

@@ -76,8 +76,8 @@ class Suspects {
     SparseMap round;
     uint32_t room = 0;                         // in that round
     uint64_t suspects_since_ms = 0;            // when it got its first one, or 0
-    uint64_t primes = 0;                       // that it holds or has just lost
-    uint64_t on_trial = 0, trial_ends_ms = 0;  // the latest of them
+    uint64_t rivals = 0;                       // that it holds or has just lost
+    uint64_t on_trial = 0, trial_ends_ms = 0;  // its latest prime suspect
     bool is_alone = false;  // It holds one suspect, and has held nothing else since it got that.
     bool was_hung = false;  // when it got its latest suspect, which it may never have begun
   };

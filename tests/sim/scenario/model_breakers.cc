@@ -8,6 +8,8 @@ namespace {
 
 constexpr int kCrashPoints = 8, kSuspectPoints = 3;
 
+bool is_rival(const Copy& copy) { return copy.losses == kPrimePoints && copy.outlasted < 2; }
+
 }  // namespace
 
 bool Model::end_streak(int queue, int slot) {
@@ -63,7 +65,7 @@ void Model::note_round(Copy& copy, int actor) {
     copy.losses = std::min(copy.losses, kCrashPoints);
   const bool prime = copy.losses == kPrimePoints;
   if (held_by(copy.queue, actor) == 0)
-    whole.suspects_since[actor] = whole.trial_ends[actor] = whole.primes[actor] = 0;
+    whole.suspects_since[actor] = whole.trial_ends[actor] = whole.rivals[actor] = 0;
   copy.in_round = copy.suspect;
   copy.on_trial = prime;
   copy.lone = copy.suspect;
@@ -80,7 +82,7 @@ void Model::note_round(Copy& copy, int actor) {
   whole.room[actor] = prime ? 0 : whole.room[actor] - copy.suspect;
   if (copy.suspect && whole.suspects_since[actor] == 0) whole.suspects_since[actor] = now();
   if (prime) whole.trial_ends[actor] = now() + (kIsolationMs << copy.doublings);
-  whole.primes[actor] += prime;
+  whole.rivals[actor] += is_rival(copy);
 }
 
 int Model::held_by(int queue, int actor) const {
@@ -96,16 +98,20 @@ bool Model::is_blamed(Copy& copy, bool orderly) {
   const bool trial = !copy.nobodys && now() < whole.trial_ends[actor];
   const bool counts = !orderly || copy.losses == 0 || copy.nobodys || copy.consumer == 0 ||
                       copy.holder_serial > copy.consumers_at_loss;
-  const bool guilty = copy.losses == kPrimePoints && whole.primes[actor] == 1 &&
+  const bool prime = copy.losses == kPrimePoints;
+  const bool guilty = prime && whole.rivals[actor] <= int{is_rival(copy)} &&
                       (orderly ? counts : trial && copy.on_trial);
   const bool quick = orderly && copy.lone && has_round(copy.queue, actor, now());
-  if (copy.losses == 0 || (trial && !copy.on_trial && copy.losses == kPrimePoints))
-    copy.losses = copy.doublings = copy.consumers_at_loss = copy.is_implicated = copy.quick_stops =
-        0;
-  while ((!orderly || now() - whole.suspects_since[actor] <= 600'000) &&
-         copy.losses >= kSuspectPoints && (!trial || copy.on_trial) &&
-         (kIsolationMs << copy.doublings) < 2 * (now() - whole.suspects_since[actor]))
+  const bool outlasts = prime && trial && !copy.on_trial;
+  if (copy.losses == 0) {
+    copy.doublings = copy.consumers_at_loss = copy.outlasted = 0;
+    copy.is_implicated = copy.quick_stops = 0;
+  }
+  const int64_t held_ms = now() - whole.suspects_since[actor];
+  while ((!orderly || held_ms <= 600'000) && copy.losses >= kSuspectPoints &&
+         (int64_t{kIsolationMs} << copy.doublings) < (outlasts ? 8 : 2) * held_ms)
     ++copy.doublings;
+  copy.outlasted += outlasts;
   if (!quick) copy.quick_stops = 0;
   if (counts) {
     copy.losses = std::min(copy.losses + (orderly ? 1 : kCrashPoints), kPrimePoints);
@@ -114,7 +120,7 @@ bool Model::is_blamed(Copy& copy, bool orderly) {
   }
   copy.suspect = copy.losses >= kSuspectPoints;
   if (copy.suspect) whole.next_round = 1;
-  copy.is_implicated |= trial;
+  copy.is_implicated |= trial && !outlasts;
   if (!guilty && (!copy.lone || orderly) && !(quick && copy.quick_stops >= 3)) return false;
   for (Copy& other : copies_) other.is_explained |= other.queue == copy.queue;
   copy.is_implicated = 1;
@@ -163,7 +169,7 @@ bool Model::note_flow_settlement(Copy& copy, const Settlement& settlement, bool&
               (copy.lone && copy.in_round && has_round(queue, copy.actor, now()));
     delayed |= crashes_again && failures != kUnset;
   } else {
-    if (copy.losses == kPrimePoints && verdict != Verdict::put_back) --whole.primes[copy.actor];
+    if (is_rival(copy) && verdict != Verdict::put_back) --whole.rivals[copy.actor];
     if (copy.on_trial) whole.trial_ends[copy.actor] = 0;
     if (verdict != Verdict::put_back) copy.suspect = copy.losses = 0;
   }

@@ -402,7 +402,7 @@ void Model::update_gates(int queue, bool round_ends) {
   whole.reorders |= isolates || source != kUnset;
   if (std::exchange(whole.isolates, isolates) != isolates) {
     whole.idle_at.fill(now() + kIsolationMs);
-    whole.suspects_since = whole.trial_ends = whole.primes = {};
+    whole.suspects_since = whole.trial_ends = whole.rivals = {};
     for (Copy& copy : copies_) {
       if (copy.queue != queue) continue;
       copy.suspect = copy.losses = copy.in_round = copy.lone = copy.on_trial = 0;

@@ -49,7 +49,7 @@ struct Copy {
   int suspect = 0, losses = 0;  // in points
   int doublings = 0, on_trial = 0, consumers_at_loss = 0,
       holder_serial = 0;       // see flow-spec 26 and 28
-  int is_implicated = 0, quick_stops = 0;
+  int is_implicated = 0, quick_stops = 0, outlasted = 0;
   int is_explained = 0;        // its queue has blamed a message since it last went out
   int in_round = 0, lone = 0;  // see flow-spec 27 and 29
   int nobodys = 0;             // it had no consumer when isolation began (flow-spec 42)
@@ -132,7 +132,7 @@ struct Gate {
   int source = kUnset, order = kNoOrder;
   int isolates = 0, next_round = 1;
   std::array<int, kOperator + 1> idle_at{}, room{};  // of each connection
-  std::array<int, kOperator + 1> suspects_since{}, trial_ends{}, primes{};  // likewise
+  std::array<int, kOperator + 1> suspects_since{}, trial_ends{}, rivals{};  // likewise
   int counted = 0;      // the queue counts deliveries
   int reorders = 0;     // it has had groups or suspects, so its due retries may be in any order
   int syncs_again = 0;  // a group may need a second sync in this round, and a get waits for one
