@@ -9,6 +9,7 @@ from typing import Collection, Iterator, Sequence
 
 from harness.process import end_with_parent
 
+from . import rules
 from .draw import draw
 from .known import Known
 from .referee import PATIENCE_S, Outcome, Referee
@@ -18,7 +19,10 @@ from .steps import as_text
 
 BATCH = 10
 # A refusal closes the channel, and what that held returns to its queues although the program has drawn no failure.
-ACCIDENT = Known("accidental-failure", [], ends=lambda now: all(player.effects.requeued for player in now.players))
+ACCIDENT = Known("accidental-failure", [], ends=lambda now: (
+    all(player.effects.requeued for player in now.players) or rules.has_failed_to_commit_settlements(now)))
+# It depends on the shard of the queue, which any further queue changes, such as that for a rule's dead letters.
+LAST_PLACE = Known("last-place", [], explains=rules.is_race_for_last_place)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -34,7 +38,7 @@ class Plan:
     def referee(self) -> Referee:
         referee = Referee(self.first, self.second, looks=self.looks)
         if "failures" in self.without:
-            referee.known.append(ACCIDENT)
+            referee.known += [ACCIDENT, LAST_PLACE]
         return referee
 
 

@@ -210,6 +210,14 @@ def is_served_though_full(now: Situation, _: Mismatch) -> bool:
                and now.lead(queue) > 0 for queue in now.receivers())
 
 
+def is_race_for_last_place(now: Situation, mismatch: Mismatch) -> bool:
+    """A message that does not fit is accepted for a consumer whose channel is about to be full, or else refused."""
+    limited = [one for one in now.ours.channels.values() if 0 < one.shared_prefetch <= len(one.held)]
+    served = {consumer.queue for channel in limited for consumer in channel.consumers.values()}
+    return any(now.overflow(queue).startswith("reject-publish") and now.may_be_full(queue, ready=0)
+               for queue in served & now.receivers() & mismatch.queues())
+
+
 def is_requeued_though_full(now: Situation, mismatch: Mismatch) -> bool:
     return any(now.overflow(queue) == "drop-head" and now.ours.delivered(queue) and now.gain(queue) >= 0
                for queue in now.requeued_to() & mismatch.queues())
