@@ -155,6 +155,9 @@ def test_f4_the_reply_of_another_client_comes_back_at_once(site):
     for _ in range(5):
         channel.basic_nack(next(deliveries)[0].delivery_tag)
     assert next(deliveries)[1].correlation_id == "7"
+    answer = site.protect()
+    assert answer["partly_protected"] == ["shop.reply"]
+    contains(str(answer["warnings"]), "comes back at once", "by its whole name")
 
 
 @pytest.mark.parametrize("keyed", [True, False])
@@ -242,6 +245,27 @@ def test_f4_whatever_takes_a_setting_away_says_so(site):
              "take job_deadline from queue 'q'")
     contains(site.run("retry_rule_clear", "protect-all", "--dry-run")[1], "would take", "protection, retries")
     contains(site.run("retry_rule_clear", "protect-all")[1], "has taken", "dead_letter_queue")
+
+
+def test_whatever_changes_a_protected_limit_or_target_says_so(site):
+    site.declare("q")
+    site.protect("--limit", "3")
+    contains(site.run("protect", ".*", "--limit", "4")[0], "The limit is now 4", "--framework prints")
+    assert "The limit is now" not in site.run("protect", ".*", "--jitter", "5")[0]
+    for more in ["--dry-run"], []:
+        contains(site.run("retry_rule_set", "slow", "^q", "--min", "5s", *more)[0], "what protect adds for 1 queue")
+    policy = '{"dead-letter-exchange": "amq.fanout"}'
+    assert "replaces" not in site.run("set_policy", "other", "^other$", policy)[1]
+    contains(site.run("set_policy", "letters", "^q$", policy)[1], "replaces the dead_letter_queue")
+
+
+def test_protect_warns_of_a_worker_that_rejects_without_requeue(site):
+    site.declare("q")
+    site.protect()
+    site.send("q")
+    site.channel.basic_reject(site.get("q")[0].delivery_tag, requeue=False)
+    until(lambda: "but no retry" in str(site.protect()["warnings"]), "the warning")
+    assert "but no retry" not in str(site.protect("--retry-rejected")["warnings"])
 
 
 def test_the_recipe_for_tests_gives_a_dead_letter_for_each_failure(site):

@@ -44,6 +44,10 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
                                {"definition", json_object("definition", o->definition)},
                                {"priority", o->priority},
                                {"apply-to", o->apply_to}});
+        if (!session.client().last_header("Tarry-Settings-Lost").empty())
+          session.warn(
+              "its dead-letter exchange replaces the dead_letter_queue that a retry rule or "
+              "an override gives to some queues");
         say_keys_without_effect(session, path(base, vhost, o->name));
       });
   add_required(*set, "name", o->name);

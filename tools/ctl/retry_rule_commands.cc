@@ -99,8 +99,15 @@ void print_rule_totals(const Json& rule, bool dry_run) {
     std::cout << "covered queues whose dead letters reach no queue: " << unroutable << "\n";
 }
 
+void say_what_protect_adds(const Json& preview) {
+  if (const uint64_t count = number_at(preview, "completed_by_protect"))
+    std::cout << "that schedule lacks what protect adds for " << counted(count, "queue")
+              << ", such as its limit; tarrymqctl retry QUEUE shows the result\n";
+}
+
 void print_rule_dry_run(const Json& rule) {
   if (gives_retries(rule)) print_schedule(rule);
+  say_what_protect_adds(rule);
   std::cout << "a queue's own arguments and its override take precedence over this rule\n";
   print_queue_section(rule, "queue_names", "covered queues");
   print_queue_section(rule, "overruled", "matching queues for which another rule wins", "rule");
@@ -175,6 +182,7 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
   if (body["pattern"] != o.pattern)
     std::cout << "the pattern leaves out the dead-letter queue: " << cell(body["pattern"]) << "\n";
   if (gives_retries(rule)) print_schedule(preview_schedule(session, o.settings));
+  say_what_protect_adds(preview);
   print_notable_queues(rule);
   print_queue_section(preview, "queue_names_no_longer_covered",
                       "queues that the rule no longer covers");
@@ -275,7 +283,8 @@ void add_protect_command(const Commands<RuleOptions>& commands) {
   add("--name", "name", "Name of the rule; by default it follows from the pattern");
   add("--priority", "priority", "By default above broader rules and below all others");
   add("--apply-to", "apply-to",
-      "work_queues (the default), queues, classic_queues or quorum_queues");
+      "work_queues (the default, which includes all durable ones), queues, classic_queues or "
+      "quorum_queues");
   add_except_option(command, o.except);
   o.dead_letters.add_to(command);
   add_setting_options(command, tarry::kRetryRows, o.settings);

@@ -1,5 +1,6 @@
 #include "broker/management/lost_settings.h"
 
+#include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/work_queues.h"
@@ -75,6 +76,22 @@ SettingLosses losses_by(const Core& core, std::string_view vhost_name, const Rul
     const std::string lost = lost_settings(settings_in_effect(*vhost, core.registry, entry),
                                            settings_in_effect(*vhost, core.registry, trial));
     if (!lost.empty()) losses[lost].add(entry.identity().name);
+  });
+  return losses;
+}
+
+SettingLosses losses_to_policy(const Core& core, std::string_view vhost_name,
+                               std::string_view policy) {
+  SettingLosses losses;
+  RegistryReader reader(core);
+  const auto vhost = core.registry.find_vhost(vhost_name);
+  if (!vhost) return losses;
+  reader.each_queue_by_name(*vhost, "", [&](const QueueEntry& entry) {
+    const bool has_queue =
+        entry.retry_override->dead_letter_queue || !entry.rule_target->queue.empty();
+    if (has_queue && *entry.policy == policy && !entry.declared->dead_letter_exchange &&
+        dead_letter_way(entry).source.empty())
+      losses[std::string(kDeadLetterQueueKey)].add(entry.identity().name);
   });
   return losses;
 }

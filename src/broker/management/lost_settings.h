@@ -13,5 +13,7 @@ SettingNames settings_in_effect(const Vhost& vhost, const Registry& registry,
                                 const QueueEntry& entry);
 /// Takes the lock in slices, so a shard should not call it.
 SettingLosses losses_by(const Core& core, std::string_view vhost, const RuleChange& change);
+/// The same for a policy that is in effect.
+SettingLosses losses_to_policy(const Core& core, std::string_view vhost, std::string_view policy);
 
 }  // namespace tarry

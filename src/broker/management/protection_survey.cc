@@ -35,7 +35,7 @@ class ProtectionTrial {
     if (!rule_->admits(queue_)) return leave_out();
     const bool seems_idle = role_.kind != QueueRole::work && !rule_->spells_out(name_) &&
                             entry_.handle->figures()[Figure::consumers] == 0;
-    if (seems_idle && rule_->info.protects) return out_.standing_by.add(name_);
+    if (seems_idle && chosen_.protection == rule_) return out_.standing_by.add(name_);
     try_rules(vhost_, entry_, chosen_, trial_);
     const RetryInfo info = retry_info(registry, vhost_, trial_);
     const std::string obstacle(info.changes.disables()
@@ -84,6 +84,10 @@ class ProtectionTrial {
       limit("It is " + kind +
             ", so only the rejections of subscribed consumers count, and no crash. For full "
             "protection, protect it by its whole name, as in '^name$'.");
+    else if (looks == Looks::at_replies)
+      limit("It is " + kind +
+            ", so a message with a correlation_id and no reply_to is not retried, but comes back "
+            "at once. For full protection, protect it by its whole name, as in '^name$'.");
     else if (looks == Looks::at_nothing && !kind.empty())
       out_.warn(name_, "It is " + kind + ", but the rule includes it.");
     if (rule_->info.flow.find("retry_rejected") && keeps_own_retry_loop(vhost_, trial_))

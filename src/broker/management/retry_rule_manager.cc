@@ -121,6 +121,7 @@ struct RuleCandidate {
   SharedRetryRule stronger;  // It matches the name, and outranks the new rule in one of its kinds.
   // From the rule that is replaced:
   bool gets_retries_now = false, is_covered_now = false;
+  bool has_other_protection = false;
 };
 
 RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const RetryRule& rule) {
@@ -155,6 +156,8 @@ RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const Re
   const RuleEffect now = present_effect(vhost, entry, rule.info.name);
   out.gets_retries_now = now.gives_retries;
   out.is_covered_now = now.covers();
+  out.has_other_protection = !rule.info.protects && entry.flow().protection &&
+                             !has_rule_name(entry.flow().protection, rule.info.name);
   return out;
 }
 
@@ -180,6 +183,7 @@ void add_to_preview(const RetryRule& rule, RuleCandidate queue, RetryRulePreview
   if (!effect.gives_retries &&
       (queue.gets_retries_now || (queue.is_covered_now && !effect.covers())))
     out.no_longer_covered.push_back(queue.name);
+  if (effect.gives_retries && queue.has_other_protection) out.completed_by_protect.add(queue.name);
   if (effect.lacks_exchange) out.without_dead_letter_exchange.push_back(queue.name);
   if (!effect.dead_letter_obstacle.empty())
     out.unroutable.push_back({queue.name, effect.dead_letter_obstacle});
@@ -276,6 +280,10 @@ class RetryRuleManager final : public RetryRuleOperations {
 
   SettingLosses losses_by_removal(const std::string& vhost, const std::string& name) override {
     return tarry::losses_by(core_, vhost, {{}, name});
+  }
+
+  SettingLosses losses_to_policy(const std::string& vhost, const std::string& name) override {
+    return tarry::losses_to_policy(core_, vhost, name);
   }
 
   SettingNames settings_of(const std::string& vhost_name, const std::string& queue) override {

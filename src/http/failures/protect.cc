@@ -113,8 +113,9 @@ void check_consumers(Context& context, const std::vector<ConsumerView>& consumer
 }
 
 /// The counters begin with the broker, so a message that still waits is a sign too.
-void put_failures(Context& context, const Protection& plan, Json& out) {
+Json check_failures(Context& context, Protection& plan) {
   NamedQueues seen, unseen;
+  const bool retries_all = flow_settings_of(plan.rule.flow).retry_rejected;
   context.broker.queues->each({plan.rule.vhost}, [&](const QueueSummary& queue) {
     const auto found = plan.queues.find(std::string(queue.name));
     if (found == plan.queues.end() || found->second == Degree::none) return;
@@ -122,9 +123,13 @@ void put_failures(Context& context, const Protection& plan, Json& out) {
     const bool has_failed = of[Figure::rejected] > of[Figure::snoozed] || of[Figure::overdue] > 0 ||
                             of[Figure::delayed] > of[Figure::planned];
     (has_failed ? seen : unseen).add(found->first);
+    if (!retries_all && of[Figure::rejected] > 0 && of[Figure::dead_lettered] > 0 &&
+        of[Figure::retries_scheduled] == 0)
+      plan.warn(found->first,
+                "It has made dead letters, but no retry. If its worker rejects without requeue, "
+                "add --framework or --retry-rejected.");
   });
-  out["failures_seen"] = seen.count > 0;
-  out["failures"] = failures_so_far(seen, unseen);
+  return {{"failures_seen", seen.count > 0}, {"failures", failures_so_far(seen, unseen)}};
 }
 
 Json report(const ProtectRequest& asked, const Protection& plan, const Framework* framework) {
@@ -142,6 +147,10 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
         "The cluster uses an older format, so this is a rule as in 0.16, without the framework's "
         "kinds, and dead-letter queues with unusual names need --except. Repeat this command after "
         "tarrymqctl cluster finish-upgrade.");
+  if (plan.before && limit_of(*plan.before) != limit_of(plan.rule))
+    warnings.push_back("The limit is now " + std::to_string(limit_of(plan.rule)) +
+                       ". The lines for Celery, Dramatiq, Laravel and Symfony contain it, so "
+                       "workers that have them need the new ones, which --framework prints.");
   for (const auto& [settings, queues] : plan.losses)
     warnings.push_back(some_names(queues) + ": It loses " + settings + ".");
   for (const auto& [sentence, queues] : plan.warnings)
@@ -175,8 +184,9 @@ void serve(Context& context, std::shared_ptr<Request> request, Responder respond
     auto plan = context.broker.retry_rules->plan_protection(login, asked);
     if (!plan) return responder.send(error_response(plan.error()));
     check_consumers(context, consumers, *plan);
+    const Json failures = check_failures(context, *plan);
     Json out = report(asked, *plan, framework);
-    put_failures(context, *plan, out);
+    out.update(failures);
     out["dry_run"] = dry_run;
     const Json before = plan->before ? rule_fields(*plan->before) : Json(),
                after = rule_fields(plan->rule);

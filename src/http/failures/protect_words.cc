@@ -49,7 +49,8 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
                   ", even if its job is done.");
   if (flow.job_deadline_ms > 0)
     out.push_back("A job that exceeds the deadline of " + duration_text(flow.job_deadline_ms) +
-                  " is retried, even if it still runs, but a late acknowledgement ends it. The "
+                  " is retried, even if it still runs or only waits in the worker, but a late "
+                  "acknowledgement ends it. The "
                   "broker cannot stop it, so workers also need a time limit or a liveness probe.");
   if (rule.protects && target)
     out.push_back("What a TTL or a length limit removes does not go to '" + *target +
@@ -115,7 +116,8 @@ void put_coverage(Json& out, const Protection& plan) {
   out["standing_by"] = plan.standing_by.names;
   if (plan.standing_by.count > 0)
     lines.push_back(
-        "Protected if a worker comes (they look like wait, reply or dead-letter queues): " +
+        "Standing by (they look like wait, reply or dead-letter queues, so repeat this if a worker "
+        "subscribes): " +
         some_names(plan.standing_by));
   out["left_out"] = Json::array();
   for (const auto& [reason, queues] : plan.left_out) {
@@ -134,9 +136,12 @@ void put_coverage(Json& out, const Protection& plan) {
   out["coverage"] = lines;
 }
 
+uint64_t limit_of(const RetryRuleInfo& rule) {
+  return rule.settings.limit.value_or(with_override({}, rule.settings).default_limit());
+}
+
 std::string with_limit(std::string_view recipe, const RetryRuleInfo& rule) {
-  const uint64_t limit =
-      rule.settings.limit.value_or(with_override({}, rule.settings).default_limit());
+  const uint64_t limit = limit_of(rule);
   std::string text(recipe);
   for (const auto& [name, number] : {std::pair{"{limit}", limit}, {"{attempts}", limit + 1}}) {
     for (size_t at = text.find(name); at != text.npos; at = text.find(name, at))

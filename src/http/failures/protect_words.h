@@ -20,6 +20,7 @@ Sentences changes_between(const Json& before, const Json& after);
 Sentences conversion_of(const Protection& plan);
 /// `seen` and `unseen` are the protected queues with and without a failure since the start.
 Sentences failures_so_far(const NamedQueues& seen, const NamedQueues& unseen);
+uint64_t limit_of(const RetryRuleInfo& rule);
 /// Puts the rule's delivery limit in place of {limit}, and one more in place of {attempts}.
 std::string with_limit(std::string_view recipe, const RetryRuleInfo& rule);
 void put_coverage(Json& out, const Protection& plan);

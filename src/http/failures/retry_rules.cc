@@ -53,6 +53,7 @@ Json preview_json(const RetryRulePreview& preview) {
   out["queue_names_no_longer_covered"] = preview.no_longer_covered;
   out["unroutable_dead_letters"] = notes_json(preview.unroutable, "reason");
   out["overruled"] = notes_json(preview.overruled, "rule");
+  out["completed_by_protect"] = preview.completed_by_protect.count;
   const RetryOverride& settings = preview.state.rule.settings;
   if (!settings.has_first_delay() || settings.disables()) {
     out.update({{"schedule", Json::array()}, {"total_ms", 0}, {"deliveries_max", nullptr}});

@@ -1,6 +1,7 @@
 // Policies and operator policies.
 #include "tarrymq/broker/management/policies.h"
 #include "http/api/common.h"
+#include "http/failures/lost_settings.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/runtime/log.h"
@@ -64,11 +65,18 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
     return responder.send(std::move(*refusal));
   if (auto refusal = may_not_write(context, *request, policy))
     return responder.send(std::move(*refusal));
-  context.broker.policies->put(policy, is_operator,
-                               [policy, responder](Result<bool, PeerError> set) {
-                                 if (set) log_keys_without_effect(policy);
-                                 created_or_updated(responder)(std::move(set));
-                               });
+  const bool moves_letters = !is_operator && policy.definition.find("dead-letter-exchange");
+  context.broker.policies->put(
+      policy, is_operator,
+      [&context, policy, moves_letters, responder](Result<bool, PeerError> set) {
+        if (set) log_keys_without_effect(policy);
+        if (!set || !moves_letters) return created_or_updated(responder)(std::move(set));
+        responder.send_later([&context, policy, is_new = *set] {
+          return with_losses(
+              is_new ? Response::created() : Response::no_content(),
+              context.broker.retry_rules->losses_to_policy(policy.vhost, policy.name));
+        });
+      });
 }
 
 Response get_policy(Context& context, const Request& request, bool is_operator) {

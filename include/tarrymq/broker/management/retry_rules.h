@@ -52,6 +52,7 @@ struct RetryRulePreview {
   std::vector<std::string> no_longer_covered{};  // The rule that is replaced covers these.
   std::vector<QueueNote> unroutable{};  // Their dead letters reach no queue. The text says why.
   std::vector<QueueNote> overruled{};   // The text names the rule that wins.
+  NamedQueues completed_by_protect{};   // They get the retry settings that the rule lacks.
 };
 
 /// What `protect` is asked for. Whatever is unset stays as it is, or is chosen for a new rule.
@@ -99,6 +100,8 @@ class RetryRuleOperations {
   /// These say what put() and remove() would take from queues. An invalid rule takes nothing.
   virtual SettingLosses losses_by_put(RetryRuleInfo rule) = 0;
   virtual SettingLosses losses_by_removal(const std::string& vhost, const std::string& name) = 0;
+  /// Says what a policy that has been set takes from queues, with its dead-letter exchange.
+  virtual SettingLosses losses_to_policy(const std::string& vhost, const std::string& name) = 0;
   /// Any thread may call it. A missing queue has none.
   virtual SettingNames settings_of(const std::string& vhost, const std::string& queue) = 0;
   /// Returns the rules that `protect` would convert. It visits no queue.
