@@ -45,7 +45,7 @@ def f3_an_override_is_set_shown_and_cleared(rig: Rig) -> None:
     declare(rig, "over", [], delayed_retry_min=1, isolate_suspects=True)
     check(rig.run("flow_set", "over", "--rate", "7", "--group-rate", "300/15m burst 5", "--group-limit", "2",
                   "--breaker-failures", "1", "--breaker-probe-max", "3s", "--breaker-hold-max", "5000",
-                  "--isolate-suspects=false")[1] == "", "a remark")
+                  "--isolate-suspects=false")[1].endswith(" has lost isolate_suspects\n"), "the remark")
     check(rig.json("flow", "over")["override"] == {
         "rate": "7/s", "group_rate": "300/15m burst 5", "group_limit": 2, "breaker_failures": 1,
         "breaker_probe_max": 3000, "breaker_hold_max": 5000, "isolate_suspects": False}, "the override")

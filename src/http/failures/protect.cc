@@ -137,6 +137,9 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
   Json out = rule;
   out.update({{"vhost", plan.rule.vhost}, {"name", plan.rule.name}, {"created", !plan.before}});
   out["changes"] = plan.before ? changes_between(rule_fields(*plan.before), rule) : Sentences();
+  // Programs read the framework's key from this field.
+  if (rule.contains("breaker_by") && !rule.contains("group_by"))
+    out["group_by"] = rule["breaker_by"];
   out["conversion"] = conversion_of(plan);
   out["losses"] = losses_json(plan.losses);
   out["summary"] = fate_of_a_failure(plan.rule, framework != nullptr);

@@ -28,6 +28,7 @@ TEST_F(RetryApi, Rule36_GetShowsDeclaredOverrideEffectiveAndTheSchedule) {
     "declared": {"min": 500, "multiplier": 2, "max": null, "limit": 4, "jitter": 0, "max_age": null, "type": null,
                  "delays": null},
     "override": {"max": 3000}, "rule": null, "enabled": true, "unavailable": null, "dead_letter_exchange": null,
+    "protection": null,
     "dead_letter_problem": null, "warnings": [], "dead_letter_rule": null, "holds_dead_letters": false,
     "sources": {"min": "declared", "multiplier": "declared", "max": "override", "limit": "declared", "jitter": "default"},
     "effective": {"min": 500, "multiplier": 2, "max": 3000, "limit": 4, "jitter": 0, "max_age": null, "type": null,

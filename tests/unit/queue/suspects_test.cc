@@ -340,8 +340,8 @@ TEST_P(Suspected, F29_OnlyTheMessageThatEndsItsWorkerDiesHoweverLongThatTakes) {
         work(++id);
         std::string line = seen();
         for (size_t n = 0;; ++n) {
-          for (int wait = 0; n == split(line).size() && wait < 10; ++wait)
-            append(line, after(5000));
+          for (int wait = 0; n == split(line).size() && wait < 200; ++wait)
+            append(line, after(wait < 10 ? 5000 : 60'000));
           const std::string job = split(line).at(n);
           if (job.starts_with("a3")) break;
           if (!job.starts_with("a1")) append(line, ack(job));

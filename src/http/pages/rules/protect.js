@@ -26,7 +26,7 @@ function Protect({ close, send, first }) {
         <h3>Where the rule is in effect</h3>
         ${paragraphs([plan.summary.join(' ')])}
         ${plan.configuration_note && html`<h3>In the workers</h3><p>${plan.configuration_note}</p>`}
-        ${plan.configuration.length > 0 && html`<div class="payload"><pre>${plan.configuration.join('\n')}</pre></div>`}
+        ${plan.configuration.length > 0 && html`<div class="payload"><pre tabindex="0" aria-label="Lines for the workers">${plan.configuration.join('\n')}</pre></div>`}
         ${paragraphs(plan.failures)}`}
     <//>`;
 }
