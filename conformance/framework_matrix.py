@@ -57,9 +57,11 @@ class OnlyRetries(Rig):
             "--limit", str(self.limit), "--dead-letter-queue", "failed-messages")
 
 
-@cells([(Pika, column) for column in (
-    columns.flood, columns.total_outage, columns.partial_outage, columns.kills_its_worker, columns.broker_killed,
-    columns.exits_in_outage)][:None if FULL_SIZE else 1])
+HARMFUL: list[Column] = [columns.flood, columns.total_outage, columns.partial_outage, columns.kills_its_worker,
+                         columns.broker_killed, columns.exits_in_outage]
+
+
+@cells([(Pika, column) for column in HARMFUL[:None if FULL_SIZE else 1]])
 def test_the_same_delays_alone_do_harm(row: type[Framework], column: Column, broker: Broker) -> None:
     with OnlyRetries(broker.start(), row) as rig, pytest.raises(Fail, match="healthy jobs"):
         column(rig)

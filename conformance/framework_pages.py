@@ -44,7 +44,7 @@ def test_the_manual_has_the_lines_and_keys_of_protect(broker: Broker) -> None:
     for row in from_manual("keys").splitlines()[2:]:
         name, key = row.split("`")[1:4:2]
         printed = ctl(broker, "protect", ".*", "--framework", name, "--dry-run")
-        blocks = {"golevelup": [], "kicks": [], "symfony": ["lines", "class"]}.get(name, ["lines"])
+        blocks = {"golevelup": "", "kicks": "", "symfony": "lines class"}.get(name, "lines").split()
         lines = "".join(from_manual(f"{name}-{block}") for block in blocks).splitlines()
         assert (name, printed["breaker_by"], printed["configuration"]) == (name, key, lines)
     assert sorted(printed["frameworks"]) == sorted(row.split("`")[1] for row in from_manual("keys").splitlines()[2:])

@@ -197,10 +197,11 @@ def priorities(rig: Rig) -> None:
     work_off_a_backlog(rig, send)
 
 
-COLUMNS = (total_outage, partial_outage, deployments, always_fails, kills_its_worker, slow_crash, hangs, flood,
-           broker_killed, exits_in_outage, order, priorities)
+COLUMNS: tuple[Callable[[Rig], None], ...] = (
+    total_outage, partial_outage, deployments, always_fails, kills_its_worker, slow_crash, hangs, flood,
+    broker_killed, exits_in_outage, order, priorities)
 
 
 def columns_with(*own: Callable[[Rig], None]) -> tuple[Callable[[Rig], None], ...]:
     """Returns all columns and a row's own, which replace those of the same name."""
-    return tuple({column.__name__: column for column in (*COLUMNS, *own)}.values())
+    return tuple({column.__name__: column for column in COLUMNS + own}.values())

@@ -1,6 +1,6 @@
 """The rows of NestJS. Its own transport has no retries, and its control takes messages without acknowledgements."""
 import json
-from typing import Any
+from typing import Any, Callable
 
 from framework_columns import COLUMNS, always_fails, columns_with, flood
 from framework_rig import Rig
@@ -25,7 +25,7 @@ class Nestjs(FromNpm):
     name, source = "nestjs", "nestjs_microservice.js"
     command = ["node", source]
     columns = columns_with(dependent_jobs, dependent_jobs_fail)
-    in_ci = dependent_jobs_fail, flood
+    in_ci: tuple[Callable[[Rig], None], ...] = dependent_jobs_fail, flood
 
     def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
         return json.dumps({"pattern": kind, "data": {"job": job, "tenant": tenant}}), {}

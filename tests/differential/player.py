@@ -164,7 +164,8 @@ class Player:
 
     def play_publish(self, step: steps.Publish, channel: Channel) -> None:
         (channel.publishes if channel.mode == "tx" else self.effects.published).append(step)
-        properties = {"headers": self.named(step.all_headers()) or None, "delivery-mode": 2 if step.persistent else None,
+        properties = {"headers": self.named(step.all_headers()) or None,
+                      "delivery-mode": 2 if step.persistent else None,
                       "priority": step.priority, "expiration": step.expiration, "type": step.kind or None}
         for body in step.bodies():
             if channel.mode == "confirm":

@@ -80,7 +80,7 @@ class Publish(Step):
 
     def bodies(self) -> list[str]:
         names = [self.body] if self.count == 1 else [self.body + chr(ord("a") + n) for n in range(self.count)]
-        fields = {**dict.fromkeys(("actor_name", "displayName", "pattern"), self.kind), "messageType": [self.kind]}
+        fields = {"actor_name": self.kind, "displayName": self.kind, "pattern": self.kind, "messageType": [self.kind]}
         return [json.dumps({"name": name, **fields}) for name in names] if self.kind else names
 
     def all_headers(self) -> Table:

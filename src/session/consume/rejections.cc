@@ -106,7 +106,7 @@ void Rejections::note_publish(const PublishRequest& request, const RouteTargets&
   if (targets.empty() || (channel_.tx_ ? channel_.tx_->committing : channel_.unacked_.count() == 0))
     return;
   const auto first_of = [](Latest& latest) -> Published& {
-    std::ranges::rotate(latest, latest.end() - 1);
+    std::rotate(latest.begin(), latest.end() - 1, latest.end());
     return latest[0];
   };
   Published& one = first_of(published_);
