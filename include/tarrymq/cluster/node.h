@@ -17,7 +17,7 @@
 namespace tarry::cluster {
 
 /// The storage formats that this program can read and write as a member of a cluster.
-inline constexpr uint32_t kClusterFormatMin = 4, kClusterFormatMax = 14;
+inline constexpr uint32_t kClusterFormatMin = 4, kClusterFormatMax = 15;
 
 /// What a process that has given up the lead tells the process that replaces it.
 struct RestartNote {

@@ -18,6 +18,7 @@ inline constexpr uint32_t kMoveFormat = 11;   // the type of a rule, and more ke
 inline constexpr uint32_t kJobFormat = 12;    // due times, deadlines, and more sources of keys
 inline constexpr uint32_t kJobIdFormat = 13;  // also schedules
 inline constexpr uint32_t kProtectFormat = 14;  // the mark of protect's rule, and breaker_by
+inline constexpr uint32_t kRescueFormat = 15;   // trashes without a queue, and paused schedules
 
 /// Returns 406 in a cluster that may still have a node that does not know `format`. `what` is a
 /// plural, such as "lists of delays".
