@@ -39,6 +39,8 @@ constexpr std::array<std::pair<std::string_view, std::string_view>, 7> kCronAlia
      {"@yearly", "0 0 1 1 *"},
      {"@annually", "0 0 1 1 *"}}};
 constexpr size_t kCronBytesMax = 1000;
+/// L-n is the bit kLastDayBit + n. A weekday's bit moves up by 7 * n for #n, and L is kLastWeek.
+constexpr unsigned kLastDayBit = 32, kLastWeek = 6;
 constexpr absl::CivilSecond kEpoch(1970);
 constexpr int64_t kLastSecond = absl::CivilSecond(10000) - kEpoch - 1;
 /// The rarest line, 29 February on a certain weekday, pauses for up to 40 years.
@@ -62,8 +64,31 @@ std::optional<unsigned> cron_value(std::string_view text, const CronField& field
   return std::nullopt;
 }
 
+/// Reads L or L-3 as a day of the month.
+Result<uint64_t, std::string> last_day_bit(std::string_view item) {
+  const auto before =
+      item.starts_with("l-") ? whole_number<unsigned>(item.substr(2)) : std::nullopt;
+  if (item != "l" && before.value_or(31) > 30) return "must have L alone, or L-1 to L-30";
+  return uint64_t{1} << (kLastDayBit + before.value_or(0));
+}
+
+/// Reads TUE#1 or FRIL as a day of the week.
+Result<uint64_t, std::string> nth_weekday_bit(std::string_view item) {
+  const size_t sign = std::min(item.find('#'), item.size() - 1);
+  const auto weekday = cron_value(item.substr(0, sign), kCronFields[kWeekday]);
+  const bool is_last = item[sign] == 'l';
+  const unsigned week = whole_number<unsigned>(item.substr(sign + 1)).value_or(0);
+  if (!weekday || (!is_last && (week < 1 || week > 5)))
+    return "must have one day before L or before #1 to #5, as in FRIL or TUE#1";
+  return uint64_t{1} << (7 * (is_last ? kLastWeek : week) + *weekday % 7);
+}
+
 /// Reads one item of a list. The error continues a sentence that names the field.
 Result<uint64_t, std::string> cron_bits(std::string_view item, size_t place) {
+  if (place == kDay && item.ends_with('w')) return "may not use Quartz's W";
+  if (place == kDay && item.starts_with('l')) return last_day_bit(item);
+  if (place == kWeekday && (item.ends_with('l') || item.find('#') != item.npos))
+    return nth_weekday_bit(item);
   const CronField& field = kCronFields.at(place);
   const unsigned top = place == kWeekday ? 6 : field.max, values = top - field.min + 1;
   const auto parts = pieces_of(item, "/"), ends = pieces_of(parts[0], "-");
@@ -72,9 +97,6 @@ Result<uint64_t, std::string> cron_bits(std::string_view item, size_t place) {
   auto last = all ? top : cron_value(ends.back(), field);
   if (!first || !last || ends.size() > 2) {
     if (item == "?") return "may not be ?, which stands only for a whole day field";
-    if (item.find('#') != std::string_view::npos || item.starts_with("l-") || item.ends_with('l') ||
-        item.ends_with('w'))
-      return "may not use Quartz's L, W or #";
     return "must have values from " + std::to_string(field.min) + " to " +
            std::to_string(field.max) + (field.words.empty() ? "" : " or English names");
   }
@@ -112,6 +134,12 @@ Result<std::vector<std::string_view>, std::string> cron_words(std::string& text)
          (words.size() > 6 ? ": leave out any year, command or comment" : "");
 }
 
+bool numbers_a_weekday(std::string_view list) {
+  return std::ranges::any_of(pieces_of(list, ","), [](std::string_view item) {
+    return item.find_first_of("1234567") < item.find_first_of("/#");
+  });
+}
+
 int64_t local_at(const NamedZone& zone, int64_t second) {
   return zone.rules.At(absl::FromUnixSeconds(second)).cs - kEpoch;
 }
@@ -140,11 +168,12 @@ Result<Cron, std::string> Cron::parse(std::string_view line, std::string_view zo
       cron.fields_.at(place) |= *bits;
     }
   }
-  if (quartz && words[kWeekday].find_first_of("1234567") < words[kWeekday].find('/'))
+  if (quartz && numbers_a_weekday(words[kWeekday]))
     return "cron with ? must name the days of the week, as in MON-FRI, because 1 is Sunday in "
            "Quartz and Monday in crontab";
   cron.either_day_ = !words[kDay].starts_with('*') && !words[kWeekday].starts_with('*');
   cron.follows_real_time_ = words[kHour].starts_with('*');
+  cron.repeats_hours_ = cron.follows_real_time_ || words[kMinute].starts_with('*');
 
   zone = without_white_space(zone);
   const auto found = ZoneDatabase::of_process().find(zone.empty() ? "UTC" : zone);
@@ -173,8 +202,13 @@ std::optional<int64_t> Cron::first_local(int64_t from, int64_t until) const {
   };
   while (from <= until) {
     const absl::CivilSecond at = kEpoch + from;
-    const bool day = has(kDay, at.day());
-    const bool weekday = has(kWeekday, (static_cast<int>(absl::GetWeekday(at)) + 1) % 7);
+    const auto days_left =
+        static_cast<int>(absl::CivilDay(absl::CivilMonth(at) + 1) - absl::CivilDay(at)) - 1;
+    const int of_week = (static_cast<int>(absl::GetWeekday(at)) + 1) % 7;
+    const bool day = has(kDay, at.day()) || has(kDay, int{kLastDayBit} + days_left);
+    const bool weekday = has(kWeekday, of_week) ||
+                         has(kWeekday, 7 * ((at.day() + 6) / 7) + of_week) ||
+                         (days_left < 7 && has(kWeekday, 7 * int{kLastWeek} + of_week));
     if (!has(kMonth, at.month()))
       from = absl::CivilSecond(absl::CivilMonth(at) + 1) - kEpoch;
     else if (!(either_day_ ? day || weekday : day && weekday))
@@ -191,24 +225,30 @@ std::optional<int64_t> Cron::first_local(int64_t from, int64_t until) const {
   return std::nullopt;
 }
 
+/// A line that goes on in the next hour would otherwise have a gap after the clocks go back.
+bool Cron::repeats_hour_before(int64_t change) const {
+  const absl::CivilHour next = absl::CivilHour(kEpoch + local_at(*zone_, change - 1)) + 1;
+  return repeats_hours_ || (fields_[kHour] >> next.hour() & 1) != 0;
+}
+
 std::optional<int64_t> Cron::first_from(int64_t second) const {
   using Info = absl::TimeZone::TimeInfo;
   const int64_t until = second + kSearchSeconds;
   while (true) {
-    // Counting on from the second before includes the times that a change has just skipped.
-    const int64_t local =
-        follows_real_time_ ? local_at(*zone_, second) : local_at(*zone_, second - 1) + 1;
+    int64_t local = local_at(*zone_, second);
     const Info now = zone_->rules.At(kEpoch + local);
     const int64_t change = absl::ToUnixSeconds(now.trans);
-    if (now.kind == Info::REPEATED && !follows_real_time_ && second > change) {
+    const bool again = now.kind == Info::REPEATED && repeats_hour_before(change);
+    // Counting on from the second before includes the times that a change has just skipped.
+    if (!follows_real_time_) local = std::min(local, local_at(*zone_, second - 1) + 1);
+    if (now.kind == Info::REPEATED && !again && second >= change) {
       second = change + absl::ToUnixSeconds(now.post) - absl::ToUnixSeconds(now.pre);
       continue;
     }
     const auto match = first_local(local, until);
     if (!match) return std::nullopt;
     const Info then = zone_->rules.At(kEpoch + *match);
-    if (now.kind == Info::REPEATED && follows_real_time_ && second < change &&
-        second + (*match - local) >= change) {
+    if (again && second < change && second + (*match - local) >= change) {
       second = change;  // The clocks go back before the match.
     } else if (then.kind == Info::SKIPPED) {
       second = absl::ToUnixSeconds(then.trans);

@@ -39,12 +39,16 @@ class Cron {
 
  private:
   Cron() = default;
+  bool repeats_hour_before(int64_t change) const;
   std::optional<int64_t> first_from(int64_t second) const;
   std::optional<int64_t> first_local(int64_t from, int64_t until) const;
 
-  std::array<uint64_t, 6> fields_{};  ///< A bit for each value, from the seconds to the weekdays.
+  /// A bit for each value, from the seconds to the weekdays. Those of L and # follow the plain
+  /// ones.
+  std::array<uint64_t, 6> fields_{};
   bool either_day_ = false;
-  bool follows_real_time_ = false;
+  bool follows_real_time_ = false;  ///< The hour field begins with a star.
+  bool repeats_hours_ = false;      ///< That field or the minute field does.
   const NamedZone* zone_ = nullptr;
 };
 

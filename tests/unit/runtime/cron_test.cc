@@ -54,7 +54,13 @@ TEST(Cron, F33_ARefusalNamesItsCause) {
                                     {"*/90 * * * *", "step from 1 to 60"},
                                     {"0 22-2 * * *", "backwards"},
                                     {"0 0 30 2 *", "never matches"},
-                                    {"0 0 L * *", "Quartz"},
+                                    {"0 0 L-31 * *", "L-1 to L-30"},
+                                    {"0 0 L-30 2 *", "never matches"},
+                                    {"0 0 LW * *", "Quartz"},
+                                    {"0 0 * * L", "one day before L"},
+                                    {"0 0 * * MON#6", "#1 to #5"},
+                                    {"0 0 * * MON-FRI#1", "one day"},
+                                    {"0 0 0 ? * MON#1,6L", "1 is Sunday"},
                                     {"0 0 0 15W * ?", "Quartz"},
                                     {"0 0 0 ? * 6#3", "Quartz"},
                                     {"0 0 0 ? * 2-6", "1 is Sunday"},
@@ -80,16 +86,32 @@ TEST(Cron, F33_EitherDayMatchesUnlessOneBeginsWithAStar) {
   expect_turns("0 0 29 2 */7", "", "2061-01-01T00:00", {"2088-02-29T00:00", "2128-02-29T00:00"});
 }
 
+TEST(Cron, F33_LCountsFromTheEndOfTheMonth) {
+  expect_turns("0 18 L * *", "", "2028-01-01T00:00", {"2028-01-31T18:00", "2028-02-29T18:00"});
+  expect_turns("0 0 1,L-2 * *", "", "2031-02-01T00:00", {"2031-02-26T00:00", "2031-03-01T00:00"});
+  for (const char* line : {"0 0 * * 5L", "0 0 0 ? * FRIL"})
+    expect_turns(line, "", "2031-01-01T00:00", {"2031-01-31T00:00", "2031-02-28T00:00"});
+}
+
+TEST(Cron, F33_ANumberSignChoosesAWeek) {
+  for (const char* line : {"0 13 * * 2#1", "0 0 13 ? * TUE#1"})
+    expect_turns(line, "", "2031-01-01T00:00", {"2031-01-07T13:00", "2031-02-04T13:00"});
+  expect_turns("0 0 * 2 7#5", "", "2061-01-01T00:00", {"2088-02-29T00:00", "2128-02-29T00:00"});
+}
+
 TEST(Cron, F35_SkippedTurnsBecomeOneAtTheEndOfTheHour) {
   expect_turns("0,30 2,3 * * *", "Europe/Berlin", "2024-03-31T00:00",
                {"2024-03-31T01:00", "2024-03-31T01:30", "2024-04-01T00:00"});
 }
 
-TEST(Cron, F35_ARepeatedHourCountsOnceUnlessTheHourIsAStar) {
+TEST(Cron, F35_ARepeatedHourCountsOnceUnlessThatLeavesAGap) {
   expect_turns("30 2 * * *", "Europe/Berlin", "2024-10-27T00:00",
                {"2024-10-27T00:30", "2024-10-28T01:30"});
-  expect_turns("30 * * * *", "Europe/Berlin", "2024-10-27T00:00",
-               {"2024-10-27T00:30", "2024-10-27T01:30", "2024-10-27T02:30"});
+  for (const char* line : {"30 * * * *", "30 0-6 * * *"})
+    expect_turns(line, "Europe/Berlin", "2024-10-27T00:00",
+                 {"2024-10-27T00:30", "2024-10-27T01:30", "2024-10-27T02:30"});
+  expect_turns("*/30 2 * * *", "Europe/Berlin", "2024-10-27T00:30",
+               {"2024-10-27T01:00", "2024-10-27T01:30", "2024-10-28T01:00"});
 }
 
 TEST(Cron, F35_ASkippedMidnightKeepsItsTurn) {
@@ -155,7 +177,8 @@ struct DrawnCron {
     absl::CivilSecond unseen = zone.At(absl::FromUnixSeconds(from)).cs;
     for (int64_t second = from; second <= to; second += 30) {
       const absl::CivilSecond now = zone.At(absl::FromUnixSeconds(second)).cs;
-      if (starred[2]) unseen = now;
+      const bool goes_on = values[2].contains(((unseen - 30).hour() + 1) % 24);
+      if (starred[2] || (now < unseen && (starred[1] || goes_on))) unseen = now;
       bool due = false;
       for (; unseen <= now; unseen += 30) due = due || matches(unseen);
       if (due) turns.push_back(static_cast<uint64_t>(second) * 1000);
