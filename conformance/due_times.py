@@ -3,6 +3,7 @@
 Run it with `tools/test conformance/due_times.py`.
 """
 import datetime
+import re
 import time
 from typing import Any, Iterator
 
@@ -59,6 +60,9 @@ class Rig:
     def listed(self, query: str) -> dict[str, Any]:
         return {item["payload"]: item for item in self.api("messages?" + query)["items"]}
 
+    def concerns(self, kind: str) -> dict[str, Any]:
+        return {item["queue"]: item for item in self.api("attention")["items"] if item["kind"] == kind}
+
     def act(self, action: str, selection: Any, **more: Any) -> int:
         return int(self.api("messages/%2F/" + action, {"filter": selection, **more})["affected"])
 
@@ -69,31 +73,43 @@ def rig(broker: Broker) -> Iterator[Rig]:
     assert broker.stop() == 0
 
 
-def test_j5_the_log_names_a_queue_that_gets_a_mistaken_time(rig: Rig) -> None:
-    harmless = {"none": None, "empty": "", "zero": 0, "past": in_ms(-HOUR_MS)}
-    mistaken = {"seconds": in_ms(HOUR_MS) // 1000, "digits": str(in_ms(HOUR_MS)), "words": "tomorrow"}
+def test_j5_a_time_that_cannot_be_read_means_now_and_needs_attention(rig: Rig) -> None:
+    harmless = {"none": None, "empty": "", "zero": 0, "past": in_ms(-HOUR_MS) // 1000}
+    mistaken = {"delay": 30000, "american": "5/1/2031 9:00:00 AM", "words": "tomorrow"}
     for queue, eta in (harmless | mistaken).items():
         rig.declare(queue)
         rig.publish(queue, "now", eta)
         rig.take(queue, "now")
-    for queue in mistaken:
+    found = rig.concerns("due_time")
+    assert found.keys() == mistaken.keys()
+    for queue, eta in mistaken.items():
+        assert found[queue]["level"] == "action" and f"'{eta}'" in found[queue]["text"]
         rig.broker.logged(f"{queue}.* does not hold a job back")
-    assert rig.broker.log_count("does not hold a job back") == len(mistaken)
 
 
 def test_j5_forms_of_a_time(rig: Rig) -> None:
-    at, last = 4_102_444_800_000, 253_402_300_799_000
-    forms = {at + 7: at + 7, datetime.datetime(2100, 1, 1): at, "2100-01-01T02:00:00+02:00": at,
-             "2100-01-01T00:00:00.250001+00:00": at + 251, "2100-01-01T00:00:00.250Z": at + 250,
-             "2100-01-01T00:00:00": at, 1 << 50: last, (1 << 63) - 1: last}
+    at, last = 4_144_374_000_000, 253_402_300_799_000
+    table = example("due-texts", ("docs/reference/times.md",)).replace("2031", "2101")
+    texts = re.findall(r"`([^`]*2101[^`]*)`", table)
+    forms = {at + 7: at + 7, at // 1000: at, at * 10 ** 6: at, str(at): at, datetime.datetime(2101, 5, 1, 7): at,
+             b"2101-05-01T07:00:00.250001Z": at + 251, last + 999: last, **dict.fromkeys(texts, at)}
     others = [None, -1, 0, 1000, True, "soon", "in 5h", "2100-02-30T00:00:00Z", "2001-01-01T00:00:00Z", [at]]
     rig.declare("q")
     for eta in [*forms, *others]:
-        rig.publish("q", str(eta), eta)
+        rig.publish("q", repr(eta), eta)
     rig.expect("q", messages_ready=len(others), messages_planned=len(forms), messages_halted=0)
     rig.expect("amq.retry-q", messages=len(forms))
     listed = rig.listed("state=planned")
-    assert {eta: listed[str(eta)]["due_at"] for eta in forms} == pytest.approx(forms, abs=2)
+    assert texts and {eta: listed[repr(eta)]["due_at"] for eta in forms} == pytest.approx(forms, abs=2)
+
+
+def test_j2_a_delay_and_an_extension_may_be_durations(rig: Rig) -> None:
+    rig.declare("q", {**RETRY, "x-delayed-retry-max": 9 * HOUR_MS})
+    rig.publish("q", "a")
+    tag, earliest = str(rig.take("q", "a")), in_ms(2 * HOUR_MS)
+    for headers in {"x-retry-extend": "30m"}, {"x-retry-delay": "2h"}:
+        rig.channel.basic_publish("amq.retry", tag, b"", pika.BasicProperties(headers=headers))
+    assert earliest - 2 <= rig.listed("state=waiting")["a"]["due_at"] <= in_ms(2 * HOUR_MS) + 2
 
 
 def test_j5_the_example(rig: Rig) -> None:
@@ -240,6 +256,19 @@ def test_j8_limits(rig: Rig) -> None:
         assert rig.channel.basic_get("q")[0] is None
         rig.api(f"queues/%2F/{purged}/contents", method="DELETE")
         rig.expect("q", messages_delayed=0, messages_planned=0)
+
+
+def test_j8_a_group_that_waits_behind_a_planned_job_is_shown(rig: Rig) -> None:
+    rig.declare("q", KINDS["ordered"])
+    rig.publish("q", "later", in_ms(HOUR_MS), "k")
+    rig.publish("q", "behind", key="k")
+    rig.expect("q", groups_planned=1)
+    assert "1 ordered group has" in rig.concerns("planned")["q"]["text"]
+    assert "planned for later" in rig.api("queues/%2F/q/flow")["held"]
+    assert "planned" in shell(rig.broker, "tarrymqctl list_groups q --state planned")
+    rig.act("retry", PLANNED)
+    rig.take("q", "later")
+    until(lambda: not rig.concerns("planned"), "the overview is calm")
 
 
 def test_j8_the_log_counts_the_jobs_that_end_with_an_unused_queue(rig: Rig) -> None:

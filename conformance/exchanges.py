@@ -254,7 +254,7 @@ def every_number_saturates(c):
     listed = c.broker.api("queues/%2F/amq.delayed-d2/delayed")
     now = time.time() * 1000
     check(listed["total_count"] == 9 and all(now + 2e9 < m["due_at"] < 2.6e14 for m in listed["items"]), "listed: %s" % listed)
-    for bad in ("5 s", True, None, {}, [5]):
+    for bad in ("soon", True, None, {}, [5]):
         c.send_headers("d2", "", {"x-delay": bad}, b"bad")
         c.refused(406, "invalid header 'x-delay'")
 

@@ -50,7 +50,7 @@ OTHER_NAMES = {
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target", "older_rule",
-    "standing_by", "failures_seen", "completed_by_protect",
+    "due_time", "standing_by", "failures_seen", "completed_by_protect",
     "job_arguments", "job_ids", "job_override", "job_settings",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",

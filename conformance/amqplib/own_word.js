@@ -70,7 +70,7 @@ const checks = {
   async 'a wrong tag and a bad header close the channel and settle nothing'(connection) {
     for (const [key, headers, part] of [['99', {}, 'unknown delivery tag 99'],
                                         ['1', {'x-retry-delay': 'soon'}, 'x-retry-delay'],
-                                        ['1', {'x-retry-delay': 1.5}, 'x-retry-delay']]) {
+                                        ['1', {'x-retry-delay': -1.5}, 'x-retry-delay']]) {
       const channel = await connection.createChannel();
       const closed = within(new Promise((resolve) => channel.on('error', resolve)), 'channel.close');
       const {queue} = await channel.assertQueue('', {exclusive: true, arguments: {'x-delayed-retry-min': HOUR_MS}});

@@ -5,6 +5,8 @@
 
 #include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/spaces.h"
 
 namespace tarry {
 namespace {
@@ -20,13 +22,11 @@ uint64_t as_delay(double ms) {
 }
 
 /// Reads a decimal number with optional white space around it. Anything else gives NaN.
-double number_in_text(const std::string& text) {
-  constexpr const char* kBlanks = " \t\r\n";
-  const size_t first = text.find_first_not_of(kBlanks);
-  if (first == std::string::npos) return std::nan("");
-  const std::string number = text.substr(first, text.find_last_not_of(kBlanks) + 1 - first);
+double number_in_text(std::string_view text) {
+  text = without_white_space(text);
   // strtod would also accept "inf" and hexadecimal numbers.
-  if (number.find_first_not_of("0123456789+-.eE") != std::string::npos) return std::nan("");
+  if (text.empty() || text.find_first_not_of("0123456789+-.eE") != text.npos) return std::nan("");
+  const std::string number(text);
   char* end = nullptr;
   const double value = std::strtod(number.c_str(), &end);
   return *end == '\0' ? value : std::nan("");
@@ -34,21 +34,31 @@ double number_in_text(const std::string& text) {
 
 }  // namespace
 
+std::optional<double> number_in(const FieldValue& value) {
+  double number = std::nan("");
+  if (const auto whole = value.integer()) number = static_cast<double>(*whole);
+  if (const float* f = std::get_if<float>(&value.value)) number = static_cast<double>(*f);
+  if (const double* d = std::get_if<double>(&value.value)) number = *d;
+  if (const auto* d = std::get_if<FieldDecimal>(&value.value))
+    number = d->unscaled / std::pow(10.0, d->scale);
+  if (const auto* text = std::get_if<std::string>(&value.value)) number = number_in_text(*text);
+  return std::isnan(number) ? std::nullopt : std::optional(number);
+}
+
+Delay delay_in(const FieldValue& value) {
+  if (const auto whole = value.integer(); whole && *whole >= 0)
+    return {static_cast<uint64_t>(*whole)};
+  if (const auto number = number_in(value)) return {as_delay(*number), true, *number < 0};
+  const auto* text = std::get_if<std::string>(&value.value);
+  const auto ms =
+      text ? parse_duration_ms(*text, {.min_ms = 0, .max_ms = kAgeMsMax}) : std::nullopt;
+  return {ms.value_or(0), ms.has_value()};
+}
+
 Delay delay_of(const PropertiesView& properties) {
   if (!properties.has_delay) return {};
   const auto field = find_field(properties.headers, kDelayHeader);
-  if (!field) return {};
-  const FieldValue value = field_value(*field);
-  if (const auto number = value.integer())
-    return {*number < 0 ? 0 : static_cast<uint64_t>(*number), true};
-  double fraction = std::nan("");
-  if (const float* f = std::get_if<float>(&value.value)) fraction = static_cast<double>(*f);
-  if (const double* d = std::get_if<double>(&value.value)) fraction = *d;
-  if (const auto* d = std::get_if<FieldDecimal>(&value.value))
-    fraction = d->unscaled / std::pow(10.0, d->scale);
-  if (const auto* text = std::get_if<std::string>(&value.value)) fraction = number_in_text(*text);
-  if (std::isnan(fraction)) return {0, false};
-  return {as_delay(fraction), true};
+  return field ? delay_in(field_value(*field)) : Delay{};
 }
 
 std::string delay_in_words(const PropertiesView& properties) {

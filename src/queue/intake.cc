@@ -6,7 +6,6 @@
 #include "queue/ready/length_limits.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry {
 namespace {
@@ -25,20 +24,6 @@ bool comes_from_trash(const PublishRequest& request) {
 /// time.
 bool has_been_in_a_queue(const PublishRequest& request) {
   return request.hops > 0 || is_redriven(request);
-}
-
-[[gnu::noinline]] uint64_t read_due_time(const QueueContext& queue, ByteSpan header) {
-  bool mistaken = false;
-  const uint64_t due_ms = due_time_of(queue, header, &mistaken);
-  if (mistaken) {
-    thread_local ThrottledLog log("queue");
-    log.warn(
-        queue.label() +
-            " does not hold a job back, because its due time is not an integer in milliseconds "
-            "since 1970, an AMQP timestamp or a text such as 2031-05-01T09:00:00Z",
-        queue.identity.vhost);
-  }
-  return due_ms;
 }
 
 }  // namespace
@@ -134,8 +119,8 @@ void Intake::publish(const PublishRequest& request) {
   }
   // The confirm also covers the park event.
   if (queue.settings().jobs && room == Room::enough) [[unlikely]] {
-    if (const uint64_t due_ms = read_due_time(queue, request.header); due_ms > queue.now_ms())
-      waiting_.plan_appended(*lane, *position, parts, due_ms);
+    if (const DueTime due = due_time_of_arrival(queue, request.header); due.ms > queue.now_ms())
+      waiting_.plan_appended(*lane, *position, parts, due);
     if (queue.ids && !queue.ids->note_stored(*lane, *position, parts))
       return answers_.confirm(request, Answers::Verdict::no_room);
   }

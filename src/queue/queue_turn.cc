@@ -93,6 +93,7 @@ void AwakeQueue::deliver_and_trim() {
     expiry_.expire(waits);
   } while (intake_.holds_commands() && intake_.release(true));
   if (expiry_.take_postponed_expiry()) retime_waiting(parts());
+  if (waiting_.take_clock_step()) retime_waiting(parts());
   if (!waits && !refuses_when_full(queue_.settings()))
     drop_overflow(queue_, lanes_, work_, dead_letters_);
 }

@@ -36,8 +36,9 @@ void show_flow(Session& session, const FlowCall& call) {
             << settings_text(flow["rule"]) << "\n";
   for (const char* key : {"declared", "override", "effective", "sources"})
     std::cout << key << ": " << settings_text(flow[key]) << "\n";
-  for (const char* key : {"paused", "groups", "groups_halted", "groups_breaker_open", "exceptions",
-                          "without_key", "held_back", "unsorted", "suspects"})
+  for (const char* key :
+       {"paused", "groups", "groups_halted", "groups_planned", "groups_breaker_open", "exceptions",
+        "without_key", "held_back", "unsorted", "suspects"})
     std::cout << key << ": " << cell(flow[key]) << "\n";
   Json& breaker = flow["breaker"];
   spell_out_times(breaker);
@@ -155,7 +156,8 @@ void add_flow_commands(CLI::App& app, Session& session) {
   add_defaulted(*list, "-n,--count", o->count, "Maximum number of groups")
       ->check(CLI::Range(1, 1000));
   list->add_option("--state", o->state, "List only the groups in this state")
-      ->check(one_of({"paused", "halted", "breaker", "retrying", "busy", "rate", "ready", "idle"}));
+      ->check(one_of(
+          {"paused", "halted", "breaker", "retrying", "planned", "busy", "rate", "ready", "idle"}));
   add_for_group("group", "Shows one group of a queue", [](Session& s, const FlowCall& call) {
     print_object(s.client().get(call.group_at()), s.format());
   });

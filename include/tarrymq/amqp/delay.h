@@ -11,13 +11,18 @@
 
 namespace tarry {
 
-/// The header `x-delay` of a message for an x-delayed-message exchange.
+/// Reads a number of any type, also in a text.
+std::optional<double> number_in(const FieldValue& value);
+
+/// What a header such as `x-delay` or `x-retry-delay` asks for.
 struct Delay {
-  uint64_t ms = 0;  // 0: none, or a negative one: it is routed at once
-  bool is_number =
-      true;  // false: the header is there, but is no number (an error of the publisher's)
+  uint64_t ms = 0;  // It is 0 for a value that is negative or cannot be read.
+  bool is_readable = true, is_negative = false;
 };
-/// Accepts a number of any type, also in a text. A fraction is rounded up, and the delay saturates.
+inline constexpr std::string_view kDelayForm = "a number of milliseconds or a duration such as 30s";
+/// Reads kDelayForm. A fraction is rounded up, and the delay saturates.
+Delay delay_in(const FieldValue& value);
+/// Reads the header `x-delay` of a message for an x-delayed-message exchange.
 Delay delay_of(const PropertiesView& properties);
 /// The header's value in words, for the error.
 std::string delay_in_words(const PropertiesView& properties);

@@ -92,7 +92,17 @@ struct FlowLook {
 };
 
 /// A group has the first of these states that applies.
-enum class GroupState : uint8_t { paused, halted, breaker, retrying, busy, rate, ready, idle };
+enum class GroupState : uint8_t {
+  paused,
+  halted,
+  breaker,
+  retrying,
+  planned,
+  busy,
+  rate,
+  ready,
+  idle
+};
 
 struct GroupLook {
   std::string key;

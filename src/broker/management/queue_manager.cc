@@ -217,6 +217,7 @@ class QueueManager final : public QueueOperations {
     auto entry = found->find_queue(meant);
     if (!entry) return std::nullopt;
     QueueInfo info = queue_info(core_.registry, *entry);
+    info.unreadable_due_time = entry->handle->figures().unreadable_due_time();
     lock.unlock();
     info.argument_hints = argument_hints(info.arguments);
     return info;

@@ -376,8 +376,8 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
   walk_route(lookup, query, walked);
   if (walked.bad_delay) {
     return PeerError::precondition_failed(
-        "invalid header 'x-delay': " + delay_in_words(*properties) +
-        ", expected a number of milliseconds");
+        "invalid header 'x-delay': " + delay_in_words(*properties) + ", expected " +
+        std::string(kDelayForm));
   }
   for (QueueId id : walked.queues) {
     auto it = vhost_->by_id.find(id);

@@ -31,6 +31,8 @@ enum class ConcernKind : uint8_t {
   no_stream,
   feed_stopped,
   no_target,
+  due_time,
+  planned,
   paused,
   dead_letters,
   no_consumer,
@@ -39,11 +41,11 @@ enum class ConcernKind : uint8_t {
   older_rule
 };
 inline const char* name_of(ConcernKind kind) {
-  constexpr std::array kNames{"alarm",        "cluster",   "notifications", "link",
-                              "schedule",     "dropped",   "lost",          "breaker",
-                              "stuck",        "halted",    "overtaken",     "no_stream",
-                              "feed_stopped", "no_target", "paused",        "dead_letters",
-                              "no_consumer",  "failing",   "unrecorded",    "older_rule"};
+  constexpr std::array kNames{"alarm",      "cluster",   "notifications", "link",        "schedule",
+                              "dropped",    "lost",      "breaker",       "stuck",       "halted",
+                              "overtaken",  "no_stream", "feed_stopped",  "no_target",   "due_time",
+                              "planned",    "paused",    "dead_letters",  "no_consumer", "failing",
+                              "unrecorded", "older_rule"};
   return kNames.at(static_cast<size_t>(kind));
 }
 

@@ -13,7 +13,7 @@ namespace tarry::http {
 namespace {
 
 /// In the order of GroupState.
-constexpr std::string_view kGroupStates[] = {"paused", "halted", "breaker", "retrying",
+constexpr std::string_view kGroupStates[] = {"paused", "halted", "breaker", "retrying", "planned",
                                              "busy",   "rate",   "ready",   "idle"};
 
 QueueRequest queue_request(const Request& request) {
@@ -53,6 +53,8 @@ Json held_json(const FlowInfo& info, TimeOfDay day) {
            " halted until an operator redelivers or removes the message that failed.";
   if (info.numbers[Figure::groups_breaker_open] > 0)
     return groups(Figure::groups_breaker_open) + " held by an open breaker until a probe succeeds.";
+  if (info.numbers[Figure::groups_planned] > 0)
+    return groups(Figure::groups_planned) + " held up by a job that is planned for later.";
   if (info.paused_keys > 0)
     return std::to_string(info.paused_keys) +
            (info.paused_keys == 1 ? " group is" : " groups are") + " paused.";
@@ -87,6 +89,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
            {"pause", nullptr},
            {"groups", info.numbers[Figure::groups]},
            {"groups_halted", info.numbers[Figure::groups_halted]},
+           {"groups_planned", info.numbers[Figure::groups_planned]},
            {"groups_breaker_open", info.numbers[Figure::groups_breaker_open]},
            {"without_key", info.look.without_key},
            {"held_back", info.numbers[Figure::held_back]},
@@ -207,7 +210,7 @@ void list_groups(Context& context, std::shared_ptr<Request> request, Responder r
     const auto* known = std::ranges::find(kGroupStates, *state);
     if (known == std::end(kGroupStates)) {
       return responder.send(Response::bad_request(
-          "'state' must be paused, halted, breaker, retrying, busy, rate, ready or idle"));
+          "'state' must be paused, halted, breaker, retrying, planned, busy, rate, ready or idle"));
     }
     query.state = static_cast<GroupState>(known - kGroupStates);
   }

@@ -18,7 +18,7 @@ namespace {
 
 /// Fewer waiting retries than this are never a reason to act.
 constexpr uint64_t kFailingMin = 10;
-/// Neither are ordered messages that have waited behind a retry for less than this.
+/// Neither are ordered messages that have waited behind another for less than this.
 constexpr uint64_t kBlockedMs = 30'000;
 
 /// Sums up the waiting messages or the dead letters of one queue.
@@ -145,6 +145,7 @@ class QueueSurvey {
     }
     if (!queue.stream_source.empty()) add_source(queue);
     if (numbers[Figure::dead_lettering] > 0) add_missing_target(queue);
+    add_due_times(queue);
     QueueFailures none;
     const auto found = failures_.find({queue.vhost, queue.name});
     QueueFailures& failures = found == failures_.end() ? none : found->second;
@@ -226,6 +227,30 @@ class QueueSurvey {
                             "The queue holds back " + counted(held, "dead letter", "dead letters") +
                                 ", because " + info->dead_letter_obstacle + ".",
                             held});
+  }
+
+  void add_due_times(const QueueSummary& queue) {
+    const QueueNumbers& numbers = queue.numbers;
+    if (const uint64_t groups = numbers[Figure::groups_planned]) {
+      add_if_readable(queue,
+                      {ConcernKind::planned,
+                       figure_age_ms(numbers[Figure::ready_since_ms], now_ms_) >= kBlockedMs,
+                       counted(groups, "ordered group has", "ordered groups have") +
+                           " ready messages that wait behind a job that is planned for later.",
+                       groups});
+    }
+    const uint64_t count = numbers[Figure::unreadable_due_times];
+    if (count == 0) return;
+    const auto info = context_.broker.queues->find(queue.vhost, queue.name);
+    if (!info || !context_.broker.permissions->may_read(login_, queue.vhost, queue.name)) return;
+    const uint64_t last_ms = numbers[Figure::unreadable_due_time_ms];
+    add({queue.vhost, queue.name}, queue.id,
+        {ConcernKind::due_time, last_ms + kRecentFailureMs > now_ms_,
+         counted(count, "job was not held back, because its due time",
+                 "jobs were not held back, because their due times") +
+             " could not be read. The latest was " + info->unreadable_due_time +
+             ". Send a time such as 2031-05-01T09:00:00Z, or milliseconds since 1970.",
+         count, nullptr, 0, last_ms});
   }
 
   void add_holds(const QueueSummary& queue, const CauseRow* cause) {

@@ -40,6 +40,7 @@ const char* past_tense_of(const Incident& one) {
       {"no_stream", "The queue's stream did not exist."},
       {"feed_stopped", "The queue was full, so its stream could not feed it."},
       {"no_target", "Dead letters had no queue to go to."},
+      {"planned", "Ordered groups waited behind planned jobs."},
       {"paused", "Deliveries were paused."},
       {"no_consumer", "Nobody consumed."},
       {"disk", "The disk was nearly full or failing, so publishers were blocked."},

@@ -21,6 +21,7 @@ struct FlowFigures {
 void publish(QueueFigures& figures, const FlowFigures& flow) {
   figures.set(Figure::groups, flow.counts.groups);
   figures.set(Figure::groups_halted, flow.counts.halted);
+  figures.set(Figure::groups_planned, flow.counts.behind_plans);
   figures.set(Figure::groups_breaker_open, flow.counts.breakers_open);
   figures.set(Figure::breaker_open, flow.breaker_open);
   figures.set(Figure::paused, flow.paused);

@@ -55,6 +55,7 @@ struct Group {
   bool gate_again : 1, in_use : 1;
   bool has_failed : 1;     // since its last success
   bool has_succeeded : 1;  // since its breaker was last open
+  bool behind_plan : 1;    // It counts among the groups that a planned job holds up.
   uint8_t key_bytes;  // 0 for the messages without a key
   std::array<char, 26> key;
   Ref key_rest;

@@ -71,6 +71,11 @@ void GroupTurns::set_state(Group& group, Member& member, Member::State state) {
 
 // -- Where a group stands
 
+bool GroupTurns::begins_with_plan(const Group& group) {
+  return group.count(Member::planned) > 0 && is_ordered(group) && group.first != 0 &&
+         index_.see_member(group.first).state == Member::planned;
+}
+
 GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
   const GroupException* exception = exception_of(group);
   if (exception && exception->paused) return {GroupState::paused};
@@ -78,7 +83,7 @@ GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
   uint64_t allowance = UINT64_MAX;
   if (is_ordered(group)) {
     if (group.first && index_.see_member(group.first).state >= Member::waiting)
-      return {GroupState::retrying};
+      return {begins_with_plan(group) ? GroupState::planned : GroupState::retrying};
     if (unacked > 0) return {GroupState::busy};
     allowance = 1;
   } else if (group.key_bytes > 0) {
@@ -178,6 +183,9 @@ void GroupTurns::review(Ref ref, Group& group) {
       (group.streak < closed_below_ || group.messages() == group.count(Member::planned)))
     close_breaker(group);
   if (group.messages() == 0) group.has_succeeded = false;
+  counts_.behind_plans -= group.behind_plan;
+  group.behind_plan = begins_with_plan(group) && group.count(Member::ready) > 0;
+  counts_.behind_plans += group.behind_plan;
   if (group.line() == Line::gated) {
     if (group.count(Member::ready) > 0) awaited_ = queue_.store.ticket();
     return allow(group, 0);

@@ -39,6 +39,7 @@ class GroupTurns {
   };
   struct Counts {
     uint64_t groups = 0, halted = 0, breakers_open = 0, without_key = 0;
+    uint64_t behind_plans = 0;  // ordered groups whose ready messages wait behind a planned job
     uint64_t breakers_since_ms = 0;  // when `breakers_open` last rose from 0
     uint64_t deliverable = 0;  // the ready messages that their groups would let go now
   };
@@ -133,6 +134,7 @@ class GroupTurns {
   }
   void review_fully(Ref ref);
   Ref choose(Want want);
+  bool begins_with_plan(const Group& group);
   Hold hold_of(const Group& group);
   void allow(Group& group, uint64_t deliveries);
   Ref next_of(const Group& group, Want want);

@@ -197,7 +197,8 @@ bool WaitingAction::wanted(const DueFound& found) const {
   if (order_.act == WaitingAct::tidy) return parts_.waiting.is_stale(entry);
   if (order_.act == WaitingAct::retime) {
     const Lane* lane = lanes_.find(entry.lane);
-    return kind_of(entry) == DueKind::expire_waiting || (lane && parts_.expiry.applies_to(*lane));
+    return kind_of(entry) == DueKind::expire_waiting || parts_.waiting.is_off_clock(entry) ||
+           (lane && parts_.expiry.applies_to(*lane));
   }
   if (!order_.ids.empty())
     return ids_.contains(waiting_id_of(entry)) ||
@@ -224,7 +225,8 @@ Fetch WaitingAction::read(Lane& lane, const Position& position, Read& out) const
 
 bool WaitingAction::keeps_its_time(const DueEntry& entry, const Read& read) const {
   const DueEntry retimed = parts_.waiting.retimed(entry, read.record);
-  return retimed.due_ms == entry.due_ms && retimed.kind == entry.kind;
+  return retimed.due_ms == entry.due_ms && retimed.kind == entry.kind &&
+         retimed.delay_ms == entry.delay_ms;
 }
 
 /// Works through the result of the scan. Returns false if it has to wait.
@@ -344,6 +346,7 @@ void WaitingAction::redeliver(Lane& lane, const DueFound& found) {
                       expires ? entry.due_ms : UINT64_MAX);
   }
   redelivered_ms_ = queue_.now_ms();
+  if (entry.planned) entry.delay_ms = ClockWatch::kNoMark;
   set_wait(entry, redelivered_ms_);
   log_due_time(lane, entry);
   parts_.waiting.park_at_once(entry);
@@ -357,7 +360,9 @@ void WaitingAction::postpone(Lane& lane, DueEntry entry, uint64_t expires_ms) {
 
 /// The delay changes too, because it tells when the message has failed.
 void WaitingAction::park_until(Lane& lane, DueEntry& entry, uint64_t due_ms, uint64_t expires_ms) {
-  if (due_ms < kHaltedMs && !entry.planned) {
+  if (entry.planned) {
+    if (due_ms != entry.retry_due_ms) entry.delay_ms = ClockWatch::kNoMark;
+  } else if (due_ms < kHaltedMs) {
     const uint64_t delay_ms = due_ms - std::min(due_ms, delay_start_ms(entry));
     entry.delay_ms = static_cast<uint32_t>(std::clamp<uint64_t>(delay_ms, 1, kDelayMsMax));
   }

@@ -94,7 +94,8 @@ class WaitingAction final : public QueueJob {
   uint64_t moving_bytes_ = 0;
 };
 
-/// Recomputes when each waiting message leaves, after the queue's TTL has changed (retry-spec 26).
+/// Recomputes when each waiting message leaves, after the queue's TTL has changed (retry-spec 26)
+/// or the clock has been stepped (job-spec 27).
 void retime_waiting(const QueueParts& parts);
 
 /// Removes the companion's stale entries, unless a job is doing that.

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
 #include "queue/core/queue_context.h"
 #include "tarrymq/amqp/table_view.h"
@@ -10,15 +11,23 @@ namespace tarry {
 /// The end of the year 9999. Later times count as this one, so that none is taken for a halt.
 inline constexpr uint64_t kDueTimeMsMax = 253'402'300'799'000;
 
-/// Reads a header as milliseconds since 1970 (job-spec 5). Returns 0 if it is no time.
-uint64_t time_of_day_in(const FieldView& field);
+/// Reads a header as milliseconds since 1970 (job-spec 5). Returns 0 if it is empty or 0, which ask
+/// for no time, and nothing if it cannot be read.
+std::optional<uint64_t> time_of_day_in(const FieldView& field);
 
 inline bool has_due_times(const QueueContext& queue) {
   return queue.settings().jobs && queue.settings().jobs->job_due_by;
 }
 
-/// Returns the broker time that a content header asks for, or 0 if it or the queue has none. It
-/// sets `mistaken` if the value is not empty, but is no time or seems to be in seconds.
-uint64_t due_time_of(const QueueContext& queue, ByteSpan header, bool* mistaken = nullptr);
+struct DueTime {
+  uint64_t ms = 0;  // in broker time; 0 if the message or its queue has none
+  /// How far the time of day was ahead of broker time. Without it, `ms` follows no clock.
+  std::optional<int64_t> clock_ahead_ms{};
+};
+
+/// Returns the time that a content header asks for.
+DueTime due_time_of(const QueueContext& queue, ByteSpan header);
+/// Does the same for a message that arrives, and reports a value that cannot be read.
+DueTime due_time_of_arrival(QueueContext& queue, ByteSpan header);
 
 }  // namespace tarry

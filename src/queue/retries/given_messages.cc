@@ -11,14 +11,15 @@
 namespace tarry {
 namespace {
 
-/// Returns 0 unless the message is planned. One whose due time has not come cannot have failed,
-/// whatever count a migration has guessed for it (job-spec 6).
-uint64_t planned_until_ms(const QueueContext& queue, const GivenMessage& message) {
-  const uint64_t due_ms = due_time_of(queue, as_bytes(message.header));
+/// Returns no time unless the message is planned. One whose due time has not come cannot have
+/// failed, whatever count a migration has guessed for it (job-spec 6).
+DueTime planned_until(const QueueContext& queue, const GivenMessage& message) {
+  const DueTime due = due_time_of(queue, as_bytes(message.header));
   const bool has_failed =
-      due_ms <= queue.now_ms() && (message.delivery_count > 0 || !message.last_error.empty());
-  if (!has_due_times(queue) || has_failed) return 0;
-  return std::max(due_ms, std::min(queue.now_ceil_ms() + message.delay_ms, kDueTimeMsMax));
+      due.ms <= queue.now_ms() && (message.delivery_count > 0 || !message.last_error.empty());
+  if (!has_due_times(queue) || has_failed) return {};
+  const uint64_t delayed_ms = std::min(queue.now_ceil_ms() + message.delay_ms, kDueTimeMsMax);
+  return due.ms >= delayed_ms ? due : DueTime{delayed_ms};
 }
 
 void park_appended(const QueueParts& parts, Lane& lane, const Position& position,
@@ -40,14 +41,14 @@ void park_appended(const QueueParts& parts, Lane& lane, const Position& position
 
 Result<Position> store_given(const QueueParts& parts, Lane& lane, const GivenMessage& message,
                              bool persistent) {
-  const uint64_t planned_ms = planned_until_ms(parts.queue, message);
+  const DueTime planned = planned_until(parts.queue, message);
   const std::string route = make_route(message.exchange, message.routing_key);
   std::string header;
   if (const auto view = PropertiesView::parse(as_bytes(message.header)))
     append_without_header(header, as_bytes(message.header), *view, "x-delivery-count");
   RecordParts record;
   record.published_ms = parts.queue.now_ceil_ms();
-  record.counter = planned_ms != 0 ? 0 : message.delivery_count;
+  record.counter = planned.ms != 0 ? 0 : message.delivery_count;
   record.persistent = persistent;
   record.route = as_bytes(route);
   record.header = as_bytes(header);
@@ -56,8 +57,8 @@ Result<Position> store_given(const QueueParts& parts, Lane& lane, const GivenMes
   if (!position) return position;
   parts.lanes.note_appended(persistent);
   parts.lanes.note_priority(lane, message.priority);
-  if (planned_ms != 0) {
-    parts.waiting.plan_appended(lane, *position, record, planned_ms);
+  if (planned.ms != 0) {
+    parts.waiting.plan_appended(lane, *position, record, planned);
   } else {
     park_appended(parts, lane, *position, message);
   }

@@ -99,7 +99,7 @@ RecordFacts Retries::facts_of(Rejection& rejection, const RecordView& record) co
                       std::ranges::count(word->published_hashes, body_hash(record.body)) > 0;
   if (copied) word->error = kCopiedByWorker;
   const uint64_t now_ms = queue_.now_ms();
-  const uint64_t born_ms = std::max(record.published_ms, due_time_of(queue_, record.header));
+  const uint64_t born_ms = std::max(record.published_ms, due_time_of(queue_, record.header).ms);
   return {copied,
           now_ms - std::min(now_ms, born_ms) > settings.retry.max_age_ms.value_or(UINT64_MAX),
           now_ms >= record.expires_ms(queue_.ttl_ms()),

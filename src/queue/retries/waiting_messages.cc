@@ -25,6 +25,7 @@ constexpr uint32_t kPostponementMs = 1000;
 
 /// An operator or a consumer may have asked for an hour, which a full queue must not repeat.
 uint64_t postponement_ms(const QueueContext& queue, const DueEntry& entry) {
+  if (entry.planned) return kPostponementMs;
   const auto& settings = queue.settings();
   const uint64_t usual_ms =
       settings.retry_enabled ? retry_delay_ms(settings.retry, std::max(entry.counter, 1U)) : 0;
@@ -103,6 +104,7 @@ void WaitingMessages::purge() {
 void WaitingMessages::close() {
   purge();
   companion_.reset();
+  clock_.keep_watching(false);
   rest_timer_.cancel();
   report_returns(0);
 }
@@ -110,20 +112,20 @@ void WaitingMessages::close() {
 // -- Planned messages
 
 void WaitingMessages::plan_appended(Lane& lane, const Position& position, const RecordParts& parts,
-                                    uint64_t due_ms) {
+                                    const DueTime& due) {
   RecordView record;
   record.published_ms = parts.published_ms;
   record.ttl_ms = parts.ttl_ms;
   record.body = parts.body;
   lane.take(position, parts.body.size());
-  plan(lane, position, record, parts.counter, due_ms);
+  plan(lane, position, record, parts.counter, due);
 }
 
 WaitingMessages::Timing WaitingMessages::plan_if_early(Lane& lane, Head& head) {
   const Fetched& fetched = head.fetched;
   if (FailureLog(*lane.log).has_waited(fetched.position)) return Timing::due;
-  const uint64_t due_ms = due_time_of(queue_, fetched.record.header);
-  if (due_ms <= queue_.now_ms()) return Timing::due;
+  const DueTime due = due_time_of(queue_, fetched.record.header);
+  if (due.ms <= queue_.now_ms()) return Timing::due;
   // Consumers must get past it to free a full disk, but its event then stays in memory.
   if (queue_.disk_refuses() && process_memory.reached(MemoryLevel::shedding)) {
     queue_.watch_disk();
@@ -133,28 +135,32 @@ WaitingMessages::Timing WaitingMessages::plan_if_early(Lane& lane, Head& head) {
   work_.count_step(fetched.record);
   lane.take(head);
   if (head.redelivered && head.counter == 0) lane.log->note_free_return(fetched.position, 0);
-  plan(lane, fetched.position, fetched.record, head.counter, due_ms);
+  plan(lane, fetched.position, fetched.record, head.counter, due);
   return Timing::planned;
 }
 
+uint32_t WaitingMessages::mark_of(const DueTime& due) {
+  return due.clock_ahead_ms ? clock_.mark_for(*due.clock_ahead_ms) : ClockWatch::kNoMark;
+}
+
 void WaitingMessages::plan(Lane& lane, const Position& position, const RecordView& record,
-                           uint32_t counter, uint64_t due_ms) {
-  ParkEvent event{due_ms, kNeverRejectedMs, counter, kPostponementMs, {}};
+                           uint32_t counter, const DueTime& due) {
+  ParkEvent event{due.ms, kNeverRejectedMs, counter, mark_of(due), {}};
   describe_record(event, record);
   event.entry_body_bytes = event.body_bytes;
   if (counter == 0) lane.log->note_no_delivery({position, 1}, 0);
   lane.log->park(position, event);
   DueEntry entry{.position = position,
                  .counter = counter,
-                 .delay_ms = kPostponementMs,
+                 .delay_ms = event.delay_ms,
                  .body_bytes = event.body_bytes,
                  .lane = lane.number,
                  .stored = queue_.identity.durable && !expiry_.applies_to(lane) &&
                            !lanes_.may_hold_transient(),
                  .planned = true};
   const uint64_t expires_ms = record.expires_ms(queue_.ttl_ms());
-  if (expires_ms < due_ms) warn_of_early_expiry(queue_);
-  set_wait(entry, due_ms, expires_ms);
+  if (expires_ms < due.ms) warn_of_early_expiry(queue_);
+  set_wait(entry, due.ms, expires_ms);
   note_expiry(expires_ms);
   park(entry);
 }
@@ -163,6 +169,7 @@ void WaitingMessages::plan(Lane& lane, const Position& position, const RecordVie
 
 void WaitingMessages::drain() {
   queue_.refresh_time();
+  if (planned_count() > 0) clock_.read_clock();
   if (std::exchange(resting_, false)) {
     room_since_ms_ = queue_.now_ms();
     companion_->resume();
@@ -204,6 +211,7 @@ void WaitingMessages::drain() {
 }
 
 void WaitingMessages::resume() {
+  clock_.keep_watching(planned_count() > 0);
   // No delivery moves the cursor of a lane whose messages are all planned.
   if (has_due_times(queue_)) {
     for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
@@ -279,7 +287,7 @@ void WaitingMessages::end_wait(DueEntry entry, uint32_t count) {
     lane->log->take_back(entry.position);
     return dead_letters_.end(*lane, {entry.position, 1}, EndCause::delay_over);
   }
-  if (retiming_ && !retime_due_entry(*lane, entry)) [[unlikely]]
+  if ((retiming_ || is_off_clock(entry)) && !retime_due_entry(*lane, entry)) [[unlikely]]
     return;
   if (kind_of(entry) == DueKind::expire_waiting) return expire(*lane, entry);
   // A queue that is full of a retry's successors would stand still for ever (flow-spec 39).
@@ -378,7 +386,7 @@ void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
   queue_.counts.add(Figure::retries_postponed, !entry.planned);
 }
 
-// -- A change of the TTL
+// -- A change of the TTL, or a step of the clock
 
 bool WaitingMessages::begin_retiming() {
   if (!companion_ || queue_.serves_delayed_exchange()) return false;
@@ -392,22 +400,31 @@ bool WaitingMessages::end_retiming() {
   return std::exchange(retime_again_, false);
 }
 
-DueEntry WaitingMessages::retimed(DueEntry entry, const RecordView& record) const {
+DueEntry WaitingMessages::retimed(DueEntry entry, const RecordView& record) {
+  if (is_off_clock(entry)) {
+    // A queue that has lost the setting leaves the time as it is.
+    const DueTime due = due_time_of(queue_, record.header);
+    if (due.clock_ahead_ms) entry.retry_due_ms = std::max(due.ms, record.published_ms);
+    entry.delay_ms = mark_of(due);
+    set_postponed(entry, true);  // Its log has another time.
+  }
   set_wait(entry, entry.retry_due_ms, record.expires_ms(queue_.ttl_ms()));
   return entry;
 }
 
 /// A message that the new TTL has expired dies at once, which saves reading it a second time.
-void WaitingMessages::park_retimed(Lane& lane, const DueEntry& entry) {
+void WaitingMessages::park_retimed(Lane& lane, DueEntry entry) {
   const bool expired = kind_of(entry) == DueKind::expire_waiting && entry.due_ms <= queue_.now_ms();
   if (expired && dead_letters_.has_room()) return expire(lane, entry);
+  if (entry.planned && entry.postponed && !queue_.disk_refuses()) log_due_time(lane, entry);
   park_at_once(entry);
 }
 
 /// Corrects an entry that has come due before the job reached it. Returns false if the message
 /// goes on waiting.
 bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
-  if (kind_of(entry) == DueKind::retry) return true;  // Every return has its expiry checked.
+  // Every return has its expiry checked.
+  if (kind_of(entry) == DueKind::retry && !is_off_clock(entry)) return true;
   Fetched fetched;
   const bool failing = !lane.log->read_failure().empty();
   const Fetch fetch = failing ? Fetch::pending : lane.log->read(entry.position, fetched);
@@ -417,6 +434,10 @@ bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
   } else {
     // Look again soon. If the retry is due before that, it returns on time and is checked then.
     const uint64_t again_ms = queue_.now_ms() + (failing ? uint64_t{kDiskCheckMs} : kReadAgainMs);
+    if (is_off_clock(entry)) {  // It may be early, so it must not return yet.
+      entry.retry_due_ms = std::max(entry.retry_due_ms, again_ms);
+      set_postponed(entry, true);
+    }
     set_wait(entry, entry.retry_due_ms, again_ms < entry.retry_due_ms ? again_ms : UINT64_MAX);
   }
   if (entry.due_ms <= queue_.now_ms()) return true;
@@ -428,6 +449,7 @@ bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
 
 void WaitingMessages::note_recovered(const RecoveredPark& park) {
   note_expiry(park.expires_ms(queue_.ttl_ms()));
+  if (park.rejected_ms == kNeverRejectedMs) clock_.note_recovered(park.delay_ms);
   if (!park.admitted) return;
   admitted_ = {admitted_.count + 1, admitted_.body_bytes + park.body_bytes,
                std::max(admitted_.last_due_ms, park.due_ms)};

@@ -12,6 +12,7 @@
 #include "queue/jobs/running_jobs.h"
 #include "queue/ready/expiry.h"
 #include "queue/ready/lanes.h"
+#include "queue/retries/clock_watch.h"
 #include "queue/retries/due_time.h"
 #include "tarrymq/retry/companion.h"
 #include "tarrymq/runtime/lazy_container.h"
@@ -74,9 +75,9 @@ class WaitingMessages {
 
   // -- Planned messages (job-spec 5)
 
-  /// Makes a record that has just been appended wait until `due_ms`.
+  /// Makes a record that has just been appended wait until `due`.
   void plan_appended(Lane& lane, const Position& position, const RecordParts& parts,
-                     uint64_t due_ms);
+                     const DueTime& due);
   enum class Timing : uint8_t {
     due,
     planned,  ///< It was early, and has left its lane.
@@ -87,14 +88,19 @@ class WaitingMessages {
     return has_due_times(queue_) ? plan_if_early(lane, head) : Timing::due;
   }
 
-  // -- After a change of the queue's TTL, a job recomputes when each message leaves.
+  // -- After a change of the queue's TTL or a step of the clock, a job recomputes when each message
+  // leaves.
 
+  bool take_clock_step() { return clock_.take_step(); }
+  bool is_off_clock(const DueEntry& entry) const {
+    return entry.planned && clock_.is_off(entry.delay_ms);
+  }
   /// Returns true if the caller must start that job.
   bool begin_retiming();
   /// Returns true if the TTL has changed again meanwhile.
   bool end_retiming();
-  DueEntry retimed(DueEntry entry, const RecordView& record) const;
-  void park_retimed(Lane& lane, const DueEntry& entry);
+  DueEntry retimed(DueEntry entry, const RecordView& record);
+  void park_retimed(Lane& lane, DueEntry entry);
 
   // -- A job removes the entries of withdrawn messages, and of those that recovery finds moving.
 
@@ -129,7 +135,8 @@ class WaitingMessages {
   ColdReader reader_of(uint8_t lane, uint32_t segment, uint64_t queue_ttl_ms, bool stored);
   Timing plan_if_early(Lane& lane, Head& head);
   void plan(Lane& lane, const Position& position, const RecordView& record, uint32_t counter,
-            uint64_t due_ms);
+            const DueTime& due);
+  uint32_t mark_of(const DueTime& due);
   void resume();
   bool others_keep_up() const;
   size_t returns_max() const;
@@ -159,6 +166,7 @@ class WaitingMessages {
   uint64_t first_expiry_ms_ = UINT64_MAX;  // no waiting message expires before this
   uint64_t lap_ends_ms_ = 0, lap_expiry_ms_ = UINT64_MAX;  // see end_lap()
   Admitted admitted_{};
+  ClockWatch clock_{queue_};
   LazyTimer rest_timer_;
   uint64_t second_ends_ms_ = 0;
   uint32_t postponed_count_ = 0;  // in the second that ends then

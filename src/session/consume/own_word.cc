@@ -2,6 +2,7 @@
 
 #include "session/channel.h"
 #include "session/connection_impl.h"
+#include "tarrymq/amqp/delay.h"
 #include "tarrymq/runtime/error_text.h"
 #include "tarrymq/runtime/whole_number.h"
 
@@ -24,9 +25,10 @@ std::string in_words(const FieldValue& value) {
 std::string read_header(const std::string& name, const FieldValue& value, WordHeaders& headers) {
   OwnWord& word = headers.word;
   if (name == "x-retry-delay") {
-    const int64_t delay_ms = value.integer().value_or(-1);
-    if (delay_ms < 0) return "expected an integer >= 0 (milliseconds)";
-    word.delay_ms = static_cast<uint64_t>(delay_ms);
+    const Delay delay = delay_in(value);
+    if (!delay.is_readable || delay.is_negative)
+      return "expected " + std::string(kDelayForm) + ", at least 0";
+    word.delay_ms = std::min<uint64_t>(delay.ms, INT64_MAX);
   } else if (name == "x-retry-error") {
     if (!value.text()) return "expected a string";
     word.error = shortened_error(*value.text(), kErrorBytesMax);
@@ -35,9 +37,9 @@ std::string read_header(const std::string& name, const FieldValue& value, WordHe
     if (!flag) return "expected a boolean";
     (name == "x-retry-free" ? word.free : word.permanent) = *flag;
   } else if (name == "x-retry-extend") {
-    const int64_t extension_ms = value.integer().value_or(0);
-    if (extension_ms < 1 || extension_ms > int64_t{UINT32_MAX})
-      return "expected an integer from 1 to 4294967295 (milliseconds)";
+    const uint64_t extension_ms = delay_in(value).ms;
+    if (extension_ms < 1 || extension_ms > UINT32_MAX)
+      return "expected " + std::string(kDelayForm) + ", from 1ms to 49 days";
     headers.extension_ms = static_cast<uint32_t>(extension_ms);
   } else if (name.starts_with(kRetryHeaders)) {
     // A silent no-op would cost its user a night.

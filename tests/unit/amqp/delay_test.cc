@@ -40,23 +40,29 @@ TEST(Delay, ANumberInATextCounts) {
   EXPECT_EQ(delay_with({'D', FieldDecimal{1, 4000}}).ms, 400u);
   EXPECT_EQ(delay_with(FieldValue::text(std::string(400, '9'))).ms, UINT64_MAX);
   EXPECT_EQ(delay_with(FieldValue::text("-400")).ms, 0u);
-  EXPECT_TRUE(delay_with(FieldValue::text("-400")).is_number);
+  EXPECT_TRUE(delay_with(FieldValue::text("-400")).is_readable);
+}
+
+TEST(Delay, ADurationCounts) {
+  for (const char* text : {"90s", "1.5m", "1m30s", " 90 s"})
+    EXPECT_EQ(delay_with(FieldValue::text(text)).ms, 90'000U) << text;
 }
 
 TEST(Delay, ANegativeOneIsNone) {
   for (const int64_t ms : {int64_t{-1}, INT64_MIN}) {
     EXPECT_EQ(delay_with(FieldValue::int64(ms)).ms, 0u);
-    EXPECT_TRUE(delay_with(FieldValue::int64(ms)).is_number);
+    EXPECT_TRUE(delay_with(FieldValue::int64(ms)).is_readable);
   }
   EXPECT_EQ(delay_with({'d', -0.5}).ms, 0u);
 }
 
 TEST(Delay, WhatIsNoNumberIsSaid) {
-  for (const char* text : {"", " ", "soon", "5s", "5 000", "1,5", "0x10", "inf", "nan", "-", "1e"})
-    EXPECT_FALSE(delay_with(FieldValue::text(text)).is_number) << text;
-  EXPECT_FALSE(delay_with(FieldValue::boolean(true)).is_number);
-  EXPECT_FALSE(delay_with({'d', std::nan("")}).is_number);
-  EXPECT_FALSE(delay_with(FieldValue::timestamp(5)).is_number);
+  for (const char* text :
+       {"", " ", "soon", "-5s", "5 weeks", "5 000", "1,5", "0x10", "inf", "nan", "-", "1e"})
+    EXPECT_FALSE(delay_with(FieldValue::text(text)).is_readable) << text;
+  EXPECT_FALSE(delay_with(FieldValue::boolean(true)).is_readable);
+  EXPECT_FALSE(delay_with({'d', std::nan("")}).is_readable);
+  EXPECT_FALSE(delay_with(FieldValue::timestamp(5)).is_readable);
 }
 
 TEST(Delay, TheInstantSaturates) {

@@ -110,7 +110,7 @@ TEST_F(OwnWords, Rule35_ARoutingKeyThatIsNoTagIs406) {
 
 TEST_F(OwnWords, Rule35_ABadHeaderIs406ThatNamesIt) {
   const std::pair<std::pair<std::string, FieldValue>, const char*> cases[] = {
-      {{"x-retry-delay", FieldValue::text("500")}, "'x-retry-delay'"},
+      {{"x-retry-delay", FieldValue::text("soon")}, "'x-retry-delay'"},
       {{"x-retry-delay", FieldValue::int32(-1)}, "got the value '-1'"},
       {{"x-retry-error", FieldValue::int32(5)}, "'x-retry-error'"},
       {{"x-retry-permanent", FieldValue::text("true")}, "expected a boolean"},

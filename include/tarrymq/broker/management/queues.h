@@ -26,6 +26,7 @@ struct QueueInfo {
   std::string dead_letter_queue{};            // of the override or a rule, if that is in effect
   std::vector<std::string> argument_hints{};  // Only find() fills them in.
   std::shared_ptr<const FlowSettings> flow{};  // It may be null.
+  std::string unreadable_due_time{};           // an example, which only find() fills in
 };
 /// The part of a QueueInfo that can be read without copying. It is valid only during the call that
 /// receives it.

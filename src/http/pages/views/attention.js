@@ -37,6 +37,8 @@ const KINDS = {
   lost: ['Lost', queue_tab('trash')],
   dropped: ['Dropped', queue_tab('trash')],
   no_target: ['No target', queue_tab('dead')],
+  due_time: ['Unreadable time', queue_tab('flow')],
+  planned: ['Held up', (item) => link(['queues', item.vhost, item.queue], { tab: 'groups', state: 'planned' })],
   dead_letters: ['Dead letters', cause_page],
   no_consumer: ['No consumer', queue_tab('')],
   failing: ['Failing', (item) => (item.cause ? cause_page(item) : queue_tab('')(item))],

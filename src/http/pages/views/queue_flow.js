@@ -45,7 +45,7 @@ function remedy(q, data, changed) {
   if (data.breaker.state === 'open') return html`<button onClick=${close_breakers}>Close the breaker …</button>`;
   if (data.rate_reached) return html`<a href=${tab_link(q, { tab: 'flow' })}>Show the flow settings</a>`;
   if (data.groups_halted > 0) return html`<a href=${tab_link(q, { tab: 'waiting', halted: true })}>Show halted messages</a>`;
-  if (data.groups_breaker_open === 0) return html`<a href=${tab_link(q, { tab: 'groups', state: 'paused' })}>Show these groups</a>`;
+  if (data.groups_breaker_open === 0) return html`<a href=${tab_link(q, { tab: 'groups', state: data.groups_planned > 0 ? 'planned' : 'paused' })}>Show these groups</a>`;
   return html`<a href=${tab_link(q, { tab: 'groups', state: 'breaker' })}>Show these groups</a>
     <button onClick=${close_breakers}>Close the breakers …</button>`;
 }
@@ -86,6 +86,7 @@ function State({ q, data }) {
     ['Last error', breaker.last_error && html`<span class="error-text">${visible(breaker.last_error)}</span>`],
     ['Groups with messages', (effective.group_by ?? effective.breaker_by) && (groups(data.groups) || 0)],
     ['Halted groups', groups(data.groups_halted, 'halted')],
+    ['Groups behind planned jobs', groups(data.groups_planned, 'planned')],
     ['Open group breakers', groups(data.groups_breaker_open, 'breaker')],
     ['Keys with exceptions', data.exceptions > 0 && count(data.exceptions)],
     ['Messages without a key', (effective.group_by ?? effective.breaker_by) && count(data.without_key)],

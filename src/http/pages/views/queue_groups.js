@@ -19,6 +19,7 @@ const STATES = {
   halted: ['bad', 'Its oldest message has failed for good, and waits for an operator'],
   breaker: ['bad', 'Its breaker is open, so it delivers only probes', 'breaker open'],
   retrying: ['waiting', 'Its oldest message waits for a retry'],
+  planned: ['waiting', 'Its oldest message is planned for later, and the others wait behind it'],
   busy: ['unacked', 'It has as many unacknowledged deliveries as it may'],
   rate: ['', 'It has reached its rate', 'at its rate limit'],
   ready: ['ready', 'It delivers when it has its turn'],

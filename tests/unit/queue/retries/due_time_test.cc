@@ -1,0 +1,173 @@
+// The values of due times, and what a planned job does to its group and after a step of the clock
+// (job-spec 5, 8 and 27).
+#include "queue/retries/due_time.h"
+
+#include <gtest/gtest.h>
+
+#include <cmath>
+
+#include "support/flow_world.h"
+
+namespace tarry::test {
+namespace {
+
+constexpr uint64_t kMayDayMs = 1'935'385'200'000;  // 2031-05-01T07:00:00Z
+
+std::optional<uint64_t> time_in_value(const FieldValue& value) {
+  FieldTable table;
+  table.set("at", value);
+  const std::string bytes = table.encode();
+  return time_of_day_in(find_field(as_bytes(bytes), "at").value());
+}
+
+TEST(DueTimeValues, J5_TheSizeOfANumberTellsItsUnit) {
+  constexpr int64_t kMs = kMayDayMs, kTicksIn1970 = 621'355'968'000'000'000;
+  for (const int64_t number :
+       {kMs / 1000, kMs, kMs * 1000, kMs * 1'000'000, kMs * 10'000 + kTicksIn1970}) {
+    for (const FieldValue& value :
+         {FieldValue::int64(number), FieldValue::timestamp(number),
+          FieldValue::text(std::to_string(number)), FieldValue{'x', std::to_string(number)},
+          FieldValue{'d', static_cast<double>(number)}})
+      EXPECT_EQ(time_in_value(value), kMayDayMs) << value.to_text() << value.type;
+  }
+  EXPECT_EQ(time_in_value({'D', FieldDecimal{0, kMs / 1000}}), kMayDayMs);
+  EXPECT_EQ(time_in_value(FieldValue::text("1.9353852E12")), kMayDayMs);
+}
+
+TEST(DueTimeValues, J5_NoneIsEarly) {
+  EXPECT_EQ(time_in_value({'d', 1'935'385'200.25}), kMayDayMs + 250);
+  EXPECT_EQ(time_in_value(FieldValue::int64(kMayDayMs * 1000 + 1)), kMayDayMs + 1);
+  for (uint64_t second = kMayDayMs / 1000; second < kMayDayMs / 1000 + 128; ++second)
+    EXPECT_GE(time_in_value({'f', static_cast<float>(second)}), second * 1000);
+  EXPECT_EQ(time_in_value(FieldValue::int64(kDueTimeMsMax + 999)), kDueTimeMsMax);
+  EXPECT_EQ(time_in_value(FieldValue::timestamp(kDueTimeMsMax / 1000)), kDueTimeMsMax);
+}
+
+TEST(DueTimeValues, J5_ADelayIsNoTime) {
+  for (const FieldValue& value :
+       {FieldValue::int64(-1), FieldValue::int64(30), FieldValue::int64(86'400'000),
+        FieldValue::int64(kMayDayMs / 10), FieldValue::int64(kMayDayMs * 10'000),
+        FieldValue::text("30s"), FieldValue::boolean(true), FieldValue{'d', std::nan("")}})
+    EXPECT_EQ(time_in_value(value), std::nullopt) << value.to_text();
+  for (const FieldValue& value : {FieldValue{}, FieldValue::int32(0), FieldValue::text(""),
+                                  FieldValue::text("0001-01-01T00:00:00Z")})
+    EXPECT_EQ(time_in_value(value), 0U) << value.to_text();
+}
+
+class PlannedJobs : public FlowWorld {
+ protected:
+  static constexpr int64_t kHourMs = 3'600'000;
+
+  PlannedJobs() {
+    settings_.jobs = std::make_shared<FlowSettings>(
+        FlowSettings{.job_due_by = KeySource{KeySource::Kind::header, "at"}});
+  }
+  void plan(Names names, int64_t in_ms) {
+    FieldTable headers;
+    headers.set("at",
+                FieldValue::int64(static_cast<int64_t>(clock_.system_now().floor_ms()) + in_ms));
+    send(names, {.headers = headers});
+    settle_down();
+  }
+  /// Waits for the barrier, and so for the jobs that have begun.
+  void settle_down() { act({.act = WaitingAct::drop, .ids = {"none"}}); }
+  void step(int64_t ms) {
+    clock_.step_system_ms(ms);
+    advance(1000);
+    settle_down();
+  }
+  /// Returns in how many minutes the next job is due.
+  uint64_t minutes_left() { return (figure(Figure::next_due_ms) - now() + 30'000) / 60'000; }
+};
+
+TEST_F(PlannedJobs, J5_AnUnreadableTimeMeansNowAndIsKeptAsAnExample) {
+  apply();
+  FieldTable headers;
+  headers.set("at", FieldValue::text("next\nweek" + std::string(1000, 'k')));
+  send("a b", {.headers = headers});
+  EXPECT_EQ(drain(), "a b");
+  EXPECT_EQ(figure(Figure::unreadable_due_times), 2U);
+  const std::string example = queue_->figures().unreadable_due_time();
+  EXPECT_TRUE(example.starts_with("'next\\x0") && example.size() < 150) << example;
+}
+
+TEST_F(PlannedJobs, J8_AGroupCountsWhileOthersWaitBehindItsPlannedJob) {
+  use_groups(GroupOrder::keep);
+  apply();
+  send("b1");
+  plan("a1 b2 c1", kHourMs);
+  EXPECT_EQ(state("a"), GroupState::planned);
+  EXPECT_EQ(figure(Figure::groups_planned), 0U);
+  send("a2 b3");
+  EXPECT_EQ(figure(Figure::groups_planned), 1U);
+  EXPECT_EQ(drain(), "b1");
+  EXPECT_EQ(figure(Figure::groups_planned), 2U);
+  purge_group("a");
+  EXPECT_EQ(figure(Figure::groups_planned), 1U);
+  advance(kHourMs);
+  EXPECT_EQ(figure(Figure::groups_planned), 0U);
+}
+
+TEST_F(PlannedJobs, J27_TheyFollowAStepForward) {
+  apply();
+  plan("c", 3 * kHourMs);
+  plan("a b", kHourMs);
+  step(2 * kHourMs);
+  wait_until([&] { return figure(Figure::planned) == 1 && minutes_left() == 60; });
+  EXPECT_EQ(drain(), "a b");
+}
+
+TEST_F(PlannedJobs, J27_NoneIsEarlyEvenIfTheStepComesJustBeforeItsTime) {
+  apply();
+  plan("a", 10);
+  clock_.step_system_ms(-kHourMs);
+  advance(10);
+  wait_until([&] { return minutes_left() == 60; });
+  EXPECT_EQ(drain(), "");
+  advance(kHourMs);
+  wait_until([&] { return figure(Figure::planned) == 0; });
+  EXPECT_EQ(drain(), "a");
+}
+
+TEST_F(PlannedJobs, J27_AStartFindsThoseOfAnotherClock) {
+  apply();
+  plan(many("a", 3000), 3 * kHourMs);
+  for (const uint64_t minutes : {120, 60}) {
+    clock_.step_system_ms(kHourMs);
+    crash();
+    wait_until([&] { return minutes_left() == minutes; });
+  }
+  advance(kHourMs - 1);
+  EXPECT_EQ(figure(Figure::planned), 3000U);
+  advance(1);
+  wait_until([&] { return ready() == 3000; });
+}
+
+TEST_F(PlannedJobs, J27_ATimeThatAnOperatorHasChosenStays) {
+  apply();
+  plan("a", kHourMs);
+  EXPECT_EQ(act({.act = WaitingAct::postpone, .delay_ms = 2 * kHourMs, .purges = true}), 1U);
+  step(5 * kHourMs);
+  restart();
+  settle_down();
+  EXPECT_EQ(minutes_left(), 120U);
+  EXPECT_EQ(act({.act = WaitingAct::redeliver, .purges = true}), 1U);
+  step(-10 * kHourMs);
+  restart();
+  wait_until([&] { return figure(Figure::planned) == 0; });
+  EXPECT_EQ(drain(), "a");
+}
+
+TEST_F(PlannedJobs, J27_ATtlStillCountsElapsedTime) {
+  settings_.message_ttl_ms = 2 * kHourMs;
+  apply();
+  plan("a", kHourMs);
+  step(-5 * kHourMs);
+  wait_until([&] { return minutes_left() == 120; });
+  advance(2 * kHourMs);
+  wait_until([&] { return figure(Figure::planned) == 0; });
+  EXPECT_EQ(drain(), "");
+}
+
+}  // namespace
+}  // namespace tarry::test
