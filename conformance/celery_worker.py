@@ -14,6 +14,7 @@ import kombu.pools
 import pytest
 from kombu import Connection, Queue
 
+from examples import example, shell
 from harness import ROOT, Broker, Process, cases, check, until
 
 pytestmark = [pytest.mark.clients, pytest.mark.together]
@@ -169,6 +170,13 @@ def the_brokers_retries(bench):
     check(at[1] - at[0] >= 0.1 and at[2] - at[1] >= 0.2, "gaps %r" % at)
 
 
+def schedule(bench):
+    line = example("celery-schedule", ("docs/frameworks/celery.md",)).replace("shop.report", "conformance_tasks.noted")
+    shell(bench.broker, line.replace("--queue celery", "--queue conformance.tasks").replace("30 2", "* * *"))
+    until(lambda: len(bench.times("daily")) >= 2, "two turns", WAIT_S)
+    bench.broker.api("schedules/%2F/report", method="DELETE")
+
+
 def restart(bench):
     """What waits and what was delivered and not acknowledged is there after a restart, and the worker comes back by itself."""
     waits = bench.tasks.noted.apply_async(("restart.eta",), countdown=8)
@@ -196,6 +204,7 @@ CHECKS = (
     ("remote control: a revoked ETA never runs", revoke),
     ("Reject without requeue goes to the dead letters", reject_to_the_dead_letters),
     ("Reject with requeue on a queue with retries: later each time, then the dead letters", the_brokers_retries),
+    ("a schedule sends a task in place of beat", schedule),
     ("the broker restarts: worker and tasks come back", restart),
 )
 

@@ -44,7 +44,8 @@ group_clear chosen *; purge_group chosen *; breaker_close chosen; pause_queue ch
 flow_clear chosen; retry_messages --all; drop_messages --all; pause_shovel s; resume_shovel s; restart_shovel s
 delete_shovel s; add_shovel t --src-queue a --dest-queue b; restart_federation_link empty
 delete_federation_upstream u; add_federation_upstream v NOWHERE; resume_links
-schedule s; schedule_set s @yearly --queue absent; schedule_clear s
+schedule s; schedule_set s @yearly --queue chosen; schedule_pause s; schedule_resume s; schedule_run s
+schedule_clear s
 declare_queue log --type stream; read_stream log; move_reader log r first; list_readers log; forget_reader log r
 replay log --target chosen --dry-run; trim_stream log next"""
 # tail would never end on a queue that it finds.

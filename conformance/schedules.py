@@ -252,12 +252,78 @@ def test_f37_progress_outlasts_imports_replacements_and_a_clock_that_goes_back(s
     site.go_to(1)
     site.let_pass()
     assert site.turns() == [(1, 0)]
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_f37_a_schedule_goes_on_after_a_clock_that_was_ahead(site: Site, restart: bool) -> None:
+    site.put()
     site.go_to(400)
     site.result(400)
+    if restart:
+        site.broker.stop()
     site.go_to(1)
-    contains(site.concerns(), "the clock has gone back")
+    if restart:
+        site.broker.start()
+    site.broker.logged("schedule 's' .* by a clock that was ahead")
+    site.go_to(2)
+    assert site.result(2) == "routed" and site.turns() == [(400, 399), (2, 0)]
+
+
+def test_j27_a_planned_job_follows_the_clock(site: Site) -> None:
+    site.api("PUT", "queues/%2F/jobs", {"durable": True, "arguments": {"x-job-due-by": "header:eta"}})
+    for day in 1, 3:
+        site.api("POST", "exchanges/%2F/amq.default/publish", {
+            "routing_key": "jobs", "payload": f"day {day}", "payload_encoding": "string",
+            "properties": {"delivery_mode": 2, "headers": {"eta": midnight(day)}}})
+    site.go_to(1)
+    assert [one["payload"] for one in until(lambda: site.messages("jobs"), "the first job")] == ["day 1"]
+    site.broker.kill()
+    site.go_to(3)
+    site.broker.start()
+    until(lambda: len(site.messages("jobs")) == 2, "the second job")
+
+
+def test_f36_a_pause_leaves_out_its_turns_and_outlasts_changes(site: Site) -> None:
     site.put()
-    assert site.get()["next_at"] == midnight(2) and site.concerns() == ""
+    site.run("schedule_pause", "s")
+    site.put(payload="new")
+    site.broker.kill()
+    site.go_to(2)
+    site.broker.start()
+    site.let_pass()
+    assert site.get()["paused"] and site.get()["next_at"] is None and site.concerns() == "Schedule 's' is paused."
+    exported = site.api("GET", "definitions/%2F")
+    site.run("schedule_resume", "s")
+    site.let_pass()
+    assert site.turns() == [] and site.concerns() == ""
+    site.go_to(3)
+    assert site.result(3) == "routed" and site.turns() == [(3, 2)]
+    site.api("POST", "definitions/%2F", exported)
+    assert site.get()["paused"]
+    site.run("schedule_pause", "missing", status=NOT_FOUND)
+
+
+def test_f36_a_run_has_its_own_id_and_moves_no_turn(site: Site) -> None:
+    for name in "owner", "other":
+        site.user(name)
+    site.put(user="owner", id_header="id", paused=True)
+    other, owner = (site.broker.request("POST", "/api/schedules/%2F/s/run", {}, login=f"{name}:{name}")
+                    for name in ("other", "owner"))
+    assert other.status == 403 and owner.body["routed"]
+    message, = site.messages()
+    assert message["properties"]["headers"]["id"] == message["properties"]["message_id"] == owner.body["message_id"]
+    assert site.put(user="owner", paused=False) == 204
+    assert site.get()["last_at"] is None and site.get()["next_at"] == midnight(1)
+    contains(site.broker.request("GET", "/api/audit?action=run").text, "ran the schedule")
+    site.api("PUT", "permissions/%2F/owner", ALL | {"write": ""})
+    assert site.broker.request("POST", "/api/schedules/%2F/s/run", {}).status == 403
+    site.put(routing_key="nowhere")
+    contains(site.run("schedule_run", "s", status=1)[1], "no queue took the message")
+
+
+def test_the_manual_pauses_runs_and_resumes_a_schedule(site: Site) -> None:
+    shell(site.broker, "".join(example(name, ("docs/jobs.md",)) for name in ("job-repeat", "job-repeat-pause")))
+    assert len(site.messages("sales")) == 1 and not site.get("nightly")["paused"]
 
 
 def test_f37_a_turn_in_flight_does_not_outlast_its_schedule(site: Site) -> None:

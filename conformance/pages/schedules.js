@@ -26,6 +26,16 @@ async function add(page) {
   await row(page, MARKUP).getByText('cannot publish').waitFor();
 }
 
+async function pause_and_run(page) {
+  await button(page, 'Pause schedule tick').click();
+  await row(page, 'tick').getByText('paused', { exact: true }).waitFor();
+  await button(page, 'Run schedule tick').click();
+  await submit(page, 'Run now');
+  await page.getByText('The message of tick was published.').waitFor();
+  await button(page, 'Resume schedule tick').click();
+  await button(page, 'Pause schedule tick').waitFor();
+}
+
 async function resume_a_copy(page, broker) {
   await broker.stop();
   fs.writeFileSync(`${broker.folder}/data/copy`, '');
@@ -55,6 +65,7 @@ async function run({ browser }) {
     await row(page, 'tick').getByText('routed').waitFor();
     equal(await tick(), before, 'the message after an edit');
     await looks_right(page, 'schedules');
+    await pause_and_run(page);
     await resume_a_copy(page, broker);
     await button(page, `Delete schedule ${MARKUP}`).click();
     await submit(page, 'Delete');
@@ -66,4 +77,4 @@ async function run({ browser }) {
   }
 }
 
-module.exports = { checks: [{ name: 'cron lines are previewed, added, edited without loss, resumed and deleted', run }] };
+module.exports = { checks: [{ name: 'cron lines are previewed, added, edited without loss, paused, run, resumed and deleted', run }] };

@@ -101,7 +101,8 @@ void BrokerTimeFile::keep(const SystemClock& clock, bool force) {
     bool stepped = std::abs(time.offset_ns - last_->offset_ns) > kStepNs;
     if (stepped) {
       log_for("main")->warn(
-          "the system clock was stepped by {} ms; delays and TTLs are not affected",
+          "the system clock was stepped by {} ms; delays and TTLs are not affected, while planned "
+          "jobs and schedules follow it",
           (last_->offset_ns - time.offset_ns) / 1'000'000);
     } else if (time.broker_ns - last_->broker_ns < kRefreshNs) {
       return;

@@ -2,7 +2,7 @@
 from cluster_rig import Cluster
 from harness import check
 
-FORMAT_WITHOUT_SCHEDULES = 12
+FORMAT_WITHOUT_SCHEDULES, FORMAT_WITHOUT_PAUSES = 12, 14
 
 
 def f37_a_schedule_waits_for_an_upgrade_and_doubles_no_turn_in_a_failover(cluster: Cluster) -> None:
@@ -32,3 +32,15 @@ def f37_a_schedule_waits_for_an_upgrade_and_doubles_no_turn_in_a_failover(cluste
     stored = turns()
     check(done in stored and len(stored) == len(set(stored)), stored)
     cluster.compare_stores()
+
+
+def f36_a_pause_and_an_id_header_wait_for_an_upgrade(cluster: Cluster) -> None:
+    schedule = {"cron": "@yearly", "routing_key": "q"}
+    cluster.form()
+    cluster.kill_nodes()
+    cluster.etcd.write("state", cluster.etcd.read("state") | {"format": FORMAT_WITHOUT_PAUSES})
+    leader = cluster.start()[0]
+    leader.api("schedules/%2F/s", schedule, "PUT")
+    for path, body in ("s/pause", {}), ("s", schedule | {"paused": True}), ("s", schedule | {"id_header": "id"}):
+        status, answer = leader.request("PUT", "/api/schedules/%2F/" + path, body)
+        check(status == 400 and "finish-upgrade" in answer["reason"], f"{status} {answer}")

@@ -325,11 +325,13 @@ def ids(shop: Ledger) -> list[Object]:
 
 
 def schedule(broker: Broker) -> Object:
-    """Stores a schedule, and returns what the API must show. Its turns reach no queue, whenever a check runs."""
+    """Stores schedules, and returns what the API must show. Their turns reach no queue, whenever a check runs."""
     stored = {"cron": "30 2 29 2 *", "time_zone": "Europe/Berlin", "late_max": 300_000, "exchange": "amq.direct",
               "routing_key": "nobody", "properties": {"type": "report"}, "payload": "grün"}
     broker.api("schedules/shop/leap", stored, "PUT")
-    return {"/api/schedules/shop/leap": {**stored, "owner": "guest"}}
+    resting = {"cron": "0 18 L * *", "exchange": "amq.direct", "id_header": "id", "paused": True}
+    broker.api("schedules/shop/resting", resting, "PUT")
+    return {"/api/schedules/shop/leap": {**stored, "owner": "guest"}, "/api/schedules/shop/resting": resting}
 
 
 def stream(shop: Ledger) -> Object:

@@ -92,8 +92,9 @@ const List kLists[] = {
      "apply-to asking_for_no_limit dead_lettering_to_themselves except skipped vhost "
      "with_own_dead_letter_exchange"},
     {"list_schedules", "Lists schedules and their next turns", "schedules", ListScope::all_vhosts,
-     "vhost name cron time_zone next_at last_result problem",
-     "changed_at exchange last_at late_max owner paused_as_copy payload_bytes routing_key"},
+     "vhost name cron time_zone next_at last_result problem paused",
+     "changed_at exchange id_header last_at late_max owner paused_as_copy payload_bytes "
+     "routing_key"},
     {"list_parameters", "Lists runtime parameters", "parameters", ListScope::all_vhosts,
      "component vhost name value"},
     {"list_shovels", "Lists shovels and webhooks, and what each waits for", "shovels",

@@ -33,8 +33,11 @@ void set_schedule(Session& session, const std::string& vhost, const CronOptions&
   const Json before = session.client().try_get(at);
   session.client().send("PUT", with_owner(session, at), body);
   const Json shown = session.client().get(at);
-  const Json defaults{
-      {"time_zone", "UTC"}, {"late_max", nullptr}, {"payload", ""}, {"properties", Json::object()}};
+  const Json defaults{{"time_zone", "UTC"},
+                      {"late_max", nullptr},
+                      {"id_header", nullptr},
+                      {"payload", ""},
+                      {"properties", Json::object()}};
   for (const auto& [name, value] : defaults.items()) {
     if (before.contains(name) && before[name] != value && at_path(shown, name) == value)
       session.warn(name + "=" + cell(before[name]) + " is no longer set");
@@ -43,8 +46,18 @@ void set_schedule(Session& session, const std::string& vhost, const CronOptions&
   if (const auto next = static_cast<int64_t>(number_at(shown, "next_at")))
     session.say("The next turn is at " + tarry::instant_text(next) + ", in " +
                 time_until_turn(next) + ".");
+  if (at_path(shown, "paused") == true) session.say("It stays paused until schedule_resume.");
   if (const std::string problem = text_at(shown, "problem"); !problem.empty())
     session.warn("the schedule cannot publish now: " + problem);
+}
+
+void run_schedule(Session& session, const std::string& vhost, const CronOptions& options) {
+  const Json answer = session.client().send("POST", path("schedules", vhost, options.name) + "/run",
+                                            Json::object());
+  if (at_path(answer, "routed") != true)
+    throw Failure{kExitRefused, "no queue took the message: it has no route, or its queue is full"};
+  if (session.format() == Format::json) return print_object(answer, Format::json);
+  session.say("Published the message " + text_at(answer, "message_id") + ".");
 }
 
 void preview_turns(Session& session, const CronOptions& options) {
@@ -75,9 +88,15 @@ void add_schedule_commands(CLI::App& app, Session& session) {
       set_schedule);
   add_request(app, session, commands.group, "schedule_clear", "Deletes a schedule",
               "DELETE schedules/{vhost}/{name}", {{"name"}});
+  add_request(app, session, commands.group, "schedule_pause", "Pauses a schedule",
+              "PUT schedules/{vhost}/{name}/pause", {{"name"}});
+  add_request(app, session, commands.group, "schedule_resume",
+              "Lets a paused schedule go on with its next turn",
+              "PUT schedules/{vhost}/{name}/resume", {{"name"}});
+  CLI::App* run = commands.add("schedule_run", "Publishes a schedule's message now", run_schedule);
   CLI::App* preview =
       commands.add("schedule_preview", "Lists the next turns of a cron line", preview_turns);
-  for (CLI::App* command : {show, set})
+  for (CLI::App* command : {show, set, run})
     add_required(*command, "name", options.name)->check(not_empty());
   for (CLI::App* command : {set, preview}) {
     add_field(*command, "cron", fields, "cron", "A cron line in quotes, or a word such as @daily")
@@ -94,6 +113,8 @@ void add_schedule_commands(CLI::App& app, Session& session) {
       ->excludes(payload);
   set->add_option("--properties", options.properties, "The message's properties, as a JSON object");
   add_field(*set, "--late-max", fields, "late_max", "Leave out a turn that is later, such as 10m");
+  add_field(*set, "--id-header", fields, "id_header",
+            "A header that gets the id of each run, such as id for Celery");
   add_owner_option(*set, session);
   add_example(
       *set,

@@ -14,6 +14,7 @@ struct ScheduleSpec {
   std::optional<uint64_t> late_max_ms;
   std::string exchange, routing_key, properties_json, payload;
   bool shown_in_base64 = false;
+  std::string id_header{};  // This header repeats the message_id, unless the name is empty.
 
   bool operator==(const ScheduleSpec&) const = default;
 };
@@ -29,6 +30,7 @@ struct ScheduleState {
   uint64_t missed = 0;                       // the turns up to then that the next message reports
   std::optional<std::string> last_result{};  // of the turn at done_ms, from kTurnResults
   bool refused_by_target = false;
+  bool paused = false;  // by a user
 };
 
 }  // namespace tarry

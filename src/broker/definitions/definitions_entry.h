@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "tarrymq/amqp/field_table.h"
-#include "tarrymq/broker/schedule.h"
+#include "tarrymq/broker/management/schedules.h"
 
 namespace tarry {
 
@@ -57,8 +57,8 @@ class EntryReader {
   std::optional<std::string> error_;
 };
 
-/// Reads and checks all of a schedule but its vhost and its name.
-ScheduleSpec read_schedule(EntryReader& in);
+/// Reads and checks all of a schedule but its vhost, its name and its owner.
+ScheduleRequest read_schedule(EntryReader& in);
 
 /// Converts the known keys of a shovel, an upstream or a set of upstreams to their types.
 nlohmann::json with_link_types(nlohmann::json value);

@@ -244,6 +244,7 @@ class Export {
     for (const ScheduleInfo& schedule : broker_.schedules->list({vhost.name}, 0)) {
       json& entry = add_entry("schedules", vhost.name, schedule.spec->name);
       entry.update(to_json(*schedule.spec, true));
+      if (schedule.state.paused) entry["paused"] = true;
       if (!schedule.state.owner.empty()) entry["tarry_owner"] = schedule.state.owner;
     }
   }

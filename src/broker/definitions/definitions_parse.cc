@@ -492,7 +492,9 @@ class DefinitionsParser {
 
   void schedule(EntryReader& in) {
     const std::string name = read_name(in, "schedule");
-    ScheduleRequest request{read_schedule(in), in.text("tarry_owner").value_or(""), true};
+    ScheduleRequest request = read_schedule(in);
+    request.owner = in.text("tarry_owner").value_or("");
+    request.imported = true;
     request.spec.vhost = vhost_;
     request.spec.name = name;
     add(in, out_.schedules, std::move(request));

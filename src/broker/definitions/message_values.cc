@@ -108,7 +108,7 @@ Result<PropertiesBuilder, std::string> read_properties(const json& properties) {
   return builder;
 }
 
-ScheduleSpec read_schedule(EntryReader& in) {
+ScheduleRequest read_schedule(EntryReader& in) {
   constexpr DurationRule kLateRule{.bare_unit_ms = 1, .min_ms = 1000, .max_ms = kAgeMsMax};
   ScheduleSpec spec;
   spec.cron = in.required_text("cron");
@@ -128,15 +128,17 @@ ScheduleSpec read_schedule(EntryReader& in) {
   if (spec.exchange == kRetryExchange) in.fail("a schedule cannot publish to exchange 'amq.retry'");
   if (std::max(spec.exchange.size(), spec.routing_key.size()) > kNameBytesMax)
     in.fail("'exchange' and 'routing_key' must each have at most 255 bytes");
+  spec.id_header = in.text("id_header").value_or("");
+  if (spec.id_header.size() > kNameBytesMax) in.fail("'id_header' must have at most 255 bytes");
   read_schedule_content(in, spec);
-  return spec;
+  return {.spec = std::move(spec), .owner = "", .paused = in.flag("paused")};
 }
 
-Result<ScheduleSpec, std::string> schedule_from_json(const json& object) {
+Result<ScheduleRequest, std::string> schedule_from_json(const json& object) {
   EntryReader in(object);
-  ScheduleSpec spec = read_schedule(in);
+  ScheduleRequest request = read_schedule(in);
   if (in.error()) return {kAsError, *in.error()};
-  return spec;
+  return request;
 }
 
 json to_json(const ScheduleSpec& spec, bool with_content) {
@@ -145,6 +147,7 @@ json to_json(const ScheduleSpec& spec, bool with_content) {
            {"late_max", spec.late_max_ms ? json(*spec.late_max_ms) : json()},
            {"exchange", spec.exchange},
            {"routing_key", spec.routing_key}};
+  out["id_header"] = spec.id_header.empty() ? json() : json(spec.id_header);
   if (!with_content) return out;
   out["properties"] = json::parse(spec.properties_json, nullptr, false);
   out["payload"] = spec.shown_in_base64 ? base64_encode(spec.payload) : spec.payload;

@@ -14,16 +14,22 @@
 #include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry {
 namespace {
 
 constexpr size_t kSchedulesMax = 10'000, kOpenTurnsMax = 1024;
 constexpr size_t kScheduleNameBytesMax = kNameBytesMax - 16;  // "@" and a time until the year 9999
-constexpr uint64_t kMissedTurnsMax = 10'000;
-/// Progress that is this far ahead comes from a clock that was wrong.
-constexpr uint64_t kFarAheadMs = uint64_t{3} * 3'600'000;
 constexpr uint64_t kOverdueTurnMs = 60'000;
+
+std::string turn_id(const ScheduleSpec& spec, uint64_t time_ms) {
+  return spec.name + "@" + std::to_string(time_ms);
+}
+
+Result<void, PeerError> check_pause_format(const Core& core) {
+  return check_format(core, kRescueFormat, "schedules with a pause or an id_header");
+}
 
 /// Makes the message of a turn, and routes it with the rights that the owner has now. The result
 /// borrows `spec` and `header`.
@@ -38,10 +44,12 @@ Result<RoutedPublish, PeerError> route_turn(Core& core, const ScheduleSpec& spec
   auto properties = read_properties(nlohmann::json::parse(spec.properties_json, nullptr, false));
   if (!properties) return bad_request(properties.error());
   FieldTable& headers = properties->headers ? *properties->headers : properties->headers.emplace();
+  properties->message_id = turn_id(spec, time_ms);
+  if (!spec.id_header.empty())
+    headers.set(spec.id_header, FieldValue::text(*properties->message_id));
   headers.set("x-schedule-name", FieldValue::text(spec.name));
   headers.set("x-schedule-time", FieldValue::int64(static_cast<int64_t>(time_ms)));
   headers.set("x-schedule-missed", FieldValue::int64(static_cast<int64_t>(missed)));
-  properties->message_id = spec.name + "@" + std::to_string(time_ms);
   if (!properties->delivery_mode) properties->delivery_mode = 2;
   header = properties->build(spec.payload.size());
   return route_http_message(core.options, VhostFace(core, vhost),
@@ -78,6 +86,9 @@ void ScheduleManager::put(ScheduleRequest request, Answer<bool> answer) {
   }
   if (auto known = check_format(core_, kJobIdFormat, "schedules"); !known)
     return answer(known.error());
+  if (request.paused.value_or(false) || !spec.id_header.empty()) {
+    if (auto known = check_pause_format(core_); !known) return answer(known.error());
+  }
   std::string header;
   if (auto way = route_turn(core_, spec, request.owner, now, 0, header); !way && !request.imported)
     return answer(way.error().code == 404 ? bad_request(way.error().text) : way.error());
@@ -92,14 +103,16 @@ void ScheduleManager::put(ScheduleRequest request, Answer<bool> answer) {
   const auto old = schedule_in(core_.registry, spec.vhost, spec.name);
   const bool is_same =
       old && *old->spec == spec && (request.owner.empty() || request.owner == old->state.owner);
-  if (is_same && request.imported) return change.commit(success(false));
+  const bool paused = request.paused.value_or(old && old->state.paused);
+  if (is_same && request.imported && paused == old->state.paused)
+    return change.commit(success(false));
   if (auto room = check_schedule_room(*vhost, spec, old.get()); !room)
     return change.refuse(room.error());
-  if (old && old->cron && schedule->cron && *old->cron == *schedule->cron &&
-      old->state.done_ms <= now + kFarAheadMs) {
+  if (old && old->cron && schedule->cron && *old->cron == *schedule->cron) {
     schedule = old;
     schedule->set_spec(spec);
   }
+  schedule->set_paused(paused, now);
   ScheduleState& state = schedule->state;
   state.owner = request.owner;
   state.held = old ? old->state.held : request.held;
@@ -118,6 +131,36 @@ void ScheduleManager::remove(std::string vhost, std::string name, Answer<void> a
   if (home && erase_schedule(*home, name, change.batch())) return change.commit();
   change.refuse_as_deleted(definition::schedule_key(vhost, name),
                            "no " + named("schedule", name, vhost));
+}
+
+void ScheduleManager::set_paused(std::string vhost, std::string name, bool paused,
+                                 Answer<void> answer) {
+  if (auto known = check_pause_format(core_); paused && !known) return answer(known.error());
+  RegistryChange change(core_, answer);
+  const auto schedule = schedule_in(core_.registry, vhost, name);
+  if (!schedule) return change.refuse(PeerError::not_found("no " + named("schedule", name, vhost)));
+  schedule->set_paused(paused, now_ms());
+  schedule->put_state(change.batch());
+  change.commit();
+}
+
+void ScheduleManager::run(std::string vhost, std::string name, Answer<ScheduleRun> answer) {
+  core_.shards[0]->post([this, vhost = std::move(vhost), name = std::move(name),
+                         answer = once_in_force(core_, std::move(answer))] {
+    const auto info = find(vhost, name);
+    if (!info) return answer(PeerError::not_found("no " + named("schedule", name, vhost)));
+    if (auto alarm = publish_alarm(core_)) return answer(std::move(*alarm));
+    // Turns are whole seconds, and a queue with ids must not take this for one of them.
+    uint64_t time_ms = now_ms();
+    if (time_ms % 1000 == 0) ++time_ms;
+    std::string header;
+    auto way = route_turn(core_, *info->spec, info->state.owner, time_ms, 0, header);
+    if (!way) return answer(way.error());
+    send_http_message(core_, std::move(*way),
+                      [answer, id = turn_id(*info->spec, time_ms)](PublishOutcome outcome) {
+                        answer(success(ScheduleRun{id, outcome == PublishOutcome::stored}));
+                      });
+  });
 }
 
 std::vector<ScheduleInfo> ScheduleManager::list(const Scope& scope, size_t tries_max) {
@@ -152,14 +195,10 @@ std::optional<ScheduleInfo> ScheduleManager::find(const std::string& vhost,
 std::string ScheduleManager::problem_of(const ScheduleInfo& info, bool tries_route) {
   const uint64_t now = now_ms();
   if (!info.problem.empty()) return info.problem;
+  if (info.state.paused) return "";
   if (info.state.held) {
     return "it is paused, because this data is a copy; if this broker replaces the original, run "
            "'tarrymqctl resume_links'";
-  }
-  if (info.state.done_ms > now + kFarAheadMs) {
-    return "the clock has gone back from " +
-           instant_text(static_cast<int64_t>(info.state.done_ms)) +
-           "; if it is right now, set the schedule again";
   }
   if (!tries_route && info.state.last_result.value_or("routed") == "routed") return "";
   std::string header;
@@ -241,7 +280,8 @@ std::shared_ptr<Schedule> ScheduleManager::next_due(Slice& slice) {
       pass_->name = it->first;
       pass_->has_seen_any = true;
       const Schedule& one = *it->second;
-      if (one.next_ms && *one.next_ms <= now && !one.in_flight && !one.state.held)
+      if (!one.in_flight && !one.state.held && !one.state.paused &&
+          (one.next_ms.value_or(UINT64_MAX) <= now || one.is_ahead_of(now)))
         return it->second;
       slice.spend(1);
       if (!slice.has_room()) return nullptr;
@@ -251,6 +291,27 @@ std::shared_ptr<Schedule> ScheduleManager::next_due(Slice& slice) {
   return nullptr;
 }
 
+void ScheduleManager::follow_clock_back(const std::shared_ptr<Schedule>& schedule) {
+  const uint64_t now = now_ms();
+  const Registry::Lock lock(core_.registry.mutex);
+  const ScheduleSpec& spec = *schedule->spec;
+  if (schedule_in(core_.registry, spec.vhost, spec.name) != schedule || !schedule->is_ahead_of(now))
+    return;
+  ScheduleState state = schedule->state;
+  thread_local ThrottledLog log("broker");
+  log.warn(printable(named("schedule", spec.name, spec.vhost)) + " had reached " +
+               instant_text(static_cast<int64_t>(state.done_ms)) +
+               " by a clock that was ahead; it goes on from now, and may repeat turns",
+           spec.vhost);
+  state.done_ms = now;
+  state.missed = 0;
+  state.last_result.reset();
+  state.refused_by_target = false;
+  schedule->set_state(std::move(state));
+  ++open_->count;
+  store_progress(*schedule);
+}
+
 void ScheduleManager::begin_turn(const std::shared_ptr<Schedule>& schedule, Slice& slice) {
   std::shared_lock lock(core_.registry.mutex);
   const ScheduleInfo info = schedule_info(*schedule);
@@ -258,7 +319,7 @@ void ScheduleManager::begin_turn(const std::shared_ptr<Schedule>& schedule, Slic
   const uint64_t now = now_ms();
   const Cron::Turns due = schedule->cron->turns_in(info.state.done_ms, now, kMissedTurnsMax + 1);
   slice.spend(Slice::kStepsOfQueue);
-  if (due.count == 0) return;  // The clock has just been set back.
+  if (due.count == 0) return follow_clock_back(schedule);
   const Turn turn{schedule, due.latest_ms,
                   std::min(info.state.missed + due.count - 1, kMissedTurnsMax)};
   ++open_->count;
@@ -299,6 +360,11 @@ void ScheduleManager::store_turn(const Turn& turn, std::string_view result,
   state.last_result = result;
   state.refused_by_target = refused_by_target;
   schedule.set_state(std::move(state));
+  store_progress(schedule);
+}
+
+/// This ends one of the open turns.
+void ScheduleManager::store_progress(const Schedule& schedule) {
   // Losing this write repeats one turn at most, so neither clients nor a stop depend on it.
   DefinitionBatch batch{.puts = {}, .erases = {}, .is_expendable = true};
   schedule.put_state(batch);

@@ -8,7 +8,7 @@
 namespace tarry {
 
 /// Keeps the schedules and publishes their turns (flow-spec 32 to 37). While there are any, the
-/// first shard passes over them once a second, so a step of the clock needs no care.
+/// first shard passes over them once a second, and so notices a step of the clock.
 class ScheduleManager final : public ScheduleOperations {
  public:
   explicit ScheduleManager(Core& core) : core_(core) {}
@@ -22,6 +22,8 @@ class ScheduleManager final : public ScheduleOperations {
   std::optional<ScheduleInfo> find(const std::string& vhost, const std::string& name) override;
   void put(ScheduleRequest request, Answer<bool> answer) override;
   void remove(std::string vhost, std::string name, Answer<void> answer) override;
+  void set_paused(std::string vhost, std::string name, bool paused, Answer<void> answer) override;
+  void run(std::string vhost, std::string name, Answer<ScheduleRun> answer) override;
   TurnCounts turn_counts() override;
 
  private:
@@ -50,9 +52,11 @@ class ScheduleManager final : public ScheduleOperations {
   void go_on();
   /// Returns null at the end of the slice or of the pass.
   std::shared_ptr<Schedule> next_due(Slice& slice);
+  void follow_clock_back(const std::shared_ptr<Schedule>& schedule);
   void begin_turn(const std::shared_ptr<Schedule>& schedule, Slice& slice);
   void end_turn(const Turn& turn, PublishOutcome outcome);
   void store_turn(const Turn& turn, std::string_view result, bool refused_by_target = false);
+  void store_progress(const Schedule& schedule);
 
   Core& core_;
   std::atomic<bool> running_{false};

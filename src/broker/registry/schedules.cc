@@ -21,6 +21,25 @@ void Schedule::set_state(ScheduleState progress) {
   if (cron) next_ms = cron->next_after(state.done_ms);
 }
 
+void Schedule::set_paused(bool paused, uint64_t now_ms) {
+  if (!std::exchange(state.paused, paused) || paused || !cron) return;
+  const Cron::Turns passed = cron->turns_in(state.done_ms, now_ms, kMissedTurnsMax);
+  if (passed.count == 0) return;
+  state.done_ms = passed.latest_ms;
+  state.missed = std::min(state.missed + passed.count, kMissedTurnsMax);
+  state.last_result = "late";
+  state.refused_by_target = false;
+  next_ms = cron->next_after(state.done_ms);
+}
+
+bool Schedule::is_ahead_of(uint64_t now_ms) const {
+  // A small correction, or a failover to a node whose clock is a little behind, repeats nothing.
+  constexpr uint64_t kWaitedOutMs = 60'000;
+  if (!cron || state.done_ms <= now_ms + kWaitedOutMs) return false;
+  const uint64_t turn_ms = cron->next_after(now_ms).value_or(UINT64_MAX);
+  return turn_ms < state.done_ms || (turn_ms == state.done_ms && state.last_result != "routed");
+}
+
 void Schedule::put_state(DefinitionBatch& batch) const {
   batch.puts.emplace_back(definition::schedule_state_key(spec->vhost, spec->name),
                           definition::value_of(state));
@@ -28,7 +47,8 @@ void Schedule::put_state(DefinitionBatch& batch) const {
 
 uint64_t claim_bytes_of(const ScheduleSpec& spec) {
   return 4096 + 16 * (spec.name.size() + spec.cron.size() + spec.exchange.size() +
-                      spec.routing_key.size() + spec.properties_json.size() + spec.payload.size());
+                      spec.routing_key.size() + spec.id_header.size() +
+                      spec.properties_json.size() + spec.payload.size());
 }
 
 std::shared_ptr<Schedule> schedule_in(const Registry& registry, const std::string& vhost,

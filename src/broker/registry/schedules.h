@@ -7,11 +7,17 @@
 // The caller of each function holds the registry's lock, which is exclusive for a change.
 namespace tarry {
 
+inline constexpr uint64_t kMissedTurnsMax = 10'000;
+
 /// It is replaced if its turns change, so that a turn in flight cannot count for other ones.
 struct Schedule {
   Schedule(ScheduleSpec wanted, ScheduleState progress);
   void set_spec(ScheduleSpec wanted);
   void set_state(ScheduleState progress);
+  /// The end of a pause leaves out the turns that have passed.
+  void set_paused(bool paused, uint64_t now_ms);
+  /// Returns true if the clock has gone back so far that waiting for it would leave out a turn.
+  bool is_ahead_of(uint64_t now_ms) const;
   void put_state(DefinitionBatch& batch) const;
 
   const Result<Cron, std::string> cron;  // A stored zone may be missing on this machine.

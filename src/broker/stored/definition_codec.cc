@@ -228,6 +228,7 @@ void fields(ScheduleSpec& schedule, Visitor& visit) {
   visit("properties", schedule.properties_json);
   visit("payload", schedule.payload);
   visit("base64", schedule.shown_in_base64);
+  visit({"id_header", !schedule.id_header.empty()}, schedule.id_header);
 }
 
 void fields(ScheduleState& state, Visitor& visit) {
@@ -238,6 +239,7 @@ void fields(ScheduleState& state, Visitor& visit) {
   visit("missed", state.missed);
   visit({"last_result", std::span(kTurnResults)}, state.last_result);
   visit({"refused_by_target", state.refused_by_target}, state.refused_by_target);
+  visit({"paused", state.paused}, state.paused);
 }
 
 void fields(ReplayRange& replay, Visitor& visit) {

@@ -144,9 +144,20 @@ void find_schedule_trouble(Context& context, const Caller& caller, const std::st
   constexpr size_t kTriesMax = 1000;  // The timeline asks every five seconds.
   const Scope scope = VhostFilter::for_totals(context, caller).scope(vhost);
   const auto all = context.broker.schedules->list(scope, kTriesMax);
-  std::map<std::string, std::vector<const ScheduleInfo*>> troubled;
+  std::map<std::string, std::vector<const ScheduleInfo*>> troubled, paused;
   for (const ScheduleInfo& one : all) {
+    if (one.state.paused) paused[one.spec->vhost].push_back(&one);
     if (!one.problem.empty()) troubled[one.spec->vhost].push_back(&one);
+  }
+  for (const auto& [home, some] : paused) {
+    const std::string others = " and " + counted(some.size() - 1, "other", "others") + " are";
+    add({.kind = ConcernKind::schedule,
+         .text = "Schedule '" + some[0]->spec->name + "'" + (some.size() > 1 ? others : " is") +
+                 " paused.",
+         .size = some.size(),
+         .subject = "paused",
+         .audience = Audience::links,
+         .vhost = home});
   }
   for (const auto& [home, some] : troubled) {
     std::string text = "Schedule '" + some[0]->spec->name + "' cannot publish: " + some[0]->problem;

@@ -18,9 +18,10 @@ Json schedule_json(const ScheduleInfo& info, const Fields& fields, bool with_con
   out.put("name", info.spec->name);
   out.put("payload_bytes", info.spec->payload.size());
   out.put_name_or_null("owner", state.owner);
+  out.put("paused", state.paused);
   out.put("paused_as_copy", state.held);
   out.put("changed_at", state.changed_ms);
-  out.put("next_at", info.next_ms && !state.held ? Json(*info.next_ms) : Json());
+  out.put("next_at", info.next_ms && !state.held && !state.paused ? Json(*info.next_ms) : Json());
   out.put("last_at", state.last_result ? Json(state.done_ms) : Json());
   out.put_name_or_null("last_result", state.last_result.value_or(""));
   out.put_name_or_null("problem", info.problem);
@@ -37,13 +38,20 @@ Listing list_schedules(Context& context, const Request& request) {
       });
 }
 
+Response no_schedule(const Request& request) {
+  return Response::not_found("no schedule '" + request.capture(1) + "' in vhost '" +
+                             request.capture(0) + "'");
+}
+
+/// Its message may have secrets, and is published with the owner's rights.
+bool may_use_message(const Request& request, const ScheduleInfo& info) {
+  return request.caller.administrator() || request.caller.is(info.state.owner);
+}
+
 Response get_schedule(Context& context, const Request& request) {
   const auto found = context.broker.schedules->find(request.capture(0), request.capture(1));
-  if (!found) {
-    return Response::not_found("no schedule '" + request.capture(1) + "' in vhost '" +
-                               request.capture(0) + "'");
-  }
-  const bool may_read = request.caller.administrator() || request.caller.is(found->state.owner);
+  if (!found) return no_schedule(request);
+  const bool may_read = may_use_message(request, *found);
   return object_response(
       request, [&](const Fields& fields) { return schedule_json(*found, fields, may_read); });
 }
@@ -53,16 +61,37 @@ void set_schedule(Context& context, std::shared_ptr<Request> request, Responder 
   if (!owner) return responder.send(owner.error());
   const BodyReader reader(*request);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
-  auto spec = schedule_from_json(reader.body());
-  if (!spec) return responder.send(Response::bad_request(spec.error()));
-  spec->vhost = request->capture(0);
-  spec->name = request->capture(1);
-  request->audit.value = to_json(*spec, false);  // The record must never fall back on the body.
-  context.broker.schedules->put({std::move(*spec), *owner}, created_or_updated(responder));
+  auto wanted = schedule_from_json(reader.body());
+  if (!wanted) return responder.send(Response::bad_request(wanted.error()));
+  wanted->spec.vhost = request->capture(0);
+  wanted->spec.name = request->capture(1);
+  wanted->owner = *owner;
+  // The record must never fall back on the body.
+  request->audit.value = to_json(wanted->spec, false);
+  context.broker.schedules->put(std::move(*wanted), created_or_updated(responder));
 }
 
 void delete_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {
   context.broker.schedules->remove(request->capture(0), request->capture(1), no_content(responder));
+}
+
+template <bool Paused>
+void set_schedule_paused(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.schedules->set_paused(request->capture(0), request->capture(1), Paused,
+                                       no_content(std::move(responder)));
+}
+
+void run_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto found = context.broker.schedules->find(request->capture(0), request->capture(1));
+  if (!found) return responder.send(no_schedule(*request));
+  if (!may_use_message(*request, *found))
+    return responder.send(
+        Response::forbidden("only its owner and administrators may run a schedule"));
+  context.broker.schedules->run(
+      request->capture(0), request->capture(1),
+      answer_by(std::move(responder), [](const ScheduleRun& run) {
+        return Response::json(Json{{"message_id", run.message_id}, {"routed", run.routed}});
+      }));
 }
 
 Response preview_schedule(Context& context, const Request& request) {
@@ -90,7 +119,8 @@ void add_schedule_routes(Router& router, Context& context) {
   const Routes changes{router, context, "Schedules", Access::policymaker};
   const char* path = "/api/schedules/{vhost}/{name}";
   const char* recorded =
-      "cron time_zone late_max exchange routing_key payload_bytes owner changed_at";
+      "cron time_zone late_max exchange routing_key id_header payload_bytes owner paused "
+      "changed_at";
   const char* ignored = "ignored, so that an answer can be sent back";
   const Audit audit{"schedule", nullptr, "the schedule", path, "", recorded};
   sees.list("/api/schedules", in_vhost(list_schedules, SeesAll::monitoring), "Lists schedules")
@@ -104,7 +134,8 @@ void add_schedule_routes(Router& router, Context& context) {
       .query({"owner"})
       .strict_body(
           {{"cron", Field::text, kRequired},
-           "time_zone exchange routing_key payload",
+           "time_zone exchange routing_key payload id_header",
+           {"paused", Field::flag, kOptional, "without it, a pause stays as it is"},
            {"late_max", Field::duration},
            {"properties", Field::object},
            {"payload_encoding", Field::text, kOptional, "string or base64"},
@@ -113,6 +144,15 @@ void add_schedule_routes(Router& router, Context& context) {
            {"paused_as_copy", Field::flag, kOptional, ignored}})
       .audit(audit);
   changes(kDelete, path, in_vhost(delete_schedule), "Deletes a schedule").audit(audit);
+  const std::string at = path;
+  changes(kPut, at + "/pause", in_vhost(set_schedule_paused<true>), "Pauses a schedule")
+      .audit({"schedule", "pause", "paused the schedule"});
+  changes(kPut, at + "/resume", in_vhost(set_schedule_paused<false>),
+          "Lets a paused schedule go on with its next turn")
+      .audit({"schedule", "resume", "resumed the schedule"});
+  changes(kPost, at + "/run", in_vhost(run_schedule),
+          "Publishes a schedule's message now, for its owner or an administrator", "200 503")
+      .audit({"schedule", "run", "ran the schedule"});
   sees(kGet, "/api/schedule-preview", preview_schedule, "Lists the next turns of a cron line")
       .needs(Access::management)
       .query({{"cron", Field::text, kRequired},

@@ -103,6 +103,10 @@ class StoredBytes : public BrokerTest {
     add("schedule_state-none", schedule_state_key("v", "s"), value_of(ScheduleState{}));
     add("schedule_state-all", schedule_state_key("v", "s"),
         value_of(ScheduleState{"u", true, 1, 2, 3, "refused", true}));
+    add("schedule-id_header", schedule_key("v", "s"),
+        value_of(ScheduleSpec{"v", "s", "@daily", "UTC", 1000, "x", "k", "{}", "p", true, "id"}));
+    add("schedule_state-paused", schedule_state_key("v", "s"),
+        value_of(ScheduleState{.paused = true}));
     using Place = StreamPlace::Kind;
     for (const auto& [name, kind] : std::map<std::string, Place>{{"end", Place::end},
                                                                  {"reader", Place::reader},

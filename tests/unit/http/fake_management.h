@@ -475,6 +475,10 @@ struct FakeScheduleOperations : ScheduleOperations {
   std::optional<ScheduleInfo> find(const std::string&, const std::string&) override { return {}; }
   void put(ScheduleRequest, Answer<bool> answer) override { answer(PeerError::not_found("")); }
   void remove(std::string, std::string, Answer<void> answer) override { answer({}); }
+  void set_paused(std::string, std::string, bool, Answer<void> answer) override { answer({}); }
+  void run(std::string, std::string, Answer<ScheduleRun> answer) override {
+    answer(PeerError::not_found(""));
+  }
   TurnCounts turn_counts() override { return {}; }
 };
 

@@ -20,11 +20,18 @@ struct ScheduleRequest {
   std::string owner;
   bool imported = false;  // It is kept even if it cannot publish now.
   bool held = false;      // It starts paused if it is new.
+  std::optional<bool> paused{};  // Without it, a user's pause stays as it is.
 };
 
-/// Reads and checks all but the vhost and the name.
-Result<ScheduleSpec, std::string> schedule_from_json(const nlohmann::json& object);
-/// Writes the same fields. The content is the payload and the properties.
+/// The message of a run that a user has asked for.
+struct ScheduleRun {
+  std::string message_id;
+  bool routed = false;
+};
+
+/// Reads and checks all but the vhost, the name and the owner.
+Result<ScheduleRequest, std::string> schedule_from_json(const nlohmann::json& object);
+/// Writes the same fields, but for the pause. The content is the payload and the properties.
 nlohmann::json to_json(const ScheduleSpec& spec, bool with_content);
 
 class ScheduleOperations {
@@ -38,6 +45,10 @@ class ScheduleOperations {
   virtual std::optional<ScheduleInfo> find(const std::string& vhost, const std::string& name) = 0;
   virtual void put(ScheduleRequest request, Answer<bool> answer) = 0;
   virtual void remove(std::string vhost, std::string name, Answer<void> answer) = 0;
+  virtual void set_paused(std::string vhost, std::string name, bool paused,
+                          Answer<void> answer) = 0;
+  /// Publishes the message once, even during a pause. That is no turn, and changes no progress.
+  virtual void run(std::string vhost, std::string name, Answer<ScheduleRun> answer) = 0;
   /// Counts the turns since the start by their result.
   virtual TurnCounts turn_counts() = 0;
 };

@@ -1,5 +1,5 @@
 // Schedules: what each publishes and when, how its last turn went, and the form that sets one.
-import { del, get, is_me, may, path, put, query } from '../js/api.js';
+import { del, get, is_me, may, path, post, put, query } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Choice, Text, useForm } from '../js/form.js';
 import { parse_exactly, visible } from '../js/format.js';
@@ -43,13 +43,13 @@ function Turns({ cron, time_zone }) {
 function Edit({ close, vhost, old }) {
   const vhosts = useVhosts();
   const [v, change] = useForm({ vhost, name: '', cron: '', time_zone: new Intl.DateTimeFormat().resolvedOptions().timeZone, exchange: '', routing_key: '',
-    ...old, ...message_texts(old), late_max: old?.late_max ? exact_duration(old.late_max) : '' });
+    ...old, ...message_texts(old), id_header: old?.id_header ?? '', late_max: old?.late_max ? exact_duration(old.late_max) : '' });
   const field = (key) => ({ value: v[key], onChange: (text) => change({ [key]: text }) });
   const send = async () => {
     const others = old ? [] : await get(path`schedules/${v.vhost}?columns=name`);
     if (others.some((other) => other.name === v.name)) throw new Error(`The name "${v.name}" is in use.`);
-    const { cron, time_zone, late_max, exchange, routing_key } = v;
-    await put(query(path_of(v), { owner: !may().own && may().administrator && v.owner }), { ...filled_in({ cron, time_zone, late_max }), exchange, routing_key, ...message_of(v) });
+    const { cron, time_zone, late_max, id_header, exchange, routing_key } = v;
+    await put(query(path_of(v), { owner: !may().own && may().administrator && v.owner }), { ...filled_in({ cron, time_zone, late_max, id_header }), exchange, routing_key, ...message_of(v) });
     return v.name;
   };
   return html`
@@ -68,9 +68,10 @@ function Edit({ close, vhost, old }) {
       </div>
       <datalist id="zones">${ZONES.map((zone) => html`<option key=${zone} value=${zone} />`)}</datalist>
       <fieldset class="inset"><legend>Next turns</legend><${Turns} cron=${v.cron} time_zone=${v.time_zone} /></fieldset>
-      <div class="row">
+      <div class="row three">
         <${Text} label="Exchange" ...${field('exchange')} hint="empty: the routing key names a queue" />
         <${Text} label="Routing key" ...${field('routing_key')} required=${!v.exchange} />
+        <${Text} label="Header for the id" ...${field('id_header')} hint="it gets the id of each run; Celery needs id" />
       </div>
       <${MessageFields} values=${v} change=${change} rows="3" required=${Boolean(old?.payload_bytes) && old.payload === undefined} />
     <//>`;
@@ -84,7 +85,8 @@ const COLUMNS = [
     <${Below}>to ${s.exchange === '' ? html`<${QueueLink} vhost=${s.vhost} name=${s.routing_key} />`
       : html`exchange <${ExchangeLink} vhost=${s.vhost} name=${s.exchange} />${s.routing_key && html` with key <${Name}>${s.routing_key}<//>`}`}<//>${owner_of(s)}` },
   { key: 'cron', label: 'Cron line', sort: 'cron', cell: (s) => html`<span class="mono name">${visible(s.cron)}</span><${Below}>${s.time_zone}<//>` },
-  { key: 'next', label: 'Next turn', sort: 'next_at', cell: (s) => (s.paused_as_copy ? html`<${Badge} kind="strong">paused<//><${Below}>The data is a copy<//>` : html`
+  { key: 'next', label: 'Next turn', sort: 'next_at', cell: (s) => (s.paused || s.paused_as_copy ? html`
+    <${Badge} kind="strong">paused<//>${s.paused_as_copy && html`<${Below}>The data is a copy<//>`}` : html`
     <${Countdown} at=${s.next_at} />${s.next_at && html`<${Below}>${in_zone(s.next_at, s.time_zone)}<//>`}
     ${s.problem && html`<div><${Badge} kind="bad">cannot publish<//> <${Name}>${s.problem}<//></div>`}`) },
   { key: 'last', label: 'Last turn', sort: 'last_at', cell: (s) => (!s.last_result ? html`<span class="quiet">none yet</span>` : html`
@@ -107,10 +109,19 @@ export function Schedules() {
   const edit = (s) => attempt(async () => set(`Edit the schedule ${s.name}`, await get(path_of(s), { read: read_literally })));
   const resume = (s) => act({ title: 'Resume all schedules and links?', action: 'Resume all', text: RESUME_WARNING },
     () => put(path`links/${s.vhost}/resume`), 'The schedules and links of the vhost were resumed.');
+  const toggle = async (s) => {
+    if (await attempt(() => put(`${path_of(s)}/${s.paused ? 'resume' : 'pause'}`), `The schedule ${s.name} was ${s.paused ? 'resumed' : 'paused'}.`)) list.again?.();
+  };
+  const run = (s) => act({ title: `Run the schedule ${s.name} now?`, action: 'Run now', text: 'This publishes its message once. Its turns stay as they are.' },
+    async () => {
+      if (!(await post(`${path_of(s)}/run`)).routed) throw new Error('No queue took the message.');
+    }, `The message of ${s.name} was published.`);
   const remove = (s) => act({ title: `Delete the schedule ${s.name}?`, action: 'Delete', text: 'The messages that it has published stay in their queues.' },
     () => del(path_of(s)), `The schedule ${s.name} was deleted.`);
   const buttons = { key: 'act', label: '', num: true, cell: (s) => html`<span class="acts">
     ${s.paused_as_copy && html`<button class="small" onClick=${() => resume(s)}>Resume all …</button>`}
+    ${(may().administrator || is_me(s.owner)) && html`<button class="small" aria-label="Run schedule ${s.name}" onClick=${() => run(s)}>Run …</button>`}
+    <button class="small" aria-label="${s.paused ? 'Resume' : 'Pause'} schedule ${s.name}" onClick=${() => toggle(s)}>${s.paused ? 'Resume' : 'Pause'}</button>
     <button class="small" aria-label="Edit schedule ${s.name}" onClick=${() => edit(s)}>Edit …</button>
     <button class="small danger" aria-label="Delete schedule ${s.name}" onClick=${() => remove(s)}>Delete …</button></span>` };
   return html`
