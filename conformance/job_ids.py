@@ -372,7 +372,7 @@ def test_j18_a_transaction_acts_in_order_at_its_commit(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize("kind", ["plain", "priorities", "groups"])
-def test_j18_a_job_that_a_transaction_acknowledges_frees_its_id(rig: Rig, kind: str) -> None:
+def test_j18_a_transaction_may_publish_each_job_that_it_holds_once(rig: Rig, kind: str) -> None:
     client = Client(rig.broker.amqp)
     tx(client, SELECT)
     for queue, arguments in ("q", FIRST), ("window", WINDOW):
@@ -386,8 +386,34 @@ def test_j18_a_job_that_a_transaction_acknowledges_frees_its_id(rig: Rig, kind: 
             client.publish(1, "", queue, body.encode(), {"id": body[0], "k": "k"})
     tx(client, COMMIT)
     rig.crash()
-    rig.drain("q", "c1", "a2", "b2", "d2")
-    rig.drain("window", "c1")
+    for queue in "q", "window":
+        rig.drain(queue, "c1", "a2", "b2", "c2", "d2")
+
+
+@pytest.mark.parametrize("ids", [LAST, FIRST, WINDOW], ids=["last", "first", "window"])
+def test_j18_a_workers_republish_loses_no_job(rig: Rig, ids: Any) -> None:
+    worker = Client(rig.broker.amqp)
+    worker.open(2)
+    for queue in "abcd":  # Some are on another shard than the worker.
+        rig.declare(queue, ids)
+        rig.publish(queue, "a", "old")
+        tag = worker.get(queue, no_ack=False).tag
+        rig.publish(queue, "a", "new")
+        worker.publish(2, "", queue, b"again", {"id": "a"})
+        worker.ack(1, tag)
+        worker.sync()
+        rig.drain(queue, *["new"] * (ids is LAST), "again")
+
+
+@pytest.mark.parametrize("ids", [LAST, WINDOW], ids=["last", "first"])
+def test_j18_only_a_death_in_this_queue_or_a_fault_marks_a_return(rig: Rig, ids: Any) -> None:
+    rig.declare("q", ids)
+    marks: dict[str, Any] = {
+        "first": {}, "passed on": {"x-death": [{"queue": "other"}], "x-delivery-count": 1},
+        "letter": {"x-death": [{"queue": "other"}, {"queue": "q"}]}, "fault": {"NServiceBus.FailedQ": "q"}}
+    for body, headers in marks.items():
+        rig.publish("q", "a", body, **headers)
+    rig.drain("q", "passed on" if ids is LAST else "first", "letter", "fault")
 
 
 def test_j19_the_ids_are_read_again_after_a_change_and_a_start(rig: Rig) -> None:

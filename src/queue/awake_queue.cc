@@ -104,6 +104,7 @@ void AwakeQueue::start() {
 bool AwakeQueue::hand_over_all() {
   dead_letters_.log_all_deaths();
   for (Lane* lane : lanes_.all()) lane->log->hand_over_all();
+  if (ids_) ids_->failed().store(!queue_.disk_refuses());
   return !retries_.has_undecided() && !intake_.holds_commands() &&
          (!withdrawals_ || withdrawals_->all_stored());
 }
@@ -122,7 +123,7 @@ void AwakeQueue::settle_late(const LateAnswer& answer) {
   if (queue_.gone()) return;
   queue_.refresh_time();
   queue_.schedule();
-  if (ids_) ids_->announced().note_late_answer(answer);
+  if (ids_) ids_->holders().note_late_answer(answer);
   if (answer.kind == LateAnswer::Kind::ack)
     acknowledge_late(parts(), made_withdrawals(), answer.delivery);
   retries_.end_reprieve(answer);
@@ -137,10 +138,9 @@ void AwakeQueue::cancel_job(const CancelRequest& request) {
   ids_->cancel(request);
 }
 
-void AwakeQueue::announce_acks(CommitAcks acks) {
+void AwakeQueue::announce_acks(const CommitAcks& acks) {
   queue_.schedule();
   deliveries_.expect_acks(acks.runs);
-  if (ids_ && !queue_.gone()) ids_->announced().add(std::move(acks));
 }
 
 void AwakeQueue::consume(ConsumeRequest request, uint64_t token) {
@@ -238,7 +238,7 @@ void AwakeQueue::make_flow() {
 }
 
 void AwakeQueue::configure_ids() {
-  if (ids_) return ids_->known().configure();
+  if (ids_) return ids_->configure();
   if (queue_.has_ids()) ids_ = std::make_unique<JobIds>(parts(), answers_, made_withdrawals());
 }
 

@@ -88,10 +88,13 @@ class AwakeQueue {
   void settle(Outcome outcome, std::span<const SettleRun> runs) {
     settlement_.settle(outcome, runs);
   }
-  void settle_by_word(OwnWord word) { settlement_.settle(std::move(word)); }
+  void settle_by_word(OwnWord word) {
+    if (word.overdue && ids_) ids_->holders().note_overdue(word);
+    settlement_.settle(std::move(word));
+  }
   void settle_late(const LateAnswer& answer);
   void cancel_job(const CancelRequest& request);
-  void announce_acks(CommitAcks acks);
+  void announce_acks(const CommitAcks& acks);
   void consume(ConsumeRequest request, uint64_t token);
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
   void get(bool no_ack, Requester from, uint64_t token, bool peek);

@@ -14,11 +14,6 @@ constexpr uint64_t kHeldBytesMax = 256 << 10;
 
 bool is_redriven(const PublishRequest& request) { return request.origin && request.origin->sole; }
 
-/// A full queue refuses such a message, because making room for it would lose another one.
-bool comes_from_trash(const PublishRequest& request) {
-  return request.origin && is_trash_id(request.origin->queue);
-}
-
 /// A dead letter or a redriven message may be the very one whose key the queue remembers, so it is
 /// never a duplicate. A delayed publish is one like any other, because it arrives for the first
 /// time.
@@ -68,7 +63,7 @@ void Intake::publish(const PublishRequest& request) {
     return answers_.confirm(request, Answers::Verdict::refused);
   if (queue.ids && !passes_ids(request)) [[unlikely]]
     return;
-  const Room room = refuses_when_full(queue.settings()) || comes_from_trash(request)
+  const Room room = refuses_when_full(queue.settings()) || request.errand != Errand::none
                         ? check_room(request)
                         : Room::enough;
   if (room == Room::none) return;
@@ -133,7 +128,8 @@ void Intake::publish(const PublishRequest& request) {
 
 /// Returns false if the publish has been answered, or waits until the queue knows its ids.
 [[gnu::noinline]] bool Intake::passes_ids(const PublishRequest& request) {
-  const auto check = queue_.ids->check(request, has_been_in_a_queue(request), waits_for_ids());
+  const auto check =
+      queue_.ids->check(request, has_been_in_a_queue(request), waits_for_ids(), held_earlier_);
   if (check == JobIds::Check::wait) hold_publish(request);
   return check == JobIds::Check::store;
 }
@@ -145,8 +141,19 @@ bool Intake::waits_for_ids() const {
 [[gnu::noinline]] void Intake::hold_publish(const PublishRequest& request) {
   waits_again_ = releasing_;  // It is still the first one.
   if (waits_again_) return;
-  hold([this, copy = std::make_shared<OwnedPublish>(request)] { publish(copy->request); },
-       request.header.size() + request.body.size());
+  // Settlements and deliveries overtake it, and must not change whether it is a worker's own.
+  HeldMessages held;
+  if (queue_.ids) held = queue_.ids->holders().held_by(request.from.connection);
+  constexpr uint64_t kBlockBytes = 48;
+  const uint64_t bytes =
+      request.header.size() + request.body.size() + held.blocks.size() * kBlockBytes;
+  hold(
+      [this, copy = std::make_shared<OwnedPublish>(request), held = std::move(held)] {
+        held_earlier_ = &held;
+        publish(copy->request);
+        held_earlier_ = nullptr;
+      },
+      bytes);
 }
 
 void Intake::hold(std::function<void()> command, uint64_t bytes) {
@@ -186,7 +193,8 @@ bool Intake::release(bool after_pass) {
   return ran;
 }
 
-/// Applies the overflow settings reject-publish and reject-publish-dlx (retry-spec 25).
+/// Applies the overflow settings reject-publish and reject-publish-dlx (retry-spec 25). The
+/// first also holds for an operator's move, because making room for it would lose another message.
 Intake::Room Intake::check_room(const PublishRequest& request) {
   if (!would_overflow(queue_.settings(), lanes_, request.body.size())) return Room::enough;
   // A feed sends only what the queue has asked for, and a refusal would break its order. It takes

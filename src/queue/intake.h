@@ -64,6 +64,7 @@ class Intake {
   Fifo<std::function<void()>> held_;
   uint64_t held_bytes_ = 0;
   uint64_t published_at_pass_ = UINT64_MAX;  // is set during a release after a pass
+  const HeldMessages* held_earlier_ = nullptr;  // by the sender of the publish that is released
   bool releasing_ = false, waits_again_ = false, lacked_room_ = false, ids_fail_ = false;
   std::unique_ptr<Deduplicator> deduplicator_;
   std::string header_;  // scratch space for header_to_store()

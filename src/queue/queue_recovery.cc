@@ -51,8 +51,9 @@ bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,
     parts.waiting.mark_moving(origin.lane, position);
     tidy_waiting(parts);
   }
-  // A message of a delayed exchange also has no hops, but it may have several targets.
-  if ((origin.sole && !parts.queue.serves_delayed_exchange()) ||
+  // A message of a delayed exchange also has no hops, but it may have several targets. A dead
+  // letter keeps its hops when it leaves a trash.
+  if ((origin.sole && !parts.queue.serves_delayed_exchange()) || parts.queue.is_trash() ||
       std::ranges::any_of(holders, is_trash_id))
     return parts.jobs.resume_sole_move(origin, std::move(holders));
   return parts.dead_letters.resume_move(*lane, position, logged, std::move(holders));

@@ -99,7 +99,7 @@ void AwakeQueue::deliver_and_trim() {
 }
 
 void AwakeQueue::end_turn_of_withdrawals() {
-  if (ids_) ids_->end_turn(held().all() - held().dying);
+  if (ids_) ids_->end_turn(held().all());
   withdrawals_->end_turn();
   if (queue_.has_ids()) return;
   ids_.reset();
@@ -213,6 +213,7 @@ void AwakeQueue::end() {
   if (DeadLetterSink* broker = queue_.letter_sink()) broker->queue_removed(queue_.handle());
   answers_.reply_after_removal(succeeded, std::nullopt);
   intake_.begin_turn();  // This refuses the commands that it holds.
+  if (ids_) ids_->failed().clear();
   if (ids_) ids_->close();
   if (withdrawals_) withdrawals_->close();
   refuse_commands();

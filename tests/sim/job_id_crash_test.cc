@@ -6,6 +6,7 @@
 #include "sim/sim_machine.h"
 #include "sim/text_sink.h"
 #include "tarrymq/amqp/frame_encoder.h"
+#include "tarrymq/broker/management/failures.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
 
@@ -49,12 +50,25 @@ class JobMachine : public Machine {
     if (planned) properties.headers.emplace().set("eta", FieldValue::int64(now_ms + kJobHourMs));
     send("", properties, body);
   }
+  void publish_other_job() {
+    PropertiesBuilder properties;
+    properties.delivery_mode = 2;
+    properties.message_id = "8";
+    send("", properties, "other job");
+  }
   void cancel_job() {
     PropertiesBuilder properties;
     properties.headers.emplace().set("x-retry-cancel", FieldValue::text("7"));
     send("amq.retry", properties, "");
   }
   void hold_job() { say(method::BasicGet{"jobs", false}); }
+  void retry_failures() {
+    clock().advance_ms(kJobHourMs);  // It begins anew with each start, and so before the failures.
+    management().failures->act(login(), "/",
+                               {.filter = {.states = {MessageState::dead, MessageState::dropped}}},
+                               [](const auto&) {});
+    run();
+  }
   /// A second channel takes the job, and commits its acknowledgement in acknowledge_job().
   void begin_job() {
     say(method::ChannelOpen{}, 2);
@@ -195,6 +209,47 @@ TEST(JobIdCrash, J16_AConfirmedCancelLasts) {
     machine.drain();
     EXPECT_FALSE(machine.has_received("old job"));
   });
+}
+
+/// The queue has an old job, which has gone to the trash or to a dead-letter queue.
+void crash_with_failed_job(const JobStep& request, const JobCheck& check) {
+  for (const bool to_trash : {true, false}) {
+    SCOPED_TRACE(to_trash);
+    const auto prepare = [to_trash](JobMachine& machine) {
+      FieldTable arguments;
+      arguments.set("x-dead-letter-exchange", FieldValue::text(to_trash ? "missing" : ""));
+      arguments.set("x-dead-letter-routing-key", FieldValue::text("dead"));
+      machine.declare("dead", {});
+      machine.declare_jobs(arguments);
+      machine.publish_job("old job");
+      machine.run();
+      machine.get("jobs", GetMode::reject_requeue_false);
+    };
+    crash_during(prepare, request, check);
+  }
+}
+
+TEST(JobIdCrash, J28_AfterAConfirmedCancelOrReplacementNoRetryRunsTheJob) {
+  const JobStep replace = [](JobMachine& machine) { machine.publish_job("new job"); };
+  for (const JobStep& request : {JobStep(&JobMachine::cancel_job), replace}) {
+    crash_with_failed_job(request, [](JobMachine& machine, bool confirmed) {
+      machine.drain();
+      machine.retry_failures();
+      EXPECT_FALSE(confirmed && machine.has_received("old job"));
+    });
+  }
+}
+
+TEST(JobIdCrash, J28_AFailureIsKnownAfterAStart) {
+  const auto request = [](JobMachine& machine) { machine.publish_other_job(); };
+  for (const bool cancels : {true, false}) {
+    crash_with_failed_job(request, [cancels](JobMachine& machine, bool) {
+      if (cancels) machine.cancel_job();
+      machine.drain();
+      machine.retry_failures();
+      EXPECT_NE(machine.has_received("old job"), cancels);
+    });
+  }
 }
 
 TEST(DeadlineCrash, J24_ACommittedLateAcknowledgementLasts) {

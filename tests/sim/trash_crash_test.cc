@@ -115,6 +115,30 @@ TEST(TrashCrash, Rule50_AMessageIsInItsQueueOrInTheTrash) {
   crash_trash_everywhere(fill_dropping_queues, fail_all_four, expect_each_once);
 }
 
+TEST(TrashCrash, Rule50_ADeadLetterComesBackOnceAndIsStillDead) {
+  const auto prepare = [](Machine& machine) {
+    FieldTable work, lost;
+    work.set("x-dead-letter-exchange", FieldValue::text(""));
+    work.set("x-dead-letter-routing-key", FieldValue::text("failed"));
+    lost.set("x-dead-letter-exchange", FieldValue::text("missing"));
+    machine.declare("work", work);
+    machine.declare("failed", lost);
+    for (const char* body : {"a", "b"}) {
+      machine.publish("work", body);
+      for (const char* queue : {"work", "failed"}) {
+        machine.get(queue, GetMode::reject_requeue_false);
+        machine.run();
+      }
+    }
+    EXPECT_EQ(stored_bodies(machine, "dropped"), "ab");
+  };
+  crash_trash_everywhere(prepare, bring_all_back, [](Machine& machine) {
+    EXPECT_EQ(stored_bodies(machine, "any"), "ab");
+    bring_all_back(machine);
+    EXPECT_EQ(stored_bodies(machine, "dead"), "ab");
+  });
+}
+
 TEST(TrashCrash, Rule50_AMessageComesBackOnce) {
   crash_trash_everywhere(fill_trash, bring_all_back, expect_each_once);
 }

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -31,6 +32,7 @@ struct DeadLetter {
   uint8_t hops = 0;  // raised by this one
   bool has_delivery_count = false;
   bool one_target_only = false;  // see DeadLetterResult::several_targets
+  Errand errand = Errand::none;
   ByteSpan shown_route;          // exchange and routing key that consumers see; empty: as routed
   uint32_t counter = 0;          // of a redrive: deliveries before
   uint32_t convoy = 0;           // as in PublishRequest
@@ -45,12 +47,16 @@ enum class DeadLetterResult : uint8_t {
   stored_in_part,  // the same, except for targets that are full
   no_exchange,
   no_route,
-  cycle,    // all targets were cut off by the cycle rule
-  refused,  // no target took it (full)
-  no_room,  // a target's disk takes nothing at present: to be tried again, whoever else has it
+  cycle,       // all targets were cut off by the cycle rule
+  refused,     // no target took it (full)
+  no_room,     // a target's disk takes nothing at present: to be tried again, whoever else has it
+  superseded,  // It is the retry of a job that its target has cancelled or replaced since.
   /// The letter has one_target_only set and was sent nowhere. This answer comes within route().
   several_targets,
 };
+
+/// What a queue remembers of its failed jobs (job-spec 28), by the number of the page.
+using FailedJobPages = std::map<uint64_t, std::string>;
 
 /// Port: the dead-letter stage's way out, implemented by broker (route, post, count the answers).
 /// One a shard. After `stored` the source queue drops its copy, and once that drop is durable calls
@@ -89,6 +95,12 @@ class DeadLetterSink {
   virtual void store_places(QueueId /*stream*/, std::vector<StreamPlace> /*changed*/,
                             std::vector<StreamPlace> /*erased*/, Task then) {
     if (then) then();
+  }
+  /// Returns the pages that the start has found, once.
+  virtual FailedJobPages take_failed_jobs(QueueId /*queue*/) { return {}; }
+  /// Stores pages in one batch, and erases the empty ones. `then` runs as in store_places().
+  virtual void store_failed_jobs(QueueId /*queue*/, const FailedJobPages& /*pages*/, Task then) {
+    then();
   }
 };
 

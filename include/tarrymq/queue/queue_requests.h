@@ -23,6 +23,13 @@ struct Requester {
   friend bool operator==(const Requester&, const Requester&) = default;
 };
 
+/// Says that an operator moves a message. A full queue refuses it, whatever its overflow setting.
+enum class Errand : uint8_t {
+  none,
+  move,
+  retry,  // It goes back to where it has failed, unless it has been superseded (job-spec 28).
+};
+
 /// One message for one queue. The spans and `origin` only have to be valid during the call.
 struct PublishRequest {
   ByteSpan route;   // The exchange and the routing key, as short strings.
@@ -36,9 +43,11 @@ struct PublishRequest {
   /// The headers contain x-delivery-count, which a queue that counts removes (retry-spec 15).
   bool has_delivery_count = false;
   bool has_fault = false;          // As in PropertiesView.
+  Errand errand = Errand::none;
   uint32_t convoy = 0;             // From new_convoy(), or 0 if the message travels alone.
   const Origin* origin = nullptr;  // Set if the message moves here from another queue.
-  // A publisher that wants a confirm sets the remaining fields. The numbers are then not 0.
+  // A publisher that wants a confirm sets the remaining fields. The numbers are then not 0. A
+  // connection sets `from` in any case.
   uint64_t publish_number = 0;
   uint16_t channel = 0;
   uint32_t channel_serial = 0;
@@ -199,12 +208,9 @@ struct CancelRequest {
   Requester from{};
 };
 
-/// The deliveries that a commit will acknowledge once its publishes are stored (job-spec 18).
+/// The deliveries that a commit will settle once its publishes are stored (retry-spec 53).
 struct CommitAcks {
-  Requester from;
-  uint32_t channel_serial = 0;
   std::vector<SettleRun> runs;
-  bool has_overdue = false;  // A LateAnswer of this channel follows, even if the commit fails.
 };
 
 }  // namespace tarry

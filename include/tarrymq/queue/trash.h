@@ -39,5 +39,7 @@ class TrashKeeper {
 std::string trash_remedy(std::string_view vhost, std::string_view queue);
 /// Returns the command that moves those messages to another queue, for which it has a placeholder.
 std::string trash_move_remedy(std::string_view vhost, std::string_view queue);
+/// Returns the command that sends the dead letters in a queue back to where they have failed.
+std::string dead_letter_remedy(std::string_view vhost, std::string_view queue);
 
 }  // namespace tarry

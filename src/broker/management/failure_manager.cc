@@ -216,9 +216,9 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     }
     for (const auto& [origin, count] : found.origins) {
       if (order_.act != WaitingAct::redeliver || vhost->find_queue(origin)) continue;
-      add_problem(outcome_.problems,
-                  queue_named(origin, vhost->name) + " does not exist, and the redrive of '" +
-                      queue->identity.name + "' will stop at the first of its dead letters");
+      add_problem(outcome_.problems, queue_named(origin, vhost->name) +
+                                         " does not exist, so its dead letters will stay in '" +
+                                         queue->identity.name + "'");
     }
   }
 

@@ -264,7 +264,7 @@ class RetryManager final : public RetryOperations {
     if (is_companion_name(request.target)) {
       return answer(bad_request("'target': " + internal_queue(request.target, vhost).text));
     }
-    if (request.target == queue) {
+    if (request.target == queue && !is_of_trash(request.filter)) {
       return answer(bad_request("'target': queue '" + queue +
                                 "' is the source queue; name another queue or \"origin\""));
     }

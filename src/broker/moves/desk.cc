@@ -135,7 +135,9 @@ void ShardDesk::finish(Pending& pending) {
   }
   home_.end_letter(pending.weight);
   // Those that have it already know it by its origin when it comes again.
-  const DeadLetterResult result = pending.no_room   ? DeadLetterResult::no_room
+  const DeadLetterResult result = pending.no_room ? DeadLetterResult::no_room
+                                  : !pending.stored && !pending.refused
+                                      ? DeadLetterResult::superseded
                                   : !pending.stored ? DeadLetterResult::refused
                                   : pending.refused ? DeadLetterResult::stored_in_part
                                                     : DeadLetterResult::stored;
@@ -282,6 +284,7 @@ void ShardDesk::route(const DeadLetter& letter) {
   request.persistent = letter.persistent;
   request.priority = letter.priority;
   request.hops = letter.hops;
+  request.errand = letter.errand;
   request.has_delivery_count = letter.has_delivery_count;
   request.origin = has_source_record ? &letter.origin : nullptr;
   const uint64_t bytes = LetterFanOut::bytes_of(request);
@@ -356,6 +359,12 @@ void ShardDesk::store_places(QueueId stream, std::vector<StreamPlace> changed,
   for (const StreamPlace& place : erased)
     batch.erases.push_back(definition::place_key(stream, place));
   core_.write(std::move(batch), std::move(then));
+}
+
+FailedJobPages ShardDesk::take_failed_jobs(QueueId queue) { return core_.failed_jobs.take(queue); }
+
+void ShardDesk::store_failed_jobs(QueueId queue, const FailedJobPages& pages, Task then) {
+  core_.write(StoredFailedJobs::batch_of(queue, pages), std::move(then));
 }
 
 }  // namespace tarry

@@ -70,6 +70,8 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   TrashKeeper* trashes() override;
   void store_places(QueueId stream, std::vector<StreamPlace> changed,
                     std::vector<StreamPlace> erased, Task then) override;
+  FailedJobPages take_failed_jobs(QueueId queue) override;
+  void store_failed_jobs(QueueId queue, const FailedJobPages& pages, Task then) override;
 
  private:
   struct Targets {

@@ -239,10 +239,13 @@ void Redrives::ended(uint64_t id, const std::string& state, std::string reason) 
     entry.info.finished_ms = core_.clock.system_now().floor_ms();
     copy = entry;
   }
-  log_for("broker")->info("{} {} of {} {}: {} of {} moved: {}",
-                          copy.info.request.replay ? "replay" : "redrive", id,
-                          queue_named(copy.info.queue, copy.info.vhost), state, copy.info.moved,
-                          copy.info.matched, copy.info.reason);
+  // Nobody may be waiting for it, such as for a shovel that runs as a redrive.
+  const bool is_undone = state == state_name(RedriveEnd::stopped) || copy.info.failed > 0;
+  log_for("broker")->log(is_undone ? LogLevel::warn : LogLevel::info,
+                         "{} {} of {} {}: {} of {} moved: {}",
+                         copy.info.request.replay ? "replay" : "redrive", id,
+                         queue_named(copy.info.queue, copy.info.vhost), state, copy.info.moved,
+                         copy.info.matched, copy.info.reason);
   store(copy, [this, id] { end_stored(id); });
   forget_old();
 }

@@ -16,6 +16,7 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/first_definitions.h"
 #include "broker/stored/flow_format.h"
+#include "broker/stored/hidden_parameters.h"
 #include "broker/stored/stored_arguments.h"
 #include "broker/stored/stream_places.h"
 #include "broker/stored/thread_heap.h"
@@ -111,6 +112,8 @@ class Recovery {
     find_rest_of_deleted_vhosts();
     for (const Returning& r : returning_) places_.note_queue(r.id, *r.identity, *r.entry);
     places_.erase_unused(*core_.redrives, cleanup_);
+    for (const Returning& r : returning_) core_.failed_jobs.note_queue(r.id);
+    core_.failed_jobs.erase_unused(cleanup_);
     const bool went_back = is_copy(core_.store) || core_.options.after_recovery;
     if (went_back) places_.leave_out_lost_offsets(core_.clock.system_now(), cleanup_);
     bring_queues_back();
@@ -193,16 +196,7 @@ Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
                 object_from<StreamPlace>(parsed.parts, table));
     return {};
   }
-  if (parsed.kind == Kind::parameter && parsed.parts[0] == AuditPort::kComponent) {
-    core_.audit->restore(key, object_from<ParameterInfo>(parsed.parts, table).value_json);
-    return {};
-  }
-  if (parsed.kind == Kind::parameter && parsed.parts[0] == AuditPort::kRecordComponent &&
-      parsed.parts[1].empty()) {
-    core_.stored_records[parsed.parts[2]] =
-        object_from<ParameterInfo>(parsed.parts, table).value_json;
-    return {};
-  }
+  if (restore_hidden_parameter(core_, key, parsed, table)) return {};
   stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table), key});
   return {};
 }

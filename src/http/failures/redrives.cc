@@ -53,7 +53,8 @@ Response counted_response(const RedriveStarted& counted) {
   std::string names;
   for (const auto& [name, count] : counted.missing)
     names += (names.empty() ? "'" : ", '") + name + "'";
-  out["reason"] = "no such queue: " + names + "; a redrive stops if a target queue is missing";
+  out["reason"] =
+      "no such queue: " + names + "; the messages for a missing queue stay where they are";
   return Response::json(out);
 }
 

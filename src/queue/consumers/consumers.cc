@@ -128,6 +128,16 @@ std::optional<MessageHolder> Consumers::holder_of(uint8_t lane, const Position& 
   return found;
 }
 
+HeldMessages Consumers::held_by(ConnectionId connection) const {
+  HeldMessages held;
+  for (const Consumer& consumer : all_) {
+    if (consumer.request.from.connection == connection) consumer.workload.collect(connection, held);
+  }
+  for (const auto& [id, leaver] : leavers_.view()) leaver.workload.collect(connection, held);
+  if (gets_) gets_->collect(connection, held);
+  return held;
+}
+
 Consumers::Ages Consumers::ages() const {
   Ages ages;
   const auto look = [&](const Workload& workload) {

@@ -81,8 +81,8 @@ struct Consumer {
 
 /// Decides which consumer gets the next message. Those of the highest priority that have capacity
 /// take turns, unless the queue has a single active consumer. Only infos(), take_all(), ages(),
-/// holder_of(), report_room() and the callers of all() look at every consumer; any other step is
-/// O(1) or O(log n).
+/// holder_of(), held_by(), report_room() and the callers of all() look at every consumer; any other
+/// step is O(1) or O(log n).
 class Consumers {
  public:
   /// With `preemptive`, a consumer of a higher priority takes over from the single active one.
@@ -117,6 +117,7 @@ class Consumers {
   /// Returns the workload of basic.get for the id 0, or of a consumer that has left, or null.
   Workload* other_workload(ConsumerId id);
   std::optional<MessageHolder> holder_of(uint8_t lane, const Position& position) const;
+  HeldMessages held_by(ConnectionId connection) const;
   /// The earliest times of all workloads.
   struct Ages {
     uint64_t oldest_ms = UINT64_MAX, busy_since_ms = UINT64_MAX;

@@ -110,6 +110,15 @@ const DeliveryList::Entry* DeliveryList::find(uint64_t block, uint64_t bits) con
   return nullptr;
 }
 
+void DeliveryList::collect(ConnectionId connection, HeldMessages& out) const {
+  const auto see = [&](const Entry& entry) {
+    if (entry.bits != 0 && entry.connection == connection) out.blocks[entry.block] |= entry.bits;
+  };
+  for (size_t i = head_; i < entries_.size(); ++i) see(entries_[i]);
+  if (!passed_) return;
+  for (const auto& [block, entry] : passed_->by_block) see(entry);
+}
+
 uint64_t DeliveryList::oldest_ms() const {
   if (passed_) return *passed_->times_ms.begin();
   return entries_.empty() ? UINT64_MAX : entries_[head_].since_ms;
@@ -171,6 +180,11 @@ const DeliveryList::Entry* Workload::find(uint8_t lane, const Position& position
   const uint64_t id = message_id(lane, position), bit = uint64_t{1} << id % 64;
   const DeliveryList::Entry* entry = list_.find(id / 64, bit);
   return entry || !scheduled_ ? entry : scheduled_->find(id / 64, bit);
+}
+
+void Workload::collect(ConnectionId connection, HeldMessages& out) const {
+  list_.collect(connection, out);
+  if (scheduled_) scheduled_->collect(connection, out);
 }
 
 uint64_t Workload::oldest_ms() const {

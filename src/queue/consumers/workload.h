@@ -14,6 +14,15 @@
 
 namespace tarry {
 
+/// A set of messages, by their message_id().
+struct HeldMessages {
+  std::map<uint64_t, uint64_t> blocks;  // Each has a bit for 64 neighbours.
+  bool contains(uint64_t message) const {
+    const auto block = blocks.find(message / 64);
+    return block != blocks.end() && (block->second >> message % 64 & 1) != 0;
+  }
+};
+
 /// Unsettled deliveries, oldest first. Those that end roughly in order cost no allocation.
 class DeliveryList {
  public:
@@ -38,6 +47,7 @@ class DeliveryList {
   /// Returns the bits that it did not have.
   uint64_t take(uint64_t block, uint64_t bits, uint64_t now_ms, Taken& taken);
   const Entry* find(uint64_t block, uint64_t bits) const;
+  void collect(ConnectionId connection, HeldMessages& out) const;
   /// Returns UINT64_MAX if the list is empty.
   uint64_t oldest_ms() const;
 
@@ -91,6 +101,8 @@ class Workload {
   }
 
   const DeliveryList::Entry* find(uint8_t lane, const Position& position) const;
+  /// Adds the deliveries that went to this connection.
+  void collect(ConnectionId connection, HeldMessages& out) const;
   /// These two return UINT64_MAX for none. The second says when the oldest one became the oldest.
   uint64_t oldest_ms() const;
   uint64_t busy_since_ms() const { return count_ > 0 ? busy_since_ms_ : UINT64_MAX; }

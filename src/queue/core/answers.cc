@@ -119,16 +119,20 @@ void Answers::start_batch(Batch&& batch) {
 }
 
 void Answers::on_batch_durable() {
-  if (batches_.empty()) return;  // The queue has ended, and end() has answered.
   DeadLetterSink* broker = queue_.letter_sink();
-  if (definition_owed_ && broker) [[unlikely]] {
+  if (waits_for_definition() && broker && !batches_.empty()) [[unlikely]] {
     // Without the definition, recovery would not find the queue's messages. It is usually stored by
     // now. Each batch that becomes durable meanwhile waits here too, and they finish in order.
-    return broker->when_definitions_stored(queue_.while_alive([this] {
-      definition_owed_ = false;
-      on_batch_durable();
+    return broker->when_definitions_stored(queue_.while_alive([this, owed = definitions_owed_] {
+      definitions_stored_ = std::max(definitions_stored_, owed);
+      finish_first_batch();
     }));
   }
+  finish_first_batch();
+}
+
+void Answers::finish_first_batch() {
+  if (batches_.empty()) return;  // The queue has ended, and end() has answered.
   Batch batch = std::move(batches_.front());
   batches_.pop_front();
   if (std::exchange(batch.waits_twice, false)) return start_batch(std::move(batch));

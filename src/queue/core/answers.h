@@ -29,7 +29,7 @@ class Answers {
  public:
   enum class Verdict : uint8_t {
     accepted,
-    missed,   ///< A cancel was accepted, but came too late or found nothing.
+    missed,   ///< A cancel came too late or found nothing, or a retry has been superseded.
     refused,  ///< The queue is full or gone.
     no_room,  ///< The disk accepts nothing at present.
   };
@@ -44,7 +44,7 @@ class Answers {
   void confirm(const Publish& publish, Verdict verdict, When when = When::turn_end) {
     if (publish.publish_number == 0) return;
     if constexpr (requires { publish.convoy; }) {
-      if (verdict != Verdict::accepted && publish.convoy != 0) stop_convoy(publish.convoy, verdict);
+      if (verdict >= Verdict::refused && publish.convoy != 0) stop_convoy(publish.convoy, verdict);
     }
     add_confirm(
         when == When::durable ? next_batch_.confirms : confirms_, publish.from,
@@ -80,9 +80,10 @@ class Answers {
   void report_drop_when_durable(uint64_t token);
   bool has_unreported_drops();
 
-  /// Call this for a new durable queue. Nothing is promised until its definition is stored too.
-  void wait_for_definition() { definition_owed_ = true; }
-  bool waits_for_definition() const { return definition_owed_; }
+  /// Nothing more is promised until the definitions that the broker has by now are stored too, such
+  /// as that of a new durable queue.
+  void wait_for_definition() { ++definitions_owed_; }
+  bool waits_for_definition() const { return definitions_stored_ < definitions_owed_; }
   bool idle() const {
     return confirms_.empty() && replies_.empty() && next_batch_.empty() && batches_.empty() &&
            held_replies_.empty();
@@ -156,6 +157,7 @@ class Answers {
   void send(std::span<const PendingConfirm> confirms);
   void start_batch(Batch&& batch);
   void on_batch_durable();
+  void finish_first_batch();
   void finish(const Batch& batch);
   void release_first_held();
 
@@ -166,7 +168,7 @@ class Answers {
   Batch next_batch_;
   Fifo<Batch> batches_;  // wait for their barriers, oldest first
   Fifo<HeldReplies> held_replies_;
-  bool definition_owed_ = false;
+  uint64_t definitions_owed_ = 0, definitions_stored_ = 0;
 };
 
 }  // namespace tarry

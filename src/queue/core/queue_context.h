@@ -33,6 +33,15 @@ inline constexpr uint64_t kSourcePatienceMs = 10'000;
 /// Returns "queue 'q' in vhost '/'".
 std::string queue_label(const QueueIdentity& identity);
 
+/// Sees each letter that a queue sends.
+class LetterWatcher {
+ public:
+  virtual void note_letter(const DeadLetter& letter) = 0;
+
+ protected:
+  ~LetterWatcher() = default;
+};
+
 /// Holds what all parts of one queue share: its identity, settings, counters and time. A part never
 /// calls the actor. It asks for a turn through schedule(), and the actor then calls the parts in
 /// order. Only the queue's shard may use it, except for the constructor and attach().
@@ -52,6 +61,7 @@ class QueueContext {
   const QueueIdentity& identity;
   Flow* flow = nullptr;  // It exists while the settings have a `flow`.
   JobIds* ids = nullptr;
+  LetterWatcher* letter_watcher = nullptr;
   const Withdrawals* withdrawals = nullptr;  // Without it, no message is withdrawn.
   Expiry* expiry = nullptr;
   const SparseMap* suspects = nullptr;  // of the flow, by message_id()

@@ -33,6 +33,11 @@ std::string trash_move_remedy(std::string_view vhost, std::string_view queue) {
                        " --state dropped --wait --target QUEUE " + shell_argument(queue));
 }
 
+std::string dead_letter_remedy(std::string_view vhost, std::string_view queue) {
+  return trash_command("retry_messages", vhost, queue,
+                       shell_option(" --stored-in", queue) + " --state dead --wait");
+}
+
 void DropLog::discarded(DeathReason reason, uint64_t count, const char* why) {
   queue_.counts.add(Figure::dropped, reason, count);
   report(count, {why, reason});

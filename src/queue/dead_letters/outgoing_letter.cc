@@ -14,6 +14,7 @@ void OutgoingLetter::send(QueueContext& queue, uint64_t token) {
   letter.token = token;
   letter.exchange = exchange;
   letter.header = header;
+  if (queue.letter_watcher) queue.letter_watcher->note_letter(letter);
   queue.letter_sink()->route(letter);
 }
 
@@ -95,6 +96,8 @@ const char* dead_letter_failure(DeadLetterResult result) {
       return "it would enter an automatic dead-letter cycle";
     case DeadLetterResult::refused:
       return "no target has room for it";
+    case DeadLetterResult::superseded:
+      return "it was cancelled or replaced";
     case DeadLetterResult::several_targets:
       return "it has several targets";
     case DeadLetterResult::no_room:

@@ -171,14 +171,13 @@ std::string FaultsLeft::text() const {
                   "If the headers are right, redrive with a filter and a target.");
 }
 
-bool continues_celery_task(ByteSpan header) {
-  const auto view = PropertiesView::parse(header);
-  if (!view || !find_field(view->headers, "task")) return false;
-  const auto is_positive = [&view](std::string_view name) {
-    const auto field = find_field(view->headers, name);
+bool continues_celery_task(ByteSpan headers) {
+  if (!find_field(headers, "task")) return false;
+  const auto is_positive = [headers](std::string_view name) {
+    const auto field = find_field(headers, name);
     return field && field_integer(*field) > 0;
   };
-  const auto id = find_field(view->headers, "id"), parent = find_field(view->headers, "parent_id");
+  const auto id = find_field(headers, "id"), parent = find_field(headers, "parent_id");
   return is_positive("retries") || is_positive("replaced_task_nesting") ||
          (id && parent && as_text(id->value) == as_text(parent->value));
 }

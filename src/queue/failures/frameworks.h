@@ -42,8 +42,9 @@ void erase_fault(TableWriter& headers, bool counts);
 bool names_faults(const MessageFilter& filter);
 
 /// Celery retries or replaces a task by publishing its id again, and then acknowledges the first.
-/// To drop that copy would lose the task, and to let it replace would lose a newer one.
-bool continues_celery_task(ByteSpan header);
+/// To drop that copy would lose the task, and to let it replace would lose a newer one. It comes
+/// from another process than the one that holds the delivery, so only its headers tell.
+bool continues_celery_task(ByteSpan headers);
 
 /// These return "" if the message has none.
 std::string dramatiq_trace(const RecordView& record);

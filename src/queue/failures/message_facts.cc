@@ -16,25 +16,25 @@ std::string_view text_field(ByteSpan table, std::string_view name, std::string_v
   return field && field->type == 'S' ? as_text(field->value) : fallback;
 }
 
-ArrayReader deaths_in(ByteSpan headers) {
-  const auto history = find_field(headers, "x-death");
-  return ArrayReader(history && history->type == 'A' ? history->value : ByteSpan());
-}
-
 }  // namespace
 
-bool has_died_in(ByteSpan headers, std::string_view queue) {
-  ArrayReader entries = deaths_in(headers);
+ByteSpan deaths_in(ByteSpan headers) {
+  const auto history = find_field(headers, "x-death");
+  return history && history->type == 'A' ? history->value : ByteSpan();
+}
+
+bool names_queue(ByteSpan deaths, std::string_view queue) {
+  ArrayReader entries(deaths);
   for (FieldView entry; entries.next(entry);) {
     if (entry.type == 'F' && text_field(entry.value, "queue") == queue) return true;
   }
   return false;
 }
 
-LastDeath last_death(ByteSpan headers, RouteParts route) {
+LastDeath newest_death(ByteSpan deaths, RouteParts route) {
   LastDeath death{{}, {}, route.exchange, route.routing_key, std::nullopt};
   FieldView entry;
-  if (!deaths_in(headers).next(entry) || entry.type != 'F') return death;
+  if (!ArrayReader(deaths).next(entry) || entry.type != 'F') return death;
   death.queue = text_field(entry.value, "queue");
   death.reason = text_field(entry.value, "reason");
   route.exchange = text_field(entry.value, "exchange", route.exchange);

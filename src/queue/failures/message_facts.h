@@ -25,9 +25,17 @@ struct LastDeath {
   std::string_view queue, reason, exchange, routing_key;
   std::optional<int64_t> delivery_count;
 };
-/// Reads a checked header table. `route` stands in for one that the entry lacks.
-LastDeath last_death(ByteSpan headers, RouteParts route);
-bool has_died_in(ByteSpan headers, std::string_view queue);
+/// Returns the elements of x-death in a checked header table.
+ByteSpan deaths_in(ByteSpan headers);
+/// `route` stands in for one that the entry lacks.
+LastDeath newest_death(ByteSpan deaths, RouteParts route);
+bool names_queue(ByteSpan deaths, std::string_view queue);
+inline LastDeath last_death(ByteSpan headers, RouteParts route) {
+  return newest_death(deaths_in(headers), route);
+}
+inline bool has_died_in(ByteSpan headers, std::string_view queue) {
+  return names_queue(deaths_in(headers), queue);
+}
 
 /// Says what filters, counts and lists need to know about one stored message. A job loads one
 /// message after the other into the same object. The views are valid as long as a Fetched is.

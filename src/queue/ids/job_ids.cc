@@ -3,6 +3,8 @@
 #include <utility>
 
 #include "queue/failures/frameworks.h"
+#include "queue/failures/message_facts.h"
+#include "queue/flow/group_key.h"
 #include "queue/shard/queue_shard_impl.h"
 
 namespace tarry {
@@ -13,16 +15,32 @@ JobIds::JobIds(const QueueParts& parts, Answers& answers, Withdrawals& withdrawa
       answers_(answers),
       dead_letters_(parts.dead_letters),
       withdrawals_(withdrawals),
-      known_(parts.queue, parts.lanes, parts.work) {
-  queue_.ids = this;
+      known_(parts.queue, parts.lanes, parts.work),
+      holders_(parts.lanes, parts.consumers),
+      failed_(parts.queue, answers) {
+  queue_.letter_watcher = queue_.ids = this;
 }
 
-JobIds::Check JobIds::check(const PublishRequest& request, bool moved, bool may_wait) {
+void JobIds::configure() {
+  if (known_.configure()) failed_.clear();
+}
+
+JobIds::Check JobIds::check(const PublishRequest& request, bool moved, bool may_wait,
+                            const HeldMessages* held_earlier) {
   const auto id = arriving_ = known_.id_in(request.header);
   if (!id) return Check::store;
+  copied_.reset();
   if (!moved && may_wait) return Check::wait;
-  replaces_ = !moved && queue_.settings().jobs->job_keep == JobKeep::last;
-  if (known_.may_grow()) return moved || replaces_ ? Check::store : check_duplicate(request, *id);
+  if (request.errand == Errand::retry && is_superseded(request)) {
+    answers_.confirm(request, Answers::Verdict::missed);
+    return Check::answered;
+  }
+  const Holders::Sender sender{publisher_ = request.from.connection, held_earlier};
+  const bool keeps_last = queue_.settings().jobs->job_keep == JobKeep::last;
+  replaces_ = !moved && keeps_last && !says_it_returns(request.header) &&
+              !holders_.is_outdated(id->check, sender);
+  if (known_.may_grow())
+    return moved || keeps_last ? Check::store : check_duplicate(request, *id, sender);
   if (moved) {
     known_.expect_unread();
     return Check::store;
@@ -31,26 +49,44 @@ JobIds::Check JobIds::check(const PublishRequest& request, bool moved, bool may_
   return Check::answered;
 }
 
-JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHash& id) {
+/// Other queues' deaths and counts prove nothing, because workers and links pass them on with jobs
+/// that are new here.
+bool JobIds::says_it_returns(ByteSpan header) const {
+  const auto view = PropertiesView::parse(header);
+  return view && (view->has_fault || continues_celery_task(view->headers) ||
+                  (view->has_death && has_died_in(view->headers, queue_.identity.name)));
+}
+
+JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHash& id,
+                                      const Holders::Sender& sender) {
+  bool taken = false, persistent = false;
   const auto judge = [&](const IdIndex::Entry& entry) {
     using enum IdIndex::Verdict;
-    if (known_.is_in_window(entry)) return stop;
-    if (!known_.is_live(entry)) return remove;
-    return announced_.covers(request, entry.message) ? keep : stop;
+    if (!known_.is_in_window(entry) && !known_.is_live(entry))
+      return known_.is_dying(entry) ? keep : remove;
+    if (holders_.holds(sender, entry.message) && !has_live_copy(entry.message)) {
+      copied_ = entry.message;
+      return stop;
+    }
+    taken |= entry.persistent || !request.persistent;
+    persistent |= entry.persistent;
+    return keep;
   };
-  bool persistent = false, transient = false;
   const bool looked = known_.with_index([&](IdIndex& index) {
-    persistent = index.walk(id, true, judge);
-    transient = !persistent && !request.persistent && index.walk(id, false, judge);
+    if (!index.walk(id, true, judge)) index.walk(id, false, judge);
   });
-  if (looked && !persistent && !transient) return Check::store;
-  if (looked && continues_celery_task(request.header)) return Check::store;
+  if (looked && (!taken || copied_ || says_it_returns(request.header))) return Check::store;
   const bool dropped = looked && keep_origin(request);
   queue_.counts.add(Figure::duplicates_dropped, dropped);
   // The first copy may not be on the disk yet.
   answers_.confirm(request, dropped ? Answers::Verdict::accepted : Answers::Verdict::no_room,
                    answers_.when_stored(persistent));
   return Check::answered;
+}
+
+bool JobIds::has_live_copy(uint64_t message) const {
+  const auto copy = copies_.find(message);
+  return copy != copies_.end() && known_.is_live({.message = copy->second});
 }
 
 /// After a crash, a feed or a delayed exchange sends again what the queue has no open move for. The
@@ -78,29 +114,39 @@ bool JobIds::note_stored(const Lane& lane, const Position& position, const Recor
   const IdHash id = *arriving_;
   const IdIndex::Entry entry = id_entry_of(lane, position, record);
   const bool added = known_.add(id, entry);
-  return !replaces_ || continues_celery_task(record.header) || (added && withdraw(id, &entry));
+  if (copied_) {
+    copies_[*copied_] = entry.message;
+    copies_sweep_.run(copies_, [this](const auto& one) { return !has_live_copy(one.first); });
+  }
+  if (!replaces_) return true;
+  if (!failed_.empty()) failed_.supersede(key_in(record.header).value_or(0), record.persistent);
+  return added && withdraw(id, &entry, publisher_);
 }
 
 void JobIds::cancel(const CancelRequest& request) {
   std::optional<Withdrawn> done;
   if (queue_.has_ids() && !queue_.gone() && !queue_.ending() && known_.complete())
-    done = withdraw(known_.hash_of(request.id), nullptr);
+    done = withdraw(known_.hash_of(request.id), nullptr, request.from.connection);
   if (!done) return answers_.confirm(request, Answers::Verdict::refused);
+  failed_.supersede(FailedJobs::key_of(request.id), true);
   // A message that was not found may have ended so lately that a crash would bring it back.
   const bool hit = done->count > 0 && done->all_in_time;
   answers_.confirm(request, hit ? Answers::Verdict::accepted : Answers::Verdict::missed,
                    answers_.when_stored(true));
 }
 
-std::optional<JobIds::Withdrawn> JobIds::withdraw(const IdHash& id,
-                                                  const IdIndex::Entry* successor) {
+std::optional<JobIds::Withdrawn> JobIds::withdraw(const IdHash& id, const IdIndex::Entry* successor,
+                                                  ConnectionId by) {
   Withdrawn done;
   const auto judge = [&](const IdIndex::Entry& entry) {
     if (successor && successor->message == entry.message) return IdIndex::Verdict::keep;
     if (known_.is_live(entry)) {
       const bool after_barrier = successor && entry.persistent && queue_.identity.durable;
+      holders_.note_withdrawal(id.check, entry.message);
       done.all_in_time &= withdrawals_.withdraw(entry.message, entry.body_bytes, after_barrier);
       ++done.count;
+    } else if (known_.is_dying(entry)) {
+      supersede_dying(entry.message);
     }
     return known_.is_in_window(entry) ? IdIndex::Verdict::keep : IdIndex::Verdict::remove;
   };
@@ -108,14 +154,44 @@ std::optional<JobIds::Withdrawn> JobIds::withdraw(const IdHash& id,
     index.walk(id, false, judge);
     if (!successor || successor->persistent) index.walk(id, true, judge);
   });
+  holders_.note_last_word(id.check, by);
   queue_.counts.add(Figure::replaced, successor ? done.count : 0);
   queue_.counts.add(Figure::cancelled, successor ? 0 : done.count);
   return whole ? std::optional(done) : std::nullopt;
 }
 
+// -- Failed jobs
+
+std::optional<uint64_t> JobIds::key_in(ByteSpan header) const {
+  if (!queue_.has_ids()) return std::nullopt;
+  const GroupKey id(*queue_.settings().jobs->job_id_by, header);
+  return id.text().empty() ? std::nullopt : std::optional(FailedJobs::key_of(id.text()));
+}
+
+void JobIds::note_letter(const DeadLetter& letter) {
+  const Origin& from = letter.origin;
+  if (from.queue != queue_.id || from.sole || queue_.gone()) return;
+  const auto key = key_in(as_bytes(letter.header));
+  const uint64_t message = message_id(from.lane, {from.segment, from.ordinal, 0});
+  if (key)
+    failed_.add(*key, from.birthmark, letter.persistent, superseded_dying_.erase(message) > 0);
+}
+
+/// Only the record tells the birthmark, and that is read when the letter is made.
+void JobIds::supersede_dying(uint64_t message) {
+  superseded_dying_.insert(message);
+  dying_sweep_.run(superseded_dying_,
+                   [this](uint64_t one) { return !known_.is_dying({.message = one}); });
+}
+
+bool JobIds::is_superseded(const PublishRequest& retry) {
+  const auto key = key_in(retry.header);
+  return key && retry.origin && failed_.is_superseded(*key, retry.origin->birthmark);
+}
+
 void JobIds::end_turn(uint64_t messages) {
   known_.sweep(messages);
-  announced_.forget_settled(lanes_);
+  failed_.store(false);
 }
 
 }  // namespace tarry

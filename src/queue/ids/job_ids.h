@@ -1,45 +1,54 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
+#include <set>
 
-#include "queue/ids/announced_acks.h"
+#include "queue/ids/failed_jobs.h"
+#include "queue/ids/holders.h"
 #include "queue/ids/known_ids.h"
 #include "queue/ids/withdrawals.h"
 
 namespace tarry {
 
-/// Decides what a publish or a cancel does to the messages with its id (job-spec 9 to 19). It
+/// Decides what a publish or a cancel does to the messages with its id (job-spec 9 to 19, 28). It
 /// exists while the queue has ids. Other parts reach it through QueueContext::ids.
-class JobIds {
+class JobIds final : public LetterWatcher {
  public:
   /// For a queue without lanes, this may run on any thread.
   JobIds(const QueueParts& parts, Answers& answers, Withdrawals& withdrawals);
-  ~JobIds() { queue_.ids = nullptr; }
+  ~JobIds() { queue_.letter_watcher = queue_.ids = nullptr; }
   JobIds(const JobIds&) = delete;
   JobIds& operator=(const JobIds&) = delete;
 
+  /// Call this when the queue's settings have changed.
+  void configure();
   KnownIds& known() { return known_; }
+  Holders& holders() { return holders_; }
+  FailedJobs& failed() { return failed_; }
 
   // -- Publishes and cancels
 
   enum class Check : uint8_t {
     store,     ///< Call note_stored() right after the record has been appended.
-    answered,  ///< It was a duplicate, or has been refused.
+    answered,  ///< It was a duplicate or superseded, or has been refused.
     wait,      ///< The ids are not known yet.
   };
-  /// `moved` says that the message has been in a queue before (job-spec 15).
-  Check check(const PublishRequest& request, bool moved, bool may_wait);
+  /// `moved` says that the message has been in a queue before (job-spec 15). `held_earlier` is as
+  /// in Holders::Sender.
+  Check check(const PublishRequest& request, bool moved, bool may_wait,
+              const HeldMessages* held_earlier);
   /// Returns false if the publish must not be confirmed, because it may have replaced too little.
   bool note_stored(const Lane& lane, const Position& position, const RecordParts& record);
   void cancel(const CancelRequest& request);
-  AnnouncedAcks& announced() { return announced_; }
+  void note_letter(const DeadLetter& letter) override;
 
   // -- The turn
 
-  /// `messages` are all that may be live.
+  /// `messages` are all that may be live or dying.
   void end_turn(uint64_t messages);
-  bool idle() const { return known_.idle(); }
+  bool idle() const { return known_.idle() && failed_.idle(); }
   void close() { known_.clear(); }
 
  private:
@@ -48,10 +57,17 @@ class JobIds {
     bool all_in_time = true;
   };
 
-  Check check_duplicate(const PublishRequest& request, const IdHash& id);
+  std::optional<uint64_t> key_in(ByteSpan header) const;
+  bool is_superseded(const PublishRequest& retry);
+  bool says_it_returns(ByteSpan header) const;
+  Check check_duplicate(const PublishRequest& request, const IdHash& id,
+                        const Holders::Sender& sender);
+  bool has_live_copy(uint64_t message) const;
   bool keep_origin(const PublishRequest& duplicate);
   /// Returns nothing if the index has failed. `successor` is null for a cancel.
-  std::optional<Withdrawn> withdraw(const IdHash& id, const IdIndex::Entry* successor);
+  std::optional<Withdrawn> withdraw(const IdHash& id, const IdIndex::Entry* successor,
+                                    ConnectionId by);
+  void supersede_dying(uint64_t message);
 
   QueueContext& queue_;
   Lanes& lanes_;
@@ -59,10 +75,16 @@ class JobIds {
   DeadLetterStage& dead_letters_;
   Withdrawals& withdrawals_;
   KnownIds known_;
-  AnnouncedAcks announced_;
+  Holders holders_;
+  FailedJobs failed_;
+  std::set<uint64_t> superseded_dying_;  // messages, until their letters have been made
+  std::map<uint64_t, uint64_t> copies_;  // the message that a worker has published for one it held
+  LazySweep dying_sweep_, copies_sweep_;
 
   // What check() has found for note_stored().
   std::optional<IdHash> arriving_;
+  std::optional<uint64_t> copied_;
+  ConnectionId publisher_;
   bool replaces_ = false;
 };
 

@@ -25,11 +25,13 @@ KnownIds::KnownIds(QueueContext& queue, Lanes& lanes, WorkShare& work)
   configure();
 }
 
-void KnownIds::configure() {
+bool KnownIds::configure() {
   window_ms_ = queue_.window_ms();
   for (Lane* lane : lanes_.all()) JobLog(*lane->log).set_window(window_ms_);
   const auto source = queue_.has_ids() ? queue_.settings().jobs->job_id_by : std::nullopt;
-  if (std::exchange(source_, source) != source) start_over();
+  if (std::exchange(source_, source) == source) return false;
+  start_over();
+  return true;
 }
 
 void KnownIds::start_over() {
@@ -68,6 +70,12 @@ bool KnownIds::is_live(const IdIndex::Entry& entry) const {
   const Lane& lane = lanes_.at(lane_of_message(entry.message));
   const Position position = position_of_message(entry.message);
   return lane.log->state_of(position) != RecordState::ended && !lane.is_withdrawn(position);
+}
+
+bool KnownIds::is_dying(const IdIndex::Entry& entry) const {
+  const MessageLog& log = *lanes_.at(lane_of_message(entry.message)).log;
+  const Position position = position_of_message(entry.message);
+  return log.live(position) && log.state_of(position) == RecordState::ended;
 }
 
 bool KnownIds::add(const IdHash& id, const IdIndex::Entry& entry) {
@@ -159,7 +167,7 @@ void KnownIds::sweep_page(uint64_t start) {
     young_lanes_[lane_of_message(start)] = index.walk_page(start, [&](const IdIndex::Entry& entry) {
       ++cells;
       if (is_in_window(entry)) return Verdict::stop;
-      return is_live(entry) ? Verdict::keep : Verdict::remove;
+      return is_live(entry) || is_dying(entry) ? Verdict::keep : Verdict::remove;
     });
   });
   owed_cells_ -= std::min(owed_cells_, cells);

@@ -28,11 +28,13 @@ class KnownIds {
   KnownIds(QueueContext& queue, Lanes& lanes, WorkShare& work);
 
   /// Call this when the queue's settings have changed.
-  void configure();
+  /// Returns true if it now finds the ids in another place.
+  bool configure();
   /// Returns nothing for a message without an id, and for any if the queue has no ids.
   std::optional<IdHash> id_in(ByteSpan header) const;
   IdHash hash_of(std::string_view id) const { return index_.hash_of(id); }
   bool is_live(const IdIndex::Entry& entry) const;
+  bool is_dying(const IdIndex::Entry& entry) const;
   bool is_in_window(const IdIndex::Entry& entry) const {
     return window_ms_ > 0 && queue_.now_ms() < entry.arrived_ms + window_ms_;
   }
@@ -59,7 +61,7 @@ class KnownIds {
 
   /// Does a bounded part, and asks for a turn if there is more. Returns false if the disk stops it.
   bool read();
-  /// `messages` are all that may be live.
+  /// `messages` are all that may be live or dying.
   void sweep(uint64_t messages);
   bool idle() const;
   void clear();

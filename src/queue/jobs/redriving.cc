@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "queue/dead_letters/dead_letter.h"
+#include "queue/failures/earlier_death.h"
 #include "queue/jobs/message_match.h"
 #include "tarrymq/amqp/delay.h"
 #include "tarrymq/amqp/properties.h"
@@ -17,6 +19,10 @@ constexpr uint64_t kStepsPerMatch = 4;
 // A redrive may have this much on its way.
 constexpr size_t kFlightsMax = 1024;
 constexpr uint64_t kFlyingBytesMax = 4 << 20;
+
+std::string messages_text(uint64_t count) {
+  return std::to_string(count) + (count == 1 ? " message" : " messages");
+}
 
 }  // namespace
 
@@ -62,7 +68,7 @@ bool Redriving::step() {
       case State::last_barrier:
         if (!durable_) return false;
         state_ = State::done;
-        if (const std::string left = faults_left_.text(); !left.empty()) reason_ += "." + left;
+        conclude();
         events_.ended(end_, reason_);
         return true;
       case State::done:
@@ -125,6 +131,36 @@ void Redriving::stop(RedriveEnd how, std::string reason) {
   if (all_sent) return;
   state_ = State::last_moves;
   again();
+}
+
+/// Only the last answers tell what has stayed.
+void Redriving::conclude() {
+  if (end_ == RedriveEnd::completed && refused_ + superseded_ > 0)
+    reason_ = messages_text(moved_) + " of " + std::to_string(plan_.matched) +
+              (moved_ == 1 ? " was moved" : " were moved");
+  if (end_ == RedriveEnd::completed && refused_ > 0) end_ = RedriveEnd::stopped;
+  constexpr size_t kNamedMax = 5;
+  size_t named = 0;
+  for (const auto& [target, result] : closed_targets_) {
+    if (++named <= kNamedMax) reason_ += "; " + why_refused(target, result);
+  }
+  if (named > kNamedMax) reason_ += "; further queues take nothing either";
+  std::string notes = faults_left_.text();
+  if (named > 0) {
+    notes += " This leaves " + messages_text(refused_) +
+             " that no queue took. Repeat the redrive after the repair, or name another target.";
+  }
+  if (superseded_ > 0) {
+    notes += " This leaves " + messages_text(superseded_) +
+             " whose job was cancelled or replaced after it had failed. Drop what is left, or "
+             "redrive it with a target to run it all the same.";
+  }
+  if (dead_again_ > 0) {
+    notes += " This has put " + messages_text(dead_again_) +
+             " back among the dead letters. To send those on to their workers, run: " +
+             dead_letter_remedy(queue_.identity.vhost, queue_.identity.name);
+  }
+  if (!notes.empty()) reason_ += "." + notes;
 }
 
 void Redriving::queue_gone() { events_.ended(RedriveEnd::stopped, queue_.gone_error().text); }
@@ -301,20 +337,24 @@ bool Redriving::move_some() {
   while (state_ == State::move) {
     if (flights_.size() >= kFlightsMax || flying_bytes_ >= kFlyingBytesMax)
       return false;  // move_done() asks for the next step.
-    if (moved_ + flights_.size() >= plan_.matched) break;
+    if (dealt_with() >= plan_.matched) break;
     if (!pace_.allows() || !parts_.work.may_send()) return false;
     Candidate candidate;
     const Fetch fetch = next(candidate);
     if (fetch == Fetch::pending) return false;
     if (fetch == Fetch::none) break;
     count_match(candidate);
-    if (!is_planned(candidate)) continue;
-    const auto taken = match(candidate) ? take_out(candidate) : std::nullopt;
+    if (!is_planned(candidate) || !match(candidate)) continue;
+    if (closed_targets_.contains(target())) {
+      progress_->failed.store(++refused_, std::memory_order_relaxed);
+      continue;
+    }
+    const auto taken = take_out(candidate);
     if (!taken) continue;
     pace_.count();
     send(candidate, {candidate.lane->number, *taken, target()});
   }
-  std::string reason = moved_ + flights_.size() >= plan_.matched
+  std::string reason = dealt_with() >= plan_.matched
                            ? "all matching messages were moved"
                            : "all matching messages that were still in the queue were moved";
   if (resumed_) reason += "; any that left in another way before the restart count as moved";
@@ -341,10 +381,18 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
   OutgoingLetter out;
   out.header = as_text(record.header);
   uint8_t priority = 0;
+  const RouteParts own_route = split_route(record.route);
+  const auto earlier =
+      queue_.is_trash() ? earlier_death(facts_.properties.headers, own_route, queue_.identity.name)
+                        : std::nullopt;
+  const bool returns_to_owner =
+      queue_.is_trash() && (order_.target.empty() || order_.target == queue_.identity.name);
+  const bool is_letter = earlier && returns_to_owner && record.hops > 1;
   if (auto view = PropertiesView::parse(record.header)) {
     priority = view->priority;
     TableWriter headers(view->headers);
-    headers.erase("x-delivery-count");
+    if (earlier) earlier->restore(headers);
+    if (!is_letter) headers.erase("x-delivery-count");
     // Any other target may only be a place to keep it.
     if (facts_.fault && (facts_.fault->origin == flight.target ||
                          (facts_.fault->origin.empty() && names_faults(order_.filter))))
@@ -359,18 +407,25 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
     out.header = without_expiration(record.header, *view, headers);
   }
   // An entry of x-death has the route of its first death, but the trash knows the latest.
-  const std::string route = queue_.is_trash() ? std::string(as_text(record.route))
-                                              : make_route(death.exchange, death.routing_key);
+  std::string route = queue_.is_trash() ? std::string(as_text(record.route))
+                                        : make_route(death.exchange, death.routing_key);
+  if (earlier && !returns_to_owner)
+    route = make_route(earlier->death.exchange, earlier->death.routing_key);
   DeadLetter& letter = out.letter;
   letter.reason = DeathReason::rejected;
   letter.routing_keys = {flight.target};  // through the default exchange
-  if (queue_.is_trash() && order_.target.empty()) letter.target = owner_id(queue_.id);
+  if (returns_to_owner) letter.target = owner_id(queue_.id);
+  letter.errand = order_.target.empty() ? Errand::retry : Errand::move;
   letter.body = record.body;
   letter.persistent = record.persistent;
   letter.priority = priority;
   letter.convoy = convoy_;
   letter.shown_route = as_bytes(route);
-  if (!order_.reset_budget) {
+  if (is_letter) {
+    letter.hops = static_cast<uint8_t>(record.hops - 1);
+    letter.has_delivery_count = facts_.properties.has_delivery_count;
+    flight.stays_dead = is_consumers_doing(earlier->death.reason);
+  } else if (!order_.reset_budget) {
     letter.counter =
         static_cast<uint32_t>(std::clamp<int64_t>(death.delivery_count.value_or(0), 0, UINT32_MAX));
   }
@@ -390,12 +445,31 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
   flying_bytes_ -= flight.taken.body_bytes;
   if (result == DeadLetterResult::stored) {
     ++moved_;
+    if (flight.stays_dead) ++dead_again_;
     progress_->moved.store(moved_, std::memory_order_relaxed);
     parts_.jobs.drop_source(token, flight.lane, flight.taken.run.first);
     return again();
   }
   lanes_.at(flight.lane).put_back(flight.taken);
-  progress_->failed.fetch_add(1, std::memory_order_relaxed);
+  if (result == DeadLetterResult::superseded) {
+    ++superseded_;
+    progress_->skipped.fetch_add(1, std::memory_order_relaxed);
+  } else {
+    refused(flight.target, result);
+  }
+  again();
+}
+
+/// The letters of other queues go on. Beyond so many names, each letter is simply tried, and its
+/// convoy keeps the order.
+void Redriving::refused(const std::string& target, DeadLetterResult result) {
+  progress_->failed.store(++refused_, std::memory_order_relaxed);
+  if (queue_.is_trash() || !order_.target.empty() || result == DeadLetterResult::no_room)
+    return stop(RedriveEnd::stopped, why_refused(target, result));
+  if (closed_targets_.size() < kRedriveTargetsMax) closed_targets_.try_emplace(target, result);
+}
+
+std::string Redriving::why_refused(const std::string& target, DeadLetterResult result) const {
   const bool missing =
       result == DeadLetterResult::no_route || result == DeadLetterResult::no_exchange;
   std::string why = missing ? "does not exist"
@@ -406,9 +480,7 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
     why += "; make room or raise its limit, or move them to another queue with: " +
            trash_move_remedy(queue_.identity.vhost, queue_.identity.name);
   }
-  stop(RedriveEnd::stopped,
-       "queue '" + flight.target + "' in vhost '" + queue_.identity.vhost + "' " + why);
-  again();
+  return "queue '" + target + "' in vhost '" + queue_.identity.vhost + "' " + why;
 }
 
 }  // namespace tarry

@@ -41,6 +41,7 @@ class Redriving final : public QueueJob {
     uint8_t lane;
     ReadyRun taken;
     std::string target;
+    bool stays_dead = false;  // It goes from a trash back into a dead-letter queue.
   };
 
   void begin_walk();
@@ -58,6 +59,7 @@ class Redriving final : public QueueJob {
   std::string target() const {
     return order_.target.empty() ? std::string(facts_.death.queue) : order_.target;
   }
+  uint64_t dealt_with() const { return moved_ + flights_.size() + refused_ + superseded_; }
   void discard(Candidate& candidate);
   void count_match(const Candidate& candidate);
   bool find_some();
@@ -67,7 +69,10 @@ class Redriving final : public QueueJob {
   bool move_some();
   std::optional<ReadyRun> take_out(const Candidate& candidate);
   void send(const Candidate& candidate, Flight flight);
+  void refused(const std::string& target, DeadLetterResult result);
+  std::string why_refused(const std::string& target, DeadLetterResult result) const;
   void stop(RedriveEnd how, std::string reason);
+  void conclude();
 
   const QueueParts parts_;
   const RedriveOrder order_;
@@ -92,6 +97,9 @@ class Redriving final : public QueueJob {
   Position fresh_from_;
 
   uint64_t moved_ = 0;
+  uint64_t refused_ = 0, superseded_ = 0;                   // These stay.
+  uint64_t dead_again_ = 0;                                 // of those that were moved
+  std::map<std::string, DeadLetterResult> closed_targets_;  // They get no further message.
   uint64_t left_ = 0;  // The scan after a restart counts the messages that are still here.
   Pace pace_{queue_, order_.rate};
   const uint32_t convoy_ = new_convoy();

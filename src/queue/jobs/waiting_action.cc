@@ -379,6 +379,7 @@ void WaitingAction::dead_letter(Lane& lane, const DueFound& found, const Read& r
   OutgoingLetter out =
       make_dead_letter(queue_, read.record, DeathReason::rejected,
                        lane.last_shown(position, entry.counter), read.error, read.attempts);
+  out.letter.errand = Errand::move;
   out.letter.origin = {queue_.id, entry.lane, position.segment, position.ordinal};
   out.letter.origin.birthmark = birthmark_of(read.record, queue_.id, entry.lane, position);
   const uint64_t token = parts_.jobs.begin_move(shared_from_this(), entry.lane, position);

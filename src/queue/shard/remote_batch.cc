@@ -114,7 +114,8 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<ShardActor>& actor,
                              .hops = request.hops,
                              .persistent = request.persistent,
                              .has_delivery_count = request.has_delivery_count,
-                             .has_fault = request.has_fault};
+                             .has_fault = request.has_fault,
+                             .errand = request.errand};
   const size_t actors_before = kept_.size();
   ShardActor* const kept = keep(actor);
   const bool shared =
@@ -254,6 +255,7 @@ void RemoteBatch::run(Publishes& entry) {
     request.ttl_ms = fields.ttl_ms;
     request.has_delivery_count = fields.has_delivery_count;
     request.has_fault = fields.has_fault;
+    request.errand = fields.errand;
     request.publish_number = fields.publish_number;
     request.channel = fields.channel;
     request.channel_serial = fields.channel_serial;

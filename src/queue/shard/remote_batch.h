@@ -114,6 +114,7 @@ class RemoteBatch {
     uint16_t route_bytes, channel;
     uint8_t priority, hops;
     bool persistent, has_delivery_count, has_fault;
+    Errand errand;
     bool operator==(const PublishFields&) const = default;
   };
   /// A publish in the arena. It is followed by its origin if it has one, its route, header and

@@ -46,6 +46,7 @@ void Copier::send(const StreamRecord& message, const PropertiesView& properties,
   letter.priority = properties.priority;
   const Position at = position_for(message.offset);
   const bool fed = place_.kind == StreamPlaces::Kind::feed;
+  letter.errand = fed ? Errand::none : Errand::move;
   letter.origin = {parts_.queue.id, place_.lane(), at.segment, at.ordinal, !fed};
   letter.origin.birthmark = birthmark_of(record, parts_.queue.id, 0, at);
   const auto sequence = static_cast<uint32_t>(first_flight_ + flights_.size());

@@ -167,7 +167,8 @@ void Replay::copy_some() {
                          : "refuses the messages because it is full"));
   } else if (all_sent && copier_->landed()) {
     stop(RedriveEnd::completed,
-         place()->count >= order_.limit.value_or(UINT64_MAX)
+         copier_->in_part > 0 ? "not all queues have all matching messages"
+         : place()->count >= order_.limit.value_or(UINT64_MAX)
              ? "as many messages as the limit allows were copied"
          : place()->count >= matched_ ? "all matching messages were copied"
          : copier_->unroutable > 0u
@@ -186,7 +187,7 @@ void Replay::end_copying(RedriveEnd how, std::string& reason) {
   }
   if (how == RedriveEnd::completed) {
     // Whatever else has not arrived had no route, or was dropped before its turn.
-    progress_->failed.store(matched_ - std::min(matched_, place()->count));
+    progress_->failed.store(matched_ - std::min(matched_, place()->count) + copier_->in_part);
   } else if (place()->offset <= last_match_) {
     reason += "; to continue, replay from " + std::to_string(place()->offset) + " to " +
               std::to_string(last_match_);

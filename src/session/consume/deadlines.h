@@ -33,9 +33,6 @@ class Deadlines {
   void settle(const UnackedRun& run, Outcome outcome);
   /// Ends one delivery. Returns false if it was overdue, which its queue has then been told.
   bool end(const UnackedRun& one);
-  bool has_overdue(const UnackedRun& run) const {
-    return overdue_.lower_bound(run.first_tag) != overdue_.lower_bound(run.end_tag());
-  }
   /// Under a channel's prefetch, a message goes to the consumer whose credit arrives first. Returns
   /// true for a hung one, whose channel then hears of the request a little later.
   bool postpone_credit(ConsumerId consumer);

@@ -321,10 +321,10 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
     request.publish_number = ++tx_publish_number_;
     tx_->stores_left += targets.size();
   }
+  request.from = connection_.requester();
   if (request.publish_number != 0) {
     request.channel = number;
     request.channel_serial = serial;
-    request.from = connection_.requester();
     if (noted_) [[unlikely]]
       noted_in_.emplace(request.publish_number, std::move(*noted_));
   }

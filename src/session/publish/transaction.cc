@@ -11,18 +11,13 @@ namespace {
 // A commit publishes about as much in one turn as one read from a socket would bring.
 constexpr uint64_t kCommitSliceBytes = 256u << 10, kCommitBytesPerCopy = 64;
 
-void announce_acks(const Transaction& tx, const Deadlines* deadlines, Requester from,
-                   uint32_t channel_serial) {
+void announce_acks(const Transaction& tx) {
   std::map<QueueId, std::pair<QueueHandle*, CommitAcks>> by_queue;
   for (const Transaction::Settlement& one : tx.settlements) {
+    if (!one.makes_room()) continue;
     QueueHandle& queue = *one.run.queue->handle;
-    // A queue with job ids takes all announced runs for acknowledgements (job-spec 18).
-    const bool has_ids = queue.figures().has_job_ids.load(std::memory_order_relaxed);
-    if (!one.makes_room() || (has_ids && one.outcome != Outcome::ack)) continue;
-    CommitAcks& acks = by_queue.try_emplace(queue.id, &queue, CommitAcks{from, channel_serial, {}})
-                           .first->second.second;
-    acks.runs.push_back(one.run.settle);
-    acks.has_overdue |= deadlines && deadlines->has_overdue(one.run);
+    by_queue.try_emplace(queue.id, &queue, CommitAcks{})
+        .first->second.second.runs.push_back(one.run.settle);
   }
   for (auto& [id, acks] : by_queue) acks.first->announce_acks(std::move(acks.second));
 }
@@ -109,7 +104,7 @@ void Channel::on(const method::TxCommit&) {
   for (const Transaction::Settlement& one : tx_->settlements) {
     if (one.makes_room()) free_room(one.run);
   }
-  if (tx_->has_messages) announce_acks(*tx_, deadlines_.get(), connection_.requester(), serial);
+  if (tx_->has_messages) announce_acks(*tx_);
   tx_->committing = true;
   tx_->has_messages = false;
   tx_->mark = connection_.lead_mark();

@@ -114,6 +114,8 @@ class Ledger {
   bool may_refuse_cancel(uint64_t number) const;
   /// `returned` is set if the cancel was mandatory.
   void cancel_answered(uint64_t number, Answer answer, std::optional<bool> returned);
+  /// Returns true if a retry may leave this failed copy where it is (job-spec 28).
+  bool may_be_superseded(const CopyId& id) const;
   /// Compares a queue's figures with the census that has just been checked.
   void check_counts(size_t queue, const std::vector<FoundMessage>& listed,
                     const QueueNumbers& numbers);
@@ -148,6 +150,8 @@ class Ledger {
 
     Request arrival;
     Moment redriven, ended = kNotYet, withdrawn = kNotYet;
+    /// When a census last listed it as failed, and when it was surely superseded (job-spec 28).
+    std::optional<Moment> given_up, superseded;
     std::optional<uint64_t> seen_in_life;
     uint64_t live_round = 0;
     /// The first acknowledgement that may have been late. It ends the copy, unless that has died.
@@ -195,6 +199,7 @@ class Ledger {
   /// A request meets the copies that are live when it reaches the queue.
   bool may_meet(const Request& request, const Copy& copy) const;
   bool must_meet(const Request& request, const CopyId& id) const;
+  bool may_aim_at(const Request& request, const Copy& copy) const;
   bool may_withdraw(const Request& request, const Copy& copy) const;
   bool may_be_duplicate(const Copy& copy, const Copy& first) const;
   bool may_be_cancelled(const Copy& copy) const;

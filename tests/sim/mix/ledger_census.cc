@@ -85,6 +85,7 @@ void Ledger::check_census(const std::vector<FoundMessage>& listed) {
   for (auto& [id, copy] : copies_) {
     const auto place = places.find(id);
     const bool dead = place != places.end() && place->second && is_given_up(*place->second);
+    if (dead) copy.given_up = moment();
     if (!dead && copy.state != State::gone) continue;
     copy.ended = copy.ended < copy.redriven ? moment() : std::min(copy.ended, moment());
   }

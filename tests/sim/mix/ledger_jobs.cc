@@ -71,16 +71,29 @@ bool Ledger::may_meet(const Request& request, const Copy& copy) const {
           copy.ended < redriven_until(copy));
 }
 
-bool Ledger::may_withdraw(const Request& request, const Copy& copy) const {
+bool Ledger::may_aim_at(const Request& request, const Copy& copy) const {
   return request.queue == copy.arrival.queue && request.way != Way::moved && !request.refused &&
          request.outranks(copy.arrival) &&
-         copy.live_round <= request.period.until.round + kRoundsUnderWay &&
-         any_setting(request.queue, request.period,
-                     [&](const IdPlan& ids) {
-                       return request.shares_id(copy.arrival, ids) &&
-                              (request.cancels || !ids.keeps_first);
-                     }) &&
-         may_meet(request, copy);
+         any_setting(request.queue, request.period, [&](const IdPlan& ids) {
+           return request.shares_id(copy.arrival, ids) && (request.cancels || !ids.keeps_first);
+         });
+}
+
+bool Ledger::may_withdraw(const Request& request, const Copy& copy) const {
+  return copy.live_round <= request.period.until.round + kRoundsUnderWay &&
+         may_aim_at(request, copy) && may_meet(request, copy);
+}
+
+bool Ledger::may_be_superseded(const CopyId& id) const {
+  const Copy& copy = copies_.at(id);
+  const auto may_supersede = [&](const Request& request) {
+    return &request != &copy.arrival && !precedes(request, copy.arrival) &&
+           may_aim_at(request, copy);
+  };
+  return std::ranges::any_of(cancels_, may_supersede) ||
+         std::ranges::any_of(copies_of(id.first), [&](const auto& other) {
+           return may_supersede(other.second.arrival);
+         });
 }
 
 bool Ledger::may_be_duplicate(const Copy& copy, const Copy& first) const {
@@ -145,6 +158,11 @@ void Ledger::withdraw(const Request& request, const IdPlan& ids) {
     if (!request.shares_id(copy.arrival, ids) || (!request.persistent && may_be_persistent(copy)) ||
         !came_before(copy, request) || copy.withdrawn_for_good)
       continue;
+    if (request.persistent && copy.attempts > 0 && copy.given_up &&
+        redriven_until(copy) < *copy.given_up && *copy.given_up < request.period.from) {
+      copy.superseded = moment();
+      report_.count("failed jobs that were superseded");
+    }
     copy.withdrawn = moment();
     copy.withdrawn_for_good = !may_have_died(copy);
     copy.ended = std::min(copy.ended, copy.withdrawn);
@@ -230,6 +248,10 @@ void Ledger::seen_live(const CopyId& id, uint64_t round) {
   if (round > copy.withdrawn.round + kRoundsUnderWay &&
       (copy.withdrawn_for_good || redriven_until(copy) < copy.withdrawn))
     fault(id, "is back after its withdrawal");
+  // A crash or a change of the ids may have made the queue forget it.
+  if (copy.superseded && copy.arrival.period.from.life == life_ &&
+      sure_setting(id.first, {copy.arrival.period.from}).source != IdSource::none)
+    fault(id, "is retried although it was cancelled or replaced");
   copy.live_round = std::max(copy.live_round, round);
 }
 

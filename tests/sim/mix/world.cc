@@ -260,7 +260,9 @@ void World::drain() {
   }
   if (!failed()) at_rest();
   for (const FoundMessage& found : listed_) {
-    if (!failed() && !plan_.queues.at(copy_of(found).first).removes_by_itself())
+    const CopyId id = copy_of(found);
+    if (!failed() && !plan_.queues.at(id.first).removes_by_itself() &&
+        !ledger_.may_be_superseded(id))
       report_.fault(found.body + " is left in " + found.stored_in);
   }
 }

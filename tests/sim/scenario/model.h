@@ -209,6 +209,10 @@ class Model {
   bool exists(int queue) const { return definition(queue).life != 0; }
   bool durable(int queue) const { return exists(queue) && declared(queue).durable(); }
   bool counts(int queue) const { return setting(queue, Option::limit) != kNever; }
+  /// No queue makes room for what an operator moves (retry-spec 38).
+  bool rejects_when_full(int queue, const Copy& copy) const {
+    return rejects_when_full(queue) || copy.trip == Trip::redrive || copy.trip == Trip::forced;
+  }
   bool rejects_when_full(int queue) const { return declared(queue)[Option::overflow] > kDropHead; }
   bool passes_on(int queue) const {
     return declared(queue)[Option::overflow] == kRejectPublishDlx &&

@@ -70,7 +70,9 @@ int Model::targets_of(const Copy& copy) const {
 /// A full queue takes a message if the next consumer has room for it and for all before it, unless
 /// the queue holds messages back (flow-spec 39).
 bool Model::may_accept(int queue, const Copy& copy) const {
-  if (!rejects_when_full(queue) || !exceeds_limit(queue, &copy)) return true;
+  if (!rejects_when_full(queue, copy) || !exceeds_limit(queue, &copy)) return true;
+  // A start finishes an operator's dead letter like any other.
+  if (!rejects_when_full(queue) && copy.trip == Trip::forced && round().starts_broker) return true;
   if (grouped(queue) || now() < definition(queue).paused_until) return false;
   const std::vector<int> next = takers(queue);
   return std::any_of(next.begin(), next.end(),
@@ -81,7 +83,7 @@ bool Model::may_refuse(int queue, const Copy& copy) const {
   // No message of a redrive overtakes one that was refused (retry-spec 38).
   if (copy.trip == Trip::redrive && (queues_[copy.queue].redrive_refusers >> queue & 1) != 0)
     return true;
-  if (!rejects_when_full(queue) || !exceeds_limit(queue, &copy)) return false;
+  if (!rejects_when_full(queue, copy) || !exceeds_limit(queue, &copy)) return false;
   const std::vector<int> next = takers(queue);
   return next.empty() || had_flow(queue) || now() < definition(queue).paused_until ||
          std::any_of(next.begin(), next.end(),
@@ -233,7 +235,7 @@ bool Model::end_move(int index, int) {
   } else if (copy.trip == Trip::redrive) {
     copy.place = Place::ready;
     copy.kept_counter = 0;
-    source.redrive_may_end = 1;
+    source.redrive_refusers |= 1 << copy.destination;
   } else if (declared(copy.queue).has(Option::at_least_once)) {
     copy.place = Place::held;
   } else {

@@ -145,7 +145,7 @@ bool Model::plan_redrive(int number, int) {
   return true;
 }
 
-/// A redrive must move what it has planned, unless a client takes it first or a target refuses.
+/// A redrive must move what it has planned, unless a client takes it first or its target refuses.
 void Model::offer_redrive(int number, Events& events) const {
   const Queue& queue = queues_[number];
   const RedrivePlan& plan = queue.definition.redrive;
@@ -155,7 +155,9 @@ void Model::offer_redrive(int number, Events& events) const {
   for (int i = 0; i < std::ssize(copies_) && queue.redrive_left > 0; ++i) {
     const Copy& copy = copies_[i];
     if (!redrive_covers(number, copy)) continue;
-    owes_more |= !copy.may_escape_redrive && (plan.not_ready >> message(copy).id & 1) == 0;
+    const int target = redrive_target(copy, catalog_->steps[plan.step]);
+    owes_more |= !copy.may_escape_redrive && (plan.not_ready >> message(copy).id & 1) == 0 &&
+                 (queue.redrive_refusers >> target & 1) == 0;
     if (due) events.push_back({&Model::redrive, i});
   }
   if (!owes_more || queue.redrive_may_end)

@@ -229,13 +229,12 @@ TEST_F(LateAcks, J22_AnExpiredMessageWaitsTooEvenIfItsRecordMustBeRead) {
   expect_gone_for_good();
 }
 
-TEST_F(LateAcks, J18_TheSuccessorOfAJobThatACommitAcknowledgesLateIsNoDuplicate) {
+TEST_F(LateAcks, J18_TheRepublishOfAnOverdueJobIsNoDuplicate) {
   settings_.jobs = std::make_shared<FlowSettings>(FlowSettings{
       .job_id_by = KeySource{KeySource::Kind::header, "k"}, .job_keep = JobKeep::first});
   apply();
   send("a1");
   const LateAnswer late = take_back(gets());
-  on_shard([&] { queue_->announce_acks({here(), 1, {late.delivery}, true}); });
   answer(late, Kind::none);
   send("a2");
   answer(late);

@@ -210,9 +210,11 @@ TEST_F(Redrive, Rule38_AMissingOrFullTargetStopsItWithTheRestUntouched) {
   letters_->answer = DeadLetterResult::no_route;
   run({});
   EXPECT_EQ(ended, RedriveEnd::stopped);
-  EXPECT_EQ(reason, "queue 'orders' in vhost '/' does not exist");
+  EXPECT_TRUE(reason.starts_with(
+      "0 messages of 3 were moved; queue 'orders' in vhost '/' does not exist. This leaves 3"))
+      << reason;
   EXPECT_EQ(letters_->letters.size(), 1u);
-  EXPECT_EQ(progress->failed.load(), 1u);
+  EXPECT_EQ(progress->failed.load(), 3u);
   EXPECT_EQ(ready(), 3u);
   letters_->answer = DeadLetterResult::refused;
   run({});
@@ -221,6 +223,22 @@ TEST_F(Redrive, Rule38_AMissingOrFullTargetStopsItWithTheRestUntouched) {
   restart();
   EXPECT_EQ(ready(), 3u);
   for (const char* body : {"m0", "m1", "m2"}) EXPECT_EQ(get_body(), body);
+}
+
+TEST_F(Redrive, Rule38_OneTargetDoesNotStopTheOthers) {
+  declare();
+  for (const char* from : {"gone", "orders", "gone", "orders"}) publish(dead(from, from));
+  letters_->answer = DeadLetterResult::no_route;
+  start({.rate = 10});
+  go();
+  letters_->answer = DeadLetterResult::stored;
+  advance(1000);
+  wait_until([&] { return ended.has_value(); });
+  EXPECT_EQ(ended, RedriveEnd::stopped);
+  EXPECT_EQ(moved_bodies(), (std::vector<std::string>{"gone", "orders", "orders"}));
+  EXPECT_EQ(progress->moved.load(), 2u);
+  EXPECT_EQ(progress->failed.load(), 2u);
+  EXPECT_EQ(ready(), 2u);
 }
 
 TEST_F(Redrive, Rule38_ARefusalAfterAllWereSentStopsItToo) {

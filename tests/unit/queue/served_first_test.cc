@@ -222,7 +222,7 @@ TEST_F(ServedFirst, Rule53_TheAcknowledgementsOfACommitMakeRoomOnlyOnce) {
   consume(1, 1);
   burst("1");
   const std::vector<Got> first = sink_.take();
-  on_shard([&] { queue_->announce_acks({here(), 1, {first.at(0).run()}}); });
+  on_shard([&] { queue_->announce_acks({{first.at(0).run()}}); });
   burst("2 3");
   settle(Outcome::ack, first);
   burst("4");

@@ -235,7 +235,6 @@ TEST_F(JobDeadlines, J26_ASettlementInATransactionHasNoDeadlineUntilItIsRolledBa
   expect(1, method_id::tx_commit_ok);
   EXPECT_EQ(late(), "1+2+");
   EXPECT_EQ(queue().order, (std::vector<std::string>{"publish", "late", "late", "sync"}));
-  EXPECT_TRUE(queue().announced.at(0).has_overdue);
   EXPECT_EQ(queue().overdue.count, 0U);
   EXPECT_TRUE(queue().settled.empty());
 }

@@ -73,6 +73,14 @@ void confirm_action(Session& session, const std::string& vhost, const std::strin
   body["filter"]["failed_before"] = plan.at("at");
 }
 
+/// The sentences behind the first one of its reason say what is left to do.
+void say_what_is_left(Session& session, const Json& redrive) {
+  const std::string reason = text_at(redrive, "reason");
+  const size_t end = reason.find(". ");
+  if (text_at(redrive, "state") == "completed" && end != std::string::npos)
+    session.say(cell(reason.substr(end + 2)));
+}
+
 void act(Session& session, const std::string& vhost, const Action& action, const ActionOptions& o) {
   Json body = action_body(o);
   const bool asks = !o.dry_run && session.asks() && o.ids.size() != 1;
@@ -112,6 +120,7 @@ void act(Session& session, const std::string& vhost, const Action& action, const
                                counted(number_at(ends.back(), "moved"),
                                        dropped > 0 ? "message" : "dead letter")
                          : "tarrymqctl redrive_status " + cell(id) + " shows the progress");
+      if (o.wait) say_what_is_left(session, ends.back());
     }
   }
   for (const Json& end : ends) require_completed(end);

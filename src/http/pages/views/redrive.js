@@ -101,6 +101,9 @@ async function cancel(r, live) {
   if (sure && await attempt(() => del(path`redrives/${String(r.id)}`), 'Redrive cancelled.')) live.again();
 }
 
+/** The sentences behind the first one of a reason say what is left to do. */
+const what_is_left = (r) => (r.state === 'stopped' || r.failed ? r.reason : r.reason.split('. ').slice(1).join('. '));
+
 /** Follows the redrives with these ids, and calls `ended` when the last of them has. */
 export function RedriveProgress({ ids, ended }) {
   const [settled, settle] = useState(0);   // how many of them are known to have ended
@@ -113,13 +116,13 @@ export function RedriveProgress({ ids, ended }) {
   }, [live.data]);
   return own.map((r) => html`
     <p key=${r.id} class=${r.state === 'stopped' || r.failed ? 'problem' : 'progress'} role="status">
-      <span>${r.finished_at ? `The redrive ${r.state === 'completed' ? 'is complete' : `was ${r.state}`}` : 'A redrive is running'}:
-        ${' '}${many(r.moved, trash_of(r.filter) ? 'message' : 'dead letter')} ${r.moved === 1 ? 'has' : 'have'} left ${trash_of(r.filter)}<${Name}>${r.queue}<//>.${r.state === 'stopped' && ` ${visible(r.reason)}`}</span>
+      <span>${r.finished_at ? `The redrive ${r.state !== 'completed' ? `was ${r.state}` : r.failed ? 'has ended' : 'is complete'}` : 'A redrive is running'}:
+        ${' '}${many(r.moved, trash_of(r.filter) ? 'message' : 'dead letter')} ${r.moved === 1 ? 'has' : 'have'} left ${trash_of(r.filter)}<${Name}>${r.queue}<//>.${what_is_left(r) && ` ${visible(what_is_left(r))}`}</span>
       ${!r.finished_at && html`<progress max=${r.matched || 1} value=${r.moved} aria-label="Progress" /><button class="small" onClick=${() => cancel(r, live)}>Cancel …</button>`}
     </p>`);
 }
 
-const state_kind = (s) => ({ running: 'wait', completed: 'good', stopped: 'bad', cancelled: 'warn' }[s] ?? '');
+const state_kind = (r) => ({ running: 'wait', completed: r.failed ? 'bad' : 'good', stopped: 'bad', cancelled: 'warn' }[r.state] ?? '');
 
 /** Those that run and those that ended lately. */
 export function Redrives() {
@@ -127,9 +130,9 @@ export function Redrives() {
   const columns = [
     { key: 'queue', label: 'From', cell: (r) => (r.vhost ? html`${trash_of(r.filter)}<${QueueLink} vhost=${r.vhost} name=${r.queue} />${r.from !== undefined && html` <span class="quiet">replay from ${r.from} to ${r.to}</span>`}` : html`<${Name}>${r.queue}<//>`) },
     { key: 'target', label: 'To', cell: (r) => html`<${Name}>${r.target === 'origin' ? 'original queues' : r.target ?? `exchange ${r.exchange || '(default)'}`}<//>` },
-    { key: 'state', label: 'State', cell: (r) => html`<${Badge} kind=${state_kind(r.state)}>${r.state}<//> ${r.reason && html`<span class="quiet name">${visible(r.reason)}</span>`}` },
+    { key: 'state', label: 'State', cell: (r) => html`<${Badge} kind=${state_kind(r)}>${r.state}<//> ${r.reason && html`<span class="quiet name">${visible(r.reason)}</span>`}` },
     { key: 'moved', label: 'Moved', num: true, cell: (r) => html`<${Count} of=${r.moved} />` },
-    { key: 'skipped', label: 'Skipped', num: true, title: 'Messages that do not match the filter or have no target', cell: (r) => html`<${Count} of=${r.skipped} />` },
+    { key: 'skipped', label: 'Skipped', num: true, title: 'Messages that do not match the filter, have no target, or whose job was cancelled or replaced after it had failed', cell: (r) => html`<${Count} of=${r.skipped} />` },
     { key: 'failed', label: 'Refused', num: true, title: 'Messages that the target refused; they stay in the source queue', cell: (r) => html`<span class=${r.failed ? 'bad' : 'zero'}>${count(r.failed)}</span>` },
     { key: 'rate', label: 'Limit /s', num: true, wide: true, cell: (r) => (r.rate === null ? 'no limit' : rate(r.rate)) },
     { key: 'begun', label: 'Started', num: true, cell: (r) => html`<${Countdown} at=${r.started_at} />` },

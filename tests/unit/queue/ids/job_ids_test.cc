@@ -44,6 +44,31 @@ class WithIds : public FlowWorld {
       }
     });
   }
+  void send_from(uint64_t connection, const std::string& name) {
+    PropertiesBuilder properties;
+    properties.headers.emplace().set("k", FieldValue::text(name.substr(0, 1)));
+    PublishRequest request;
+    on_shard([&] { request.from = from(connection); });
+    send_request(request, properties.build(name.size()), name);
+  }
+  /// Does what a redrive does with the nth dead letter.
+  void send_back(size_t n, Errand errand) {
+    const auto letter = letters_->letters.at(n);
+    Origin origin{QueueId(99), 0, 1, static_cast<uint32_t>(++token_), true};
+    origin.birthmark = letter.origin.birthmark;
+    PublishRequest request;
+    request.origin = &origin;
+    request.errand = errand;
+    send_request(request, letter.header, letter.body);
+  }
+  void send_request(PublishRequest request, const std::string& header, const std::string& body) {
+    const std::string route = make_route("", "q");
+    request.route = as_bytes(route);
+    request.header = as_bytes(header);
+    request.body = as_bytes(body);
+    request.persistent = true;
+    on_shard([&] { queue_->publish(request); });
+  }
   void withdraw_here(const std::string& id) { queue_->cancel_job({id, ++token_, 1, 1, here()}); }
   std::string verdict() {
     wait_until([&] { return !sink_.confirms.empty() && sink_.confirms.back().last == token_; });
@@ -277,18 +302,85 @@ TEST_F(WithIds, J16_ACancelWorksOnAFullDiskWhileAReplacementIsRefused) {
   EXPECT_EQ(drain(), "b1");
 }
 
-TEST_F(WithIds, J18_AnAnnouncedAckFreesTheIdOnlyForItsChannel) {
-  use_ids(JobKeep::first);
+TEST_F(WithIds, J18_OnlyThePublishOfItsHolderIsNoDuplicate) {
+  use_ids(JobKeep::first, 60'000);
+  send("a1 b1");
+  const Got own = get().value();
+  ASSERT_EQ(gets(), "b1");  // This is another connection.
+  send("a2 b2 a3");
+  settle(Outcome::ack, {own});
+  send("a4");
+  EXPECT_EQ(drain(), "a2");
+}
+
+TEST_F(WithIds, J18_AWorkerReplacesOnlyWhatItHasPublishedItself) {
+  use_ids();
   send("a1");
-  const SettleRun held{{get()->position, 1}, 0, 0, {}, 0};
-  for (const uint32_t serial : {2u, 1u}) {  // The publishes have 1.
-    on_shard([&] { queue_->announce_acks({here(), serial, {held}}); });
-    send("a2", {.publish_number = ++token_});
-    EXPECT_EQ(verdict(), "done");
-    EXPECT_EQ(ready(), serial == 1 ? 1u : 0u);
-  }
-  crash();  // The commit has not got to its acknowledgement.
-  EXPECT_EQ(ready(), 2u);
+  const Got own = get().value();
+  send("a2 a3");
+  EXPECT_EQ(ready(), 1u);
+  send_from(1, "a4");
+  send("a5");
+  EXPECT_EQ(inspect(), "a4 a5");
+  settle(Outcome::ack, {own});
+  send("a6");
+  EXPECT_EQ(drain(), "a6");
+}
+
+TEST_F(WithIds, J18_ARepublishThatWaitsForRoomIsNotOvertakenByItsAcknowledgement) {
+  settings_.max_length = 1;
+  settings_.overflow = Overflow::reject_publish;
+  use_ids(JobKeep::first, 60'000);
+  send("a1");
+  const Got own = get().value();
+  send("b1");
+  on_shard([&] {
+    queue_->consume(worker(1, 1), ++token_);
+    send_here("a2", {});
+    const SettleRun run = own.run();
+    queue_->settle(Outcome::ack, std::span(&run, 1));
+  });
+  EXPECT_EQ(seen(), "b1");
+  EXPECT_EQ(drain(), "a2");
+}
+
+TEST_F(WithIds, J28_ACancelOrAReplacementSupersedesOnlyEarlierFailures) {
+  use_ids();
+  send("a1 b1 c1 d1");
+  drop(gets(3));
+  withdraw("a");
+  send("b2");
+  send("c2", {.persistent = false});
+  const std::string dying = gets(1);
+  on_shard([&] {
+    end_here(Outcome::drop, dying);
+    withdraw_here("d");
+  });
+  drop(gets(1));
+  ASSERT_EQ(drain(), "c2");
+  ASSERT_EQ(letters_->letters.size(), 5u);
+  for (size_t n = 0; n < 5; ++n) send_back(n, Errand::retry);
+  EXPECT_EQ(drain(), "c1 b2");
+  send_back(0, Errand::move);
+  EXPECT_EQ(drain(), "a1");
+}
+
+TEST_F(WithIds, J28_TheOldestFailuresAreForgottenWhenMemoryIsShort) {
+  use_ids();
+  send("a1");
+  drop(gets());
+  withdraw("a");
+  const uint64_t size = process_memory.deduplication.size();
+  process_memory.deduplication.set_size(64 << 10);
+  send_numbers(0, 2000);
+  drop(gets(2000));
+  wait_until([&] { return letters_->letters.size() == 2001; });
+  EXPECT_LE(process_memory.deduplication.used(), 65u << 10);
+  process_memory.deduplication.set_size(size);
+  withdraw("1999");
+  send_back(0, Errand::retry);
+  send_back(2000, Errand::retry);
+  EXPECT_EQ(drain(), "a1");
 }
 
 TEST_F(WithIds, J19_CommandsWaitInTheirOrderWhileDeliveriesGoOn) {

@@ -1,0 +1,59 @@
+#include "broker/stored/failed_job_pages.h"
+
+#include <utility>
+
+#include "broker/stored/definition_codec.h"
+#include "tarrymq/runtime/whole_number.h"
+
+namespace tarry {
+namespace {
+
+std::string failed_jobs_key(uint64_t queue, uint64_t page) {
+  return definition::parameter_key(StoredFailedJobs::kComponent, "",
+                                   std::to_string(queue) + "/" + std::to_string(page));
+}
+
+}  // namespace
+
+bool StoredFailedJobs::restore(std::string_view name, std::string value) {
+  const size_t slash = name.find('/');
+  if (slash == std::string_view::npos) return false;
+  const auto queue = whole_number<uint64_t>(name.substr(0, slash));
+  const auto page = whole_number<uint64_t>(name.substr(slash + 1));
+  if (!queue || !page) return false;
+  unused_[*queue][*page] = std::move(value);
+  return true;
+}
+
+void StoredFailedJobs::note_queue(QueueId queue) {
+  const std::lock_guard lock(mutex_);
+  by_queue_.insert(unused_.extract(queue.value));
+}
+
+void StoredFailedJobs::erase_unused(DefinitionBatch& batch) {
+  for (const auto& [queue, pages] : std::exchange(unused_, {})) {
+    for (const auto& [page, text] : pages) batch.erases.push_back(failed_jobs_key(queue, page));
+  }
+}
+
+FailedJobPages StoredFailedJobs::take(QueueId queue) {
+  const std::lock_guard lock(mutex_);
+  auto node = by_queue_.extract(queue.value);
+  return node ? std::move(node.mapped()) : FailedJobPages();
+}
+
+DefinitionBatch StoredFailedJobs::batch_of(QueueId queue, const FailedJobPages& pages) {
+  DefinitionBatch batch{.puts = {}, .erases = {}, .is_expendable = true};
+  for (const auto& [page, text] : pages) {
+    std::string key = failed_jobs_key(queue.value, page);
+    if (text.empty()) {
+      batch.erases.push_back(std::move(key));
+    } else {
+      batch.puts.emplace_back(std::move(key),
+                              definition::value_of(ParameterInfo{"", "", "", text}));
+    }
+  }
+  return batch;
+}
+
+}  // namespace tarry

@@ -1,0 +1,26 @@
+#include "broker/stored/hidden_parameters.h"
+
+#include "broker/audit_port.h"
+
+namespace tarry {
+
+bool restore_hidden_parameter(Core& core, const std::string& key, const definition::Parsed& parsed,
+                              const FieldTable& table) {
+  if (parsed.kind != definition::Kind::parameter) return false;
+  const std::string &component = parsed.parts[0], &name = parsed.parts[2];
+  const auto value = [&] {
+    return definition::object_from<ParameterInfo>(parsed.parts, table).value_json;
+  };
+  if (component == AuditPort::kComponent) {
+    core.audit->restore(key, value());
+    return true;
+  }
+  if (!parsed.parts[1].empty()) return false;
+  if (component == AuditPort::kRecordComponent) {
+    core.stored_records[name] = value();
+    return true;
+  }
+  return component == StoredFailedJobs::kComponent && core.failed_jobs.restore(name, value());
+}
+
+}  // namespace tarry

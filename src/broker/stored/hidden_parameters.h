@@ -1,0 +1,15 @@
+#pragma once
+
+#include <string>
+
+#include "broker/core.h"
+#include "broker/stored/definition_codec.h"
+
+namespace tarry {
+
+/// Some parts store their records as parameters that no user sees, which needs no storage format.
+/// This gives such a definition to its part at the start. Returns false for any other.
+bool restore_hidden_parameter(Core& core, const std::string& key, const definition::Parsed& parsed,
+                              const FieldTable& table);
+
+}  // namespace tarry
