@@ -36,10 +36,8 @@ std::string queue_label(const QueueIdentity& identity);
 /// Sees each letter that a queue sends.
 class LetterWatcher {
  public:
+  virtual ~LetterWatcher() = default;
   virtual void note_letter(const DeadLetter& letter) = 0;
-
- protected:
-  ~LetterWatcher() = default;
 };
 
 /// Holds what all parts of one queue share: its identity, settings, counters and time. A part never

@@ -18,7 +18,7 @@ class JobIds final : public LetterWatcher {
  public:
   /// For a queue without lanes, this may run on any thread.
   JobIds(const QueueParts& parts, Answers& answers, Withdrawals& withdrawals);
-  ~JobIds() { queue_.letter_watcher = queue_.ids = nullptr; }
+  ~JobIds() override { queue_.letter_watcher = queue_.ids = nullptr; }
   JobIds(const JobIds&) = delete;
   JobIds& operator=(const JobIds&) = delete;
 
