@@ -255,6 +255,12 @@ def trash(s: Session) -> None:
     s.expect("invoices", trash_messages=1)
     s.shell(example("trash"))
     s.expect("invoices", messages_ready=1, trash_messages=0)
+    s.channel.queue_declare("scratch", durable=True, arguments={"x-delayed-retry-min": 1000})
+    s.publish("scratch", "purged")
+    s.channel.queue_purge("scratch")
+    s.publish("scratch", "erased")
+    s.shell(example("erase"))
+    check(s.api("messages?queue=scratch&state=any")["items"] == [], "the trash has erased messages")
 
 
 def migration(s: Session) -> None:

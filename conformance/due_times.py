@@ -275,7 +275,7 @@ def test_j8_the_log_counts_the_jobs_that_end_with_an_unused_queue(rig: Rig) -> N
     rig.declare("q")
     rig.publish("q", "later", in_ms(HOUR_MS))
     rig.api("policies/%2F/unused", {"pattern": "^q$", "definition": {"expires": 1}}, "PUT")
-    rig.broker.logged("is deleted by x-expires, which discards .*1 in all")
+    rig.broker.logged("is deleted by .*expires with 1 message.*of which 1 are")
 
 
 def test_the_log_counts_the_held_dead_letters_that_end_with_an_unused_queue(rig: Rig) -> None:
@@ -284,7 +284,7 @@ def test_the_log_counts_the_held_dead_letters_that_end_with_an_unused_queue(rig:
     rig.channel.basic_reject(rig.take("q", "a"), requeue=False)
     rig.expect("q", messages_dead_lettering=1)
     rig.api("policies/%2F/unused", {"pattern": "^q$", "definition": {"expires": 1}}, "PUT")
-    rig.broker.logged("is deleted by x-expires, which discards .*1 in all")
+    rig.broker.logged("is deleted by .*expires with 1 message.*of which 1 are")
 
 
 def test_j8_the_log_warns_of_a_job_that_expires_before_it_is_due(rig: Rig) -> None:

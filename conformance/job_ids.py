@@ -246,6 +246,14 @@ def test_j15_the_brokers_moves_lose_nothing(rig: Rig, ids: Any) -> None:
     rig.api("queues/%2F/q/delayed", {"messages": [given]})
     rig.expect("q", messages_ready=3, messages_delayed=1)
     assert rig.cancel("q", "a")
+    rig.drain("q")
+
+
+@pytest.mark.parametrize("ids", [LAST, WINDOW], ids=["last", "first"])
+def test_j15_a_transient_message_ends_no_persistent_job(broker: Broker, ids: Any) -> None:
+    broker.flags = ["--store-every-job=false"]
+    rig = Rig(broker.start())
+    rig.declare("q", ids)
     rig.publish("q", "b", "transient", options={"persistent": False})
     rig.publish("q", "b", "persistent")
     rig.publish("q", "b", "transient", options={"persistent": False})

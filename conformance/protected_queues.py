@@ -286,7 +286,7 @@ def test_protect_says_whether_it_has_seen_a_failure(site):
     for name in "a", "b":
         site.declare(name)
     contains(site.run("protect", ".*", "--delays", "1h")[0], "No failure has been seen yet in: a, b", "acknowledges",
-             "--retry-rejected", "persistent")
+             "--retry-rejected")
     site.send("a")
     site.channel.basic_nack(site.get("a")[0].delivery_tag)
     site.wait_for("a", messages_delayed=1)

@@ -122,7 +122,7 @@ def test_an_action_takes_them_only_by_state_or_id(broker):
     assert concerns(broker) == []
 
 
-def test_only_a_reader_of_the_queue_sees_them_and_they_go_with_it(broker):
+def test_only_a_reader_of_the_queue_sees_them_and_they_are_erased_with_it(broker):
     broker.start()
     for queue in ("mine", "theirs"):
         drop(broker, queue, range(3), 100_000)
@@ -139,7 +139,7 @@ def test_only_a_reader_of_the_queue_sees_them_and_they_go_with_it(broker):
     assert act(reader, "retry", filter={"state": "dropped"})["queues"] == {"mine": 3}
     await_trash(broker, "mine", 0)
     assert "may not read 1 queue" in act(reader, "drop", filter={"state": "dropped"})["summary"]
-    broker.api("queues/%2F/theirs?if-empty=true", method="DELETE")
+    broker.api("queues/%2F/theirs?if-empty=true&erase=true", method="DELETE")
     broker.logged("3 message.s. in its trash")
     broker.api("queues/%2F/theirs", {"durable": True}, "PUT")
     assert stored(broker, "theirs") == []
@@ -171,8 +171,9 @@ def test_a_policy_for_all_queues_costs_a_rule_no_dead_letter(broker, limit):
     broker.api("policies/%2F/all", {"pattern": ".*", "definition": {"expires": 1, **limit}}, "PUT")
     left = [{"name": "failed-mail", "messages": 0}, {"name": "failed-shop", "messages": 0}]
     until(lambda: broker.api("queues?columns=name,messages") == left, "the policies have no effect")
-    await_trash(broker, "failed-shop", 3)
-    assert concerns(broker) == [("dropped", "failed-shop", "action")]
+    for name in ("failed-mail", "failed-shop"):
+        await_trash(broker, name, 3)
+    assert sorted(concerns(broker)) == [("dropped", "failed-mail", "action"), ("dropped", "failed-shop", "action")]
 
 
 @pytest.mark.parametrize("limit", [{"max-length": 0}, {"message-ttl": 1}])

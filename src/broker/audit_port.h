@@ -24,6 +24,8 @@ struct ObjectChange {
   Lifetime lifetime;
   std::optional<uint64_t> messages{};
   FieldTable details{};  // describes what was created or removed
+  std::optional<uint64_t> kept{};  // of `messages`, by the trash
+  std::string undo{};              // the command that brings those back
 };
 ObjectChange creation_of(const QueueEntry& queue);
 FieldTable audit_details(const QueueEntry& queue);

@@ -35,6 +35,7 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
       trashes(std::make_unique<Trashes>(*this)),
       rule_sweeps(std::make_unique<RuleSweeps>(*this)),
       next_unreserved_id_(first_unreserved_id(c)) {
+  registry.stores_every_job = options.store_every_job;
   for (Shard* shard : shards) {
     queue_shards.push_back(std::make_unique<QueueShard>(*shard, store));
     desks.push_back(std::make_unique<ShardDesk>(*this, *queue_shards.back()));
@@ -79,9 +80,9 @@ ShardDesk* Core::desk() const {
 
 std::shared_ptr<QueueHandle> Core::open_by_id(const Vhost& vhost, QueueId id) const {
   registry.mutex.check_held();
-  const auto found = vhost.by_id.find(owner_id(id));
-  if (found == vhost.by_id.end()) return nullptr;
-  return is_trash_id(id) ? trashes->open(found->second) : found->second;
+  if (is_trash_id(id)) return trashes->open(vhost, id);
+  const auto found = vhost.by_id.find(id);
+  return found == vhost.by_id.end() ? nullptr : found->second;
 }
 
 bool Core::wait_for_writes(std::chrono::steady_clock::time_point deadline) {
@@ -153,14 +154,24 @@ void Core::forget_queue(QueueHandle& queue) {
   // The caller may be the queue itself, which must not end within the call.
   queue.shard().post([keep = found->second->handle] {});
   queues_deleted.fetch_add(1, std::memory_order_relaxed);
+  const auto target_name = found->second->retry_override->dead_letter_queue;
   Removal removal(*this, vhost);
   removal.remove_queue(*found->second);
+  // Its dead-letter queue may have become an ordinary one.
+  if (const auto target = target_name ? vhost->find_queue(*target_name) : nullptr) {
+    ++target->revision;
+    queue.shard().post(
+        [handle = target->handle, settings = registry.effective(target->identity(), *target)] {
+          handle->apply(settings);
+        });
+  }
   removal.finish(lock);
 }
 
 void Core::queue_ended(QueueHandle& queue) {
   // This takes the registry's lock, so whoever removed the name has handed the tombstone over.
   forget_queue(queue);
+  failed_jobs.take(queue.id);  // No trash wants them.
   // The queue has posted the closing of its logs, so nothing writes to its files after this task.
   queue.shard().post([this, id = queue.id, durable = queue.identity.durable] {
     if (!durable) return store.remove_queue_directory(id);

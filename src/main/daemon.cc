@@ -229,6 +229,7 @@ std::string Daemon::open() {
       static_cast<uint32_t>(settings_.login_failures_per_minute);
   broker_options.audit_entries_max = settings_.audit_entries_max;
   broker_options.trash = trash_bounds(settings_);
+  broker_options.store_every_job = settings_.store_every_job;
   for (const uint64_t port : {settings_.amqp_port, settings_.amqps_port})
     broker_options.amqp_ports.push_back(static_cast<uint16_t>(port));
   link_hosts_ = *AllowedHosts::parse(settings_.link_allowed_hosts);  // It was checked.

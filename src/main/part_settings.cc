@@ -123,7 +123,7 @@ TrashBounds trash_bounds(const Settings& settings) {
                                   ? disk_space_of(disk).total_bytes
                                   : kUnlimitedDiskBytes;
   return {std::min(settings.trash_max_bytes, disk_bytes / 100 * settings.trash_max_disk_percent),
-          settings.trash_max_age_ms};
+          settings.trash_max_age_ms, settings.trash_keeps_discarded};
 }
 
 void set_cluster_access(HttpSettings& http, const Settings& settings, ClusterControl& control) {

@@ -48,12 +48,13 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   void stat(bool is_use, Requester from, uint64_t token) override {
     tell<&AwakeQueue::stat>(is_use, from, token);
   }
-  void purge(Requester from, uint64_t token, std::function<void(uint64_t)> purged) override {
-    tell<&AwakeQueue::purge>(from, token, std::move(purged));
+  void purge(Requester from, uint64_t token, std::function<void(Purged)> purged,
+             bool erase) override {
+    tell<&AwakeQueue::purge>(from, token, std::move(purged), erase);
   }
   void sync(Requester from, uint64_t token) override { tell<&AwakeQueue::sync>(from, token); }
-  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token) override {
-    tell<&AwakeQueue::remove>(if_unused, if_empty, from, token);
+  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase) override {
+    tell<&AwakeQueue::remove>(if_unused, if_empty, from, token, erase);
   }
   void close_move(const Origin& origin) override { tell<&AwakeQueue::close_move>(origin); }
   void apply(QueueSettings settings) override { tell<&AwakeQueue::apply>(std::move(settings)); }
@@ -96,6 +97,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
     tell<&AwakeQueue::note_feed_backlog>(count, since_ms);
   }
   void trim_trash() override { tell<&AwakeQueue::schedule>(); }
+  void await_trash(const std::function<void(bool)>& done) override {
+    tell<&AwakeQueue::await_trash>(done);
+  }
   void note_trash(const TrashReport& report) override { tell<&AwakeQueue::note_trash>(report); }
   void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                RedriveEvents events) override {

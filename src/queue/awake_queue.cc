@@ -1,4 +1,4 @@
-// The commands of a queue. queue_turn.cc has what follows from them.
+// The commands of a queue. queue_turn.cc and queue_end.cc have what follows from them.
 #include "queue/awake_queue.h"
 
 #include <tuple>
@@ -111,8 +111,10 @@ bool AwakeQueue::hand_over_all() {
 
 void AwakeQueue::close() {
   queue_.mark_gone();
+  queue_.set_emptying(false);
   jobs_.close();
   close_parts();
+  dead_letters_.close();
   intake_.close();
   if (ids_) ids_->close();
   if (withdrawals_) withdrawals_->close();
@@ -173,17 +175,26 @@ void AwakeQueue::stat(bool is_use, Requester from, uint64_t token) {
   queue_.schedule();
 }
 
-void AwakeQueue::purge(Requester from, uint64_t token,
-                       const std::function<void(uint64_t)>& report) {
-  if (intake_.holds_commands()) return intake_.hold([=, this] { purge(from, token, report); });
-  const uint64_t purged = held().messages();
-  if (report && !queue_.gone()) report(purged);
-  queue_.balance.ended[size_t(EndCause::purged)] += lanes_.ready() + waiting_.count();
-  for (Lane* lane : lanes_.all()) lane->purge();
-  waiting_.purge();
-  expiry_.purge();
-  retries_.purge();
-  if (flow_) flow_->purge();
+void AwakeQueue::purge(Requester from, uint64_t token, const std::function<void(Purged)>& report,
+                       bool erase) {
+  if (intake_.holds_commands())
+    return intake_.hold([=, this] { purge(from, token, report, erase); });
+  const uint64_t purged = queue_.gone() ? 0 : held().messages();
+  if (!queue_.gone()) {
+    queue_.refresh_time();
+    const uint64_t removed_ms = queue_.now_ms();
+    const EndCause cause = erase ? EndCause::erased : EndCause::purged;
+    const uint64_t trash_before = dead_letters_.trash_count();
+    const uint64_t in_lanes = lanes_.ready() + waiting_.count();
+    // Finding the room of the trash is not worth it for an empty queue.
+    const uint64_t rescued = dead_letters_.purge(in_lanes > 0 ? cause : EndCause::erased);
+    queue_.balance.ended[size_t(cause)] += static_cast<uint32_t>(in_lanes - rescued);
+    waiting_.purge();
+    expiry_.purge();
+    retries_.purge(cause);
+    if (flow_) flow_->purge();
+    if (report) report({purged, dead_letters_.trash_count() - trash_before, removed_ms});
+  }
   answers_.reply_when_durable({from, token, purged});
   queue_.schedule();
 }
@@ -194,10 +205,12 @@ void AwakeQueue::sync(Requester from, uint64_t token) {
   queue_.schedule();
 }
 
-void AwakeQueue::remove(bool if_unused, bool if_empty, Requester from, uint64_t token) {
+void AwakeQueue::remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase) {
   if (intake_.waits_for_room())
-    return intake_.hold([=, this] { remove(if_unused, if_empty, from, token); });
-  late_commands_.push_back({LateCommand::Kind::remove, from, token, {}, if_unused, if_empty});
+    return intake_.hold([=, this] { remove(if_unused, if_empty, from, token, erase); });
+  if (erase && queue_.ending()) erase_at_end();
+  late_commands_.push_back(
+      {LateCommand::Kind::remove, from, token, {}, if_unused, if_empty, erase});
   queue_.schedule();
 }
 

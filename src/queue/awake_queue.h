@@ -99,9 +99,9 @@ class AwakeQueue {
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
   void get(bool no_ack, Requester from, uint64_t token, bool peek);
   void stat(bool is_use, Requester from, uint64_t token);
-  void purge(Requester from, uint64_t token, const std::function<void(uint64_t)>& report);
+  void purge(Requester from, uint64_t token, const std::function<void(Purged)>& report, bool erase);
   void sync(Requester from, uint64_t token);
-  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token);
+  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase);
   void set_overdue(ConsumerId id, OverdueTags tags) {
     consumers_.set_overdue(id, tags);
     queue_.schedule();
@@ -129,6 +129,9 @@ class AwakeQueue {
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);
   void purge_group(std::string key, std::function<void(GroupAnswer)> done);
   void close_breakers();
+  void await_trash(std::function<void(bool)> done) {
+    dead_letters_.trash_way().await(std::move(done));
+  }
   void note_trash(const TrashReport& report) { dead_letters_.note_trash(report); }
   void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress, RedriveEvents events);
   void go_redrive(uint64_t id);
@@ -144,7 +147,7 @@ class AwakeQueue {
     Requester from;
     uint64_t token = 0;
     ConsumerId consumer{};                     // of a cancel
-    bool if_unused = false, if_empty = false;  // of a remove
+    bool if_unused = false, if_empty = false, erase = false;  // of a remove
   };
 
   QueueParts parts() {
@@ -167,13 +170,19 @@ class AwakeQueue {
   void end_turn_of_withdrawals();
   void report_need();
   void run_late_commands();
+  // The end of the queue (queue_end.cc)
   void run_remove(const LateCommand& command);
-  // The end of the queue (queue_turn.cc)
+  void end_if_unused();
   bool has_unfinished_moves();
-  bool auto_deletion_waits() { return auto_deletion_.due() && has_unfinished_moves(); }
+  bool fills_trash_at_end() const;
+  bool auto_deletion_waits() {
+    return auto_deletion_.due() && (has_unfinished_moves() || fills_trash_at_end());
+  }
+  void erase_at_end();
   void begin_ending();
   void continue_ending();
   void end();
+  void leave();
   void close_parts();
   void release_lanes();
   void refuse_commands();
@@ -205,6 +214,8 @@ class AwakeQueue {
   Fifo<LateCommand> late_commands_;
   LazyTimer turn_timer_;
   std::unique_ptr<NeedWaiter> need_waiter_;
+  std::vector<PendingReply> replies_after_removal_;
+  bool expires_by_policy_ = false;  // That is why it is ending.
 };
 
 }  // namespace tarry

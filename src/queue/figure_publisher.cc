@@ -38,6 +38,7 @@ void FigurePublisher::publish(const QueueParts& parts) {
   figures.set(Figure::last_due_ms, companion ? companion->last_due_ms().value_or(0) : 0);
   figures.set(Figure::owed_since_ms, parts.waiting.owed_since_ms());
   figures.set(Figure::dead_lettering, parts.dead_letters.letter_count());
+  figures.set(Figure::trash_pending, parts.dead_letters.trash_count());
   figures.set(Figure::consumers, consumers);
   const QueueSettings& settings = queue.settings();
   figures.set(Figure::expires_onward, settings.message_ttl_ms && queue.expires_onward());

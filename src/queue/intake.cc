@@ -45,7 +45,9 @@ void Intake::publish(const PublishRequest& request) {
   if (holds_commands() && (lacked_room_ || !has_been_in_a_queue(request))) [[unlikely]]
     return hold_publish(request);
   QueueContext& queue = queue_;
-  if (!request.persistent && queue.identity.type == QueueType::quorum) [[unlikely]] {
+  // The sender has chosen the file of a large body, perhaps just before the settings changed.
+  if (!request.persistent && queue.stores_every_message() && !request.body.in_transient_file())
+      [[unlikely]] {
     PublishRequest stored = request;
     stored.persistent = true;
     return publish(stored);

@@ -66,6 +66,8 @@ def raise_faults(book: Book) -> None:
 def audit(load: Load, node: Node, with_archive: bool = False) -> None:
     """Checks all but the messages that are still on their way. The load must not be running."""
     book = load.book
+    if book.rescue.next > 0:
+        print(book.rescue.audit(node))
     until(lambda: all(each["state"] != "running" for each in node.get("redrives")), "a redrive still runs", DEADLINE_S)
     for place in [KEPT, MOVED, DEAD, REDRIVEN] + [ARCHIVE] * with_archive:
         collect(book, node, place, place)

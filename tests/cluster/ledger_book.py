@@ -8,6 +8,7 @@ from typing import Optional
 
 from harness.id_book import IdBook
 from harness.order_book import OrderBook
+from harness.rescue_book import RescueBook
 from harness.wire import Delivery
 
 # Each message ends in one or two of these places, where an audit collects it.
@@ -51,6 +52,7 @@ class Book:
         self.depths: dict[str, int] = {}       # of purged queues
         self.order = OrderBook()
         self.ids = IdBook()
+        self.rescue = RescueBook()
 
     def fault(self, text: str) -> None:
         with self.lock:

@@ -204,6 +204,14 @@ class Role:
         with Client(node, self.stop) as client:
             self.book.ids.drain(client, self.stop)
 
+    def work_carelessly(self, node: Node) -> None:
+        with Client(node, self.stop) as client:
+            self.book.rescue.work(client, self.stop, 2 * self.load.pace_s)
+
+    def limit_or_restore(self, node: Node) -> None:
+        self.book.rescue.stir(lambda method, path, body: self.ask(node, method, path, body))
+        self.rest(40)
+
     def ask(self, node: Node, method: str, path: str, body: object = None) -> int:
         status, answer = node.try_api(method, path, body, timeout=3)
         if status in (NO_ANSWER, 503):
@@ -263,8 +271,9 @@ class Role:
 CONSUMERS = [Role.work, Role.work, Role.move, Role.move, Role.work_in_order, Role.work_in_order]
 ALL_ROLES = CONSUMERS + [Role.publish_with_confirms, Role.publish_with_confirms, Role.publish_in_transactions,
                          Role.publish_in_order, Role.define, Role.purge_or_delete, Role.redrive,
-                         Role.publish_with_ids, Role.work_with_ids]
-FLOW_ROLES = [Role.publish_in_order, Role.work_in_order, Role.publish_with_ids, Role.work_with_ids, Role.drain_ids]
+                         Role.publish_with_ids, Role.work_with_ids, Role.work_carelessly, Role.limit_or_restore]
+FLOW_ROLES = [Role.publish_in_order, Role.work_in_order, Role.publish_with_ids, Role.work_with_ids, Role.drain_ids,
+              Role.work_carelessly, Role.limit_or_restore]
 
 
 class Load:

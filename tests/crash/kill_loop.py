@@ -21,6 +21,7 @@ everything is drained. It must hold that
   - a key of the ordered queue may repeat its last delivery, but never an earlier one (flow-spec 14);
   - no job of harness/id_book.py is lost or stored twice, and none is back after a confirmed replacement or cancel;
   - each confirmed message of harness/trash.py is in its queue or in the trash, and not in both;
+  - each confirmed job of harness/rescue_book.py is done or can be found, whatever purges, deletions and policies do;
   - the daemon calls nothing damaged;
   - journal files were retired, and segments were copied forward and written back, in runs that ended with a kill. If the
     machine is too slow for that within the given kills, the loop goes on until it has happened.
@@ -38,6 +39,7 @@ import journal_load
 from harness import check, parameter, until
 from harness.id_book import IdBook
 from harness.order_book import OrderBook
+from harness.rescue_book import RescueBook
 from harness.trash import TrashBook
 from harness.wire import Closed, Confirm, Delivery, Gone, Wire
 
@@ -336,6 +338,7 @@ def kill_loop(broker, kills, *flags):
     kills, seed = parameter("kills", kills), parameter("seed", random.randrange(1 << 24))
     broker.flags = [*flags, *parameter("broker_args", "").split()]
     rnd, ledger, order, trash, ids = random.Random(seed), Ledger(), OrderBook(), TrashBook(), IdBook()
+    rescue = RescueBook()
     journal, cleaning = journal_load.JournalLoad(ledger.fault, seed), journal_load.Cleaning(broker)
     print("seed %d; a failure keeps the data in %s" % (seed, broker.dir))
     broker.owns_dir = False
@@ -357,8 +360,10 @@ def kill_loop(broker, kills, *flags):
         stop = threading.Event()
         journal.begin_run()
         threads = [journal.start(broker.amqp, stop)] + start_clients(broker, ledger, stop)
-        threads += start_order_clients(broker, ledger, order, stop, others=[trash.work, ids.publish, ids.work])
+        threads += start_order_clients(broker, ledger, order, stop,
+                                       others=[trash.work, rescue.work, ids.publish, ids.work])
         trash.stir(broker)
+        rescue.stir(lambda method, path, body: broker.api(path, body, method))
         time.sleep(rnd.uniform(0.05, parameter("seconds_between", 0.7)))
         kill_it(broker, ledger)
         stop.set()
@@ -375,6 +380,7 @@ def kill_loop(broker, kills, *flags):
               % (kill, ledger.next, len(ledger.confirmed), ledger.deliveries, (time.monotonic() - began) * 1000,
                  len(ledger.faults)), flush=True)
     print("%d of %d failing messages are in the trash" % (trash.audit(broker), trash.next))
+    print(rescue.audit(broker))
     with contextlib.closing(Wire(broker.amqp)) as w:
         w.open()
         ids.repeat(w)

@@ -7,7 +7,9 @@ from harness import Http, parameter, until
 from harness.client import connect, receive
 from harness.shims import faulty_disk, set_fault
 from harness.small_machine import MIB, SmallDisk, SmallMachine
-from harness.trash import NO_RETRY, NO_ROUTE, await_trash, bring_back, drop, figures, kept_and_lost, stored
+from harness.trash import (NO_RETRY, NO_ROUTE, await_redrives, await_trash, bring_back, drop, figures, kept_and_lost,
+                           stored)
+from harness.wire import short
 
 pytestmark = pytest.mark.faults
 
@@ -30,6 +32,44 @@ def test_a_flood_of_drops_fits_into_128_mib(broker):
         broker.api("policies/%2F/slip", method="DELETE")
         bring_back(broker, "q")
         assert figures(broker, "q")["messages_ready"] == count
+
+
+def publish_jobs(broker, queue, count):
+    wire = connect(broker)
+    wire.declare(1, queue, {"x-delayed-retry-min": 1000})
+    wire.call(1, 90, 10, b"", (90, 11))
+    for number in range(1, count + 1):
+        wire.publish(1, "", queue, b"%d" % number)
+        if number % 2000 == 0 or number == count:
+            wire.call(1, 90, 20, b"", (90, 21))
+    wire.close()
+
+
+def test_a_large_purge_and_a_large_deletion_are_undone_in_128_mib(broker):
+    count = parameter("messages", 200_000)
+    with SmallMachine(broker, 128):
+        publish_jobs(broker.start(), "q", count)
+        patient = Http(broker.http, timeout=600)
+        for path in "queues/%2F/q/contents", "queues/%2F/q":
+            assert patient.api(path + "?count=true", method="DELETE")["kept"] == count
+            broker.kill()
+            patient = Http(broker.start().http, timeout=600)
+            assert patient.api("messages/%2F/retry", {"filter": {"state": "discarded"}})["affected"] == count
+            await_redrives(broker)
+            assert figures(broker, "q")["messages_ready"] == count
+
+
+def test_the_trashes_of_deleted_queues_are_bounded_in_128_mib(broker):
+    with SmallMachine(broker, 128):
+        wire = connect(broker.start())
+        for number in range(1050):
+            wire.declare(1, f"q{number}", {"x-delayed-retry-min": 1000})
+            wire.publish(1, "", f"q{number}", b"%d" % number)
+            wire.call(1, 50, 40, b"\0\0" + short(f"q{number}") + b"\0", (50, 41))
+        until(lambda: broker.api("messages?state=discarded&limit=0")["matched"]["discarded"] == 1000,
+              "there are too many")
+        broker.stop()
+        assert (stored(broker.start(), "q49", "discarded"), stored(broker, "q50", "discarded")) == ([], [50])
 
 
 def test_many_queues_with_a_trash_fit_into_128_mib(broker):

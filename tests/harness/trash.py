@@ -72,7 +72,8 @@ class TrashBook:
 
     def stir(self, broker):
         """Starts the redrives that do not run yet."""
-        broker.api("messages/%2F/retry", {"filter": {"state": "dropped"}, "rate": 500})
+        for queue in self.QUEUES:
+            broker.api("messages/%2F/retry", {"filter": {"queue": queue, "state": "dropped"}, "rate": 250})
 
     def work(self, wire, stop):
         wire.open(2)
@@ -116,5 +117,5 @@ class TrashBook:
         kept, lost = kept_and_lost(broker, queue)
         check(not doubled and not missing and lost == 0,
               f"{queue}: doubled {doubled[:5]}, missing {sorted(missing)[:5]}, lost {lost}")
-        broker.api("queues/%2F/" + queue, method="DELETE")
+        broker.api(f"queues/%2F/{queue}?erase=true", method="DELETE")
         return kept

@@ -380,6 +380,22 @@ def trash(shop: Ledger) -> Object:
     return {"/api/messages/shop?queue=dropping&state=dropped": {"items": items}}
 
 
+def discard(shop: Ledger) -> Object:
+    """Purges one queue with retries and deletes another. Returns what the API must show of their trashes."""
+    answers = {}
+    for reason, remove in ("purged", shop.channel.queue_purge), ("deleted", shop.channel.queue_delete):
+        name = f"{reason}-jobs"
+        shop.broker.api(f"queues/shop/{name}", {"durable": True, "arguments": {"x-delayed-retry-min": 1000}}, "PUT")
+        shop.channel.queue_bind(name, "amq.direct", name)
+        for i in range(3):
+            shop.publish(name, f"{reason} {i}", expect=False, delivery_mode=1)
+        remove(name)
+        path = f"messages/shop?queue={name}&state=discarded"
+        assert len(shop.broker.api(path)["items"]) == 3
+        answers[f"/api/{path}"] = {"items": [{"payload": f"{reason} {i}", "reason": reason} for i in (2, 1, 0)]}
+    return answers
+
+
 def die(shop: Ledger) -> int:
     """Creates dead letters for every reason, held dead letters and a finished redrive, whose id it returns."""
 
@@ -497,6 +513,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         answers = end(shop)
         answers.update(stream(shop))
         answers.update(trash(shop))
+        answers.update(discard(shop))
         assert broker.stop(STOP_S) == 0
     answers.update(
         {

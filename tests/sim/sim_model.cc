@@ -51,7 +51,7 @@ void Model::published(const Publish& publish, uint64_t now_ms, bool open) {
     const Binding is = publish.fanned_out ? bindings_[key.queue] : Binding::bound;
     if (is == Binding::unbound) continue;
     Copy& copy = copies_[key];
-    copy.persistent = publish.persistent || queues_[key.queue].quorum;
+    copy.persistent = publish.persistent || queues_[key.queue].stores_every_message();
     copy.maybe_unrouted = absent_[key.queue] || is == Binding::changing;
     copy.certain = !open && !trouble_ && !queues_[key.queue].reject_publish && !copy.maybe_unrouted;
     copy.came_from_ms = now_ms;

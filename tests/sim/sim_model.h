@@ -35,6 +35,7 @@ struct QueueSpec {
   bool reject_publish = false;
   bool at_least_once = false;  // a dead letter that its target refuses is held (retry-spec 41)
   uint8_t max_priority = 0;
+  bool stores_every_message() const { return quorum || (retry_min > 0 && !transient); }
   bool shows_counter() const { return retry_min > 0 || limit || quorum; }
   /// As retry-spec 1 and 2 say, on purpose not by the broker's own function.
   uint64_t delay_ms(uint64_t n) const;

@@ -58,6 +58,7 @@ class SimWorld {
   void quiesce();
   void mend_disk();
   bool disk_is_well() const { return mend_at_ == 0 && !store_->disk_alarm(); }
+  bool crashes() const { return crash_every_ > 0; }
   void trace(const std::string& line) { report_.trace(line); }
   void advance(uint64_t ms) { clock_.advance_ms(static_cast<int64_t>(ms)); }
 

@@ -25,7 +25,8 @@ std::string report(uint64_t seed, const Outcome& outcome) {
 /// The workloads get about the same time, because a seed of retries takes three times as long.
 Outcome run_seed(uint64_t seed, bool verbose = false) {
   if (seed % 4 == 0) return RetryWorld(seed, verbose).run();
-  return mix::World(seed, seed >= kFirstSeedWithIds && seed % 2 == 1, verbose).run();
+  const bool is_late = seed >= kFirstSeedWithIds;
+  return mix::World(seed, is_late && seed % 2 == 1, is_late && seed % 2 == 0, verbose).run();
 }
 
 class Simulation : public testing::TestWithParam<uint64_t> {};
@@ -48,8 +49,8 @@ TEST_P(Simulation, NothingIsLostDoubledEarlyOrStalled) {
   for (const char* what :
        {"replaced messages", "cancelled messages", "duplicates", "repeated publishes",
         "cancels in transactions", "mandatory cancels that hit", "mandatory cancels that missed",
-        "changes of id settings", "withdrawals that were demanded",
-        "duplicates that were demanded"})
+        "changes of id settings", "withdrawals that were demanded", "duplicates that were demanded",
+        "discarded messages", "deletions"})
     EXPECT_GT(counts[what], 10U) << "The seeds reach too few " << what;
 }
 INSTANTIATE_TEST_SUITE_P(Seeds, Simulation, testing::Range<uint64_t>(1, 801, kSeedsATest));

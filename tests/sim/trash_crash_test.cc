@@ -1,11 +1,13 @@
 // The disk crashes at each of its calls while messages go into the trash, come back from it, and
-// are deleted with their queue (retry-spec 50). Each message is always in exactly one place.
+// are purged or deleted with their queue (retry-spec 50). Each message is always in exactly one
+// place.
 #include <gtest/gtest.h>
 
 #include <algorithm>
 
 #include "sim/sim_machine.h"
 #include "tarrymq/broker/management/failures.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {
@@ -143,18 +145,148 @@ TEST(TrashCrash, Rule50_AMessageComesBackOnce) {
   crash_trash_everywhere(fill_trash, bring_all_back, expect_each_once);
 }
 
-TEST(TrashCrash, Rule50_TheTrashGoesWithItsQueueAndNotBefore) {
-  const auto remove = [](Machine& machine) {
-    machine.management().queues->remove(machine.login(), "/", "lost", false, false,
-                                        [](const auto&) {});
+TEST(TrashCrash, Rule50_AnErasedTrashGoesWithItsQueueAndNotBefore) {
+  const auto erase = [](Machine& machine) {
+    machine.management().queues->remove(
+        machine.login(), "/", "lost", false, false, [](const auto&) {}, true);
     machine.run();
   };
-  crash_trash_everywhere(fill_trash, remove, [](Machine& machine) {
+  crash_trash_everywhere(fill_trash, erase, [](Machine& machine) {
     const bool exists = machine.management().queues->find("/", "lost").has_value();
     EXPECT_EQ(stored_bodies(machine, "dropped"), exists ? "abcd" : "ab");
     EXPECT_EQ(std::ranges::count_if(*machine.store().queue_directories(), is_trash_id),
               exists ? 2 : 1);
   });
+}
+
+FieldTable job_arguments() {
+  FieldTable arguments;
+  arguments.set("x-delayed-retry-min", FieldValue::int64(3'600'000));
+  return arguments;
+}
+
+/// "a" waits for a retry, and the others are ready.
+void fill_job_queue(Machine& machine) {
+  machine.declare("jobs", job_arguments());
+  for (const char* body : {"a", "b", "c"}) machine.publish("jobs", body);
+  machine.get("jobs", GetMode::reject_requeue_true);
+  machine.run();
+}
+
+void delete_job_queue(Machine& machine) {
+  machine.management().queues->remove(machine.login(), "/", "jobs", false, false,
+                                      [](const auto&) {});
+  machine.run();
+}
+
+void undo_all(Machine& machine) {
+  machine.clock().advance_ms(30'000);
+  machine.management().failures->act(
+      machine.login(), "/",
+      {.filter = {.states = {MessageState::dropped, MessageState::discarded}}}, [](const auto&) {});
+  machine.run();
+}
+
+void expect_all_jobs(Machine& machine) {
+  EXPECT_EQ(stored_bodies(machine, "any"), "abc");
+  machine.clock().advance_ms(3'000);
+  undo_all(machine);
+  EXPECT_EQ(stored_bodies(machine, "dropped"), "");
+  EXPECT_EQ(machine.left_in("jobs"), 3u);
+}
+
+TEST(TrashCrash, Rule50_APurgedJobIsInItsQueueOrInTheTrash) {
+  for (const char* name : {"jobs", "amq.retry-jobs"}) {
+    bool is_answered = false;
+    const auto purge = [&](Machine& machine) {
+      is_answered = false;
+      machine.management().queues->purge(machine.login(), "/", name,
+                                         [&](const auto&) { is_answered = true; });
+      machine.run();
+    };
+    crash_trash_everywhere(fill_job_queue, purge, [&](Machine& machine) {
+      EXPECT_TRUE(!is_answered || stored_bodies(machine, "discarded").starts_with("a"));
+      expect_all_jobs(machine);
+    });
+  }
+}
+
+TEST(TrashCrash, Rule50_ADeletedJobIsInItsQueueOrInTheTrash) {
+  crash_trash_everywhere(fill_job_queue, delete_job_queue, expect_all_jobs);
+}
+
+TEST(TrashCrash, Rule50_AnUndoneDeletionBringsEachJobBackOnce) {
+  const auto prepare = [](Machine& machine) {
+    fill_job_queue(machine);
+    delete_job_queue(machine);
+  };
+  crash_trash_everywhere(prepare, undo_all, expect_all_jobs);
+}
+
+TEST(TrashCrash, Rule50_ANewQueueAddsToTheTrashOfItsName) {
+  const auto prepare = [](Machine& machine) {
+    machine.declare("jobs", job_arguments());
+    machine.publish("jobs", "a");
+    delete_job_queue(machine);
+    machine.declare("jobs", job_arguments());
+    for (const char* body : {"b", "c"}) machine.publish("jobs", body);
+  };
+  crash_trash_everywhere(prepare, delete_job_queue, expect_all_jobs);
+}
+
+TEST(TrashCrash, Rule50_ADeletedVhostLeavesNoTrash) {
+  const auto prepare = [](Machine& machine) {
+    fill_job_queue(machine);
+    delete_job_queue(machine);
+  };
+  const auto remove = [](Machine& machine) {
+    machine.management().vhosts->remove("/", [](const auto&) {});
+    machine.run();
+  };
+  crash_trash_everywhere(prepare, remove, [](Machine& machine) {
+    const bool exists = !machine.management().vhosts->list({}).empty();
+    EXPECT_EQ(stored_bodies(machine, "any"), exists ? "abc" : "");
+    EXPECT_EQ(machine.store().queue_directories()->size(), exists ? 1u : 0u);
+  });
+}
+
+TEST(TrashCrash, Rule50_TheMessageOfADeletedExchangeWaitsOrIsInTheTrash) {
+  const auto prepare = [](Machine& machine) {
+    ExchangeDeclare later{
+        .name = "later", .type = "x-delayed-message", .durable = true, .arguments = {}};
+    later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
+    machine.management().exchanges->declare(machine.login(), "/", later, [](const auto&) {});
+    machine.run();
+    PropertiesBuilder properties;
+    properties.headers.emplace().set("x-delay", FieldValue::int64(3'600'000));
+    machine.management().exchanges->publish(
+        machine.login(), {"/", "later", "", properties.build(1), "a"}, [](const auto&) {});
+    machine.run();
+  };
+  const auto remove = [](Machine& machine) {
+    machine.management().exchanges->remove(machine.login(), "/", "later", false,
+                                           [](const auto&) {});
+    machine.run();
+  };
+  crash_trash_everywhere(prepare, remove, [](Machine& machine) {
+    EXPECT_EQ(stored_bodies(machine, "any"), "a");
+    EXPECT_EQ(machine.management().queues->find("/", "amq.delayed-later").has_value(),
+              machine.management().exchanges->find("/", "later").has_value());
+  });
+}
+
+TEST(TrashBounds, Rule50_AStoredTrashEndsOnceItIsEmpty) {
+  MachineDisk disk{std::make_unique<FaultyFileSystem>(), {}};
+  Machine machine(disk, {});
+  ASSERT_TRUE(machine.start());
+  fill_job_queue(machine);
+  delete_job_queue(machine);
+  expect_all_jobs(machine);
+  machine.clock().advance_ms(61'000);
+  machine.run();
+  EXPECT_EQ(std::ranges::count_if(*machine.store().queue_directories(), is_trash_id), 0);
+  delete_job_queue(machine);
+  EXPECT_EQ(stored_bodies(machine, "discarded"), "abc");
 }
 
 TEST(TrashBounds, Rule50_AMessageStaysForSevenDays) {

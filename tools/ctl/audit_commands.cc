@@ -59,8 +59,10 @@ std::string timeline_line(const Json& entry, const std::string& date) {
   if (!text("vhost").empty() && text("vhost") != "/" && text("kind") != "vhost")
     line += " in " + text("vhost");
   if (!is_change) return line + ": " + text("text");
+  // The text of a purge may end with a command.
   return line + ": " + (text("user").empty() ? "The cluster" : text("user")) +
-         (is_by_token(entry) ? " (oauth) " : " ") + text("text") + ".";
+         (is_by_token(entry) ? " (oauth) " : " ") + text("text") +
+         (has_path(entry, "new.undo") ? "" : ".");
 }
 
 void show_timeline(Session& session, const VhostFilter& vhosts, const AuditOptions& options) {

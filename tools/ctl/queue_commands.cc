@@ -13,7 +13,7 @@ struct QueueOptions {
                           properties = "{}", mode = "peek";
   std::vector<std::string> names;
   bool transient = false, auto_delete = false, internal = false, if_unused = false,
-       if_empty = false;
+       if_empty = false, erase = false;
   uint32_t count = 1;
 };
 using QueueCommands = Commands<QueueOptions>;
@@ -23,6 +23,26 @@ Query conditions(const QueueOptions& o) {
   if (o.if_unused) query.emplace_back("if-unused", "true");
   if (o.if_empty) query.emplace_back("if-empty", "true");
   return query;
+}
+
+/// Purges or deletes. An older broker may answer without a body.
+Json remove_messages(Session& session, const std::string& at, const QueueOptions& o) {
+  Query query = conditions(o);
+  query.emplace_back("count", "true");
+  if (o.erase) query.emplace_back("erase", "true");
+  return session.client().call("DELETE", with_query(at, query)).json();
+}
+
+/// Scripts may read what a purge prints, so this goes to stderr.
+void say_undo(const Session& session, const Json& answer) {
+  const uint64_t kept = number_at(answer, "kept");
+  const bool is_part = kept < number_at(answer, "message_count");
+  if (!has_path(answer, "kept") || session.format() == Format::json) return;
+  if (kept == 0 && is_part) session.say("the trash keeps none of the messages");
+  if (kept == 0) return;
+  session.say("the trash keeps " + counted(kept, "message") +
+              (is_part ? " and has no room for the others" : "") + "; to undo this, run:");
+  session.say("  " + text_at(answer, "undo"));
 }
 
 std::string exchange_part(const std::string& name) { return name.empty() ? "amq.default" : name; }
@@ -42,7 +62,7 @@ QueueContents contents_of(Session& session, const std::string& vhost,
         "GET", with_query(path("queues", vhost, name),
                           {{"columns",
                             "messages_ready,messages_delayed,messages_unacknowledged,consumers,"
-                            "trash_messages"}}));
+                            "trash_messages,discarded_messages"}}));
     if (answer.status == 404) continue;
     if (answer.status == 401) session.client().fail("GET", path("queues", vhost, name), answer);
     const Json queue = answer.status == 200 ? answer.json() : Json();
@@ -50,7 +70,7 @@ QueueContents contents_of(Session& session, const std::string& vhost,
     contents.queued += number_at(queue, "messages_ready") + number_at(queue, "messages_delayed");
     contents.unacknowledged += number_at(queue, "messages_unacknowledged");
     contents.consumers += number_at(queue, "consumers");
-    contents.dropped += number_at(queue, "trash_messages");
+    contents.dropped += number_at(queue, "trash_messages") + number_at(queue, "discarded_messages");
     contents.label =
         ++contents.queues == 1 ? "queue '" + name + "'" : counted(contents.queues, "queue");
   }
@@ -79,24 +99,20 @@ void delete_queues(Session& session, const std::string& vhost, const QueueOption
     const QueueContents contents = contents_of(session, vhost, o.names);
     if (!contents.complete) return "delete " + contents.label;
     const uint64_t messages = contents.queued + contents.unacknowledged;
-    if (contents.queues <= 1 && messages + contents.dropped == 0 && contents.consumers == 0)
+    if (contents.queues <= 1 && messages + (o.erase ? contents.dropped : 0) == 0 &&
+        contents.consumers == 0)
       return "";
     return "delete " + contents.label + " with " + counted(messages, "message") +
-           (contents.dropped > 0 ? ", " + counted(contents.dropped, "message") + " in the trash"
-                                 : "") +
+           (o.erase && contents.dropped > 0
+                ? ", " + counted(contents.dropped, "message") + " in the trash"
+                : "") +
            " and " + counted(contents.consumers, "consumer") + (o.if_empty ? ", if empty" : "") +
            (o.if_unused ? ", if unused" : "");
   });
   const auto missing = for_each_queue(o.names, [&](const std::string& name) {
-    session.client().remove(with_query(path("queues", vhost, name), conditions(o)));
+    say_undo(session, remove_messages(session, path("queues", vhost, name), o));
   });
   if (missing) throw Failure(*missing);
-}
-
-/// Returns the number of purged messages, or null if the broker does not report it.
-Json purge_queue(Session& session, const std::string& vhost, const std::string& name) {
-  const std::string at = path("queues", vhost, name) + "/contents?count=true";
-  return at_path(session.client().call("DELETE", at).json(), "message_count");
 }
 
 void purge_queues(Session& session, const std::string& vhost, const QueueOptions& o) {
@@ -108,12 +124,17 @@ void purge_queues(Session& session, const std::string& vhost, const QueueOptions
   });
   Json results = Json::array();
   const auto missing = for_each_queue(o.names, [&](const std::string& name) {
-    const Json count = purge_queue(session, vhost, name);
+    const Json answer = remove_messages(session, path("queues", vhost, name) + "/contents", o);
+    const Json count = at_path(answer, "message_count");
     results.push_back(Json{{"name", name}, {"purged", count}});
+    for (const char* field : {"kept", "undo"}) {
+      if (has_path(answer, field)) results.back()[field] = answer.at(field);
+    }
     if (session.format() == Format::json || session.quiet) return;
     std::cout << "purged "
               << (count.is_number() ? counted(count.get<uint64_t>(), "message") + " from " : "")
               << "queue '" << printable(name) << "'" << std::endl;
+    say_undo(session, answer);
   });
   if (session.format() == Format::json && !results.empty()) print_object(results, Format::json);
   if (missing) throw Failure(*missing);
@@ -139,24 +160,28 @@ void add_queue_management(const QueueCommands& commands, QueueOptions& o) {
   declare->add_flag("--transient", o.transient, "Do not keep it across a broker restart");
   declare->add_flag("--auto-delete", o.auto_delete,
                     "Delete the queue when its last consumer leaves");
-  CLI::App* remove = commands.add(
-      "delete_queue", "Deletes queues with all their messages and their trash", delete_queues);
+  CLI::App* remove =
+      commands.add("delete_queue", "Deletes queues; the trash keeps the jobs of those with retries",
+                   delete_queues);
   remove->add_option("names", o.names)->required();
   remove->add_flag("--if-unused", o.if_unused, "Delete a queue only if it has no consumers");
   remove->add_flag("--if-empty", o.if_empty, "Delete a queue only if it has no messages");
+  remove->add_flag("--erase", o.erase, "Erase its messages and its trash for good");
   CLI::App* purge = commands.add(
       "purge_queue", "Removes the messages of queues, including those that wait for a retry",
       purge_queues);
   purge->add_option("names", o.names)->required();
+  purge->add_flag("--erase", o.erase, "Erase the messages for good, instead of using the trash");
 }
 
 /// Only a delayed exchange has messages at stake, which a queue of its own holds.
 std::string exchange_deletion_plan(Session& session, const std::string& vhost,
                                    const std::string& name) {
-  const uint64_t dropped = contents_of(session, vhost, {"amq.delayed-" + name}).dropped;
-  if (dropped == 0) return "";
+  const uint64_t delayed = contents_of(session, vhost, {"amq.delayed-" + name}).queued;
+  if (delayed == 0) return "";
   return "delete exchange '" + name + "' in vhost '" + vhost + "' with " +
-         counted(dropped, "message") + " in the trash";
+         counted(delayed, "delayed message") +
+         ". If it is durable, the trash keeps them, and tarrymqctl timeline shows how to undo this";
 }
 
 void declare_exchange(Session& session, const std::string& vhost, const QueueOptions& o) {

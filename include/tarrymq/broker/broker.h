@@ -37,6 +37,7 @@ struct BrokerOptions {
   uint64_t got_bytes_max = UINT64_MAX;  // of the messages that one HTTP request gets
   size_t audit_entries_max = 0;         // With 0, changes are only logged.
   TrashBounds trash;
+  bool store_every_job = true;
   std::string node_name = "tarrymq@localhost";
   std::vector<uint16_t> amqp_ports;  // by which a URI can be seen to lead here
   OAuth* oauth = nullptr;            // It may be null. It must be stopped before the shards.

@@ -75,11 +75,6 @@ class DeadLetterSink {
   /// its messages would be lost with it. `then` runs on this shard, perhaps at once, when all
   /// definitions that have been given to the store by now are durable.
   virtual void when_definitions_stored(Task then) { then(); }
-  /// Returns true if this is the dead-letter queue of a rule, and a policy that is meant for the
-  /// rule's queues gives it `key` too (retry-spec 50).
-  virtual bool is_limited_by_accident(const QueueIdentity& /*queue*/, std::string_view /*key*/) {
-    return false;
-  }
   /// Returns the queues that a publish would reach now, or none if there are very many. A stream
   /// has the name "".
   virtual std::vector<std::string> queues_behind(const std::string& /*vhost*/,
@@ -98,6 +93,8 @@ class DeadLetterSink {
   }
   /// Returns the pages that the start has found, once.
   virtual FailedJobPages take_failed_jobs(QueueId /*queue*/) { return {}; }
+  /// Gives them back just before queue_removed(), so that they can stay with the queue's trash.
+  virtual void leave_failed_jobs(QueueId /*queue*/, const FailedJobPages& /*pages*/) {}
   /// Stores pages in one batch, and erases the empty ones. `then` runs as in store_places().
   virtual void store_failed_jobs(QueueId /*queue*/, const FailedJobPages& /*pages*/, Task then) {
     then();

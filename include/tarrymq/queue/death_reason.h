@@ -7,7 +7,18 @@ namespace tarry {
 
 /// Why a message is dead-lettered. `unused` fills the field for a message that leaves a holding
 /// queue, which has not died. If that finds no route, the trash calls it "unroutable".
-enum class DeathReason : uint8_t { rejected, expired, maxlen, delivery_limit, max_age, unused };
+/// The last two lead only to the trash, and are in no x-death header.
+enum class DeathReason : uint8_t {
+  rejected,
+  expired,
+  maxlen,
+  delivery_limit,
+  max_age,
+  unused,
+  purged,
+  deleted,
+};
+constexpr bool is_removal(DeathReason reason) { return reason >= DeathReason::purged; }
 
 /// The reasons that clients and operators see.
 inline constexpr std::array kDeathReasons{DeathReason::rejected, DeathReason::expired,

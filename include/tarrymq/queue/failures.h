@@ -47,9 +47,10 @@ struct CauseCensus {
 };
 
 /// The place of a message in a list. Dead letters come first and then ready messages, each newest
-/// first, then waiting messages by their due time, and then dropped ones, newest first.
+/// first, then waiting messages by their due time, and then dropped and discarded ones,
+/// newest first.
 struct MessageKey {
-  MessageState state = MessageState::dead;  // dead, ready, waiting (also if planned) or dropped
+  MessageState state = MessageState::dead;  // `waiting` also stands for `planned`.
   uint64_t time_ms = 0;
   MessageId id;
 
@@ -112,9 +113,10 @@ struct MatchCounts {
   uint64_t last_attempt = 0;  // of the waiting ones, those whose next failure ends them
   uint64_t planned = 0;
   uint64_t unacked = 0;  // They count as ready, unless the filter names their state.
+  uint64_t discarded = 0;
 
   /// Returns how many an action takes.
-  uint64_t taken() const { return waiting + planned + dead + dropped; }
+  uint64_t taken() const { return waiting + planned + dead + dropped + discarded; }
 };
 
 struct SearchResult {

@@ -399,6 +399,17 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .kind = FigureKind::latest,
      .unit = FigureUnit::time_ms,
      .help = "When the trash last lost a message"},
+    {.figure = Figure::trash_discarded,
+     .help = "Messages that a user has asked to remove and that can be brought back from the trash",
+     .field = "discarded_messages",
+     .retry_metric = "tarrymq_discarded_messages"},
+    {.figure = Figure::trash_pending, .help = "Messages that are on their way to the trash"},
+    {.figure = Figure::kept_by_deletion,
+     .help = "Messages that the deletion of the queue has sent to the trash"},
+    {.figure = Figure::deleted_ms,
+     .kind = FigureKind::latest,
+     .unit = FigureUnit::time_ms,
+     .help = "When it did that"},
 
     // -- Groups, breakers, suspects and pauses
     {.figure = Figure::groups,

@@ -14,7 +14,16 @@
 // The one filter for listing, counting and acting on stored messages (retry-spec 48).
 namespace tarry {
 
-enum class MessageState : uint8_t { dead, ready, unacked, moving, waiting, dropped, planned };
+enum class MessageState : uint8_t {
+  dead,
+  ready,
+  unacked,
+  moving,
+  waiting,
+  dropped,
+  planned,
+  discarded
+};
 const char* message_state_name(MessageState state);
 
 inline bool is_in_companion(MessageState state) {
@@ -37,7 +46,9 @@ using FilterTerms = std::vector<std::pair<std::string, std::string>>;
 /// A message matches if it meets every condition that is set, and any one value of a list.
 /// Instants are in broker time.
 struct MessageFilter {
-  std::vector<MessageState> states{};  // `ready` includes `unacked` and `moving`
+  /// `ready` includes `unacked` and `moving`. `dropped` alone allows `discarded`, but does not name
+  /// it.
+  std::vector<MessageState> states{};
   std::vector<MessageId> ids{};        // in ascending order
   std::vector<std::string> cause_ids{};
   /// A dead letter's `queue` is the one in which it died.
@@ -48,7 +59,7 @@ struct MessageFilter {
   std::optional<uint64_t> count_min{}, count_max{};    // attempts that have failed
   std::optional<uint64_t> failed_before_ms{}, failed_after_ms{}, due_before_ms{}, due_after_ms{};
   std::optional<bool> halted{};
-  bool any_state = false;  // It allows `dropped` and `planned`, which `states` has only by name.
+  bool any_state = false;  // It allows the last three states, which `states` has only by name.
 
   bool allows(MessageState state) const;
   /// Returns true if it asks for such messages by their state, or may do so by an id.

@@ -202,6 +202,9 @@ class QueueFigures {
   std::atomic<bool> holds_up_publishers{false};
   std::atomic<bool> has_flow{false};             // It has flow settings or a pause.
   std::atomic<bool> may_hold_letters{false};     // It has had one since it was last empty.
+  std::atomic<bool> stores_every_message{false};  // by its type or by its settings
+  std::atomic<bool> keeps_jobs{false};
+  std::atomic<bool> erased{false};                // Its deletion takes its trash along.
   std::atomic<bool> gone{false};                 // The queue has been deleted.
 
  private:

@@ -40,6 +40,12 @@ struct QueueProfile {
   QueueFigures figures{};
 };
 
+/// How many messages a purge has taken, and how many of them the trash is going to keep.
+struct Purged {
+  uint64_t messages = 0, kept = 0;
+  uint64_t removed_ms = 0;  // for undo_command()
+};
+
 /// The interface through which sessions and the broker use a queue of any type. QueueShard picks
 /// the implementation. Handles are held by shared_ptr, and the queue's state ends with the last
 /// holder.
@@ -90,16 +96,19 @@ class QueueHandle {
   virtual void peek(Requester from, uint64_t token) = 0;
   /// Answers with the numbers of ready messages and consumers. `is_use` restarts x-expires.
   virtual void stat(bool is_use, Requester from, uint64_t token) = 0;
-  /// Answers when the purge is durable. `purged` gets the number of messages at once, on the
-  /// queue's shard.
-  virtual void purge(Requester from, uint64_t token, std::function<void(uint64_t)> purged) = 0;
+  /// Answers when the purge is durable. `purged` is called at once, on the queue's shard. With
+  /// `erase`, nothing goes to the trash.
+  virtual void purge(Requester from, uint64_t token, std::function<void(Purged)> purged,
+                     bool erase = false) = 0;
   /// Answers when all earlier commands from the caller's shard are durable.
   virtual void sync(Requester from, uint64_t token) = 0;
   /// Deletes the queue, or answers 406 if `if_unused` or `if_empty` forbids that. Deleting cancels
   /// the consumers, discards the messages and calls DeadLetterSink::queue_removed. The answer has
   /// the number of ready and delayed messages. It comes before the removal of the definition is
-  /// durable, so the broker has to wait for that itself.
-  virtual void remove(bool if_unused, bool if_empty, Requester from, uint64_t token) = 0;
+  /// durable, so the broker has to wait for that itself. A queue that keeps jobs first moves its
+  /// messages to the trash, unless `erase` is set.
+  virtual void remove(bool if_unused, bool if_empty, Requester from, uint64_t token,
+                      bool erase = false) = 0;
 
   /// Reports that the source of a move into this queue has durably dropped its copy.
   virtual void close_move(const Origin& origin) = 0;
@@ -136,6 +145,9 @@ class QueueHandle {
 
   /// Lets a trash look at its bounds again.
   virtual void trim_trash() {}
+  /// Waits until the trash has the messages that are on their way there now. `done` gets false if
+  /// they make no progress.
+  virtual void await_trash(const std::function<void(bool)>& done) { done(true); }
   /// Tells a queue about its trash, for its figures and its log.
   virtual void note_trash(const TrashReport& /*report*/) {}
   /// Tells a fed queue how many messages it has yet to read, and when the first one was stored.

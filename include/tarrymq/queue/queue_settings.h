@@ -52,6 +52,14 @@ struct QueueSettings {
       false;  // what no target takes is held, not dropped (retry-spec 41)
   /// A TTL or a length limit acts on a message that has not failed as if there were no exchange.
   bool dead_letters_only_failures = false;
+  /// It is durable and has retries or job settings, or it holds a rule's dead letters or delayed
+  /// messages. The trash then keeps what would otherwise be gone without being done (retry-spec
+  /// 50).
+  bool keeps_jobs = false;
+  bool stores_every_message = false;  // whatever its delivery mode, and also if it is `classic`
+  bool takes_dead_letters = false;    // A rule or an override names it as its dead-letter queue.
+  /// These limits of a queue that keeps jobs come from a policy.
+  bool ttl_from_policy = false, length_from_policy = false, expires_from_policy = false;
   Looks looks = Looks::at_nothing;
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   std::optional<uint64_t> consumer_timeout_ms;

@@ -93,6 +93,7 @@ struct WaitingOrder {
   bool reset_budget = false;     // redeliver: the counter starts from 0 again
   uint32_t delay_ms = 0;         // postpone: none of them is due before this has passed
   bool purges = false;           // it also takes the planned messages that it does not name
+  bool to_trash = false;         // drop: they end as in a purge of their queue
 };
 
 /// Answered once what was done is durable. What a crash leaves undone before that still waits.
@@ -101,6 +102,8 @@ struct WaitingOutcome {
   uint64_t failed = 0;  // dead_letter: no target took them; they still wait
   std::string reason{};  // why
   std::optional<PeerError> error{};
+  uint64_t kept = 0;  // of the affected ones, about how many the trash keeps
+  uint64_t removed_ms = 0;  // for undo_command()
 };
 
 /// A message that waited elsewhere and goes on waiting here (a move from another broker's wait

@@ -82,14 +82,14 @@ struct Routed {
   bool nowhere =
       false;  // held, but when the delay is over it would go nowhere: unroutable if that matters
   bool deduplicates = false;  // the exchange does: ask seen_before when it is published for good
-  bool held_to_be_stored =
-      false;  // held, and a quorum queue or a stream would get it when the delay is over
+  bool held_to_be_stored = false;  // held, and it or a queue that would get it stores every message
 };
 
 /// Reports whether one of these queues stores a message whatever its delivery mode.
 inline bool any_stores_every_message(const std::vector<std::shared_ptr<QueueHandle>>& queues) {
-  return std::ranges::any_of(
-      queues, [](const auto& queue) { return stores_every_message(queue->identity.type); });
+  return std::ranges::any_of(queues, [](const auto& queue) {
+    return queue->figures().stores_every_message.load(std::memory_order_relaxed);
+  });
 }
 
 template <class T>

@@ -83,6 +83,17 @@ struct RecoveredDying {
   uint32_t body_bytes;
 };
 
+/// Makes a purge keep records as dying ones, so that their owner can move them elsewhere. Parked
+/// records come first, and then the newest.
+struct PurgeRescue {
+  uint64_t room_bytes = 0;        // The purge subtracts what it keeps.
+  uint32_t bytes_per_copy = 0;    // that a copy needs besides its record
+  bool takes_everything = false;  // It also takes the records that are out.
+  uint8_t reason = 0;             // as in DyingEvent
+  uint64_t died_ms = 0;
+  std::function<void(const Run&)> keep{};  // sees the kept records in the order of the log
+};
+
 /// A record found parked when a log was opened.
 struct RecoveredPark {
   Position position;
@@ -317,7 +328,7 @@ class MessageLog {
   /// True unless the record is gone (or was never there).
   bool live(const Position& position) const;
   /// Everything but what is out becomes gone: fresh, waiting and parked. O(segments).
-  void purge();
+  void purge(PurgeRescue* rescue = nullptr);
 
   // -- Moves into this log (records appended with an origin)
 

@@ -6,11 +6,24 @@
 
 namespace tarry {
 
-/// The id of a trash follows from that of its queue, so a trash needs no definition.
-inline constexpr uint64_t kTrashIdBit = uint64_t{1} << 62;
+/// The trash of a queue has a log for each kind of message.
+enum class TrashKind : uint8_t {
+  dropped,    ///< Nobody has asked for its end.
+  discarded,  ///< A user has asked for it, for example with a purge or a TTL.
+};
+
+/// The id of a trash follows from that of the queue that first used it.
+inline constexpr uint64_t kTrashIdBit = uint64_t{1} << 62, kDiscardedIdBit = uint64_t{1} << 61;
 constexpr bool is_trash_id(QueueId id) { return (id.value & kTrashIdBit) != 0; }
-constexpr QueueId trash_id(QueueId owner) { return QueueId{owner.value | kTrashIdBit}; }
+constexpr QueueId trash_id(QueueId owner, TrashKind kind = TrashKind::dropped) {
+  return QueueId{owner.value | kTrashIdBit | (kind == TrashKind::discarded ? kDiscardedIdBit : 0)};
+}
+constexpr TrashKind trash_kind(QueueId trash) {
+  return (trash.value & kDiscardedIdBit) != 0 ? TrashKind::discarded : TrashKind::dropped;
+}
 /// Returns any other id as it is.
-constexpr QueueId owner_id(QueueId trash) { return QueueId{trash.value & ~kTrashIdBit}; }
+constexpr QueueId owner_id(QueueId trash) {
+  return is_trash_id(trash) ? QueueId{trash.value & ~(kTrashIdBit | kDiscardedIdBit)} : trash;
+}
 
 }  // namespace tarry

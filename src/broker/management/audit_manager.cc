@@ -118,6 +118,20 @@ bool adds_object(const ObjectChange& change) {
          change.action == ObjectChange::Action::bind;
 }
 
+/// A command that was cut off might take more, so a long one is only in the new value.
+void add_undo(const ObjectChange& change, AuditEvent& event) {
+  constexpr size_t kCountBytesMax = 32;
+  event.new_value = {{"undo", change.undo}};
+  if (change.kept) event.new_value["kept"] = *change.kept;
+  const bool is_part = change.kept && *change.kept < change.messages.value_or(0);
+  event.text += is_part ? "; the trash keeps " + std::to_string(*change.kept) + " of them" : "";
+  const std::string way =
+      (change.kind == "exchange" ? "; to undo that, declare and bind it again and run: "
+                                 : "; to undo that, run: ") +
+      change.undo;
+  if (event.text.size() + way.size() + kCountBytesMax <= kAuditTextBytesMax) event.text += way;
+}
+
 AuditEvent audit_event(const Login& login, const ObjectChange& change) {
   // In the order of ObjectChange::Action.
   static constexpr std::pair<const char*, const char*> kWords[] = {
@@ -146,6 +160,8 @@ AuditEvent audit_event(const Login& login, const ObjectChange& change) {
     event.text += " from '" + binding.value("source", "") + "' with the key '" +
                   without_secrets(binding["routing_key"]).get<std::string>() + "'";
   }
+  if (change.kept == 0U && change.messages > 0U) event.text += "; the trash keeps none of them";
+  if (!change.undo.empty()) add_undo(change, event);
   return event;
 }
 

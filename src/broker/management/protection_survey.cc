@@ -146,6 +146,10 @@ class ProtectionTrial {
           "stop.");
     else if (!entry_.identity().durable)
       limit("It is not durable, so a restart of the broker loses its messages.");
+    else if (!settings.stores_every_message && !stores_every_message(entry_.identity().type))
+      out_.warn(name_,
+                "The setting store_every_job is off, so a restart of the broker loses its messages "
+                "unless they are persistent. Many clients send transient ones by default.");
     if ((settings.max_length || settings.max_length_bytes) && !entry_.stream_source() &&
         settings.overflow == Overflow::drop_head)
       limit(

@@ -46,6 +46,7 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   info.effective_policy_definition = entry.definition;
   const QueueSettings settings = registry.effective(identity, entry);
   info.retry_enabled = settings.retry_enabled;
+  info.keeps_jobs = settings.keeps_jobs;
   info.delivery_limit = settings.delivery_limit;
   info.flow = settings.flow;
   info.dead_letter_exchange = settings.dead_letter_exchange;
@@ -91,6 +92,7 @@ QueueInfo companion_info(const QueueEntry& entry) {
   info.exclusive = identity.exclusive;
   info.auto_delete = identity.auto_delete;
   info.internal = true;
+  info.keeps_jobs = entry.handle->figures().keeps_jobs;
   info.owner = identity.name;
   info.exclusive_owner = entry.exclusive_owner;
   info.id = entry.handle->id.value;
@@ -187,6 +189,14 @@ void when_settled(Core& core, QueueHandle& queue, Task then) {
   call_if_disk_refuses(core, once);
 }
 
+Answer<uint64_t> with_kept(std::shared_ptr<VhostFace::Removing> how,
+                           Answer<RemovedMessages> answer) {
+  return [how = std::move(how), answer = std::move(answer)](Result<uint64_t, PeerError> count) {
+    if (!count) return answer(count.error());
+    answer(RemovedMessages{*count, how->kept, how->undo});
+  };
+}
+
 class QueueManager final : public QueueOperations {
  public:
   QueueManager(Core& core, RetryOperations& retries) : core_(core), retries_(retries) {}
@@ -262,14 +272,15 @@ class QueueManager final : public QueueOperations {
   }
 
   void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
-              bool if_empty, Answer<uint64_t> answer) override {
+              bool if_empty, Answer<RemovedMessages> answer, bool erase) override {
     name = meant_queue(core_.registry, vhost, name);
     if (is_companion_name(name)) {
-      return drop_companion(login, vhost, name, if_empty,
-                            [this, vhost, name, answer](Result<uint64_t, PeerError> dropped) {
-                              if (dropped) hide_companion(vhost, name);
-                              answer(std::move(dropped));
-                            });
+      return drop_companion(
+          login, vhost, name, if_empty, erase,
+          [this, vhost, name, answer](Result<RemovedMessages, PeerError> dropped) {
+            if (dropped) hide_companion(vhost, name);
+            answer(std::move(dropped));
+          });
     }
     if (is_holding_name(name))
       return answer(bad_request(internal_queue(name, vhost).text +
@@ -277,21 +288,24 @@ class QueueManager final : public QueueOperations {
     if (!find(vhost, name))
       return answer_already_deleted(core_, definition::queue_key(vhost, name), answer,
                                     no_queue(name, vhost));
-    in_vhost(core_, login, vhost, std::move(answer), &VhostFace::delete_queue, name, if_unused,
-             if_empty);
+    const auto how = std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase});
+    in_vhost(core_, login, vhost, with_kept(how, std::move(answer)), &VhostFace::delete_queue_as,
+             name, if_unused, if_empty, how);
   }
 
   void purge(const Login& login, std::string vhost, std::string name,
-             Answer<uint64_t> answer) override {
+             Answer<RemovedMessages> answer, bool erase) override {
     name = meant_queue(core_.registry, vhost, name);
     if (is_internal_queue_name(name))
-      return drop_companion(login, vhost, name, false, std::move(answer));
+      return drop_companion(login, vhost, name, false, erase, std::move(answer));
     if (const auto info = find(vhost, name); info && info->type == QueueType::stream) {
       return answer(bad_request(queue_named(name, vhost) +
                                 " is a stream, which cannot be purged; to drop its old messages, "
                                 "POST to /api/queues/{vhost}/{stream}/trim"));
     }
-    in_vhost(core_, login, vhost, std::move(answer), &VhostFace::purge_queue, name);
+    const auto how = std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase});
+    in_vhost(core_, login, vhost, with_kept(how, std::move(answer)), &VhostFace::purge_queue_as,
+             name, how);
   }
 
   void get_messages(const Login& login, std::string vhost, std::string queue_name, uint32_t count,
@@ -328,11 +342,11 @@ class QueueManager final : public QueueOperations {
   /// retry-spec 21: an operator may empty or delete a companion; those that wait are gone, and it
   /// comes back by itself.
   void drop_companion(const Login& login, std::string vhost, std::string name, bool if_empty,
-                      Answer<uint64_t> answer) {
+                      bool erase, Answer<RemovedMessages> answer) {
     after_what_was_sent(core_, [=, this] {
       const auto info = find(vhost, name);
       if (!info) return answer(no_queue(name, vhost));
-      WaitingOrder order{.act = WaitingAct::drop, .purges = true};
+      WaitingOrder order{.act = WaitingAct::drop, .purges = true, .to_trash = !erase};
       // This filter matches nothing, so a message that is rejected meanwhile is kept.
       if (if_empty) order.filter.emplace().due_before_ms = 0;
       const bool refused = if_empty && info->numbers[Figure::ready] > 0;
@@ -343,8 +357,13 @@ class QueueManager final : public QueueOperations {
             ObjectChange::Action::purge_waiting, "queue", vhost, owner, Lifetime::durable, count};
       };
       const uint64_t intent = if_empty ? 0 : core_.audit->intend(login, change({}));
+      const bool keeps = info->keeps_jobs && !erase;
       const auto dropped = [=, this](Result<WaitingOutcome, PeerError> outcome) {
-        if (outcome && outcome->affected > 0) core_.audit->note(&login, change(outcome->affected));
+        ObjectChange done = change(outcome ? outcome->affected : 0);
+        if (keeps && outcome) done.kept = outcome->kept;
+        if (done.kept > 0U)
+          done.undo = undo_command(vhost, owner, DeathReason::purged, outcome->removed_ms);
+        if (done.messages > 0U) core_.audit->note(&login, done);
         // A disk that fails may stop the drop halfway.
         if (outcome || outcome.error().code != 506) core_.audit->withdraw(intent);
         if (!outcome) return answer(outcome.error());
@@ -352,7 +371,7 @@ class QueueManager final : public QueueOperations {
           return answer(PeerError::precondition_failed(queue_named(name, vhost) + " not empty"));
         // A drop gives a reason only if it had to leave messages behind.
         if (!outcome->reason.empty()) return answer(PeerError::soft(506, outcome->reason));
-        answer(success(outcome->affected));
+        answer(RemovedMessages{outcome->affected, done.kept, done.undo});
       };
       retries_.act_on_waiting(login, vhost, owner, std::move(order), dropped);
     });

@@ -4,6 +4,7 @@
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
+#include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/in_force.h"
@@ -150,23 +151,29 @@ Result<void, PeerError> check_replay(Core& core, const Login& login, const Queue
   return VhostFace(core, vhost).may_publish(login, *replay.exchange, key);
 }
 
-bool is_of_trash(const MessageFilter& filter) {
-  return std::ranges::count(filter.states, MessageState::dropped) > 0 ||
-         (!filter.ids.empty() && is_trash_id(QueueId{filter.ids.front().queue}));
+/// Returns the part of the trash that a redrive with this filter takes from, if any.
+std::optional<TrashKind> trash_of(const MessageFilter& filter) {
+  if (!filter.ids.empty() && is_trash_id(QueueId{filter.ids.front().queue}))
+    return trash_kind(QueueId{filter.ids.front().queue});
+  if (std::ranges::count(filter.states, MessageState::dropped) > 0) return TrashKind::dropped;
+  if (std::ranges::count(filter.states, MessageState::discarded) > 0) return TrashKind::discarded;
+  return std::nullopt;
 }
 
-/// A redrive takes from the queue or from its trash.
+/// A redrive takes from the queue or from a part of its trash. `queue` may be another part.
 Result<std::shared_ptr<QueueHandle>, PeerError> redrive_source(Core& core,
                                                                std::shared_ptr<QueueHandle> queue,
                                                                const MessageFilter& filter) {
   if (std::ranges::count(filter.states, MessageState::planned) > 0)
     return bad_request("a redrive takes no planned messages; retry them to send them now");
-  if (!is_of_trash(filter) || queue->identity.type == QueueType::stream) return queue;
+  const auto kind = trash_of(filter);
+  if (!kind || queue->identity.type == QueueType::stream) return queue;
   if (filter.states.size() > 1 && filter.ids.empty())
     return bad_request("a redrive takes either dropped messages or others, but not both");
   const std::shared_lock lock(core.registry.mutex);
   const auto vhost = core.registry.find_vhost(queue->identity.vhost);
-  if (auto trash = vhost ? core.open_by_id(*vhost, trash_id(queue->id)) : nullptr) return trash;
+  if (auto trash = vhost ? core.open_by_id(*vhost, trash_id(owner_id(queue->id), *kind)) : nullptr)
+    return trash;
   return no_queue(queue->identity.name, queue->identity.vhost);
 }
 
@@ -254,7 +261,7 @@ class RetryManager final : public RetryOperations {
                      RedriveRequest request, Answer<RedriveStarted> answer) override {
     queue = meant_queue(core_.registry, vhost, queue);
     request.target = meant_queue(core_.registry, vhost, request.target);
-    if (is_companion_name(queue) || (is_holding_name(queue) && !is_of_trash(request.filter))) {
+    if (is_companion_name(queue) || (is_holding_name(queue) && !trash_of(request.filter))) {
       return answer(
           bad_request(queue_named(queue, vhost) +
                       " holds delayed messages, not dead letters; to release them now, POST to "
@@ -264,21 +271,32 @@ class RetryManager final : public RetryOperations {
     if (is_companion_name(request.target)) {
       return answer(bad_request("'target': " + internal_queue(request.target, vhost).text));
     }
-    if (request.target == queue && !is_of_trash(request.filter)) {
+    if (request.target == queue && !trash_of(request.filter)) {
       return answer(bad_request("'target': queue '" + queue +
                                 "' is the source queue; name another queue or \"origin\""));
     }
     // check_replay() asks for the right to write to an exchange that is named.
     const bool writes_to_queues = !request.replay || !request.replay->exchange;
-    with_queue(login, std::move(vhost), std::move(queue), writes_to_queues,
-               [this, login, request = std::move(request),
+    with_queue(login, vhost, queue, writes_to_queues,
+               [this, login, vhost, queue, request = std::move(request),
                 answer = once_in_force(core_, std::move(answer))](auto found) mutable {
+                 // The user's rights are checked before a queue is found missing.
+                 if (!found && found.error().code == 404 && trash_of(request.filter)) {
+                   if (auto parts = core_.trashes->find(vhost, queue); !parts.empty())
+                     found = std::move(parts.front());
+                 }
                  if (!found) return answer(found.error());
                  if (auto valid = check_replay(core_, login, (*found)->identity, request); !valid)
                    return answer(valid.error());
                  const auto source = redrive_source(core_, *found, request.filter);
                  if (!source) return answer(source.error());
-                 core_.redrives->start(*source, request, answer);
+                 if (*source == *found) return core_.redrives->start(*source, request, answer);
+                 // A purge may still be filling the trash.
+                 (*found)->await_trash([this, from = *source, request, answer](bool) {
+                   core_.shards[0]->post([this, from, request, answer] {
+                     core_.redrives->start(from, request, answer);
+                   });
+                 });
                });
   }
 
@@ -289,7 +307,7 @@ class RetryManager final : public RetryOperations {
   void cancel_redrive(const Login& login, uint64_t id, Answer<void> answer) override {
     auto info = core_.redrives->find(id);
     if (!info) return answer(PeerError::not_found("no redrive " + std::to_string(id)));
-    const bool restores = is_of_trash(info->request.filter) && info->request.target.empty();
+    const bool restores = trash_of(info->request.filter) && info->request.target.empty();
     const std::string exchange =
         info->request.replay ? info->request.replay->exchange.value_or("") : "";
     auto found = find(login, info->vhost, info->queue, !restores, exchange);
@@ -363,12 +381,23 @@ void change_queue(Core& core, const Login* login, const std::string& vhost,
   std::unique_lock lock(core.registry.mutex);
   const auto entry = managed_queue(core, login, Right::configure, vhost, queue, settings);
   DefinitionBatch batch;
+  const auto target_before = entry ? (*entry)->retry_override->dead_letter_queue : std::nullopt;
   if (auto edited = entry ? edit(**entry, batch) : entry.error(); !edited) {
     lock.unlock();
     return answer(std::move(edited));
   }
-  core.commit(lock, std::move(batch), [&core, handle = (*entry)->handle, answer] {
-    apply_effective(core, *handle);
+  std::vector<std::shared_ptr<QueueHandle>> changed{(*entry)->handle};
+  // A dead-letter queue has settings that follow from being one.
+  if (const auto& target = (*entry)->retry_override->dead_letter_queue; target != target_before) {
+    for (const auto& name : {target_before, target}) {
+      const auto other = name ? core.registry.find_vhost(vhost)->find_queue(*name) : nullptr;
+      if (!other) continue;
+      ++other->revision;
+      changed.push_back(other->handle);
+    }
+  }
+  core.commit(lock, std::move(batch), [&core, changed = std::move(changed), answer] {
+    for (const auto& handle : changed) apply_effective(core, *handle);
     answer({});
   });
 }

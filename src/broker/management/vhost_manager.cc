@@ -3,6 +3,7 @@
 
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
+#include "broker/moves/trashes.h"
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/link_changes.h"
@@ -67,7 +68,7 @@ class VhostDeletion {
     removal_.commit(lock);
     ShardDesk& desk = *core_.desks[0];
     for (const auto& handle : std::exchange(removed_queues_, {}))
-      handle->remove(false, false, desk.me(), desk.expect([handle](const QueueReply&) {}));
+      handle->remove(false, false, desk.me(), desk.expect([handle](const QueueReply&) {}), true);
     if (done) core_.when_durable([answer = std::move(answer_)] { answer({}); });
     return done;
   }
@@ -93,7 +94,8 @@ class VhostDeletion {
     } else if (!vhost.schedules.empty()) {
       erase_schedule(vhost, vhost.schedules.begin()->first, removal_.batch());
     } else {
-      return remove_a_permission() || remove_a_parameter();
+      return core_.trashes->erase_one(vhost.name, removal_.batch()) || remove_a_permission() ||
+             remove_a_parameter();
     }
     return true;
   }

@@ -5,7 +5,6 @@
 
 #include "broker/core.h"
 #include "broker/moves/trashes.h"
-#include "broker/policy/dead_letter_way.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/walk.h"
 #include "tarrymq/amqp/route.h"
@@ -209,8 +208,12 @@ bool ShardDesk::find_targets(const DeadLetter& letter, const Vhost& vhost, Targe
     if (is_trash_id(letter.target) &&
         !core_.trashes->could_keep(letter.header.size() + letter.body.size()))
       return false;
-    if (const auto target = core_.open_by_id(vhost, letter.target))
-      out.all = out.to_publish = {target};
+    auto target = core_.open_by_id(vhost, letter.target);
+    // A trash may be older than the queue that has its name now.
+    if (const auto owner = target ? nullptr : vhost.find_queue(letter.source->identity.name);
+        owner && !is_trash_id(letter.target))
+      target = owner->handle;
+    if (target) out.all = out.to_publish = {target};
     return false;
   }
   VhostWalk lookup(vhost);
@@ -319,13 +322,6 @@ void ShardDesk::queue_removed(QueueHandle& queue) { core_.queue_ended(queue); }
 
 void ShardDesk::when_definitions_stored(Task then) { core_.when_durable(std::move(then)); }
 
-bool ShardDesk::is_limited_by_accident(const QueueIdentity& queue, std::string_view key) {
-  const std::shared_lock lock(core_.registry.mutex);
-  const auto vhost = core_.registry.find_vhost(queue.vhost);
-  const auto entry = vhost ? vhost->find_queue(queue.name) : nullptr;
-  return entry && shares_limit_with_sources(*vhost, *entry, key);
-}
-
 std::vector<std::string> ShardDesk::queues_behind(const std::string& vhost_name,
                                                   std::string_view exchange,
                                                   std::string_view routing_key,
@@ -362,6 +358,10 @@ void ShardDesk::store_places(QueueId stream, std::vector<StreamPlace> changed,
 }
 
 FailedJobPages ShardDesk::take_failed_jobs(QueueId queue) { return core_.failed_jobs.take(queue); }
+
+void ShardDesk::leave_failed_jobs(QueueId queue, const FailedJobPages& pages) {
+  core_.failed_jobs.put(queue, pages);
+}
 
 void ShardDesk::store_failed_jobs(QueueId queue, const FailedJobPages& pages, Task then) {
   core_.write(StoredFailedJobs::batch_of(queue, pages), std::move(then));

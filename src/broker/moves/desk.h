@@ -63,7 +63,6 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   void source_dropped(QueueHandle& source, uint64_t token) override;
   void queue_removed(QueueHandle& queue) override;
   void when_definitions_stored(Task then) override;
-  bool is_limited_by_accident(const QueueIdentity& queue, std::string_view key) override;
   std::vector<std::string> queues_behind(const std::string& vhost_name, std::string_view exchange,
                                          std::string_view routing_key,
                                          const PropertiesView& properties) override;
@@ -71,6 +70,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   void store_places(QueueId stream, std::vector<StreamPlace> changed,
                     std::vector<StreamPlace> erased, Task then) override;
   FailedJobPages take_failed_jobs(QueueId queue) override;
+  void leave_failed_jobs(QueueId queue, const FailedJobPages& pages) override;
   void store_failed_jobs(QueueId queue, const FailedJobPages& pages, Task then) override;
 
  private:

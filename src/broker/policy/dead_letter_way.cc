@@ -123,26 +123,6 @@ std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_
   return {};
 }
 
-bool shares_limit_with_sources(const Vhost& vhost, const QueueEntry& entry, std::string_view key) {
-  if (!entry.definition.find(key) || entry.arguments.find("x-" + std::string(key))) return false;
-  auto policy = vhost.policies.find(*entry.policy);
-  if (!policy || !policy->info.definition.find(key))
-    policy = vhost.operator_policies.find(*entry.operator_policy);
-  if (!policy) return false;
-  const std::string& name = entry.identity().name;
-  if (const auto found = vhost.override_sources.find(name); found != vhost.override_sources.end()) {
-    int tries = 16;  // This runs for each letter that a limit removes.
-    for (const std::string_view source : found->second) {
-      if (policy->pattern.matches(source)) return true;
-      if (--tries == 0) break;
-    }
-  }
-  return std::any_of(vhost.retry_rules.begin(), vhost.retry_rules.end(), [&](const auto& one) {
-    const RetryRule& rule = *one.second;
-    return rule.spares(name) && policy->pattern.matches(std::string(rule.pattern.prefix()) + "x");
-  });
-}
-
 std::string_view short_lived_kind(const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
   if (identity.exclusive) return "exclusive";

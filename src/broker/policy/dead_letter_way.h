@@ -44,10 +44,6 @@ bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry, const D
 /// were set. Returns the queue on that path whose dead letters go to `goal`, or "".
 std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_view goal,
                              const RetryRule* proposed = nullptr);
-/// Returns true if the queue is the dead-letter queue of a rule or an override, and has `key` only
-/// from a policy whose pattern also matches the override's queue, or names that begin as those of
-/// the rule's queues do.
-bool shares_limit_with_sources(const Vhost& vhost, const QueueEntry& entry, std::string_view key);
 /// Returns a word such as "transient" if the queue can vanish with its messages, or "".
 std::string_view short_lived_kind(const QueueEntry& entry);
 

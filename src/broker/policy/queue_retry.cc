@@ -50,9 +50,6 @@ void add_dead_letter_info(const Vhost& vhost, const QueueEntry& entry, RetryInfo
   if (!target) return;
   if (const std::string_view kind = short_lived_kind(*target); !kind.empty())
     warn("is " + std::string(kind) + ", so it can lose its dead letters");
-  else if (target->definition.find("expires") &&
-           !shares_limit_with_sources(vhost, *target, "expires"))
-    warn("has a policy with expires, so it can lose its dead letters");
 }
 
 }  // namespace

@@ -77,6 +77,14 @@ bool RuleSweeps::run_slice(Vhost& vhost, Slice& slice) {
 /// Queues and exchanges that are declared meanwhile get their rules when they are declared.
 void RuleSweeps::sweep_names(Vhost& vhost, Sweep& sweep, Slice& slice, Updates& updates) const {
   const std::unique_lock lock(core_.registry.mutex);
+  if (!std::exchange(sweep.knows_targets, true)) {
+    for (const std::string& name : vhost.refresh_rule_targets()) {
+      const auto entry = vhost.find_queue(name);
+      if (!entry) continue;
+      ++entry->revision;
+      updates.emplace_back(entry->handle, core_.registry.effective(entry->identity(), *entry));
+    }
+  }
   const auto visit_queue = [&](std::string_view name, QueueEntry& entry) {
     if (!sweep.may_affect(name) || !visit(vhost, entry, sweep)) return;
     updates.emplace_back(entry.handle, core_.registry.effective(entry.identity(), entry));

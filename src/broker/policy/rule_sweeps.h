@@ -37,6 +37,7 @@ class RuleSweeps {
     std::vector<std::function<void()>> done;
     size_t sorted_in = 0;            // So many patterns have their prefix in `prefixes`.
     std::set<std::string> prefixes;  // The first one is being swept.
+    bool knows_targets = false;
     bool at_exchanges = false;
     std::string next_name;
     std::map<std::string, Unprotected> unprotected;  // by the rule's name

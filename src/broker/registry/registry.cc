@@ -1,5 +1,6 @@
 #include "broker/registry/registry.h"
 
+#include <algorithm>
 #include <array>
 
 #include "broker/policy/dead_letter_way.h"
@@ -130,6 +131,18 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
   queues_by_name.emplace_hint(queues_by_name.end(), queue, entry.get());
   queues[queue] = std::move(entry);
   ++version;
+}
+
+std::vector<std::string> Vhost::refresh_rule_targets() {
+  mutex.check_exclusive();
+  std::set<std::string, std::less<>> named;
+  for (const auto& [rule_name, rule] : retry_rules) {
+    if (const auto& target = rule->info.settings.dead_letter_queue) named.insert(*target);
+  }
+  std::vector<std::string> changed;
+  std::ranges::set_symmetric_difference(named, rule_targets, std::back_inserter(changed));
+  rule_targets = std::move(named);
+  return changed;
 }
 
 void Vhost::set_override(QueueEntry& entry, RetryOverride changes) {
@@ -376,7 +389,29 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   }
   // A fed queue is nearly always full, so it would drop a message whenever another came back.
   if (entry.stream_source()) own.overflow = Overflow::hold_feed;
+  decide_keeping(identity, entry, own);
   return own;
+}
+
+/// See retry-spec 50.
+void Registry::decide_keeping(const QueueIdentity& identity, const QueueEntry& entry,
+                              QueueSettings& settings) const {
+  if (!identity.durable) return;
+  const auto vhost = vhosts->find(identity.vhost);
+  settings.takes_dead_letters =
+      vhost != vhosts->end() && (vhost->second->rule_targets.contains(identity.name) ||
+                                 vhost->second->override_sources.contains(identity.name));
+  settings.keeps_jobs = settings.retry_enabled || settings.jobs || settings.takes_dead_letters ||
+                        identity.type == QueueType::holding;
+  if (!settings.keeps_jobs) return;
+  settings.stores_every_message = stores_every_job;
+  const QueueSettings& own = *entry.declared;
+  // Nobody uses a dead-letter queue, so a policy that removes unused queues would always take it.
+  if (settings.takes_dead_letters) settings.expires_ms = own.expires_ms;
+  settings.expires_from_policy = settings.expires_ms != own.expires_ms;
+  settings.ttl_from_policy = settings.message_ttl_ms != own.message_ttl_ms;
+  settings.length_from_policy =
+      settings.max_length != own.max_length || settings.max_length_bytes != own.max_length_bytes;
 }
 
 }  // namespace tarry

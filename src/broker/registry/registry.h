@@ -139,6 +139,7 @@ struct Vhost {
   ByName<std::set<QueueEntry*>> fed_queues;  // by the name of their stream, which may be missing
   /// For each dead-letter queue that overrides name, the names of their queues.
   ByName<std::set<std::string_view>> override_sources;
+  std::set<std::string, std::less<>> rule_targets;  // the dead-letter queues that rules name
   boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;
   std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
   /// The open connections whose declaration of an exclusive queue waits for a reserved name.
@@ -167,6 +168,8 @@ struct Vhost {
   int64_t limit(std::string_view what) const;
 
   void add_queue(std::shared_ptr<QueueEntry> entry);
+  /// Call this after rules have changed. Returns the names that have joined or left rule_targets.
+  std::vector<std::string> refresh_rule_targets();
   /// The queue must have been added.
   void set_override(QueueEntry& entry, RetryOverride changes);
   void add_exchange(std::unique_ptr<Exchange> exchange);
@@ -205,6 +208,7 @@ class Registry {
   Guarded<ByName<std::set<std::string>>> vhosts_of_user{mutex};
   Guarded<std::map<ParameterKey, ParameterInfo>> parameters{mutex};
   Guarded<QueueNumbers> past{mutex};  // counters of vhosts that are gone
+  bool stores_every_job = true;       // It does not change after the start.
 
   std::shared_ptr<Vhost> find_vhost(std::string_view name) const;
   std::shared_ptr<Vhost> find_present_or_leaving_vhost(std::string_view name) const;
@@ -227,6 +231,8 @@ class Registry {
   QueueSettings effective(const QueueIdentity& identity, const QueueEntry& entry) const;
 
  private:
+  void decide_keeping(const QueueIdentity& identity, const QueueEntry& entry,
+                      QueueSettings& settings) const;
   std::optional<Destination> destination_of(const Vhost& vhost, const BindingSpec& spec,
                                             bool& stored) const;
 };

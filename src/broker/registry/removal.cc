@@ -43,11 +43,8 @@ void Removal::remove_queue(QueueEntry& entry) {
         batch_.erases.push_back(definition::exception_key(vhost_->name, name, named.first));
     }
   }
-  if (auto trash = core_->trashes->take(id)) {
-    if (entry.stored())
-      batch_.puts.emplace_back(definition::tombstone_key(trash->id), definition::tombstone_value());
-    end_internal_queue(*core_, std::move(trash));
-  }
+  core_->trashes->release(*vhost_, entry, batch_);
+  if (entry.identity().type == QueueType::holding) vhost_->reserved_queue_names.release(name);
   add_leftover(
       {Destination::to_queue(id, name), entry.stored(), std::move(entry.sources.get()), {}});
   vhost_->drop_queue(entry);
@@ -59,8 +56,10 @@ void Removal::remove_exchange(std::string_view name) {
   // While a vhost is deleted, the holding queue may have gone first.
   const auto holding = exchange->delays() ? vhost_->queues.find(holding_name(exchange->name()))
                                           : vhost_->queues.end();
-  if (holding != vhost_->queues.end()) {
-    end_internal_queue(*core_, holding->second->handle);
+  if (holding != vhost_->queues.end() && holding->second->stored() && !vhost_->deleted) {
+    delete_holding_queue(*core_, *vhost_, holding->second->handle);
+  } else if (holding != vhost_->queues.end()) {
+    end_internal_queue(*core_, holding->second->handle, true);
     remove_queue(*holding->second);
   }
   Leftover leftover{Destination::to_exchange(exchange->name()), exchange->spec().durable, {}, {}};

@@ -144,6 +144,22 @@ void fields(StoredQueue& queue, Visitor& visit) {
   if (has_read_pause) queue.pause = std::move(pause);
 }
 
+void fields(StoredTrash& trash, Visitor& visit) {
+  fields(trash.queue, visit);
+  // The arguments stay encoded, because they may already be as deep as a table can be.
+  std::vector<std::string> texts;
+  for (const BindingSpec& one : trash.bindings)
+    texts.insert(texts.end(), {one.source, one.routing_key, one.arguments.encode()});
+  const bool is_read = visit("bindings", texts);
+  for (size_t i = 0; is_read && i + 2 < texts.size(); i += 3) {
+    if (auto arguments = FieldTable::decode(as_bytes(texts[i + 2]))) {
+      trash.bindings.push_back(
+          {texts[i], trash.queue.declare.name, texts[i + 1], true, std::move(*arguments)});
+    }
+  }
+  visit("lacks_bindings", trash.lacks_bindings);
+}
+
 void fields(GroupException& exception, Visitor& visit) {
   visit("limit", exception.limit);
   std::string rate = exception.rate ? rate_text(*exception.rate) : "";
@@ -336,6 +352,7 @@ constexpr KindRow kKindRows[] = {
      {kQueueIdPart, kPlacePart, "name"}},
     {Kind::schedule, "schedule", fields_of<ScheduleSpec>, {kVhostPart, "name"}},
     {Kind::schedule_state, "schedule_state", fields_of<ScheduleState>, {kVhostPart, "name"}},
+    {Kind::trash, "trash", fields_of<StoredTrash>, {kVhostPart, "name"}},
 };
 // clang-format on
 
@@ -404,6 +421,9 @@ std::string schedule_key(std::string_view vhost, std::string_view name) {
 std::string schedule_state_key(std::string_view vhost, std::string_view name) {
   return make_key(Kind::schedule_state, {vhost, name});
 }
+std::string trash_key(std::string_view vhost, std::string_view name) {
+  return make_key(Kind::trash, {vhost, name});
+}
 std::string tombstone_key(QueueId id) {
   return make_key(Kind::tombstone, {std::to_string(id.value)});
 }
@@ -445,7 +465,7 @@ std::string exchange_value(const ExchangeSpec& spec) {
                                   true, spec.auto_delete, spec.internal, spec.arguments});
 }
 
-std::string queue_value(const QueueEntry& entry) {
+static StoredQueue stored_queue_of(const QueueEntry& entry) {
   StoredQueue queue;
   queue.id = entry.handle->id;
   queue.declare.auto_delete = entry.identity().auto_delete;
@@ -460,7 +480,17 @@ std::string queue_value(const QueueEntry& entry) {
       !entry.has_older_arguments && arguments_need_job_format(entry.arguments);
   queue.has_job_override = !entry.has_older_override && needs_job_format(queue.flow_override);
   queue.pause = entry.flow().pause;
-  return value_of(std::move(queue));
+  return queue;
+}
+
+std::string queue_value(const QueueEntry& entry) { return value_of(stored_queue_of(entry)); }
+
+std::string trash_value(QueueId id, const QueueEntry& entry,
+                        const std::optional<std::vector<BindingSpec>>& bindings) {
+  StoredTrash trash{stored_queue_of(entry), bindings.value_or(std::vector<BindingSpec>()),
+                    !bindings};
+  trash.queue.id = id;
+  return value_of(std::move(trash));
 }
 
 void put_queue(const QueueEntry& entry, DefinitionBatch& batch) {

@@ -38,7 +38,8 @@ enum class Kind : uint8_t {
   group_exception,
   stream_place,
   schedule,
-  schedule_state
+  schedule_state,
+  trash
 };
 
 std::string vhost_key(std::string_view vhost);
@@ -61,6 +62,7 @@ std::string redrive_key(uint64_t id);
 std::string place_key(QueueId stream, const StreamPlace& place);
 std::string schedule_key(std::string_view vhost, std::string_view name);
 std::string schedule_state_key(std::string_view vhost, std::string_view name);
+std::string trash_key(std::string_view vhost, std::string_view name);
 
 struct Parsed {
   Kind kind;
@@ -92,6 +94,12 @@ struct StoredQueue {
   FlowValues flow_override;
   std::optional<Pause> pause;
 };
+/// A trash that has outlived a queue, and what it takes to declare that queue again.
+struct StoredTrash {
+  StoredQueue queue;  // Its id is the one from which the ids of the trash follow.
+  std::vector<BindingSpec> bindings;
+  bool lacks_bindings = false;  // They were too many.
+};
 struct StoredRedrive {
   RedriveInfo info;
   QueueId queue;
@@ -104,6 +112,7 @@ void fields(PermissionInfo& permission, Visitor& visit);
 void fields(TopicPermissionInfo& permission, Visitor& visit);
 void fields(ExchangeDeclare& exchange, Visitor& visit);
 void fields(StoredQueue& queue, Visitor& visit);
+void fields(StoredTrash& trash, Visitor& visit);
 void fields(GroupException& exception, Visitor& visit);
 void fields(BindingSpec& binding, Visitor& visit);
 void fields(PolicyInfo& policy, Visitor& visit);
@@ -129,6 +138,9 @@ T object_from(std::span<const std::string> key_parts, const FieldTable& table) {
 std::string tombstone_value();
 std::string exchange_value(const ExchangeSpec& spec);
 std::string queue_value(const QueueEntry& entry);
+/// Without `bindings`, they were too many.
+std::string trash_value(QueueId id, const QueueEntry& entry,
+                        const std::optional<std::vector<BindingSpec>>& bindings);
 /// Adds the queue's definition to the batch, if it has one.
 void put_queue(const QueueEntry& entry, DefinitionBatch& batch);
 std::string redrive_value(const StoredRedrive& redrive);

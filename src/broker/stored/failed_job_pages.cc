@@ -4,6 +4,7 @@
 
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/runtime/whole_number.h"
+#include "tarrymq/storage/trash_id.h"
 
 namespace tarry {
 namespace {
@@ -40,6 +41,27 @@ FailedJobPages StoredFailedJobs::take(QueueId queue) {
   const std::lock_guard lock(mutex_);
   auto node = by_queue_.extract(queue.value);
   return node ? std::move(node.mapped()) : FailedJobPages();
+}
+
+void StoredFailedJobs::put(QueueId queue, FailedJobPages pages) {
+  const std::lock_guard lock(mutex_);
+  by_queue_[queue.value] = std::move(pages);
+}
+
+void StoredFailedJobs::move(QueueId from, QueueId to, DefinitionBatch& batch) {
+  constexpr size_t kPagesOfTrashesMax = 1024;  // 2 MiB
+  FailedJobPages pages = take(from);
+  for (const auto& [page, text] : pages) batch.erases.push_back(failed_jobs_key(from.value, page));
+  const std::lock_guard lock(mutex_);
+  if (pages.empty() || to == QueueId{} || by_queue_.contains(to.value)) return;
+  if (is_trash_id(to)) {
+    size_t others = 0;
+    for (auto it = by_queue_.lower_bound(kTrashIdBit); it != by_queue_.end(); ++it)
+      others += it->second.size();
+    while (!pages.empty() && others + pages.size() > kPagesOfTrashesMax) pages.erase(pages.begin());
+  }
+  for (auto& one : batch_of(to, pages).puts) batch.puts.push_back(std::move(one));
+  by_queue_[to.value] = std::move(pages);
 }
 
 DefinitionBatch StoredFailedJobs::batch_of(QueueId queue, const FailedJobPages& pages) {

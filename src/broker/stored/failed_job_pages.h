@@ -11,8 +11,9 @@
 namespace tarry {
 
 /// Keeps the pages in which queues remember their failed jobs (job-spec 28). Like the audit record,
-/// they are parameters of the vhost "", so an older release starts and erases them. Any thread may
-/// call take(), and the rest belongs to the start.
+/// they are parameters of the vhost "", so an older release starts and erases them. Those of a
+/// deleted queue have the id of its trash. The first three functions belong to the start, and any
+/// thread may call the others.
 class StoredFailedJobs {
  public:
   static constexpr std::string_view kComponent = "tarry-failed-jobs";
@@ -24,6 +25,9 @@ class StoredFailedJobs {
   void erase_unused(DefinitionBatch& batch);
   /// Hands over what the start has found, once.
   FailedJobPages take(QueueId queue);
+  void put(QueueId queue, FailedJobPages pages);
+  /// Gives the pages that nobody has taken another id, or erases them if that is 0.
+  void move(QueueId from, QueueId to, DefinitionBatch& batch);
   static DefinitionBatch batch_of(QueueId queue, const FailedJobPages& pages);
 
  private:

@@ -18,6 +18,8 @@
 #include "broker/stored/flow_format.h"
 #include "broker/stored/hidden_parameters.h"
 #include "broker/stored/stored_arguments.h"
+#include "broker/stored/stored_patterns.h"
+#include "broker/stored/stored_trashes.h"
 #include "broker/stored/stream_places.h"
 #include "broker/stored/thread_heap.h"
 #include "broker/vhost/feeds.h"
@@ -57,25 +59,6 @@ struct Returning {
   bool has_changed = false;           // Its definition has to be written again.
 };
 
-/// A newer library may refuse an expression that was stored. That must not stop the start, because
-/// only a running broker can replace it. `what` names its definition.
-Pattern or_nothing(Result<Pattern, std::string> compiled, const std::string& what) {
-  if (compiled) return std::move(*compiled);
-  log_for("broker")->error("{} matches nothing until it is replaced: {}", what, compiled.error());
-  return {};
-}
-
-/// Does the same for a policy or a retry rule that has not passed its check.
-template <class Rule, class Info>
-void keep_if_invalid_pattern(Result<std::shared_ptr<const Rule>, PeerError>& rule, const Info& info,
-                             std::string_view kind) {
-  if (rule) return;
-  const auto compiled = Pattern::compile(info.pattern);
-  if (compiled) return;
-  rule = std::make_shared<const Rule>(
-      Rule{info, or_nothing(compiled, named(kind, info.name, info.vhost)), {}});
-}
-
 class Recovery {
  public:
   explicit Recovery(Core& core) : core_(core) {}
@@ -110,9 +93,13 @@ class Recovery {
     queues = decltype(queues)();  // The queues need the memory of their raw definitions.
     everything = decltype(everything)();
     find_rest_of_deleted_vhosts();
+    for (const Returning& r : returning_) trashes_.note_queue(r.id, *r.identity);
+    for (const StoredDefinition& s : stored_[Kind::trash]) trashes_.add(s.parts, s.table);
+    for (const QueueId id : trashes_.erase_replaced(cleanup_)) erase_trash(id);
     for (const Returning& r : returning_) places_.note_queue(r.id, *r.identity, *r.entry);
     places_.erase_unused(*core_.redrives, cleanup_);
     for (const Returning& r : returning_) core_.failed_jobs.note_queue(r.id);
+    for (const auto& trash : trashes_.all()) core_.failed_jobs.note_queue(trash_id(trash.id));
     core_.failed_jobs.erase_unused(cleanup_);
     const bool went_back = is_copy(core_.store) || core_.options.after_recovery;
     if (went_back) places_.leave_out_lost_offsets(core_.clock.system_now(), cleanup_);
@@ -141,6 +128,7 @@ class Recovery {
   std::string make_queue(const RawDefinition& raw, Returning& r) const;
   void on_each_shard(const std::function<void(size_t)>& work) const;
   void find_rest_of_deleted_vhosts();
+  void erase_trash(QueueId id);
   void bring_queues_back();
   /// The three steps of it: on that shard, then once, then on that shard.
   void open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins);
@@ -160,6 +148,7 @@ class Recovery {
   std::map<std::pair<std::string, std::string>, GroupExceptions> exceptions_;  // by vhost and queue
   std::vector<QueueId> directories_;                                           // in ascending order
   std::set<uint64_t> tombstones_;
+  StoredTrashes trashes_{core_, directories_};
   StoredPlaces places_;
   /// The vhosts and names of the exchanges that had bindings to deleted destinations.
   std::set<std::pair<std::string, std::string>> unbound_;
@@ -295,6 +284,7 @@ Result<void, std::string> Recovery::make_retry_rules() {
     if (!rule) return named("retry rule", s.parts[1], s.parts[0]) + ": " + rule.error().text;
     vhost->retry_rules.put(*rule);
   }
+  for (const auto& [name, vhost] : *core_.registry.vhosts) vhost->refresh_rule_targets();
   return {};
 }
 
@@ -322,6 +312,11 @@ Result<void, std::string> Recovery::make_queues(const std::vector<const RawDefin
     if (auto read = sort_in(*queues[i]); !read) return read;
   }
   std::erase_if(returning_, [](const Returning& r) { return !r.entry; });
+  // A dead-letter queue has to know that it is one when it is opened. Its sources are added later.
+  for (const Returning& r : returning_) {
+    if (const auto& target = r.entry->retry_override->dead_letter_queue)
+      r.vhost->override_sources.try_emplace(*target);
+  }
   return {};
 }
 
@@ -371,13 +366,19 @@ void Recovery::find_rest_of_deleted_vhosts() {
       cleanup_.erases.push_back(s.key);
       if (is_parameter)
         core_.registry.parameters.changed().erase({s.parts[0], s.parts[1], s.parts[2]});
-      if (kind != Kind::queue) continue;
+      if (kind != Kind::queue && kind != Kind::trash) continue;
       const QueueId id = object_from<StoredQueue>(s.parts, s.table).id;
-      for (const QueueId gone : {id, trash_id(id)}) {
-        cleanup_.puts.emplace_back(definition::tombstone_key(gone), definition::tombstone_value());
-        tombstones_.insert(gone.value);
-      }
+      erase_trash(id);
+      cleanup_.puts.emplace_back(definition::tombstone_key(id), definition::tombstone_value());
+      tombstones_.insert(id.value);
     }
+  }
+}
+
+void Recovery::erase_trash(QueueId id) {
+  for (const QueueId gone : {trash_id(id), trash_id(id, TrashKind::discarded)}) {
+    cleanup_.puts.emplace_back(definition::tombstone_key(gone), definition::tombstone_value());
+    tombstones_.insert(gone.value);
   }
 }
 
@@ -443,9 +444,9 @@ void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueI
     r.entry->handle = core_.queue_shards[shard]->recover(
         r.id, std::move(*r.identity), std::move(settings), origins, places_.take(r.id));
     r.identity.reset();
-    if (std::ranges::binary_search(directories_, trash_id(r.id).value, {}, &QueueId::value))
-      core_.trashes->recover(r.entry->handle, origins);
+    core_.trashes->recover(r.id, r.entry->identity(), r.entry->handle, "", directories_, origins);
   }
+  trashes_.open_on(shard, origins);
 }
 
 void Recovery::make_queues_known(
@@ -456,17 +457,21 @@ void Recovery::make_queues_known(
     for (const auto& [origin, holder] : found) holders_[origin].push_back(holder);
   }
   if (!holders_.empty()) {
+    const auto add_trash = [this](const QueueIdentity& of) {
+      for (const auto& part : core_.trashes->find(of.vhost, of.name)) handles_[part->id] = part;
+    };
     for (const Returning& r : returning_) {
       handles_[r.id] = r.entry->handle;
-      if (const auto trash = core_.trashes->find(r.id)) handles_[trash->id] = trash;
+      add_trash(r.entry->identity());
     }
+    for (const auto& trash : trashes_.all()) add_trash(trash.identity);
   }
   std::unique_lock lock(core_.registry.mutex);
   add_queues();
   make_bindings();
   if (!cleanup_.empty()) core_.definitions.write(std::move(cleanup_), [] {});
   for (auto& [name, vhost] : *core_.registry.vhosts) {
-    link_holding_queues(*vhost);
+    link_holding_queues(core_, *vhost);
     // make_queue() has applied the policies to the queues.
     for (auto& named : vhost->exchanges) Registry::refresh_policy(*vhost, *named.second);
   }
@@ -488,6 +493,7 @@ void Recovery::add_queues() {
       __builtin_prefetch(&returning_[i + 4].entry->identity().name);
     }
     if (returning_[i].has_changed) definition::put_queue(*returning_[i].entry, cleanup_);
+    core_.trashes->adopt(returning_[i].entry->handle);
     returning_[i].vhost->add_queue(std::move(returning_[i].entry));
   }
 }
@@ -563,6 +569,7 @@ void Recovery::finish_moves_from(size_t shard) const {
 void Recovery::clear_directories() {
   std::vector<uint64_t> known;
   for (const Returning& r : returning_) known.push_back(r.id.value);
+  for (const auto& trash : trashes_.all()) known.push_back(trash.id.value);
   std::ranges::sort(known);
   bool unknown_queues = false;
   for (QueueId id : directories_) {

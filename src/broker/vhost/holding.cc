@@ -2,6 +2,7 @@
 
 #include "broker/core.h"
 #include "broker/moves/desk.h"
+#include "broker/moves/trashes.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
@@ -20,7 +21,8 @@ void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
   identity.type = QueueType::holding;
   identity.holds_for = exchange.name();
   QueueShard& home = *core.queue_shards[core.shard_index_of(id)];
-  entry->handle = home.create(id, identity, QueueSettings{});
+  entry->handle = home.create(id, identity, core.registry.effective(identity, *entry));
+  core.trashes->adopt(entry->handle);
   if (entry->stored()) {
     batch.puts.emplace_back(definition::queue_key(vhost.name, identity.name),
                             definition::queue_value(*entry));
@@ -29,16 +31,26 @@ void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
   vhost.add_queue(std::move(entry));
 }
 
-void end_internal_queue(Core& core, std::shared_ptr<QueueHandle> queue) {
+void end_internal_queue(Core& core, std::shared_ptr<QueueHandle> queue, bool erase) {
   Shard& home = queue->shard();
-  home.post([&core, queue = std::move(queue)] {
+  home.post([&core, queue = std::move(queue), erase] {
     ShardDesk* desk = core.desk();
     TARRY_INVARIANT(desk != nullptr);
-    queue->remove(false, false, desk->me(), desk->expect([queue](const QueueReply&) {}));
+    queue->remove(false, false, desk->me(), desk->expect([queue](const QueueReply&) {}), erase);
   });
 }
 
-void link_holding_queues(Vhost& vhost) {
+void delete_holding_queue(Core& core, Vhost& vhost, const std::shared_ptr<QueueHandle>& queue) {
+  vhost.reserved_queue_names.reserve(queue->identity.name);
+  end_internal_queue(core, queue, false);
+}
+
+void link_holding_queues(Core& core, Vhost& vhost) {
+  for (auto it = vhost.queues_by_name.lower_bound(kHoldingPrefix);
+       it != vhost.queues_by_name.end() && is_holding_name(it->first); ++it) {
+    const Exchange* exchange = vhost.find_exchange(it->second->identity().holds_for);
+    if (!exchange || !exchange->delays()) delete_holding_queue(core, vhost, it->second->handle);
+  }
   for (const auto& [name, exchange] : vhost.exchanges) {
     if (!exchange->delays()) continue;
     if (auto entry = vhost.find_queue(holding_name(name)))

@@ -12,8 +12,8 @@ namespace tarry {
 struct Core;
 
 /// An x-delayed-message exchange has a queue of its own, where messages wait for their x-delay
-/// (queue/retries/delayed_exchange.h). It is made and removed with the exchange, in the same batch;
-/// clients can neither declare nor use it.
+/// (queue/retries/delayed_exchange.h). It is made with the exchange, in the same batch, and ends
+/// after it. Clients can neither declare nor use it.
 inline constexpr std::string_view kHoldingPrefix = "amq.delayed-";
 inline constexpr size_t kDelayedExchangeNameBytesMax = 255 - kHoldingPrefix.size();
 
@@ -30,10 +30,14 @@ inline bool is_internal_queue_name(std::string_view queue) {
 /// exchange is durable.
 void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
                        DefinitionBatch& batch);
-/// A holding queue or a trash was removed (its batch is handed over under the same hold of the
-/// lock): ends the actor and, once that is durable, removes the files. Any thread.
-void end_internal_queue(Core& core, std::shared_ptr<QueueHandle> queue);
-/// At the start: the exchanges of a vhost get the queues that came back.
-void link_holding_queues(Vhost& vhost);
+/// Ends the actor of a holding queue or a trash, and removes its files once that is durable. Any
+/// thread may call it.
+void end_internal_queue(Core& core, std::shared_ptr<QueueHandle> queue, bool erase);
+/// Lets the queue of a deleted exchange move its messages to the trash and end. Its name is
+/// reserved until then. It needs the exclusive lock.
+void delete_holding_queue(Core& core, Vhost& vhost, const std::shared_ptr<QueueHandle>& queue);
+/// At the start: the exchanges of a vhost get the queues that came back, and those without an
+/// exchange are deleted.
+void link_holding_queues(Core& core, Vhost& vhost);
 
 }  // namespace tarry

@@ -1,3 +1,4 @@
+#include "broker/moves/trashes.h"
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
@@ -112,13 +113,14 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
                                             "' contains reserved prefix 'amq.*'"));
   }
   if (vhost_->deleted) return refuse(no_vhost(name()));
-  if (vhost_->reserved_exchange_names.contains(declare.name)) {
-    return vhost_->reserved_exchange_names.wait_for(
-        declare.name,
-        back_on_this_shard([self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
-          self->declare_exchange(kept.actor(), declare, answer);
-        }));
-  }
+  const auto again = [&] {
+    return back_on_this_shard([self = core_.face(vhost_), kept = KeptActor(actor), declare,
+                               answer] { self->declare_exchange(kept.actor(), declare, answer); });
+  };
+  if (vhost_->reserved_exchange_names.contains(declare.name))
+    return vhost_->reserved_exchange_names.wait_for(declare.name, again());
+  if (delays && vhost_->reserved_queue_names.contains(holding_name(declare.name)))
+    return vhost_->reserved_queue_names.wait_for(holding_name(declare.name), again());
   for (const char* argument : {"alternate-exchange", "x-alternate-exchange"}) {
     const FieldValue* other = declare.arguments.find(argument);
     if (!other || !other->text()) continue;
@@ -188,13 +190,21 @@ void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, b
     return refuse(
         PeerError::precondition_failed(exchange_named(exchange_name, name()) + " in use"));
   }
-  const ObjectChange change{ObjectChange::Action::remove,
-                            "exchange",
-                            name(),
-                            exchange_name,
-                            lifetime_of(exchange->spec()),
-                            {},
-                            audit_details(exchange->spec())};
+  ObjectChange change{ObjectChange::Action::remove,
+                      "exchange",
+                      name(),
+                      exchange_name,
+                      lifetime_of(exchange->spec()),
+                      {},
+                      audit_details(exchange->spec())};
+  const auto holding =
+      exchange->delays() ? vhost_->find_queue(holding_name(exchange_name)) : nullptr;
+  if (const uint64_t delayed = holding ? holding->handle->figures()[Figure::delayed] : 0) {
+    change.messages = delayed;
+    if (holding->stored() && !core_.trashes->why_closed(TrashKind::discarded)) {
+      change.undo = undo_command(name(), holding->identity().name, DeathReason::deleted);
+    }
+  }
   Removal removal(core_, vhost_);
   removal.remove_exchange(exchange_name);
   finish_exchange_removal(lock, removal, exchange_name, earlier, actor.login, change, answer);
@@ -204,7 +214,9 @@ void VhostFace::finish_exchange_removal(Lock& lock, Removal& removal, const std:
                                         Stored earlier, const Login* login,
                                         const ObjectChange& change,
                                         const VhostAnswer<void>& answer) {
-  if (removal.proceed(core_.sliced.slice_of_turn())) {
+  const std::string holding = holding_name(exchange);
+  if (!vhost_->reserved_queue_names.contains(holding) &&
+      removal.proceed(core_.sliced.slice_of_turn())) {
     const Stored stored = removal.batch().empty() ? earlier : Stored::not_yet;
     removal.commit(lock);
     return tell(answer, {}, std::min(stored, core_.audit->note(login, change)));
@@ -214,6 +226,8 @@ void VhostFace::finish_exchange_removal(Lock& lock, Removal& removal, const std:
   lock.lock();
   if (vhost_->reserved_exchange_names.contains(exchange))
     return tell_when_released(lock, vhost_->reserved_exchange_names, exchange, answer, {});
+  if (vhost_->reserved_queue_names.contains(holding))
+    return tell_when_released(lock, vhost_->reserved_queue_names, holding, answer, {});
   lock.unlock();
   tell(answer, {}, Stored::not_yet);
 }
@@ -392,7 +406,7 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
     routed.nowhere = walked.queues.empty();
     routed.held_to_be_stored = std::ranges::any_of(walked.queues, [this](QueueId id) {
       const auto it = vhost_->by_id.find(id);
-      return it != vhost_->by_id.end() && stores_every_message(it->second->identity.type);
+      return it != vhost_->by_id.end() && it->second->figures().stores_every_message;
     });
   }
   return routed;

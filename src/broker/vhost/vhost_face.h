@@ -11,6 +11,7 @@
 #include "broker/core.h"
 #include "broker/registry/registry.h"
 #include "broker/registry/removal.h"
+#include "tarrymq/queue/trash.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -26,9 +27,14 @@ class VhostFace final : public VhostPort {
   void declare_exchange(const Actor&, ExchangeDeclare, VhostAnswer<void>) override;
   void delete_exchange(const Actor&, std::string name, bool if_unused, VhostAnswer<void>) override;
   void declare_queue(const Actor&, QueueDeclare, VhostAnswer<QueueDeclared>) override;
-  void delete_queue(const Actor&, std::string name, bool if_unused, bool if_empty,
-                    VhostAnswer<uint64_t>) override;
-  void purge_queue(const Actor&, std::string name, VhostAnswer<uint64_t>) override;
+  void delete_queue(const Actor& actor, std::string queue, bool if_unused, bool if_empty,
+                    VhostAnswer<uint64_t> answer) override {
+    delete_queue_as(actor, std::move(queue), if_unused, if_empty, std::make_shared<Removing>(),
+                    std::move(answer));
+  }
+  void purge_queue(const Actor& actor, std::string queue, VhostAnswer<uint64_t> answer) override {
+    purge_queue_as(actor, std::move(queue), std::make_shared<Removing>(), std::move(answer));
+  }
   void bind(const Actor&, BindingSpec, VhostAnswer<void>) override;
   void unbind(const Actor&, BindingSpec, VhostAnswer<void>) override;
   Result<std::shared_ptr<QueueHandle>, PeerError> open_queue(const Actor&,
@@ -53,6 +59,22 @@ class VhostFace final : public VhostPort {
   void forget_seen(std::string_view exchange, const std::string& value) override;
   void connection_closed(ConnectionId connection) override;
 
+  /// What only an operator can ask of a purge or a deletion, and learn from it.
+  struct Removing {
+    bool erase = false;
+    std::optional<uint64_t> kept{};  // These two are set before the answer, as in RemovedMessages.
+    std::string undo{};
+
+    void note(const QueueHandle& queue, DeathReason reason, uint64_t count, uint64_t removed_ms) {
+      if (!erase && queue.figures().keeps_jobs) kept = count;
+      if (count > 0)
+        undo = undo_command(queue.identity.vhost, queue.identity.name, reason, removed_ms);
+    }
+  };
+  void delete_queue_as(const Actor&, std::string name, bool if_unused, bool if_empty,
+                       std::shared_ptr<Removing> how, VhostAnswer<uint64_t>);
+  void purge_queue_as(const Actor&, std::string name, std::shared_ptr<Removing> how,
+                      VhostAnswer<uint64_t>);
   /// Checks the user's rights to publish with this exchange and key. The exchange need not exist.
   Result<void, PeerError> may_publish(const Login& login, std::string_view exchange,
                                       std::string_view routing_key);

@@ -1,6 +1,7 @@
 #include <algorithm>
 
 #include "broker/moves/desk.h"
+#include "broker/moves/trashes.h"
 #include "broker/policy/protected_queue.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/definition_memory.h"
@@ -381,9 +382,11 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   QueueShard& home = *core_.queue_shards[core_.shard_index_of(*id)];
   Registry::refresh_policy(*vhost_, checked->identity, *entry);
   Registry::refresh_retry_rule(*vhost_, checked->identity, *entry);
+  core_.trashes->pass_failed_jobs(checked->identity, *id);
   entry->handle =
       home.create(*id, checked->identity, core_.registry.effective(checked->identity, *entry));
   vhost_->add_queue(entry);
+  core_.trashes->adopt(entry->handle);
   log_if_rule_skips(*entry);
   core_.queues_created.fetch_add(1, std::memory_order_relaxed);
   finish_creation(lock, actor, entry, answer);
@@ -431,8 +434,9 @@ void VhostFace::answer_created(const Login* login, const QueueEntry& entry,
 
 // -- Deleting and emptying
 
-void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unused, bool if_empty,
-                             VhostAnswer<uint64_t> answer) {
+void VhostFace::delete_queue_as(const Actor& actor, std::string queue, bool if_unused,
+                                bool if_empty, std::shared_ptr<Removing> how,
+                                VhostAnswer<uint64_t> answer) {
   std::shared_lock lock(core_.registry.mutex);
   queue = meant_queue(*vhost_, queue);
   auto entry = usable_queue(actor, Right::configure, queue);
@@ -459,22 +463,25 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
   ShardDesk* desk = core_.desk();
   TARRY_INVARIANT(desk != nullptr);
   std::shared_ptr<QueueHandle> handle = (*entry)->handle;
-  uint64_t token = desk->expect([self = core_.face(vhost_), handle, keys = std::move(keys),
-                                 deleted = *entry, kept = KeptActor(actor),
-                                 answer](const QueueReply& reply) {
-    if (reply.error && reply.error->code != 404) {
-      answer(*reply.error);
-      return;
-    }
-    self->core_.forget_queue(*handle);
-    const std::string& its_name = handle->identity.name;
-    if (reply.error) return self->answer_deleted(its_name, 0, keys, Stored::yes, answer);
-    const Stored noted = self->core_.audit->note(
-        kept.actor().login, {ObjectChange::Action::remove, "queue", self->name(), its_name,
-                             lifetime_of(*deleted), reply.message_count, audit_details(*deleted)});
-    self->answer_deleted(its_name, reply.message_count, keys, noted, answer);
-  });
-  handle->remove(if_unused, if_empty, desk->me(), token);
+  uint64_t token =
+      desk->expect([self = core_.face(vhost_), handle, keys = std::move(keys), deleted = *entry,
+                    kept = KeptActor(actor), how, answer](const QueueReply& reply) {
+        if (reply.error && reply.error->code != 404) {
+          answer(*reply.error);
+          return;
+        }
+        self->core_.forget_queue(*handle);
+        const std::string& its_name = handle->identity.name;
+        if (reply.error) return self->answer_deleted(its_name, 0, keys, Stored::yes, answer);
+        how->note(*handle, DeathReason::deleted, handle->figures()[Figure::kept_by_deletion],
+                  handle->figures()[Figure::deleted_ms]);
+        const Stored noted = self->core_.audit->note(
+            kept.actor().login,
+            {ObjectChange::Action::remove, "queue", self->name(), its_name, lifetime_of(*deleted),
+             reply.message_count, audit_details(*deleted), how->kept, how->undo});
+        self->answer_deleted(its_name, reply.message_count, keys, noted, answer);
+      });
+  handle->remove(if_unused, if_empty, desk->me(), token, how->erase);
 }
 
 void VhostFace::answer_deleted(const std::string& queue, uint64_t messages,
@@ -490,7 +497,8 @@ void VhostFace::answer_deleted(const std::string& queue, uint64_t messages,
   tell(answer, success(messages), unstored ? Stored::not_yet : entry);
 }
 
-void VhostFace::purge_queue(const Actor& actor, std::string queue, VhostAnswer<uint64_t> answer) {
+void VhostFace::purge_queue_as(const Actor& actor, std::string queue, std::shared_ptr<Removing> how,
+                               VhostAnswer<uint64_t> answer) {
   std::shared_lock lock(core_.registry.mutex);
   const auto entry = usable_queue(actor, Right::read, meant_queue(*vhost_, queue));
   lock.unlock();
@@ -504,12 +512,20 @@ void VhostFace::purge_queue(const Actor& actor, std::string queue, VhostAnswer<u
     self->tell(answer, success(reply.message_count), *noted);
   });
   // The messages are gone even if the reply never comes, so the entry does not wait for it.
-  (*entry)->handle->purge(
-      desk->me(), token, [self, noted, purged = *entry, kept = KeptActor(actor)](uint64_t count) {
-        *noted = self->core_.audit->note(kept.actor().login,
-                                         {ObjectChange::Action::purge, "queue", self->name(),
-                                          purged->identity().name, lifetime_of(*purged), count});
-      });
+  const auto note = [self, noted, how, queue_entry = *entry, by = KeptActor(actor)](Purged purged) {
+    const std::string& its_name = queue_entry->identity().name;
+    how->note(*queue_entry->handle, DeathReason::purged, purged.kept, purged.removed_ms);
+    *noted = self->core_.audit->note(by.actor().login, {ObjectChange::Action::purge,
+                                                        "queue",
+                                                        self->name(),
+                                                        its_name,
+                                                        lifetime_of(*queue_entry),
+                                                        purged.messages,
+                                                        {},
+                                                        how->kept,
+                                                        how->undo});
+  };
+  (*entry)->handle->purge(desk->me(), token, note, how->erase);
 }
 
 void VhostFace::connection_closed(ConnectionId connection) {

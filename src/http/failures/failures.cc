@@ -75,7 +75,8 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
 // -- Actions
 
 std::string matches_text(MatchCounts matched) {
-  if (const uint64_t dropped = std::exchange(matched.dropped, 0)) {
+  if (const uint64_t dropped =
+          std::exchange(matched.dropped, 0) + std::exchange(matched.discarded, 0)) {
     return (matched.taken() > 0 ? matches_text(matched) + " " : "") +
            counted(dropped, "message in the trash matches.", "messages in the trash match.");
   }
@@ -114,6 +115,7 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
     text += " go back to the queue in which they died, ";
     text += order.reset_budget.value_or(true) ? "with a fresh budget." : "and keep their count.";
   }
+  if (matched.discarded > 0) text += " Discarded messages go back to the end of their queue.";
   if (!order.rate) return text;
   const double seconds = static_cast<double>(matched.taken()) / *order.rate;
   const auto whole = static_cast<uint64_t>(std::clamp(seconds + 0.5, 1.0, 1e15));
@@ -127,6 +129,8 @@ std::string why_no_match(const MessageFilter& filter, uint64_t unreadable) {
   if (filter.queue) text += " The queue is the one in which a message failed, by its whole name.";
   if (filter.message_id && !filter.names(MessageState::planned))
     text += " A job that waits for its due time needs the state planned.";
+  if (filter.names(MessageState::dropped) && !filter.names(MessageState::discarded))
+    text += " What a user has purged, deleted or let expire needs the state discarded.";
   if (!filter.cause_ids.empty()) text += " A cause needs its whole id or name.";
   if (filter.error || filter.body || filter.text) text += " Upper and lower case differ.";
   return text;
@@ -214,6 +218,7 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
                   const MatchCounts& matched = outcome.matched;
                   Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
                   if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
+                  if (matched.discarded > 0) counts["discarded"] = matched.discarded;
                   if (matched.planned > 0) counts["planned"] = matched.planned;
                   return Response::json(
                       {{"matched", std::move(counts)},

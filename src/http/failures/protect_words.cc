@@ -55,9 +55,6 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
   if (rule.protects && target)
     out.push_back("What a TTL or a length limit removes does not go to '" + *target +
                   "' unless it has failed.");
-  out.emplace_back(
-      "Retries and dead letters survive a restart of the broker only if the message is "
-      "persistent. Many clients send transient ones by default.");
   out.emplace_back(flow.retry_rejected ? "A rejection without requeue is a failure too."
                                        : "A rejection without requeue is dead-lettered at once.");
   if (!flow.retry_rejected && !has_framework)

@@ -138,6 +138,7 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
           {"waiting", counts.waiting}, {"dead", counts.dead}, {"ready", counts.ready}};
     if (query.counts && shows_dropped(query.filter, counts))
       about["matched"]["dropped"] = counts.dropped;
+    if (query.counts && counts.discarded > 0) about["matched"]["discarded"] = counts.discarded;
     if (query.counts && counts.planned > 0) about["matched"]["planned"] = counts.planned;
     if (query.counts && std::ranges::count(query.filter.states, MessageState::unacked) > 0)
       about["matched"]["unacked"] = counts.unacked;

@@ -14,7 +14,7 @@ inline constexpr const char* kNoCondition =
     "{\"all\": true}";
 
 inline constexpr Field kFilterFields[] = {
-    {"state", Field::words, kOptional, "waiting, planned, dead, dropped, ready or any"},
+    {"state", Field::words, kOptional, "waiting, planned, dead, dropped, discarded, ready or any"},
     {"cause id", Field::words},
     "queue stored_in error reason message_id correlation_id header value body text",
     "exchange routing_key group",

@@ -180,6 +180,7 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   const Json no_limit = queue.asks_for_no_limit ? Json("unlimited") : Json();
   out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : no_limit);
   out.put("retry_enabled", queue.retry_enabled);
+  out.put("keeps_jobs", queue.keeps_jobs);
   out.put_name_or_null("retry_rule", queue.retry_rule);
   out.lazy("flow_features", [&] { return flow_features_json(queue.flow.get()); });
   out.put("dead_letter_exchange",

@@ -158,6 +158,17 @@ void put_queue(Context& context, std::shared_ptr<Request> request, Responder res
                                  created_or_updated(responder));
 }
 
+/// Answers 204 as RabbitMQ does, unless the caller asks for the number of messages.
+Answer<RemovedMessages> answer_removal(const Request& request, const Responder& responder) {
+  if (!request.query_flag("count")) return no_content(responder);
+  return answer_by(responder, [](const RemovedMessages& removed) {
+    Json answer{{"message_count", removed.count}};
+    if (removed.kept) answer["kept"] = *removed.kept;
+    if (!removed.undo.empty()) answer["undo"] = removed.undo;
+    return Response::json(answer);
+  });
+}
+
 /// Clients shorten Q/groups/.. and Q/readers/.. to Q/, so that path does not delete a queue that
 /// may have groups or readers.
 void delete_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -171,7 +182,8 @@ void delete_queue(Context& context, std::shared_ptr<Request> request, Responder 
     }
     context.broker.queues->remove(login_of(*request), request->capture(0), request->capture(1),
                                   request->query_flag("if-unused"), request->query_flag("if-empty"),
-                                  no_content(responder));
+                                  answer_removal(*request, responder),
+                                  request->query_flag("erase"));
   };
   if (!request->path_ends_with_slash) return remove_unless(false);
   const auto queue = context.broker.queues->find(request->capture(0), request->capture(1));
@@ -187,16 +199,9 @@ void delete_queue(Context& context, std::shared_ptr<Request> request, Responder 
       });
 }
 
-/// Answers 204 as RabbitMQ does, unless the caller asks for the number of purged messages.
 void purge_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  Answer<uint64_t> answer = no_content(responder);
-  if (request->query_flag("count")) {
-    answer = answer_by(responder, [](uint64_t purged) {
-      return Response::json(Json{{"message_count", purged}});
-    });
-  }
   context.broker.queues->purge(login_of(*request), request->capture(0), request->capture(1),
-                               std::move(answer));
+                               answer_removal(*request, responder), request->query_flag("erase"));
 }
 
 }  // namespace
@@ -216,12 +221,17 @@ void add_queue_routes(Router& router, Context& context) {
   add(kPut, one, put_queue, "Declares a queue", "201 204")
       .body({{"durable auto_delete", Field::flag}, {"arguments", Field::object}})
       .unaudited();
-  add(kDelete, one, delete_queue, "Deletes a queue")
-      .query({{"if-unused if-empty", Field::flag}})
+  add(kDelete, one, delete_queue,
+      "Deletes a queue; with `count`, it says how many messages went and how to undo that, and "
+      "with `erase` its trash goes too",
+      "200 204")
+      .query({{"if-unused if-empty count erase", Field::flag}})
       .unaudited();
   add(kDelete, one + "/contents", purge_queue,
-      "Purges a queue; with `count`, it says how many went", "200 204")
-      .query({{"count", Field::flag}})
+      "Purges a queue; with `count`, it says how many went and how to undo that, and with `erase` "
+      "the trash gets none",
+      "200 204")
+      .query({{"count erase", Field::flag}})
       .unaudited();
 }
 

@@ -19,9 +19,7 @@ class AutoDeletion {
   /// A consumer that comes in the same turn keeps the queue.
   bool due() const { return triggered_ && consumers_.count() == 0; }
   /// Returns due(), and forgets the trigger.
-  bool take_due() {
-    return std::exchange(triggered_, false) && consumers_.count() == 0 && !is_spared();
-  }
+  bool take_due() { return std::exchange(triggered_, false) && consumers_.count() == 0; }
 
   void note_use() { last_use_ = queue_.shard.steady_now(); }
   SteadyTime last_use() const { return last_use_; }
@@ -33,8 +31,6 @@ class AutoDeletion {
   void close() { timer_.cancel(); }
 
  private:
-  bool is_spared();
-
   QueueContext& queue_;
   const DeadLetterStage& dead_letters_;
   const Consumers& consumers_;

@@ -40,6 +40,10 @@ void QueueContext::set_settings(QueueSettings settings) {
   settings_ = std::move(settings);
   counts_deliveries_ =
       settings_.retry_enabled || identity.type == QueueType::quorum || settings_.delivery_limit;
+  stores_every_message_ =
+      settings_.stores_every_message || tarry::stores_every_message(identity.type);
+  figures().keeps_jobs.store(settings_.keeps_jobs, std::memory_order_relaxed);
+  figures().stores_every_message.store(stores_every_message_, std::memory_order_relaxed);
   ttl_ms_ = settings_.message_ttl_ms.value_or(UINT64_MAX);
   figures().retry_enabled.store(settings_.retry_enabled, std::memory_order_relaxed);
   figures().has_flow.store(settings_.flow != nullptr, std::memory_order_relaxed);

@@ -98,9 +98,7 @@ class QueueContext {
   bool takes_turns() const { return has_groups() && settings_.flow->takes_turns; }
   bool has_ids() const { return settings_.jobs && settings_.jobs->job_id_by; }
   uint32_t window_ms() const { return has_ids() ? settings_.jobs->job_window_ms : 0; }
-  bool is_limited_by_accident(std::string_view key) const {
-    return letter_sink() != nullptr && letter_sink()->is_limited_by_accident(identity, key);
-  }
+  bool stores_every_message() const { return stores_every_message_; }
   /// Returns true if a TTL or a length limit makes a letter even of a message that has not failed.
   bool expires_onward() const {
     return settings_.dead_letter_exchange && !settings_.dead_letters_only_failures;
@@ -171,6 +169,10 @@ class QueueContext {
   }
   bool gone() const { return gone_; }
   void mark_gone();
+  /// A queue that is gone for its clients keeps its logs while it moves its messages to the trash.
+  bool emptying() const { return emptying_; }
+  void set_emptying(bool emptying) { emptying_ = emptying; }
+  bool has_ended() const { return gone_ && !emptying_; }
 
  private:
   void set_time(WallTime now);
@@ -189,11 +191,11 @@ class QueueContext {
   uint64_t ending_since_ms_ = 0;
   LazyTimer disk_timer_;
   size_t callbacks_due_ = 0;
-  bool counts_deliveries_ = false;
+  bool counts_deliveries_ = false, stores_every_message_ = false;
   bool scheduled_ = false;
   bool waits_for_barrier_ = false;
   bool disk_check_due_ = false;
-  bool gone_ = false;
+  bool gone_ = false, emptying_ = false;
 };
 
 }  // namespace tarry

@@ -15,7 +15,8 @@ constexpr const char* kNoExchange = "no dead-letter exchange is set";
 constexpr const char* kNoFailure =
     "the rule's dead-letter queue takes only messages that have failed";
 constexpr const char* kHeldByBreaker = "they had not failed, but a breaker was open";
-constexpr const char* kAccident = "a policy for other queues also limits this dead-letter queue";
+constexpr const char* kHarmedByPolicy =
+    "a policy's TTL or length limit has removed planned jobs, retries or dead letters";
 
 }  // namespace
 
@@ -34,7 +35,7 @@ bool DeadLetterStage::stops_deliveries() {
 }
 
 bool DeadLetterStage::has_unfinished_moves() const {
-  if (dying_count_ + moving_count_ > 0) return true;
+  if (dying_count_ + moving_count_ + to_trash_.backlog() > 0) return true;
   return held_.count() > 0 && !holds_refused_letters() && !held_.wait_for_disk();
 }
 
@@ -49,20 +50,14 @@ bool DeadLetterStage::waits_for_disk() const {
 void DeadLetterStage::end(Lane& lane, const Run& run, EndCause cause, uint32_t delivery_count,
                           std::optional<std::string_view> error) {
   const auto [reason, trash] = rule_of(cause);
-  if (!reason) return lane.settle(run, cause);
-  const bool sent = queue_.has_dead_letter_exchange() || cause == EndCause::delay_over;
-  if (!sent && !trash && !is_accident(*reason)) {
-    lane.settle(run, cause);
-    return drops_.discarded(*reason, run.count, kNoExchange);
-  }
+  if (!trash) return lane.settle(run, cause);
+  if (!reason) return purge_run(lane, run, queue_.now_ms());
   DyingRun dying{lane.number, run, *reason, delivery_count};
-  if ((dying.logged = error.has_value())) {
-    lane.log->mark_dying(run.first,
-                         {static_cast<uint8_t>(*reason), delivery_count, queue_.now_ms(), *error});
-  }
+  if (!queue_.has_dead_letter_exchange() && cause != EndCause::delay_over)
+    return end_without_exchange(std::move(dying), *trash, kNoExchange, error);
+  if (error) log_death(dying, *error);
   queue_.schedule();
-  if (sent) return add_dying(std::move(dying));
-  drop(std::move(dying), trash ? kNoExchange : kAccident);
+  add_dying(std::move(dying));
 }
 
 void DeadLetterStage::end_undelivered(Lane& lane, const Position& position, EndCause cause,
@@ -75,32 +70,87 @@ void DeadLetterStage::end_undelivered(Lane& lane, const Position& position, EndC
   const bool is_limit = cause == EndCause::expired || cause == EndCause::maxlen;
   if (!queue_.settings().dead_letters_only_failures || !is_limit || !is_healthy())
     return end(lane, {position, 1}, cause, shown);
-  const DeathReason reason = *rule_of(cause).reason;
   const QueueFigures& figures = queue_.figures();
   // Without the breaker, a worker might have got it.
-  if (figures[Figure::breaker_open] + figures[Figure::groups_breaker_open] > 0)
-    return drop({lane.number, {position, 1}, reason, shown}, kHeldByBreaker);
-  if (is_accident(reason)) return drop({lane.number, {position, 1}, reason, shown}, kAccident);
-  lane.settle({position, 1}, cause);
-  drops_.discarded(reason, 1, kNoFailure);
+  const bool was_held = figures[Figure::breaker_open] + figures[Figure::groups_breaker_open] > 0;
+  end_without_exchange({lane.number, {position, 1}, *rule_of(cause).reason, shown},
+                       was_held ? TrashKind::dropped : TrashKind::discarded,
+                       was_held ? kHeldByBreaker : kNoFailure, {});
 }
 
-bool DeadLetterStage::is_accident(DeathReason reason) const {
-  if (!queue_.figures().may_hold_letters.load(std::memory_order_relaxed)) return false;
-  if (reason == DeathReason::expired) return queue_.is_limited_by_accident("message-ttl");
-  return reason == DeathReason::maxlen && (queue_.is_limited_by_accident("max-length") ||
-                                           queue_.is_limited_by_accident("max-length-bytes"));
+void DeadLetterStage::end_without_exchange(DyingRun dying, TrashKind kind, const char* why,
+                                           std::optional<std::string_view> error) {
+  const bool keeps_jobs = queue_.settings().keeps_jobs;
+  const bool is_harmed =
+      keeps_jobs && is_harmed_by_policy(dying.lane, dying.run.first, dying.reason);
+  if (kind == TrashKind::dropped || is_harmed) {
+    if (error) log_death(dying, *error);
+    return drop(std::move(dying), kind == TrashKind::dropped ? why : kHarmedByPolicy);
+  }
+  drops_.discarded(dying.reason, dying.run.count, why);
+  if (!keeps_jobs || !drops_.is_trash_open(kind))
+    return lanes_.at(dying.lane).settle(dying.run, cause_of(dying.reason));
+  dying.dropped = dying.discarded = true;
+  if (error) log_death(dying, *error);
+  to_trash_.enter(dying.run.count);
+  queue_.schedule();
+  add_dying(std::move(dying));
+}
+
+/// Whoever sets a policy sees neither the jobs that wait nor the dead letters of other queues.
+bool DeadLetterStage::is_harmed_by_policy(uint8_t lane, const Position& position,
+                                          DeathReason reason) const {
+  const QueueSettings& settings = queue_.settings();
+  const bool by_policy = (reason == DeathReason::expired && settings.ttl_from_policy) ||
+                         (reason == DeathReason::maxlen && settings.length_from_policy) ||
+                         (reason == DeathReason::deleted && expired_by_policy_);
+  return by_policy &&
+         (settings.takes_dead_letters || FailureLog(*lanes_.at(lane).log).has_waited(position));
+}
+
+uint64_t DeadLetterStage::room_in_trash(TrashKind kind) const {
+  if (!queue_.settings().keeps_jobs || !drops_.is_trash_open(kind)) return 0;
+  return queue_.trashes()->room_for(queue_.identity, kind);
+}
+
+uint64_t DeadLetterStage::purge(EndCause cause) {
+  const bool keeps = rule_of(cause).trash.has_value();
+  return to_trash_.purge_lanes(DeathReason::purged,
+                               keeps ? room_in_trash(TrashKind::discarded) : 0);
+}
+
+/// A job purges many messages one by one, and does not wait for room in the stage.
+void DeadLetterStage::purge_run(Lane& lane, const Run& run, uint64_t removed_ms) {
+  if (!queue_.settings().keeps_jobs || !drops_.is_trash_open(TrashKind::discarded))
+    return lane.settle(run, EndCause::purged);
+  const LoggedLetter first{lane.number, run.first, DeathReason::purged, 0, false,
+                           true,        true,      removed_ms};
+  DyingRun dying = dying_run_of(first, false);
+  dying.run = run;
+  log_death(dying);
+  to_trash_.add_to_backlog(first, run.count);
+  queue_.schedule();
+}
+
+uint64_t DeadLetterStage::rescue_all(bool by_policy) {
+  // Without format 15, the log could not say why they are dying.
+  if (!queue_.trashes() || !queue_.trashes()->outlives_queues()) return 0;
+  const uint64_t room_bytes = room_in_trash(by_policy ? TrashKind::dropped : TrashKind::discarded);
+  if (room_bytes == 0) return 0;
+  expired_by_policy_ = by_policy;
+  held_.close();  // The log has them too.
+  return to_trash_.purge_lanes(DeathReason::deleted, room_bytes);
 }
 
 void DeadLetterStage::drop(DyingRun dying, const char* why) {
   queue_.schedule();
   if (!drops_.dropped(dying.reason, dying.run.count, why)) {
-    if (!queue_.gone()) lanes_.at(dying.lane).settle(dying.run, cause_of(dying.reason));
+    if (!queue_.has_ended()) lanes_.at(dying.lane).settle(dying.run, cause_of(dying.reason));
     return;
   }
   dying.dropped = true;
   dying.was_held = false;
-  dropped_count_ += dying.run.count;
+  to_trash_.enter(dying.run.count);
   if (dying_.size() < kDyingRunsMin || (has_room() && dying_count_ < kMovesMax / 2))
     return add_dying(std::move(dying));
   // A full stage would stop the queue. Held letters take next to no memory.
@@ -113,7 +163,7 @@ void DeadLetterStage::drop(const Move& move, const char* why) {
   if (move.has_source) return drop(dying_run_of(move.letter, move.logged), why);
   queue_.schedule();
   if (!drops_.dropped(move.letter.reason, 1, why)) return;
-  ++dropped_count_;
+  to_trash_.enter(1);
   send_refused(move.refused->request, {.letter = {.position = {}, .dropped = true}});
 }
 
@@ -123,6 +173,8 @@ DeadLetterStage::DyingRun DeadLetterStage::dying_run_of(const HeldLetters::Lette
   dying.logged = logged;
   dying.was_held = letter.was_held;
   dying.dropped = letter.dropped;
+  dying.discarded = letter.discarded;
+  dying.removed_ms = letter.removed_ms;
   return dying;
 }
 
@@ -168,7 +220,7 @@ void DeadLetterStage::send_refused(const PublishRequest& request, Move move) {
   record.body = request.body;
   // The letter has no origin, because there is no source record.
   OutgoingLetter out =
-      make_dead_letter(queue_, record, DeathReason::maxlen, 0, {}, {}, move.letter.dropped);
+      make_dead_letter(queue_, record, DeathReason::maxlen, 0, {}, {}, move.letter.trash());
   send(out, std::move(move));
 }
 
@@ -200,6 +252,7 @@ bool DeadLetterStage::store_refused(const PublishRequest& request, ByteSpan head
 // -- Sending
 
 void DeadLetterStage::send_letters() {
+  if (to_trash_.backlog() > 0 && may_take_backlog()) take_from_backlog();
   if (!dying_.empty()) {
     const bool was_full = !has_room();
     // When too much is on its way, move_done() asks for the next turn. Ended moves keep their
@@ -212,6 +265,33 @@ void DeadLetterStage::send_letters() {
     if (was_full && dying_.empty()) work_.join_line(BackgroundWork::kLetters);
   }
   old_dying_runs_ = dying_.size();
+  if (to_trash_.backlog() > 0 && dying_.empty() && may_take_backlog()) queue_.schedule();
+}
+
+/// The backlog leaves most of the stage to the queue's other messages. It waits while writes fail,
+/// and a full disk closes the trash.
+bool DeadLetterStage::may_take_backlog() {
+  if (!queue_.disk_refuses() || !drops_.is_trash_open(TrashKind::discarded))
+    return moving_count_ < kMovesMax / 4;
+  queue_.watch_disk();
+  return false;
+}
+
+void DeadLetterStage::take_from_backlog() {
+  constexpr size_t kLettersAtOnce = 1024;
+  for (size_t taken = dying_.size(); taken < kLettersAtOnce && to_trash_.backlog() > 0; ++taken) {
+    LoggedLetter letter = to_trash_.take_first();
+    Lane& lane = lanes_.at(letter.lane);
+    if (!lane.log->live(letter.position) || lane.is_withdrawn(letter.position)) {
+      to_trash_.leave();
+      continue;
+    }
+    letter.discarded = letter.reason != DeathReason::deleted ||
+                       !is_harmed_by_policy(letter.lane, letter.position, letter.reason);
+    DyingRun dying = dying_run_of(letter, true);
+    dying.ticket = lanes_.arrival_ticket(lane, dying.run);
+    push_dying(std::move(dying));
+  }
 }
 
 /// Returns false if the first dying message has to wait. A turn follows when it can go on.
@@ -233,14 +313,14 @@ bool DeadLetterStage::start_move() {
   // A retry is owed on time and a letter is not, until so many wait that they would stop retries.
   const bool yields = lane.came_back().count(Place::due) > 0 && dying_count_ < kMovesMax / 2;
   work_.count_letter(fetched.record.body.size() + (yields ? kYieldingLetterCost : 0));
-  if (queue_.serves_delayed_exchange()) {
+  if (queue_.serves_delayed_exchange() && !is_removal(dying.reason)) {
     dying.reason = DeathReason::unused;  // A start does not know this one.
   } else if (dying.guessed && fetch == Fetch::ok) {
     guess_death(dying, fetched);
   }
 
-  Move move{
-      {lane.number, position, dying.reason, dying.delivery_count, dying.was_held, dying.dropped}};
+  Move move{{lane.number, position, dying.reason, dying.delivery_count, dying.was_held,
+             dying.dropped, dying.discarded, dying.removed_ms}};
   // A delayed message is parked in the log, which already says that it has to leave.
   move.logged = dying.logged || queue_.serves_delayed_exchange();
   std::vector<QueueId> holders = dying.holders;
@@ -254,7 +334,7 @@ bool DeadLetterStage::start_move() {
     send_record(lane, move, fetched, attempts, std::move(holders));
   } else {
     end_try(move, false);  // The record is damaged, and the log has reported it.
-    if (move.letter.dropped) --dropped_count_;
+    if (move.letter.dropped) to_trash_.leave();
   }
   return true;
 }
@@ -265,7 +345,7 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
   const Position position = move.letter.position;
   std::optional<OutgoingLetter> out;
   const bool dropped = move.letter.dropped;
-  if (dropped && !drops_.trash_takes(1)) {
+  if (dropped && !drops_.trash_takes(1, *move.letter.trash())) {
     end_try(move, true);
     return end_move(move);
   }
@@ -278,7 +358,7 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
   } else if (queue_.settings().dead_letter_exchange || dropped) {
     const std::string error = fetched.has_error ? lane.log->park_error(position) : std::string();
     out = make_dead_letter(queue_, record, move.letter.reason, move.letter.delivery_count, error,
-                           attempts, dropped);
+                           attempts, move.letter.trash(), move.letter.removed_ms);
     out->letter.one_target_only =
         !stores_reasons_ && queue_.identity.durable && record.persistent && holders.empty();
   } else {  // A policy has removed the exchange, or a restart came before the move to the trash.
@@ -313,13 +393,13 @@ void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
   moving_bytes_ -= move.bytes;
   if (result == DeadLetterResult::several_targets) return begin_storing_reasons(move);
   end_try(move, !must_hold(move, result));
-  if (move.has_source && !queue_.gone() && must_hold(move, result))
+  if (move.has_source && !queue_.has_ended() && must_hold(move, result))
     return hold(move, dead_letter_failure(result), result == DeadLetterResult::no_room);
 
   const bool stored = result == DeadLetterResult::stored;
   const bool delayed = queue_.serves_delayed_exchange();
   if (move.letter.dropped) {
-    if (!stored) drops_.lost(1, kTrashIsFull);
+    if (!stored && !move.letter.discarded) drops_.lost(1, kTrashIsFull);
   } else if (!stored) {
     return drop(move, dead_letter_failure(delayed ? DeadLetterResult::no_route : result));
   } else if (!delayed) {
@@ -330,8 +410,8 @@ void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
 }
 
 void DeadLetterStage::end_move(const Move& move) {
-  if (move.letter.dropped) --dropped_count_;
-  if (queue_.gone()) return;
+  if (move.letter.dropped) to_trash_.leave();
+  if (queue_.has_ended()) return;
   if (move.has_source)
     lanes_.at(move.letter.lane).settle({move.letter.position, 1}, cause_of(move.letter.reason));
   queue_.schedule();
@@ -375,11 +455,11 @@ void DeadLetterStage::end_try(const Move& move, bool got_through) {
 
 // -- Logging deaths
 
-void DeadLetterStage::log_death(DyingRun& dying) {
+void DeadLetterStage::log_death(DyingRun& dying, std::string_view error) {
   if (dying.guessed || std::exchange(dying.logged, true)) return;
   MessageLog& log = *lanes_.at(dying.lane).log;
-  const DyingEvent event{
-      static_cast<uint8_t>(dying.reason), dying.delivery_count, queue_.now_ms(), {}};
+  const DyingEvent event{logged_reason(dying.reason, dying.discarded), dying.delivery_count,
+                         is_removal(dying.reason) ? dying.removed_ms : queue_.now_ms(), error};
   for (uint32_t i = 0; i < dying.run.count; ++i) log.mark_dying(nth_of(dying.run, i), event);
 }
 
@@ -420,9 +500,26 @@ void DeadLetterStage::close() {
   drops_.flush();
   dying_.clear();
   dying_count_ = 0;
+  to_trash_.close();
 }
 
 // -- Recovery
+
+void DeadLetterStage::recover_held(uint8_t lane, const RecoveredDying& dying) {
+  if ((dying.reason & kDiscardedBit) == 0) return held_.add_recovered(lane, dying);
+  const auto reason = static_cast<DeathReason>(dying.reason & ~kDiscardedBit);
+  // The counters begin anew, and a dropped message also counts in the run that finishes its move.
+  if (!is_removal(reason)) queue_.counts.add(Figure::dropped, reason);
+  to_trash_.add_to_backlog({lane, dying.position, reason, dying.delivery_count, false, true, true,
+                            is_removal(reason) ? dying.died_ms : 0});
+}
+
+std::optional<HeldLetters::Letter> DeadLetterStage::claim_recovered(uint8_t lane,
+                                                                    const Position& position) {
+  const auto letter = to_trash_.take(lane, position);
+  if (letter) to_trash_.leave();
+  return letter ? letter : held_.claim_recovered(lane, position);
+}
 
 void DeadLetterStage::recover_refused(uint8_t lane, MessageLog& log) {
   // A crash may have lost the dying event of a refused publish. The event is written again before
@@ -441,7 +538,8 @@ bool DeadLetterStage::resume_move(Lane& lane, const Position& position,
                                   const std::optional<HeldLetters::Letter>& logged,
                                   std::vector<QueueId> holders) {
   const bool has_exchange =
-      queue_.settings().dead_letter_exchange || queue_.serves_delayed_exchange();
+      (queue_.settings().dead_letter_exchange || queue_.serves_delayed_exchange()) &&
+      !(logged && logged->discarded);
   if (!has_exchange || !queue_.letter_sink()) {
     lane.settle({position, 1}, EndCause::moved);
     return false;

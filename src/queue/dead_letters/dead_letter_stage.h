@@ -13,6 +13,7 @@
 #include "queue/dead_letters/drop_log.h"
 #include "queue/dead_letters/held_letters.h"
 #include "queue/dead_letters/outgoing_letter.h"
+#include "queue/dead_letters/trash_way.h"
 #include "queue/ready/lanes.h"
 #include "tarrymq/queue/owned_publish.h"
 
@@ -27,7 +28,7 @@ namespace tarry {
 ///                 '------- try_held() <------ held <------'
 ///
 /// A message that the broker gives up on and no queue takes goes through them once more, marked as
-/// `dropped`, with the queue's trash as its target.
+/// `dropped`, with the queue's trash as its target. A `discarded` one goes there at once.
 ///
 /// The source keeps its record until the targets have stored theirs
 /// (docs/internals/crash-safety.md).
@@ -39,15 +40,20 @@ class DeadLetterStage {
         work_(work),
         answers_(answers),
         held_(queue, lanes, work),
-        drops_(queue) {}
+        drops_(queue),
+        to_trash_(queue, lanes) {}
 
   /// Returns how many messages are dying, moving or held.
-  uint64_t count() const { return dying_count_ + moving_count_ + held_.count(); }
+  uint64_t count() const {
+    return dying_count_ + moving_count_ + held_.count() + to_trash_.backlog();
+  }
   /// Leaves out those that go to the trash.
-  uint64_t letter_count() const { return count() - std::min(count(), dropped_count_); }
+  uint64_t letter_count() const { return count() - std::min(count(), trash_count()); }
+  uint64_t trash_count() const { return to_trash_.count(); }
   /// A stage that has ever sent or dropped a message keeps its tokens and the pace of its log.
   bool idle() const {
-    return next_token_ == 1 && refusals_stored_ == 0 && count() == 0 && !drops_.used();
+    return next_token_ == 1 && refusals_stored_ == 0 && count() == 0 && !drops_.used() &&
+           to_trash_.idle();
   }
   /// Returns false if too many letters are queued. Expiry and length limits then pause.
   bool has_room() const;
@@ -72,6 +78,16 @@ class DeadLetterStage {
            std::optional<std::string_view> error = {});
   /// Ends a ready or waiting message. `counter` is the count that its next delivery would carry.
   void end_undelivered(Lane& lane, const Position& position, EndCause cause, uint32_t counter);
+  /// Ends all ready and waiting messages in the lanes, as `purged` or `erased`. Returns how many of
+  /// them go to the trash.
+  uint64_t purge(EndCause cause);
+  /// Is end() for a part of a purge that has begun at `removed_ms`.
+  void purge_run(Lane& lane, const Run& run, uint64_t removed_ms);
+  /// Sends all messages of a queue that is gone to the trash, as far as it has room, and returns
+  /// how many. No move may be open. `by_policy` is for an expiry that a policy has set.
+  uint64_t rescue_all(bool by_policy);
+  /// Returns how many bytes of new messages the trash would keep if the queue sent them now.
+  uint64_t room_in_trash(TrashKind kind) const;
   bool sends_refused() const {
     return queue_.has_dead_letter_exchange() && queue_.expires_onward();
   }
@@ -83,6 +99,7 @@ class DeadLetterStage {
   /// Counts and logs a move, of this stage or of a job, that has left out a target.
   void note_dropped_copy() { drops_.dropped_copy(); }
   void note_trash(const TrashReport& report) { drops_.note_trash(report); }
+  TrashWay& trash_way() { return to_trash_; }
 
   // -- Steps
 
@@ -100,12 +117,10 @@ class DeadLetterStage {
 
   // -- Recovery
 
-  void recover_held(uint8_t lane, const RecoveredDying& dying) { held_.add_recovered(lane, dying); }
+  void recover_held(uint8_t lane, const RecoveredDying& dying);
   void recover_refused(uint8_t lane, MessageLog& log);
   /// Returns the logged death of a message whose move a crash has interrupted, if there is one.
-  std::optional<HeldLetters::Letter> claim_recovered(uint8_t lane, const Position& position) {
-    return held_.claim_recovered(lane, position);
-  }
+  std::optional<HeldLetters::Letter> claim_recovered(uint8_t lane, const Position& position);
   /// Repeats an interrupted move for the targets other than `holders`. Returns false if there is
   /// nowhere to send it any more.
   bool resume_move(Lane& lane, const Position& position,
@@ -126,6 +141,8 @@ class DeadLetterStage {
     bool logged = false;                // the log knows that the messages are dying
     bool was_held = false;              // as in LoggedLetter
     bool dropped = false;               // as in LoggedLetter
+    bool discarded = false;             // as in LoggedLetter
+    uint64_t removed_ms = 0;            // as in LoggedLetter
     Ticket ticket = 0;                  // must pass before the letters are sent; 0 if none
   };
   struct Move {
@@ -140,7 +157,11 @@ class DeadLetterStage {
   bool stops_deliveries();
   void add_dying(DyingRun dying);
   void push_dying(DyingRun dying);
-  bool is_accident(DeathReason reason) const;
+  void end_without_exchange(DyingRun dying, TrashKind kind, const char* why,
+                            std::optional<std::string_view> error);
+  bool is_harmed_by_policy(uint8_t lane, const Position& position, DeathReason reason) const;
+  bool may_take_backlog();
+  void take_from_backlog();
   void drop(DyingRun dying, const char* why);
   void drop(const Move& move, const char* why);
   void send_refused(const PublishRequest& request, Move move);
@@ -153,7 +174,7 @@ class DeadLetterStage {
   void end_try(const Move& move, bool got_through);
   bool must_hold(const Move& move, DeadLetterResult result) const;
   void hold(const Move& move, const char* why, bool for_disk);
-  void log_death(DyingRun& dying);
+  void log_death(DyingRun& dying, std::string_view error = {});
   void store_reason(DyingRun& dying);
   void begin_storing_reasons(const Move& move);
   bool store_refused(const PublishRequest& request, ByteSpan header);
@@ -165,7 +186,6 @@ class DeadLetterStage {
 
   Fifo<DyingRun> dying_;
   uint64_t dying_count_ = 0;   // messages in dying_
-  uint64_t dropped_count_ = 0;  // those of count() that go to the trash
   size_t old_dying_runs_ = 0;  // log_new_deaths() skips this many at the front of dying_
   Fifo<std::optional<Move>> moves_;  // by token, from the oldest open one to the latest
   uint64_t moving_count_ = 0;        // the open ones
@@ -173,8 +193,10 @@ class DeadLetterStage {
   uint64_t next_token_ = 1;
   uint32_t refusals_stored_ = 0;
   bool stores_reasons_ = false;  // see begin_storing_reasons()
+  bool expired_by_policy_ = false;  // see rescue_all()
   HeldLetters held_;
   DropLog drops_;
+  TrashWay to_trash_;
 };
 
 }  // namespace tarry

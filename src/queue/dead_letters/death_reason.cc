@@ -16,6 +16,10 @@ const char* death_reason_name(DeathReason reason) {
       return "max_age";
     case DeathReason::unused:
       return "unroutable";
+    case DeathReason::purged:
+      return "purged";
+    case DeathReason::deleted:
+      return "deleted";
   }
   return "unknown";
 }

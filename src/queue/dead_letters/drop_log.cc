@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "queue/dead_letters/outgoing_letter.h"
+#include "queue/dead_letters/removed_letter.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/runtime/shell_word.h"
 
@@ -28,9 +29,21 @@ std::string trash_remedy(std::string_view vhost, std::string_view queue) {
                        shell_option(" --queue", queue) + " --state dropped --wait");
 }
 
-std::string trash_move_remedy(std::string_view vhost, std::string_view queue) {
+std::string undo_command(std::string_view vhost, std::string_view queue, DeathReason reason,
+                         std::optional<uint64_t> removed_ms) {
+  // A bound in the time of day would miss them after a step of the clock or a failover.
+  const std::string which = removed_ms ? " --header " + std::string(kRemovedAtHeader) +
+                                             " --value " + std::to_string(*removed_ms)
+                                       : "";
+  return trash_command("retry_messages", vhost, queue,
+                       shell_option(" --queue", queue) + " --state discarded --reason " +
+                           death_reason_name(reason) + which + " --wait");
+}
+
+std::string trash_move_remedy(std::string_view vhost, std::string_view queue, TrashKind kind) {
+  const std::string state = kind == TrashKind::dropped ? "dropped" : "discarded";
   return trash_command("redrive", vhost, queue,
-                       " --state dropped --wait --target QUEUE " + shell_argument(queue));
+                       " --state " + state + " --wait --target QUEUE " + shell_argument(queue));
 }
 
 std::string dead_letter_remedy(std::string_view vhost, std::string_view queue) {
@@ -58,16 +71,18 @@ void DropLog::dropped_copy() {
   report(1, {dead_letter_failure(DeadLetterResult::stored_in_part), DeathReason::unused, true});
 }
 
-const char* DropLog::why_no_trash() const {
-  if (queue_.gone() || queue_.ending()) return "the queue is being deleted";
+const char* DropLog::why_no_trash(TrashKind kind) const {
+  const bool ends_with_queue = !queue_.identity.durable || queue_.figures().erased;
+  if (queue_.has_ended() || (queue_.ending() && ends_with_queue))
+    return "the queue is being deleted";
   if (queue_.identity.exclusive) return "an exclusive queue has no trash";
   TrashKeeper* trashes = queue_.trashes();
-  return trashes ? trashes->why_closed() : "there is no trash";
+  return trashes ? trashes->why_closed(kind) : "there is no trash";
 }
 
-bool DropLog::trash_takes(uint64_t count) {
-  const char* why = why_no_trash();
-  if (why) lost(count, why);
+bool DropLog::trash_takes(uint64_t count, TrashKind kind) {
+  const char* why = why_no_trash(kind);
+  if (why && kind == TrashKind::dropped) lost(count, why);
   return why == nullptr;
 }
 
@@ -84,6 +99,7 @@ void DropLog::lost(uint64_t count, const char* why) {
 void DropLog::note_trash(const TrashReport& report) {
   queue_.refresh_time();
   queue_.figures().set(Figure::trash_messages, report.messages);
+  queue_.figures().set(Figure::trash_discarded, report.discarded);
   queue_.figures().set(Figure::trash_bytes, report.bytes);
   lost(report.too_old, "they were in the trash for longer than trash_max_age_ms");
   if (report.pushed_out == 0) return;
@@ -124,7 +140,7 @@ void DropLog::log_drops(uint64_t count) const {
   const QueueIdentity& identity = queue_.identity;
   const auto level = last_cause_.warns ? LogLevel::warn : LogLevel::debug;
   std::string why = last_cause_.why + dead_letter_target_note(queue_.settings());
-  if (last_cause_.kept && !queue_.gone())
+  if (last_cause_.kept && !queue_.figures().erased)
     why +=
         "; to bring them back from the trash, run " + trash_remedy(identity.vhost, identity.name);
   if (queue_.serves_delayed_exchange()) {

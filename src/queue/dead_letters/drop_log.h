@@ -18,15 +18,16 @@ class DropLog {
 
   // Each `why` must be a literal.
 
-  /// Reports messages that were dropped as the user has asked.
+  /// Reports messages that a TTL, a limit or a rejection has removed, as the user has asked.
   void discarded(DeathReason reason, uint64_t count, const char* why);
   /// Reports messages that the broker has given up on, or a delayed one without a route. Returns
   /// true if they go to the trash.
   [[nodiscard]] bool dropped(DeathReason reason, uint64_t count, const char* why);
   /// Reports a move that only some of its targets took.
   void dropped_copy();
-  /// Returns false, and reports the messages as lost, if the queue cannot use its trash.
-  [[nodiscard]] bool trash_takes(uint64_t count);
+  bool is_trash_open(TrashKind kind) const { return why_no_trash(kind) == nullptr; }
+  /// Returns is_trash_open(). If it is not, dropped messages are reported as lost.
+  [[nodiscard]] bool trash_takes(uint64_t count, TrashKind kind = TrashKind::dropped);
   /// Reports dropped messages that the trash does not keep.
   void lost(uint64_t count, const char* why);
   void note_trash(const TrashReport& report);
@@ -43,7 +44,7 @@ class DropLog {
   void report(uint64_t count, Cause cause);
   void log_soon(bool warns);
   void log_drops(uint64_t count) const;
-  const char* why_no_trash() const;
+  const char* why_no_trash(TrashKind kind = TrashKind::dropped) const;
 
   QueueContext& queue_;
   uint64_t last_line_ms_ = 0, unlogged_ = 0, unlogged_lost_ = 0;

@@ -16,22 +16,32 @@ uint64_t member_bit(const Position& position) { return uint64_t{1} << position.o
 
 }  // namespace
 
-void LetterSet::add(const LoggedLetter& letter) {
-  ++count_;
-  const auto place = block_place(letter.lane, letter.position);
-  const uint64_t bit = member_bit(letter.position);
-  const auto first = std::ranges::lower_bound(blocks_, place, {}, &Block::place);
-  const auto end = std::ranges::upper_bound(blocks_, place, {}, &Block::place);
-  const auto alike = std::find_if(first, end, [&](const Block& block) {
-    return block.reason == letter.reason && block.delivery_count == letter.delivery_count &&
-           block.dropped == letter.dropped;
-  });
-  if (alike == end) {
-    blocks_.insert(end, {place.second, bit, letter.delivery_count, letter.lane, letter.reason,
-                         letter.dropped});
-  } else {
-    alike->members |= bit;
+void LetterSet::add(const LoggedLetter& letter, uint32_t count) {
+  count_ += count;
+  for (LoggedLetter part = letter; count > 0;) {
+    const uint32_t index = part.position.ordinal % 64, in_block = std::min(count, 64 - index);
+    add_members(part, UINT64_MAX >> (64 - in_block) << index);
+    part.position.ordinal += in_block;
+    count -= in_block;
   }
+}
+
+void LetterSet::add_members(const LoggedLetter& letter, uint64_t members) {
+  const auto place = block_place(letter.lane, letter.position);
+  // Letters mostly come in the order of their log.
+  const auto end = blocks_.empty() || blocks_.back().place() <= place
+                       ? blocks_.end()
+                       : std::ranges::upper_bound(blocks_, place, {}, &Block::place);
+  for (auto it = end; it != blocks_.begin() && (--it)->place() == place;) {
+    if (it->reason != letter.reason || it->delivery_count != letter.delivery_count ||
+        it->dropped != letter.dropped || it->discarded != letter.discarded ||
+        it->removed_ms != letter.removed_ms)
+      continue;
+    it->members |= members;
+    return;
+  }
+  blocks_.insert(end, {place.second, members, letter.removed_ms, letter.delivery_count, letter.lane,
+                       letter.reason, letter.dropped, letter.discarded});
 }
 
 std::optional<LoggedLetter> LetterSet::take(uint8_t lane, const Position& position) {
@@ -42,8 +52,8 @@ std::optional<LoggedLetter> LetterSet::take(uint8_t lane, const Position& positi
     if ((block.members & member_bit(position)) == 0) continue;
     block.members &= ~member_bit(position);
     --count_;
-    const LoggedLetter letter{lane, position,     block.reason, block.delivery_count,
-                              true, block.dropped};
+    const LoggedLetter letter{lane, position,      block.reason,    block.delivery_count,
+                              true, block.dropped, block.discarded, block.removed_ms};
     while (!blocks_.empty() && blocks_.front().members == 0) blocks_.pop_front();
     return letter;
   }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "queue/dead_letters/dead_letter.h"
+#include "queue/dead_letters/removed_letter.h"
 #include "tarrymq/amqp/delay.h"
 #include "tarrymq/amqp/route.h"
 
@@ -18,10 +19,10 @@ void OutgoingLetter::send(QueueContext& queue, uint64_t token) {
   queue.letter_sink()->route(letter);
 }
 
-OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& record,
-                                DeathReason reason, uint32_t delivery_count,
-                                std::string_view last_error, std::string_view attempts,
-                                bool to_trash) {
+static OutgoingLetter make_letter_with_death(const QueueContext& queue, const RecordView& record,
+                                             DeathReason reason, uint32_t delivery_count,
+                                             std::string_view last_error, std::string_view attempts,
+                                             bool to_trash) {
   const QueueSettings& settings = queue.settings();
   Death death;
   death.queue = queue.identity.name;
@@ -39,20 +40,32 @@ OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& rec
   Rewritten rewritten = rewrite_dead_letter(death);
 
   OutgoingLetter out{{}, settings.dead_letter_exchange.value_or(""), std::move(rewritten.header)};
-  if (to_trash) {
-    out.letter.target = trash_id(queue.id);
-    out.letter.shown_route = record.route;
-  }
-  out.letter.reason = reason;
   out.letter.routing_keys = std::move(rewritten.routing_keys);
-  out.letter.body = record.body;
-  // A restart must not hide a drop. The file of a transient body would have to be copied, though.
-  out.letter.persistent =
-      record.persistent || (to_trash && queue.identity.durable && !record.body.in_file());
   out.letter.priority = rewritten.priority;
   out.letter.hops = rewritten.hops;
   out.letter.has_delivery_count = rewritten.has_delivery_count;
   out.letter.cycle_queues = std::move(rewritten.cycle_queues);
+  return out;
+}
+
+OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& record,
+                                DeathReason reason, uint32_t delivery_count,
+                                std::string_view last_error, std::string_view attempts,
+                                std::optional<TrashKind> trash, uint64_t removed_ms) {
+  OutgoingLetter out =
+      is_removal(reason)
+          ? make_removed_letter(queue, record, reason, removed_ms, last_error, attempts)
+          : make_letter_with_death(queue, record, reason, delivery_count, last_error, attempts,
+                                   trash.has_value());
+  if (trash) {
+    out.letter.target = trash_id(queue.id, *trash);
+    out.letter.shown_route = record.route;
+  }
+  out.letter.reason = reason;
+  out.letter.body = record.body;
+  // A restart must not hide a drop. The file of a transient body would have to be copied, though.
+  out.letter.persistent =
+      record.persistent || (trash && queue.identity.durable && !record.body.in_file());
   return out;
 }
 

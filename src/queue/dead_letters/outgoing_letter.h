@@ -21,11 +21,11 @@ struct OutgoingLetter {
 };
 
 /// Makes the dead letter of a record (retry-spec 30). The queue must have a dead-letter exchange,
-/// unless the letter goes `to_trash`, where it keeps its route.
+/// unless the letter goes to a `trash`, where it keeps its route.
 OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& record,
                                 DeathReason reason, uint32_t delivery_count,
                                 std::string_view last_error, std::string_view attempts = {},
-                                bool to_trash = false);
+                                std::optional<TrashKind> trash = {}, uint64_t removed_ms = 0);
 
 /// Makes the message that a delayed exchange sends on when the record's delay is over. Returns
 /// nothing if the record's header is malformed.

@@ -1,7 +1,9 @@
 #include "queue/failures/message_facts.h"
 
 #include <algorithm>
+#include <array>
 
+#include "queue/dead_letters/removed_letter.h"
 #include "queue/failures/attempt_history.h"
 #include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/route.h"
@@ -90,6 +92,9 @@ void MessageFacts::describe(Standing standing, bool with_fault) {
     properties = {};
   const RouteParts route = record.route.empty() ? RouteParts{} : split_route(record.route);
   death = last_death(properties.has_death ? properties.headers : ByteSpan(), route);
+  if (const auto removal = home_.is_trash() ? removal_reason(properties.headers) : "";
+      !removal.empty())
+    death = {home_.identity.name, removal, route.exchange, route.routing_key, {}};
   // The broker has written the newest death of what it has moved here as a dead letter.
   is_credible = home_.is_trash() || (record.hops > 0 && record.birthmark != 0) ||
                 origin_note_allows(properties.headers, death.queue);
@@ -157,6 +162,8 @@ std::string_view MessageFacts::cause_without_text() const {
   if (reason == "expired") return "Expired";
   if (reason == "maxlen") return "Queue was full";
   if (reason == "unroutable") return "No route";
+  if (reason == "purged") return "Purged";
+  if (reason == "deleted") return "Queue was deleted";
   const auto kind =
       has_died() ? last_attempt_kind(properties.headers, {}) : last_attempt_kind({}, attempts);
   if (kind == AttemptKind::snooze) return {};
@@ -185,7 +192,9 @@ uint64_t MessageFacts::failed_attempts() const {
   if (!dead) return fetched.counter;
   if (death.delivery_count)
     return static_cast<uint64_t>(std::max<int64_t>(*death.delivery_count, 0)) + 1;
-  return reason == "expired" || reason == "maxlen" || reason == "unroutable" ? 0 : 1;
+  constexpr std::array<std::string_view, 5> kNoFailures{"expired", "maxlen", "unroutable", "purged",
+                                                        "deleted"};
+  return std::ranges::count(kNoFailures, reason) > 0 ? 0 : 1;
 }
 
 uint64_t MessageFacts::failed_ms() const {

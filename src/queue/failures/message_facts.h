@@ -17,7 +17,9 @@ namespace tarry {
 bool keeps_dead_letters(const QueueContext& queue);
 /// Returns the state that letters have in this queue.
 inline MessageState letter_state(const QueueContext& queue) {
-  return queue.is_trash() ? MessageState::dropped : MessageState::dead;
+  if (!queue.is_trash()) return MessageState::dead;
+  return trash_kind(queue.id) == TrashKind::dropped ? MessageState::dropped
+                                                    : MessageState::discarded;
 }
 
 /// What the newest entry of x-death says. Without one, the names are "".

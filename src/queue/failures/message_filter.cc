@@ -83,14 +83,16 @@ std::string set_number(MessageFilter& filter, const NumberKey& key, const std::s
 std::string add_state(MessageFilter& filter, const std::string& text) {
   bool is_known = false;
   filter.any_state |= text == "any";
-  for (const auto state : {MessageState::waiting, MessageState::dead, MessageState::ready,
-                           MessageState::unacked, MessageState::dropped, MessageState::planned}) {
+  for (const auto state :
+       {MessageState::waiting, MessageState::dead, MessageState::ready, MessageState::unacked,
+        MessageState::dropped, MessageState::planned, MessageState::discarded}) {
     const bool in_any = state < MessageState::dropped && state != MessageState::unacked;
     if ((text != "any" || !in_any) && text != message_state_name(state)) continue;
     is_known = true;
     if (std::ranges::count(filter.states, state) == 0) filter.states.push_back(state);
   }
-  return is_known ? "" : "must be waiting, dead, dropped, planned, ready, unacked or any";
+  return is_known ? ""
+                  : "must be waiting, dead, dropped, discarded, planned, ready, unacked or any";
 }
 
 std::string unknown_key() {
@@ -142,7 +144,7 @@ std::string set_term(MessageFilter& filter, const std::string& name, const std::
 
 const char* message_state_name(MessageState state) {
   constexpr std::array kNames{"dead",    "ready",   "unacked", "moving",
-                              "waiting", "dropped", "planned"};
+                              "waiting", "dropped", "planned", "discarded"};
   return kNames.at(static_cast<size_t>(state));
 }
 
@@ -153,6 +155,8 @@ bool MessageFilter::allows(MessageState state) const {
   if (!is_in_companion(state) && (due_before_ms || due_after_ms || halted.value_or(false)))
     return false;
   if (state >= MessageState::dropped && any_state) return true;
+  if (state == MessageState::discarded && states.size() == 1 && states[0] == MessageState::dropped)
+    return true;
   return states.empty() || std::ranges::find(states, state) != states.end();
 }
 

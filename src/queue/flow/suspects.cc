@@ -214,7 +214,9 @@ void Suspects::follow(const Lane& lane, const Position& position) {
 
 void Suspects::forget_purged(const Lanes& lanes) {
   losses_.for_each([&](uint64_t message) {
-    if (!lanes.find_live(lane_of_message(message), position_of_message(message))) forget(message);
+    const Position position = position_of_message(message);
+    const Lane* lane = lanes.find_live(lane_of_message(message), position);
+    if (!lane || lane->log->state_of(position) == RecordState::ended) forget(message);
   });
 }
 

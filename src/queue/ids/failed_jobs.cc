@@ -103,6 +103,16 @@ void FailedJobs::clear() {
   store(true);
 }
 
+void FailedJobs::hand_over() {
+  if (!empty() && queue_.letter_sink()) {
+    FailedJobPages pages;
+    for (uint64_t first = first_number_; first < first_number_ + entries_.size(); first += kPerPage)
+      pages[first / kPerPage] = encode_page(first / kPerPage);
+    queue_.letter_sink()->leave_failed_jobs(queue_.id, pages);
+  }
+  clear();
+}
+
 std::string FailedJobs::encode_page(uint64_t page) const {
   std::string text;
   const uint64_t end = std::min((page + 1) * kPerPage, first_number_ + entries_.size());

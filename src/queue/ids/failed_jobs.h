@@ -32,6 +32,8 @@ class FailedJobs {
   bool is_superseded(uint64_t key, uint64_t birthmark);
   /// Forgets all jobs, also on the disk.
   void clear();
+  /// Does that when the queue ends, after it has left them to the broker for its trash.
+  void hand_over();
 
   /// Hands the changed pages to the broker. Unless `at_once` is set or a confirm needs them, they
   /// wait for the write before.

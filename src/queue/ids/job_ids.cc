@@ -170,7 +170,7 @@ std::optional<uint64_t> JobIds::key_in(ByteSpan header) const {
 
 void JobIds::note_letter(const DeadLetter& letter) {
   const Origin& from = letter.origin;
-  if (from.queue != queue_.id || from.sole || queue_.gone()) return;
+  if (from.queue != queue_.id || from.sole || queue_.has_ended()) return;
   const auto key = key_in(as_bytes(letter.header));
   const uint64_t message = message_id(from.lane, {from.segment, from.ordinal, 0});
   if (key)

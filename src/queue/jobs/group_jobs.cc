@@ -140,7 +140,7 @@ class GroupPurge final : public GroupJob {
     state_ = State::waiting_ones;
     WaitingOrder order{WaitingAct::drop, {}, MessageFilter{}};
     order.filter->group = key_;
-    order.purges = true;
+    order.purges = order.to_trash = true;
     const auto dropped = [this, alive = weak_from_this()](const WaitingOutcome& outcome) {
       if (alive.expired()) return;
       answer_.purged += outcome.affected;

@@ -67,7 +67,7 @@ std::optional<MessageKey> MessageKey::parse(std::string_view text) {
   uint64_t time_ms = 0;
   if (!take_hex(text, '.', state) || !take_hex(text, '.', time_ms)) return std::nullopt;
   const auto id = MessageId::parse(text);
-  if (!id || state > static_cast<uint8_t>(MessageState::dropped)) return std::nullopt;
+  if (!id || state > static_cast<uint8_t>(MessageState::discarded)) return std::nullopt;
   return MessageKey{static_cast<MessageState>(state), time_ms, *id};
 }
 

@@ -142,7 +142,8 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     }
     MatchCounts& counts = result_.counts;
     uint64_t& living = is_out && names_unacked_ ? counts.unacked : counts.ready;
-    ++(stage_ == Stage::ready ? living : queue_.is_trash() ? counts.dropped : counts.dead);
+    uint64_t& trashed = state == MessageState::discarded ? counts.discarded : counts.dropped;
+    ++(stage_ == Stage::ready ? living : queue_.is_trash() ? trashed : counts.dead);
     if (state == MessageState::dead && query_.counts) {
       const std::string origin(matcher_.origin());
       if (result_.origins.size() < kRedriveTargetsMax || result_.origins.contains(origin))

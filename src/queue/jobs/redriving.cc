@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "queue/dead_letters/dead_letter.h"
+#include "queue/dead_letters/removed_letter.h"
 #include "queue/failures/earlier_death.h"
 #include "queue/jobs/message_match.h"
 #include "tarrymq/amqp/delay.h"
@@ -314,7 +315,7 @@ bool Redriving::find_some() {
 void Redriving::discard(Candidate& candidate) {
   const auto taken = take_out(candidate);
   if (!taken) return;
-  parts_.dead_letters.end(*candidate.lane, taken->run, EndCause::dropped);
+  parts_.dead_letters.end(*candidate.lane, taken->run, EndCause::erased);
   ++plan_.matched;
 }
 
@@ -404,6 +405,7 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
       const uint64_t delay_ms = std::min<uint64_t>(delay_of(*view).ms, INT64_MAX);
       if (delay_ms > 0) headers.set_number("x-delay", -static_cast<int64_t>(delay_ms));
     }
+    restore_removed(queue_, view->headers, headers);
     out.header = without_expiration(record.header, *view, headers);
   }
   // An entry of x-death has the route of its first death, but the trash knows the latest.
@@ -476,9 +478,13 @@ std::string Redriving::why_refused(const std::string& target, DeadLetterResult r
                     : result == DeadLetterResult::no_room
                         ? "refuses the messages because the disk is full"
                         : "refuses the messages because it is full";
+  if (missing && !queue_.is_trash() && order_.target.empty()) {
+    why += "; declare it, or if it was deleted with jobs, run: " +
+           undo_command(queue_.identity.vhost, target, DeathReason::deleted);
+  }
   if (result == DeadLetterResult::refused && queue_.is_trash()) {
     why += "; make room or raise its limit, or move them to another queue with: " +
-           trash_move_remedy(queue_.identity.vhost, queue_.identity.name);
+           trash_move_remedy(queue_.identity.vhost, queue_.identity.name, trash_kind(queue_.id));
   }
   return "queue '" + target + "' in vhost '" + queue_.identity.vhost + "' " + why;
 }

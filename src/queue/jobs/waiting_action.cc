@@ -319,8 +319,7 @@ void WaitingAction::treat(std::span<DueFound> taken, const std::vector<Read>& fe
         dead_letter(*lane, found, fetched[i]);
         break;
       case WaitingAct::drop:
-        parts_.dead_letters.end(*lane, {entry.position, 1}, EndCause::dropped);
-        ++outcome_.affected;
+        drop(*lane, entry);
         break;
       case WaitingAct::retime:
         parts_.waiting.park_retimed(*lane, parts_.waiting.retimed(entry, fetched[i].record));
@@ -329,6 +328,22 @@ void WaitingAction::treat(std::span<DueFound> taken, const std::vector<Read>& fe
         break;
     }
   }
+}
+
+void WaitingAction::drop(Lane& lane, const DueEntry& entry) {
+  constexpr uint64_t kUsualHeaderBytes = 256;
+  const bool is_first = outcome_.affected++ == 0;
+  lane.log->take_back(entry.position);
+  if (!order_.to_trash) return parts_.dead_letters.end(lane, {entry.position, 1}, EndCause::erased);
+  if (is_first) {
+    trash_room_bytes_ = parts_.dead_letters.room_in_trash(TrashKind::discarded);
+    outcome_.removed_ms = parts_.queue.now_ms();
+  }
+  if (const uint64_t bytes = entry.body_bytes + kUsualHeaderBytes; bytes <= trash_room_bytes_) {
+    ++outcome_.kept;
+    trash_room_bytes_ -= bytes;
+  }
+  parts_.dead_letters.purge_run(lane, {entry.position, 1}, outcome_.removed_ms);
 }
 
 /// The message is parked again with a due time of now. A crash then cannot undo the action, and a

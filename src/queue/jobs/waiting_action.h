@@ -64,6 +64,7 @@ class WaitingAction final : public QueueJob {
            (order_.act == WaitingAct::postpone && may_expire());
   }
   void treat(std::span<DueFound> taken, const std::vector<Read>& fetched);
+  void drop(Lane& lane, const DueEntry& entry);
   void redeliver(Lane& lane, const DueFound& found);
   void postpone(Lane& lane, DueEntry entry, uint64_t expires_ms);
   void park_until(Lane& lane, DueEntry& entry, uint64_t due_ms, uint64_t expires_ms);
@@ -77,6 +78,7 @@ class WaitingAction final : public QueueJob {
   std::optional<WaitingSieve> sieve_;  // unless the entries alone decide what matches
   State state_ = State::start;
   WaitingOutcome outcome_;
+  uint64_t trash_room_bytes_ = 0;
   uint64_t asked_ms_ = 0;
   uint64_t paced_from_ms_ = 0;   // when the first message of a redelivery at a rate was due
   uint64_t redelivered_ms_ = 0;  // the due time of the last redelivered message; 0 if none

@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "tarrymq/queue/death_reason.h"
+#include "tarrymq/storage/trash_id.h"
 
 namespace tarry {
 
@@ -22,7 +23,8 @@ enum class EndCause : uint8_t {
   withdrawn,  // cancelled, replaced, or acknowledged after its deadline
   duplicate,
   purged,
-  dropped,  // by an operator
+  deleted,  // with its queue
+  erased,   // by an operator
   trimmed,  // from the trash
   count_,
 };
@@ -33,8 +35,9 @@ struct EndRule {
   /// With a reason, the message goes to the dead-letter exchange, and to the trash if no queue
   /// takes it there. It counts under that reason as dead-lettered or dropped.
   std::optional<DeathReason> reason{};
-  /// Without an exchange, the trash keeps it and the log warns. Otherwise it is discarded.
-  bool trash = false;
+  /// Says where it goes instead if there is no exchange or no reason. Only a queue that keeps jobs
+  /// puts discarded messages into its trash.
+  std::optional<TrashKind> trash{};
 };
 
 #pragma GCC diagnostic push
@@ -42,19 +45,20 @@ struct EndRule {
 // clang-format off
 constexpr EndRule rule_of(EndCause cause) {
   switch (cause) {
-    case EndCause::rejected:       return {DeathReason::rejected, false};
-    case EndCause::expired:        return {DeathReason::expired, false};
-    case EndCause::maxlen:         return {DeathReason::maxlen, false};
-    case EndCause::delivery_limit: return {DeathReason::delivery_limit, true};
-    case EndCause::max_age:        return {DeathReason::max_age, true};
-    case EndCause::delay_over:     return {DeathReason::unused, true};
-    case EndCause::given_up:       return {DeathReason::rejected, true};
+    case EndCause::rejected:       return {DeathReason::rejected, TrashKind::discarded};
+    case EndCause::expired:        return {DeathReason::expired, TrashKind::discarded};
+    case EndCause::maxlen:         return {DeathReason::maxlen, TrashKind::discarded};
+    case EndCause::delivery_limit: return {DeathReason::delivery_limit, TrashKind::dropped};
+    case EndCause::max_age:        return {DeathReason::max_age, TrashKind::dropped};
+    case EndCause::delay_over:     return {DeathReason::unused, TrashKind::dropped};
+    case EndCause::given_up:       return {DeathReason::rejected, TrashKind::dropped};
     case EndCause::acked:          return {};
     case EndCause::moved:          return {};
     case EndCause::withdrawn:      return {};
     case EndCause::duplicate:      return {};
-    case EndCause::purged:         return {};
-    case EndCause::dropped:        return {};
+    case EndCause::purged:         return {std::nullopt, TrashKind::discarded};
+    case EndCause::deleted:        return {std::nullopt, TrashKind::discarded};
+    case EndCause::erased:         return {};
     case EndCause::trimmed:        return {};
     case EndCause::count_:         break;
   }
@@ -65,13 +69,14 @@ constexpr EndRule rule_of(EndCause cause) {
 
 /// A letter keeps only its reason, so `given_up` is `rejected` from then on.
 constexpr EndCause cause_of(DeathReason reason) {
+  if (is_removal(reason))
+    return reason == DeathReason::purged ? EndCause::purged : EndCause::deleted;
   auto cause = EndCause::rejected;
   while (rule_of(cause).reason != reason) cause = EndCause(size_t(cause) + 1);
   return cause;
 }
 
 // The lane ends these itself, without DeadLetterStage::end().
-static_assert(!rule_of(EndCause::acked).reason && !rule_of(EndCause::withdrawn).reason &&
-              !rule_of(EndCause::purged).reason);
+static_assert(!rule_of(EndCause::acked).trash && !rule_of(EndCause::withdrawn).trash);
 
 }  // namespace tarry

@@ -153,8 +153,8 @@ void Lane::put_back(ReadyRun ready, bool store) {
   }
 }
 
-void Lane::purge() {
-  log->purge();
+void Lane::purge(PurgeRescue* rescue) {
+  log->purge(rescue);
   came_back_ = {};
 }
 

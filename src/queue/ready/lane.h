@@ -120,8 +120,8 @@ class Lane {
     queue_.balance.ended[size_t(cause)] += run.count;
     log->settle(run);
   }
-  /// Removes all ready messages, and the `waiting` ones.
-  void purge();
+  /// Removes all ready messages, and the `waiting` ones. Those that are rescued are dying then.
+  void purge(PurgeRescue* rescue = nullptr);
 
   // -- Deliveries. The lane remembers where each came from, until one of the next two calls.
 

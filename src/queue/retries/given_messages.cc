@@ -81,7 +81,7 @@ void park_given_messages(const QueueParts& parts, std::span<const GivenMessage> 
   if (outcome.error) return done(std::move(outcome));
   queue.refresh_time();
   for (const GivenMessage& message : messages) {
-    const bool persistent = message.persistent || queue.identity.type == QueueType::quorum;
+    const bool persistent = message.persistent || queue.stores_every_message();
     Lane* lane = parts.lanes.for_priority(message.priority);
     const auto position = lane ? store_given(parts, *lane, message, persistent)
                                : Result<Position>(make_error_code(StoreError::not_found));

@@ -217,9 +217,9 @@ void Retries::forget_undecided(Answers::Verdict verdict) {
   queue_.home.impl().resume_stop();  // A clean stop waits for undecided rejections.
 }
 
-void Retries::purge() {
+void Retries::purge(EndCause cause) {
   for (const Rejection& rejection : undecided_)
-    dead_letters_.end(lanes_.at(rejection.lane), {rejection.position, 1}, EndCause::purged);
+    dead_letters_.end(lanes_.at(rejection.lane), {rejection.position, 1}, cause);
   forget_undecided(Answers::Verdict::accepted);
 }
 

@@ -56,7 +56,7 @@ class Retries {
   void begin_turn() {
     if (!undecided_.empty() || !waiting_replies_.empty()) decide_again();
   }
-  void purge();
+  void purge(EndCause cause);
   /// The queue has ended. Refuses the confirms of undecided rejections.
   void end();
 

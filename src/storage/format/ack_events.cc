@@ -8,7 +8,7 @@ namespace {
 
 constexpr uint32_t kEventBytesMax = 64u << 20;
 constexpr uint32_t kParkFlags = 7;
-constexpr uint32_t kDyingReasonMax = 5;
+constexpr uint32_t kDyingReasonBits = 0x87;
 constexpr uint32_t kNoteKinds = 8;  // a note stores its records * kNoteKinds + its kind
 
 std::byte* start(std::vector<std::byte>& out, AckKind kind, size_t payload_bytes) {
@@ -104,6 +104,12 @@ void put_dying(std::vector<std::byte>& out, uint32_t ordinal, const AckDying& dy
   put_text(p + kDyingFixedBytes, error);
 }
 
+/// It looks like a dying event, with the number of records in place of the delivery count.
+void put_dying_run(std::vector<std::byte>& out, OrdinalRun run, uint8_t reason, uint64_t died_ms) {
+  put_dying(out, run.first, {reason, run.count, died_ms}, {});
+  out[out.size() - kDyingFixedBytes + 8] = static_cast<std::byte>(AckKind::dying_run);
+}
+
 void put_error(std::vector<std::byte>& out, uint32_t ordinal, std::string_view error) {
   error = error.substr(0, kErrorTextBytesMax);
   std::byte* p = start(out, AckKind::error, kErrorFixedBytes - kEventHeadBytes + error.size());
@@ -155,7 +161,9 @@ AckPark load_park(const std::byte* p) {
 }
 
 AckDying load_dying(const std::byte* p) {
-  return {static_cast<uint8_t>(p[28]), load_le<uint32_t>(p + 24), load_le<uint64_t>(p + 16)};
+  const bool is_run = static_cast<AckKind>(p[8]) == AckKind::dying_run;
+  return {static_cast<uint8_t>(p[28]), is_run ? 0 : load_le<uint32_t>(p + 24),
+          load_le<uint64_t>(p + 16)};
 }
 
 namespace {
@@ -176,7 +184,8 @@ bool decode_park(const std::byte* p, AckEvent& event) {
 bool decode_dying(const std::byte* p, AckEvent& event) {
   if (!decode_text(p, kDyingFixedBytes, event)) return false;
   event.dying = load_dying(p);
-  return load_le<uint32_t>(p + 28) <= kDyingReasonMax;
+  event.count = event.kind == AckKind::dying_run ? load_le<uint32_t>(p + 24) : 1;
+  return (load_le<uint32_t>(p + 28) & ~kDyingReasonBits) == 0;
 }
 
 void decode_raise(const std::byte* p, AckEvent& event) {
@@ -233,6 +242,7 @@ bool decode_event_into(ByteSpan in, uint32_t seed, AckEvent& event) {
       good = decode_park(p, event);
       break;
     case AckKind::dying:
+    case AckKind::dying_run:
       good = decode_dying(p, event);
       break;
     case AckKind::error:

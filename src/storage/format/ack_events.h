@@ -21,6 +21,7 @@ enum class AckKind : uint8_t {
   move_closed = 6,  // the record `first` came from another queue, whose copy is gone for good
   dying = 7,        // the record `first` goes through the dead-letter stage, whatever happens
   error = 8,        // the last error text of the record `first`
+  dying_run = 9,    // ordinals `first`, `count`: those that are not gone are dying
 };
 
 /// The history of a record's attempts is stored as an error event whose ordinal has this bit. No
@@ -66,7 +67,7 @@ struct AckEvent {
   uint32_t first = 0, count = 0, counter = 0;
   std::optional<DeliveryNote> note;  // kind raise: it is a note about `first` and `count`
   AckPark park;    // kind park
-  AckDying dying;  // kind dying
+  AckDying dying;  // kinds dying and dying_run
   uint32_t error_at = 0,
            error_bytes = 0;  // where in the event its error text is; none: an earlier one holds on
   std::vector<OrdinalRun> spared;  // kind all_gone
@@ -106,6 +107,7 @@ void put_all_gone(std::vector<std::byte>& out, uint32_t up_to,
 void put_park(std::vector<std::byte>& out, const AckPark& park);
 void put_dying(std::vector<std::byte>& out, uint32_t ordinal, const AckDying& dying,
                std::string_view error);
+void put_dying_run(std::vector<std::byte>& out, OrdinalRun run, uint8_t reason, uint64_t died_ms);
 void put_error(std::vector<std::byte>& out, uint32_t ordinal, std::string_view error);
 /// `out` must end with an event of `bytes` about one record. Appends the same for the next `count`.
 void repeat_event(std::vector<std::byte>& out, size_t bytes, uint32_t count);

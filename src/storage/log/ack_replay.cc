@@ -100,10 +100,13 @@ void AckReplay::apply(Segment& segment, const AckEvent& event, uint64_t offset) 
       if (!segment.counters.empty()) segment.counters.erase({first, 1});
       break;
     case AckKind::dying:
-      if (!lives) break;
-      last_dying.set(first, offset);
-      dying.set(first);
-      parked.reset(first);
+    case AckKind::dying_run:
+      for (uint32_t i = first; i < segment.count && i - first < event.count; ++i) {
+        if (segment.is_gone(i)) continue;
+        last_dying.set(i, offset);
+        dying.set(i);
+        parked.reset(i);
+      }
       break;
     case AckKind::error:
       if (const uint32_t of = first ^ kAttemptsBit; of < segment.count && !segment.is_gone(of))

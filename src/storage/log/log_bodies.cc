@@ -123,6 +123,15 @@ void LogBodies::add(const Position& position, std::shared_ptr<StoredBody> body) 
   entries_[position].body = std::move(body);
 }
 
+LogBodies::Sizes LogBodies::sizes_in(const Segment& segment) const {
+  Sizes sizes;
+  for (auto it = entries_.lower_bound({segment.number, 0, 0});
+       it != entries_.end() && it->first.segment == segment.number; ++it) {
+    if (it->second.body) sizes.emplace_back(it->first.ordinal, it->second.body->size());
+  }
+  return sizes;
+}
+
 Body LogBodies::body_of(const Position& position, const std::byte* record, const RecordHead& head) {
   const Entry& entry = entries_[position];
   if (!head.has_body_file()) return Body(*entry.reading->body);

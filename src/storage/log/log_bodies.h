@@ -38,6 +38,8 @@ class LogBodies {
   void release_all();
   bool releasing() const { return !releasing_.empty(); }
 
+  using Sizes = std::vector<std::pair<uint32_t, uint64_t>>;  // of files, by ascending ordinal
+  Sizes sizes_in(const Segment& segment) const;
   uint64_t disk_bytes() const { return disk_bytes_; }
   uint64_t memory_bytes() const;
 

@@ -22,31 +22,6 @@ void keep_error(const LogContext& log, Segment& segment, uint32_t ordinal, std::
                                static_cast<uint32_t>(error.size())});
 }
 
-/// What is out with consumers or in moves: delivered (or passed over at recovery), neither gone nor
-/// held.
-std::vector<OrdinalRun> out_runs(const Segment& segment, uint32_t delivered) {
-  std::vector<OrdinalRun> runs;
-  auto is_out = [&](uint32_t i) {
-    return !segment.is_gone(i) && !segment.held.test(i) &&
-           (i < delivered || segment.not_fresh.test(i));
-  };
-  uint32_t end = segment.not_fresh.empty() ? delivered : segment.count;
-  for (uint32_t i = segment.gone_prefix; i < end; ++i) {
-    if (segment.gone.empty() && segment.held.empty() && i < delivered) {
-      runs.push_back({i, delivered - i});  // the usual case: all of them
-      i = delivered - 1;
-      continue;
-    }
-    if (!is_out(i)) continue;
-    if (!runs.empty() && runs.back().first + runs.back().count == i) {
-      ++runs.back().count;
-    } else {
-      runs.push_back({i, 1});
-    }
-  }
-  return runs;
-}
-
 }  // namespace
 
 void MessageLog::settle(const Run& run) { state_->settle(run); }
@@ -167,48 +142,6 @@ bool MessageLog::live(const Position& position) const {
   return segment && position.ordinal < segment->count && !segment->is_gone(position.ordinal);
 }
 
-void MessageLog::purge() {
-  LogState& log = *state_;
-  for (const auto& reading : log.readings.pending())
-    reading->outdated |= reading->reads_records() || reading->kind == LogReading::Kind::parked;
-  for (auto& owned : log.segments) {
-    Segment& segment = *owned;
-    segment.parked.reset();
-    if (segment.all_gone()) continue;
-    std::vector<OrdinalRun> spared = out_runs(segment, log.reader.delivered_in(segment));
-    uint32_t spared_count = 0;
-    Bitmap gone_set;
-    uint32_t at = segment.gone_prefix;
-    if (!spared.empty()) {
-      for (const OrdinalRun& run : spared) {
-        for (; at < run.first; ++at) gone_set.set(at);
-        at = run.first + run.count;
-        spared_count += run.count;
-      }
-      for (; at < segment.count; ++at) gone_set.set(at);
-      segment.gone_prefix = spared.front().first;
-    } else {
-      segment.gone_prefix = segment.count;
-      segment.counters = {};
-      segment.errors = {};
-      segment.forget_attempts();
-    }
-    segment.gone = std::move(gone_set);
-    segment.gone_count = segment.count - spared_count;
-    segment.held.clear();
-    ++segment.revision;
-    if (log.bodies) log.bodies->take_gone(segment, {0, segment.count});
-    if (log.writes_events() && (segment.handed_ordinal > 0 || !segment.unhanded_origins.empty())) {
-      put_all_gone(segment.next_event(), segment.count, spared);
-      log.touch(segment, true);
-    }
-  }
-  log.reader.skip_all();
-  log.writer.defer_removals();
-  log.list_sweep();
-  log.list_lazy();
-}
-
 void MessageLog::close_move(const Origin& origin) {
   if (!has_open_moves()) return;
   const auto position = state_->open_moves.get().take(origin);
@@ -226,6 +159,183 @@ void MessageLog::close_move(const Origin& origin) {
 bool MessageLog::has_open_moves() const { return !state_->open_moves.empty(); }
 bool MessageLog::holds_move(const Origin& origin) const {
   return state_->open_moves.contains(origin);
+}
+
+// -- Purging. The work depends on the segments and on runs of records, and not on their number.
+
+namespace {
+
+/// What is out with consumers or in moves: delivered (or passed over at recovery), neither gone nor
+/// held.
+std::vector<OrdinalRun> out_runs(const Segment& segment, uint32_t delivered) {
+  std::vector<OrdinalRun> runs;
+  auto is_out = [&](uint32_t i) {
+    return !segment.is_gone(i) && !segment.held.test(i) &&
+           (i < delivered || segment.not_fresh.test(i));
+  };
+  uint32_t end = segment.not_fresh.empty() ? delivered : segment.count;
+  for (uint32_t i = segment.gone_prefix; i < end; ++i) {
+    if (segment.gone.empty() && segment.held.empty() && i < delivered) {
+      runs.push_back({i, delivered - i});  // the usual case: all of them
+      i = delivered - 1;
+      continue;
+    }
+    if (!is_out(i)) continue;
+    if (!runs.empty() && runs.back().first + runs.back().count == i) {
+      ++runs.back().count;
+    } else {
+      runs.push_back({i, 1});
+    }
+  }
+  return runs;
+}
+
+template <class Visit>
+void each_run_in(const Bitmap& bits, OrdinalRun within, bool set, Visit visit) {
+  const uint32_t end = within.first + within.count;
+  for (uint32_t first = within.first; (first = bits.find(first, end, set)) < end;) {
+    const uint32_t behind = bits.find(first, end, !set);
+    visit(OrdinalRun{first, behind - first});
+    first = behind;
+  }
+}
+
+OrdinalRun ordinals_of(const Segment& segment) {
+  return {segment.gone_prefix, segment.count - segment.gone_prefix};
+}
+
+/// What a purge leaves of one segment.
+struct Survivors {
+  std::vector<OrdinalRun> out;
+  Bitmap kept;
+};
+
+/// Returns the records that a rescue could still keep.
+Bitmap rescuable(const Segment& segment, const Survivors& left, bool only_parked) {
+  const OrdinalRun all = ordinals_of(segment);
+  Bitmap found;
+  const auto add = [&found](OrdinalRun run) { found.fill(run.first, run.count, true); };
+  const auto remove = [&found](OrdinalRun run) { found.fill(run.first, run.count, false); };
+  if (!only_parked) add(all);
+  if (only_parked && segment.failures) each_run_in(segment.failures->waiting, all, true, add);
+  if (found.empty()) return found;
+  each_run_in(segment.gone, all, true, remove);
+  each_run_in(left.kept, all, true, remove);
+  std::ranges::for_each(left.out, remove);
+  return found;
+}
+
+/// Keeps the last of `candidates` that fit.
+void keep_newest(const Bitmap& candidates, OrdinalRun all, uint64_t bytes_each, PurgeRescue& rescue,
+                 Bitmap& kept) {
+  uint64_t count = 0;
+  each_run_in(candidates, all, true, [&count](OrdinalRun run) { count += run.count; });
+  const uint64_t fitting = std::min(count, rescue.room_bytes / bytes_each);
+  rescue.room_bytes -= fitting * bytes_each;
+  uint64_t skipped = count - fitting;
+  each_run_in(candidates, all, true, [&](OrdinalRun run) {
+    const auto skip = static_cast<uint32_t>(std::min<uint64_t>(skipped, run.count));
+    skipped -= skip;
+    kept.fill(run.first + skip, run.count - skip, true);
+  });
+}
+
+/// The size of a record is taken to be the average of its segment. Those with a body file come
+/// after the others there.
+void choose_kept(const LogState& log, PurgeRescue& rescue, std::vector<Survivors>& left) {
+  for (const bool only_parked : {true, false}) {
+    for (size_t i = left.size(); i-- > 0 && rescue.room_bytes > rescue.bytes_per_copy;) {
+      const Segment& segment = *log.segments[i];
+      if (segment.all_gone()) continue;
+      const uint64_t bytes_each = segment.end / segment.count + rescue.bytes_per_copy + 1;
+      Bitmap candidates = rescuable(segment, left[i], only_parked);
+      auto files = log.bodies ? log.bodies->sizes_in(segment) : LogBodies::Sizes();
+      std::erase_if(files, [&](const auto& file) { return !candidates.test(file.first); });
+      for (const auto& [ordinal, bytes] : files) candidates.fill(ordinal, 1, false);
+      keep_newest(candidates, ordinals_of(segment), bytes_each, rescue, left[i].kept);
+      for (auto file = files.rbegin(); file != files.rend(); ++file) {
+        if (bytes_each + file->second > rescue.room_bytes) continue;
+        rescue.room_bytes -= bytes_each + file->second;
+        left[i].kept.fill(file->first, 1, true);
+      }
+    }
+  }
+}
+
+void remove_all_but(LogState& log, Segment& segment, const Survivors& left) {
+  Bitmap stay = left.kept;
+  for (const OrdinalRun& run : left.out) stay.fill(run.first, run.count, true);
+  std::vector<OrdinalRun> spared;
+  uint32_t spared_count = 0;
+  each_run_in(stay, ordinals_of(segment), true, [&](OrdinalRun run) {
+    spared.push_back(run);
+    spared_count += run.count;
+  });
+  segment.held.clear();
+  ++segment.revision;
+  if (!left.kept.empty() && spared_count == segment.count - segment.gone_count) return;
+
+  segment.gone_prefix = spared.empty() ? segment.count : spared.front().first;
+  segment.gone_count = segment.count - spared_count;
+  segment.gone.clear();
+  each_run_in(stay, ordinals_of(segment), false,
+              [&segment](OrdinalRun run) { segment.gone.fill(run.first, run.count, true); });
+  if (spared.empty()) {
+    segment.counters = {};
+    segment.errors = {};
+    segment.forget_attempts();
+  }
+  if (log.bodies) log.bodies->take_gone(segment, {0, segment.count});
+  if (log.writes_events() && (segment.handed_ordinal > 0 || !segment.unhanded_origins.empty())) {
+    put_all_gone(segment.next_event(), segment.count, spared);
+    log.touch(segment, true);
+  }
+}
+
+/// The other records between those that are out are gone by now, so one event covers each gap.
+void mark_kept(LogState& log, Segment& segment, const Survivors& left, const PurgeRescue& rescue) {
+  each_run_in(left.kept, ordinals_of(segment), true, [&](OrdinalRun run) {
+    segment.dying.fill(run.first, run.count, true);
+    rescue.keep({{segment.number, run.first, 0}, run.count});
+  });
+  if (!log.writes_events()) return;
+  uint32_t from = 0;
+  const auto cover_up_to = [&](uint32_t end) {
+    const uint32_t first = left.kept.find(from, end, true);
+    if (first < end)
+      put_dying_run(segment.next_event(), {first, end - first}, rescue.reason, rescue.died_ms);
+  };
+  for (const OrdinalRun& run : left.out) {
+    cover_up_to(run.first);
+    from = run.first + run.count;
+  }
+  cover_up_to(segment.count);
+  log.touch(segment, true);
+}
+
+}  // namespace
+
+void MessageLog::purge(PurgeRescue* rescue) {
+  LogState& log = *state_;
+  for (const auto& reading : log.readings.pending())
+    reading->outdated |= reading->reads_records() || reading->kind == LogReading::Kind::parked;
+  std::vector<Survivors> left(log.segments.size());
+  for (size_t i = 0; i < left.size() && !(rescue && rescue->takes_everything); ++i) {
+    const Segment& segment = *log.segments[i];
+    if (!segment.all_gone()) left[i].out = out_runs(segment, log.reader.delivered_in(segment));
+  }
+  if (rescue) choose_kept(log, *rescue, left);
+  for (size_t i = 0; i < left.size(); ++i) {
+    Segment& segment = *log.segments[i];
+    segment.parked.reset();
+    if (segment.all_gone()) continue;
+    remove_all_but(log, segment, left[i]);
+    if (rescue && !left[i].kept.empty()) mark_kept(log, segment, left[i], *rescue);
+  }
+  log.reader.skip_all();
+  log.writer.defer_removals();
+  log.list_sweep();
+  log.list_lazy();
 }
 
 }  // namespace tarry

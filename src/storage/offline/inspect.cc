@@ -231,7 +231,8 @@ class SegmentInspector {
       case AckKind::delivered:
         return each(0, event.first, [](InspectedRecord& r) { r.delivered = true; });
       case AckKind::dying:
-        return each(event.first, 1, [](InspectedRecord& r) {
+      case AckKind::dying_run:
+        return each(event.first, event.count, [](InspectedRecord& r) {
           if (r.state != RecordState::gone) r.state = RecordState::dying;
         });
       case AckKind::move_closed:

@@ -46,7 +46,8 @@ void Ledger::expect(const CopyId& id) {
   const Message& message = message_of(id);
   const QueuePlan& queue = plan_.queues[id.first];
   copy.arrival = {id.first, message.publisher, message.ids, {moment()}};
-  copy.arrival.persistent = message.persistent || !message.queue || queue.quorum;
+  copy.arrival.persistent =
+      message.persistent || !message.queue || queue.quorum || queue.keeps_jobs();
   if (!message.queue) copy.arrival.way = queue.fed ? Way::fed : Way::moved;
   if (message.through_wait_queue) copy.arrival.way = Way::moved;
 }
@@ -169,6 +170,22 @@ bool Ledger::doubts(Doubt what, const CopyId& id) const {
          doubts_.contains({what, id.first, message_of(id).key});
 }
 
+void Ledger::discarding(size_t queue) {
+  discarding_.insert(queue);
+  doubt(Doubt::deaths, queue);
+  if (disk_trouble_) doubt(Doubt::presence, queue);
+}
+
+void Ledger::restoring(size_t queue) {
+  for (auto& [id, copy] : copies_) copy.may_be_late |= id.first == queue && copy.arrived;
+}
+
+void Ledger::set_disk_trouble(bool trouble) {
+  disk_trouble_ = trouble;
+  if (!trouble) return discarding_.clear();
+  for (const size_t queue : discarding_) doubt(Doubt::presence, queue);
+}
+
 void Ledger::end_doubts(bool redrives_run) {
   if (doubts_.empty()) return;
   for (auto& [id, copy] : copies_) {
@@ -197,7 +214,9 @@ void Ledger::broker_ended() {
     copy.held.reset();
     copy.not_before_ms = 0;
     copy.arrived = message.queue.has_value();
-    const bool transient = copy.state == State::present && message.queue && !message.persistent;
+    const bool is_stored =
+        message.persistent || (plan_.queues[id.first].keeps_jobs() && !message.through_wait_queue);
+    const bool transient = copy.state == State::present && message.queue && !is_stored;
     if (copy.state != State::expected && (!copy.durable || transient)) change(copy, State::unknown);
     if (copy.state != State::gone && !copy.withdrawn_for_good) copy.ended = kNotYet;
     if (copy.arrival.way != Way::direct) copy.arrival.period.until = kNotYet;

@@ -80,6 +80,11 @@ class Ledger {
   void doubt(Doubt what, size_t queue, std::optional<uint64_t> key = {}) {
     doubts_.emplace(what, queue, key);
   }
+  /// A purge or a deletion sends messages to the trash, and a redrive brings them back unmarked.
+  void discarding(size_t queue);
+  void restoring(size_t queue);
+  /// A full disk closes the trash.
+  void set_disk_trouble(bool trouble);
   void broker_ended();
   void lost_power();
   /// The broker has had nothing to do for long enough to store everything.
@@ -232,6 +237,8 @@ class Ledger {
   std::vector<std::vector<std::pair<Period, IdPlan>>> id_settings_;  // of each queue
   std::vector<Request> cancels_;
   std::set<Moment> alarms_;
+  std::set<size_t> discarding_;  // since the last rest
+  bool disk_trouble_ = false;
 };
 
 }  // namespace tarry::sim::mix

@@ -11,7 +11,8 @@ std::string place_of(const FoundMessage* found) {
 }
 
 bool is_given_up(const FoundMessage& found) {
-  return found.state == MessageState::dropped || found.stored_in.ends_with(".dead");
+  return found.state == MessageState::dropped || found.state == MessageState::discarded ||
+         found.stored_in.ends_with(".dead");
 }
 
 }  // namespace
@@ -62,6 +63,7 @@ void Ledger::check_census(const std::vector<FoundMessage>& listed) {
     const CopyId id = copy_of(found);
     if (report_.verbose()) report_.trace(std::to_string(id.second) + " is " + place_of(&found));
     if (found.state == MessageState::dropped) report_.count("messages in the trash");
+    if (found.state == MessageState::discarded) report_.count("discarded messages");
     if (!copies_.contains(id) || copies_[id].state == State::gone)
       return fault(id, "must not exist, but is " + place_of(&found));
     if (!places.emplace(id, &found).second)

@@ -4,6 +4,7 @@
 
 #include "sim/sim_topology.h"
 #include "tarrymq/broker/management/flows.h"
+#include "tarrymq/broker/management/policies.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/streams.h"
@@ -53,6 +54,7 @@ void Operator::act() {
   const auto draws = [&](Feature feature, uint64_t n) {
     return plan.has(feature) && random_.one_in(n);
   };
+  if (plan.is_careless && queue.keeps_jobs() && act_carelessly(index, key)) return;
   if (draws(Feature::outages, 2)) {
     const bool ends = plan.failing_keys.erase(key) > 0;
     if (!ends) plan.failing_keys.insert(key);
@@ -77,6 +79,55 @@ void Operator::act() {
   if (draws(Feature::trims, 10)) return trim();
   if (!queue.fed && draws(Feature::replays, 2)) return replay(index);
   if (draws(Feature::actions, 2)) act_on_failures(index);
+}
+
+bool Operator::act_carelessly(size_t queue, uint64_t key) {
+  const QueuePlan& plan = scene_.plan.queues[queue];
+  FieldTable limits;
+  switch (random_.below(10)) {
+    case 0:
+      purge(queue, key);
+      return true;
+    case 1:
+      trace("purges the companion of " + plan.name);
+      scene_.ledger.discarding(queue);
+      management_->queues->purge(login_, "/", "amq.retry-" + plan.name, answer(true));
+      return true;
+    case 2:
+      limits.set("message-ttl", FieldValue::int64(static_cast<int64_t>(random_.size(1, 5000))));
+      if (!plan.fed && plan.max_length == 0 && random_.one_in(2))
+        limits = {{{"max-length", FieldValue::int64(static_cast<int64_t>(random_.below(10)))}}};
+      put_policy(queue, plan.has_policy ? FieldTable() : limits);
+      return true;
+    case 3:
+      act_on(queue, MessageState::discarded, {});
+      return true;
+    default:
+      return false;
+  }
+}
+
+void Operator::put_policy(size_t queue, FieldTable definition) {
+  QueuePlan& plan = scene_.plan.queues[queue];
+  plan.has_policy = !definition.entries.empty();
+  plan.has_had_policy = true;
+  const std::string what = "sets the policy " + describe_arguments(definition);
+  // A policy that limits nothing stands for none, and can be set again after a crash.
+  if (!plan.has_policy) definition.set("max-length", FieldValue::int64(INT32_MAX));
+  PolicyInfo policy;
+  policy.vhost = "/";
+  policy.name = plan.name;
+  policy.pattern = "^" + plan.name + "$";
+  policy.apply_to = "queues";
+  policy.definition = std::move(definition);
+  change(queue, what, [this, policy] { management_->policies->put(policy, false, answer()); });
+}
+
+void Operator::remove(size_t queue) {
+  trace("deletes " + scene_.plan.queues[queue].name);
+  scene_.ledger.discarding(queue);
+  scene_.report.count("deletions");
+  management_->queues->remove(login_, "/", scene_.plan.queues[queue].name, false, false, answer());
 }
 
 void Operator::declare(const std::string& name, FieldTable arguments) {
@@ -126,13 +177,16 @@ void Operator::pause_key(size_t queue, uint64_t key, bool paused) {
 
 void Operator::purge(size_t queue, uint64_t key) {
   const QueuePlan& plan = scene_.plan.queues[queue];
+  // The rules for ids say nothing of what is in the trash.
+  const bool may_lose = !plan.keeps_jobs() || scene_.plan.job_ids > 0;
+  scene_.ledger.discarding(queue);
   if (plan.flow.grouped && !random_.one_in(4)) {
     trace("purges the key " + std::to_string(key) + " in " + plan.name);
-    scene_.ledger.doubt(Doubt::presence, queue, key);
+    if (may_lose) scene_.ledger.doubt(Doubt::presence, queue, key);
     return management_->flows->purge_group({login_, "/", plan.name}, std::to_string(key), answer());
   }
   trace("purges " + plan.name);
-  scene_.ledger.doubt(Doubt::presence, queue);
+  if (may_lose) scene_.ledger.doubt(Doubt::presence, queue);
   management_->queues->purge(login_, "/", plan.name, answer());
 }
 
@@ -165,6 +219,7 @@ void Operator::act_on(size_t queue, MessageState state, FailureOrder order) {
     scene_.ledger.doubt(state == MessageState::planned ? Doubt::due_times : Doubt::delays, queue);
   if (order.act == WaitingAct::dead_letter) scene_.ledger.doubt(Doubt::deaths, queue);
   if (!is_in_companion(state)) scene_.ledger.doubt(Doubt::redrives, queue);
+  if (state == MessageState::discarded || scene_.plan.is_careless) scene_.ledger.restoring(queue);
   order.filter.states = {state};
   order.filter.stored_in = name;
   management_->failures->act(login_, "/", order, answer(true, [this](const auto& outcome) {

@@ -30,6 +30,9 @@ class Operator {
   void pause(size_t queue, uint64_t until_ms);
   void pause_key(size_t queue, uint64_t key, bool paused);
   void act_on(size_t queue, MessageState state, FailureOrder order);
+  void remove(size_t queue);
+  /// Without a definition, it removes the queue's policy.
+  void put_policy(size_t queue, FieldTable definition);
   void list_all(std::vector<FoundMessage>& listed);
 
  private:
@@ -37,6 +40,7 @@ class Operator {
   auto answer(bool may_fail, Then then);
   auto answer(bool may_fail = false);
   void change(size_t queue, const std::string& what, std::function<void()> send);
+  bool act_carelessly(size_t queue, uint64_t key);
   void act_on_failures(size_t queue);
   void purge(size_t queue, uint64_t key);
   void replay(size_t queue);

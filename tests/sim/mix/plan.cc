@@ -84,6 +84,7 @@ FieldTable QueuePlan::arguments() const {
   set_number(table, "x-max-length", max_length);
   set_number(table, "x-max-priority", priorities ? 2 : 0);
   set_number(table, "x-message-ttl", ttl_ms);
+  if (!has_exchange) return table;
   table.set("x-dead-letter-exchange", FieldValue::text(trash ? "missing" : ""));
   table.set("x-dead-letter-routing-key", FieldValue::text(name + ".dead"));
   return table;
@@ -120,6 +121,16 @@ Plan::Plan(Random& random, bool with_ids)
   if (random.one_in(2)) aimed_crash_percent = random.size(5, 40);
   burst = random.size(1, burst);  // The publishers then go on through more crashes.
   for (QueuePlan& queue : queues) queue.ids = draw_id_plan(random);
+}
+
+void Plan::make_careless(Random& random) {
+  is_careless = true;
+  for (QueuePlan& queue : queues) {
+    // Such a queue refuses a letter from its wait queue, and may let it die at once.
+    if (!queue.keeps_jobs() || queue.overflow == "reject-publish-dlx" || random.one_in(3)) continue;
+    queue.has_exchange = false;
+    queue.trash = true;
+  }
 }
 
 FlowPlan Plan::draw_flow(const QueuePlan& queue, Random& random) const {

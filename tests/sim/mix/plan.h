@@ -99,7 +99,11 @@ struct QueuePlan {
   uint64_t paused_until_ms = 0;
   std::set<uint64_t> paused_keys;
 
-  bool removes_by_itself() const { return ttl_ms > 0 || max_length > 0; }
+  bool has_exchange = true;  // Without one, all that it removes is in its trash.
+  bool has_had_policy = false, has_policy = false;
+
+  bool keeps_jobs() const { return delay_ms > 0 || due_times || ids.source != IdSource::none; }
+  bool removes_by_itself() const { return ttl_ms > 0 || max_length > 0 || has_had_policy; }
   bool pauses(uint64_t key, uint64_t at_ms) const {
     return at_ms < paused_until_ms || (flow.grouped && paused_keys.contains(key));
   }
@@ -115,6 +119,7 @@ struct Plan {
   /// Draws whether one queue or message uses a feature.
   bool uses(Feature feature, Random& random) const { return has(feature) && !random.one_in(3); }
   bool has_stream() const { return has(Feature::feeds) || has(Feature::replays); }
+  void make_careless(Random& random);
   FlowPlan draw_flow(const QueuePlan& queue, Random& random) const;
   /// Returns how long the settings can keep all healthy messages from a free worker.
   uint64_t bound_ms() const;
@@ -126,6 +131,7 @@ struct Plan {
   uint64_t job_ids = 0;  // Messages have the ids from 1 to this.
   uint64_t cancel_percent = 0, transaction_percent = 0, aimed_crash_percent = 0;
   std::set<uint64_t> failing_keys;
+  bool is_careless = false;  // The operator purges, deletes and sets policies that remove messages.
 };
 
 }  // namespace tarry::sim::mix

@@ -14,8 +14,9 @@ constexpr std::array kPools{&process_memory.read_windows, &process_memory.attemp
 
 }  // namespace
 
-World::World(uint64_t seed, bool with_ids, bool verbose)
+World::World(uint64_t seed, bool with_ids, bool is_careless, bool verbose)
     : SimWorld(seed, verbose), plan_(random_, with_ids) {
+  if (is_careless) plan_.make_careless(random_);
   draw_machine();
   draw_memory();
   steps_ = 400 + plan_.messages * random_.size(4, 15);
@@ -84,7 +85,34 @@ void World::set_up(bool first) {
   session_.body_files = &store_->bodies();
   operator_.attach(&broker_->management());
   if (first) declare();
+  declare_again();
   fill_seats();
+}
+
+/// Publishers rest, because what they sent to a missing queue would rightly be lost. Workers that
+/// hang still have messages.
+void World::delete_a_queue() {
+  const size_t index = random_.below(plan_.queues.size());
+  QueuePlan& queue = plan_.queues[index];
+  // A new queue would read its stream again, and the wait queue's letters would miss their way.
+  if (!queue.keeps_jobs() || queue.fed || queue.wait_ms > 0 || queue.paused_until_ms > 0 ||
+      !queue.paused_keys.empty() || operator_.redrives_run())
+    return;
+  deleted_ = index;
+  if (crashes() && random_.one_in(2)) fs_.crash_at(random_.size(1, 60));
+  operator_.remove(index);
+  await_operator();
+  if (goes_on()) leave_all();
+  if (goes_on()) declare_again();
+  if (goes_on()) fill_seats();
+}
+
+void World::declare_again() {
+  if (!deleted_) return;
+  const QueuePlan& queue = plan_.queues[*deleted_];
+  operator_.declare(queue.name, queue.arguments());
+  await_operator();
+  if (goes_on()) deleted_.reset();
 }
 
 void World::fill_seats() {
@@ -122,6 +150,7 @@ void World::on(Event event) {
   if (event == Event::lost_power) ledger_.lost_power();
   if (event != Event::disk_spoilt) return;
   scene_.disk_trouble = true;
+  ledger_.set_disk_trouble(true);
   for (size_t i = 0; i < plan_.queues.size(); ++i) {
     ledger_.doubt(Doubt::delays, i);                               // retry-spec 28
     ledger_.doubt(Doubt::flow, i);                                 // flow-spec 14
@@ -185,8 +214,9 @@ std::vector<uint64_t> World::figures() const {
   using enum Figure;
   std::vector<uint64_t> all;
   broker_->management().queues->each({}, [&all](const QueueSummary& queue) {
-    for (const Figure figure : {ready, delayed, published, dead_lettering, dead_lettered, dropped,
-                                retries_redelivered, retries_postponed, trash_messages})
+    for (const Figure figure :
+         {ready, delayed, published, dead_lettering, dead_lettered, dropped, retries_redelivered,
+          retries_postponed, trash_messages, trash_discarded})
       all.push_back(queue.numbers[figure]);
   });
   return all;
@@ -222,6 +252,7 @@ void World::at_rest() {
   await_operator();
   if (!goes_on()) return;
   scene_.disk_trouble = false;
+  ledger_.set_disk_trouble(false);
   operator_.look_at_replay();
   ledger_.stored();
   ledger_.end_doubts(operator_.redrives_run());
@@ -232,10 +263,12 @@ void World::at_rest() {
       report_.fault("the client " + std::to_string(client(i).serial()) + " gets no answer");
   }
   take_census();
+  if (plan_.is_careless && !is_draining_ && goes_on() && random_.one_in(2)) delete_a_queue();
 }
 
 /// All trouble ends, and the operator brings back what has failed.
 void World::drain() {
+  is_draining_ = true;
   mend_disk();
   quiesce();
   at_rest();
@@ -252,8 +285,10 @@ void World::drain() {
       operator_.pause_key(i, *queue.paused_keys.begin(), false);
       await_operator();
     }
-    for (const MessageState state :
-         {MessageState::waiting, queue.trash ? MessageState::dropped : MessageState::dead}) {
+    if (queue.has_policy) operator_.put_policy(i, {});
+    await_operator();
+    for (const MessageState state : {MessageState::waiting, MessageState::discarded,
+                                     queue.trash ? MessageState::dropped : MessageState::dead}) {
       operator_.act_on(i, state, {});
       await_operator();
     }

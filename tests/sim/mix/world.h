@@ -9,7 +9,7 @@ namespace tarry::sim::mix {
 /// messages are delivered, while outages, pauses and hangs go on.
 class World final : public SimWorld {
  public:
-  World(uint64_t seed, bool with_ids, bool verbose);
+  World(uint64_t seed, bool with_ids, bool is_careless, bool verbose);
   ~World() override;
 
  private:
@@ -24,6 +24,8 @@ class World final : public SimWorld {
   bool goes_on() const { return !failed() && !fs_.crashed(); }
   void draw_memory();
   void declare();
+  void delete_a_queue();
+  void declare_again();
   void fill_seats();
   void aim_crash();
   void await_operator();
@@ -41,7 +43,8 @@ class World final : public SimWorld {
   std::vector<std::pair<Client::Kind, size_t>> roles_;  // of each seat, with its queue
   std::vector<FoundMessage> listed_;                    // by the last census
   std::bitset<8> turned_;  // the shards that have had a turn in this round
-  bool publisher_waits_ = false;
+  std::optional<size_t> deleted_;  // The queue may be missing.
+  bool publisher_waits_ = false, is_draining_ = false;
 };
 
 }  // namespace tarry::sim::mix

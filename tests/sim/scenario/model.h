@@ -146,6 +146,7 @@ class Model {
   // model_settings.cc: policies, overrides and retry rules
   bool retries_without_override(int queue) const;
   bool retries(int queue) const;
+  bool keeps_jobs(int queue) const;  // retry-spec 50
   /// Merges the override, the declaration, the rule and the policy. Returns kNever if it is unset.
   int setting(int queue, Option option) const;
   const Step& delay_source(int queue) const;

@@ -399,7 +399,14 @@ bool Model::leave(int index, int) {
 
 /// The copies stay in the list for now, because a crash may bring the queue back.
 bool Model::remove_queue(int queue, int) {
+  const bool fills_trash = keeps_jobs(queue);
   for (Copy& copy : copies_) {
+    // A crash may also bring it back without the messages that are in its trash already.
+    if (fills_trash && copy.queue == queue && alive(copy)) {
+      copy.queue = kUnset;
+      allow_version(copy.lineage);
+      copy.queue = queue;
+    }
     if (is_in(copy, queue, Place::waiting) && copy.due == kNever) kill(copy, copy.reason);
     if (copy.trip == Trip::refused) copy.reached &= ~(1 << queue);
     // A queue that is being deleted refuses what is on its way to it.

@@ -79,7 +79,7 @@ std::vector<Copy> Model::on_disk(int lineage) const {
   std::vector<Copy> found;
   for (Copy copy : copies_) {
     if (copy.lineage != lineage || copy.queue == kUnset || copy.trip == Trip::refused ||
-        !message(copy).persistent)
+        !(message(copy).persistent || copy.stored != 0))
       continue;
     if (copy.queue != kHolding && !catalog_->steps[copy.life].durable()) continue;
     const int shown_before = copy.last_shown;

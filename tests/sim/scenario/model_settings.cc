@@ -20,6 +20,10 @@ bool Model::retries(int queue) const {
          retries_without_override(queue);
 }
 
+bool Model::keeps_jobs(int queue) const {
+  return queue == kHolding || (durable(queue) && retries(queue));
+}
+
 int Model::setting(int queue, Option option) const {
   const auto& steps = catalog_->steps;
   const int from_policy = steps[definition(queue).policy].get(option, kNever);

@@ -26,7 +26,8 @@ class Operation {
 
   void send(int id) {
     const std::string companion = step_.queue == kHolding ? queue_ : "amq.retry-" + queue_;
-    const auto counted = answer([](Request&, uint64_t count) { return ok(count); });
+    const auto counted =
+        answer([](Request&, const RemovedMessages& removed) { return ok(removed.count); });
     BindingSpec binding;
     binding.source = exchange_name(step_.get(Option::exchange, kFanout));
     binding.destination = queue_;

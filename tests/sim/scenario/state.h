@@ -41,6 +41,7 @@ struct Copy {
   int admitted = 0;          // a queue that may postpone it has let it in (retry-spec 25)
   int automatic_deaths = 0;  // has a bit for each queue that it may not enter (retry-spec 31)
   int may_escape_redrive = 0;
+  int stored = 0;     // a queue that stores every message has had it
   int taken = 0;      // it has been out since the broker started
   int delivered = 0;  // it is out, and not merely for an inspection
   int hid_count = 0;  // it went out while its queue did not count

@@ -168,7 +168,7 @@ TEST_F(AccessTest, PurgingDelayedMessagesNeedsTheReadPermission) {
   later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
   ASSERT_TRUE(declare_exchange(later));
   const auto purge = [&] {
-    return ask<Answered<uint64_t>>([&](auto answer) {
+    return ask<Answered<RemovedMessages>>([&](auto answer) {
       management().queues->purge(Login{"app"}, "/", "amq.delayed-later", answer);
     });
   };

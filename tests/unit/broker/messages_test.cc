@@ -136,10 +136,10 @@ TEST_F(Messages, Rule21_AnOperatorEmptiesTheCompanion) {
   while (waiting() != 1 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
   EXPECT_EQ(waiting(), 1u);
   EXPECT_EQ(management().queues->find("/", "q")->numbers[Figure::delayed], 1u);
-  auto purged = ask<Answered<uint64_t>>(
+  auto purged = ask<Answered<RemovedMessages>>(
       [&](auto a) { management().queues->purge(guest, "/", "amq.retry-q", a); });
   ASSERT_TRUE(purged);
-  EXPECT_EQ(*purged, 1u);
+  EXPECT_EQ(purged->count, 1u);
   while (waiting() != 0 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
   EXPECT_EQ(waiting(), 0u);
   EXPECT_TRUE(get("q").empty());
@@ -281,7 +281,7 @@ TEST_F(Messages, Rule38_ADryRunNamesTargetsThatAreMissing) {
       management().retries->start_redrive(guest, "/", queue_name, request, answer);
     });
   };
-  ASSERT_TRUE(ask<Answered<uint64_t>>(
+  ASSERT_TRUE(ask<Answered<RemovedMessages>>(
       [&](auto a) { management().queues->remove(guest, "/", "gone", false, false, a); }));
   EXPECT_EQ(count("dead", "")->matched, 3u);
   EXPECT_EQ(count("dead", "")->missing, (RedriveTargets{{"gone", 1}}));

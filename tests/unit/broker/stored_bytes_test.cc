@@ -94,6 +94,10 @@ class StoredBytes : public BrokerTest {
     add("binding-all",
         binding_key("v", "x", Destination::to_queue(QueueId{1}, "q"), "k", client_table()),
         value_of(BindingSpec{"x", "q", "k", true, client_table()}));
+    StoredTrash trash;
+    trash.queue.id = QueueId{77};
+    trash.bindings.push_back({"x", "q", "key", true, {}});
+    add("trash", trash_key("v", "q"), value_of(trash));
     add("tombstone", tombstone_key(QueueId{77}), tombstone_value());
     add("group_exception-none", exception_key("v", "q", "g"), value_of(GroupException{}));
     add("group_exception-all", exception_key("v", "q", "g"),
@@ -268,6 +272,8 @@ class StoredBytes : public BrokerTest {
         const auto read = object_from<ScheduleSpec>(parts, table);
         return {schedule_key(read.vhost, read.name), value_of(read)};
       }
+      case Kind::trash:
+        return {trash_key(parts[0], parts[1]), value_of(object_from<StoredTrash>(parts, table))};
       case Kind::schedule_state:
         return {sample.key, value_of(object_from<ScheduleState>(parts, table))};
       case Kind::stream_place: {
@@ -370,10 +376,10 @@ TEST_F(StoredBytes, OnlySomeFieldsRefuseAnUnknownValue) {
       if (!refusal(sample, whole).empty()) refused.insert(path);
     });
   }
-  EXPECT_EQ(refused, (std::set<std::string>{"added_retries.type", "except", "flow", "flow_override",
-                                            "last_result", "link.old_bindings", "rate",
-                                            "replay.from", "replay.to", "retry_override.type",
-                                            "settings.type", "state", "tags"}));
+  EXPECT_EQ(refused, (std::set<std::string>{
+                         "added_retries.type", "bindings", "except", "flow", "flow_override",
+                         "last_result", "link.old_bindings", "rate", "replay.from", "replay.to",
+                         "retry_override.type", "settings.type", "state", "tags"}));
 }
 
 TEST_F(StoredBytes, AKeyWithMoreOrFewerPartsIsRefused) {

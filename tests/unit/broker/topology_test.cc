@@ -178,7 +178,7 @@ TEST_F(Topology, Rule18_ADeletedCompanionIsGoneUntilTheNextRejection) {
   ASSERT_TRUE(
       declare(queue("q", arguments({{"x-delayed-retry-min", FieldValue::int32(600'000)}}))));
   auto drop = [&] {
-    return ask<Answered<uint64_t>>(
+    return ask<Answered<RemovedMessages>>(
         [&](auto a) { management().queues->remove(guest, "/", "amq.retry-q", false, false, a); });
   };
   ASSERT_TRUE(drop());

@@ -292,13 +292,14 @@ struct FakeQueueOperations : QueueOperations, virtual FakeState {
     give(answer, true);
   }
   void remove(const Login&, std::string, std::string name, bool, bool,
-              Answer<uint64_t> answer) override {
+              Answer<RemovedMessages> answer, bool) override {
     deleted_queue = std::move(name);
-    give(answer, uint64_t{0});
+    give(answer, RemovedMessages());
   }
-  void purge(const Login&, std::string, std::string name, Answer<uint64_t> answer) override {
+  void purge(const Login&, std::string, std::string name, Answer<RemovedMessages> answer,
+             bool) override {
     purged_queue = std::move(name);
-    give(answer, uint64_t{0});
+    give(answer, RemovedMessages());
   }
   void get_messages(const Login&, std::string, std::string, uint32_t count, GetMode mode, uint64_t,
                     Answer<std::vector<GotMessage>> answer) override {

@@ -246,7 +246,8 @@ TEST_F(QueuePart, TheExitFollowsTheRuleOfEachCause) {
       step([&] { stage.move_done(letter.token, DeadLetterResult::stored); });
     }
     EXPECT_FALSE(is_live(message));
-    EXPECT_EQ(context_->counts[Figure::trash_lost], uint64_t{rule.trash && !has_exchange});
+    EXPECT_EQ(context_->counts[Figure::trash_lost],
+              uint64_t{rule.trash == TrashKind::dropped && !has_exchange});
     QueueCounters expected;
     const figure_cells::ByReason dead = Figure::dead_lettered, dropped = Figure::dropped;
     if (rule.reason) expected.add(has_exchange ? dead : dropped, *rule.reason);

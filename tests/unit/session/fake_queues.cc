@@ -155,8 +155,8 @@ class FakeHandle final : public QueueHandle {
 
   // Only the broker gives these commands.
   void peek(Requester, uint64_t) override { unexpected(); }
-  void purge(Requester, uint64_t, std::function<void(uint64_t)>) override { unexpected(); }
-  void remove(bool, bool, Requester, uint64_t) override { unexpected(); }
+  void purge(Requester, uint64_t, std::function<void(Purged)>, bool) override { unexpected(); }
+  void remove(bool, bool, Requester, uint64_t, bool) override { unexpected(); }
   void close_move(const Origin&) override { unexpected(); }
   void apply(QueueSettings) override { unexpected(); }
   void consumers(std::function<void(std::vector<ConsumerInfo>)>) override { unexpected(); }

@@ -16,7 +16,7 @@ constexpr Action kRetryAction{
     "retry_messages",
     "retry",
     "started to retry",
-    "Retries waiting messages now, and sends dead or dropped ones back to their queues",
+    "Retries waiting messages now, and sends dead, dropped or discarded ones back to their queues",
     "--cause 9f3a01bc77d2 --rate 100 --dry-run\n"
     "  tarrymqctl retry_messages --queue payments --state dropped",
     true};
@@ -29,7 +29,7 @@ constexpr Action kDropAction{
     "drop_messages",
     "drop",
     "dropped",
-    "Deletes waiting, dead or dropped messages for good; they do not go to the trash",
+    "Erases waiting, dead, dropped or discarded messages for good; they do not go to the trash",
     "--state dead --age-min 30d",
     true};
 
@@ -53,7 +53,8 @@ Json action_body(const ActionOptions& o) {
 
 uint64_t matched_in(const Json& answer) {
   return number_at(answer, "matched.waiting") + number_at(answer, "matched.dead") +
-         number_at(answer, "matched.dropped") + number_at(answer, "matched.planned");
+         number_at(answer, "matched.dropped") + number_at(answer, "matched.planned") +
+         number_at(answer, "matched.discarded");
 }
 
 /// Asks after a dry run, and then narrows `body` so that it covers nothing that matches only later.
@@ -111,7 +112,8 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   if (o.dry_run) return say_problems(session, answer);
   const std::string problems = joined(answer["problems"], "; ");
   const uint64_t dead = number_at(answer, "matched.dead"),
-                 dropped = number_at(answer, "matched.dropped");
+                 dropped =
+                     number_at(answer, "matched.dropped") + number_at(answer, "matched.discarded");
   std::vector<Json> ends;
   for (const Json& id : answer["redrives"]) {
     if (o.wait) ends.push_back(wait_for_redrive(session, id, dead + dropped));

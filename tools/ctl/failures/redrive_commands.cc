@@ -38,9 +38,10 @@ std::string redrive_plan(Session& session, const std::string& vhost, const Redri
   const bool copies = at.ends_with("/replay");
   return std::string(copies ? "copy " : "move ") + (exact ? "" : "up to ") +
          counted(count, "message") +
-         (copies                             ? " from stream '"
-          : names_state(o.filter, "dropped") ? " from the trash of queue '"
-                                             : " from queue '") +
+         (copies ? " from stream '"
+          : names_state(o.filter, "dropped") || names_state(o.filter, "discarded")
+              ? " from the trash of queue '"
+              : " from queue '") +
          o.queue + "' in vhost '" + vhost + "' to " +
          (body.contains("exchange") ? "exchange '" + text_at(body, "exchange") + "'"
           : o.target == "origin"    ? "the original queues"
@@ -74,9 +75,16 @@ void redrive(Session& session, const std::string& vhost, const RedriveOptions& o
   if (o.limit > 0) body["limit"] = o.limit;
   if (o.rate > 0) body["rate"] = o.rate;
   if (!o.filter.empty()) body["filter"] = o.filter;
-  const char* figure = names_state(o.filter, "dropped") ? "trash_messages" : "messages_ready";
-  const uint64_t ready = number_at(
-      session.client().get(path("queues", vhost, o.queue), {{"columns", figure}}), figure);
+  const char* figure = names_state(o.filter, "dropped")     ? "trash_messages"
+                       : names_state(o.filter, "discarded") ? "discarded_messages"
+                                                            : "messages_ready";
+  const Query columns{{"columns", figure}};
+  const std::string source = path("queues", vhost, o.queue);
+  // A trash may have outlived its queue.
+  const uint64_t ready =
+      number_at(o.filter.contains("state") ? session.client().try_get(source, columns)
+                                           : session.client().get(source, columns),
+                figure);
   if (ready == 0 && !is_replay) {
     Json filter = o.filter;
     filter["stored_in"] = o.queue;
@@ -180,7 +188,7 @@ void add_redrive_commands(CLI::App& app, Session& session) {
   add_redrive_options(start, *o);
   add_field(*start, "--state", o->filter, "state",
             "Move the messages in the source's trash instead of its ready ones")
-      ->check(one_of({"dropped"}));
+      ->check(one_of({"dropped", "discarded"}));
   start
       ->add_option_function<std::string>(
           "--from",

@@ -22,12 +22,13 @@ constexpr FilterOption kFilterOptions[] = {
     {"queue", FilterValue::text, "The queue in which the message failed, or in which it is ready"},
     {"stored_in", FilterValue::text, "The queue that holds it, such as a dead-letter queue"},
     {"state", FilterValue::states,
-     "Repeat it for several; dropped is the trash, and the default is waiting and dead"},
+     "Repeat it for several; dropped and discarded are the trash, and the default is waiting and "
+     "dead"},
     {"cause", FilterValue::texts,
      "An id or a whole name from list_failures; repeat it for several"},
     {"error", FilterValue::text, "Part of the last error"},
     {"reason", FilterValue::text,
-     "Why it is dead or dropped, such as rejected, delivery_limit or error_queue"},
+     "Why it is dead or dropped, such as rejected, delivery_limit, purged or error_queue"},
     {"attempt_min", FilterValue::number, "At least this many attempts have failed"},
     {"attempt_max", FilterValue::number, "At most this many attempts have failed"},
     {"age_min", FilterValue::duration, "It last failed at least this long ago, such as 30m"},
@@ -67,8 +68,8 @@ CLI::Option* add_filter_option(CLI::App& command, Json& filter, const FilterOpti
           add_stored<std::vector<std::string>>(command, name, filter, row)->allow_extra_args(false);
       return row.value == FilterValue::texts
                  ? option
-                 : option->check(one_of(
-                       {"waiting", "dead", "dropped", "planned", "ready", "unacked", "any"}));
+                 : option->check(one_of({"waiting", "dead", "dropped", "discarded", "planned",
+                                         "ready", "unacked", "any"}));
     }
     case FilterValue::number:
       return add_stored<int64_t>(command, name, filter, row);
@@ -158,13 +159,16 @@ void name_unknown_queues(Session& session, const VhostFilter& vhosts, const Json
 
 void point_to_trash(Session& session, const VhostFilter& vhosts, Json filter) {
   // Scripts that read JSON may have merged stderr into stdout.
-  if (session.quiet || session.format() == Format::json || names_state(filter, "dropped")) return;
-  filter.update({{"state", "dropped"}, {"limit", 0}});
-  const uint64_t count = number_at(
-      session.client().try_get(path_in(vhosts, "messages"), query_of(filter)), "matched.dropped");
-  if (count > 0)
-    session.say("the trash has " + counted(count, "such message") +
-                ", which --state dropped selects");
+  if (session.quiet || session.format() == Format::json) return;
+  const Json asked = filter;
+  filter.update({{"state", "dropped"}, {"limit", 0}});  // That counts discarded messages too.
+  const Json found = session.client().try_get(path_in(vhosts, "messages"), query_of(filter));
+  for (const char* state : {"dropped", "discarded"}) {
+    const uint64_t count = number_at(found, std::string("matched.") + state);
+    if (count == 0 || names_state(asked, state)) continue;
+    session.say("the trash has " + counted(count, "such message") + ", which --state " + state +
+                " selects");
+  }
 }
 
 uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,
@@ -200,8 +204,9 @@ std::string error_line(const Json& message) {
 std::string state_text(const Json& message) {
   const std::string state = text_at(message, "state"), reason = text_at(message, "reason");
   if (at_path(message, "halted") == true) return "halted";
-  return (state == "dead" || state == "dropped") && !reason.empty() ? state + " (" + reason + ")"
-                                                                    : state;
+  return (state == "dead" || state == "dropped" || state == "discarded") && !reason.empty()
+             ? state + " (" + reason + ")"
+             : state;
 }
 
 }  // namespace ctl

@@ -10,7 +10,7 @@ struct QueueInfo {
   std::string vhost, name;
   QueueType type = QueueType::classic;
   bool durable = false, exclusive = false, auto_delete = false, internal = false,
-       retry_enabled = false;
+       retry_enabled = false, keeps_jobs = false;
   std::string owner;                       // of a companion
   FieldTable arguments;                    // as declared
   std::string policy, operator_policy;     // names, "" if none
@@ -58,6 +58,14 @@ struct GotMessage {
   uint64_t message_count = 0;  // still ready behind this one
 };
 
+/// What a purge or a deletion has taken.
+struct RemovedMessages {
+  uint64_t count = 0;
+  /// By the trash, if the queue keeps jobs. It includes unacknowledged ones, which `count` lacks.
+  std::optional<uint64_t> kept{};
+  std::string undo{};  // the command that brings those back, or ""
+};
+
 class QueueOperations {
  public:
   virtual ~QueueOperations() = default;
@@ -71,12 +79,12 @@ class QueueOperations {
                        std::function<void(QueueLook)> answer) = 0;
   virtual void declare(const Login& login, std::string vhost, QueueDeclare declare,
                        Answer<bool> answer) = 0;
-  /// Of a companion: its waiting messages are dropped (retry-spec 21). 404 if missing. The answer:
-  /// messages taken.
+  /// A companion is only purged (retry-spec 21). With `erase`, nothing goes to the trash, and a
+  /// deleted queue takes its trash along.
   virtual void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
-                      bool if_empty, Answer<uint64_t> answer) = 0;
+                      bool if_empty, Answer<RemovedMessages> answer, bool erase = false) = 0;
   virtual void purge(const Login& login, std::string vhost, std::string name,
-                     Answer<uint64_t> answer) = 0;
+                     Answer<RemovedMessages> answer, bool erase = false) = 0;
   /// At most `count` messages, oldest first; what the mode says is done to all of them once they
   /// are out.
   virtual void get_messages(const Login& login, std::string vhost, std::string queue,

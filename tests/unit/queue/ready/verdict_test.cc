@@ -84,8 +84,8 @@ TEST(EndCauses, LeadWhereTheManualSays) {
     const EndRule rule = rule_of(EndCause(i));
     std::ostringstream columns;
     if (rule.reason) columns << " `" << death_reason_name(*rule.reason) << "`";
-    const char* discarded = rule.reason ? "Discarded" : "Removed";
-    columns << " | " << (rule.trash ? "Trash" : discarded) << " |";
+    const char* kept = rule.trash == TrashKind::dropped ? "Dropped" : "Discarded";
+    columns << " | " << (rule.trash ? kept : "Gone") << " |";
     ASSERT_TRUE(std::getline(manual, line));
     EXPECT_TRUE(line.ends_with("|" + columns.str())) << line << " should end with" << columns.str();
     if (rule.reason) {

@@ -1,7 +1,9 @@
 #include <algorithm>
+#include <set>
 #include <tuple>
 
 #include "broker/auth/access.h"
+#include "broker/failures/deleted_queues.h"
 #include "broker/management/managers.h"
 #include "broker/moves/redrives.h"
 #include "broker/moves/trashes.h"
@@ -72,13 +74,23 @@ bool may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) 
           figures[Figure::ready] + figures[Figure::unacked] + figures[Figure::dead_lettering] > 0);
 }
 
-bool trash_may_have_match(const QueueIndex::Item& queue, const MessageFilter& filter) {
-  if ((*queue.figures)[Figure::trash_messages] == 0 || !filter.allows(MessageState::dropped))
-    return false;
-  const std::string& name = queue.identity->name;
-  return filter.queue.value_or(name) == name && filter.stored_in.value_or(name) == name &&
+bool wants_trash_of(const std::string& name, const MessageFilter& filter) {
+  return (filter.allows(MessageState::dropped) || filter.allows(MessageState::discarded)) &&
+         filter.queue.value_or(name) == name && filter.stored_in.value_or(name) == name;
+}
+
+MessageState state_in(const QueueHandle& trash) {
+  return trash_kind(trash.id) == TrashKind::dropped ? MessageState::dropped
+                                                    : MessageState::discarded;
+}
+
+/// An action takes discarded messages only if it names them.
+bool trash_may_have_match(const QueueHandle& trash, const MessageFilter& filter, bool acts) {
+  const MessageState state = state_in(trash);
+  return wants_trash_of(trash.identity.name, filter) && filter.allows(state) &&
+         (!acts || std::ranges::count(filter.states, state) > 0) &&
          (filter.ids.empty() ||
-          std::ranges::count(filter.ids, trash_id(queue.id).value, &MessageId::queue) > 0);
+          std::ranges::count(filter.ids, trash.id.value, &MessageId::queue) > 0);
 }
 
 void add_problem(std::vector<std::string>& problems, std::string text) {
@@ -87,9 +99,7 @@ void add_problem(std::vector<std::string>& problems, std::string text) {
 }
 
 /// A queue that was deleted meanwhile has no matches, which is no problem.
-bool has_failed(const QueueHandle& queue, const std::optional<PeerError>& error) {
-  return error && !queue.gone();
-}
+bool has_failed(const std::optional<PeerError>& error) { return error && error->code != 404; }
 
 void add_counts(MatchCounts& sum, const MatchCounts& more) {
   sum = {sum.dead + more.dead,
@@ -98,7 +108,8 @@ void add_counts(MatchCounts& sum, const MatchCounts& more) {
          sum.dropped + more.dropped,
          sum.last_attempt + more.last_attempt,
          sum.planned + more.planned,
-         sum.unacked + more.unacked};
+         sum.unacked + more.unacked,
+         sum.discarded + more.discarded};
 }
 
 /// While memory is short, a count may lack its queue.
@@ -143,6 +154,13 @@ void merge_into(MessagePage& page, SearchResult more, size_t limit) {
   all.resize(kept);
 }
 
+struct ChosenQueues {
+  std::vector<Handle> queues;
+  std::vector<Handle> filling;  // They have messages on the way to a trash that may match.
+  uint64_t unreadable = 0;
+  std::vector<std::string> problems;
+};
+
 /// Carries out a FailureOrder.
 class FailureAction : public std::enable_shared_from_this<FailureAction> {
  public:
@@ -154,10 +172,11 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
         order_(std::move(order)),
         answer_(std::move(answer)) {}
 
-  void count(std::vector<Handle> queues, uint64_t unreadable) {
-    outcome_.unreadable = unreadable;
+  void count(ChosenQueues chosen) {
+    outcome_.unreadable = chosen.unreadable;
+    outcome_.problems = std::move(chosen.problems);
     const auto round = std::make_shared<QueueRound<SearchResult>>();
-    round->queues = std::move(queues);
+    round->queues = std::move(chosen.queues);
     round->ask = [this](const Handle& queue, auto done) {
       if (outcome_.at_ms == 0) set_limit_in_time();
       queue->search({.filter = order_.filter, .counts_last_attempts = true, .act = order_.act},
@@ -177,6 +196,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     bool dead;
     uint64_t count;
     RedriveTargets origins{};
+    bool has_owner = false;
   };
 
   /// A message that fails again during the action must not be taken a second time.
@@ -187,7 +207,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   }
 
   void plan(const Handle& queue, const SearchResult& found) {
-    if (has_failed(*queue, found.error)) add_problem(outcome_.problems, found.error->text);
+    if (has_failed(found.error)) add_problem(outcome_.problems, found.error->text);
     if (found.error) return;
     add_counts(outcome_.matched, found.counts);
     outcome_.left.unnamed += found.left.unnamed;
@@ -196,9 +216,9 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     const uint64_t waiting = found.counts.waiting + found.counts.planned;
     if (waiting > 0) steps_.push_back({queue, false, waiting});
     if (found.counts.dead > 0) steps_.push_back({queue, true, found.counts.dead, found.origins});
-    if (found.counts.dropped > 0) steps_.push_back({queue, true, found.counts.dropped});
-    if (const uint64_t own = waiting + found.counts.dropped)
-      outcome_.failed_in[queue->identity.name] += own;
+    const uint64_t trashed = found.counts.dropped + found.counts.discarded;
+    if (trashed > 0) steps_.push_back({queue, true, trashed});
+    if (const uint64_t own = waiting + trashed) outcome_.failed_in[queue->identity.name] += own;
     for (const auto& [origin, count] : found.origins) outcome_.failed_in[origin] += count;
     if (!order_.dry_run) return;
     std::shared_lock lock(core_.registry.mutex);
@@ -229,8 +249,24 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
            static_cast<double>(outcome_.matched.taken());
   }
 
+  void restore_owner() {
+    restore_deleted_queue(
+        core_, login_, steps_[next_].queue->identity, order_.filter.reason == "deleted",
+        [self = shared_from_this()](const Result<std::string, PeerError>& missing) {
+          if (!missing) {
+            ++self->next_;
+            return self->end_step({.error = missing.error()});
+          }
+          if (!missing->empty()) add_problem(self->outcome_.problems, *missing);
+          self->core_.shards[0]->post([self] { self->next_step(); });
+        });
+  }
+
   void next_step() {
     if (order_.dry_run || next_ == steps_.size()) return answer_(std::move(outcome_));
+    if (steps_[next_].queue->identity.type == QueueType::trash &&
+        order_.act == WaitingAct::redeliver && !std::exchange(steps_[next_].has_owner, true))
+      return restore_owner();
     const Step& step = steps_[next_++];
     const QueueIdentity& identity = step.queue->identity;
     if (!step.dead) {
@@ -246,7 +282,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     RedriveRequest request{
         "", {}, rate_of(step), order_.filter, order_.reset_budget.value_or(true)};
     const bool from_trash = identity.type == QueueType::trash;
-    request.filter.states = {from_trash ? MessageState::dropped : MessageState::dead};
+    request.filter.states = {from_trash ? state_in(*step.queue) : MessageState::dead};
     request.discard = order_.act == WaitingAct::drop;
     const auto started = [self = shared_from_this(),
                           count = step.count](const Result<RedriveStarted, PeerError>& result) {
@@ -303,11 +339,13 @@ class FailureManager final : public FailureOperations {
     };
     const auto sum = std::make_shared<Sum>();
     const auto round = std::make_shared<QueueRound<CauseCensus>>();
-    round->queues = queues_for(login, vhost, failed, sum->list.unreadable);
+    ChosenQueues chosen = queues_for(login, vhost, failed, false);
+    sum->list.unreadable = chosen.unreadable;
+    round->queues = std::move(chosen.queues);
     round->at_once = 16;
     round->ask = [](const Handle& queue, auto done) { queue->count_causes(std::move(done)); };
     round->take = [sum](const Handle& queue, const CauseCensus& census) {
-      if (has_failed(*queue, census.error)) add_problem(sum->list.problems, census.error->text);
+      if (has_failed(census.error)) add_problem(sum->list.problems, census.error->text);
       const QueueIdentity& holder = queue->identity;
       for (const CauseCount& count : census.counts)
         add_to_row(sum->rows[{holder.vhost, failed_in(holder, count), count.id}], holder, count);
@@ -326,11 +364,21 @@ class FailureManager final : public FailureOperations {
 
   void search(const Login& login, std::string vhost, SearchQuery query,
               Answer<MessagePage> answer) override {
+    const MessageFilter filter = query.filter;
+    choose(login, vhost, filter, false,
+           [this, query = std::move(query), answer = std::move(answer)](ChosenQueues chosen) {
+             search_in(std::move(chosen), query, answer);
+           });
+  }
+
+  void search_in(ChosenQueues chosen, SearchQuery query, const Answer<MessagePage>& answer) {
     const auto page = std::make_shared<MessagePage>();
+    page->unreadable = chosen.unreadable;
+    page->problems = std::move(chosen.problems);
     const auto round = std::make_shared<QueueRound<SearchResult>>();
-    round->queues = queues_for(login, vhost, query.filter, page->unreadable);
-    round->take = [page, limit = query.limit](const Handle& queue, SearchResult found) {
-      if (has_failed(*queue, found.error)) add_problem(page->problems, found.error->text);
+    round->queues = std::move(chosen.queues);
+    round->take = [page, limit = query.limit](const Handle&, SearchResult found) {
+      if (has_failed(found.error)) add_problem(page->problems, found.error->text);
       if (found.error) return;
       add_counts(page->counts, found.counts);
       merge_into(*page, std::move(found), limit);
@@ -338,7 +386,7 @@ class FailureManager final : public FailureOperations {
     round->ask = [query = std::move(query)](const Handle& queue, auto done) {
       queue->search(query, std::move(done));
     };
-    round->done = [page, answer = std::move(answer)] { read_body_files(page, 0, answer); };
+    round->done = [page, answer] { read_body_files(page, 0, answer); };
     round->start(core_);
   }
 
@@ -350,6 +398,8 @@ class FailureManager final : public FailureOperations {
     if (order.filter.allows(MessageState::dead) && takes_dead) states.push_back(MessageState::dead);
     if (order.filter.names(MessageState::dropped) && takes_dead)
       states.push_back(MessageState::dropped);
+    if (order.filter.names(MessageState::discarded) && takes_dead)
+      states.push_back(MessageState::discarded);
     if (order.filter.names(MessageState::planned)) states.push_back(MessageState::planned);
     if (states.empty()) {
       return answer(
@@ -359,39 +409,97 @@ class FailureManager final : public FailureOperations {
     }
     order.filter.states = std::move(states);
     order.filter.any_state = false;
-    uint64_t unreadable = 0;
-    std::vector<Handle> queues = queues_for(login, vhost, order.filter, unreadable);
-    // Dead letters may be in any queue, but a queue's dropped messages are only in its own trash.
-    const auto& named = order.filter.queue ? order.filter.queue : order.filter.stored_in;
-    if (named && queues.empty() && unreadable > 0 &&
-        order.filter.states == std::vector{MessageState::dropped}) {
-      return answer(PeerError::access_refused("user '" + login.user + "' may not read queue '" +
-                                              *named + "' or its trash"));
-    }
-    std::make_shared<FailureAction>(core_, retries_, login, std::move(order), std::move(answer))
-        ->count(std::move(queues), unreadable);
+    choose(login, vhost, order.filter, true, [=, this](ChosenQueues chosen) {
+      // Dead letters may be in any queue, but a queue's trash has only its own messages.
+      const auto& named = order.filter.queue ? order.filter.queue : order.filter.stored_in;
+      const auto is_of_trash = [](MessageState state) {
+        return state == MessageState::dropped || state == MessageState::discarded;
+      };
+      if (named && chosen.queues.empty() && chosen.unreadable > 0 &&
+          std::ranges::all_of(order.filter.states, is_of_trash)) {
+        return answer(PeerError::access_refused("user '" + login.user + "' may not read queue '" +
+                                                *named + "' or its trash"));
+      }
+      std::make_shared<FailureAction>(core_, retries_, login, order, answer)
+          ->count(std::move(chosen));
+    });
   }
 
  private:
-  std::vector<Handle> queues_for(const Login& login, const std::string& vhost_name,
-                                 const MessageFilter& filter, uint64_t& unreadable) {
-    return gather<Handle>(core_, [&](RegistryReader& reader, std::vector<Handle>& out) {
+  /// A purge answers before its messages are in the trash, and whoever looks there must find them.
+  void choose(const Login& login, const std::string& vhost, const MessageFilter& filter, bool acts,
+              const std::function<void(ChosenQueues)>& then) {
+    const auto chosen = std::make_shared<ChosenQueues>(queues_for(login, vhost, filter, acts));
+    if (chosen->filling.empty()) return then(std::move(*chosen));
+    const auto round = std::make_shared<QueueRound<bool>>();
+    round->queues = chosen->filling;
+    round->at_once = round->queues.size();
+    round->ask = [](const Handle& queue, const auto& done) { queue->await_trash(done); };
+    round->take = [=, this](const Handle& queue, bool has_arrived) {
+      const QueueIdentity& its = queue->identity;
+      if (!has_arrived) {
+        add_problem(chosen->problems, queue_named(its.name, its.vhost) +
+                                          " has more messages on their way to its trash");
+      }
+      for (Handle& trash : core_.trashes->find(its.vhost, its.name)) {
+        if (trash_may_have_match(*trash, filter, acts)) chosen->queues.push_back(std::move(trash));
+      }
+    };
+    round->done = [chosen, then] {
+      std::set<QueueId> seen;
+      std::erase_if(chosen->queues,
+                    [&](const Handle& one) { return !seen.insert(one->id).second; });
+      then(std::move(*chosen));
+    };
+    round->start(core_);
+  }
+
+  ChosenQueues queues_for(const Login& login, const std::string& vhost_name,
+                          const MessageFilter& filter, bool acts) {
+    ChosenQueues chosen;
+    const auto read = [&](RegistryReader& reader, std::vector<Handle>& out) {
       reader.each_vhost(scope_of(login, vhost_name), [&](const Vhost& vhost) {
+        const auto may_read = [&](const std::string& name) {
+          const bool may = check_right(vhost, &login, Right::read, "queue", name).has_value();
+          chosen.unreadable += may ? 0 : 1;
+          return may;
+        };
+        std::set<QueueId> stored;
+        for (Handle& trash : core_.trashes->stored_in(vhost.name)) {
+          stored.insert(trash->id);
+          if (trash_may_have_match(*trash, filter, acts) && may_read(trash->identity.name))
+            out.push_back(std::move(trash));
+        }
         const auto visit = [&](const QueueIndex::Item& queue) {
+          const std::string& name = queue.identity->name;
           const bool itself = may_have_match(queue, filter);
-          Handle trash =
-              trash_may_have_match(queue, filter) ? core_.trashes->find(queue.id) : nullptr;
-          if (!itself && !trash) return;
-          if (!check_right(vhost, &login, Right::read, "queue", queue.identity->name)) {
-            ++unreadable;
-            return;
-          }
+          const bool fills =
+              (*queue.figures)[Figure::trash_pending] > 0 && wants_trash_of(name, filter);
+          std::vector<Handle> trashes = trashes_of(queue, filter, acts);
+          std::erase_if(trashes, [&](const Handle& one) { return stored.contains(one->id); });
+          if ((!itself && !fills && trashes.empty()) || !may_read(name)) return;
           if (itself) out.push_back(queue.entry->handle);
-          if (trash) out.push_back(std::move(trash));
+          if (fills) chosen.filling.push_back(queue.entry->handle);
+          out.insert(out.end(), trashes.begin(), trashes.end());
         };
         reader.each_queue(vhost, {.name = true, .figures = true}, visit);
       });
+    };
+    chosen.queues = gather<Handle>(core_, read);
+    return chosen;
+  }
+
+  std::vector<Handle> trashes_of(const QueueIndex::Item& queue, const MessageFilter& filter,
+                                 bool acts) const {
+    const uint64_t dropped = (*queue.figures)[Figure::trash_messages];
+    const uint64_t discarded = (*queue.figures)[Figure::trash_discarded];
+    if (dropped + discarded == 0) return {};
+    auto parts = core_.trashes->find(queue.identity->vhost, queue.identity->name);
+    std::erase_if(parts, [&](const Handle& part) {
+      return (state_in(*part) == MessageState::dropped ? dropped : discarded) == 0 ||
+             !trash_may_have_match(*part, filter, acts);
     });
+    return parts;
   }
 
   Core& core_;
