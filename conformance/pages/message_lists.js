@@ -169,13 +169,10 @@ for (const size of ['wide', 'narrow']) {
 check('the trash is named before a deletion, and its messages are moved and dropped', async (shop) => {
   const { page, api, show } = shop;
   for (const text of ['no credit', 'bad number', 'too long']) await drop(shop, text, 1);
-  for (const address of ['queues/%2F/sms', 'queues', 'vhosts']) {
-    await show(address);
-    if (address === 'queues') await page.getByLabel(/Select.*sms/).check();
-    await button(page.locator('main'), 'Delete').click();
-    await dialog(page).getByText('3 messages in the trash will be lost too.').waitFor();
-    await button(dialog(page), 'Cancel').click();
-  }
+  await show('vhosts');
+  await button(page.locator('main'), 'Delete').click();
+  await dialog(page).getByText('3 messages in the trash will be lost too.').waitFor();
+  await button(dialog(page), 'Cancel').click();
   await show('failures?text=credit&state=any');
   await act(page, 'Drop', '1 message in the trash matches', 1);
   await show('queues/%2F/sms?tab=trash');
@@ -199,7 +196,27 @@ check('the trash of a delayed exchange is reached from the overview', async ({ p
   await page.getByText('Dropped: no route').waitFor();
   await show('exchanges/%2F/later');
   await button(page, 'Delete …').click();
-  await dialog(page).getByText('1 message in the trash').waitFor();
+  await dialog(page).getByText('Its delayed messages will go to the trash').waitFor();
+});
+
+check('a purge and a deletion are undone', async ({ page, api, show }) => {
+  await api.call('PUT', 'queues/%2F/mails', { durable: true, arguments: { 'x-delayed-retry-min': 1000 } });
+  for (const payload of ['a', 'b']) await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'mails', payload, payload_encoding: 'string', properties: {} });
+  for (const verb of ['Purge', 'Delete']) {
+    await show('queues/%2F/mails');
+    await button(page, `${verb} …`).click();
+    await dialog(page).getByText('will go to the trash').waitFor();
+    await button(dialog(page), verb).click();
+    await page.getByText(`${verb.toLowerCase()}d. The trash keeps 2 messages`).waitFor();
+    await show('queues/%2F/mails');
+    await page.getByRole('link', { name: verb === 'Purge' ? /^Discarded/ : 'Its trash' }).first().click();
+    await counted(page, '2 discarded messages');
+    await looks_right(page, `discarded-${verb}`);
+    await button(page, 'Restore …').click();
+    await button(dialog(page), 'Restore 2 messages').click();
+    await page.getByText('2 messages restored.').last().waitFor();
+    await until('the restored messages', async () => (await api.call('GET', 'queues/%2F')).some((q) => q.name === 'mails' && q.messages_ready === 2));
+  }
 });
 
 check('a search is cancelled by its button and by leaving the page', async ({ page, show }) => {

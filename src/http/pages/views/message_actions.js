@@ -24,13 +24,18 @@ const ACTIONS = {
 /** Messages in these states return only by a redrive. */
 const GIVEN_UP = ['dead', 'dropped'];
 
-/** An action takes planned messages only by their ids or their state. */
-const planned_if_named = (filter, matched) => (matched.planned > 0 && (filter.id || [filter.state].flat().includes('planned')) ? ['planned'] : []);
-const verb_of = (action, matched) => (action === 'retry' && sum_of(matched, FAILED) === 0 ? 'Send' : ACTIONS[action].verb);
+/** An action takes messages in these states only by their ids or their state. */
+const NOT_FAILED = ['planned', 'discarded'];
+const named_states = (filter, matched, states = NOT_FAILED) => states.filter((state) => matched[state] > 0 && (filter.id || [filter.state].flat().includes(state)));
+
+function verb_of(action, matched) {
+  if (action !== 'retry' || sum_of(matched, FAILED) > 0) return ACTIONS[action].verb;
+  return matched.discarded > 0 ? 'Restore' : 'Send';
+}
 
 /** An action covers one vhost, so with all vhosts shown it runs in each that may have matches. */
 async function vhosts_of(vhost, states, signal) {
-  if (!vhost && states.includes('planned')) return (await get('vhosts', { signal })).map((row) => row.name);
+  if (!vhost && states.some((state) => NOT_FAILED.includes(state))) return (await get('vhosts', { signal })).map((row) => row.name);
   return vhost ? [vhost] : [...new Set((await get('failures', { signal })).causes.map((row) => row.vhost))];
 }
 
@@ -39,7 +44,7 @@ function Action({ close, action, vhost, filter, matched }) {
   const [v, change] = useForm({ rate: '', fresh: matched.waiting === 0, delay: '30m' });
   const is_mixed = matched.waiting > 0 && sum_of(matched, GIVEN_UP) > 0;
   // The dry run and the action name the same states, and the trash only if the list has shown that it matches.
-  const taken = { ...filter, state: failed_states(filter).filter((state) => state !== 'dropped' || matched.dropped > 0).concat(planned_if_named(filter, matched)) };
+  const taken = { ...filter, state: failed_states(filter).filter((state) => state !== 'dropped' || matched.dropped > 0).concat(named_states(filter, matched)) };
   const options = action === 'postpone' ? { delay: v.delay } : action !== 'retry' ? {}
     : { rate: v.rate.trim() || undefined, reset_budget: is_mixed && !v.fresh ? undefined : v.fresh };
   const route_in = (name) => path`messages/${name}/${action}`;
@@ -116,7 +121,7 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
   const given = { vhost, filter, matched };
   async function act(action) {
     const verb = verb_of(action, matched);
-    const past = verb === 'Send' ? 'sent' : ACTIONS[action].past;
+    const past = { Send: 'sent', Restore: 'restored' }[verb] ?? ACTIONS[action].past;
     const answers = await ask(`${verb} ${what}`, (close) => html`<${Action} close=${close} action=${action} ...${given} />`);
     if (!answers) return;
     const [affected, refused] = ['affected', 'failed'].map((key) => answers.reduce((sum, a) => sum + (a[key] ?? 0), 0));
@@ -130,7 +135,8 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
     const id = await ask(matched.dropped > 0 ? 'Move messages' : 'Move dead letters', (close) => html`<${Redrive} close=${close} vhost=${vhost} filter=${{ ...filter, stored_in, state: movable }} />`);
     if (id) changed([id]);
   }
-  const button = (action, kind = '') => sum_of(matched, (ACTIONS[action].only_waiting ? ['waiting'] : FAILED).concat(planned_if_named(filter, matched))) > 0
+  const states_for = (action) => (ACTIONS[action].only_waiting ? ['waiting', ...named_states(filter, matched, ['planned'])] : [...FAILED, ...named_states(filter, matched)]);
+  const button = (action, kind = '') => sum_of(matched, states_for(action)) > 0
     && html`<button class=${kind} onClick=${() => act(action)}>${verb_of(action, matched)} …</button>`;
   return html`
     <div class="tools" role="group" aria-label="Actions on ${what}">
@@ -143,9 +149,9 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
 
 /** The buttons for exactly these messages. */
 export function ActionsOn({ messages, ...more }) {
-  const [waiting, dead, dropped, planned] = [...FAILED, 'planned'].map((state) => messages.filter((m) => m.state === state));
+  const [waiting, dead, dropped, planned, discarded] = [...FAILED, ...NOT_FAILED].map((state) => messages.filter((m) => m.state === state));
   const common = (some, key) => (some.every((m) => m[key] === some[0][key]) ? some[0]?.[key] : undefined);
   return html`<${Actions} ...${more} vhost=${common(messages, 'vhost') ?? ''} stored_in=${common([...dead, ...dropped], 'stored_in')} filter=${{ id: messages.map((m) => m.id) }}
-    matched=${{ waiting: waiting.length, dead: dead.length, dropped: dropped.length, planned: planned.length,
-      ready: messages.filter((m) => !FAILED.includes(m.state)).length - planned.length }} />`;
+    matched=${{ waiting: waiting.length, dead: dead.length, dropped: dropped.length, planned: planned.length, discarded: discarded.length,
+      ready: messages.filter((m) => !FAILED.includes(m.state)).length - planned.length - discarded.length }} />`;
 }

@@ -20,15 +20,15 @@ export function failed_states(filter) {
 }
 
 /** Adds up `counts` over `states`. */
-export const sum_of = (counts, states = [...FAILED, 'planned', 'ready', 'unacked']) => states.reduce((sum, state) => sum + (counts[state] ?? 0), 0);
+export const sum_of = (counts, states = [...FAILED, 'discarded', 'planned', 'ready', 'unacked']) => states.reduce((sum, state) => sum + (counts[state] ?? 0), 0);
 
 export const REASONS = { delivery_limit: 'no attempts left', rejected: 'rejected for good', expired: 'expired', maxlen: 'queue was full', max_age: 'too old', unroutable: 'no route',
-  error_queue: 'its framework gave up' };
+  error_queue: 'its framework gave up', purged: 'purged', deleted: 'deleted with its queue' };
 
 const FIELDS = {
   text: { label: 'Contains', placeholder: 'id, body or error', 'data-filter': true },
   queue: { label: 'Queue', placeholder: 'any' },
-  state: { label: 'State', options: [['', 'all that failed'], ['waiting', 'waiting'], ['dead', 'dead'], ['dropped', 'dropped (trash)'], ['planned', 'planned'], ['ready', 'ready or unacked'], ['unacked', 'unacked'], ['any', 'any']] },
+  state: { label: 'State', options: [['', 'all that failed'], ['waiting', 'waiting'], ['dead', 'dead'], ['dropped', 'dropped (trash)'], ['discarded', 'discarded (trash)'], ['planned', 'planned'], ['ready', 'ready or unacked'], ['unacked', 'unacked'], ['any', 'any']] },
   age_max: { label: 'Failed within', options: [['', 'any time'], ['5m', '5 minutes'], ['1h', '1 hour'], ['6h', '6 hours'], ['1d', '1 day'], ['7d', '7 days']] },
   error: { label: 'Error contains' },
   body: { label: 'Body contains' },
@@ -52,7 +52,7 @@ const USUAL = ['text', 'queue', 'state', 'age_max'];
 export const STORED_HIDDEN = ['state', 'stored_in'];
 const NOT_FAILED = ['reason', 'stored_in', 'halted', 'due_before', 'age_max'];
 const USELESS = { waiting: ['reason', 'stored_in'], dead: ['halted', 'due_before'], dropped: ['stored_in', 'halted', 'due_before'],
-  planned: ['reason', 'stored_in', 'halted', 'error'], ready: NOT_FAILED, unacked: NOT_FAILED };
+  discarded: ['stored_in', 'halted', 'due_before'], planned: ['reason', 'stored_in', 'halted', 'error'], ready: NOT_FAILED, unacked: NOT_FAILED };
 
 /** The address has a local time in ms, and any other text as it was typed. */
 const local_time = (value) => (/^\d{12,14}$/.test(value) ? new Date(value - new Date(Number(value)).getTimezoneOffset() * 60000).toISOString().slice(0, 16).replace('T', ' ') : value);

@@ -26,7 +26,7 @@ function DueNote({ rows = [], filter, vhost }) {
 }
 
 function Counts({ matched }) {
-  const states = ['dead', 'ready', 'unacked', 'waiting', 'planned', 'dropped'].filter((state) => matched[state] > 0);
+  const states = ['dead', 'ready', 'unacked', 'waiting', 'planned', 'dropped', 'discarded'].filter((state) => matched[state] > 0);
   const all = sum_of(matched);
   if (states.length === 1) return html`<b>${many(all, states[0] === 'dead' ? 'dead letter' : `${states[0]} message`)}</b>`;
   return html`<b>${many(all, 'message')}</b> ${states.map((state) => html`<span key=${state} class="state ${state}">${count(matched[state])} ${state}</span> `)}`;
@@ -114,7 +114,7 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
         <button aria-label="Previous page" disabled=${page !== 2 && !trail.cursors[page - 1]} onClick=${() => turn(page - 1, trail.cursors[page - 1])}>‹</button>
         <span>page ${count(page)}</span>
         <button aria-label="Next page" disabled=${busy || !data?.next} onClick=${() => turn(page + 1, data.next)}>›</button>
-        <span class="quiet">${{ ready: 'The newest come first.', unacked: '', dead: 'The newest come first.', dropped: 'The newest come first.', waiting: 'The next due come first.', planned: 'The next due come first.' }[filter.state]
+        <span class="quiet">${{ ready: 'The newest come first.', unacked: '', dead: 'The newest come first.', dropped: 'The newest come first.', discarded: 'The newest come first.', waiting: 'The next due come first.', planned: 'The next due come first.' }[filter.state]
           ?? `The newest dead letters come first, and ${matched?.dropped > 0 ? 'dropped' : 'waiting'} messages last.`}</span>
       </nav>`}
     </section>`;

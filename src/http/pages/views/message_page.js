@@ -22,7 +22,7 @@ const RETURNS = {
 
 const Step = ({ at, kind = '', children }) => html`<li class=${kind}><span class="when">${at ? html`<${Time} at=${at} />` : ''}</span><div>${children}</div></li>`;
 
-const has_died = (m) => m.state === 'dead' || m.state === 'dropped';
+const has_died = (m) => ['dead', 'dropped', 'discarded'].includes(m.state);
 
 function History({ m }) {
   const missing = (m.attempts[0]?.attempt ?? m.attempt + 1) - 1;
@@ -40,6 +40,8 @@ function History({ m }) {
       ${m.state === 'dead' && html`<${Step} at=${m.failed_at} kind="dead"><b>Dead-lettered</b> to <${Name}>${m.stored_in}<//>: ${REASONS[m.reason] ?? visible(m.reason)}<//>`}
       ${m.state === 'dropped' && html`<${Step} at=${m.failed_at} kind="dropped"><b>Dropped</b>: ${REASONS[m.reason] ?? visible(m.reason)}
         <div class="below">No queue took it, so the trash keeps it for a limited time.</div><//>`}
+      ${m.state === 'discarded' && html`<${Step} at=${m.failed_at}><b>Discarded</b>: ${REASONS[m.reason] ?? visible(m.reason)}
+        <div class="below">A user asked for that. The trash keeps it while it has room, for a limited time.</div><//>`}
       ${m.state === 'waiting' && (m.halted ? html`<${Step} kind="next"><b>Halted</b>: it is never due, and its group waits behind it.<//>`
         : html`<${Step} at=${m.due_at} kind="next"><b>Attempt ${count(m.attempt + 1)}</b> is due <${Countdown} at=${m.due_at} />${m.last_attempt && ', and is the last'}<//>`)}
       ${m.state === 'planned' && html`<${Step} at=${m.due_at} kind="next"><b>Planned</b>, and due <${Countdown} at=${m.due_at} /><//>`}
@@ -50,7 +52,7 @@ function History({ m }) {
 }
 
 function Found({ m }) {
-  const tab = { ready: 'messages', unacked: 'unacked', waiting: 'waiting', planned: 'planned', dead: 'dead', dropped: 'trash' }[m.state];
+  const tab = { ready: 'messages', unacked: 'unacked', waiting: 'waiting', planned: 'planned', dead: 'dead', dropped: 'trash', discarded: 'discarded' }[m.state];
   const death = (has_died(m) && m.properties.headers?.['x-death']?.[0]) || {};
   const related = m.properties?.correlation_id;
   return html`
@@ -61,7 +63,7 @@ function Found({ m }) {
       <${Panel} title="History"><${History} m=${m} /><//>
       <div>
         <${Panel} title="Where it is"><${Facts} of=${[
-          [{ dead: 'Died in', dropped: 'In the trash of' }[m.state] ?? 'Queue', html`<${QueueLink} vhost=${m.vhost} name=${m.queue} tab=${tab} />`],
+          [{ dead: 'Died in', dropped: 'In the trash of', discarded: 'In the trash of' }[m.state] ?? 'Queue', html`<${QueueLink} vhost=${m.vhost} name=${m.queue} tab=${tab} />`],
           ['Stored in', m.stored_in !== m.queue && html`<${QueueLink} vhost=${m.vhost} name=${m.stored_in} tab=${tab} />`],
           ['Vhost', html`<${Name}>${m.vhost}<//>`],
           ['Exchange', html`<${ExchangeLink} vhost=${m.vhost} name=${death.exchange ?? m.exchange} />`],
@@ -80,7 +82,7 @@ export function MessagePage({ of: [vhost, id] }) {
   const { find } = route.read().search;
   const changed = (started = []) => { set_redrives([...redrives, ...started]); live.again(); };
   return html`
-    <${Title} note=${m && html`<${State} m=${m} /> in <${Name}>${m.queue}<//>${m.failed_at && html`, failed <${Ago} at=${m.failed_at} />`}`}
+    <${Title} note=${m && html`<${State} m=${m} /> in <${Name}>${m.queue}<//>${m.failed_at && html`, ${m.state === 'discarded' ? 'since' : 'failed'} <${Ago} at=${m.failed_at} />`}`}
       tools=${m && html`<${ActionsOn} messages=${[m]} what="this message" changed=${changed} />`}>
       <${Name}>${m ? message_name(m) : 'Message'}<//><//>
     <${RedriveProgress} ids=${redrives} ended=${changed} />

@@ -1,6 +1,6 @@
 // One queue: what it holds, what waits and when it comes due, and everything one may do with it.
-import { del, may, path, query } from '../js/api.js';
-import { ask, attempt, confirm, done } from '../js/dialog.js';
+import { may, path, query } from '../js/api.js';
+import { ask, confirm, done } from '../js/dialog.js';
 import { bytes, count, duration, many, rate, ready_in, retries_in } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
@@ -16,7 +16,7 @@ import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
 import { protect } from '../rules/protect.js';
 import { Publish } from './publish.js';
-import { QueueDead, QueueTrash, trash_warning } from './queue_dead.js';
+import { QueueDead, QueueDiscarded, QueueTrash, fate_in, remove_messages } from './queue_dead.js';
 import { Held, QueueFlow, pause } from './queue_flow.js';
 import { QueueGroups } from './queue_groups.js';
 import { QueueMessages, QueueUnacked } from './queue_messages.js';
@@ -61,6 +61,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
       ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" state="dead" value=${count(own)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
       ${stored > 0 && html`<${Figure} label="Dead letters" state="dead" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
       ${q.trash_messages > 0 && html`<${Figure} label="In the trash" value=${count(q.trash_messages)} note=${bytes(q.trash_bytes)} kind="bad" to=${tab_link('trash')} />`}
+      ${q.discarded_messages > 0 && html`<${Figure} label="Discarded" value=${count(q.discarded_messages)} note="in the trash" to=${tab_link('discarded')} />`}
       ${q.work_time_ms !== null && html`<${Figure} label="Work takes" value=${q.work_time_ms < 1 ? '<1ms' : duration(q.work_time_ms)} note="for each message" />`}
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${lost_consumer(q, stored) ? 'bad' : ''} to=${tab_link('consumers')}
         note=${q.consumer_left_at ? html`the last left <${Countdown} at=${q.consumer_left_at} />` : undefined} />
@@ -136,15 +137,15 @@ export function Queue({ of: [vhost, name] }) {
   const purge = async () => {
     const n = (q.messages_ready ?? 0) + (q.messages_delayed ?? 0);
     const sure = await confirm({ title: `Purge ${name}?`, action: 'Purge',
-      text: q.internal ? `${many(q.messages_ready, 'waiting message')} will be lost, not dead-lettered.`
-        : `${many(n, 'message')}, ready or waiting for a retry, will be lost. Unacknowledged messages${q.trash_messages > 0 ? ' and the trash' : ''} are kept.` });
-    if (sure && await attempt(() => del(`${here}/contents`), `${name} was purged.`)) live.again();
+      text: q.internal ? `${many(q.messages_ready, 'waiting message')} ${fate_in(q)}, and will not be dead-lettered.`
+        : `${many(n, 'message')}, ready or waiting for a retry, ${fate_in(q)}. Unacknowledged messages${q.trash_messages > 0 ? ' and the trash' : ''} are kept.` });
+    if (sure && await remove_messages(`${here}/contents`, `${name} was purged.`)) live.again();
   };
   const remove = async () => {
     const sure = await confirm({ title: `Delete ${name}?`, action: 'Delete',
-      text: q.internal ? 'Its waiting messages will be lost. The queue is created again when the next message has to wait.'
-        : `The queue, its bindings and its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} will be lost, and its ${many(q.consumers, 'consumer')} will be cancelled.${await trash_warning(here)}` });
-    if (sure && await attempt(() => del(here), `${name} was deleted.`)) go(['queues']);
+      text: q.internal ? `Its waiting messages ${fate_in(q)}. The queue is created again when the next message has to wait.`
+        : `The queue and its bindings will be deleted, and its ${many(q.consumers, 'consumer')} will be cancelled. Its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} ${fate_in(q)}.` });
+    if (sure && await remove_messages(here, `${name} was deleted.`)) go(['queues']);
   };
   const bind = async () => {
     if (await ask(`Bind ${name}`, (close) => html`<${Bind} close=${close} vhost=${vhost} to=${name} />`)) { done('Binding added.'); bindings.again(); }
@@ -159,18 +160,22 @@ export function Queue({ of: [vhost, name] }) {
     ${!is_holding(q) && html`<button class="danger" onClick=${remove}>Delete …</button>`}`;
   const has_trash = q?.trash_messages > 0 || q?.retry_stats?.trash_lost > 0 || search.tab === 'trash';
   const trash = html`<${QueueTrash} vhost=${vhost} name=${name} q=${q} changed=${changed} />`;
+  const has_discarded = q?.discarded_messages > 0 || search.tab === 'discarded';
+  const discarded = html`<${QueueDiscarded} vhost=${vhost} name=${name} changed=${changed} />`;
   const ready = q && ready_in(q, stored);
   const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [['messages', 'Ready', ready], ['unacked', 'Unacked', q.messages_unacknowledged],
     ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', retries_in(q)]] : []),
     ...(q.messages_planned > 0 || search.tab === 'planned' ? [['planned', 'Planned', q.messages_planned]] : []),
     ['dead', 'Dead letters', failures?.dead || stored], ...(has_trash ? [['trash', 'Trash', q.trash_messages]] : []),
+    ...(has_discarded ? [['discarded', 'Discarded', q.discarded_messages]] : []),
     ['retry', 'Retry schedule'], ['flow', 'Flow'], ...(group_by ? [['groups', 'Groups', flow.data.groups]] : [])];
   const tabs = own ? [['', 'Status'], ...of_type, ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
   const other_tab = search.tab === 'groups' && !stream ? 'flow' : '';   // It says why there are no groups to show.
   const tab = tabs.some(([key]) => key === search.tab) ? search.tab : other_tab;
   return html`
     <${Title} note=${`${stream ? 'stream' : 'queue'} in vhost ${vhost}`} tools=${tools}><${Name}>${name}<//><//>
-    <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a>`}>${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />${has_trash && trash}` : html`
+    <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a> · <a href=${link(['failures'], { vhost, queue: name, state: ['dropped', 'discarded'] })}>Its trash</a>`}>
+      ${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />${has_trash ? trash : has_discarded && discarded}` : html`
       ${!stream && html`<${Held} q=${q} failures=${failures} flow=${flow} changed=${changed} />`}
       <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} failures=${failures} stored=${stored} />`}
@@ -184,6 +189,7 @@ export function Queue({ of: [vhost, name] }) {
       ${tab === 'readers' && html`<${StreamReaders} q=${q} />`}
       ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'trash' && trash}
+      ${tab === 'discarded' && discarded}
       ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0
         ? html`<${Empty}>${stream ? 'This stream has no consumers.' : 'This queue has no consumers. Ready messages stay until a consumer subscribes.'}<//>`
         : html`<${Rows} label="Consumers" columns=${CONSUMER_COLUMNS.filter((c) => c.key !== 'queue' && c.key !== 'vhost').concat(stream ? PLACE_COLUMNS : [])} rows=${q.consumer_details} total=${q.consumer_details.length < ROWS_AT_ONCE ? undefined : q.consumers} row_key=${consumer_key} />`)}

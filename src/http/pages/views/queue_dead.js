@@ -1,6 +1,7 @@
 // The dead letters of a queue, both ways: those that it gave up (and where they are now), and those that it holds. Those
 // that no queue took are in its trash.
-import { get, path } from '../js/api.js';
+import { del, get, path, query } from '../js/api.js';
+import { attempt } from '../js/dialog.js';
 import { count, many, visible } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -8,7 +9,8 @@ import { ExchangeLink, Loaded, Name, QueueLink, Tabs } from '../js/parts.js';
 import { link, route } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { causes_path } from './causes.js';
-import { REASONS } from './message_filter.js';
+import { messages_path } from './message_actions.js';
+import { REASONS, sum_of } from './message_filter.js';
 import { MessageList } from './message_list.js';
 
 /** {exchange, key} that a queue's dead letters go to; null: they are dropped. */
@@ -78,10 +80,22 @@ export const QueueTrash = ({ vhost, name, q, changed }) => html`
     ${' '}The settings trash_max_bytes, trash_max_disk_percent and trash_max_age_ms bound it.</p>`}
   <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'dropped' }} changed=${changed} empty="The trash of this queue is empty." />`;
 
-/** Returns a sentence for the question before a deletion, or "". It covers the queue at the path `at`, or those listed there that `goes` accepts. */
-export async function trash_warning(at, goes = Boolean) {
-  const found = await get(`${at}?columns=vhost,name,trash_messages`).catch(() => null);
-  if (!found) return ' Messages in the trash will be lost too.';
-  const n = [found].flat().filter(goes).reduce((sum, q) => sum + (q.trash_messages ?? 0), 0);
+export const QueueDiscarded = ({ vhost, name, changed }) => html`
+  <p class="quiet lead">These messages were purged, deleted with the queue, rejected for good, or removed by its TTL or length limit.
+    ${' '}The trash keeps them for a limited time, and they are the first to go when it is full.</p>
+  <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'discarded' }} with_causes=${false} changed=${changed} empty="The trash has no discarded messages of this queue." />`;
+
+/** Returns a sentence for the question before a vhost is deleted, or "". */
+export async function trash_warning(vhost) {
+  const found = await get(messages_path(vhost, { state: 'dropped', limit: 0 })).catch(() => null);
+  if (!found || found.problems.length > 0) return ' Messages in the trash will be lost too.';
+  const n = sum_of(found.matched);
   return n > 0 ? ` ${many(n, 'message')} in the trash will be lost too.` : '';
 }
+
+/** Says what a purge or a deletion does to the messages of `q`. */
+export const fate_in = (q) => (q.keeps_jobs ? 'will go to the trash, as far as it has room' : 'will be lost');
+
+/** Purges or deletes what is at `target`, and says `what` was done and how to undo it. */
+export const remove_messages = (target, what) => attempt(() => del(query(target, { count: true })),
+  (answer) => (answer?.kept > 0 ? `${what} The trash keeps ${many(answer.kept, 'message')}, and the timeline shows how to undo this.` : what));

@@ -13,7 +13,6 @@ import { useStore } from '../js/use.js';
 import { kind_label } from './attention.js';
 import { declare_queue } from './declare_queue.js';
 import { FirstSteps } from './first_steps.js';
-import { trash_warning } from './queue_dead.js';
 
 const key_of = (q) => JSON.stringify([q.vhost, q.name]);
 
@@ -121,13 +120,11 @@ export function Queues() {
     pick(new Set());
     reload();
   };
-  const remove = async () => {
-    const trash = await trash_warning(vhost ? path`queues/${vhost}` : 'queues', (q) => picked.has(key_of(q)));
-    await each('Delete', `The queues, their bindings and all their messages will be lost.${trash}`, (v, n) => del(path`queues/${v}/${n}`), 'deleted');
-  };
+  const kept = 'The trash keeps the messages of durable queues with retries or job settings, as far as it has room.';
+  const remove = () => each('Delete', `The queues, their bindings and all their messages will be deleted. ${kept}`, (v, n) => del(path`queues/${v}/${n}`), 'deleted');
   const tools = picked.size > 0 && html`
     <span>${count(picked.size)} selected</span>
-    <button class="danger" onClick=${() => each('Purge', 'All messages that are ready, planned or waiting for retry will be lost.', (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
+    <button class="danger" onClick=${() => each('Purge', `All messages that are ready, planned or waiting for retry will be removed. ${kept}`, (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
     <button class="danger" onClick=${remove}>Delete …</button>
     <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`;
   const companion_choice = html`

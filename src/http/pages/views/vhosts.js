@@ -53,7 +53,7 @@ export function Vhosts() {
   };
   const remove = async (v) => {
     const sure = await confirm({ title: `Delete vhost ${v.name}?`, action: 'Delete',
-      text: `All its exchanges, queues and ${many(v.messages, 'message')} will be lost, and its connections will be closed.${await trash_warning(path`queues/${v.name}`)}` });
+      text: `All its exchanges, queues and ${many(v.messages, 'message')} will be lost, and its connections will be closed.${await trash_warning(v.name)}` });
     if (sure && await attempt(() => del(path`vhosts/${v.name}`), `Vhost ${v.name} was deleted.`)) list.again?.();
   };
   const columns = [
