@@ -236,7 +236,7 @@ def the_trash_is_taken_only_by_its_state_or_an_id(shop: Shop) -> None:
                  "drop_messages --all", "drop_messages --state any", "redrive sms"):
         contains(shop.run(*line.split())[1], "the trash has 3 such messages")
     for line, question in (("drop_messages --state dropped", "drop 3 messages"), ("delete_vhost /", "3 in the trash"),
-                           ("delete_queue sms", "3 messages in the trash"),
+                           ("delete_queue sms --erase", "3 messages in the trash"),
                            ("redrive sms --state dropped", "3 messages from the trash")):
         with Terminal(shop, *line.split()) as terminal:
             terminal.expect("[y/N]")

@@ -115,20 +115,23 @@ def only_a_yes_goes_on(rig: Rig) -> None:
         terminal.expect(QUESTION)
         terminal.type(" Y\n")
         terminal.finish()
-        check(json.loads(terminal.process.communicate()[0]) == [{"name": "jobs", "purged": 5}], "the JSON output")
+        [purged] = json.loads(terminal.process.communicate()[0])
+        check(purged.pop("undo") and purged == {"name": "jobs", "purged": 5, "kept": 5}, "the JSON output")
 
 
 def scripts_are_not_asked(rig: Rig) -> None:
     shown = "This will remove 5 messages from queue 'jobs' in vhost 'x'.\npurged 5 messages from queue 'jobs'\n"
+    shown += "the trash keeps 5 messages; to undo this, run:\n  tarrymqctl retry_messages --vhost x --queue jobs "
     fill_vhost(rig, "x")
     with Terminal(rig, "purge_queue", "-p", "x", "jobs", "--yes") as terminal:
-        check(terminal.finish() == shown, terminal.screen())
+        check(terminal.finish().startswith(shown), terminal.screen())
     fill_vhost(rig, "x")
     with Terminal(rig, "purge_queue", "-p", "x", "jobs", stdin=subprocess.DEVNULL) as terminal:
-        check(terminal.finish() == shown, terminal.screen())
+        check(terminal.finish().startswith(shown), terminal.screen())
     fill_vhost(rig, "x")
     out, err = rig.run("purge_queue", "-p", "x", "jobs", "spare", "-f", "json")
-    check(json.loads(out) == [{"name": "jobs", "purged": 5}, {"name": "spare", "purged": 0}] and not err, out + err)
+    counts = [(one["name"], one["purged"]) for one in json.loads(out)]
+    check(counts == [("jobs", 5), ("spare", 0)] and not err, out + err)
     check(rig.run("-q", "purge_queue", "-p", "x", "jobs") == ("", ""), "--quiet printed something")
     check(rig.api("DELETE", "queues/x/jobs/contents") == "", "a purge without count=true has a body")
 

@@ -56,7 +56,8 @@ class Protected:
             self.channel.basic_nack(self.channel.basic_get("positions")[0].delivery_tag)
 
     def listed(self, state):
-        return sorted(one["payload"] for one in self.rig.api("GET", f"messages/%2F?state={state}")["items"])
+        items = self.rig.api("GET", f"messages/%2F?state={state}")["items"]
+        return sorted(one["payload"] for one in items if one["state"] == state)
 
 
 @pytest.fixture
@@ -83,6 +84,7 @@ def test_a_limit_dead_letters_a_message_that_has_failed(rig):
     rig.run("set_policy", "short", "^positions$", '{"message-ttl": 1}')
     until(lambda: queue.listed("dead"), "the failed message expires")
     assert queue.listed("ready") + queue.listed("dead") + queue.listed("dropped") == ["failed"]
+    until(lambda: queue.listed("discarded") == ["healthy"], "the trash has the other one")
 
 
 def test_the_trash_keeps_what_a_limit_removes_under_an_open_breaker(rig):

@@ -49,7 +49,8 @@ std::string exchange_part(const std::string& name) { return name.empty() ? "amq.
 
 /// What the named queues hold. It leaves out queues that do not exist.
 struct QueueContents {
-  uint64_t queues = 0, queued = 0, unacknowledged = 0, consumers = 0, dropped = 0;
+  uint64_t queues = 0, queued = 0, unacknowledged = 0, consumers = 0;
+  uint64_t dropped = 0, in_transient_trash = 0;  // Only the trash of a durable queue outlives it.
   std::string label;     // "queue 'orders' in vhost '/'" or "2 queues in vhost '/'"
   bool complete = true;  // It is false if the user may not read the figures of a queue.
 };
@@ -62,7 +63,7 @@ QueueContents contents_of(Session& session, const std::string& vhost,
         "GET", with_query(path("queues", vhost, name),
                           {{"columns",
                             "messages_ready,messages_delayed,messages_unacknowledged,consumers,"
-                            "trash_messages,discarded_messages"}}));
+                            "durable,trash_messages,discarded_messages"}}));
     if (answer.status == 404) continue;
     if (answer.status == 401) session.client().fail("GET", path("queues", vhost, name), answer);
     const Json queue = answer.status == 200 ? answer.json() : Json();
@@ -70,7 +71,10 @@ QueueContents contents_of(Session& session, const std::string& vhost,
     contents.queued += number_at(queue, "messages_ready") + number_at(queue, "messages_delayed");
     contents.unacknowledged += number_at(queue, "messages_unacknowledged");
     contents.consumers += number_at(queue, "consumers");
-    contents.dropped += number_at(queue, "trash_messages") + number_at(queue, "discarded_messages");
+    const uint64_t in_trash =
+        number_at(queue, "trash_messages") + number_at(queue, "discarded_messages");
+    contents.dropped += in_trash;
+    if (at_path(queue, "durable") != true) contents.in_transient_trash += in_trash;
     contents.label =
         ++contents.queues == 1 ? "queue '" + name + "'" : counted(contents.queues, "queue");
   }
@@ -99,14 +103,11 @@ void delete_queues(Session& session, const std::string& vhost, const QueueOption
     const QueueContents contents = contents_of(session, vhost, o.names);
     if (!contents.complete) return "delete " + contents.label;
     const uint64_t messages = contents.queued + contents.unacknowledged;
-    if (contents.queues <= 1 && messages + (o.erase ? contents.dropped : 0) == 0 &&
-        contents.consumers == 0)
-      return "";
+    const uint64_t dropped = o.erase ? contents.dropped : contents.in_transient_trash;
+    if (contents.queues <= 1 && messages + dropped == 0 && contents.consumers == 0) return "";
     return "delete " + contents.label + " with " + counted(messages, "message") +
-           (o.erase && contents.dropped > 0
-                ? ", " + counted(contents.dropped, "message") + " in the trash"
-                : "") +
-           " and " + counted(contents.consumers, "consumer") + (o.if_empty ? ", if empty" : "") +
+           (dropped > 0 ? ", " + counted(dropped, "message") + " in the trash" : "") + " and " +
+           counted(contents.consumers, "consumer") + (o.if_empty ? ", if empty" : "") +
            (o.if_unused ? ", if unused" : "");
   });
   const auto missing = for_each_queue(o.names, [&](const std::string& name) {
@@ -177,11 +178,13 @@ void add_queue_management(const QueueCommands& commands, QueueOptions& o) {
 /// Only a delayed exchange has messages at stake, which a queue of its own holds.
 std::string exchange_deletion_plan(Session& session, const std::string& vhost,
                                    const std::string& name) {
-  const uint64_t delayed = contents_of(session, vhost, {"amq.delayed-" + name}).queued;
-  if (delayed == 0) return "";
+  const QueueContents contents = contents_of(session, vhost, {"amq.delayed-" + name});
+  const uint64_t dropped = contents.in_transient_trash;
+  if (contents.queued + dropped == 0) return "";
   return "delete exchange '" + name + "' in vhost '" + vhost + "' with " +
-         counted(delayed, "delayed message") +
-         ". If it is durable, the trash keeps them, and tarrymqctl timeline shows how to undo this";
+         counted(contents.queued, "delayed message") +
+         (dropped > 0 ? " and " + counted(dropped, "message") + " in the trash"
+                      : ". If it is durable, tarrymqctl timeline will show how to undo this");
 }
 
 void declare_exchange(Session& session, const std::string& vhost, const QueueOptions& o) {
