@@ -187,7 +187,7 @@ check('the trash is named before a deletion, and its messages are moved and drop
 });
 
 check('the trash of a delayed exchange is reached from the overview', async ({ page, api, show }) => {
-  await api.call('PUT', 'exchanges/%2F/later', { type: 'x-delayed-message', arguments: { 'x-delayed-type': 'direct' } });
+  await api.call('PUT', 'exchanges/%2F/later', { type: 'x-delayed-message', durable: true, arguments: { 'x-delayed-type': 'direct' } });
   await api.call('POST', 'exchanges/%2F/later/publish', { routing_key: 'k', payload: 'm', payload_encoding: 'string', properties: { headers: { 'x-delay': 1 } } });
   await page.locator('.finding.action').getByText('Dropped', { exact: true }).click();
   await counted(page, '1 dropped message');
@@ -200,22 +200,22 @@ check('the trash of a delayed exchange is reached from the overview', async ({ p
 });
 
 check('a purge and a deletion are undone', async ({ page, api, show }) => {
-  await api.call('PUT', 'queues/%2F/mails', { durable: true, arguments: { 'x-delayed-retry-min': 1000 } });
-  for (const payload of ['a', 'b']) await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'mails', payload, payload_encoding: 'string', properties: {} });
+  await api.call('PUT', 'queues/%2F/reminders', { durable: true, arguments: { 'x-delayed-retry-min': 1000 } });
+  for (const payload of ['a', 'b']) await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'reminders', payload, payload_encoding: 'string', properties: {} });
   for (const verb of ['Purge', 'Delete']) {
-    await show('queues/%2F/mails');
+    await show('queues/%2F/reminders');
     await button(page, `${verb} …`).click();
     await dialog(page).getByText('will go to the trash').waitFor();
     await button(dialog(page), verb).click();
     await page.getByText(`${verb.toLowerCase()}d. The trash keeps 2 messages`).waitFor();
-    await show('queues/%2F/mails');
+    await show('queues/%2F/reminders');
     await page.getByRole('link', { name: verb === 'Purge' ? /^Discarded/ : 'Its trash' }).first().click();
     await counted(page, '2 discarded messages');
     await looks_right(page, `discarded-${verb}`);
     await button(page, 'Restore …').click();
     await button(dialog(page), 'Restore 2 messages').click();
     await page.getByText('2 messages restored.').last().waitFor();
-    await until('the restored messages', async () => (await api.call('GET', 'queues/%2F')).some((q) => q.name === 'mails' && q.messages_ready === 2));
+    await until('the restored messages', async () => (await api.call('GET', 'queues/%2F')).some((q) => q.name === 'reminders' && q.messages_ready === 2));
   }
 });
 

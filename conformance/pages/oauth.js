@@ -199,7 +199,7 @@ check('P4 another site or port can neither post with the cookie nor log out', as
 check('P5 a wrong cookie is replaced, a change that met it is not done, and the login page has the reason in the end', async (world) => {
   const { page, context, prompts, troubles } = await logged_in(world, 'operator', QUEUE);
   await publish(world.api);
-  await page.route('**/contents', async (route) => {   // So the change is the first request to get the 401.
+  await page.route('**/contents?*', async (route) => {   // So the change is the first request to get the 401.
     await spoil_cookie(context);
     await route.fulfill({ response: await context.request.delete(route.request().url()) });
   });
@@ -235,7 +235,7 @@ check('P6 a name is text in the header, the connections and the audit, which nam
   await marked('.who');
   await publish(world.api);
   await button(page, 'Purge').click();
-  const [purge] = await Promise.all([page.waitForResponse('**/contents'), button(page.locator('dialog'), 'Purge').click()]);
+  const [purge] = await Promise.all([page.waitForResponse('**/contents?*'), button(page.locator('dialog'), 'Purge').click()]);
   equal([purge.ok(), await purge.request().headerValue('authorization')], [true, 'cookie'], 'the purge and its Authorization');
   const connection = await amqp.connect({ hostname: '127.0.0.1', port: world.broker.amqp, username: 'any', password: world.provider.grants[0].access_token });
   try {

@@ -17,11 +17,13 @@ namespace {
 class QueueRemoval : public testing::TestWithParam<std::string> {
  protected:
   static constexpr Machine::Shards kShards{2, false};
+  // trash_crash_test.cc covers a removal that leaves messages.
+  static constexpr MachineLimits kWithoutTrash{.keeps_discarded = false};
 
   void SetUp() override {
     (void)set_log_level("off");
     Machine machine(before_, kShards);
-    ASSERT_TRUE(machine.start());
+    ASSERT_TRUE(machine.start(kWithoutTrash));
     const std::string large(JournalSizes().write_bytes, 'x');  // it goes straight to a file
     if (GetParam() == "exchange") {
       ExchangeDeclare later;
@@ -79,11 +81,11 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
       MachineDisk disk = crashed.copy();
       disk.files->reboot(way, call);
       disk.files->crash_at(call);
-      if (Machine first(disk, kShards); first.start()) first.run();
+      if (Machine first(disk, kShards); first.start(kWithoutTrash)) first.run();
       more = disk.files->crashed();
       disk.files->reboot(way, call);
       Machine machine(disk, kShards);
-      ASSERT_TRUE(machine.start());
+      ASSERT_TRUE(machine.start(kWithoutTrash));
       machine.run();
       if (machine.management().queues->find("/", queue_))
         EXPECT_EQ(machine.left_in(queue_), 2u);
@@ -103,7 +105,7 @@ TEST_P(QueueRemoval, LeavesNoFilesAfterACrashAtAnyCall) {
     MachineDisk disk = before_.copy();
     {
       Machine machine(disk, kShards);
-      ASSERT_TRUE(machine.start());
+      ASSERT_TRUE(machine.start(kWithoutTrash));
       disk.files->crash_at(call);
       remove(machine);
     }
@@ -118,7 +120,7 @@ TEST_P(QueueRemoval, IsTriedAgainAfterAnErrorAtAnyCall) {
     SCOPED_TRACE(failing);
     MachineDisk disk = before_.copy();
     Machine machine(disk, kShards);
-    ASSERT_TRUE(machine.start());
+    ASSERT_TRUE(machine.start(kWithoutTrash));
     calls = 0;
     disk.files->set_fault([&](const std::string&, const std::string&) -> FileError {
       if (++calls != failing) return {};

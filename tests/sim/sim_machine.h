@@ -32,6 +32,7 @@ struct MachineDisk {
 /// These make a few messages take the paths that otherwise need many.
 struct MachineLimits {
   bool small_segments = false, little_memory = false;
+  bool keeps_discarded = true;
 };
 
 /// A broker without clients, driven by hand.
@@ -76,6 +77,7 @@ class Machine {
     BrokerOptions broker_options;
     broker_options.shards_share_thread = true;
     broker_options.stop_timeout_ms = 0;
+    broker_options.trash.keeps_discarded = limits.keeps_discarded;
     auto broker = Broker::open(broker_options, *store_, clock_, shards);
     EXPECT_TRUE(broker);
     broker_ = std::move(*broker);

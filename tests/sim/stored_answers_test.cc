@@ -266,10 +266,19 @@ TEST_P(StoredAnswers, CancellationOfARedriveThatIsNotStoredYet) {
 
 TEST_P(StoredAnswers, SecondDeletionOfAQueue) {
   machine_->stall_disk();
-  api().queues->remove(guest_, "/", "work", false, false, kUnheard);
+  api().queues->remove(guest_, "/", "work", false, false, kUnheard, true);
   machine_->run();
   api().queues->remove(guest_, "/", "work", false, false, answer());
   cut_power_at_answer(404);
+  EXPECT_FALSE(api().queues->find("/", "work"));
+}
+
+TEST_P(StoredAnswers, SecondDeletionOfAQueueThatFillsItsTrash) {
+  machine_->stall_disk();
+  api().queues->remove(guest_, "/", "work", false, false, kUnheard);
+  machine_->run();
+  api().queues->remove(guest_, "/", "work", false, false, answer());
+  cut_power_at_answer();
   EXPECT_FALSE(api().queues->find("/", "work"));
 }
 

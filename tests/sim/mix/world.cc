@@ -92,12 +92,16 @@ void World::set_up(bool first) {
 /// Publishers rest, because what they sent to a missing queue would rightly be lost. Workers that
 /// hang still have messages.
 void World::delete_a_queue() {
-  const size_t index = random_.below(plan_.queues.size());
-  QueuePlan& queue = plan_.queues[index];
-  // A new queue would read its stream again, and the wait queue's letters would miss their way.
-  if (!queue.keeps_jobs() || queue.fed || queue.wait_ms > 0 || queue.paused_until_ms > 0 ||
-      !queue.paused_keys.empty() || operator_.redrives_run())
-    return;
+  std::vector<size_t> choice;
+  for (size_t i = 0; i < plan_.queues.size(); ++i) {
+    const QueuePlan& queue = plan_.queues[i];
+    // A new queue would read its stream again, and the wait queue's letters would miss their way.
+    if (queue.keeps_jobs() && !queue.fed && queue.wait_ms == 0 && queue.paused_until_ms == 0 &&
+        queue.paused_keys.empty())
+      choice.push_back(i);
+  }
+  if (choice.empty() || operator_.redrives_run()) return;
+  const size_t index = choice[random_.below(choice.size())];
   deleted_ = index;
   if (crashes() && random_.one_in(2)) fs_.crash_at(random_.size(1, 60));
   operator_.remove(index);
@@ -263,7 +267,7 @@ void World::at_rest() {
       report_.fault("the client " + std::to_string(client(i).serial()) + " gets no answer");
   }
   take_census();
-  if (plan_.is_careless && !is_draining_ && goes_on() && random_.one_in(2)) delete_a_queue();
+  if (plan_.is_careless && !is_draining_ && goes_on()) delete_a_queue();
 }
 
 /// All trouble ends, and the operator brings back what has failed.

@@ -12,7 +12,7 @@ import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useSettled } from '../js/use.js';
 import { RecentChanges } from './timeline.js';
 import { ExchangeFeatures } from './exchanges.js';
-import { fate_in } from './queue_dead.js';
+import { fate_in, trash_fate } from './queue_dead.js';
 import { Publish } from './publish.js';
 
 const pair_path = (vhost, b) => path`bindings/${vhost}/e/${b.source || 'amq.default'}/` +
@@ -81,7 +81,7 @@ export function Exchange({ of: [vhost, name] }) {
   const publish = () => ask('Publish a message', (close) => html`<${Publish} close=${close} vhost=${vhost} exchange=${name} />`);
   const remove = async () => {
     const used = out.data?.total_count ?? 0;
-    const trash = live.data.type === 'x-delayed-message' ? ` Its delayed messages ${fate_in({ keeps_jobs: live.data.durable })}.` : '';
+    const trash = live.data.type === 'x-delayed-message' ? ` Its delayed messages ${fate_in({ keeps_jobs: live.data.durable })}.${trash_fate(live.data)}` : '';
     const sure = await confirm({ title: `Delete exchange ${name}?`, action: 'Delete',
       text: `Its ${many(used, 'binding')} will also be deleted, and publishing to it will fail with 404.${trash} Messages already in queues are kept.` });
     if (sure && await attempt(() => del(here), `Exchange ${name} was deleted.`)) go(['exchanges']);

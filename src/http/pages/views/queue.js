@@ -16,7 +16,7 @@ import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
 import { protect } from '../rules/protect.js';
 import { Publish } from './publish.js';
-import { QueueDead, QueueDiscarded, QueueTrash, fate_in, remove_messages } from './queue_dead.js';
+import { QueueDead, QueueDiscarded, QueueTrash, fate_in, remove_messages, trash_fate } from './queue_dead.js';
 import { Held, QueueFlow, pause } from './queue_flow.js';
 import { QueueGroups } from './queue_groups.js';
 import { QueueMessages, QueueUnacked } from './queue_messages.js';
@@ -144,7 +144,7 @@ export function Queue({ of: [vhost, name] }) {
   const remove = async () => {
     const sure = await confirm({ title: `Delete ${name}?`, action: 'Delete',
       text: q.internal ? `Its waiting messages ${fate_in(q)}. The queue is created again when the next message has to wait.`
-        : `The queue and its bindings will be deleted, and its ${many(q.consumers, 'consumer')} will be cancelled. Its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} ${fate_in(q)}.` });
+        : `The queue and its bindings will be deleted, and its ${many(q.consumers, 'consumer')} will be cancelled. Its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} ${fate_in(q)}.${q.trash_messages > 0 ? trash_fate(q) : ''}` });
     if (sure && await remove_messages(here, `${name} was deleted.`)) go(['queues']);
   };
   const bind = async () => {

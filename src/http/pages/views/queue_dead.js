@@ -96,6 +96,9 @@ export async function trash_warning(vhost) {
 /** Says what a purge or a deletion does to the messages of `q`. */
 export const fate_in = (q) => (q.keeps_jobs ? 'will go to the trash, as far as it has room' : 'will be lost');
 
+/** Only the trash of a durable queue or exchange outlives it. */
+export const trash_fate = (of) => (of.durable ? '' : ' Its trash will be lost too.');
+
 /** Purges or deletes what is at `target`, and says `what` was done and how to undo it. */
 export const remove_messages = (target, what) => attempt(() => del(query(target, { count: true })),
   (answer) => (answer?.kept > 0 ? `${what} The trash keeps ${many(answer.kept, 'message')}, and the timeline shows how to undo this.` : what));
