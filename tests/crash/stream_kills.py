@@ -148,5 +148,8 @@ def test_changes_while_streams_are_in_use(broker: Broker) -> None:
     check(offsets(Reader(broker, queue="p").take(1)) == [0], "a new queue is not fed")
     for name in "ps":
         writer.remove(name)
+    for name in "pq":   # A trash outlives its queue.
+        broker.api(path(name), {"durable": True}, "PUT")
+        broker.api(path(name) + "?erase=true", method="DELETE")
     until(lambda: not [*Path(broker.data).glob("bodies/*"), *Path(broker.data).glob("queues/*")], "files stay")
     check(" error " not in broker.log(), "the log has an error")
