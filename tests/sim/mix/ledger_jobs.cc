@@ -49,6 +49,7 @@ bool Ledger::may_have_died(const Copy& copy) const {
   const size_t index = copy.arrival.queue;
   const QueuePlan& queue = plan_.queues[index];
   return copy.rejected || doubts_.contains({Doubt::deaths, index, std::nullopt}) ||
+         queue.has_had_policy ||
          (queue.ttl_ms > 0 && copy.arrival.period.from.ms + queue.ttl_ms <= now_ms()) ||
          (queue.max_length > 0 && queue.overflow != "reject-publish") ||
          copy.attempts + departures_[index] - copy.departures_before >=
