@@ -152,7 +152,7 @@ def test_actions_on_messages_are_counted(broker: Broker) -> None:
     broker.api("queues/%2F/q/redrive", {"target": "other", "dry_run": True})
     redrive = broker.api("queues/%2F/q/redrive", {"target": "other", "rate": 0.001})["id"]
     broker.api(f"redrives/{redrive}", None, "DELETE")
-    assert texts(broker, kind="queue", name="q")[1:] == [
+    assert [text.partition("; to undo that, run: ")[0] for text in texts(broker, kind="queue", name="q")[1:]] == [
         "imported 2 messages to wait for a retry", "dropped 2 messages", "imported 2 messages to wait for a retry",
         "purged 2 messages that waited for a retry or a delay", "got 2 messages without putting them back in place",
         "started a redrive of 4 messages", "cancelled a redrive"]
