@@ -101,8 +101,10 @@ def check_waiting(report: Report, broker: Broker, where: str, vhost: str, name: 
         if not report.that(item, f"{where}: '{message['payload'][:40]}' waits"):
             continue
         first, last = (time_of_day(broker, ms) for ms in message["due"])
+        # Since format 15, a planned job goes back to its time of day soon after set_clock() has moved that.
+        is_planned = "eta" in item["properties"].get("headers", {})
         report.that(
-            first <= item["due_at"] <= last,
+            first <= item["due_at"] <= last or is_planned and message["due"][0] <= item["due_at"] <= message["due"][1],
             f"{where}: when '{message['payload'][:40]}' is due",
             f"{item['due_at']}, was {first} to {last}",
         )
