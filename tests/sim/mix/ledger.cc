@@ -177,7 +177,9 @@ void Ledger::discarding(size_t queue) {
 }
 
 void Ledger::restoring(size_t queue) {
-  for (auto& [id, copy] : copies_) copy.may_be_late |= id.first == queue && copy.arrived;
+  // Nothing tells which copies a feed had made before the purge.
+  for (auto& [id, copy] : copies_)
+    copy.may_be_late |= id.first == queue && (copy.arrived || plan_.queues[queue].fed);
 }
 
 void Ledger::set_disk_trouble(bool trouble) {
