@@ -479,8 +479,8 @@ std::string Redriving::why_refused(const std::string& target, DeadLetterResult r
                         ? "refuses the messages because the disk is full"
                         : "refuses the messages because it is full";
   if (missing && !queue_.is_trash() && order_.target.empty()) {
-    why += "; declare it, or if it was deleted with jobs, run: " +
-           undo_command(queue_.identity.vhost, target, DeathReason::deleted);
+    why += " (if it was deleted with jobs, " +
+           undo_command(queue_.identity.vhost, target, DeathReason::deleted) + " brings it back)";
   }
   if (result == DeadLetterResult::refused && queue_.is_trash()) {
     why += "; make room or raise its limit, or move them to another queue with: " +

@@ -211,7 +211,9 @@ TEST_F(Redrive, Rule38_AMissingOrFullTargetStopsItWithTheRestUntouched) {
   run({});
   EXPECT_EQ(ended, RedriveEnd::stopped);
   EXPECT_TRUE(reason.starts_with(
-      "0 messages of 3 were moved; queue 'orders' in vhost '/' does not exist. This leaves 3"))
+      "0 messages of 3 were moved; queue 'orders' in vhost '/' does not exist (if it was "
+      "deleted with jobs, tarrymqctl retry_messages --queue orders --state discarded --reason "
+      "deleted --wait brings it back). This leaves 3"))
       << reason;
   EXPECT_EQ(letters_->letters.size(), 1u);
   EXPECT_EQ(progress->failed.load(), 3u);
