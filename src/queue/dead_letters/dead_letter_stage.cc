@@ -282,7 +282,8 @@ void DeadLetterStage::take_from_backlog() {
   for (size_t taken = dying_.size(); taken < kLettersAtOnce && to_trash_.backlog() > 0; ++taken) {
     LoggedLetter letter = to_trash_.take_first();
     Lane& lane = lanes_.at(letter.lane);
-    if (!lane.log->live(letter.position) || lane.is_withdrawn(letter.position)) {
+    // A job that was cancelled or replaced while it was out ends here instead.
+    if (!lane.log->live(letter.position) || lane.release_withdrawn(letter.position)) {
       to_trash_.leave();
       continue;
     }
