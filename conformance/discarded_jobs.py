@@ -15,7 +15,7 @@ from harness.wire import short
 
 pytestmark = pytest.mark.core
 
-RETRIES = {"x-delayed-retry-min": 3_600_000}
+RETRIES: dict[str, object] = {"x-delayed-retry-min": 3_600_000}
 JOBS = {**RETRIES, "x-job-due-by": "header:eta"}
 MIB = 1 << 20
 
