@@ -15,8 +15,8 @@ from harness.wire import short
 
 pytestmark = pytest.mark.core
 
-RETRIES: dict[str, object] = {"x-delayed-retry-min": 3_600_000}
-JOBS = {**RETRIES, "x-job-due-by": "header:eta"}
+RETRIES = {"x-delayed-retry-min": 3_600_000}
+JOBS: dict[str, object] = {**RETRIES, "x-job-due-by": "header:eta"}
 MIB = 1 << 20
 
 

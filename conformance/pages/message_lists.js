@@ -217,7 +217,7 @@ check('a purge and a deletion are undone', async ({ page, api, show }) => {
     await page.getByText('2 messages restored.').last().waitFor();
     await until('the restored messages', async () => (await api.call('GET', 'queues/%2F')).some((q) => q.name === 'reminders' && q.messages_ready === 2));
   }
-});
+}, { expect_status: (response) => response.status() === 404 && response.url().includes('/reminders') });
 
 check('a search is cancelled by its button and by leaving the page', async ({ page, show }) => {
   await page.route(/\/api\/messages/, () => {});   // as from a search that takes long
