@@ -25,6 +25,7 @@ sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for fol
 import bench_clusters  # noqa: E402
 import bench_ids  # noqa: E402
 import bench_links  # noqa: E402
+import bench_perftest  # noqa: E402
 import bench_tls  # noqa: E402
 import many_failures  # noqa: E402
 import many_queues  # noqa: E402
@@ -71,6 +72,7 @@ def times(prefix: str) -> Cell:
 
 RATE, CONFIRM = cell("received_per_s"), times("confirm_")
 CPU = cell("broker_cpu_ns_per_message", lambda us: f"{number(us)} µs", 1e-3)
+CLIENT_CPU = cell("client_cpu_ns_per_message", lambda us: f"{number(us)} µs", 1e-3)
 MEMORY_EACH = cell("heap_bytes_each", size)
 LATENESS = cell("lag_p99_ms", duration, 1e-3)
 
@@ -136,6 +138,7 @@ class Manual:
 
     def print_sections(self, names: list[str]) -> int:
         sections = {"machine": ("Machine and method", self.machine),
+                    "perftest": ("Measured with RabbitMQ's PerfTest", self.perftest),
                     "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
                     "streams": ("Streams", self.streams), "failing": ("Failing messages", self.failing),
                     "workers": ("Workers", self.workers),
@@ -184,6 +187,17 @@ class Manual:
         """Runs a scenario only once, because later rounds would reuse the memory of the first."""
         found = attempt(self.run, name, [broker], 1)
         return (row(title, form(found[broker]) if found else FAILED) for title, form in rows)
+
+    def perftest(self) -> Lines:
+        found = bench_perftest.figures(self.bench.started(self.brokers), self.options.rounds, self.options.scale)
+        yield head("Workload", *(TITLES[broker] for broker in self.brokers))
+        for load, title in ((bench_perftest.MANY, MANY), (bench_perftest.BUSY, BUSY),
+                            (bench_perftest.STEADY, "20 durable queues, asked for 5,000/s in all")):
+            rows = {f"**{title}**": RATE, "Time to confirm": CONFIRM, "Time from publisher to consumer": times(""),
+                    "The broker's CPU time for each message": CPU,
+                    "PerfTest's CPU time for each message": CLIENT_CPU}
+            for name, form in rows.items():
+                yield row(name, *(form(found[load][broker]) for broker in self.brokers))
 
     def many(self) -> Lines:
         yield head("Workload", *(TITLES[broker] for broker in self.brokers))
