@@ -1,6 +1,7 @@
 #include "tarrymq/io/listening.h"
 
 #include <netdb.h>
+#include <netinet/tcp.h>
 
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
@@ -28,6 +29,16 @@ int bind_socket(Descriptor& socket, TcpEndpoint& where) {
                      ::bind(socket.get(), where.data(), size) == 0 &&
                      ::getsockname(socket.get(), where.data(), &size) == 0;
   return bound ? 0 : errno;
+}
+
+/// A segment on loopback may have 64 KiB. If a client's receive buffer is about as small, Linux can
+/// hold a segment back for 200 ms because it does not fit the window, although the client has read
+/// everything. Accepted connections inherit this limit. Ethernet's segments are far below it.
+void limit_segment_size(int listener) {
+  // Two of these fit one 64 KiB packet of the kernel's, which two of 32 KiB would not.
+  constexpr int kSegmentBytes = 32'000;
+  // Connections also work without this option.
+  (void)::setsockopt(listener, IPPROTO_TCP, TCP_MAXSEG, &kSegmentBytes, sizeof kSegmentBytes);
 }
 
 bool is_foreign_address(const IpAddress& address) {
@@ -102,6 +113,7 @@ Result<OpenPort, std::string> open_port(const std::vector<std::string>& addresse
     TcpEndpoint where(boost::asio::ip::make_address(address, malformed), open.number);
     Descriptor& socket = open.sockets.emplace_back();
     int error = malformed ? EINVAL : bind_socket(socket, where);
+    if (error == 0) limit_segment_size(socket.get());
     if (error == 0 && ::listen(socket.get(), SOMAXCONN) != 0) error = errno;
     if (error == 0) {
       open.number = where.port();
