@@ -1,5 +1,5 @@
 # tarry_compile(TARGET [COLD | ONCE]) gives a target the flags of our code. A release spends less time on optimising
-# COLD code, which handles no single message, and the least on code that runs ONCE in the life of a process.
+# COLD code, where -O2 saves no measurable time, and the least on code that runs ONCE in the life of a process.
 function(tarry_compile target)
   target_link_libraries(${target} PUBLIC tarry_flags)
   if(NOT CMAKE_BUILD_TYPE STREQUAL "Release")
