@@ -2,6 +2,8 @@
 
 #include <unistd.h>
 
+#include <utility>
+
 #include "perf/process_stats.h"
 
 namespace tarry::perf {
@@ -19,6 +21,13 @@ bool Filler::wait(double seconds) const {
   const int64_t deadline = now_ns() + static_cast<int64_t>(seconds * 1e9);
   while (!done_ && now_ns() < deadline) ::usleep(1000);
   return done_;
+}
+
+void Filler::finish(double patience_seconds) const {
+  for (uint64_t sent = counters.sent; !wait(patience_seconds);) {
+    if (std::exchange(sent, counters.sent) == counters.sent)
+      die("the broker has stopped taking messages");
+  }
 }
 
 void Filler::run() {

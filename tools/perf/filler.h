@@ -18,6 +18,8 @@ class Filler {
   /// Waits until everything is sent and, with a confirm window, confirmed; false when that takes
   /// longer than `seconds`.
   bool wait(double seconds) const;
+  /// The same, but it waits for as long as there is progress, and otherwise ends the program.
+  void finish(double patience_seconds) const;
   Counters counters;
 
  private:

@@ -184,6 +184,15 @@ void Link::settle(uint32_t key, uint64_t tag, uint8_t bits) {
   payload[12] = static_cast<char>(bits);
 }
 
+void Link::settle_by_message(uint64_t tag, const Arguments& headers) {
+  constexpr uint16_t kHeaders = 1 << 13;
+  Encoder publish, header;
+  publish.u16(0).short_string("amq.retry").short_string(std::to_string(tag)).u8(0);
+  header.u16(60).u16(0).u64(0).u16(kHeaders).raw(encode_table(headers));
+  out += method_frame(1, 60, 40, publish.bytes);
+  out += frame(kHeaderFrame, 1, header.bytes);
+}
+
 bool Link::flush() {
   while (out_begin_ < out.size()) {
     const size_t sent = send_some(std::string_view(out).substr(out_begin_));
@@ -236,7 +245,7 @@ std::string routing_key(const Options& options, uint32_t queue) {
 EncodedPublish encode_publish(const Options& options, uint32_t queue, uint32_t frame_max) {
   return encode_publish(exchange_name(options), routing_key(options, queue), options.persistent,
                         std::string(options.size_bytes, 'x'), frame_max, options.keys > 0,
-                        options.bare);
+                        options.bare, options.planned);
 }
 
 std::string declare_arguments(const std::string& name, bool durable, const Arguments& arguments,

@@ -13,6 +13,8 @@
 
 namespace tarry::perf {
 
+using Arguments = std::vector<std::pair<std::string, std::string>>;
+
 /// Ends the program with one line on stderr and status 1: the generator has nothing to save.
 [[noreturn]] void die(const std::string& line);
 
@@ -55,6 +57,8 @@ class Link {
   void finish();
   /// Appends a basic.ack, basic.nack or basic.reject to `out`. `bits` is its last octet.
   void settle(uint32_t key, uint64_t tag, uint8_t bits);
+  /// Appends a publish to `amq.retry` instead.
+  void settle_by_message(uint64_t tag, const Arguments& headers);
   /// Sends what it can of `out`. False: the socket is full, wait for EPOLLOUT.
   bool flush();
   /// Sends what it can of foreign bytes while `out` is empty; how many the socket took.
@@ -113,7 +117,6 @@ inline void store_topic(char* end, uint32_t queue, uint32_t event) {
 }
 /// The message that the options describe, addressed to one of the queues.
 EncodedPublish encode_publish(const Options& options, uint32_t queue, uint32_t frame_max);
-using Arguments = std::vector<std::pair<std::string, std::string>>;
 std::string declare_arguments(const std::string& name, bool durable, const Arguments& arguments,
                               bool passive = false);
 void declare_queue(Link& link, const std::string& name, bool durable, const Arguments& arguments);

@@ -8,6 +8,7 @@
 #include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/version.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace {
 
@@ -62,6 +63,30 @@ void add_rest(CLI::App* scenario, Options& options) {
                      "Drain the messages that an earlier run with --fill-only left");
 }
 
+void add_failures(CLI::App* retry, Options& options) {
+  retry
+      ->add_option("--retry-jitter", options.jitter_percent,
+                   "Value of x-delayed-retry-jitter. A retry is early before its shortest delay, "
+                   "and late after its longest")
+      ->check(CLI::Range(0, 100));
+  retry
+      ->add_option("--failing", options.failing_percent,
+                   "Percentage of the messages that are rejected (default 100)")
+      ->check(CLI::Range(0, 100));
+  retry->add_flag("--fill-first", options.fill_first,
+                  "Publish all messages before the consumers and the measurement begin");
+  auto* way = retry->add_option_group("Other ways to wait")->require_option(0, 1);
+  way->add_flag("--wait-queue", options.wait_queue,
+                "Delay the messages in a wait queue with a TTL, which works on any broker");
+  way->add_flag("--by-rule", options.by_rule,
+                "Declare no retries, because a rule gives those that the options describe");
+  way->add_flag("--own-delay", options.own_delay,
+                "Reject through amq.retry, with an error text and a delay that the consumer draws "
+                "from the jitter's range");
+  way->add_flag("--planned", options.planned,
+                "Reject nothing, but plan each message for a time in the jitter's range");
+}
+
 void add_scenarios(CLI::App& app, Options& options) {
   app.add_subcommand("throughput", "Runs publishers and consumers at full speed");
   app.add_subcommand("fanout",
@@ -111,10 +136,14 @@ void add_scenarios(CLI::App& app, Options& options) {
       ->add_option("--retry-max", options.retry_max_ms,
                    "Value of x-delayed-retry-max in ms; 0 leaves it unset")
       ->transform(duration_in(1));
-  retry->add_flag(
-      "--wait-queue", options.wait_queue,
-      "Delay the messages in a wait queue with a TTL instead, which works on any broker");
+  add_failures(retry, options);
   add_rest(park, options);
+  app.add_subcommand("outage",
+                     "Rejects everything until the queues have gathered --count messages, then "
+                     "acknowledges each. The queues need retries and a breaker, as from "
+                     "tarrymqctl protect")
+      ->add_flag("--workers-away", options.workers_away,
+                 "Connect the consumers only afterwards, which makes it a plain backlog");
 }
 
 void need(bool holds, const std::string& what) {
@@ -135,6 +164,21 @@ void prepare_streams(Options& options) {
   if (options.ack_batch == 0) options.ack_batch = 100;
 }
 
+void prepare_retries(Options& options) {
+  std::erase_if(options.queue_arguments, [&](const auto& argument) {
+    if (argument.first != "x-delayed-retry-jitter") return false;
+    const auto percent = tarry::whole_number<uint32_t>(argument.second);
+    need(percent && *percent <= 100, "x-delayed-retry-jitter takes a number from 0 to 100");
+    options.jitter_percent = percent.value_or(0);
+    return true;
+  });
+  if (options.wait_queue) options.jitter_percent = 0;  // A TTL has none.
+  if (!options.planned) return;
+  need(options.size_bytes >= 16, "--planned needs bodies of 16 bytes or more");
+  options.stamped = true;
+  options.rejects = 0;
+}
+
 int run(const std::string& scenario, Options& options) {
   using namespace tarry::perf;
   options.scenario = scenario;
@@ -143,10 +187,11 @@ int run(const std::string& scenario, Options& options) {
   need(options.max_behind == 0 || (scenario == "throughput" && options.consumers > 0),
        "--max-behind needs the scenario throughput and a consumer");
   if (options.stream) prepare_streams(options);
+  if (scenario == "retry") prepare_retries(options);
   bool timed = options.seconds > 0, counted = options.count > 0;
   if (scenario == "fanout" || scenario == "topic") options.exchange_type = scenario;
   if (scenario == "retry" || scenario == "dead-letter" || scenario == "park" ||
-      scenario == "backlog") {
+      scenario == "backlog" || scenario == "outage") {
     if (!counted) options.count = 10'000;
     need(options.publishers > 0 && options.consumers > 0,
          scenario + " needs a publisher and a consumer");
@@ -154,6 +199,7 @@ int run(const std::string& scenario, Options& options) {
     need(scenario == "backlog" || options.size_bytes >= 8,
          scenario + " needs bodies of 8 bytes or more");
     if (scenario == "retry") return run_retry(options);
+    if (scenario == "outage") return run_outage(options);
     if (scenario == "dead-letter") return run_dead_letter(options);
     return scenario == "park" ? run_park(options) : run_backlog(options);
   }

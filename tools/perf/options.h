@@ -42,7 +42,10 @@ struct Options {
   // Scenario `retry`, and of `park` and `dead-letter` the delay.
   uint32_t rejects = 1;
   uint64_t retry_min_ms = 100, retry_multiplier = 0, retry_max_ms = 0;
-  bool wait_queue = false;
+  uint32_t jitter_percent = 0, failing_percent = 100;
+  bool wait_queue = false, by_rule = false, own_delay = false, planned = false, fill_first = false;
+  // Scenario `outage`.
+  bool workers_away = false;
   // Scenario `topic`.
   uint32_t bindings = 3;
   // Scenario `churn`.
@@ -62,6 +65,7 @@ int run_confirm_latency(const Options& options);
 int run_churn(const Options& options);
 int run_backlog(const Options& options);
 int run_dead_letter(const Options& options);
+int run_outage(const Options& options);
 int run_park(const Options& options);
 
 }  // namespace tarry::perf

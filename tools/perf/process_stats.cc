@@ -60,6 +60,11 @@ ProcessStats process_stats(int pid) {
     read("VmRSS:", stats.rss_bytes);
     read("RssAnon:", stats.heap_bytes);
   }
+  std::ifstream io(directory + "/io");
+  for (uint64_t value = 0; io >> line >> value;) {
+    if (line == "rchar:") stats.read_bytes = value;
+    if (line == "read_bytes:") stats.disk_read_bytes = value;
+  }
   return stats;
 }
 

@@ -16,6 +16,8 @@ struct ProcessStats {
   double cpu_seconds = 0;  // user and system, of all threads, since the process started
   uint64_t rss_peak_bytes = 0;
   uint64_t rss_bytes = 0, heap_bytes = 0;  // now; heap is what of it no file backs
+  uint64_t read_bytes = 0;                 // from files, since the process started
+  uint64_t disk_read_bytes = 0;            // what the kernel has fetched from disks for that
 };
 /// From /proc; `pid` 0 is this process. Zeros when there is no such process.
 ProcessStats process_stats(int pid);

@@ -1,7 +1,7 @@
 #include "perf/publisher.h"
 
 #include <algorithm>
-#include <ctime>
+#include <chrono>
 
 #include "perf/ledger.h"
 #include "perf/process_stats.h"
@@ -25,6 +25,7 @@ Publisher::Publisher(const Options& options, uint32_t index, uint64_t count, Cou
       topics_(options.exchange_type == "topic" ? options.queues : 0),
       keys_in_turn_(options.keys_in_turn),
       bare_(options.bare),
+      plans_(options.planned ? std::optional(Delays::of_retry(options, 1)) : std::nullopt),
       count_(count),
       rate_(options.rate),
       numbered_(options.size_bytes >= kNumberBytes),
@@ -40,7 +41,11 @@ Publisher::Publisher(const Options& options, uint32_t index, uint64_t count, Cou
 }
 
 void Publisher::fill_blanks(uint64_t messages, int64_t now) {
-  const auto unix_seconds = static_cast<uint64_t>(std::time(nullptr));
+  const auto unix_ms =
+      static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(
+                                std::chrono::system_clock::now().time_since_epoch())
+                                .count());
+  const uint64_t unix_seconds = unix_ms / 1000;
   for (uint64_t i = 0; i < messages; ++i) {
     char* message = batch_.data() + i * stride_;
     const uint64_t sequence = sequence_ + i, number = MessageNumber::make(index_, sequence);
@@ -48,6 +53,7 @@ void Publisher::fill_blanks(uint64_t messages, int64_t now) {
     if (numbered_) store64(message + blanks_.body, number);
     if (stamped_) store64(message + blanks_.body + kNumberBytes, static_cast<uint64_t>(now));
     if (keys_ > 0) store64(message + blanks_.key, MessageNumber::key(number, keys_, keys_in_turn_));
+    if (plans_) store64(message + blanks_.eta, unix_ms + plans_->drawn_ms(number));
     if (topics_ > 0) {
       store_topic(message + blanks_.routing_key_end,
                   static_cast<uint32_t>((index_ + sequence) % topics_),

@@ -3,9 +3,11 @@
 #include <atomic>
 #include <deque>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 
+#include "perf/delays.h"
 #include "perf/histogram.h"
 #include "perf/link.h"
 
@@ -56,6 +58,7 @@ class Publisher {
   const uint32_t index_, window_, keys_;
   const uint32_t topics_;  // the queues that the routing keys name in turn; 0 if the key is fixed
   const bool keys_in_turn_, bare_;
+  const std::optional<Delays> plans_;  // set if each message is planned for a time of its own
   const uint64_t count_;
   const double rate_;
   std::string batch_;  // of kept messages, each `stride_` long

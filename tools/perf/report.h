@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <functional>
 #include <string>
@@ -61,6 +62,13 @@ class Report {
         .real("broker_cpu_ns_per_message",
               messages > 0 ? broker * 1e9 / static_cast<double>(messages) : 0, 0)
         .number("broker_rss_peak_bytes", after.rss_peak_bytes);
+  }
+  /// What the broker has read from files, and from the disk, for each of `count` things.
+  Report& reads(const ProcessStats& before, const ProcessStats& after, uint64_t count) {
+    count = std::max<uint64_t>(count, 1);
+    return number("read_bytes_each", grown(before.read_bytes, after.read_bytes) / count)
+        .number("disk_read_bytes_each",
+                grown(before.disk_read_bytes, after.disk_read_bytes) / count);
   }
   void print() const {
     std::printf("%s}\n", line_.c_str());

@@ -11,6 +11,7 @@
 #include <thread>
 #include <vector>
 
+#include "perf/delays.h"
 #include "perf/delivery_reader.h"
 #include "perf/filler.h"
 #include "perf/histogram.h"
@@ -25,24 +26,8 @@ namespace {
 
 constexpr int64_t kMs = 1'000'000;
 
-/// Retry-spec 1: linear without a multiplier; else min * multiplier^(n-1); capped.
-int64_t delay_ns(const Options& options, uint32_t rejections) {
-  constexpr uint64_t kDelayMaxMs = UINT32_MAX;
-  double ms = static_cast<double>(options.retry_min_ms);
-  if (options.retry_multiplier == 0) {
-    ms *= rejections;
-  } else {
-    for (uint32_t i = 1; i < rejections && ms <= static_cast<double>(kDelayMaxMs); ++i) {
-      ms *= static_cast<double>(options.retry_multiplier);
-    }
-  }
-  uint64_t cap =
-      options.retry_max_ms > 0 ? std::min(options.retry_max_ms, kDelayMaxMs) : kDelayMaxMs;
-  return static_cast<int64_t>(std::min(ms, static_cast<double>(cap))) * kMs;
-}
-
 struct MessageState {
-  int64_t due_ns = 0;  // of the next delivery; 0 before the first rejection
+  int64_t rejected_ns = 0;  // 0 before the first rejection
   uint32_t rejections = 0;
   bool done = false;
 };
@@ -75,33 +60,59 @@ class Rejector {
   std::atomic<uint64_t> completed{0}, rejected{0};
   uint64_t early = 0, doubled = 0;
   double early_worst_ms = 0;
-  Histogram lags;  // behind the due time, of all returns
+  Histogram lags;   // of all returns, behind the latest time that their delays allow
+  Histogram waits;  // from the first rejection, or from the publish of a planned job
 
  private:
+  /// Only the broker knows what its jitter has drawn.
+  Delays delays_of(uint64_t number, uint32_t rejections) const {
+    const Delays range = Delays::of_retry(options_, rejections);
+    if (!options_.own_delay && !options_.planned) return range;
+    return {range.drawn_ms(number), range.drawn_ms(number)};
+  }
+
+  void time_return(uint64_t number, uint32_t rejections, int64_t waited_ns) {
+    const Delays delays = delays_of(number, rejections);
+    lags.record(waited_ns - static_cast<int64_t>(delays.most_ms) * kMs);
+    if (rejections == 1) waits.record(waited_ns);
+    const int64_t missing_ns = static_cast<int64_t>(delays.least_ms) * kMs - waited_ns;
+    if (missing_ns <= 0) return;
+    ++early;
+    early_worst_ms = std::max(early_worst_ms, static_cast<double>(missing_ns) / kMs);
+  }
+
+  void reject(Link& link, const Delivery& delivery, uint32_t rejections) const {
+    constexpr uint32_t kCauses = 10;
+    // A wait queue gets the message as a dead letter, so there is no requeue.
+    if (!options_.own_delay)
+      return link.settle(kBasicReject, delivery.tag, options_.wait_queue ? 0 : 1);
+    const auto cause = static_cast<char>('A' + MessageNumber::key(delivery.number, kCauses, false));
+    link.settle_by_message(
+        delivery.tag,
+        {{"x-retry-delay", std::to_string(delays_of(delivery.number, rejections).least_ms)},
+         {"x-retry-error", std::string("TimeoutError: service ") + cause +
+                               " did not answer for order " + std::to_string(delivery.number)}});
+  }
+
   void on_message(Link& link, const Delivery& delivery, int64_t arrived_ns) {
     uint32_t publisher = MessageNumber::publisher(delivery.number);
     uint64_t sequence = MessageNumber::sequence(delivery.number);
     if (publisher >= states_.size() || sequence >= states_[publisher].size())
       die("received a message that was never sent");
     MessageState& state = states_[publisher][sequence];
-    if (state.due_ns != 0) {
-      int64_t lag = arrived_ns - state.due_ns;
-      lags.record(lag);
-      if (lag < 0) {
-        ++early;
-        early_worst_ms = std::max(early_worst_ms, static_cast<double>(-lag) / kMs);
-      }
-    }
+    if (options_.planned)
+      time_return(delivery.number, 1, arrived_ns - static_cast<int64_t>(delivery.stamp));
+    if (state.rejections > 0)
+      time_return(delivery.number, state.rejections, arrived_ns - state.rejected_ns);
     if (state.done) ++doubled;
-    if (state.rejections >= options_.rejects) {
+    if (state.rejections >= options_.rejects ||
+        MessageNumber::key(delivery.number + 1, 100, false) >= options_.failing_percent) {
       link.settle(kBasicAck, delivery.tag, 0);
       if (!state.done) completed.fetch_add(1, std::memory_order_relaxed);
       state.done = true;
     } else {
-      // A rejection; by the wait-queue pattern one without requeue, which dead-letters to the queue
-      // that waits.
-      link.settle(kBasicReject, delivery.tag, options_.wait_queue ? 0 : 1);
-      state.due_ns = now_ns() + delay_ns(options_, ++state.rejections);
+      reject(link, delivery, ++state.rejections);
+      state.rejected_ns = now_ns();
       rejected.fetch_add(1, std::memory_order_relaxed);
     }
   }
@@ -134,9 +145,12 @@ void declare_wait_queues(const Options& options) {
 }
 
 Arguments retry_arguments(const Options& options) {
-  std::vector<std::pair<std::string, std::string>> arguments = {
-      {"x-delayed-retry-min", std::to_string(options.retry_min_ms)},
-      {"x-delivery-limit", std::to_string(options.rejects + 5)}};
+  if (options.planned) return {{"x-job-due-by", "header:eta"}};
+  if (options.by_rule) return {};
+  Arguments arguments = {{"x-delayed-retry-min", std::to_string(options.retry_min_ms)},
+                         {"x-delivery-limit", std::to_string(options.rejects + 5)}};
+  if (options.jitter_percent > 0)
+    arguments.emplace_back("x-delayed-retry-jitter", std::to_string(options.jitter_percent));
   if (options.retry_multiplier > 0) {
     arguments.emplace_back("x-delayed-retry-multiplier", std::to_string(options.retry_multiplier));
   }
@@ -153,6 +167,13 @@ int run_retry(const Options& options) {
   else
     declare_queues(options, retry_arguments(options));
   uint64_t share = options.count / options.publishers, messages = share * options.publishers;
+  Options published = options;
+  published.count = messages;
+  std::unique_ptr<Filler> filler;
+  if (options.fill_first) {
+    filler = std::make_unique<Filler>(published);
+    filler->finish(options.drain_seconds);
+  }
   Rejector rejector(options, share);
   ProcessStats before = process_stats(options.broker_pid);
   int64_t began = now_ns();
@@ -161,14 +182,14 @@ int run_retry(const Options& options) {
     rejector.run(messages, stop);
     stop = true;
   });
-  Options published = options;
-  published.count = messages;
-  auto filler = std::make_unique<Filler>(published);
+  if (!filler) filler = std::make_unique<Filler>(published);
   // The slowest way through: every delay, one after another, and the patience on top of the last
   // sign of life.
   uint64_t last = 0;
-  int64_t last_move = began, longest = delay_ns(options, options.rejects) +
-                                       static_cast<int64_t>(options.drain_seconds * 1e9);
+  const uint64_t delay_ms = Delays::of_retry(options, std::max(options.rejects, 1U)).most_ms;
+  const int64_t longest =
+      static_cast<int64_t>(delay_ms) * kMs + static_cast<int64_t>(options.drain_seconds * 1e9);
+  int64_t last_move = began;
   for (int second = 1; !stop; ++second) {
     while (!stop && now_ns() < began + second * 1'000 * kMs) ::poll(nullptr, 0, 10);
     uint64_t moved = rejector.completed + rejector.rejected;
@@ -201,9 +222,13 @@ int run_retry(const Options& options) {
       .real("lag_p99_ms", ms(lags.at(0.99)), 3)
       .real("lag_p999_ms", ms(lags.at(0.999)), 3)
       .real("lag_max_ms", ms(lags.max()), 3)
+      .real("wait_p1_ms", ms(rejector.waits.at(0.01)), 3)
+      .real("wait_p50_ms", ms(rejector.waits.at(0.5)), 3)
+      .real("wait_p99_ms", ms(rejector.waits.at(0.99)), 3)
       .rate("completed_per_s", completed, seconds)
       .real("seconds", seconds, 3)
       .costs(before, after, messages)
+      .reads(before, after, messages)
       .print();
   filler.reset();
   if (!options.keep_queues) delete_queues(options);

@@ -34,7 +34,7 @@ std::string method_frame(uint16_t channel, uint16_t class_id, uint16_t method_id
 
 EncodedPublish encode_publish(std::string_view exchange, std::string_view routing_key,
                               bool persistent, std::string_view body, uint32_t frame_max,
-                              bool keyed, bool bare) {
+                              bool keyed, bool bare, bool planned) {
   constexpr uint16_t kChannel = 1, kContentType = 1 << 15, kHeaders = 1 << 13,
                      kDeliveryMode = 1 << 12, kMessageId = 1 << 7, kTimestamp = 1 << 6;
   EncodedPublish out;
@@ -44,6 +44,7 @@ EncodedPublish encode_publish(std::string_view exchange, std::string_view routin
   out.blanks.routing_key_end = out.bytes.size() - 2;
   std::vector<std::pair<std::string, std::string>> headers;
   if (!bare) headers = {{"tenant", "acme"}, {"source", "checkout"}, {"version", "2"}};
+  if (planned) headers.emplace_back("eta", "0");
   if (keyed) headers.emplace_back("key", "0");
   Encoder header;
   auto last = [&](size_t bytes) {
@@ -54,7 +55,9 @@ EncodedPublish encode_publish(std::string_view exchange, std::string_view routin
              (bare ? 0 : kContentType | kMessageId | kTimestamp));
   if (!bare) header.short_string("application/json");
   if (!headers.empty()) header.raw(encode_table(headers));
+  constexpr size_t kKeyFieldBytes = 13;
   if (keyed) out.blanks.key = last(8);
+  if (planned) out.blanks.eta = last(keyed ? 8 + kKeyFieldBytes : 8);
   header.u8(persistent ? 2 : 1);
   if (!bare) {
     header.short_string("5f0c9a7e3b1d48260000000000000000").u64(0);

@@ -96,6 +96,7 @@ struct Blanks {
 
   size_t routing_key_end = 0;
   size_t key = 0;  // the 8 bytes of the header `key`, if there is one
+  size_t eta = 0;  // the same for the header `eta`
   size_t id = 0;   // the last 16 characters of the message_id, which the timestamp follows
   size_t body = 0;
 };
@@ -108,6 +109,6 @@ struct EncodedPublish {
 /// A message that is not `bare` has a content type, three headers, a message_id and a timestamp.
 EncodedPublish encode_publish(std::string_view exchange, std::string_view routing_key,
                               bool persistent, std::string_view body, uint32_t frame_max,
-                              bool keyed = false, bool bare = true);
+                              bool keyed = false, bool bare = true, bool planned = false);
 
 }  // namespace tarry::perf
