@@ -78,20 +78,20 @@ void DueIndexImpl::add_to_memory(const DueItem& item) {
 DueIndexImpl::Lane* DueIndexImpl::lane_for(uint32_t delay_ms) {
   if (last_lane_ < lanes_.size() && lanes_[last_lane_].delay_ms == delay_ms)
     return &lanes_[last_lane_];
-  size_t least = 0;
-  for (size_t i = 0; i < lanes_.size(); ++i) {
-    if (lanes_[i].delay_ms == delay_ms) {
-      last_lane_ = i;
-      return &lanes_[i];
-    }
-    if (lanes_[i].fifo.size() < lanes_[least].fifo.size()) least = i;
+  if (const auto lane = std::ranges::find(lanes_, delay_ms, &Lane::delay_ms);
+      lane != lanes_.end()) {
+    last_lane_ = static_cast<size_t>(lane - lanes_.begin());
+    return &*lane;
   }
+  // A delay with jitter is unlikely to come again soon.
+  if (std::exchange(last_odd_delay_ms_, delay_ms) != delay_ms) return nullptr;
   if (lanes_.size() < kLanesMax) {
     lanes_.push_back({delay_ms, {}});
     last_lane_ = lanes_.size() - 1;
     return &lanes_.back();
   }
-  Lane& victim = lanes_[least];
+  Lane& victim =
+      *std::ranges::min_element(lanes_, {}, [](const Lane& one) { return one.fifo.size(); });
   if (victim.fifo.size() > kEvictCountMax) return nullptr;
   for (const auto& item : victim.fifo) {
     if (item.dead())
@@ -101,7 +101,7 @@ DueIndexImpl::Lane* DueIndexImpl::lane_for(uint32_t delay_ms) {
   }
   victim.fifo.clear();
   victim.delay_ms = delay_ms;
-  last_lane_ = least;
+  last_lane_ = static_cast<size_t>(&victim - lanes_.data());
   return &victim;
 }
 

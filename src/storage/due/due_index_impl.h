@@ -96,7 +96,7 @@ class DueIndexImpl final : public DueIndex {
   void spill(Pressure pressure, size_t count_min);
   void spill_items(std::vector<DueItem>& items, Pressure pressure);
   bool put_here(std::vector<DueItem>& batch, bool may_wait);
-  void put_later(std::vector<DueItem> batch);
+  void put_later(std::vector<DueItem> items);
   void put_back(uint64_t generation, const std::vector<DueItem>& items);
 
   // Cold entries (due_index_cold.cc)
@@ -143,6 +143,7 @@ class DueIndexImpl final : public DueIndex {
   uint64_t last_due_ms_ = 0;
   std::vector<Lane> lanes_;
   size_t last_lane_ = 0;
+  uint32_t last_odd_delay_ms_ = 0;  // the latest that found no lane
   DueHeap heap_;
   size_t heap_spill_size_ =
       0;  // below this another attempt to spill the heap is not worth its cost

@@ -59,9 +59,9 @@ std::vector<DueItem> DueIndexImpl::held_from(DueKey from, size_t most) {
   };
   for (const Lane& lane : lanes_) add_from(lane.fifo);
   add_from(page_);
-  for (const DueItem& item : heap_.items()) {
+  heap_.for_each_between(from, last, [&](const DueItem& item) {
     if (is_between(item, from, last)) offer(item);
-  }
+  });
   if (held.size() > most) keep_first();
   std::ranges::sort(held, by_key);
   return held;
@@ -130,15 +130,15 @@ void DueIndexImpl::erase_in_heap(std::vector<DueFound*>& wanted) {
             [](const DueFound* a, const DueFound* b) { return a->key() < b->key(); });
   const DueKey first = wanted.front()->key(), last = wanted.back()->key();
   std::vector<bool> seen(wanted.size());
-  for (DueItem& item : heap_.items()) {
-    if (!is_between(item, first, last) || item.dead()) continue;
+  heap_.for_each_between(first, last, [&](DueItem& item) {
+    if (!is_between(item, first, last) || item.dead()) return;
     const DueKey key = item.key();
     auto at = std::lower_bound(wanted.begin(), wanted.end(), key,
                                [](const DueFound* f, const DueKey& k) { return f->key() < k; });
-    if (at == wanted.end() || (*at)->key() != key) continue;
+    if (at == wanted.end() || (*at)->key() != key) return;
     item.kill();
     seen[static_cast<size_t>(at - wanted.begin())] = true;
-  }
+  });
   size_t kept = 0;
   for (size_t i = 0; i < wanted.size(); ++i) {
     if (!seen[i]) wanted[kept++] = wanted[i];

@@ -40,13 +40,14 @@ void DueIndexImpl::spill_items(std::vector<DueItem>& items, Pressure pressure) {
   table_count_ += items.size();
   spilled_min_ms_ = std::min(spilled_min_ms_, min_ms);
   if (reading_) put_min_ms_ = std::min(put_min_ms_, min_ms);
-  for (size_t at = 0; at < items.size(); at += kDuePageCount) {
-    const size_t end = std::min(at + kDuePageCount, items.size());
-    std::vector<DueItem> batch(items.begin() + static_cast<ptrdiff_t>(at),
-                               items.begin() + static_cast<ptrdiff_t>(end));
-    const bool here = pressure == Pressure::far_over || (pressure == Pressure::over && at == 0);
-    if (!here || !put_here(batch, pressure == Pressure::far_over)) put_later(std::move(batch));
+  while (pressure != Pressure::rising && !items.empty()) {
+    const auto rest = items.end() - static_cast<ptrdiff_t>(std::min(items.size(), kDuePageCount));
+    std::vector<DueItem> batch(rest, items.end());
+    if (!put_here(batch, pressure == Pressure::far_over)) break;
+    items.erase(rest, items.end());
+    if (pressure == Pressure::over) break;
   }
+  if (!items.empty()) put_later(std::move(items));
   if (!reading_ && table_count_ > 0)
     arm(table_min_ms_ > kReadAheadMs ? table_min_ms_ - kReadAheadMs : 0);
 }
@@ -58,14 +59,20 @@ bool DueIndexImpl::put_here(std::vector<DueItem>& batch, bool may_wait) {
   return true;
 }
 
-void DueIndexImpl::put_later(std::vector<DueItem> batch) {
+/// They are sorted as a whole, because RocksDB inserts a key quickly only behind the previous one.
+void DueIndexImpl::put_later(std::vector<DueItem> items) {
   core_->run([core = core_, self = self_, shard = &shard_, generation = generation_,
-              moved = std::move(batch)]() mutable {
+              moved = std::move(items)]() mutable {
     std::ranges::sort(moved, {}, &DueItem::key);
-    if (core->table().put(generation, moved, true)) {
-      core->count(-static_cast<int64_t>(moved.size()));
-      return;
+    size_t put = 0;
+    while (put < moved.size()) {
+      const auto batch = std::span(moved).subspan(put, std::min(moved.size() - put, kDuePageCount));
+      if (!core->table().put(generation, batch, true)) break;
+      core->count(-static_cast<int64_t>(batch.size()));
+      put += batch.size();
     }
+    if (put == moved.size()) return;
+    moved.erase(moved.begin(), moved.begin() + static_cast<ptrdiff_t>(put));
     shard->post([core, self, generation, kept = std::move(moved)] {
       if (*self) {
         (*self)->put_back(generation, kept);
