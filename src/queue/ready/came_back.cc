@@ -1,6 +1,7 @@
 #include "queue/ready/came_back.h"
 
 #include <algorithm>
+#include <memory>
 
 #include "tarrymq/runtime/invariant.h"
 
@@ -22,10 +23,30 @@ std::optional<ReadyRun> CameBack::unpack(const Packed::value_type& packed,
   return view({{position_of(*key), 1}, one->counter, place, past, true, one->body_bytes, order});
 }
 
+CameBack::Runs& CameBack::by_position() const {
+  while (!unsorted_.empty()) {
+    Node& run = unsorted_.front();
+    unsorted_.pop_front();
+    const bool is_new = &*runs_.insert(runs_.end(), run) == &run;
+    TARRY_INVARIANT(is_new);
+  }
+  return runs_;
+}
+
+void CameBack::clear() {
+  runs_.clear();
+  unsorted_.clear();
+  for (Line& line : lines_) line.clear_and_dispose(std::default_delete<Node>());
+  packed_.clear();
+  by_place_ = {};
+  by_past_ = {};
+  unpacked_due_ = counters_ticket_ = pack_after_ = 0;
+}
+
 std::optional<ReadyRun> CameBack::find(const Position& position) const {
   const uint64_t key = position_key(position);
-  if (const auto it = runs_.lower_bound(key); it != runs_.end() && it->second.ready.key() <= key)
-    return view(it->second.ready, key).split(1);
+  if (const auto it = by_position().lower_bound(key); it != runs_.end() && it->ready.key() <= key)
+    return view(it->ready, key).split(1);
   for (const auto& packed : packed_) {
     if (const auto one = unpack(packed, key)) return one;
   }
@@ -66,8 +87,8 @@ std::optional<ReadyRun> CameBack::last(Place place, Past past) const {
 }
 
 std::optional<ReadyRun> CameBack::from(uint64_t key, bool packed_too) const {
-  const auto it = runs_.lower_bound(key);
-  auto best = it == runs_.end() ? std::nullopt : std::optional(view(it->second.ready, key));
+  const auto it = by_position().lower_bound(key);
+  auto best = it == runs_.end() ? std::nullopt : std::optional(view(it->ready, key));
   for (auto packed = packed_.begin(); packed_too && packed != packed_.end(); ++packed) {
     const auto found = packed->second.key_from(key);
     if (found && (!best || *found < best->key())) best = unpack(*packed, found);
@@ -86,17 +107,25 @@ void CameBack::add(const ReadyRun& ready) {
     packed.add(ready.key() + i, {ready.counter, (ready.body_bytes + i) / ready.run.count});
 }
 
+/// Most messages leave from the front of a due line, or in the order of the log.
+inline CameBack::Node* CameBack::run_with(uint64_t key) {
+  for (size_t n = 0; !unsorted_.empty() && n <= line_of(Place::due, Past::suspect); ++n) {
+    if (!lines_[n].empty() && lines_[n].begin()->ready.key() == key) return &*lines_[n].begin();
+  }
+  auto it = by_position().begin();
+  if (it != runs_.end() && it->ready.end_key() <= key) it = runs_.lower_bound(key);
+  return it != runs_.end() && it->ready.key() <= key ? &*it : nullptr;
+}
+
 std::optional<ReadyRun> CameBack::take(const Position& position, std::optional<uint64_t> body_bytes,
                                        uint32_t count) {
   const uint64_t key = position_key(position);
   std::optional<ReadyRun> taken;
-  auto it = runs_.begin();  // Most messages leave in the order of the log.
-  if (it != runs_.end() && it->first < key) it = runs_.lower_bound(key);
-  if (it != runs_.end() && it->second.ready.key() <= key) {
-    ReadyRun& rest = it->second.ready;
+  if (Node* run = run_with(key)) {
+    ReadyRun& rest = run->ready;
     if (rest.key() < key) link(rest.split(static_cast<uint32_t>(key - rest.key())));
     taken = rest.split(count, body_bytes);
-    if (rest.run.count == 0) unlink(it);
+    if (rest.run.count == 0) unlink(*run);
   }
   for (auto packed = packed_.begin(); !taken && packed != packed_.end(); ++packed) {
     if (!(taken = unpack(*packed, key))) continue;
@@ -110,8 +139,8 @@ std::optional<ReadyRun> CameBack::take(const Position& position, std::optional<u
 
 size_t CameBack::pack(const StoreShard& store) {
   if (unpacked_due_ == 0 && !store.passed(pack_after_)) return runs_.size();
-  for (auto it = runs_.begin(); it != runs_.end();) {
-    ReadyRun ready = it++->second.ready;
+  for (auto it = by_position().begin(); it != runs_.end();) {
+    ReadyRun ready = it++->ready;
     pack_after_ = std::max(pack_after_, ready.ticket);
     if (!store.passed(ready.ticket)) continue;
     take(ready.run.first, {}, ready.run.count);
@@ -123,19 +152,27 @@ size_t CameBack::pack(const StoreShard& store) {
 }
 
 inline void CameBack::link(const ReadyRun& ready) {
-  const auto it = runs_.try_emplace(runs_.end(), ready.end_key() - 1);
-  TARRY_INVARIANT(it->second.ready.run.count == 0);
-  it->second.ready = ready;
+  Node& run = *std::make_unique<Node>().release();
+  run.ready = ready;
   Line& line = lines_[line_of(ready.place, ready.past)];
-  if (line.empty() || LastKey()(*line.rbegin()) < LastKey()(it->second))
-    return line.push_back(it->second);
-  line.insert(it->second);
+  if (line.empty() || LastKey()(*line.rbegin()) < LastKey()(run)) {
+    line.push_back(run);
+  } else {
+    const bool is_new = line.insert(run).second;
+    TARRY_INVARIANT(is_new);
+  }
+  unsorted_.push_back(run);
+  if (ready.place != Place::due) by_position();
 }
 
-inline void CameBack::unlink(Runs::iterator run) {
-  const ReadyRun& ready = run->second.ready;
-  lines_[line_of(ready.place, ready.past)].erase(Line::s_iterator_to(run->second));
-  runs_.erase(run);
+inline void CameBack::unlink(Node& run) {
+  if (run.Hook<LastPosition>::is_linked()) {
+    runs_.erase(Runs::s_iterator_to(run));
+  } else {
+    unsorted_.erase(unsorted_.iterator_to(run));
+  }
+  lines_[line_of(run.ready.place, run.ready.past)].erase_and_dispose(Line::s_iterator_to(run),
+                                                                     std::default_delete<Node>());
 }
 
 /// `sign` is 1, or UINT64_MAX to subtract.

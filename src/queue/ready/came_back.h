@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/intrusive/list.hpp>
 #include <boost/intrusive/set.hpp>
 #include <cstdint>
 #include <map>
@@ -75,16 +76,28 @@ class CameBack {
   static constexpr size_t kRunBytes = 128;    // the memory of a run that is not packed
   using Key = std::pair<uint64_t, uint64_t>;  // order and position_key
 
+  CameBack() = default;
+  CameBack(const CameBack&) = delete;
+  CameBack& operator=(const CameBack&) = delete;
+  ~CameBack() { clear(); }
+  void clear();
+
   uint64_t count(Place place) const { return by_place_[size_t(place)].count; }
   uint64_t body_bytes(Place place) const { return by_place_[size_t(place)].body_bytes; }
   uint64_t count(Past past) const { return by_past_[size_t(past)]; }
   uint64_t unpacked_due_count() const { return unpacked_due_; }
-  bool empty() const { return runs_.empty() && packed_.empty(); }
+  bool empty() const { return runs_.empty() && unsorted_.empty() && packed_.empty(); }
 
   /// Returns the run of that one message.
   std::optional<ReadyRun> find(const Position& position) const;
   std::optional<ReadyRun> first(Place place, Pasts pasts = kAnyPast) const;
   std::optional<ReadyRun> first(Place place, Pasts pasts, Key from) const;
+  /// Returns the due run that is likely to leave after the first one, or null.
+  const ReadyRun* second_due() const {
+    const Line& line = lines_[line_of(Place::due, Past::delivered)];
+    return line.empty() || std::next(line.begin()) == line.end() ? nullptr
+                                                                 : &std::next(line.begin())->ready;
+  }
   /// Returns the last message of a line, or its first one if all are packed.
   std::optional<ReadyRun> last(Place place, Past past) const;
   /// Returns the first run of any kind from a position_key on. There may be millions of packed
@@ -104,8 +117,12 @@ class CameBack {
   Ticket counters_ticket() const { return counters_ticket_; }
 
  private:
-  struct Node : boost::intrusive::set_base_hook<
-                    boost::intrusive::link_mode<boost::intrusive::normal_link>> {
+  template <class Index>
+  using Hook = boost::intrusive::set_base_hook<boost::intrusive::tag<Index>,
+                                               boost::intrusive::optimize_size<true>>;
+  struct LastKey;
+  struct LastPosition;
+  struct Node : Hook<LastKey>, Hook<LastPosition>, boost::intrusive::list_base_hook<> {
     ReadyRun ready;
   };
   // Both indexes go by the last message of a run, which stays the same while the first ones leave.
@@ -113,9 +130,15 @@ class CameBack {
     using type = Key;
     Key operator()(const Node& node) const { return {node.ready.order, node.ready.end_key() - 1}; }
   };
-  using Line = boost::intrusive::set<Node, boost::intrusive::key_of_value<LastKey>,
+  struct LastPosition {
+    using type = uint64_t;
+    uint64_t operator()(const Node& node) const { return node.ready.end_key() - 1; }
+  };
+  using Line = boost::intrusive::set<Node, boost::intrusive::base_hook<Hook<LastKey>>,
+                                     boost::intrusive::key_of_value<LastKey>,
                                      boost::intrusive::constant_time_size<false>>;
-  using Runs = std::map<uint64_t, Node>;
+  using Runs = boost::intrusive::set<Node, boost::intrusive::base_hook<Hook<LastPosition>>,
+                                     boost::intrusive::key_of_value<LastPosition>>;
   using Packed = std::map<std::tuple<Place, Past, uint64_t>, PackedMessages>;  // by line and order
   struct Sum {
     uint64_t count = 0, body_bytes = 0;
@@ -125,13 +148,18 @@ class CameBack {
   ReadyRun view(ReadyRun ready, uint64_t from_key = 0) const;
   std::optional<ReadyRun> unpack(const Packed::value_type& packed,
                                  std::optional<uint64_t> key) const;
+  Runs& by_position() const;
+  Node* run_with(uint64_t key);
   void link(const ReadyRun& ready);
-  void unlink(Runs::iterator run);
+  void unlink(Node& run);
   void tally(const ReadyRun& ready, uint64_t sign);
 
-  std::array<Line, 9> lines_;  // An assignment must replace these while their nodes still exist.
-  Runs runs_;                  // They do not overlap.
-  Packed packed_;              // None is empty.
+  std::array<Line, 9> lines_;  // They own the runs, which do not overlap.
+  /// Each run is in one of these two. Due ones come in any order of positions, and mostly leave
+  /// from the front of their line, so they are sorted only when somebody asks by position.
+  mutable Runs runs_;
+  mutable boost::intrusive::list<Node> unsorted_;
+  Packed packed_;  // None is empty.
   std::array<Sum, 3> by_place_{};
   std::array<uint64_t, 3> by_past_{};
   uint64_t unpacked_due_ = 0;

@@ -155,7 +155,7 @@ void Lane::put_back(ReadyRun ready, bool store) {
 
 void Lane::purge(PurgeRescue* rescue) {
   log->purge(rescue);
-  came_back_ = {};
+  came_back_.clear();
 }
 
 // -- Deliveries

@@ -86,9 +86,14 @@ TEST(CameBack, AgreesWithAModel) {
       ready.order = ready.place == Place::due ? 1 + below(4) : below(2);
       ready.packed = ready.order <= ReadyRun::kByPosition && below(2) == 0;
       const auto next = model.lower_bound(ready.key());
-      EXPECT_EQ(back.from(ready.key()).value_or(ReadyRun{}).key(),
-                next == model.end() ? 0 : next->first);
-      if (next == model.end() || next->first >= ready.end_key()) {
+      if (below(8) == 0) {  // This sorts the due runs, so most steps must do without.
+        EXPECT_EQ(back.from(ready.key()).value_or(ReadyRun{}).key(),
+                  next == model.end() ? 0 : next->first);
+      }
+      if (const auto due = back.first(Place::due); due && below(4) == 0) {
+        EXPECT_EQ(back.take(due->run.first, 10).value().order, model.at(due->key()).order);
+        model.erase(due->key());
+      } else if (next == model.end() || next->first >= ready.end_key()) {
         back.add(ready);
         for (uint64_t key = ready.key(); key < ready.end_key(); ++key) model[key] = ready;
       } else {
