@@ -36,9 +36,8 @@ Standing SegmentView::standing(uint32_t ordinal) const {
 bool SegmentView::has_error(uint32_t ordinal) const { return segment_->errors.has(ordinal); }
 bool SegmentView::has_attempts(uint32_t ordinal) const { return segment_->attempts().has(ordinal); }
 
-Fetch SegmentView::read(const Position& position, bool alone, Fetched& out,
-                        uint32_t& behind) const {
-  return log_->reader.look_at(*segment_, position, alone, out, behind);
+Fetch SegmentView::read(const Position& position, Fetched& out, uint32_t& behind) const {
+  return log_->reader.look_at(*segment_, position, out, behind);
 }
 
 Fetch SegmentView::error(uint32_t ordinal, std::string& out) const {

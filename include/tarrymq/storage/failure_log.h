@@ -39,9 +39,8 @@ class SegmentView {
   Standing standing(uint32_t ordinal) const;
   bool has_error(uint32_t ordinal) const;
   bool has_attempts(uint32_t ordinal) const;
-  /// Reads a record. `behind` gets the offset of the next one. With `alone`, its neighbours are not
-  /// going to be needed.
-  Fetch read(const Position& position, bool alone, Fetched& out, uint32_t& behind) const;
+  /// Reads a record. `behind` gets the offset of the next one.
+  Fetch read(const Position& position, Fetched& out, uint32_t& behind) const;
   /// These two give "" for a record that has none.
   Fetch error(uint32_t ordinal, std::string& out) const;
   Fetch attempts(uint32_t ordinal, std::string& out) const;

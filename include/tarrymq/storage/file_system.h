@@ -39,6 +39,8 @@ class File {
   virtual void start_sync() {}
   /// Asks the kernel to serve the next reads from the disk. This is only advice.
   virtual void drop_cached_pages() {}
+  /// Asks the kernel to begin reading a range. This is only advice, and it may block.
+  virtual void will_read(uint64_t /*offset*/, uint64_t /*bytes*/) {}
   /// fdatasync. After an error nothing is known about what was written since the last good one:
   /// never ask again.
   [[nodiscard]] virtual FileError sync_data() = 0;

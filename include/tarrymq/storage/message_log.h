@@ -224,8 +224,14 @@ class MessageLog {
   /// Makes what the last peek() gave `out` and moves the cursor behind it. Requires: last call was
   /// a peek() with ok.
   void take();
-  /// Any live record by its position, e.g. a waiting or parked one. Does not change its state.
+  /// Any live record by its position, e.g. a waiting or parked one. Does not change its state. If
+  /// the position has its offset, this reads little more than the record.
   Fetch read(const Position& position, Fetched& out);
+  /// Says that read() follows soon for these. Call it when a read has had to wait for the disk.
+  void read_ahead(std::span<const Position> positions);
+  /// Adds the offset of a record that is out, if the log still knows it. It forgets it once the
+  /// record is parked, so the caller has to keep it then.
+  Position with_offset(Position position) const;
   /// Called (from this shard) when a pending peek or read is worth repeating.
   void set_waker(std::function<void()> waker);
   /// Names the file and the cause while reads of this log fail, and is "" otherwise. Such reads
@@ -260,9 +266,7 @@ class MessageLog {
   /// Finds the first record at or after `from` that has not ended, or that is out, and moves `from`
   /// behind it.
   Fetch next_live(Position& from, bool only_out, Fetched& out);
-  /// Works like read(), but reads little more than the record unless it is near the previous one.
-  Fetch read_scattered(const Position& position, uint32_t body_bytes, Fetched& out);
-  /// Says that read_scattered() follows soon. It only warms the processor's cache.
+  /// Says that read() follows soon. It only warms the processor's cache.
   void prefetch(const Position& position, uint32_t body_bytes) const;
   std::optional<Position> last_fresh() const;
   bool cursor_is_at(const Position& position) const;

@@ -274,6 +274,8 @@ uint32_t Deliveries::take_returns(Lane& lane, Consumer& consumer, uint32_t most)
        (has_due_times(queue_) || !queue_.store.passed(ready->ticket))))
     return 0;
   most = std::min(most, ready->run.count);
+  if (const ReadyRun* next = lane.came_back().second_due())
+    lane.log->prefetch(next->run.first, static_cast<uint32_t>(next->body_bytes));
   const bool show_counter = queue_.counts_deliveries();
   uint32_t count = 0;
   uint64_t bytes = 0;

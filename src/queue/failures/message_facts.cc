@@ -58,7 +58,7 @@ bool keeps_dead_letters(const QueueContext& queue) {
 }
 
 Fetch MessageFacts::load(Lane& lane, const SegmentView& segment, Position position,
-                         bool with_record, bool alone) {
+                         bool with_record) {
   const Standing standing = segment.standing(position.ordinal);
   if (standing == Standing::gone) return Fetch::none;
   if (segment.error(position.ordinal, stored_error_) == Fetch::pending) return Fetch::pending;
@@ -69,7 +69,7 @@ Fetch MessageFacts::load(Lane& lane, const SegmentView& segment, Position positi
       return Fetch::pending;
     if (position == next_ && lane.number == lane_) position = next_;
     uint32_t behind = 0;
-    if (const Fetch fetch = segment.read(position, alone, fetched, behind); fetch != Fetch::ok)
+    if (const Fetch fetch = segment.read(position, fetched, behind); fetch != Fetch::ok)
       return fetch;
     next_ = {position.segment, position.ordinal + 1, behind};
     lane_ = lane.number;

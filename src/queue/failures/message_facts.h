@@ -45,10 +45,8 @@ class MessageFacts {
  public:
   explicit MessageFacts(const QueueContext& home) : home_(home) {}
 
-  /// Reads the error text and, `with_record`, everything else. `position` may lack its offset. With
-  /// `alone`, the next message is going to be somewhere else.
-  Fetch load(Lane& lane, const SegmentView& segment, Position position, bool with_record,
-             bool alone = false);
+  /// Reads the error text and, `with_record`, everything else. `position` may lack its offset.
+  Fetch load(Lane& lane, const SegmentView& segment, Position position, bool with_record);
   /// Does the same for a ready message that the caller has read.
   void describe_ready(Lane& lane, const Fetched& read, bool with_fault);
   /// Does the same for a message of a stream.

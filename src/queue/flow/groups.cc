@@ -218,7 +218,7 @@ Fetch Groups::next(Want want, Pick& pick) {
       turns_.review(member.group);
       continue;
     }
-    const Fetch fetch = lane.head_at(position, pick.head, member.body_bytes);
+    const Fetch fetch = lane.head_at(position, pick.head);
     if (fetch != Fetch::none) return fetch;
     member.away = true;  // If it is damaged instead, its log reports that as a change.
     turns_.review(member.group);
@@ -254,9 +254,7 @@ void Groups::prefetch_turns(const Lane& lane, Ref group) {
   const bool in_order = std::exchange(was_at_cursor_, log.cursor_is_at(position)) || !long_backlog;
   head.at_cursor = in_order && was_at_cursor_;
   if (!in_order && pages_.all_in_memory()) prefetch_turns(lane, member.group);
-  const Fetch fetch = head.at_cursor
-                          ? log.peek(head.fetched)
-                          : log.read_scattered(position, member.body_bytes, head.fetched);
+  const Fetch fetch = head.at_cursor ? log.peek(head.fetched) : log.read(position, head.fetched);
   return fetch == Fetch::ok && head.fetched.position == position && !head.fetched.redelivered ? ref
                                                                                               : 0;
 }

@@ -202,7 +202,7 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
       return Fetch::ok;
   }
   with_record |= needs_content_ || (state == MessageState::planned ? has_bounds(filter_) : !waits);
-  Fetch fetch = facts_.load(lane, segment, position, with_record, alone);
+  Fetch fetch = facts_.load(lane, segment, position, with_record);
   if (fetch == Fetch::ok && waits && !filter_.cause_ids.empty() && facts_.error_line().empty())
     fetch = read_attempts(lane, position, facts_.attempts);
   if (fetch != Fetch::ok) return fetch;

@@ -259,7 +259,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     Lane& lane = lanes_.at(place.lane);
     MessageFacts& facts = matcher_.facts();
     const auto segment = FailureLog(*lane.log).segment_of(place.position);
-    Fetch fetch = segment ? facts.load(lane, *segment, place.position, true, true) : Fetch::none;
+    Fetch fetch = segment ? facts.load(lane, *segment, place.position, true) : Fetch::none;
     if (fetch == Fetch::ok) fetch = read_attempts(lane, place.position, facts.attempts);
     if (fetch != Fetch::ok) return fetch;
     FoundMessage& message = result_.messages.emplace_back();

@@ -51,34 +51,46 @@ Fetch Lane::fresh_head(Head& out) {
   return fetch;
 }
 
-Fetch Lane::head_at(const Position& position, Head& out, uint32_t body_bytes) {
+Fetch Lane::head_at(const Position& position, Head& out) {
   if (!log->is_fresh(position)) {
     auto ready = came_back_.find(position);
     if (ready && position.offset != 0) ready->run.first = position;
-    return ready ? read(*ready, out, body_bytes) : Fetch::none;
+    return ready ? read(*ready, out) : Fetch::none;
   }
   out.at_cursor = log->cursor_is_at(position);
-  const Fetch fetch = out.at_cursor ? log->peek(out.fetched)
-                                    : log->read_scattered(position, body_bytes, out.fetched);
+  const Fetch fetch = out.at_cursor ? log->peek(out.fetched) : log->read(position, out.fetched);
   out.counter = out.fetched.counter;
   out.redelivered = out.fetched.redelivered;
   return fetch == Fetch::ok && out.fetched.position != position ? Fetch::none : fetch;
 }
 
-Fetch Lane::read(const ReadyRun& ready, Head& out, std::optional<uint32_t> scattered_bytes) {
+Fetch Lane::read(const ReadyRun& ready, Head& out) {
   if (ready.ticket != 0 && !queue_.store.passed(ready.ticket)) {
     queue_.schedule_after_barrier();
     queue_.watch_disk();
     return Fetch::pending;
   }
   const Position& position = ready.run.first;
-  const Fetch fetch = scattered_bytes ? log->read_scattered(position, *scattered_bytes, out.fetched)
-                                      : log->read(position, out.fetched);
+  const Fetch fetch = log->read(position, out.fetched);
   if (fetch == Fetch::none) came_back_.take(position);  // The log has reported the damage.
+  if (fetch == Fetch::pending && ready.place == Place::due && !ready.packed) read_ahead(ready);
   out.at_cursor = false;
   out.counter = ready.counter;
   out.redelivered = ready.past != Past::none;
   return fetch;
+}
+
+/// Due messages may lie anywhere, and a disk serves many reads at once much faster than in turn.
+void Lane::read_ahead(const ReadyRun& first) {
+  constexpr size_t kRunsAhead = 128;
+  if (CameBack::Key(first.order, first.key()) < read_ahead_to_) return;
+  std::vector<Position> positions;
+  for (std::optional<ReadyRun> due = first; due && positions.size() < kRunsAhead;) {
+    positions.push_back(due->run.first);
+    read_ahead_to_ = {due->order, due->end_key()};
+    due = came_back_.first(Place::due, kNoSuspects, read_ahead_to_);
+  }
+  log->read_ahead(positions);
 }
 
 // -- Leaving and coming back

@@ -101,8 +101,8 @@ class Lane {
   /// Finds the next message in the usual order.
   Fetch head(Head& out, Pasts pasts = kAnyPast);
   Fetch fresh_head(Head& out);
-  /// Makes any ready message the head, or returns Fetch::none. `body_bytes` may be a guess.
-  Fetch head_at(const Position& position, Head& out, uint32_t body_bytes = 0);
+  /// Makes any ready message the head, or returns Fetch::none.
+  Fetch head_at(const Position& position, Head& out);
 
   // -- Leaving and coming back
 
@@ -216,7 +216,8 @@ class Lane {
   bool may_be_due(uint32_t counter) const {
     return !due_out_.empty() && (counter > 0 || uncounted_due_out_);
   }
-  Fetch read(const ReadyRun& ready, Head& out, std::optional<uint32_t> scattered_bytes = {});
+  Fetch read(const ReadyRun& ready, Head& out);
+  void read_ahead(const ReadyRun& first);
   Past past_of(const ReadyRun& ready, const Position& position) const;
   uint32_t count_alike(const ReadyRun& ready) const;
   void forget_places(const SettleRun& settled);
@@ -228,6 +229,7 @@ class Lane {
   bool uncounted_due_out_ = false;  // one of the former may have the counter 0
   std::optional<uint64_t> allowance_ = 0;
   uint64_t paced_cursor_ = 0;  // position_key
+  CameBack::Key read_ahead_to_;  // among the due messages
   std::unique_ptr<std::vector<Run>> changes_;
   LazyContainer<SparseMap> withdrawn_;  // the reasons, by position_key
 };

@@ -121,6 +121,10 @@ class PosixFile final : public File {
 
   void start_sync() override { (void)::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WRITE); }
   void drop_cached_pages() override { (void)::posix_fadvise(fd_, 0, 0, POSIX_FADV_DONTNEED); }
+  void will_read(uint64_t offset, uint64_t bytes) override {
+    (void)::posix_fadvise(fd_, static_cast<off_t>(offset), static_cast<off_t>(bytes),
+                          POSIX_FADV_WILLNEED);
+  }
 
   FileError sync_data() override {
     if (::fdatasync(fd_) != 0) return last_error();

@@ -50,7 +50,7 @@ bool events_are_synced(StoreContext& store, const std::shared_ptr<Compaction>& w
   return work->event_sync == EventSync::done;
 }
 
-/// The store thread calls it. A backup is begun on that thread too, so none begins meanwhile.
+/// The removal thread calls it. A backup is begun on that thread too, so none begins meanwhile.
 Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
   Replicator* replicator = work.files->durable ? store.replicator : nullptr;
   work.was_being_copied =
@@ -117,6 +117,10 @@ bool Compactor::compact_records(Segment& segment) {
     Compaction& begun = *segment.compaction;
     const bool may_begin = log_.shard.passed(begun.ticket) || barrier.out_of_room();
     if (begun.running || !may_begin || store.backup_running) return true;
+    // A repair would take a hole that appears while it reads for damage.
+    if (std::ranges::count(log_.readings.pending(), LogReading::Kind::repair, &LogReading::kind) >
+        0)
+      return true;
     // Bytes in the journal would overrule the holes, and the footer may be among them.
     if (segment.files->records().in_journal() ||
         barrier.journal().index().holds(segment.files->key(), false)) {
@@ -125,7 +129,7 @@ bool Compactor::compact_records(Segment& segment) {
     }
     if (!events_are_synced(store, segment.compaction)) return true;
     begun.running = true;
-    store.store_thread.run([this, work = segment.compaction, &shard = log_.shard.shard(), &store] {
+    store.on_removal_thread([this, work = segment.compaction, &shard = log_.shard.shard(), &store] {
       shard.post([this, work, punched = punch_unless_copied(store, *work)] {
         if (!work->abandoned) finish_compaction(*work, punched);
       });

@@ -16,18 +16,32 @@ constexpr size_t kOnwardBlockBytes = 8 * kTextBlockBytes;
 
 }  // namespace
 
-/// Returns how much to read for a text. What follows it is of use only as far as it is written, and
-/// in the same part of the file. A reader that goes on where a block ends gets a larger one.
-uint32_t ErrorTexts::block_bytes(const Segment& segment, uint64_t start,
-                                 uint32_t text_bytes) const {
+/// Returns how much to read for a text, which is `least` for a reader that jumps. One that goes on
+/// where a block ends gets twice as much as that has. What follows the text is of use only as far
+/// as it is written, and in the same part of the file.
+uint32_t ErrorTexts::block_bytes(const Segment& segment, uint64_t start, uint32_t text_bytes,
+                                 size_t least) const {
+  constexpr uint64_t kSkippedBytesMax = 1024;
   const uint64_t end =
       std::min({segment.events_offset, log_.shard.first_awaited_event(*segment.files),
                 segment.files->acks().part_end(start)});
-  const bool onward =
-      !process_memory.read_windows.tight() && held_from(segment, {start - kErrorFixedBytes, 1});
-  return static_cast<uint32_t>(std::clamp<uint64_t>(std::max(end, start) - start,
-                                                    kLengthBytes + text_bytes,
-                                                    onward ? kOnwardBlockBytes : kTextBlockBytes));
+  if (const auto* before = block_before(segment, start)) {
+    const size_t bytes = before->second.size();
+    if (start <= std::get<uint64_t>(before->first) + bytes + kSkippedBytesMax)
+      least = std::max(least, 2 * bytes + kSkippedBytesMax);
+  }
+  const size_t most = process_memory.read_windows.tight() ? kTextBlockBytes : kOnwardBlockBytes;
+  return static_cast<uint32_t>(std::max<uint64_t>(
+      std::min({std::max(end, start) - start, least, most}), kLengthBytes + text_bytes));
+}
+
+/// Returns the last block of the segment's ack log that begins at or before `start`, or null.
+const ErrorTexts::Blocks::value_type* ErrorTexts::block_before(const Segment& segment,
+                                                               uint64_t start) const {
+  auto block = read_.view().upper_bound({segment.number, segment.ack_replacements, start});
+  if (block == read_.view().begin()) return nullptr;
+  const auto& [number, replacements, from] = (--block)->first;
+  return number == segment.number && replacements == segment.ack_replacements ? &*block : nullptr;
 }
 
 class ErrorTexts::Reading final : public LogReading {
@@ -77,15 +91,12 @@ std::optional<std::string_view> ErrorTexts::held_from(const Segment& segment,
   const uint64_t start = place.offset - kLengthBytes;
   if (start >= segment.events_offset)
     return as_text(segment.events).substr(place.offset - segment.events_offset);
-  if (auto read = read_.view().upper_bound({segment.number, segment.ack_replacements, start});
-      read != read_.view().begin()) {
-    const auto& [number, replacements, from] = (--read)->first;
+  if (const auto* before = block_before(segment, start)) {
+    const uint64_t from = std::get<uint64_t>(before->first);
+    const std::string_view block = before->second;
     // A file that is too short gives the block of a text without that text, which is then lost.
-    if (number == segment.number && replacements == segment.ack_replacements &&
-        (from == start || place.offset + place.bytes <= from + read->second.size())) {
-      const std::string_view block = read->second;
+    if (from == start || place.offset + place.bytes <= from + block.size())
       return block.substr(std::min<size_t>(place.offset - from, block.size()));
-    }
   }
   // Handed over: its events are kept until they are on disk.
   return log_.shard.event_text(*segment.files, place.offset);
@@ -97,8 +108,7 @@ Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ord
   if (place == 0) return Fetch::ok;
   if (log_.readings.has(LogReading::Kind::error_text, segment, place)) return Fetch::pending;
   const uint32_t text_bytes = places.place(ordinal).bytes;
-  const uint32_t size = block_bytes(segment, place, text_bytes);
-  std::string block(size, '\0');
+  std::string block(block_bytes(segment, place, text_bytes, 0), '\0');
   const auto n = segment.files->acks().read_nowait(std::as_writable_bytes(std::span(block)), place);
   if (adopt_ack_log(segment, log_.shard)) return load(segment, places, ordinal, text);
   if (n && *n >= kLengthBytes + text_bytes) {
@@ -109,6 +119,8 @@ Fetch ErrorTexts::load(Segment& segment, const ErrorPlaces& places, uint32_t ord
     keep(segment, place, std::move(block));
     return Fetch::ok;
   }
+  // The disk reads a whole page anyway.
+  const uint32_t size = block_bytes(segment, place, text_bytes, kTextBlockBytes);
   log_.readings.start(
       std::make_shared<Reading>(*this, segment, place, std::min<uint32_t>(size, kTextBlockBytes)));
   return Fetch::pending;

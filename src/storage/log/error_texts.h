@@ -35,16 +35,20 @@ class ErrorTexts {
 
  private:
   class Reading;
+  /// A block begins with the text that it was read for, and may have those of the next records.
+  /// The key is the segment, its count of replaced ack logs, and the place.
+  using Blocks = std::map<std::tuple<uint32_t, uint32_t, uint64_t>, std::string>;
+
   uint64_t place_of(const Segment& segment, const ErrorPlaces& places, uint32_t ordinal,
                     std::string& text) const;
-  uint32_t block_bytes(const Segment& segment, uint64_t start, uint32_t text_bytes) const;
+  uint32_t block_bytes(const Segment& segment, uint64_t start, uint32_t text_bytes,
+                       size_t least) const;
+  const Blocks::value_type* block_before(const Segment& segment, uint64_t start) const;
   void trim_blocks(bool idle);
   void keep(const Segment& segment, uint64_t place, std::string block);
 
   LogContext& log_;
-  /// A block begins with the text that it was read for, and often has those of the next records.
-  /// The key is the segment, its count of replaced ack logs, and the place.
-  LazyContainer<std::map<std::tuple<uint32_t, uint32_t, uint64_t>, std::string>> read_;
+  LazyContainer<Blocks> read_;
   size_t read_bytes_ = 0;
   MemoryClaim claim_{process_memory.read_windows};
 };

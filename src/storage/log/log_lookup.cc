@@ -8,13 +8,13 @@
 namespace tarry {
 
 /// A record is given up only after a second look that goes to the disk: giving up loses a message.
-Fetch LogReader::read(const Position& position, Fetched& out, Use use) {
+Fetch LogReader::read(const Position& position, Fetched& out) {
   Segment* segment = log_.find(position.segment);
   if (!segment || position.ordinal >= segment->count || segment->is_gone(position.ordinal))
     return Fetch::none;
   uint32_t offset = 0;
   LocatedRecord at;
-  Fetch result = find_record(*segment, position, offset, at, use);
+  Fetch result = find_record(*segment, position, offset, at);
   if (result == Fetch::none && segment->compaction && segment->compaction->running)
     return Fetch::pending;
   const bool doubted = std::ranges::count(doubted_.view(), position) > 0;
@@ -44,8 +44,32 @@ Fetch LogReader::read(const Position& position, Fetched& out, Use use) {
   return out.has_error ? errors_.load(*segment, position.ordinal) : Fetch::ok;
 }
 
+/// The store's thread only advises the kernel, which then has all the reads under way at once.
+void LogReader::read_ahead(std::span<const Position> positions) {
+  struct Range {
+    std::shared_ptr<SegmentFiles> files;
+    uint32_t offset, bytes;
+    ErrorPlace text;
+  };
+  std::vector<Range> ranges;
+  for (const Position& position : positions) {
+    const Segment* segment = position.offset == 0 ? nullptr : log_.find(position.segment);
+    if (segment == nullptr || position.offset >= segment->published_offset) continue;
+    ranges.push_back({segment->files, position.offset, ReadWindows::guess_record_bytes(*segment),
+                      segment->errors.place(position.ordinal)});
+  }
+  if (ranges.empty()) return;
+  log_.store().store_thread.run([ranges = std::move(ranges)] {
+    for (const Range& range : ranges) {
+      range.files->records().will_read(range.offset, range.bytes);
+      if (range.text.bytes > 0) range.files->acks().will_read(range.text.offset, range.text.bytes);
+    }
+  });
+}
+
 Fetch LogReader::find_record(Segment& segment, const Position& position, uint32_t& offset,
-                             LocatedRecord& at, Use use) {
+                             LocatedRecord& at) {
+  constexpr uint32_t kNearRecords = 16;
   const Position last = found_.position;
   const bool in_order = found_.end != 0 && position == Position{last.segment, last.ordinal + 1};
   if (!in_order && std::exchange(found_.in_order, false)) {
@@ -56,9 +80,13 @@ Fetch LogReader::find_record(Segment& segment, const Position& position, uint32_
     }
   }
   offset = in_order && position.offset == 0 ? found_.end : position.offset;
+  if (offset == 0) offset = segment.taken.view().offset_of(position.ordinal);
   const Fetch result = offset == 0 ? resolve(segment, position.ordinal, offset) : Fetch::ok;
   if (result != Fetch::ok) return result;
-  const Fetch found = windows_.locate(segment, position.ordinal, offset, use, at);
+  const bool jumps =
+      last.segment != position.segment || position.ordinal - last.ordinal > kNearRecords;
+  const Fetch found =
+      windows_.locate(segment, position.ordinal, offset, jumps ? Use::scattered : Use::near, at);
   // A skip says that the record was settled and its space given back, but the ack log does not.
   if (found == Fetch::none || (found == Fetch::ok && at.head.kind == RecordKind::skip)) {
     found_ = {};

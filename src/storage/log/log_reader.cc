@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "storage/segment/compaction.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 
@@ -127,6 +128,12 @@ Fetch LogReader::peek_slow(Fetched& out) {
 
 void LogReader::take() {
   TARRY_INVARIANT(peeked_bytes_ != 0);
+  TakenPlaces& taken = cursor_.segment->taken.get();
+  if (taken.is_full()) [[unlikely]] {
+    cursor_.segment->drop_taken_places();
+    taken.make_room();
+  }
+  taken.add({cursor_.ordinal, cursor_.offset});
   ++cursor_.ordinal;
   cursor_.offset += peeked_bytes_;
   --log_.fresh_count;
@@ -170,6 +177,11 @@ void LogReader::sweep() {
 
 void LogReader::tick(bool idle) {
   windows_.tick(idle);
+  for (const auto& segment : log_.segments) {
+    if (segment->taken.empty() || (segment.get() == cursor_.segment && !idle)) continue;
+    segment->drop_taken_places();
+    segment->taken.empty() ? segment->taken.clear() : segment->taken.get().shrink();
+  }
   if (!idle) return;
   cursor_.chunk = nullptr;  // the next take() then asks for a tick, which writes its mark
   errors_.trim(true);
@@ -242,7 +254,7 @@ class LogReader::Search final : public LogReading {
 class LogReader::Repair final : public LogReading {
  public:
   Repair(LogReader& reader, const Segment& of, uint32_t offset)
-      : LogReading(Kind::other, of.number, offset),
+      : LogReading(Kind::repair, of.number, offset),
         reader_(reader),
         files_(of.files),
         work_(reader.log_.store().replicator->repair_records(files_, offset, of.published_offset)) {
@@ -296,6 +308,7 @@ bool LogReader::awaits_repair(const Segment& segment, uint32_t offset) {
   if (!log_.store().replicator || !log_.options.durable || offset < kFileHeaderBytes ||
       offset >= segment.published_offset)
     return false;
+  if (segment.compaction && segment.compaction->running) return true;  // Its end wakes the reader.
   auto& repairs = repairs_.get();
   for (const auto& repair : repairs) {
     if (repair->segment == segment.number && repair->start == offset) return !repair->finished();

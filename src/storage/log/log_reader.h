@@ -35,8 +35,8 @@ class LogReader {
 
   // -- Records out of their turn (log_lookup.cc)
 
-  Fetch read(const Position& position, Fetched& out,
-             ReadWindows::Use use = ReadWindows::Use::elsewhere);
+  Fetch read(const Position& position, Fetched& out);
+  void read_ahead(std::span<const Position> positions);
   bool is_fresh(const Position& position) const;
   bool take_fresh(const Position& position, uint32_t body_bytes);
   bool restore_fresh(const Position& position, uint32_t body_bytes);
@@ -56,7 +56,6 @@ class LogReader {
 
   RecordState state_in(const Segment& segment, uint32_t ordinal) const;
   Fetch next_live(Position& from, bool only_out, Fetched& out);
-  Fetch read_scattered(const Position& position, uint32_t body_bytes, Fetched& out);
   bool cursor_is_at(const Position& position) const {
     return cursor_.segment && Position{cursor_.segment->number, cursor_.ordinal} == position;
   }
@@ -75,8 +74,7 @@ class LogReader {
 
   /// Reads a record without its error text, and passes over damage without giving anything up.
   /// `behind` gets the offset of the next record.
-  Fetch look_at(Segment& segment, const Position& position, bool alone, Fetched& out,
-                uint32_t& behind);
+  Fetch look_at(Segment& segment, const Position& position, Fetched& out, uint32_t& behind);
   ErrorTexts& texts() { return errors_; }
 
   // -- For job ids (storage/job_log.cc)
@@ -112,8 +110,8 @@ class LogReader {
                           uint32_t offset);
   bool awaits_repair(const Segment& segment, uint32_t offset);
 
-  Fetch find_record(Segment& segment, const Position& position, uint32_t& offset, LocatedRecord& at,
-                    Use use = Use::elsewhere);
+  Fetch find_record(Segment& segment, const Position& position, uint32_t& offset,
+                    LocatedRecord& at);
   Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset,
                 LookUps::Place* reached = nullptr);
   Fetch remember(Segment& segment, Position& from, Fetched& out);
@@ -129,8 +127,7 @@ class LogReader {
     uint32_t end = 0;       // where the next record begins; 0 if none was found
     bool in_order = false;  // It followed the one before, so no look-up knows of it.
   } found_;                 // by the latest find_record()
-  Position urgent_from_;  // No urgent record before it is fresh.
-  Position last_scattered_;
+  Position urgent_from_;    // No urgent record before it is fresh.
   Position first_fresh_;  // the record that was last found to be that
   uint64_t first_fresh_ms_ = 0;
   ReadWindows windows_;

@@ -20,7 +20,7 @@ class LogReading {
  public:
   /// The first three read records: a window, or what follows damage that the cursor or a look-up
   /// has met.
-  enum class Kind : uint8_t { window, cursor_damage, gap, error_text, parked, seek, other };
+  enum class Kind : uint8_t { window, cursor_damage, gap, error_text, parked, seek, repair, other };
 
   LogReading(Kind k, uint32_t number, uint64_t from = 0, uint32_t size = 0)
       : kind(k), segment(number), start(from), bytes(size) {}

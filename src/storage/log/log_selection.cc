@@ -43,29 +43,11 @@ Fetch LogReader::next_live(Position& from, bool only_out, Fetched& out) {
   return Fetch::none;
 }
 
-Fetch LogReader::read_scattered(const Position& position, uint32_t body_bytes, Fetched& out) {
-  constexpr uint32_t kNearRecords = 16;
-  const Position last = std::exchange(last_scattered_, position);
-  const bool near =
-      last.segment == position.segment && position.ordinal - last.ordinal - 1 < kNearRecords;
-  Segment* segment = position.offset == 0 ? nullptr : log_.find(position.segment);
-  LocatedRecord at;
-  const bool found = segment && !segment->is_gone(position.ordinal) &&
-                     (segment->errors.empty() || !segment->errors.has(position.ordinal)) &&
-                     (ReadWindows::locate_in_chunk(*segment, position.offset, at) ||
-                      (!near && windows_.locate_alone(*segment, position, body_bytes, at)));
-  if (!found || at.head.ordinal != position.ordinal || at.head.has_body_file())
-    return read(position, out, segment && !near ? Use::alone : Use::elsewhere);
-  fill(*segment, position.ordinal, position.offset, at, out);
-  return Fetch::ok;
-}
-
-Fetch LogReader::look_at(Segment& segment, const Position& position, bool alone, Fetched& out,
+Fetch LogReader::look_at(Segment& segment, const Position& position, Fetched& out,
                          uint32_t& behind) {
   uint32_t offset = 0;
   LocatedRecord at;
-  const Fetch fetch =
-      find_record(segment, position, offset, at, alone ? Use::alone : Use::elsewhere);
+  const Fetch fetch = find_record(segment, position, offset, at);
   if (fetch != Fetch::ok) return fetch;
   fill(segment, position.ordinal, offset, at, out);
   behind = offset + at.head.length;
@@ -109,9 +91,6 @@ void LogReader::advance_cursor(const OffsetOf& offset_of) {
 }
 Fetch MessageLog::next_live(Position& from, bool only_out, Fetched& out) {
   return state_->reader.next_live(from, only_out, out);
-}
-Fetch MessageLog::read_scattered(const Position& position, uint32_t body_bytes, Fetched& out) {
-  return state_->reader.read_scattered(position, body_bytes, out);
 }
 bool MessageLog::cursor_is_at(const Position& position) const {
   return state_->reader.cursor_is_at(position);

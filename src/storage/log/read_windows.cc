@@ -1,6 +1,7 @@
 #include "storage/log/read_windows.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "storage/format/unknown_content.h"
@@ -11,7 +12,7 @@ namespace {
 
 constexpr uint32_t kCursorWindowBytes = 256u << 10;
 constexpr uint32_t kOtherWindowBytes = 64u << 10;
-constexpr size_t kOtherWindowsKept = 8;
+constexpr size_t kOtherWindowsKept = 8, kSmallWindowsKept = 4;
 constexpr size_t kWindowsWhenPoolIsFull = 32;  // of one log
 constexpr uint32_t kPageBytes = 4096;
 constexpr uint32_t kCopiedOutBytesMin = 256u << 10;
@@ -21,6 +22,11 @@ uint32_t window_bytes(bool at_cursor) {
   const uint32_t most = at_cursor ? kCursorWindowBytes : kOtherWindowBytes;
   return static_cast<uint32_t>(
       std::clamp<uint64_t>(process_memory.read_windows.left() / 16, most / 64, most));
+}
+
+template <class Windows>
+auto latest_of(Windows& reads) {
+  return std::span(reads).last(std::min(reads.size(), kSmallWindowsKept));
 }
 
 }  // namespace
@@ -124,14 +130,46 @@ ReadWindow* ReadWindows::window_for(Segment& segment, uint32_t offset, uint32_t 
   for (ReadWindow& window : windows_) {
     if (window.covers(segment.number, offset, needed)) return &window;
   }
+  if (small_.empty()) return nullptr;
+  for (ReadWindow& window : latest_of(small_.get())) {
+    if (window.covers(segment.number, offset, needed)) return &window;
+  }
   return nullptr;
+}
+
+uint32_t ReadWindows::guess_record_bytes(const Segment& segment) {
+  constexpr uint32_t kSpareBytes = 128;
+  const uint32_t usual = std::min(segment.end / std::max(segment.count, 1U), kOtherWindowBytes / 8);
+  return usual + usual / 4 + kSpareBytes;
+}
+
+/// A reader that skips less than a system call is worth still counts as going on.
+uint32_t ReadWindows::bytes_elsewhere(const Segment& segment, uint32_t offset) const {
+  constexpr uint32_t kSkippedBytesMax = 2048;
+  uint32_t bytes = guess_record_bytes(segment);
+  const auto go_on_from = [&](const auto& read) {
+    if (read.segment == segment.number && offset > read.start &&
+        offset - read.start <= read.bytes + kSkippedBytesMax)
+      bytes = std::max(bytes, 2 * std::min(read.bytes, kOtherWindowBytes));
+  };
+  std::ranges::for_each(windows_, go_on_from);
+  std::ranges::for_each(latest_of(small_.view()), go_on_from);
+  // Some readers go on without waiting, and must not ask the store's thread for each record.
+  for (const auto& reading : latest_of(log_.readings.pending())) {
+    if (reading->kind == LogReading::Kind::window) go_on_from(*reading);
+  }
+  return bytes;
 }
 
 Fetch ReadWindows::locate(Segment& segment, uint32_t ordinal, uint32_t offset, Use use,
                           LocatedRecord& out) {
   if (locate_in_chunk(segment, offset, out))
     return out.head.ordinal == ordinal ? Fetch::ok : Fetch::none;
-  return locate_on_disk(segment, ordinal, offset, use, out);
+  const bool scattered = use == Use::scattered, may_use_block = scattered || use == Use::near;
+  if ((scattered || (may_use_block && blocks_)) &&
+      locate_in_block(segment, {segment.number, ordinal, offset}, scattered, out))
+    return Fetch::ok;
+  return locate_on_disk(segment, ordinal, offset, may_use_block ? Use::elsewhere : use, out);
 }
 
 Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offset, Use use,
@@ -180,49 +218,34 @@ Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t o
   return Fetch::none;
 }
 
-bool ReadWindows::locate_alone(Segment& segment, const Position& position, uint32_t body_bytes,
-                               LocatedRecord& out) {
-  if (position.offset >= segment.published_offset) return false;
-  const auto has_record = [&](ByteSpan bytes) {
-    if (bytes.size() < kHeadBytes) return false;
-    out.bytes = bytes.data();
-    out.head = load_head(out.bytes);
-    return head_makes_sense(out.head) && out.head.kind == RecordKind::record &&
-           has_right_checksum(bytes, kHeadBytes, segment.files->seed());
-  };
-  if (body_bytes <= ReadBlocks::kBodyBytesMax) {
-    if (!blocks_) blocks_ = std::make_unique<ReadBlocks>();
-    if (blocks_->wants_sweep()) {
-      log_.list_sweep();
-      log_.list_lazy();
-    }
-    if (has_record(blocks_->read(position, segment.files->records(), segment.published_offset)))
-      return true;
+/// Only a `scattered` read counts for fetching or keeping a block.
+bool ReadWindows::locate_in_block(Segment& segment, const Position& position, bool scattered,
+                                  LocatedRecord& out) {
+  if (position.offset >= segment.published_offset ||
+      segment.end > uint64_t{segment.count} * ReadBlocks::kRecordBytesMax)
+    return false;
+  if (!blocks_) blocks_ = std::make_unique<ReadBlocks>();
+  if (blocks_->wants_sweep()) {
+    log_.list_sweep();
+    log_.list_lazy();
   }
-  return has_record(read_alone(segment, position.offset, body_bytes));
+  const ByteSpan bytes =
+      scattered ? blocks_->read(position, segment.files->records(), segment.published_offset)
+                : blocks_->find(position);
+  if (bytes.size() < kHeadBytes) return false;
+  out.bytes = bytes.data();
+  out.head = load_head(out.bytes);
+  return head_makes_sense(out.head) && out.head.kind == RecordKind::record &&
+         out.head.ordinal == position.ordinal &&
+         has_right_checksum(bytes, kHeadBytes, segment.files->seed());
 }
 
 void ReadWindows::prefetch(const Position& position, uint32_t body_bytes) const {
   constexpr size_t kLineBytes = 64, kBytesMax = 1024;  // The processor guesses the rest.
+  constexpr size_t kUsualFrontBytes = 192;             // before the body
   const ByteSpan bytes = blocks_ ? blocks_->find(position) : ByteSpan();
-  const size_t end = std::min({bytes.size(), size_t{body_bytes} + head_bytes_, kBytesMax});
+  const size_t end = std::min({bytes.size(), body_bytes + kUsualFrontBytes, kBytesMax});
   for (size_t at = 0; at < end; at += kLineBytes) __builtin_prefetch(&bytes[at], 0, 2);
-}
-
-ByteSpan ReadWindows::read_alone(Segment& segment, uint32_t offset, uint32_t body_bytes) {
-  LogStream& stream = segment.files->records();
-  if (body_bytes >= kOtherWindowBytes || process_memory.read_windows.left() == 0) return {};
-  const uint64_t end = std::min<uint64_t>(segment.published_offset, stream.part_end(offset));
-  const auto bytes =
-      static_cast<uint32_t>(std::min<uint64_t>(body_bytes + head_bytes_, end - offset));
-  auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
-  const auto read = stream.read_nowait({data.get(), bytes}, offset);
-  if (!read || *read < kHeadBytes) return {};
-  const uint32_t length = std::clamp(load_head(data.get()).length, body_bytes, kOtherWindowBytes);
-  head_bytes_ = std::max(head_bytes_ - 1, length - body_bytes + uint32_t{kHeadBytes});
-  lent_.get().push_back({std::move(data), segment.number, offset, bytes});
-  log_.list_sweep();
-  return {lent_.get().back().data.get(), *read};
 }
 
 Fetch ReadWindows::locate_head(Segment& segment, uint32_t offset, RecordHead& out) {
@@ -231,11 +254,11 @@ Fetch ReadWindows::locate_head(Segment& segment, uint32_t offset, RecordHead& ou
     return Fetch::ok;
   }
   if (offset >= segment.published_offset) return Fetch::none;
-  if (!window_for(segment, offset, kHeadBytes, Use::alone)) {
-    if (const Fetch fetch = load(segment, offset, kHeadBytes, Use::alone); fetch != Fetch::ok)
+  if (!window_for(segment, offset, kHeadBytes, Use::elsewhere)) {
+    if (const Fetch fetch = load(segment, offset, kHeadBytes, Use::elsewhere); fetch != Fetch::ok)
       return fetch;
   }
-  const ReadWindow* window = window_for(segment, offset, kHeadBytes, Use::alone);
+  const ReadWindow* window = window_for(segment, offset, kHeadBytes, Use::elsewhere);
   if (!window) return Fetch::none;
   out = load_head(window->data.get() + (offset - window->start));
   return Fetch::ok;
@@ -259,9 +282,9 @@ Fetch ReadWindows::load(Segment& segment, uint32_t offset, uint32_t needed, Use 
                              : window_bytes(use == Use::at_cursor || use == Use::onward);
   const bool is_long = needed > std::max(usual, kPageBytes) && use != Use::walk;
   const uint32_t least =
-      std::min(usual, use == Use::alone    ? kPageBytes
-                      : use == Use::onward ? std::max(expected_bytes_, kPageBytes)
-                                           : usual);
+      std::min(usual, use == Use::elsewhere ? bytes_elsewhere(segment, offset)
+                      : use == Use::onward  ? std::max(expected_bytes_, kPageBytes)
+                                            : usual);
   const auto bytes =
       static_cast<uint32_t>(std::min<uint64_t>(std::max(needed, least), end - offset));
   MemoryPool* pool = is_long ? log_.shard.long_reads().admit(log_, bytes, use == Use::at_cursor)
@@ -271,7 +294,7 @@ Fetch ReadWindows::load(Segment& segment, uint32_t offset, uint32_t needed, Use 
   if (process_memory.read_windows.left() == 0 && use != Use::walk) {
     const size_t requests =
         std::ranges::count_if(log_.readings.pending(), &LogReading::reads_records);
-    if (windows_.size() + lent_.size() + requests >= kWindowsWhenPoolIsFull)
+    if (windows_.size() + small_.size() + lent_.size() + requests >= kWindowsWhenPoolIsFull)
       return requests == 0 ? request(segment, offset, bytes, pool) : Fetch::pending;
   }
   if (stream.is_open(offset)) {
@@ -279,12 +302,16 @@ Fetch ReadWindows::load(Segment& segment, uint32_t offset, uint32_t needed, Use 
     auto n = stream.read_nowait({data.get(), bytes}, offset);
     // A part of it will do if that holds the record and is no mere scrap.
     if (n && (*n == bytes || (*n >= kPageBytes && load_head(data.get()).length <= *n))) {
-      keep({std::move(data), segment.number, offset, static_cast<uint32_t>(*n), pool},
-           use == Use::at_cursor);
+      ReadWindow window{std::move(data), segment.number, offset, static_cast<uint32_t>(*n), pool};
+      const bool is_small = use == Use::elsewhere && !is_long && bytes < kOtherWindowBytes;
+      is_small ? keep_small(std::move(window)) : keep(std::move(window), use == Use::at_cursor);
       return Fetch::ok;
     }
   }
-  return request(segment, offset, bytes, pool);
+  // The way through another thread is worth at least a page.
+  const auto page_bytes = static_cast<uint32_t>(std::min<uint64_t>(kPageBytes, end - offset));
+  return request(segment, offset, use == Use::elsewhere ? std::max(bytes, page_bytes) : bytes,
+                 pool);
 }
 
 Fetch ReadWindows::request(Segment& segment, uint32_t offset, uint32_t bytes, MemoryPool* pool) {
@@ -304,7 +331,15 @@ void ReadWindows::keep(ReadWindow window, bool at_cursor) {
   log_.list_lazy();  // at rest there is no window
 }
 
+void ReadWindows::keep_small(ReadWindow window) {
+  small_.get().push_back(std::move(window));
+  log_.list_sweep();
+  log_.list_lazy();
+}
+
 void ReadWindows::forget(Segment& segment) {
+  if (!small_.empty()) std::ranges::move(small_.get(), std::back_inserter(lent_.get()));
+  small_.clear();
   if (window_.data && window_.segment == segment.number)
     lent_.get().push_back(std::exchange(window_, {}));
   for (ReadWindow& window : windows_) {
@@ -333,6 +368,8 @@ void ReadWindows::sweep() {
                   [=](const ReadWindow& w) { return w.is_long() && (all || (w.served && done)); });
   }
   if (windows_.size() > kOtherWindowsKept) windows_.resize(kOtherWindowsKept);
+  if (small_.size() > kSmallWindowsKept)
+    small_.get().erase(small_.get().begin(), small_.get().end() - kSmallWindowsKept);
 }
 
 void ReadWindows::tick(bool idle) {
@@ -340,6 +377,7 @@ void ReadWindows::tick(bool idle) {
   if (!idle) return;
   window_ = {};
   windows_ = std::vector<ReadWindow>();
+  small_.clear();
   blocks_.reset();
   if (lent_.empty()) lent_.clear();
 }
@@ -347,6 +385,7 @@ void ReadWindows::tick(bool idle) {
 uint64_t ReadWindows::memory_bytes() const {
   uint64_t bytes = window_.bytes + (blocks_ ? blocks_->memory_bytes() : 0);
   for (const ReadWindow& window : windows_) bytes += window.bytes;
+  for (const ReadWindow& window : small_.view()) bytes += window.bytes;
   return bytes;
 }
 

@@ -73,9 +73,13 @@ struct LocatedRecord {
 /// Finds the bytes of records for one reader, and keeps those that it had to read from the disk.
 class ReadWindows {
  public:
-  /// A walk from the start of a segment cannot be resumed, so it ignores the pool. The neighbours
-  /// of a record that is read alone are not going to be needed. A stream's reader goes `onward`.
-  enum class Use : uint8_t { at_cursor, elsewhere, alone, walk, onward };
+  /// A walk from the start of a segment cannot be resumed, so it ignores the pool. A stream's
+  /// reader goes `onward`. A read `elsewhere` takes about one record, or twice as much as the read
+  /// that it continues. A read of one live record is `near` the previous one or `scattered`. It
+  /// is the same, but first asks ReadBlocks, which may still have records where holes are now.
+  enum class Use : uint8_t { at_cursor, elsewhere, near, scattered, walk, onward };
+  /// Returns how much to read for a record of unknown length.
+  static uint32_t guess_record_bytes(const Segment& segment);
 
   ReadWindows(LogContext& log, const LogCursor& cursor) : log_(log), cursor_(cursor) {}
 
@@ -95,9 +99,6 @@ class ReadWindows {
     out.head = load_head(out.bytes);
     return true;
   }
-  /// Reads this record without a window, if the kernel has it in memory. It is lent for this turn.
-  bool locate_alone(Segment& segment, const Position& position, uint32_t body_bytes,
-                    LocatedRecord& out);
   void prefetch(const Position& position, uint32_t body_bytes) const;
   /// Finds only the head of a record, which no checksum vouches for.
   Fetch locate_head(Segment& segment, uint32_t offset, RecordHead& out);
@@ -110,7 +111,9 @@ class ReadWindows {
  private:
   class Reading;
   ReadWindow* window_for(Segment& segment, uint32_t offset, uint32_t needed, Use use);
-  ByteSpan read_alone(Segment& segment, uint32_t offset, uint32_t body_bytes);
+  bool locate_in_block(Segment& segment, const Position& position, bool scattered,
+                       LocatedRecord& out);
+  uint32_t bytes_elsewhere(const Segment& segment, uint32_t offset) const;
   bool is_being_read(const Segment& segment, uint32_t offset) const;
   bool holds_cursor(const ReadWindow& window) const {
     return cursor_.segment && window.covers(cursor_.segment->number, cursor_.offset, 1);
@@ -118,14 +121,16 @@ class ReadWindows {
   Fetch load(Segment& segment, uint32_t offset, uint32_t needed, Use use);
   Fetch request(Segment& segment, uint32_t offset, uint32_t bytes, MemoryPool* pool);
   void keep(ReadWindow window, bool at_cursor);
+  void keep_small(ReadWindow window);
 
   LogContext& log_;
   const LogCursor& cursor_;
   ReadWindow window_;                // at the cursor
   std::vector<ReadWindow> windows_;  // elsewhere, newest first
+  /// One turn may read thousands of single records, so only the latest can be found again.
+  LazyContainer<std::vector<ReadWindow>> small_;  // newest last
   LazyContainer<std::vector<ReadWindow>> lent_;  // replaced, but lent out until the turn's end
-  std::unique_ptr<ReadBlocks> blocks_;           // null unless records are being read alone
-  uint32_t head_bytes_ = kHeadBytes;  // what recent records had besides their bodies
+  std::unique_ptr<ReadBlocks> blocks_;           // null without scattered reads
   uint32_t expected_bytes_ = 0;
   bool ticked_ = false;              // since the last sweep
 };

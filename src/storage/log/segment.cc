@@ -43,6 +43,12 @@ void Segment::mark_gone(OrdinalRun run) {
   }
 }
 
+void Segment::drop_taken_places() {
+  taken.get().drop(gone_prefix, [this](uint32_t ordinal) {
+    return gone.test(ordinal) || (failures && failures->waiting.test(ordinal));
+  });
+}
+
 FailureNotes& Segment::make_failures() {
   if (!failures) failures = std::make_unique<FailureNotes>();
   return *failures;
@@ -138,7 +144,7 @@ size_t Segment::memory_bytes() const {
                  not_fresh.memory_bytes() + counters.memory_bytes() + events.capacity() +
                  errors.memory_bytes() + notes.memory_bytes() + found_undelivered.memory_bytes() +
                  found_shown.memory_bytes() + halted.memory_bytes() + dying.memory_bytes() +
-                 waited.memory_bytes() + planned.memory_bytes();
+                 waited.memory_bytes() + planned.memory_bytes() + taken.view().memory_bytes();
   if (failures) bytes += failures->memory_bytes();
   if (parked) bytes += sizeof *parked + parked->ordinals.memory_bytes();
   for (const Chunk* chunk : chunks) bytes += sizeof *chunk + (chunk->data ? chunk->capacity : 0);

@@ -14,6 +14,7 @@
 #include "storage/segment/failure_notes.h"
 #include "storage/segment/look_ups.h"
 #include "storage/segment/segment_files.h"
+#include "storage/segment/taken_places.h"
 #include "tarrymq/runtime/lazy_container.h"
 #include "tarrymq/runtime/sparse_map.h"
 
@@ -70,6 +71,7 @@ struct Segment {
   uint32_t first_ordinal = 0;  // where a cursor that comes in begins
   uint32_t first_offset = kFileHeaderBytes;
   LazyContainer<LookUps> look_ups;
+  LazyContainer<TakenPlaces> taken;
   /// Where records are not whole, by offset, and where the next whole one is. Asked for only by who
   /// comes by there.
   std::unique_ptr<std::map<uint32_t, LookUps::Place>> gaps;
@@ -132,6 +134,8 @@ struct Segment {
     return sealed && all_gone() && open_moves == 0 && !parked && !removal_deferred;
   }
   void mark_gone(OrdinalRun run);
+  /// Forgets the places of records that are gone, and of those whose park events have them.
+  void drop_taken_places();
   FailureNotes& make_failures();
   const ErrorPlaces& attempts() const;
   void set_attempts(uint32_t ordinal, ErrorPlace place);

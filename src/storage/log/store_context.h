@@ -31,8 +31,8 @@ struct StoreContext {
   /// Writes body files, so that their syncs hold up neither reads nor confirms. A manual store uses
   /// store_thread instead.
   WorkerThread body_thread{WorkerThread::AtStop::finish, manual ? 0U : 1U};
-  /// Unlinks files, removes directories and rewrites ack logs. That can take seconds, and no client
-  /// waits for it. A manual store uses store_thread instead.
+  /// Unlinks files, removes directories, punches holes and rewrites ack logs. That can take
+  /// seconds, and no client waits for it. A manual store uses store_thread instead.
   WorkerThread removal_thread{WorkerThread::AtStop::finish, manual ? 0U : 1U};
   std::shared_ptr<BodyStore> bodies;
   /// A busy ack log is compacted when it exceeds twice its needed size by this much.

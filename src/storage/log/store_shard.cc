@@ -60,9 +60,10 @@ StoreShard::Impl::~Impl() {
   note_behind_with_spills(false);
   if (has_unhanded()) submit(true);
   context_.barrier->detach(link_);
-  // Reads on their way post to the shard, which may end right after this.
+  // Reads and compactions on their way post to the shard, which may end right after this.
   context_.store_thread.wait();
   context_.body_thread.wait();
+  context_.removal_thread.wait();
   for (Chunk* chunk : orphans_) {
     chunk->barrier_refs = 0;
     free_chunk_data(*chunk);
@@ -109,7 +110,7 @@ void StoreShard::Impl::forget(LogContext& log) {
 
 void StoreShard::Impl::remove_files(const Segment& segment) {
   if (!segment.has_files) return;
-  // The store's thread may still punch holes into a file whose space is being given back.
+  // The removal thread may still punch holes into a file whose space is being given back.
   removals_.add(BarrierCall::Kind::remove, segment.files).recycle =
       !segment.compaction && segment.compacted_gone == 0;
   removals_.durable |= segment.files->durable;

@@ -149,6 +149,10 @@ class LogStream {
   Result<size_t> read_nowait(std::span<std::byte> out, uint64_t offset) {
     return read(out, offset, Blocking::no, nullptr);
   }
+  /// See File::will_read(). It does nothing unless the file is open.
+  void will_read(uint64_t offset, uint64_t bytes) {
+    if (const auto file = reader(offset).file) file->will_read(offset, bytes);
+  }
   /// Returns a reader of all that is durable now, which does not use the cache of open files.
   StreamReader snapshot();
   /// The file that rules at `offset`; by default the one that is written.

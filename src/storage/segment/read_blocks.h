@@ -16,7 +16,7 @@ namespace tarry {
 /// the log's shard, and the bytes that it lends last until sweep().
 class ReadBlocks {
  public:
-  static constexpr uint32_t kBlockBytes = 64u << 10, kBodyBytesMax = kBlockBytes / 16;
+  static constexpr uint32_t kBlockBytes = 64u << 10, kRecordBytesMax = kBlockBytes / 16;
 
   /// Returns the bytes from a position to the end of its block, unverified, or nothing.
   ByteSpan find(const Position& position) const;
