@@ -49,16 +49,24 @@ bool Retries::is_undecided(uint8_t lane, const Position& position) {
 void Retries::reject(Lane& lane, const SettleRun& settled, const DeliveryEnd& end, OwnWord* word) {
   const auto each = static_cast<uint32_t>(settled.body_bytes / settled.run.count);
   const QueueSettings& settings = queue_.settings();
-  const bool alike = settled.run.count > 1 && !end.free && settings.retry.jitter_percent == 0 &&
+  const bool alike = settled.run.count > 1 && !end.free &&
                      judge(end, settings).fate == DeliveryVerdict::Fate::wait;
+  const uint32_t jitter = settings.retry.jitter_percent;
   for (uint32_t i = 0, count = 0; i < settled.run.count; i += count) {
-    const Position position = nth_of(settled.run, i);
-    count = alike && position.offset == 0 ? settled.run.count - i : 1;
+    count = alike ? settled.run.count - i : 1;
+    if (alike && jitter > 0)
+      count = burst_.share(count, retry_delay_ms(settings.retry, raised(end.counter)), jitter,
+                           queue_.now_ms());
     uint32_t delay_ms = delay_ms_of(end.counter, word ? word->delay_ms : std::nullopt);
     if (word && word->only_lengthens && word->delay_ms && settings.retry_enabled)
       delay_ms = std::max(delay_ms, delay_ms_of(end.counter, std::nullopt));
-    decide(lane, {lane.number, end, position, each, delay_ms, queue_.now_ceil_ms(),
-                  word ? std::make_unique<OwnWord>(std::move(*word)) : nullptr, count});
+    // The first one keeps its offset, and the others are found behind it.
+    const Position first = lane.log->with_offset(nth_of(settled.run, i));
+    decide(lane, {lane.number, end, first, each, delay_ms, queue_.now_ceil_ms(),
+                  word ? std::make_unique<OwnWord>(std::move(*word)) : nullptr, 1});
+    if (count == 1) continue;
+    decide(lane, {lane.number, end, nth_of(settled.run, i + 1), each, delay_ms,
+                  queue_.now_ceil_ms(), nullptr, count - 1});
   }
 }
 

@@ -11,6 +11,7 @@
 #include "queue/core/fifo.h"
 #include "queue/dead_letters/dead_letter_stage.h"
 #include "queue/ready/expiry.h"
+#include "queue/retries/jitter_burst.h"
 #include "queue/retries/verdict.h"
 #include "queue/retries/waiting_messages.h"
 
@@ -97,6 +98,7 @@ class Retries {
   std::vector<PendingReply> waiting_replies_;  // wait until nothing is undecided
   // This engine has only 8 bytes of state. Its low bits are poor and are not used.
   std::linear_congruential_engine<uint64_t, 6364136223846793005, 1442695040888963407, 0> jitter_;
+  JitterBurst burst_;
 };
 
 /// Returns the counter of a message after one more delivery. It stops at its largest value.

@@ -270,10 +270,9 @@ uint32_t WaitingMessages::count_alike(std::span<const DueEntry> due) const {
   uint32_t count = 0;
   for (const DueEntry& one : due) {
     if (position_key(one.position) != position_key(first.position) + count ||
-        one.position.offset != 0 || one.lane != first.lane || kind_of(one) != DueKind::retry ||
-        one.postponed || one.planned || one.retry_due_ms != first.retry_due_ms ||
-        one.counter != first.counter || one.body_bytes != first.body_bytes ||
-        !lane->log->live(one.position))
+        one.lane != first.lane || kind_of(one) != DueKind::retry || one.postponed || one.planned ||
+        one.retry_due_ms != first.retry_due_ms || one.counter != first.counter ||
+        one.body_bytes != first.body_bytes || !lane->log->live(one.position))
       break;
     ++count;
   }

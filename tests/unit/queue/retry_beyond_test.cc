@@ -1,6 +1,7 @@
 // Jitter, age and x-delayed-retry-type (retry-spec 33, 34 and 39).
 #include <gtest/gtest.h>
 
+#include "queue/retries/jitter_burst.h"
 #include "support/queue_world.h"
 
 namespace tarry::test {
@@ -20,6 +21,49 @@ TEST_F(RetriesBeyond, Rule33_JitterDrawsTheDelayFromItsRange) {
     advance(1001);
     ASSERT_EQ(ready(), 1u) << n;
   }
+}
+
+TEST(JitterBurst, Rule33_OnlyADenseBurstSharesDraws) {
+  JitterBurst burst;
+  const auto largest_share = [&](uint32_t count, uint64_t delay_ms, uint64_t now_ms) {
+    uint32_t largest = 0;
+    for (uint32_t share = 0; count > 0; count -= share) {
+      share = burst.share(count, delay_ms, 20, now_ms);
+      largest = std::max(largest, share);
+    }
+    return largest;
+  };
+  EXPECT_EQ(largest_share(1600, 1000, 0), 1U);
+  EXPECT_EQ(largest_share(100'000, 1000, 400), JitterBurst::kSharersMax);
+  EXPECT_EQ(largest_share(1600, 1000, 401), 1U) << "The burst is over.";
+  EXPECT_EQ(largest_share(1'000'000, 3'600'000, 401), 1U) << "There is room for each.";
+}
+
+TEST_F(RetriesBeyond, Rule33_ADenseBurstIsSpreadEvenly) {
+  constexpr uint64_t kCount = 20'000;
+  retry_queue(100, 1, 200);
+  settings_.retry.jitter_percent = 50;
+  declare();
+  std::vector<SettleRun> runs;
+  for (uint64_t n = 0; n < kCount; ++n) {
+    publish({"m"});
+    const SettleRun one = get().value().run();
+    if (runs.empty() || runs.back().run.first.segment != one.run.first.segment) {
+      runs.push_back(one);
+    } else {
+      ++runs.back().run.count;
+      runs.back().body_bytes += one.body_bytes;
+    }
+  }
+  on_shard([&] { queue_->settle(Outcome::nack_requeue, runs); });
+  advance(49);
+  EXPECT_EQ(ready(), 0U);
+  for (uint64_t quarter = 1; quarter <= 4; ++quarter) {
+    advance(25);
+    EXPECT_NEAR(static_cast<double>(ready()) / kCount, static_cast<double>(quarter) / 4, 0.1);
+  }
+  advance(1);
+  EXPECT_EQ(ready(), kCount);
 }
 
 TEST_F(RetriesBeyond, TheCounterStopsAtItsLargestValue) {
