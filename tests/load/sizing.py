@@ -16,6 +16,7 @@ from harness.small_machine import MIB, SmallMachine
 from harness.wire import Gone, Wire, short, table
 
 QUEUE_STEP, QUEUES_MAX, CONNECTIONS_MAX = 100, 50_000, 10_000
+WINDOW = ("--confirm-window", "1000")
 PERSISTENT = ("--durable", "--persistent")
 
 
@@ -33,7 +34,7 @@ def perf(broker: Broker, *args: str, timeout: int = 120) -> Any:
     """Runs tarrymqperf on the cores that the broker does not use, if there are any."""
     cores = os.sched_getaffinity(0) - os.sched_getaffinity(broker.pid) or os.sched_getaffinity(0)
     return json.loads(subprocess.check_output(
-        ["taskset", "-c", ",".join(map(str, cores)), PERF, "--confirm-window", "1000",
+        ["taskset", "-c", ",".join(map(str, cores)), PERF, *([] if "--confirm-window" in args else WINDOW),
          "--uri", f"amqp://guest:guest@127.0.0.1:{broker.amqp}/", "--json-only", *args], timeout=timeout))
 
 
