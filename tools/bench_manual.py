@@ -77,6 +77,16 @@ MEMORY_EACH = cell("heap_bytes_each", size)
 LATENESS = cell("lag_p99_ms", duration, 1e-3)
 
 
+def medians(rounds: list[Figures]) -> Figures:
+    return {key: statistics.median(each[key] for each in rounds)
+            for key, value in rounds[0].items() if not isinstance(value, str)}
+
+
+def ratio(rounds: list[Figures], control: list[Figures], key: str) -> str:
+    each = [mine[key] / its[key] for mine, its in zip(rounds, control)]
+    return f"{statistics.median(each):.2f} ({min(each):.2f} to {max(each):.2f})"
+
+
 def row(*cells: str) -> str:
     return "| " + " | ".join(cells) + " |"
 
@@ -141,6 +151,7 @@ class Manual:
                     "perftest": ("Measured with RabbitMQ's PerfTest", self.perftest),
                     "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
                     "streams": ("Streams", self.streams), "failing": ("Failing messages", self.failing),
+                    "jitter": ("Retries with jitter", self.jitter), "outage": ("After an outage", self.outage),
                     "workers": ("Workers", self.workers),
                     "retries": ("Retries and backlogs", self.retries), "groups": ("Groups", self.groups),
                     "ids": ("Job ids", self.ids), "many-ids": ("Job ids in 128 MiB", self.many_ids),
@@ -217,6 +228,7 @@ class Manual:
         yield from self.compare("T0", ("Transient messages of 500 bytes", RATE))
         yield from self.compare("T3", ("Persistent messages of 1 KiB", RATE))
         yield from self.compare("T6", ("Persistent messages of 64 KiB", RATE), ("Time to confirm them", CONFIRM))
+        yield from self.compare("R6", ("Under `protect`, while half of the messages fail once", cell("completed_per_s")))
         yield from self.compare("R0", ("Persistent messages of 500 bytes, each retried once", cell("completed_per_s")),
                                 ("99th percentile of a retry's lateness", LATENESS))
         yield from self.compare("R5", ("The same messages with a prefetch count of 10", cell("completed_per_s")))
@@ -263,6 +275,47 @@ class Manual:
         yield head("Rate, and CPU time for each message", *(TITLES[broker] for broker in self.brokers))
         yield from self.compare("R1", ("One retry", cost))
         yield from self.compare("R2", ("Three retries of 1 ms, then a dead letter", cost))
+
+    def in_turns(self, *names: str) -> list[list[Figures]]:
+        """Runs the scenarios in turns on new brokers, and returns the rounds of each."""
+        rounds = [[self.run(name, ["tarrymq"], 1)["tarrymq"] for name in names] for _ in range(self.options.rounds)]
+        return [list(each) for each in zip(*rounds)]
+
+    def jitter(self) -> Lines:
+        def confined(kind: str) -> Figures:
+            """The messages fill ten times the memory, and the first is due when most have failed."""
+            arguments = self.scenarios[f"D1 {kind}"].args
+            for option, value in ("--size", "4000"), ("--retry-min", "30000"):
+                arguments = [value if before == option else each for before, each in zip(["", *arguments], arguments)]
+            with sizing.small_broker(128) as broker:
+                return dict(sizing.perf(broker, "--broker-pid", str(broker.pid), *arguments,
+                                        "--count", str(count), timeout=900))
+
+        titles = {"burst": "100,000 messages, prefetch 1,000", "groups": "The same with suspects and ten groups",
+                  "planned": "The same as planned jobs", "texts": "The same with the consumer's delays and error texts",
+                  "workers": "50,000, ten workers with prefetch 10", "million": "A million, after 5 s",
+                  "few": "A backlog of a million, of which 2 % fail"}
+        read = cell("read_bytes_each", lambda count: f"{number(count / 1000)} KB")
+        rounds = self.in_turns(*(f"D1 {kind}{plain}" for kind in titles for plain in (" plain", "")))
+        yield head("CPU time for each message", "No jitter", "20 % jitter", "Ratio", "Read for each")
+        for title, plain, spread in zip(titles.values(), rounds[::2], rounds[1::2]):
+            yield row(title, CPU(medians(plain)), CPU(medians(spread)),
+                      ratio(spread, plain, "broker_cpu_ns_per_message"), read(medians(spread)))
+        count = int(320_000 * self.options.scale)
+        cells = (CPU, cell("disk_read_bytes_each", lambda count: f"{number(count / 1000)} KB"), LATENESS)
+        yield head(f"{count:,} messages of 4 KB in 128 MiB", "CPU time for each", "From the disk for each", "Lateness, p99")
+        for kind, title in (("burst", "Retries"), ("planned", "Planned jobs"),
+                            ("texts", "The consumer's delays and error texts"), ("few", "A backlog, of which 2 % fail")):
+            found = attempt(confined, kind)
+            yield row(title, *(form(found) if found else FAILED for form in cells))
+
+    def outage(self) -> Lines:
+        plain, outage = self.in_turns("O1 plain", "O1 outage")
+        yield head("A million jobs in 50 queues", "Plain backlog", "Outage under `protect`", "Ratio")
+        for title, form, key in (("Catching up", cell("catch_up_s", duration), "catch_up_s"),
+                                 ("CPU time for each job", CPU, "broker_cpu_ns_per_message")):
+            yield row(title, form(medians(plain)), form(medians(outage)), ratio(outage, plain, key))
+        yield row("Before that, waiting for a probe", "", duration(medians(outage)["first_success_s"]), "")
 
     def groups(self) -> Lines:
         def speed(name: str, key: str = "received_per_s") -> str:
@@ -462,7 +515,7 @@ class Manual:
                 results.append(measure.result_of(perf))
                 check(perf.process.returncode == 0, f"tarrymqperf found a fault: {results[-1]}")
                 check(len(in_sync(cluster.status())) == len(cluster.nodes), "a follower fell out of sync")
-            return {key: statistics.median(each[key] for each in results) for key in results[0] if key != "scenario"}
+            return medians(results)
 
         def failover(cluster: Cluster, outage: Any, queues: int) -> str:
             measure.fill_queues(cluster.leader(), queues)
