@@ -52,8 +52,12 @@ std::string fed_name(const Options& options, uint32_t index) {
 
 }  // namespace
 
-void die(const std::string& line) {
+void warn(const std::string& line) {
   std::fprintf(stderr, "tarrymqperf: %s\n", printable(line).c_str());
+}
+
+void die(const std::string& line) {
+  warn(line);
   std::fflush(stdout);
   ::_exit(1);
 }
@@ -264,7 +268,7 @@ void delete_queue(Link& link, const std::string& name) {
 }
 
 void declare_queues(const Options& options, const Arguments& extra) {
-  delete_queues(options);
+  if (!options.keep_queues) delete_queues(options);
   Link link(options);
   auto arguments = options.queue_arguments;
   arguments.insert(arguments.end(), extra.begin(), extra.end());

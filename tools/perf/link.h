@@ -17,6 +17,8 @@ using Arguments = std::vector<std::pair<std::string, std::string>>;
 
 /// Ends the program with one line on stderr and status 1: the generator has nothing to save.
 [[noreturn]] void die(const std::string& line);
+/// Only writes that line.
+void warn(const std::string& line);
 
 /// One AMQP connection with channel 1. It blocks while it is set up; then make_asynchronous(),
 /// after which frames are written from `out` and read into `in`. One thread.
@@ -121,8 +123,9 @@ std::string declare_arguments(const std::string& name, bool durable, const Argum
                               bool passive = false);
 void declare_queue(Link& link, const std::string& name, bool durable, const Arguments& arguments);
 void delete_queue(Link& link, const std::string& name);
-/// Declares the scenario's queues anew (deletes them first) on a connection of its own, with the
-/// exchange and its bindings if there is one; `extra` is added to the arguments.
+/// Declares the scenario's queues on a connection of its own, with the exchange and its bindings if
+/// there is one. It deletes them first, unless they are to be kept; `extra` is added to the
+/// arguments.
 void declare_queues(const Options& options, const Arguments& extra);
 void delete_queues(const Options& options);
 /// basic.qos and basic.consume of a queue on a link.

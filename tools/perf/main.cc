@@ -71,7 +71,7 @@ void add_failures(CLI::App* retry, Options& options) {
       ->check(CLI::Range(0, 100));
   retry
       ->add_option("--failing", options.failing_percent,
-                   "Percentage of the messages that are rejected (default 100)")
+                   "Each message is rejected with this chance in percent (default 100)")
       ->check(CLI::Range(0, 100));
   retry->add_flag("--fill-first", options.fill_first,
                   "Publish all messages before the consumers and the measurement begin");
@@ -79,7 +79,8 @@ void add_failures(CLI::App* retry, Options& options) {
   way->add_flag("--wait-queue", options.wait_queue,
                 "Delay the messages in a wait queue with a TTL, which works on any broker");
   way->add_flag("--by-rule", options.by_rule,
-                "Declare no retries, because a rule gives those that the options describe");
+                "Declare no retries, because a rule gives those that the options describe")
+      ->needs(retry->get_option("--retry-min"));
   way->add_flag("--own-delay", options.own_delay,
                 "Reject through amq.retry, with an error text and a delay that the consumer draws "
                 "from the jitter's range");
@@ -141,7 +142,7 @@ void add_scenarios(CLI::App& app, Options& options) {
   app.add_subcommand("outage",
                      "Rejects everything until the queues have gathered --count messages, then "
                      "acknowledges each. The queues need retries and a breaker, as from "
-                     "tarrymqctl protect")
+                     "tarrymqctl protect, and --rate makes the outage longer")
       ->add_flag("--workers-away", options.workers_away,
                  "Connect the consumers only afterwards, which makes it a plain backlog");
 }
@@ -198,6 +199,11 @@ int run(const std::string& scenario, Options& options) {
     need(!timed, scenario + " takes --count, not --seconds");
     need(scenario == "backlog" || options.size_bytes >= 8,
          scenario + " needs bodies of 8 bytes or more");
+    if (scenario == "retry" || scenario == "outage") {
+      need(options.count >= options.publishers, scenario + " needs a message for each publisher");
+      need(options.consumers >= std::min(options.queues, options.publishers),
+           scenario + " needs a consumer for each queue that has a publisher");
+    }
     if (scenario == "retry") return run_retry(options);
     if (scenario == "outage") return run_outage(options);
     if (scenario == "dead-letter") return run_dead_letter(options);
@@ -245,7 +251,8 @@ int main(int argc, char** argv) {
   app.add_option("--seconds", options.seconds,
                  "Seconds to publish for (default 5, unless --count is given)")
       ->transform(duration_in(1000));
-  app.add_option("--count", options.count, "Total number of messages from all publishers");
+  app.add_option("--count", options.count, "Total number of messages from all publishers")
+      ->check(CLI::NonNegativeNumber);
   app.add_flag("--persistent", options.persistent, "Publish persistent messages (delivery mode 2)");
   app.add_flag("--bare", options.bare,
                "Omit the message_id, timestamp, content type and three headers of each message");
@@ -275,8 +282,7 @@ int main(int argc, char** argv) {
   app.add_option("--queue-args", queue_arguments, "Arguments for the queues, each as key=value");
   app.add_option("--queue-prefix", options.queue_prefix,
                  "Name the queues PREFIX.0, PREFIX.1 and so on (default tarrymqperf)");
-  app.add_flag("--keep-queues", options.keep_queues,
-               "Use existing queues; do not declare or delete them");
+  app.add_flag("--keep-queues", options.keep_queues, "Use existing queues, and do not delete them");
   app.add_option(
          "--drain-seconds", options.drain_seconds,
          "Seconds without progress after which the run stops waiting for messages (default 30)")

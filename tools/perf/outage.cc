@@ -51,7 +51,10 @@ int run_outage(const Options& options) {
   if (!options.workers_away) workers.emplace(options);
   {
     const Filler filler(options);
-    while (workers && !filler.wait(0)) workers->work(false);
+    const int64_t began_ns = now_ns();
+    while (workers && (!filler.wait(0) ||
+                       (workers->rejected == 0 && seconds_since(began_ns) < options.drain_seconds)))
+      workers->work(false);
     filler.finish(options.drain_seconds);
   }
 
@@ -81,6 +84,10 @@ int run_outage(const Options& options) {
       .costs(before, after, options.count)
       .reads(before, after, options.count)
       .print();
+  if (workers->rejected >= options.count)
+    warn(
+        "no breaker has spared the messages. Run tarrymqctl protect for the queues, and use many "
+        "more messages than the prefetch count");
   workers.reset();
   if (!options.keep_queues) delete_queues(options);
   return well ? 0 : 1;

@@ -131,7 +131,7 @@ std::string wait_queue_name(const Options& options, uint32_t queue) {
 void declare_wait_queues(const Options& options) {
   Link link(options);
   for (uint32_t i = 0; i < options.queues; ++i) {
-    delete_queue(link, queue_name(options, i));
+    if (!options.keep_queues) delete_queue(link, queue_name(options, i));
     delete_queue(link, wait_queue_name(options, i));
     Arguments waiting = {{"x-message-ttl", std::to_string(options.retry_min_ms)},
                          {"x-dead-letter-exchange", ""},
@@ -149,8 +149,8 @@ Arguments retry_arguments(const Options& options) {
   if (options.by_rule) return {};
   Arguments arguments = {{"x-delayed-retry-min", std::to_string(options.retry_min_ms)},
                          {"x-delivery-limit", std::to_string(options.rejects + 5)}};
-  if (options.jitter_percent > 0)
-    arguments.emplace_back("x-delayed-retry-jitter", std::to_string(options.jitter_percent));
+  // Even 0 is named, or the queue would inherit the jitter of a rule.
+  arguments.emplace_back("x-delayed-retry-jitter", std::to_string(options.jitter_percent));
   if (options.retry_multiplier > 0) {
     arguments.emplace_back("x-delayed-retry-multiplier", std::to_string(options.retry_multiplier));
   }
@@ -230,6 +230,14 @@ int run_retry(const Options& options) {
       .costs(before, after, messages)
       .reads(before, after, messages)
       .print();
+  if (completed < messages)
+    warn(
+        "some messages did not arrive. If too many fail in a row, a breaker holds the rest back; "
+        "then lower --failing");
+  if (rejector.early > 0 && options.by_rule)
+    warn(
+        "some retries came early. Check that a rule covers the queues, and that --retry-min and "
+        "--retry-jitter describe it");
   filler.reset();
   if (!options.keep_queues) delete_queues(options);
   if (options.wait_queue) {
