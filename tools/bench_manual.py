@@ -228,7 +228,7 @@ class Manual:
         yield from self.compare("T0", ("Transient messages of 500 bytes", RATE))
         yield from self.compare("T3", ("Persistent messages of 1 KiB", RATE))
         yield from self.compare("T6", ("Persistent messages of 64 KiB", RATE), ("Time to confirm them", CONFIRM))
-        yield from self.compare("R6", ("Under `protect`, while half of the messages fail once", cell("completed_per_s")))
+        yield from self.compare("R6", ("Under `protect`, while a fifth of the messages fail once", cell("completed_per_s")))
         yield from self.compare("R0", ("Persistent messages of 500 bytes, each retried once", cell("completed_per_s")),
                                 ("99th percentile of a retry's lateness", LATENESS))
         yield from self.compare("R5", ("The same messages with a prefetch count of 10", cell("completed_per_s")))
