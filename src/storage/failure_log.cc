@@ -158,6 +158,12 @@ bool FailureLog::was_planned(const Position& position) const {
   return segment && segment->planned.test(position.ordinal);
 }
 
+Position FailureLog::with_offset(Position position) const {
+  const Segment* segment = position.offset == 0 ? log_.find(position.segment) : nullptr;
+  if (segment != nullptr) position.offset = segment->taken.view().offset_of(position.ordinal);
+  return position;
+}
+
 void FailureLog::note_due(const Position& position, uint32_t count) const {
   Segment* segment = log_.find(position.segment);
   if (!segment || !segment->failures) return;

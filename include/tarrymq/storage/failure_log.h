@@ -87,6 +87,9 @@ class FailureLog {
   bool was_planned(const Position& position) const;
   /// The wait of a parked record is over, so it counts as ready.
   void note_due(const Position& position, uint32_t count = 1) const;
+  /// Adds the offset of a record that is out, if the log still knows it. It forgets it once the
+  /// record is parked, so the caller has to keep it then.
+  Position with_offset(Position position) const;
 
  private:
   LogState& log_;

@@ -229,9 +229,6 @@ class MessageLog {
   Fetch read(const Position& position, Fetched& out);
   /// Says that read() follows soon for these. Call it when a read has had to wait for the disk.
   void read_ahead(std::span<const Position> positions);
-  /// Adds the offset of a record that is out, if the log still knows it. It forgets it once the
-  /// record is parked, so the caller has to keep it then.
-  Position with_offset(Position position) const;
   /// Called (from this shard) when a pending peek or read is worth repeating.
   void set_waker(std::function<void()> waker);
   /// Names the file and the cause while reads of this log fail, and is "" otherwise. Such reads

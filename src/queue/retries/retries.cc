@@ -61,7 +61,7 @@ void Retries::reject(Lane& lane, const SettleRun& settled, const DeliveryEnd& en
     if (word && word->only_lengthens && word->delay_ms && settings.retry_enabled)
       delay_ms = std::max(delay_ms, delay_ms_of(end.counter, std::nullopt));
     // The first one keeps its offset, and the others are found behind it.
-    const Position first = lane.log->with_offset(nth_of(settled.run, i));
+    const Position first = FailureLog(*lane.log).with_offset(nth_of(settled.run, i));
     decide(lane, {lane.number, end, first, each, delay_ms, queue_.now_ceil_ms(),
                   word ? std::make_unique<OwnWord>(std::move(*word)) : nullptr, 1});
     if (count == 1) continue;

@@ -75,11 +75,6 @@ Fetch MessageLog::read(const Position& position, Fetched& out) {
 void MessageLog::read_ahead(std::span<const Position> positions) {
   state_->reader.read_ahead(positions);
 }
-Position MessageLog::with_offset(Position position) const {
-  const Segment* segment = position.offset == 0 ? state_->find(position.segment) : nullptr;
-  if (segment != nullptr) position.offset = segment->taken.view().offset_of(position.ordinal);
-  return position;
-}
 bool MessageLog::take_fresh(const Position& position, uint32_t body_bytes) {
   return state_->reader.take_fresh(position, body_bytes);
 }

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "storage/segment/taken_places.h"
+#include "tarrymq/storage/failure_log.h"
 #include "unit/storage/log_fixture.h"
 
 namespace tarry {
@@ -44,7 +45,8 @@ TEST_F(TakenRecords, KeepTheirOffsetsHoweverManyOthersPass) {
   }
   settle_down();
   for (const Position& position : out)
-    EXPECT_EQ(log_->with_offset({position.segment, position.ordinal, 0}).offset, position.offset);
+    EXPECT_EQ(FailureLog(*log_).with_offset({position.segment, position.ordinal, 0}).offset,
+              position.offset);
 }
 
 TEST(TakenPlaces, DoNotGrowWhileMemoryIsShort) {
