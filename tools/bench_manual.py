@@ -228,7 +228,8 @@ class Manual:
         yield from self.compare("T0", ("Transient messages of 500 bytes", RATE))
         yield from self.compare("T3", ("Persistent messages of 1 KiB", RATE))
         yield from self.compare("T6", ("Persistent messages of 64 KiB", RATE), ("Time to confirm them", CONFIRM))
-        yield from self.compare("R6", ("Under `protect`, while a fifth of the messages fail once", cell("completed_per_s")))
+        yield from self.compare("R6", ("Under `protect`, while a fifth of the messages fail once",
+                                       cell("completed_per_s")))
         yield from self.compare("R0", ("Persistent messages of 500 bytes, each retried once", cell("completed_per_s")),
                                 ("99th percentile of a retry's lateness", LATENESS))
         yield from self.compare("R5", ("The same messages with a prefetch count of 10", cell("completed_per_s")))
@@ -303,9 +304,11 @@ class Manual:
                       ratio(spread, plain, "broker_cpu_ns_per_message"), read(medians(spread)))
         count = int(320_000 * self.options.scale)
         cells = (CPU, cell("disk_read_bytes_each", lambda count: f"{number(count / 1000)} KB"), LATENESS)
-        yield head(f"{count:,} messages of 4 KB in 128 MiB", "CPU time for each", "From the disk for each", "Lateness, p99")
+        yield head(f"{count:,} messages of 4 KB in 128 MiB", "CPU time for each", "From the disk for each",
+                   "Lateness, p99")
         for kind, title in (("burst", "Retries"), ("planned", "Planned jobs"),
-                            ("texts", "The consumer's delays and error texts"), ("few", "A backlog, of which 2 % fail")):
+                            ("texts", "The consumer's delays and error texts"),
+                            ("few", "A backlog, of which 2 % fail")):
             found = attempt(confined, kind)
             yield row(title, *(form(found) if found else FAILED for form in cells))
 

@@ -16,7 +16,8 @@ from harness.client import connect, receive
 pytestmark = pytest.mark.load
 BYTES_MAX = 8000
 COUNT, BATCH = 20_000, 1000
-RETRY = ("retry", *sizing.PERSISTENT, "--size", "500", "--prefetch", "1000", "--retry-min", "1000", "--retry-jitter", "50")
+RETRY = ("retry", *sizing.PERSISTENT, "--size", "500", "--prefetch", "1000", "--retry-min", "1000",
+         "--retry-jitter", "50")
 # With more memory, the broker keeps the blocks that it reads often.
 SMALL = ("--memory-limit-bytes", str(80 << 20))
 

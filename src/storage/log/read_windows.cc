@@ -303,8 +303,11 @@ Fetch ReadWindows::load(Segment& segment, uint32_t offset, uint32_t needed, Use 
     // A part of it will do if that holds the record and is no mere scrap.
     if (n && (*n == bytes || (*n >= kPageBytes && load_head(data.get()).length <= *n))) {
       ReadWindow window{std::move(data), segment.number, offset, static_cast<uint32_t>(*n), pool};
-      const bool is_small = use == Use::elsewhere && !is_long && bytes < kOtherWindowBytes;
-      is_small ? keep_small(std::move(window)) : keep(std::move(window), use == Use::at_cursor);
+      if (use == Use::elsewhere && !is_long && bytes < kOtherWindowBytes) {
+        keep_small(std::move(window));
+      } else {
+        keep(std::move(window), use == Use::at_cursor);
+      }
       return Fetch::ok;
     }
   }
