@@ -53,7 +53,7 @@ OTHER_NAMES = {
     "due_time", "standing_by", "failures_seen", "completed_by_protect",
     "job_arguments", "job_ids", "job_override", "job_settings",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
-    "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
+    "confirm_p50_us", "confirm_p99_us", "lag_p99_ms", "wait_p1_ms", "wait_p99_ms", "read_bytes_each",
     "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "old_bindings", "error_queue",
     "close_breakers", "connection_name", "dead_letter", "finish_upgrade", "hand_over",
 }
