@@ -44,10 +44,15 @@ TEST_F(RetriesBeyond, Rule33_ADenseBurstIsSpreadEvenly) {
   retry_queue(100, 1, 200);
   settings_.retry.jitter_percent = 50;
   declare();
+  on_shard([&] {
+    for (uint64_t n = 0; n < kCount; ++n) publish_here({.body = "m"});
+  });
+  consume(consumer(1));
+  wait_until([&] { return sink_.deliveries.size() == kCount; });
+  on_shard([&] { queue_->cancel(ConsumerId(1), here(), ++token_); });
   std::vector<SettleRun> runs;
-  for (uint64_t n = 0; n < kCount; ++n) {
-    publish({"m"});
-    const SettleRun one = get().value().run();
+  for (const Got& delivery : sink_.deliveries) {
+    const SettleRun one = delivery.run();
     if (runs.empty() || runs.back().run.first.segment != one.run.first.segment) {
       runs.push_back(one);
     } else {
