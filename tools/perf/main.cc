@@ -168,7 +168,9 @@ void prepare_streams(Options& options) {
 void prepare_retries(Options& options) {
   std::erase_if(options.queue_arguments, [&](const auto& argument) {
     if (argument.first != "x-delayed-retry-jitter") return false;
-    const auto percent = tarry::whole_number<uint32_t>(argument.second);
+    std::string_view text = argument.second;
+    if (text.ends_with('%')) text.remove_suffix(1);  // The broker takes that spelling too.
+    const auto percent = tarry::whole_number<uint32_t>(text);
     need(percent && *percent <= 100, "x-delayed-retry-jitter takes a number from 0 to 100");
     options.jitter_percent = percent.value_or(0);
     return true;
