@@ -55,7 +55,7 @@ OTHER_NAMES = {
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms", "wait_p1_ms", "wait_p99_ms", "read_bytes_each",
     "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "old_bindings", "error_queue",
-    "close_breakers", "connection_name", "dead_letter", "finish_upgrade", "hand_over",
+    "close_breakers", "connection_name", "dead_letter", "dead_lettering", "finish_upgrade", "hand_over",
 }
 ADD_LINKS = """tarrymqctl add_shovel s --src-exchange amq.topic --src-exchange-key a --dest-queue b
 tarrymqctl add_shovel t --src-queue b --dest-exchange amq.direct --dest-exchange-key c

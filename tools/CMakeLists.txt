@@ -8,11 +8,9 @@ tarry_compile(tarrymqperf)
 set_source_files_properties(perf/main.cc PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release>:-Og>)
 # Operations over the HTTP API.
 file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS ctl/*.cc)
-# The AMQP client and the expressions are compiled again, because the rest of their modules needs the storage.
-add_executable(tarrymqctl ${ctl_sources} ../src/links/amqp_client.cc ../src/links/blocking_client.cc
-  ../src/broker/patterns/backtracking_regex.cc)
-target_link_libraries(tarrymqctl PRIVATE tarry_settings tarry_amqp CLI11::CLI11 CURL::libcurl nlohmann_json::nlohmann_json
-  pcre2::pcre2)
+# The AMQP client is compiled again, because the rest of its module needs the storage.
+add_executable(tarrymqctl ${ctl_sources} ../src/links/amqp_client.cc ../src/links/blocking_client.cc)
+target_link_libraries(tarrymqctl PRIVATE tarry_settings tarry_amqp CLI11::CLI11 CURL::libcurl nlohmann_json::nlohmann_json)
 target_include_directories(tarrymqctl PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 tarry_compile(tarrymqctl ONCE)
 

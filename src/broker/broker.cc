@@ -38,25 +38,7 @@ class BrokerImpl final : public Broker {
  public:
   BrokerImpl(BrokerOptions options, Store& store, const Clock& clock, std::vector<Shard*> shards)
       : core_(std::move(options), store, clock, std::move(shards)), access_(core_) {
-    management_.audit = make_audit_manager(core_);
-    management_.records = make_record_manager(core_);
-    management_.users = make_user_manager(core_, *links_);
-    management_.permissions = make_permission_manager(core_, *links_);
-    management_.vhosts = make_vhost_manager(core_);
-    management_.connections = make_connection_manager(core_);
-    management_.node = make_node_manager(core_, *management_.connections);
-    management_.exchanges = make_exchange_manager(core_);
-    management_.retries = make_retry_manager(core_);
-    management_.queues = make_queue_manager(core_, *management_.retries);
-    management_.retry_rules = make_retry_rule_manager(core_);
-    management_.flows = make_flow_manager(core_);
-    management_.streams = make_stream_manager(core_);
-    management_.failures = make_failure_manager(core_, *management_.retries);
-    management_.policies = make_policy_manager(core_);
-    management_.parameters = make_parameter_manager(core_, *links_);
-    management_.links = links_;
-    management_.schedules = schedules_;
-    management_.definitions = make_definition_manager(core_, management_);
+    make_managers(core_, links_, schedules_, management_);
   }
 
   ~BrokerImpl() override { core_.store.on_disk_alarm({}); }

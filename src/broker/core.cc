@@ -22,6 +22,11 @@ uint64_t first_unreserved_id(const Clock& clock) {
   return (uint64_t{1} << 52) + clock.wall_now().floor_ms() * 1000;
 }
 
+BrokerOptions sandbox_options(BrokerOptions options) {
+  options.process_ends_with_broker = false;
+  return options;
+}
+
 }  // namespace
 
 Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
@@ -49,6 +54,21 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
     definitions.write({}, back_here({}, unstored_.add({.puts = {}, .erases = {""}})));
 }
 
+Core::Core(const Core& real, Shard& shard, DefinitionStore& nowhere, MakeQueue make_queue)
+    : options(sandbox_options(real.options)),
+      store(real.store),
+      definitions(nowhere),
+      clock(real.clock),
+      shards{&shard},
+      started_at(real.started_at),
+      redrives(std::make_unique<Redrives>(*this)),
+      trashes(std::make_unique<Trashes>(*this)),
+      rule_sweeps(std::make_unique<RuleSweeps>(*this)),
+      make_queue_(make_queue),
+      next_unreserved_id_(first_unreserved_id(clock)) {
+  registry.stores_every_job = options.store_every_job;
+}
+
 Core::~Core() {
   // A leader whose start was refused would wait for followers that it never had.
   if (!stop_timed_out && !is_replicated(store))
@@ -72,10 +92,16 @@ Core::~Core() {
 
 ShardDesk* Core::desk() const {
   Shard* here = Shard::current();
-  for (size_t i = 0; i < shards.size(); ++i) {
+  for (size_t i = 0; i < desks.size(); ++i) {
     if (shards[i] == here) return desks[i].get();
   }
   return nullptr;
+}
+
+std::shared_ptr<QueueHandle> Core::create_queue(QueueId id, QueueIdentity identity,
+                                                QueueSettings settings) {
+  if (make_queue_ != nullptr) return make_queue_(*shards[0], id, std::move(identity));
+  return queue_shards[shard_index_of(id)]->create(id, std::move(identity), std::move(settings));
 }
 
 std::shared_ptr<QueueHandle> Core::open_by_id(const Vhost& vhost, QueueId id) const {

@@ -68,6 +68,10 @@ class Signal {
 /// What all parts of the broker share. Lives as long as the broker.
 struct Core {
   Core(BrokerOptions options, Store& store, const Clock& clock, std::vector<Shard*> shards);
+  using MakeQueue = std::shared_ptr<QueueHandle> (*)(Shard&, QueueId, QueueIdentity);
+  /// Makes the empty core of a sandbox (definitions/sandbox.h), which has no queue shards and no
+  /// desks. It only looks at the store of `real`.
+  Core(const Core& real, Shard& shard, DefinitionStore& definitions, MakeQueue make_queue);
   ~Core();
 
   const BrokerOptions options;
@@ -99,6 +103,8 @@ struct Core {
   /// The desk of the calling shard; null on any other thread.
   ShardDesk* desk() const;
   size_t shard_index_of(QueueId id) const { return owner_id(id).value % shards.size(); }
+  std::shared_ptr<QueueHandle> create_queue(QueueId id, QueueIdentity identity,
+                                            QueueSettings settings);
   /// Returns the queue or the trash with this id, or null. It needs the registry's lock.
   std::shared_ptr<QueueHandle> open_by_id(const Vhost& vhost, QueueId id) const;
 
@@ -146,6 +152,7 @@ struct Core {
     Core* core;  // null: ended
   };
   Task back_here(Task then, std::vector<size_t> changed = {});
+  const MakeQueue make_queue_ = nullptr;
   UnstoredKeys unstored_;
   std::atomic<uint64_t> next_unreserved_id_;
   std::atomic<uint64_t> writes_under_way_{0};

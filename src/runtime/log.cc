@@ -19,6 +19,7 @@
 #include "tarrymq/runtime/log_file.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/private_log.h"
+#include "tarrymq/runtime/sandbox_thread.h"
 
 namespace tarry {
 namespace {
@@ -228,7 +229,7 @@ void Logger::write(LogLevel level, fmt::string_view text, fmt::format_args args)
   static_assert(static_cast<int>(LogLevel::debug) == spdlog::level::debug &&
                 static_cast<int>(LogLevel::critical) == spdlog::level::critical);
   const auto as = static_cast<spdlog::level::level_enum>(level);
-  if (!out_->should_log(as)) return;
+  if (!out_->should_log(as) || (level < LogLevel::critical && SandboxThread::is_current())) return;
   try {
     // Every form of the log gets its text here, and any argument may come from a client.
     out_->log(as, spdlog::string_view_t(printable(fmt::vformat(text, args), kLineBytesMax)));

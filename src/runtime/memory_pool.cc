@@ -5,6 +5,8 @@
 #include <string>
 
 #include "tarrymq/runtime/fair_share.h"
+#include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/sandbox_thread.h"
 
 namespace tarry {
 
@@ -17,6 +19,7 @@ MemoryClaim& MemoryClaim::operator=(MemoryClaim&& other) noexcept {
 }
 
 void MemoryClaim::change(uint64_t bytes) {
+  if (bytes_ == 0 && pool_ == &process_memory.definitions) pool_ = &SandboxThread::definitions();
   pool_->used_.fetch_add(bytes - bytes_, std::memory_order_relaxed);  // wraps when it shrinks
   bytes_ = bytes;
 }

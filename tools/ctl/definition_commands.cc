@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
@@ -18,7 +19,7 @@ namespace {
 
 struct DefinitionOptions {
   std::string file;
-  bool one_vhost = false, strict = false;
+  bool one_vhost = false, strict = false, dry_run = false;
 };
 
 /// Returns the vhost that --vhost names, or "/" if only --one-vhost is given.
@@ -84,10 +85,137 @@ void export_definitions(Session& session, const VhostFilter& vhosts, const Defin
               o.file);
 }
 
+/// Returns words such as "policy 'p' in vhost '/'" for an object that a dry run names.
+std::string object_label(const Json& object) {
+  const auto quoted = [&object](const char* key) { return "'" + text_at(object, key) + "'"; };
+  std::string kind = text_at(object, object.contains("component") ? "component" : "section");
+  std::ranges::replace(kind, '_', ' ');
+  std::string label;
+  if (object.contains("user")) {
+    label = kind + " of user " + quoted("user") +
+            (object.contains("exchange") ? " for exchange " + quoted("exchange") : "");
+  } else if (object.contains("source")) {
+    const Json arguments = at_path(object, "arguments");
+    label = "binding from " + quoted("source") + " to " + text_at(object, "destination_type") +
+            " " + quoted("destination") + " with key " + quoted("routing_key") +
+            (arguments.empty() ? "" : " and arguments " + json_line(arguments));
+  } else {
+    if (kind.ends_with("ies")) kind.replace(kind.size() - 3, 3, "y");
+    if (object.contains("section") && !object.contains("component") && kind.ends_with('s'))
+      kind.pop_back();
+    label = (kind.empty() ? "queue" : kind) + " " + quoted("name");
+  }
+  return label + (object.contains("vhost") ? " in vhost " + quoted("vhost") : "");
+}
+
+/// Adds words such as `priority 2 instead of 1` for each field that differs. Of a new object, it
+/// adds the fields that say something.
+void add_field_changes(const Json& before, const Json& after, bool is_new,
+                       const std::string& prefix, Json& words) {
+  const auto shown = [](const Json& value) { return value.is_null() ? "none" : json_line(value); };
+  Json keys = before.is_object() ? before : Json::object();
+  if (after.is_object()) keys.update(after);
+  for (const auto& item : keys.items()) {
+    const Json from = at_path(before, item.key()), to = at_path(after, item.key());
+    const std::string name = prefix + item.key();
+    if (to == "(hidden)")
+      words.push_back(is_new ? name + " (hidden)" : "another " + name);
+    else if (is_new ? !to.empty() && to != false && to != "" : from != to)
+      words.push_back(name + " " + shown(to) + (is_new ? "" : " instead of " + shown(from)));
+  }
+}
+
+/// Says what policies and rules would do to a queue, or returns "".
+std::string queue_changes(const Json& queue) {
+  const Json &before = queue.at("before"), &after = queue.at("after");
+  Json words = Json::array();
+  const auto sources = [](const Json& state) {
+    Json names;
+    for (const char* key : {"policy", "operator_policy", "retry_rule"})
+      names[key] = at_path(state, key);
+    return names;
+  };
+  add_field_changes(sources(before), sources(after), before.is_null(), "", words);
+  if (before.is_null() && words.empty()) return "";
+  for (const std::string table : {"settings", "retry", "flow"}) {
+    add_field_changes(at_path(before, table), at_path(after, table), before.is_null(),
+                      table == "retry" ? "retry " : "", words);
+  }
+  return joined(words, ", ");
+}
+
+std::string holdings_text(const Json& holds) {
+  Json words = Json::array();
+  for (const auto& [key, what] : {std::pair{"ready", "ready"},
+                                  {"unacknowledged", "unacknowledged"},
+                                  {"waiting", "waiting for a retry"},
+                                  {"planned", "planned"},
+                                  {"dead_lettering", "being dead-lettered"},
+                                  {"trash", "in its trash"}}) {
+    if (const uint64_t count = number_at(holds, key); count > 0)
+      words.push_back(std::to_string(count) + " " + what);
+  }
+  return words.empty() ? "it is empty now" : "it holds " + joined(words, ", ");
+}
+
+void print_dry_run(const Json& answer) {
+  const auto print = [](const std::string& line) { std::cout << printable(line) << "\n"; };
+  for (const Json& change : answer.at("changes")) {
+    const bool is_new = change.at("before").is_null();
+    Json words = Json::array();
+    add_field_changes(change.at("before"), change.at("after"), is_new, "", words);
+    print((is_new ? "would create " : "would change ") + object_label(change) +
+          (words.empty() ? "" : ": " + joined(words, ", ")));
+  }
+  for (const Json& queue : answer.at("queues")) {
+    if (const std::string words = queue_changes(queue); !words.empty())
+      print(object_label(queue) + " would get " + words);
+  }
+  for (const Json& line : answer.at("skipped")) print("skipped or changed: " + cell(line));
+  for (const Json& queue : answer.at("queues")) {
+    if (queue.at("risks").empty()) continue;
+    print(object_label(queue) + " can lose messages: " + joined(queue.at("risks"), ", ") + "; " +
+          holdings_text(queue.at("holds")));
+  }
+}
+
+void check_import(Session& session, const VhostFilter& vhost, const std::string& text,
+                  bool strict) {
+  const auto answer = dry_run_of_import(
+      session.client(), with_owner(session, path_in(vhost, "definitions-dry-run")), text);
+  if (!answer) {
+    throw Failure{kExitRefused,
+                  "this broker cannot check an import, which needs TarryMQ 0.19 or later; nothing "
+                  "was imported"};
+  }
+  const auto count = [&answer](const char* list, const auto& holds) {
+    const Json& all = answer->at(list);
+    return static_cast<uint64_t>(std::count_if(all.begin(), all.end(), holds));
+  };
+  const uint64_t created =
+      count("changes", [](const Json& one) { return one["before"].is_null(); });
+  const uint64_t at_risk = count("queues", [](const Json& one) { return !one["risks"].empty(); });
+  const size_t skipped = answer->at("skipped").size();
+  const std::string summary = "nothing was imported; the import would create " +
+                              counted(created, "object") + " and change " +
+                              std::to_string(answer->at("changes").size() - created) + ", with " +
+                              std::to_string(skipped) + " skipped or changed and " +
+                              counted(at_risk, "queue") + " that can lose messages";
+  const bool as_json = session.format() == Format::json;
+  if (as_json)
+    print_object(*answer, Format::json);
+  else
+    print_dry_run(*answer);
+  std::cout.flush();
+  if (strict && skipped + at_risk > 0) throw Failure{kExitRefused, summary};
+  if (!as_json) session.say(summary);
+}
+
 void import_definitions(Session& session, const VhostFilter& vhosts, const DefinitionOptions& o) {
   const auto vhost = only_vhost(vhosts, o);
   const std::string text = read_file(o.file);
   const Json definitions = parse_definitions(o.file, text);
+  if (o.dry_run) return check_import(session, {vhost}, text, o.strict);
   const std::string at = with_owner(session, path_in({vhost}, "definitions"));
   session.confirm([&] { return import_plan(definitions, vhost); });
   const Json answer = with_bar(session, "import", "POST", at, text).json();
@@ -121,6 +249,15 @@ std::string import_plan(const Json& definitions, const std::optional<std::string
          (vhost ? " into vhost '" + *vhost + "'" : "");
 }
 
+std::optional<Json> dry_run_of_import(Client& client, const std::string& at,
+                                      const std::string& definitions) {
+  const Answer answer = client.try_call("POST", at, definitions);
+  if (answer.status == 404 && answer.body.find("no vhost") == std::string::npos)
+    return std::nullopt;
+  if (answer.status != 200) client.fail("POST", at, answer);
+  return std::optional<Json>(std::in_place, answer.json());
+}
+
 void add_definition_commands(CLI::App& app, Session& session) {
   const Commands<DefinitionOptions> commands{app, session, "Definitions"};
   const auto& o = commands.options;
@@ -139,8 +276,12 @@ void add_definition_commands(CLI::App& app, Session& session) {
       import_definitions);
   add_required(*in, "file", o->file, "File to read, or - for standard input");
   add_owner_option(*in, session);
+  in->add_flag("--dry-run", o->dry_run,
+               "Show what would be created and changed, and which queues can lose messages, and "
+               "import nothing");
   in->add_flag("--strict", o->strict,
-               "Exit with status 1 if anything was skipped or changed; the rest is still imported");
+               "Exit with status 1 if anything was skipped or changed; the rest is still imported. "
+               "With --dry-run, also if a queue can lose messages");
   in->add_flag("--one-vhost", o->one_vhost,
                "Import everything into one vhost, which is / unless --vhost is given");
 }

@@ -1,8 +1,10 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
+#include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -37,6 +39,9 @@ struct UserDefinition {
   UserInfo info;
   std::optional<std::string> password;
 };
+
+/// A delivery limit from this number on stands for none.
+inline constexpr uint64_t kEndlessLimit = 1'000'000'000;
 
 /// The broker that a file comes from. The values from `lavinmq` on are other brokers.
 enum class FileOrigin : uint8_t { tarrymq, unknown, lavinmq, rabbitmq_3, rabbitmq_4, rabbitmq_4_3 };
@@ -94,8 +99,15 @@ Result<void, std::string> parse_definitions(std::string_view text, const std::st
 /// patterns on the calling thread, which should not be a shard. The import uses up `definitions`.
 void apply_definitions(Core& core, const Management& management,
                        std::shared_ptr<Definitions> definitions, Answer<ImportReport> answer);
+/// Returns as JSON what that would report and change. The calling thread does all the work, and
+/// must not be a shard.
+Result<std::string, PeerError> dry_run_definitions(const Core& core,
+                                                   std::shared_ptr<Definitions> definitions);
 /// Returns the definitions of a vhost, or of the whole broker if `vhost_name` is "".
 Result<std::string, PeerError> export_definitions(const Core& core, const Management& broker,
                                                   const std::string& vhost_name);
+/// Visits the entries that an export of the whole broker has.
+using DefinitionVisitor = std::function<void(const std::string& section, nlohmann::json entry)>;
+void each_definition(const Core& core, const Management& broker, const DefinitionVisitor& visit);
 
 }  // namespace tarry

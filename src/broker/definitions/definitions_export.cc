@@ -92,6 +92,9 @@ std::string export_text(const json& value, size_t depth) {
 /// Keeps the entries of an export as text, because a JSON tree takes several times as much memory.
 class ExportText {
  public:
+  /// A visitor gets the entries of the sections, which the text then lacks.
+  explicit ExportText(DefinitionVisitor visit) : visit_(std::move(visit)) {}
+
   void set(const std::string& key, const json& value) {
     parts_[key] = {{export_text(value, 1)}, false};
   }
@@ -99,7 +102,7 @@ class ExportText {
   /// The entry may be filled until the next call.
   json& add(const std::string& section) {
     close_entry();
-    open_ = &parts_[section];
+    open_ = &*parts_.try_emplace(section).first;
     return entry_;
   }
 
@@ -121,8 +124,10 @@ class ExportText {
 
   void close_entry() {
     if (open_ == nullptr) return;
-    open_->texts.push_back(export_text(std::exchange(entry_, json()), 2));
-    open_->texts.back().shrink_to_fit();
+    if (visit_) return visit_(open_->first, std::exchange(entry_, json()));
+    std::deque<std::string>& texts = open_->second.texts;
+    texts.push_back(export_text(std::exchange(entry_, json()), 2));
+    texts.back().shrink_to_fit();
   }
 
   void each_text(const std::function<void(std::string_view)>& take) const {
@@ -138,8 +143,9 @@ class ExportText {
     take("\n}");
   }
 
+  const DefinitionVisitor visit_;
   std::map<std::string, Part> parts_;
-  Part* open_ = nullptr;
+  std::pair<const std::string, Part>* open_ = nullptr;
   json entry_;
 };
 
@@ -151,8 +157,8 @@ class ExportText {
 class Export {
  public:
   /// An export of one vhost does not name it in its entries.
-  Export(const Core& core, const Management& broker, bool with_vhost)
-      : core_(core), broker_(broker), with_vhost_(with_vhost) {
+  Export(const Core& core, const Management& broker, bool with_vhost, DefinitionVisitor visit = {})
+      : core_(core), broker_(broker), with_vhost_(with_vhost), out_(std::move(visit)) {
     for (const char* section : {"parameters", "policies", "operator_policies", "retry_rules",
                                 "exchanges", "queues", "bindings", "schedules"})
       out_.add_section(section);
@@ -352,6 +358,10 @@ Result<std::string, PeerError> export_definitions(const Core& core, const Manage
   const std::vector<VhostInfo> found = broker.vhosts->list_without_totals({vhost_name});
   if (found.empty()) return PeerError::not_found("no vhost '" + vhost_name + "'");
   return Export(core, broker, false).of_vhost(found.front());
+}
+
+void each_definition(const Core& core, const Management& broker, const DefinitionVisitor& visit) {
+  Export(core, broker, true, visit).of_broker();
 }
 
 }  // namespace tarry

@@ -11,7 +11,6 @@
 #include "broker/management/link_parameters.h"
 #include "broker/management/lost_settings.h"
 #include "broker/management/managers.h"
-#include "broker/moves/desk.h"
 #include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/rule_changes.h"
@@ -295,7 +294,7 @@ class Import : public std::enable_shared_from_this<Import> {
   }
 
   /// Only an administrator can import, so no permissions are checked.
-  Actor actor() { return {nullptr, ConnectionId{}, core_.desks[0]->me()}; }
+  static Actor actor() { return {}; }
 
   VhostInfo current_vhost(const std::string& name) {
     std::shared_lock lock(core_.registry.mutex);
@@ -457,7 +456,7 @@ class Import : public std::enable_shared_from_this<Import> {
     const auto fit =
         check_dead_letter_queue(*vhost, nullptr, name, queue_leading_to(*vhost, name, name));
     if (!fit) note(entry.label + " is used despite a problem: " + fit.error().text);
-    if (vhost->find_queue(name)) return;
+    if (vhost->find_queue(meant_queue(*vhost, name))) return;
     lock.unlock();
     VhostFace(core_, vhost)
         .declare_queue(actor(), {.name = name, .durable = true, .arguments = {}},

@@ -11,8 +11,6 @@ namespace tarry {
 namespace {
 
 constexpr std::string_view kPolicyRetryPrefix = "delayed-retry-";
-/// Retries need a limit, so this one stands for -1.
-constexpr uint64_t kEndlessLimit = 1'000'000'000;
 
 /// `name` is that of the queue argument.
 Result<void, std::string> set_by_argument(RetryOverride& out, const std::string& name,

@@ -15,9 +15,24 @@ class DefinitionManager final : public DefinitionOperations {
 
   void import_json(const std::string& vhost, std::string text, Answer<ImportReport> answer,
                    const std::optional<std::string>& owner) override {
+    auto definitions = read(vhost, text, owner);
+    if (!definitions) return answer(definitions.error());
+    apply_definitions(core_, broker_, std::move(*definitions), std::move(answer));
+  }
+
+  Result<std::string, PeerError> dry_run_json(const std::string& vhost, const std::string& text,
+                                              const std::optional<std::string>& owner) override {
+    auto definitions = read(vhost, text, owner);
+    if (!definitions) return definitions.error();
+    return dry_run_definitions(core_, std::move(*definitions));
+  }
+
+ private:
+  static Result<std::shared_ptr<Definitions>, PeerError> read(
+      const std::string& vhost, const std::string& text, const std::optional<std::string>& owner) {
     auto definitions = std::make_shared<Definitions>();
     if (auto parsed = parse_definitions(text, vhost, "", *definitions); !parsed)
-      return answer(bad_request(parsed.error()));
+      return bad_request(parsed.error());
     std::string unowned;
     const auto give = [&](std::string& named, const std::string& label) {
       if (!owner || !named.empty()) return;
@@ -28,14 +43,11 @@ class DefinitionManager final : public DefinitionOperations {
       if (one.value.link) give(one.value.link->owner, one.label);
     }
     for (auto& one : definitions->schedules) give(one.value.owner, one.label);
-    if (!unowned.empty()) {
-      return answer(PeerError::access_refused("nothing was imported, because " + unowned +
-                                              " has no tarry_owner: " + kTokenOwnsNothing));
-    }
-    apply_definitions(core_, broker_, std::move(definitions), std::move(answer));
+    if (unowned.empty()) return definitions;
+    return PeerError::access_refused("nothing was imported, because " + unowned +
+                                     " has no tarry_owner: " + kTokenOwnsNothing);
   }
 
- private:
   Core& core_;
   const Management& broker_;
 };

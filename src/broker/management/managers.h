@@ -16,16 +16,22 @@
 
 namespace tarry {
 
+class LinkManager;
+class ScheduleManager;
+
+/// Fills `out`, which must then stay where it is.
+void make_managers(Core& core, const std::shared_ptr<LinkManager>& links,
+                   const std::shared_ptr<ScheduleManager>& schedules, Management& out);
 // Each resource of Management is implemented by a class in the file with its name.
-std::shared_ptr<UserOperations> make_user_manager(Core& core, class LinkManager& links);
-std::shared_ptr<PermissionOperations> make_permission_manager(Core& core, class LinkManager& links);
+std::shared_ptr<UserOperations> make_user_manager(Core& core, LinkManager& links);
+std::shared_ptr<PermissionOperations> make_permission_manager(Core& core, LinkManager& links);
 std::shared_ptr<VhostOperations> make_vhost_manager(Core& core);
 std::shared_ptr<NodeOperations> make_node_manager(Core& core, ConnectionOperations& connections);
 std::shared_ptr<ExchangeOperations> make_exchange_manager(Core& core);
 std::shared_ptr<QueueOperations> make_queue_manager(Core& core, RetryOperations& retries);
 std::shared_ptr<ConnectionOperations> make_connection_manager(Core& core);
 std::shared_ptr<PolicyOperations> make_policy_manager(Core& core);
-std::shared_ptr<ParameterOperations> make_parameter_manager(Core& core, class LinkManager& links);
+std::shared_ptr<ParameterOperations> make_parameter_manager(Core& core, LinkManager& links);
 std::shared_ptr<DefinitionOperations> make_definition_manager(Core& core, const Management& broker);
 std::shared_ptr<RetryOperations> make_retry_manager(Core& core);
 std::shared_ptr<RetryRuleOperations> make_retry_rule_manager(Core& core);

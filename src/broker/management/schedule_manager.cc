@@ -69,7 +69,7 @@ Result<void, PeerError> check_schedule_room(const Vhost& vhost, const ScheduleSp
   if (!old && vhost.schedules.size() >= kSchedulesMax)
     return bad_request("a vhost may have at most " + std::to_string(kSchedulesMax) + " schedules");
   // The rest is left for the queues that clients declare.
-  if (definitions_may_grow() && !process_memory.definitions.nearly_full()) return {};
+  if (definitions_may_grow() && !SandboxThread::definitions().nearly_full()) return {};
   return no_memory_for("or larger " + named("schedule", spec.name, spec.vhost));
 }
 

@@ -1,4 +1,4 @@
-#include "tarrymq/broker/backtracking_regex.h"
+#include "broker/patterns/backtracking_regex.h"
 
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>

@@ -8,8 +8,8 @@
 #include <ctime>
 #include <optional>
 
+#include "broker/patterns/backtracking_regex.h"
 #include "broker/patterns/pattern_literals.h"
-#include "tarrymq/broker/backtracking_regex.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/utf8.h"

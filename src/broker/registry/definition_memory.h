@@ -4,13 +4,14 @@
 
 #include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/sandbox_thread.h"
 
 namespace tarry {
 
 /// Definitions stay until somebody deletes them, so they must stop growing well below the alarm.
 /// Their claims are estimates, so the measured level counts too.
 inline bool definitions_may_grow() {
-  return process_memory.definitions.left() > 0 && !process_memory.reached(MemoryLevel::refusing);
+  return SandboxThread::definitions().left() > 0 && !process_memory.reached(MemoryLevel::refusing);
 }
 
 /// The setting comes first, because a long name cuts off the end of a reply text.

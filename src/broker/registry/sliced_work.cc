@@ -37,7 +37,7 @@ void SlicedWork::run_slice() {
     if (std::exchange(*called, true)) return;
     after_mail(core_, [this] { core_.shards[0]->post_slice([this] { run_slice(); }); });
   };
-  if (jobs_.empty()) return go_on();
+  if (jobs_.empty() || core_.desks.empty()) return go_on();  // A sandbox writes nothing.
   // A job can change definitions faster than the store writes them, and other clients' declarations
   // would wait behind that. The wait has a limit, because a deletion must go on if the disk is
   // full.

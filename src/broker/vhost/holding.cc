@@ -20,8 +20,7 @@ void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
   identity.durable = entry->durable;
   identity.type = QueueType::holding;
   identity.holds_for = exchange.name();
-  QueueShard& home = *core.queue_shards[core.shard_index_of(id)];
-  entry->handle = home.create(id, identity, core.registry.effective(identity, *entry));
+  entry->handle = core.create_queue(id, identity, core.registry.effective(identity, *entry));
   core.trashes->adopt(entry->handle);
   if (entry->stored()) {
     batch.puts.emplace_back(definition::queue_key(vhost.name, identity.name),

@@ -379,12 +379,11 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   entry->declared = SharedValue(checked->settings);
   if (!checked->flow.empty()) entry->changed_flow().declared = std::move(checked->flow);
   if (declare.exclusive) entry->exclusive_owner = actor.connection;
-  QueueShard& home = *core_.queue_shards[core_.shard_index_of(*id)];
   Registry::refresh_policy(*vhost_, checked->identity, *entry);
   Registry::refresh_retry_rule(*vhost_, checked->identity, *entry);
   core_.trashes->pass_failed_jobs(checked->identity, *id);
-  entry->handle =
-      home.create(*id, checked->identity, core_.registry.effective(checked->identity, *entry));
+  entry->handle = core_.create_queue(*id, checked->identity,
+                                     core_.registry.effective(checked->identity, *entry));
   vhost_->add_queue(entry);
   core_.trashes->adopt(entry->handle);
   log_if_rule_skips(*entry);

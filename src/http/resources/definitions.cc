@@ -5,9 +5,13 @@
 namespace tarry::http {
 namespace {
 
+bool lacks_vhost(Context& context, const Request& request) {
+  return !request.captures.empty() && !vhost_exists(context, request.capture(0));
+}
+
 Response export_definitions(Context& context, const Request& request) {
   const std::string vhost = request.captures.empty() ? "" : request.capture(0);
-  if (!request.captures.empty() && !vhost_exists(context, vhost)) return Response::not_found();
+  if (lacks_vhost(context, request)) return Response::not_found();
   auto text = context.broker.definitions->export_json(vhost);
   if (!text) return error_response(text.error());
   Response response = Response::text(std::move(*text));
@@ -75,29 +79,49 @@ std::optional<Response> count_sections(Request& request) {
   return std::nullopt;
 }
 
+/// What the import and its dry run take from a request besides its body.
+struct ImportTerms {
+  std::string vhost;
+  std::optional<std::string> owner{};
+};
+
+Result<ImportTerms, Response> read_import(Context& context, Request& request) {
+  ImportTerms terms{request.captures.empty() ? "" : request.capture(0)};
+  if (auto refusal = unwrap_form(request)) return std::move(*refusal);
+  if (auto refusal = count_sections(request)) return std::move(*refusal);
+  if (request.query_value("owner") != nullptr) {
+    const auto named = owner_for(context, request);
+    if (!named) return named.error();
+    terms.owner = *named;
+  } else if (request.caller.token) {
+    terms.owner = "";
+  }
+  return terms;
+}
+
 /// 204, or 200 with what was left out and why.
 void import_definitions(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const std::string vhost = request->captures.empty() ? "" : request->capture(0);
-  if (!request->captures.empty() && !vhost_exists(context, vhost))
-    return responder.send(Response::not_found());
-  if (auto refusal = unwrap_form(*request)) return responder.send(std::move(*refusal));
-  if (auto refusal = count_sections(*request)) return responder.send(std::move(*refusal));
-  std::optional<std::string> owner;
-  if (request->query_value("owner") != nullptr) {
-    const auto named = owner_for(context, *request);
-    if (!named) return responder.send(named.error());
-    owner = *named;
-  } else if (request->caller.token) {
-    owner = "";
-  }
+  if (lacks_vhost(context, *request)) return responder.send(Response::not_found());
+  const auto terms = read_import(context, *request);
+  if (!terms) return responder.send(terms.error());
   context.broker.definitions->import_json(
-      vhost, std::move(request->body),
+      terms->vhost, std::move(request->body),
       answer_by(responder,
                 [](const ImportReport& report) {
                   if (report.skipped.empty()) return Response::no_content();
                   return Response::json(Json{{"skipped", report.skipped}});
                 }),
-      owner);
+      terms->owner);
+}
+
+void dry_run_import(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  // The reason tells this from the 404 of a broker without the route.
+  if (lacks_vhost(context, *request))
+    return responder.send(Response::not_found("no vhost '" + request->capture(0) + "'"));
+  const auto terms = read_import(context, *request);
+  if (!terms) return responder.send(terms.error());
+  auto text = context.broker.definitions->dry_run_json(terms->vhost, request->body, terms->owner);
+  responder.send(text ? Response::text(std::move(*text)) : error_response(text.error()));
 }
 
 }  // namespace
@@ -125,6 +149,15 @@ void add_definition_routes(Router& router, Context& context) {
   add_import("/api/definitions/upload", "Imports definitions from an uploaded file")
       .body({{"file", Field::file, kRequired}})
       .also("/api/definitions/{vhost}/upload");
+  // An older broker would ignore a parameter, and would take a further segment for a vhost.
+  add(kPost, "/api/definitions-dry-run", dry_run_import,
+      "Says what an import would report and change, and changes nothing", "200")
+      .on(Work::exporting)
+      .large()
+      .query({"owner"})
+      .body({sections})
+      .unaudited()
+      .also("/api/definitions-dry-run/{vhost}");
 }
 
 }  // namespace tarry::http

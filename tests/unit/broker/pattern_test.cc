@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <random>
 
-#include "tarrymq/broker/backtracking_regex.h"
+#include "broker/patterns/backtracking_regex.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 

@@ -386,6 +386,10 @@ struct FakeDefinitionOperations : DefinitionOperations, virtual FakeState {
     imported = std::move(json);
     give(answer, import_report);
   }
+  Result<std::string, PeerError> dry_run_json(const std::string&, const std::string&,
+                                              const std::optional<std::string>&) override {
+    return Result<std::string, PeerError>(kAsValue, R"({"skipped":[],"changes":[],"queues":[]})");
+  }
 };
 
 struct FakeRetryOperations : RetryOperations, virtual FakeState {

@@ -1,8 +1,6 @@
-// Finds the settings with which a queue would lose messages here that it keeps on the old broker.
-#include <algorithm>
+#include "ctl/move/differences.h"
 
-#include "ctl/move/move.h"
-#include "tarrymq/broker/backtracking_regex.h"
+#include <algorithm>
 
 namespace ctl {
 namespace {
@@ -49,24 +47,6 @@ std::pair<Json, Json> dead_letter_route(const Json& queue) {
 std::string change_text(const std::string& key, const Json& from, const Json& to) {
   const auto shown = [](const Json& value) { return value.is_null() ? "none" : json_line(value); };
   return key + " would be " + shown(to) + " instead of " + shown(from);
-}
-
-/// Returns how a new policy shortens a stream, or "". A policy overrules a stream's arguments.
-std::string stream_losses(const Json& before, const Json& after) {
-  const auto amount = [](const Json& limit) {
-    if (limit.is_number()) return limit.get<uint64_t>();
-    return tarry::parse_duration_ms(cell(limit), {0, 0, tarry::kAgeMsMax, true})
-        .value_or(UINT64_MAX);
-  };
-  for (const std::string key : {"max-age", "max-length-bytes"}) {
-    const auto limit = [&key](const Json& stream) {
-      const std::string of_policy = kInForce + ("." + key);
-      return at_path(stream, has_path(stream, of_policy) ? of_policy : "arguments.x-" + key);
-    };
-    const Json from = limit(before), to = limit(after);
-    if (amount(to) < amount(from)) return change_text(key, from, to);
-  }
-  return "";
 }
 
 /// Returns how a queue that is like `after` can lose messages that one like `before` keeps, or "".
@@ -127,82 +107,35 @@ bool is_shared(const Json& there) {
 
 bool is_comparable(const Json& there) { return there.contains("messages") && is_shared(there); }
 
-bool outranks(const Json& policy, const Json& other) {
-  const auto rank = [](const Json& one) {
-    return std::pair(-one.value("priority", int64_t{0}), text_at(one, "name"));
-  };
-  return other.is_null() || rank(policy) < rank(other);
+/// An interrupted move may have left policies that hide the others until it removes them. In the
+/// result, they are replaced by ones that apply to no queue.
+Json without_policies_of_move(Json copy, Client& here) {
+  for (Json policy : here.get(path("policies"))) {
+    if (!is_of_move(text_at(policy, "name"))) continue;
+    policy["apply-to"] = "exchanges";
+    policy["priority"] = INT32_MIN;
+    policy["definition"] = {{"alternate-exchange", kMoveName}};
+    copy["policies"].push_back(std::move(policy));
+  }
+  return copy;
 }
 
-bool is_for_type(const Json& policy, const std::string& type) {
-  const std::string to = text_at(policy, "apply-to");
-  if (to != "all" && to != "queues" && to != (type == "stream" ? "streams" : type + "_queues"))
-    return false;
-  if (type != "stream") return true;
-  // A stream skips a policy that has a key for other queues.
-  Json keys = at_path(policy, "definition");
-  if (!keys.is_object() || keys.contains("max-age")) return true;
-  for (const char* key :
-       {"max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
-        "consumer-timeout", "alternate-exchange", "queue-leader-locator", "initial-cluster-size"})
-    keys.erase(key);
-  return keys.empty();
+/// Returns words such as "policy 'p'" for what a queue of a dry run has not had before.
+std::string new_sources(const Json& queue) {
+  std::string all;
+  for (const auto& [field, kind] : {std::pair{"policy", "policy"},
+                                    {"operator_policy", "operator policy"},
+                                    {"retry_rule", "retry rule"}}) {
+    const std::string name = text_at(queue.at("after"), field);
+    if (!name.empty() && name != text_at(queue.at("before"), field))
+      all += (all.empty() ? "" : " and ") + (kind + (" '" + name + "'"));
+  }
+  return all.empty() ? "definitions" : all;
 }
 
-class PolicyList {
- public:
-  /// It leaves out a pattern that PCRE2 does not understand. The comparison after the import
-  /// makes up for that.
-  explicit PolicyList(const Json& policies) {
-    for (const Json& policy : policies) {
-      if (is_of_move(text_at(policy, "name"))) continue;
-      const std::string text = text_at(policy, "pattern");
-      if (auto pattern = Regex::compile(text, {.utf8 = tarry::mentions_unicode(text)}))
-        by_vhost_[text_at(policy, "vhost")].emplace_back(std::move(*pattern), policy);
-    }
-  }
-
-  /// Returns the strongest policy that fits the queue, or null.
-  Json winner(const Json& queue) {
-    const std::string name = text_at(queue, "name"), type = text_at(queue, "type");
-    Json best;
-    for (const auto& [pattern, policy] : by_vhost_[text_at(queue, "vhost")]) {
-      if (is_for_type(policy, type) && outranks(policy, best) &&
-          pattern.match(name) == Regex::Match::yes)
-        best = policy;
-    }
-    return best;
-  }
-
- private:
-  using Regex = tarry::BacktrackingRegex;
-  std::map<std::string, std::vector<std::pair<Regex, Json>>> by_vhost_;
-};
-
-/// Returns the queue as it is under these keys of a policy and this operator policy.
-Json under(Json queue, Json keys, const Json& operator_policy) {
-  if (!keys.is_object()) keys = Json::object();
-  const Json limits = at_path(operator_policy, "definition");
-  for (const auto& [key, value] : limits.items()) {
-    const Json own = at_path(keys, key);
-    if (!own.is_number() || own < 0 || (value >= 0 && value < own)) keys[key] = value;
-  }
-  queue[kInForce] = std::move(keys);
-  if (at_path(queue, "retry_enabled") != true) queue.erase("delivery_limit");
-  return queue;
-}
-
-/// RabbitMQ exports them as parameters.
-Json operator_policies_in(const Json& copy) {
-  Json all = at_path(copy, "operator_policies");
-  for (Json policy : at_path(copy, "parameters")) {
-    const Json value = at_path(policy, "value");
-    if (at_path(policy, "component") != "operator_policy" || !value.is_object()) continue;
-    policy["apply-to"] = "queues";
-    policy.update(value);
-    all.push_back(policy);
-  }
-  return all;
+bool holds_messages(const Json& queue) {
+  const Json& counts = queue.at("holds");
+  return std::any_of(counts.begin(), counts.end(), [](const Json& count) { return count > 0; });
 }
 
 }  // namespace
@@ -228,64 +161,19 @@ Differences differences(const BothSides& queues, const std::set<QueuePlace>& exc
   return found;
 }
 
-Differences expected_differences(const BothSides& queues, const Json& copy, Client& here) {
-  PolicyList own(here.get(path("policies"))), operators(here.get(path("operator-policies")));
-  std::map<QueuePlace, Json> copied;
-  for (const Json& policy : at_path(copy, "policies")) copied[place_of(policy)] = policy;
-  Differences found;
-  for (const auto& [place, listed] : queues.there) {
-    if (!is_comparable(listed) || at_path(listed, "type") == "stream") continue;
-    const auto present = queues.here.find(place);
-    const Json old = as_heeded(listed, queues.overview);
-    Json queue = present == queues.here.end() ? listed : present->second;
-    // The rules of another TarryMQ come along.
-    for (const char* field : {"dead_letter_queue", "delivery_limit", "retry_enabled"}) {
-      if (!at_path(old, field).is_null() && old.contains("retry_enabled") &&
-          at_path(queue, "retry_enabled") != true)
-        queue[field] = old.at(field);
-    }
-    const Json policy = own.winner(queue);
-    const auto brought = copied.find({place.first, text_at(old, "policy")});
-    const bool stays =
-        policy.is_null() || (brought != copied.end() && outranks(brought->second, policy));
-    const Json keys = stays ? at_path(old, kInForce) : at_path(policy, "definition");
-    const std::string how = losses(old, under(queue, keys, operators.winner(queue)));
-    if (!how.empty()) found[place] = how;
+std::optional<Prediction> predict(const BothSides& queues, const Json& copy, Client& here) {
+  const auto answer = dry_run_of_import(here, path("definitions-dry-run"),
+                                        json_line(without_policies_of_move(copy, here)));
+  if (!answer) return std::nullopt;
+  Prediction found;
+  Queues after = queues.here;
+  for (const Json& queue : answer->at("queues")) {
+    after[place_of(queue)] = queue.at("after");
+    if (queue.at("risks").empty() || !holds_messages(queue)) continue;
+    found.endangered[place_of(queue)] = "it has messages here, and with the old broker's " +
+                                        new_sources(queue) + " " + joined(queue.at("risks"), ", ");
   }
-  return found;
-}
-
-Differences endangered_queues(const BothSides& queues, const Json& copy, Client& here) {
-  PolicyList own(here.get(path("policies"))), operators(here.get(path("operator-policies")));
-  const Json policies = at_path(copy, "policies");
-  PolicyList coming(policies), coming_operators(operator_policies_in(copy));
-  Differences found;
-  for (const auto& [place, queue] : queues.here) {
-    if (messages_in(queue) == 0) continue;
-    const auto add = [&found, &before = queue](const char* kind, const Json& cause,
-                                               const Json& after) {
-      const std::string how = at_path(before, "type") == "stream" ? stream_losses(before, after)
-                                                                  : losses(before, after);
-      if (how.empty()) return;
-      found[place_of(before)] = std::string("it has messages here, and with the old broker's ") +
-                                kind + " '" + text_at(cause, "name") + "' " + how;
-    };
-    const Json limits = operators.winner(queue);
-    Json policy = coming.winner(queue);
-    // The old broker may skip a policy because of its keys, and the import then does the same.
-    const auto old = queues.there.find(place);
-    if (old != queues.there.end() && at_path(old->second, "type") == at_path(queue, "type")) {
-      const QueuePlace heeded{place.first, text_at(old->second, "policy")};
-      if (heeded.second.empty()) policy = Json();
-      for (const Json& one : policies) {
-        if (place_of(one) == heeded) policy = one;
-      }
-    }
-    if (!policy.is_null() && outranks(policy, own.winner(queue)))
-      add("policy", policy, under(queue, at_path(policy, "definition"), limits));
-    if (const Json next = coming_operators.winner(queue); !next.is_null() && outranks(next, limits))
-      add("operator policy", next, under(queue, at_path(queue, kInForce), next));
-  }
+  found.expected = differences({queues.overview, queues.there, after}, {});
   return found;
 }
 

@@ -66,23 +66,6 @@ std::string shovel_name(const std::string& queue);
 /// Removes all that the functions above have set up.
 void remove_links(Client& here, const VhostFilter& vhosts);
 
-/// Says for each queue how its settings here can lose messages that are safe today.
-using Differences = std::map<QueuePlace, std::string>;
-
-/// The queues of both brokers. `overview` is the old broker's.
-struct BothSides {
-  const Json& overview;
-  const Queues &there, &here;
-};
-/// Compares the queues that both brokers have. `exchanges` are those that only the old one has.
-Differences differences(const BothSides& queues, const std::set<QueuePlace>& exchanges);
-/// RabbitMQ shows a new queue's policy only together with its figures, some seconds later.
-bool lacks_figures(const Queues& there);
-/// These predict from the definitions what an import of `copy` means for the messages that are
-/// still there, and for those that are here already.
-Differences expected_differences(const BothSides& queues, const Json& copy, Client& here);
-Differences endangered_queues(const BothSides& queues, const Json& copy, Client& here);
-
 /// Tells wait queues from work queues whose worker is away. Both have no consumer, and their
 /// messages expire into an exchange.
 class WaitQueues {

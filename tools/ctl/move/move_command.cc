@@ -5,6 +5,7 @@
 #include <thread>
 
 #include "ctl/display_text.h"
+#include "ctl/move/differences.h"
 #include "ctl/move/move.h"
 #include "ctl/terminal.h"
 #include "tarrymq/io/uri.h"
@@ -218,11 +219,11 @@ class Move {
       if (first || !line.starts_with("policies")) remark(line);
     }
     const Queues queues_here = queues_of(here_, vhosts_);
-    const BothSides sides{overview_, queues_, queues_here};
-    Differences expected = endangered_queues(sides, copy, here_);
+    auto found = predict({overview_, queues_, queues_here}, copy, here_);
+    if (!found && !options_.accept_differences) throw Failure{kExitRefused, kCannotPredict};
     // A queue that appears later is copied all the same, and compare() holds it.
-    if (first) expected.merge(expected_differences(sides, copy, here_));
-    if (!unless_accepted(expected).empty()) throw Stop{expected};
+    if (found && first) found->endangered.merge(found->expected);
+    if (found && !unless_accepted(found->endangered).empty()) throw Stop{found->endangered};
     const auto plan = [&] {
       return import_plan(copy, std::nullopt) + ", and federate the queues of " +
              counted(copy.at("vhosts").size(), "vhost");

@@ -14,6 +14,11 @@ class DefinitionOperations {
   /// them.
   virtual void import_json(const std::string& vhost, std::string json, Answer<ImportReport> answer,
                            const std::optional<std::string>& owner = {}) = 0;
+  /// Changes nothing, and returns as JSON what that import would report and change. It takes about
+  /// as long as a few exports, so a shard must not call it.
+  virtual Result<std::string, PeerError> dry_run_json(const std::string& vhost,
+                                                      const std::string& json,
+                                                      const std::optional<std::string>& owner) = 0;
 };
 
 }  // namespace tarry

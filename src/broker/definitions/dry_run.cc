@@ -1,0 +1,305 @@
+// Imports into a sandbox, and describes how that differs afterwards.
+#include <algorithm>
+#include <map>
+#include <nlohmann/json.hpp>
+
+#include "broker/auth/passwords.h"
+#include "broker/definitions/sandbox.h"
+#include "broker/moves/trashes.h"
+#include "broker/policy/dead_letter_way.h"
+#include "broker/policy/queue_flow.h"
+#include "broker/policy/queue_retry.h"
+#include "broker/registry/registry_reader.h"
+#include "broker/success.h"
+#include "tarrymq/broker/json_values.h"
+#include "tarrymq/broker/management/audit.h"
+#include "tarrymq/broker/management/users.h"
+
+namespace tarry {
+namespace {
+
+using nlohmann::json;
+
+std::string compact_text(const json& value) {
+  return value.dump(-1, ' ', false, json::error_handler_t::replace);
+}
+
+/// Returns null if there is no such field.
+const json& field_of(const json& object, const std::string& key) {
+  static const json none;
+  const auto found = object.find(key);
+  return found == object.end() ? none : *found;
+}
+
+/// Builds a list as text, because a JSON tree takes several times as much memory.
+class ListText {
+ public:
+  explicit ListText(std::string& out) : out_(out) { out_ += '['; }
+  void add(const json& entry) {
+    out_.append(std::exchange(is_empty_, false) ? "" : ",").append(compact_text(entry));
+  }
+  void end() { out_ += ']'; }
+
+ private:
+  std::string& out_;
+  bool is_empty_ = true;
+};
+
+// -- The objects
+
+/// Moves the fields that tell an entry of an export from all others into the result.
+json take_identity(const std::string& section, json& entry) {
+  json identity = section == "bindings" ? std::exchange(entry, json::object()) : json::object();
+  for (const char* key : {"vhost", "name", "user", "exchange", "component"}) {
+    if (!entry.contains(key) || (section == "schedules" && key == std::string_view("exchange")))
+      continue;
+    identity[key] = std::move(entry[key]);
+    entry.erase(key);
+  }
+  identity["section"] = section;
+  return identity;
+}
+
+/// Visits each object once, although an export has some things in two places.
+void each_object(const Sandbox& sandbox, const std::function<void(json, json)>& visit) {
+  each_definition(sandbox.core(), sandbox.management(),
+                  [&](const std::string& section, json entry) {
+                    if (field_of(entry, "component") == "operator_policy") return;
+                    entry.erase("metadata");
+                    json identity = take_identity(section, entry);
+                    visit(std::move(identity), std::move(entry));
+                  });
+}
+
+/// The answer often ends up in the log of a pipeline, which more people read than an export.
+json without_secret(const json& identity, const std::string& key, const json& value) {
+  const bool is_secret = key == "password_hash" || key == "payload" || key == "properties" ||
+                         (key == "value" && field_of(identity, "component") != "vhost-limits");
+  return is_secret && !value.is_null() ? json(kHiddenSecret) : value;
+}
+
+using ObjectTexts = std::map<std::string, std::string>;  // the other fields by the identity
+
+void list_changes(const Sandbox& sandbox, const ObjectTexts& earlier, ListText list) {
+  each_object(sandbox, [&](json change, const json& after) {
+    const auto found = earlier.find(compact_text(change));
+    const bool is_new = found == earlier.end();
+    // A queue stays as it is, but its export names its type once the vhost has another default.
+    if (!is_new && (change["section"] == "queues" || found->second == compact_text(after))) return;
+    const json before = is_new ? json::object() : json::parse(found->second, nullptr, false);
+    json from = json::object(), to = json::object();
+    for (const json* side : {&before, &after}) {
+      for (const auto& item : side->items()) {
+        const std::string& key = item.key();
+        if (field_of(before, key) == field_of(after, key)) continue;
+        from[key] = without_secret(change, key, field_of(before, key));
+        to[key] = without_secret(change, key, field_of(after, key));
+      }
+    }
+    change["before"] = is_new ? json() : std::move(from);
+    change["after"] = std::move(to);
+    list.add(change);
+  });
+  list.end();
+}
+
+/// Each import hashes a password with a new salt, which is no change worth telling.
+void keep_matching_hashes(const Sandbox& sandbox, Definitions& definitions) {
+  for (Defined<UserDefinition>& entry : definitions.users) {
+    UserDefinition& wanted = entry.value;
+    const auto user = sandbox.management().users->find(wanted.info.name);
+    if (!wanted.password || !user || user->hashing_algorithm != wanted.info.hashing_algorithm ||
+        !password_matches(user->password_hash, user->hashing_algorithm, *wanted.password))
+      continue;
+    wanted.info.password_hash = user->password_hash;
+    wanted.password.reset();
+  }
+}
+
+// -- The queues
+
+template <class Value>
+void put_if_set(json& object, const char* key, const std::optional<Value>& value) {
+  if (value) object[key] = *value;
+}
+
+/// Returns what is in force, by the names of the keys of policies.
+json settings_json(const QueueSettings& settings) {
+  json out = json::object();
+  put_if_set(out, "message-ttl", settings.message_ttl_ms);
+  put_if_set(out, "expires", settings.expires_ms);
+  put_if_set(out, "max-length", settings.max_length);
+  put_if_set(out, "max-length-bytes", settings.max_length_bytes);
+  put_if_set(out, "max-age", settings.max_age_ms);
+  put_if_set(out, "stream-max-segment-size-bytes", settings.segment_bytes);
+  put_if_set(out, "consumer-timeout", settings.consumer_timeout_ms);
+  put_if_set(out, "delivery-limit", settings.delivery_limit);
+  if (settings.max_length || settings.max_length_bytes) {
+    out["overflow"] = settings.overflow == Overflow::drop_head            ? "drop-head"
+                      : settings.overflow == Overflow::reject_publish_dlx ? "reject-publish-dlx"
+                                                                          : "reject-publish";
+  }
+  if (!settings.dead_letter_exchange) return out;
+  out["dead-letter-exchange"] = *settings.dead_letter_exchange;
+  put_if_set(out, "dead-letter-routing-key", settings.dead_letter_routing_key);
+  out["dead-letter-strategy"] =
+      settings.dead_letter_at_least_once ? "at-least-once" : "at-most-once";
+  return out;
+}
+
+/// The fields that a listing of queues has too mean the same as there.
+json queue_state_json(const Registry& registry, const Vhost& vhost, const QueueEntry& entry) {
+  const QueueIdentity& identity = entry.identity();
+  const QueueSettings settings = registry.effective(identity, entry);
+  json out = json::object();
+  const auto put_name = [&out](const char* key, const std::string& name) {
+    if (!name.empty()) out[key] = name;
+  };
+  out["type"] = queue_type_name(identity.type);
+  out["durable"] = entry.durable;
+  out["auto_delete"] = identity.auto_delete;
+  out["exclusive"] = identity.exclusive;
+  out["arguments"] = to_json(entry.arguments);
+  put_name("policy", *entry.policy);
+  put_name("operator_policy", *entry.operator_policy);
+  out["effective_policy_definition"] = to_json(entry.definition);
+  if (const RetryRule* rule = ruling_retry_rule(identity, entry))
+    out["retry_rule"] = rule->info.name;
+  out["retry_enabled"] = settings.retry_enabled;
+  out["keeps_jobs"] = settings.keeps_jobs;
+  put_if_set(out, "delivery_limit", settings.delivery_limit);
+  put_name("dead_letter_queue", dead_letter_way(entry).queue());
+  out["settings"] = settings_json(settings);
+  if (settings.retry_enabled)
+    out["retry"] = to_json(retry_info(registry, vhost, entry).effective_values());
+  if (entry.own_flow) {
+    const FlowValues flow = merge_flow(identity, entry).values;
+    if (!flow.empty()) out["flow"] = to_json(flow);
+  }
+  return out;
+}
+
+/// Returns a sentence for each way in which a queue can lose messages that it keeps now.
+std::vector<std::string> risks_between(const json& before, const json& after) {
+  std::vector<std::string> risks;
+  const auto add = [&risks](const std::string& key, const json& from, const json& to) {
+    const auto shown = [](const json& one) { return one.is_null() ? "none" : compact_text(one); };
+    risks.push_back(key + " would be " + shown(to) + " instead of " + shown(from));
+  };
+  const auto add_if_lower = [&](const char* table, const char* key) {
+    const json &from = field_of(field_of(before, table), key),
+               &to = field_of(field_of(after, table), key);
+    const bool is_limit =
+        !to.is_null() && (to < kEndlessLimit || key != std::string_view("delivery-limit"));
+    if (is_limit && (from.is_null() || to < from)) add(key, from, to);
+  };
+  const json &old = field_of(before, "settings"), &next = field_of(after, "settings");
+  const auto add_if_changed = [&](const char* key, bool matters) {
+    const bool is_risk = matters && field_of(old, key) != field_of(next, key);
+    if (is_risk) add(key, field_of(old, key), field_of(next, key));
+    return is_risk;
+  };
+  for (const char* key : {"message-ttl", "expires", "max-length", "max-length-bytes", "max-age"})
+    add_if_lower("settings", key);
+  // Whoever adds retries together with a place for the rest loses nothing by their end.
+  if (field_of(after, "retry_enabled") != true || !next.contains("dead-letter-exchange")) {
+    add_if_lower("settings", "delivery-limit");
+    add_if_lower("retry", "max_age");
+  }
+  add_if_changed("overflow", old.contains("overflow") && field_of(next, "overflow") == "drop-head");
+  const bool had_route = old.contains("dead-letter-exchange");
+  if (!add_if_changed("dead-letter-exchange", had_route)) {
+    add_if_changed("dead-letter-routing-key", had_route);
+    add_if_changed("dead-letter-strategy",
+                   field_of(old, "dead-letter-strategy") == "at-least-once");
+  }
+  // It would no longer store every message, nor keep what is removed in its trash.
+  if (field_of(before, "keeps_jobs") == true && field_of(after, "keeps_jobs") != true)
+    add("keeps_jobs", true, false);
+  return risks;
+}
+
+/// A new queue takes over the trash that a deleted one of its name has left.
+json holdings_json(const Core& real, const QueueIdentity& queue) {
+  QueueNumbers numbers;
+  uint64_t in_trash = 0;
+  RegistryReader reader(real);
+  const auto vhost = real.registry.find_vhost(queue.vhost);
+  if (const auto entry = vhost ? vhost->find_queue(queue.name) : nullptr) {
+    numbers = entry->handle->figures().read();
+    in_trash = numbers[Figure::trash_messages] + numbers[Figure::trash_discarded] +
+               numbers[Figure::trash_pending];
+  } else {
+    for (const auto& part : real.trashes->find(queue.vhost, queue.name))
+      in_trash += part->figures()[Figure::ready];
+  }
+  const uint64_t planned = numbers[Figure::planned], delayed = numbers[Figure::delayed];
+  return {{"ready", numbers[Figure::ready]},
+          {"unacknowledged", numbers[Figure::unacked]},
+          {"waiting", delayed - std::min(delayed, planned)},
+          {"planned", planned},
+          {"dead_lettering", numbers[Figure::dead_lettering]},
+          {"trash", in_trash}};
+}
+
+void each_queue_state(const Sandbox& sandbox,
+                      const std::function<void(const QueueEntry&, json)>& visit) {
+  const Registry& registry = sandbox.core().registry;
+  for (const auto& [vhost_name, vhost] : *registry.vhosts) {
+    for (const auto& [name, entry] : vhost->queues_by_name) {
+      if (entry->identity().type != QueueType::holding)
+        visit(*entry, queue_state_json(registry, *vhost, *entry));
+    }
+  }
+}
+
+using QueueTexts = std::map<const QueueEntry*, std::string>;  // An import deletes no entry.
+
+void list_queues_affected(const Core& real, const Sandbox& sandbox, const QueueTexts& earlier,
+                          ListText list) {
+  each_queue_state(sandbox, [&](const QueueEntry& entry, json after) {
+    const auto found = earlier.find(&entry);
+    const bool is_new = found == earlier.end();
+    if (!is_new && found->second == compact_text(after)) return;
+    json row = json::object();
+    row["vhost"] = entry.identity().vhost;
+    row["name"] = entry.identity().name;
+    row["holds"] = holdings_json(real, entry.identity());
+    row["before"] = is_new ? json() : json::parse(found->second, nullptr, false);
+    row["risks"] = is_new ? std::vector<std::string>() : risks_between(row["before"], after);
+    row["after"] = std::move(after);
+    list.add(row);
+  });
+  list.end();
+}
+
+}  // namespace
+
+Result<std::string, PeerError> dry_run_definitions(const Core& core,
+                                                   std::shared_ptr<Definitions> definitions) {
+  std::optional<Sandbox> sandbox;
+  try {
+    sandbox.emplace(core);
+  } catch (const std::runtime_error& error) {
+    return PeerError::soft(506, std::string("cannot begin a dry run: ") + error.what());
+  }
+  ObjectTexts objects;
+  each_object(*sandbox, [&](const json& identity, const json& fields) {
+    objects[compact_text(identity)] = compact_text(fields);
+  });
+  QueueTexts queues;
+  each_queue_state(*sandbox, [&](const QueueEntry& entry, const json& state) {
+    queues[&entry] = compact_text(state);
+  });
+  keep_matching_hashes(*sandbox, *definitions);
+
+  std::string out = "{\"skipped\":" + compact_text(sandbox->import(std::move(definitions)).skipped);
+  out += ",\"changes\":";
+  list_changes(*sandbox, objects, ListText(out));
+  out += ",\"queues\":";
+  list_queues_affected(core, *sandbox, queues, ListText(out));
+  out += '}';
+  return success(std::move(out));
+}
+
+}  // namespace tarry

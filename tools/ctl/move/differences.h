@@ -1,0 +1,37 @@
+// Finds the settings with which a queue would lose messages here that it keeps on the old broker.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "ctl/move/move.h"
+
+namespace ctl {
+
+/// Says for each queue how its settings here can lose messages that are safe today.
+using Differences = std::map<QueuePlace, std::string>;
+
+/// The queues of both brokers. `overview` is the old broker's.
+struct BothSides {
+  const Json& overview;
+  const Queues &there, &here;
+};
+/// Compares the queues that both brokers have. `exchanges` are those that only the old one has.
+Differences differences(const BothSides& queues, const std::set<QueuePlace>& exchanges);
+/// RabbitMQ shows a new queue's policy only together with its figures, some seconds later.
+bool lacks_figures(const Queues& there);
+
+/// What an import means for the messages that are still there, and for those that are here already.
+struct Prediction {
+  Differences expected, endangered;
+};
+/// Asks this broker for a dry run of the import of `copy`, as if the policies of a move were gone.
+/// Returns nothing if the broker is too old for that.
+std::optional<Prediction> predict(const BothSides& queues, const Json& copy, Client& here);
+inline constexpr const char* kCannotPredict =
+    "this broker cannot check whether the old broker's definitions lose messages here, which needs "
+    "TarryMQ 0.19 or later; upgrade it, or add --accept-differences";
+
+}  // namespace ctl
