@@ -334,3 +334,26 @@ def test_a_move_sees_what_the_import_would_do(rig: Rig) -> None:
         contains(err, "'binned' in vhost '/': it has messages here", "policy 're2' expires", "because 1 queue")
         old.api("policies/%2F/re2", method="DELETE")
         move(rig, old, old.http)
+
+
+def test_a_move_knows_the_habits_of_lavinmq(rig: Rig) -> None:
+    """The old broker is a TarryMQ that names itself LavinMQ, and hides the fields of its own."""
+    def as_lavinmq(path: str, status: int, body: Any) -> tuple[int, Any]:
+        if path == "/api/queues":
+            body = [{key: value for key, value in queue.items()
+                     if key not in ("type", "delivery_limit", "retry_enabled", "keeps_jobs")} for queue in body]
+        if path in ("/api/overview", "/api/definitions"):
+            body = {**body, "product_name": "LavinMQ", "lavinmq_version": version}
+        return status, body
+
+    version = "2.11.0"
+    with Broker() as old, disguised(old, as_lavinmq) as port:
+        declare(old, "plain", 1)
+        declare(old, "jobs", 1, delayed_retry_min=5)
+        declare(old, "log", queue_type="stream")
+        move(rig, old, port)
+        declare(rig.broker, "jobs", delayed_retry_min=5)
+        contains(move(rig, old, port, status=REFUSED), "'jobs' in vhost '/': delivery-limit would be 20 instead of none",
+                 "'plain' in vhost '/': a restart would lose", "because 2 queues")
+        version = "2.11.0-rc.1"
+        contains(move(rig, old, port, status=REFUSED), "'plain'", "because 1 queue")

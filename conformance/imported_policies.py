@@ -192,6 +192,58 @@ def retries_of_lavinmq(rig: Rig) -> None:
     same([rule["name"] for rule in rig.api("GET", "retry-rules")], ["p", "p.policy", "short"])
 
 
+def lavinmq_has_no_default_limit(rig: Rig) -> None:
+    for vhost, version, default in ("a", "2.11.0", ENDLESS), ("b", "2.11.0-rc.1", 20), ("c", "2.10.2", ENDLESS):
+        rig.api("PUT", "vhosts/" + vhost)
+        rig.api("PUT", f"permissions/{vhost}/guest", {"configure": ".*", "write": ".*", "read": ".*"})
+        early = [queue(f"early{n}", delayed_retry_min=5) for n in range(30)]
+        rig.api("POST", "definitions/" + vhost, {"queues": early})
+        file = {"lavinmq_version": version,
+                "policies": [policy("retry", "^ruled", 0, delayed(min=5)),
+                             policy("cap", "^capped", 0, {"delivery-limit": 4})],
+                "queues": [*early, queue("q", delayed_retry_min=5), queue("capped", delayed_retry_min=5),
+                           queue("own", delayed_retry_min=5, delivery_limit=3), queue("ruled")]}
+        for _ in range(2):
+            report = rig.api("POST", "definitions/" + vhost, file)["skipped"]
+            named = [line for line in report if "early" in line]
+            same(len(named), default == ENDLESS)
+            for line in named:
+                contains(line, "no default delivery limit", "after 20 retries", "and 10 more", "declared later")
+        channel = rig.connect(vhost).channel()
+        channel.queue_declare("q", durable=True, arguments=queue("q", delayed_retry_min=5)["arguments"])
+        channel.queue_declare("ruled-later", durable=True)
+        expected = {"q": default, "ruled": default, "ruled-later": default, "capped": 4, "own": 3, "early0": 20}
+        same({name: retries_of(rig, name, vhost)[2] for name in expected}, expected)
+
+
+def lavinmq_stores_every_message(rig: Rig) -> None:
+    def about_storage(report: str) -> list[str]:
+        return [line for line in report.splitlines() if "stores every message" in line]
+
+    plain = [{"vhost": "/", "name": "plain"}, {"vhost": "/", "name": "gone", "durable": False}]
+    kept, lost = about_storage(load(rig, LAVINMQ, [], [*plain, queue("typed"), queue("job", delayed_retry_min=5)],
+                                    vhosts=[{"name": "/"}]))
+    contains(kept, "default queue type of vhost '/'")
+    contains(lost, "delivery_mode 2 in queue 'typed' in vhost '/';")
+    same(load(rig, LAVINMQ, [], plain, vhosts=[{"name": "/"}]), "")
+    channel = rig.connect("/").channel()
+    channel.confirm_delivery()
+    for name in "plain", "later":
+        channel.queue_declare(name, durable=True)
+    for name in "plain", "later", "job":
+        channel.basic_publish("", name, b"transient")
+    rig.broker.stop()
+    rig.broker.start()
+    channel = rig.connect("/").channel()
+    same([channel.basic_get(name)[2] for name in ("plain", "later", "job")], [b"transient"] * 3)
+    # A vhost that is in use, or whose type somebody has chosen, stays as it is.
+    rig.api("POST", "definitions", {"vhosts": [{"name": "used"}, {"name": "chosen", "default_queue_type": "classic"}],
+                                    "queues": [{"vhost": "used", "name": "other"}]})
+    line, = about_storage(load(rig, LAVINMQ, [], [{"vhost": vhost, "name": f"q{n}"} for vhost in ("used", "chosen")
+                                                  for n in range(15)], vhosts=[{"name": "used"}, {"name": "chosen"}]))
+    contains(line, "'q0' in vhost 'used'", "'q0' in vhost 'chosen'", "and 10 more", "declared later")
+
+
 def type_of_rules_and_overrides(rig: Rig) -> None:
     declare(rig, "q", "quorum")
     declare(rig, "c", "classic")
@@ -257,6 +309,8 @@ def named_everywhere(rig: Rig) -> None:
     ("each queue that can still lose messages is named", remaining_dangers),
     ("retries of RabbitMQ become rules", retries_of_rabbitmq),
     ("retries of LavinMQ become rules", retries_of_lavinmq),
+    ("LavinMQ has no default limit", lavinmq_has_no_default_limit),
+    ("LavinMQ stores every message", lavinmq_stores_every_message),
     ("rules and overrides have a type", type_of_rules_and_overrides),
     ("values of links are converted", values_of_links),
     ("the command and the log name the queues", named_everywhere),

@@ -28,11 +28,16 @@ struct Defined {
   T value;
 };
 
+/// The broker that a file comes from. The values from `lavinmq` on are other brokers.
+enum class FileOrigin : uint8_t { tarrymq, unknown, lavinmq, rabbitmq_3, rabbitmq_4, rabbitmq_4_3 };
+inline bool is_foreign(FileOrigin origin) { return origin >= FileOrigin::lavinmq; }
+
 /// What a file says about a vhost. An existing vhost keeps what the file does not mention.
 struct VhostDefinition {
   std::optional<std::string> description, default_queue_type;
   std::optional<std::vector<std::string>> tags;
   std::optional<bool> protected_from_deletion, tracing{};
+  FileOrigin origin = FileOrigin::unknown;
 };
 
 struct UserDefinition {
@@ -43,20 +48,18 @@ struct UserDefinition {
 /// A delivery limit from this number on stands for none.
 inline constexpr uint64_t kEndlessLimit = 1'000'000'000;
 
-/// The broker that a file comes from. The values from `lavinmq` on are other brokers.
-enum class FileOrigin : uint8_t { tarrymq, unknown, lavinmq, rabbitmq_3, rabbitmq_4, rabbitmq_4_3 };
-inline bool is_foreign(FileOrigin origin) { return origin >= FileOrigin::lavinmq; }
-
 /// A policy or an operator policy with all the keys that it has in the file.
 struct ImportedPolicy {
   std::string label;
   PolicyInfo info;
   bool for_operators;
   FileOrigin origin;
+  bool retries_without_limit;  // The file's broker has no default delivery limit for retries.
 };
 
 struct QueueDefinition {
   FileOrigin origin = FileOrigin::unknown;
+  bool retries_without_limit = false;  // as in ImportedPolicy
   QueueDeclare declare;
   std::string type;  // RabbitMQ exports it beside the arguments, but ignores it in an import.
   std::optional<RetryOverride> retry_override;

@@ -6,6 +6,7 @@
 #include "broker/auth/access.h"
 #include "broker/auth/passwords.h"
 #include "broker/definitions/definitions.h"
+#include "broker/definitions/imported_lavinmq.h"
 #include "broker/definitions/imported_policies.h"
 #include "broker/management/dead_letter_queues.h"
 #include "broker/management/link_parameters.h"
@@ -231,6 +232,7 @@ class Import : public std::enable_shared_from_this<Import> {
       spread_rules(core_, std::move(changed), step<void>("policies and retry rules"));
     });
     add_wait();
+    add_stage(lavinmq_queues_, 4, [this](const auto& one) { remains_.look_at(core_, one); });
     // A link would declare a queue that is missing, and without its arguments.
     add_stage(all_->links, Slice::kStepsOfQueue, [this](const auto& link) {
       if (const std::string why = why_link_waits(core_, link.value); !why.empty())
@@ -258,6 +260,7 @@ class Import : public std::enable_shared_from_this<Import> {
       else
         ++stage_;
     }
+    for (std::string& line : remains_.lines()) note(std::move(line));
     core_.when_durable([self = shared_from_this()] { self->answer_(std::move(self->report_)); });
     return true;
   }
@@ -342,6 +345,8 @@ class Import : public std::enable_shared_from_this<Import> {
                   " left out: it is an internal queue, which is created with the queue or exchange "
                   "that owns it");
     }
+    if (entry.value.origin == FileOrigin::lavinmq)
+      lavinmq_queues_.push_back({entry.vhost, declare.name, entry.value.retries_without_limit});
     const auto vhost = vhost_of(entry);
     if (!vhost || compare_if_exists(*vhost, entry)) return;
     leave_out_refused(declare.arguments, entry.label);
@@ -483,6 +488,8 @@ class Import : public std::enable_shared_from_this<Import> {
   std::vector<ChangedRules> changed_rules_;
   std::vector<Defined<QueueDefinition>> fed_queues_;
   std::map<std::pair<std::string, std::string>, Defined<std::string>> dead_letter_queues_;
+  std::vector<LavinmqRemains::Queue> lavinmq_queues_;
+  LavinmqRemains remains_;
   std::vector<Stage> stages_;
   size_t stage_ = 0, open_steps_ = 0;
   bool paused_ = false;
@@ -492,6 +499,7 @@ class Import : public std::enable_shared_from_this<Import> {
 
 void apply_definitions(Core& core, const Management& management,
                        std::shared_ptr<Definitions> definitions, Answer<ImportReport> answer) {
+  keep_storage_of_lavinmq(core, *definitions);
   adapt_policies(core, *definitions);
   std::make_shared<Import>(core, management, std::move(definitions),
                            once_in_force(core, std::move(answer)))

@@ -99,6 +99,12 @@ FileOrigin origin_of(const json& file) {
              : FileOrigin::unknown;
 }
 
+/// Only the release candidate that brought retries has a default limit. Earlier versions ignore the
+/// arguments of retries, and requeue for ever.
+bool lavinmq_lacks_limit(const json& file) {
+  return !EntryReader(file).text("lavinmq_version").value_or("").starts_with("2.11.0-rc");
+}
+
 class DefinitionsParser {
  public:
   DefinitionsParser(const std::string& vhost, const std::string& prefix, Definitions& out)
@@ -116,6 +122,7 @@ class DefinitionsParser {
     for (const std::string& key : syntax.repeated_keys())
       note_on_file("an object has the key '" + key + "' twice, and only the last value is used");
     origin_ = origin_of(file);
+    retries_without_limit_ = origin_ == FileOrigin::lavinmq && lavinmq_lacks_limit(file);
     note_unused_sections(file);
     if (!only_vhost_.empty()) source_vhost(file);
     for (const Section& section : kSections) {
@@ -226,6 +233,7 @@ class DefinitionsParser {
     VhostDefinition about = vhost_fields(metadata);
     in.adopt_error("metadata", metadata);
     about.tracing = in.flag("tracing");
+    about.origin = origin_;
     const json* its_limits = in.find("limits");
     if (in.error()) return;
     for (const std::string& sentence : metadata.suspect_fields()) note(sentence);
@@ -375,7 +383,8 @@ class DefinitionsParser {
   }
 
   void add_policy(PolicyInfo info, bool for_operators) {
-    out_.file_policies.push_back({label_, std::move(info), for_operators, origin_});
+    out_.file_policies.push_back(
+        {label_, std::move(info), for_operators, origin_, retries_without_limit_});
   }
 
   void retry_rule(EntryReader& in) {
@@ -421,6 +430,7 @@ class DefinitionsParser {
   void queue(EntryReader& in) {
     QueueDefinition queue;
     queue.origin = origin_;
+    queue.retries_without_limit = retries_without_limit_;
     queue.declare.name = read_name(in, "queue");
     queue.declare.durable = in.flag("durable").value_or(true);
     queue.declare.auto_delete = in.flag("auto_delete").value_or(false);
@@ -504,6 +514,7 @@ class DefinitionsParser {
   const std::string& prefix_;
   Definitions& out_;
   FileOrigin origin_ = FileOrigin::unknown;
+  bool retries_without_limit_ = false;
   std::string label_, vhost_;  // of the entry that is being read
   std::map<std::pair<std::string, std::string>, PolicyInfo> policy_parameters_;
 };

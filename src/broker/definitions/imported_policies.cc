@@ -144,12 +144,6 @@ class PolicyAdapter {
     return all;
   }
 
-  bool exists(const FileQueue& queue) const {
-    const std::shared_lock lock(core_.registry.mutex);
-    const auto vhost = core_.registry.find_vhost(vhost_.name);
-    return vhost && vhost->find_queue(queue.name());
-  }
-
   template <class Filter>
   SharedFilePolicy winner_there(const FileQueue& queue, Filter filter) const {
     return there_.winner(queue.name(), [&](const FilePolicy& one) {
@@ -329,7 +323,8 @@ class PolicyAdapter {
     };
     const auto source = sources_.find(winner->info.name);
     if (source == sources_.end()) {
-      if (!key.empty() && is_foreign(queue.definition->origin) && !exists(queue))
+      if (!key.empty() && is_foreign(queue.definition->origin) &&
+          !exists_here(core_, vhost_, queue))
         warn(", and is not in the file but matches what it creates");
       return;
     }
@@ -337,7 +332,7 @@ class PolicyAdapter {
     if (!is_foreign(policy.origin)) {
       const std::string against = key_against(policy, target);
       if (policy.origin == FileOrigin::unknown && !key.empty() && key != "delivery-limit" &&
-          !against.empty() && !exists(queue)) {
+          !against.empty() && !exists_here(core_, vhost_, queue)) {
         warn(" where RabbitMQ would skip it for its " + against +
              " (say what the file is for with rabbit_version, or with the product_name TarryMQ)");
       }
@@ -435,6 +430,12 @@ FileQueue file_queue(QueueDefinition& queue, const std::string& default_type) {
 }
 
 }  // namespace
+
+bool exists_here(const Core& core, const FileVhost& vhost, const FileQueue& queue) {
+  const std::shared_lock lock(core.registry.mutex);
+  const auto found = core.registry.find_vhost(vhost.name);
+  return found && found->find_queue(queue.name());
+}
 
 bool may_shield(const FilePolicy& strong, const FilePolicy& weak, PolicyTargets targets) {
   const std::string_view a = strong.pattern.prefix(), b = weak.pattern.prefix();

@@ -53,6 +53,7 @@ struct FileVhost {
   std::vector<FileQueue> queues;
 };
 
+bool exists_here(const Core& core, const FileVhost& vhost, const FileQueue& queue);
 /// Says whether `strong` can keep `weak` away from one of the targets.
 bool may_shield(const FilePolicy& strong, const FilePolicy& weak, PolicyTargets targets);
 /// Returns a text such as "queues 'a', 'b' and 7 more".

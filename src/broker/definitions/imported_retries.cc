@@ -54,12 +54,17 @@ std::optional<int64_t> limit_in(const FieldTable& table, std::string_view key) {
   return limit ? limit->integer() : std::nullopt;
 }
 
+bool means_no_limit(std::optional<int64_t> limit, bool by_default) {
+  return limit ? *limit == -1 : by_default;
+}
+
 RetryOverride rule_settings(const FilePolicy& policy) {
   RetryOverride keys = policy.retries;
   if (has_keys_of_rabbitmq(policy)) keys = as_in_rabbitmq(keys);
   if (!keys.has_first_delay() || keys.disables()) return no_retries();
   // Any other limit stays in the policy, where it replaces the default.
-  if (limit_in(policy.kept, "delivery-limit") == -1) keys.limit = kEndlessLimit;
+  if (means_no_limit(limit_in(policy.kept, "delivery-limit"), policy.retries_without_limit))
+    keys.limit = kEndlessLimit;
   return keys;
 }
 
@@ -187,7 +192,7 @@ class RetryConverter {
     const bool by_rabbitmq = follows_rabbitmq(queue.policies[0].get()) ||
                              follows_rabbitmq(queue.policies[1].get()) ||
                              (rule && follows_rabbitmq(sources_.at(rule->info.name)));
-    if (!rule && !by_rabbitmq) return;
+    if (!rule && !by_rabbitmq && !queue.definition->retries_without_limit) return;
     if (rule) covered_[rule->info.name].push_back(queue.name());
     const FieldTable& arguments = queue.definition->declare.arguments;
     RetryOverride declared;
@@ -213,6 +218,8 @@ class RetryConverter {
       if (has_no_limit(queue) && (!is_on || !here.limit)) changes.limit = kEndlessLimit;
     }
     if (changes.empty() || queue.definition->retry_override) return;
+    // An existing queue stays as it is, and one line names all those of LavinMQ.
+    if (queue.definition->retries_without_limit && exists_here(core_, vhost_, queue)) return;
     queue.definition->retry_override = changes;
     overridden_.push_back(queue.name());
   }
@@ -223,7 +230,7 @@ class RetryConverter {
     for (const SharedFilePolicy& policy : queue.policies) {
       if (policy) limit = std::max(limit, limit_in(policy->kept, "delivery-limit"));
     }
-    return limit == -1;
+    return means_no_limit(limit, queue.definition->retries_without_limit);
   }
 
   void report(const RetryRule& rule, const FilePolicy& policy,

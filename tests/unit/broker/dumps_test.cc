@@ -190,7 +190,10 @@ TEST_F(Dumps, OneOfLavinMqComesOver) {
             (std::vector<std::string>{"monitoring", "management"}));
   EXPECT_TRUE(management().queues->find("/", "q")->retry_enabled);
   EXPECT_TRUE(names(skipped, "amq.retry-q"));
-  EXPECT_EQ(skipped.size(), 1u);
+  EXPECT_TRUE(names(skipped, "becomes the default queue type of vhost '/'"));
+  EXPECT_TRUE(names(skipped, "a retry override keeps"));
+  EXPECT_TRUE(names(skipped, "no default delivery limit"));
+  EXPECT_EQ(skipped.size(), 4u);
   // Its exchange that delays is one here, too.
   EXPECT_EQ(management().exchanges->find("/", "d")->arguments,
             arguments({{"x-delayed-exchange", FieldValue::boolean(true)}}));

@@ -6,18 +6,28 @@ namespace ctl {
 namespace {
 
 constexpr const char* kInForce = "effective_policy_definition";
+constexpr const char* kStoresEveryMessage = "stores_every_message";  // No broker lists it.
 
 void erase_key(Json& queue, const char* table, const char* key) {
   if (queue.contains(table) && queue[table].is_object()) queue[table].erase(key);
 }
 
-/// Returns a queue of the old broker without the settings that it lists but does not heed.
+/// Adds what LavinMQ does without being asked. The import makes the same exception for its version.
+void add_habits_of_lavinmq(Json& queue, const std::string& version) {
+  if (at_path(queue, "arguments.x-queue-type") == "stream") queue["type"] = "stream";
+  queue[kStoresEveryMessage] = at_path(queue, "durable") == true;
+  if (setting_of(queue, "delivery-limit").is_null() && !version.starts_with("2.11.0-rc"))
+    queue["delivery_limit"] = "unlimited";
+}
+
+/// Returns a queue of the old broker with the settings that it heeds, which it may list otherwise.
 Json as_heeded(Json queue, const Json& overview) {
   if (at_path(overview, "product_name") == "TarryMQ") return queue;
   const bool is_lavinmq = overview.contains("lavinmq_version");
   const bool is_quorum = at_path(queue, "type") == "quorum";
   if ((is_lavinmq || is_quorum) && has_path(queue, std::string(kInForce) + ".overflow"))
     erase_key(queue, "arguments", "x-overflow");
+  if (is_lavinmq) add_habits_of_lavinmq(queue, text_at(overview, "lavinmq_version"));
   if (is_lavinmq || is_quorum) return queue;
   for (const std::string key : {"delivery-limit", "dead-letter-strategy"}) {
     erase_key(queue, "arguments", ("x-" + key).c_str());
@@ -76,12 +86,19 @@ std::string losses(const Json& before, const Json& after) {
     if (!age.is_null() && setting_of(before, "max-age").is_null()) add("max-age", {}, age);
     return all;
   }
+  if (at_path(before, kStoresEveryMessage) == true && at_path(after, "type") == "classic" &&
+      at_path(after, "keeps_jobs") != true) {
+    all += (all.empty() ? "" : ", ");
+    all += "a restart would lose its messages without delivery_mode 2";
+  }
   for (const char* key : {"message-ttl", "expires", "max-length"}) add_if_lower(key);
   const auto [exchange, key] = dead_letter_route(before);
   const auto [next_exchange, next_key] = dead_letter_route(after);
-  // Retries end at a limit on every broker, and whoever adds them here adds a place for the rest.
+  // Unless a broker says otherwise, retries end at a limit like ours. Whoever adds them here
+  // together with a place for the rest loses nothing.
   const bool retries_by_default = !setting_of(before, "delayed-retry-min").is_null() &&
-                                  limit_of(before, "delivery-limit").is_null();
+                                  setting_of(before, "delivery-limit").is_null() &&
+                                  at_path(before, "delivery_limit").is_null();
   if (!retries_by_default && (at_path(after, "retry_enabled") != true || next_exchange.is_null()))
     add_if_lower("delivery-limit");
   const auto add_if_changed = [&](const char* name, const char* safe) {

@@ -23,7 +23,7 @@ constexpr size_t kRowsShownMax = 40, kClientsShownMax = 5;
 constexpr int kSettleMs = 30'000;
 constexpr const char* kQueueColumns =
     "vhost,name,exclusive,auto_delete,internal,arguments,effective_policy_definition,"
-    "messages_planned,"
+    "messages_planned,keeps_jobs,"
     "retry_enabled,consumers,messages,messages_delayed,messages_dead_lettering,messages_dlx,"
     "message_bytes_ready,message_stats,dead_letter_queue,type,durable,policy,delivery_limit";
 constexpr const char* kWaitNote = "wait queue: its messages fall due there, or --drain moves them";
