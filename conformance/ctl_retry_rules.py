@@ -27,7 +27,7 @@ def a_dry_run_names_the_queues_and_changes_nothing(rig: Rig) -> None:
     contains(out, "retry 2: 20m later", "covered queues (3):\n  shop.bare\n  shop.lost\n  shop.safe\n",
              "another rule wins (1):\n  shop.vip: vip\n", "skipped queues (1):\n  shop.unique: ", "deduplication",
              "\n  shop.lost: its dead-letter exchange 'absent' does not exist\n",
-             "without a dead-letter exchange (1):\n  shop.bare\n", "get one with retries (1):\n  shop.lost\n",
+             "without a dead-letter exchange (1):\n  shop.bare\n", "may never end (1):\n  shop.lost\n",
              "would cover 3 queues and skip 1\n", "exchange: 1; their messages would be dropped", "nothing was changed")
     check(rig.json(*SHOP, "--dry-run")["queue_names_without_dead_letter_exchange"] == ["shop.bare"], "JSON")
     check(rig.json("list_retry_rules", "name") == [{"name": "vip"}], "the dry run set the rule")
@@ -61,6 +61,8 @@ def retry_shows_where_each_value_comes_from(rig: Rig) -> None:
     check("drops" not in out, out)
     contains(rig.run("retry_clear", "shop.safe")[1], "still has retries from retry rule 'shop'")
     contains(rig.run("retry", "shop.bare")[0], "at the limit, because it has no dead-letter exchange")
+    contains(rig.run("retry", "shop.lost")[0], "first rejection\n... and so on\nmaximum deliveries: no limit\n")
+    rig.run("retry_set", "shop.lost", "--limit", "3")
     contains(rig.run("retry", "shop.lost")[0], "because its dead-letter exchange 'absent' does not exist")
     contains(rig.run("retry", "shop.unique")[0], "retries: off, and the queue cannot have them: ", "deduplication")
     contains(rig.run("retry_set", "shop.unique", "--min", "5", status=REFUSED)[1], "deduplication")

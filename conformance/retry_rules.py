@@ -141,7 +141,7 @@ def rule43_each_setting_comes_from_the_override_the_arguments_or_the_rule(w: Wor
     w.declare("limited", {"x-delivery-limit": 3})
     w.declare("unlimited", {"x-delivery-limit": -1})
     w.rule("limits", "limited", min=1)
-    same([w.retry(queue)["effective"]["limit"] for queue in ("limited", "unlimited")], [3, 20])
+    same([w.retry(queue)["effective"]["limit"] for queue in ("limited", "unlimited")], [3, -1])
 
 
 def rule43_only_the_rule_with_the_highest_priority_counts(w: World) -> None:
@@ -230,13 +230,10 @@ def rule44_queues_without_a_limit_and_their_own_targets_are_named(w: World) -> N
         same(answer["queue_names_dead_lettering_to_themselves"], ["own.chain", "own.key", "own.no-key", "own.topic"])
     w.call("PUT", "retry-rules/%2F/r", answer, 204)
     same([w.headers["Tarry-" + name] for name in ("Asking-For-No-Limit", "Dead-Lettering-To-Themselves")], ["102", "4"])
-    arguments = {"x-delayed-retry-min": 1, "x-delivery-limit": -1}
     rule = {"name": "r", "pattern": "", "min": 1, "limit": -1}
     for refusal in (w.rule("r", "", 400, min=1, limit=-1), w.override("a.policy", 400, limit=-1),
-                    w.call("GET", "retry-preview?min=1&limit=-1", status=400),
-                    w.call("PUT", "queues/%2F/q", {"arguments": arguments}, 400),
                     w.call("POST", "definitions/%2F", {"retry_rules": [rule]})):
-        check("retries need a limit" in str(refusal), refusal)
+        check("give a large number" in str(refusal), refusal)
 
 
 def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:

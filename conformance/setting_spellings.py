@@ -106,7 +106,7 @@ def test_a_refusal_names_the_argument_key_or_flag_and_shows_a_right_value(api: A
     api.declare("wrong")
     for key, value, right, status in [
             ("multiplier", "1.5", "such as 2; a list of delays", USAGE), ("jitter", "lots", "20%", USAGE),
-            ("max_age", "soon", "such as 30s", USAGE), ("limit", -1, "a large number", REFUSED),
+            ("max_age", "soon", "such as 30s", USAGE), ("limit", -2, "an integer >= 0", REFUSED),
             ("delays", "1s,90d", "entry 2", REFUSED), ("rate", "fast", "10/s", REFUSED),
             ("breaker_failures", "1s", "from 1 to 100", REFUSED)]:
         given = {"min": 1, key: value}

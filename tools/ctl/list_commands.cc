@@ -53,7 +53,8 @@ const List kLists[] = {
      "effective_policy_definition exclusive exclusive_consumer_tag head_message_timestamp internal "
      "last_due_at memory message_stats messages_details messages_delayed_details "
      "messages_ready_details messages_unacknowledged_details next_due_at node operator_policy "
-     "dead_letter_exchange dead_letter_queue "
+     "dead_letter_exchange dead_letter_queue delayed_retry effective_arguments last_delayed_at "
+     "next_delayed_at "
      "owner policy retry_enabled retry_rule retry_stats single_active_consumer_tag state type "
      "vhost"},
     {"list_exchanges", "Lists exchanges", "exchanges", ListScope::one_vhost,

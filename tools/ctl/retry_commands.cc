@@ -125,7 +125,9 @@ void set_override(Session& session, const std::string& vhost, const ScheduleOpti
                 o.queue + "'");
   say_warnings(session, retry);
   const std::string gap = dead_letter_gap(retry);
-  if ((had_retries && !o.dead_letters.none) || !has_retries(retry) || gap.empty()) return;
+  if ((had_retries && !o.dead_letters.none) || !has_retries(retry) || gap.empty() ||
+      at_path(retry, "deliveries_max").is_null())
+    return;
   session.warn("the queue drops a message when delivery " + cell(at_path(retry, "deliveries_max")) +
                " fails, because " + gap);
 }

@@ -46,8 +46,9 @@ void print_counted_queues(const Json& rule, const std::string& key, const char* 
 
 void print_notable_queues(const Json& rule) {
   print_queue_section(rule, "skipped", "skipped queues", "reason");
-  print_counted_queues(rule, "asking_for_no_limit",
-                       "covered queues that asked for no delivery limit, but get one with retries");
+  print_counted_queues(
+      rule, "asking_for_no_limit",
+      "covered queues that asked for no delivery limit, whose retries may never end");
   print_counted_queues(rule, "dead_lettering_to_themselves",
                        "covered queues that are their own dead-letter target");
   print_counted_queues(rule, "with_own_dead_letter_exchange",

@@ -161,10 +161,13 @@ Json preview_schedule(Session& session, const Json& settings) {
 
 void print_schedule(const Json& answer) {
   const std::vector<uint64_t> delays = answer.value("schedule", Json::array());
+  const Json most = answer.value("deliveries_max", Json());
+  constexpr size_t kEndlessShownMax = 10;
+  const size_t shown = most.is_null() ? std::min(delays.size(), kEndlessShownMax) : delays.size();
   uint64_t after = 0;
-  for (size_t done = 0, equal = 0; done < delays.size(); done += equal) {
+  for (size_t done = 0, equal = 0; done < shown; done += equal) {
     const uint64_t delay = delays[done];
-    for (equal = 1; done + equal < delays.size() && delays[done + equal] == delay;) ++equal;
+    for (equal = 1; done + equal < shown && delays[done + equal] == delay;) ++equal;
     after += delay * equal;
     if (equal == 1)
       std::cout << "retry " << done + 1 << ": " << tarry::duration_text(delay) << " later, ";
@@ -174,10 +177,10 @@ void print_schedule(const Json& answer) {
     std::cout << tarry::duration_text(after) << " after the first rejection\n";
   }
   if (answer.value("schedule_truncated", false)) std::cout << "... and so on\n";
-  const Json most = answer.value("deliveries_max", Json());
-  std::cout << "maximum deliveries: " << (most.is_null() ? "no limit" : cell(most))
-            << ", total delay: " << tarry::duration_text(answer.value("total_ms", uint64_t{0}))
-            << "\n";
+  std::cout << "maximum deliveries: " << (most.is_null() ? "no limit" : cell(most));
+  if (!most.is_null() || delays.empty())
+    std::cout << ", total delay: " << tarry::duration_text(answer.value("total_ms", uint64_t{0}));
+  std::cout << "\n";
 }
 
 }  // namespace ctl

@@ -33,6 +33,10 @@ struct SettingKey {
 };
 using SettingKeys = std::span<const SettingKey>;
 
+/// The delivery limit -1 of an argument or a policy, which is higher than any other (retry-spec 7).
+/// A queue's effective settings have no limit in its place.
+inline constexpr uint64_t kNoDeliveryLimit = static_cast<uint64_t>(-1);
+
 namespace setting_table {
 
 using enum ValueRange::Type;
@@ -64,7 +68,7 @@ inline constexpr SettingKey kRetry[] = {
     {"max", "x-delayed-retry-max", {duration}, &RetryOverride::max_ms,
      "Maximum length of one delay, in ms or such as 1h"},
     {"limit", "x-delivery-limit",
-     {integer, 0, INT64_MAX, "retries need a limit, so give a large number instead of -1"},
+     {integer, 0, INT64_MAX, "-1 is only for arguments and policies, so give a large number"},
      &RetryOverride::limit, "Maximum number of redeliveries"},
     {"jitter", "x-delayed-retry-jitter", {percent, 0, 100}, &RetryOverride::jitter_percent,
      "Random variation of each delay, from 0 to 100 percent"},

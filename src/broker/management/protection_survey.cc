@@ -134,6 +134,8 @@ class ProtectionTrial {
     if (const auto keys = keys_not_in(values_of(rule_->info), retry_values_of(info.changes));
         !keys.empty())
       limit("Its retry override takes precedence with: " + keys + ".");
+    if (asks_for_no_limit(entry_) && !info.changes.limit)
+      limit("It has the delivery limit -1, so a message that always fails may never be given up.");
     if (info.effective.type == RetryType::failed) limit("Its type failed delays no basic.nack.");
     if (info.effective.type == RetryType::returned)
       limit("Its type returned delays no basic.reject.");

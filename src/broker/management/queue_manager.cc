@@ -5,6 +5,7 @@
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/policy/dead_letter_way.h"
+#include "broker/policy/effective_arguments.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
@@ -46,6 +47,8 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   info.effective_policy_definition = entry.definition;
   const QueueSettings settings = registry.effective(identity, entry);
   info.retry_enabled = settings.retry_enabled;
+  info.retry = settings.retry;
+  info.effective_arguments = effective_arguments(entry, settings);
   info.keeps_jobs = settings.keeps_jobs;
   info.delivery_limit = settings.delivery_limit;
   info.flow = settings.flow;

@@ -7,6 +7,7 @@
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/broker/policy_keys.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/retry/policy.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/log.h"
@@ -188,6 +189,7 @@ QueueSettings effective_settings(QueueSettings declared, const FieldTable& argum
   if (out.dead_letter_exchange)
     out.dead_letter_exchange = without_line_ends(*out.dead_letter_exchange);
   if (!out.delivery_limit && out.retry_enabled) out.delivery_limit = out.retry.default_limit();
+  if (out.delivery_limit == kNoDeliveryLimit) out.delivery_limit.reset();
   return std::move(out);
 }
 

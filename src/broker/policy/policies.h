@@ -49,7 +49,7 @@ const Policy* ruling_policy(const PolicySet& policies, std::string_view name, Po
 FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy);
 /// Merges a policy's definition into the settings that `arguments` gave. Of two numbers the lower
 /// one wins, and otherwise the argument. A queue with retries and without a delivery limit gets the
-/// default one (retry-spec 7).
+/// default one, and one whose lowest limit is -1 gets none (retry-spec 7).
 QueueSettings effective_settings(QueueSettings declared, const FieldTable& arguments,
                                  const FieldTable& definition);
 /// Does the same for a stream, where the definition rules over the arguments.

@@ -27,10 +27,9 @@ constexpr std::string_view kTypes[] = {"classic", "quorum", "stream"};
 constexpr std::string_view kModes[] = {"default", "lazy"};
 constexpr std::string_view kLocators[] = {"client-local", "balanced", "random", "least-leaders"};
 
-/// A delivery limit of -1 sets nothing, as in RabbitMQ.
+/// A delivery limit of -1 becomes kNoDeliveryLimit.
 template <auto Setting>
 void lower(const FieldValue& value, CheckedQueue& queue) {
-  if (*value.integer() < 0) return;
   auto& setting = queue.settings.*Setting;
   setting = std::min(setting.value_or(UINT64_MAX), static_cast<uint64_t>(*value.integer()));
 }

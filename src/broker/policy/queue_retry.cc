@@ -15,9 +15,9 @@ std::string_view declared_retry_type(const QueueEntry& entry) {
 
 RetryOverride declared_retry_settings(const QueueEntry& entry) {
   RetryOverride out = retry_override_of(entry.arguments, &SettingKey::argument);
-  // The queue may ignore a list that an older release stored, and a limit of -1 sets nothing.
+  // The queue may ignore a list that an older release stored.
   out.delays = entry.declared->retry.delays;
-  out.limit = entry.declared->delivery_limit;
+  if (out.limit != kNoDeliveryLimit) out.limit = entry.declared->delivery_limit;
   return out;
 }
 
@@ -144,9 +144,9 @@ RetryInfo retry_info(const Registry& registry, const Vhost& vhost, const QueueEn
     info.protection = protection->info.name;
   info.effective = effective.retry;
   info.effective_limit = effective.delivery_limit;
-  const FieldValue* of_policy = entry.definition.find("delivery-limit");
-  info.limit_from_policy = of_policy && of_policy->integer().value_or(-1) >= 0 &&
-                           effective.delivery_limit != own.delivery_limit;
+  if (info.enabled && !info.effective_limit) info.effective_limit = kNoDeliveryLimit;
+  info.limit_from_policy =
+      entry.definition.find("delivery-limit") && info.effective_limit != own.delivery_limit;
   info.dead_letter_exchange = effective.dead_letter_exchange;
   info.warnings = retry_warnings(info, entry, effective);
   info.holds_dead_letters = effective.dead_letter_at_least_once;

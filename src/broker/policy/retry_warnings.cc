@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "broker/policy/queue_retry.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/duration.h"
 
 namespace tarry {
@@ -50,7 +51,7 @@ class RetryWarnings {
     text += stops_all_growth ? " leaves the override's multiplier without effect"
                              : " cuts the delay of " + duration_text(asked_ms) + " from " +
                                    in_words(delay_source_);
-    text += ", so " + schedule_in_words() + ".";
+    text += limit_ == kNoDeliveryLimit ? "." : ", so " + schedule_in_words() + ".";
     found_.push_back(cap_ms == kDelayMsMax ? text : text + " Set a higher max in the override.");
   }
 
@@ -80,19 +81,24 @@ class RetryWarnings {
                        std::to_string(retry_.delays.ms().size()) + " delays from " +
                        in_words(delay_source_) + ".");
     }
-    const bool is_unasked = limit_source_ == "default" && !retry_.delays;
     if (entry_.declared->retry_enabled || by_override) return;
-    if (is_unasked || (asks_for_no_limit(entry_) && limit_source_ != "policy")) {
-      found_.push_back("The queue has no delivery limit of its own, but retries need one, so a " +
-                       ("message now gets at most " + limit) +
-                       " retries. Set limit in the override to choose another number.");
+    const std::string advice = " retries. Set limit in the override to choose another number.";
+    if (limit_source_ == "default" && !retry_.delays) {
+      found_.push_back(
+          "The queue has no delivery limit of its own, so a message now gets at most " + limit +
+          advice);
+    } else if (limit_source_ == "rule" && asks_for_no_limit(entry_) &&
+               info_.protection != info_.rule) {  // The survey of `protect` has its own words.
+      found_.push_back("A policy asks for no delivery limit, but " + in_words("rule") +
+                       " allows at most " + limit + advice);
     }
   }
 
   /// A source that sets both a limit and a maximum age means whichever comes first.
   void check_lifetime(std::optional<uint64_t> ttl_ms) {
-    if (limit_ == 0 || !(is_operators(delay_source_) || is_operators(limit_source_) ||
-                         info_.changes.multiplier || info_.changes.max_ms))
+    if (limit_ == 0 || limit_ == kNoDeliveryLimit ||
+        !(is_operators(delay_source_) || is_operators(limit_source_) || info_.changes.multiplier ||
+          info_.changes.max_ms))
       return;
     const std::string ending = " ends the retries early, because " + schedule_in_words() + ".";
     const std::string_view source = info_.source_of("max_age");

@@ -5,6 +5,7 @@
 #include <initializer_list>
 
 #include "broker/stored/flow_format.h"
+#include "broker/stored/older_spelling.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/whole_number.h"
@@ -124,7 +125,9 @@ void fields(StoredQueue& queue, Visitor& visit) {
   visit.key({nullptr, &queue.declare.name});
   visit("id", queue.id.value);
   visit("auto_delete", queue.declare.auto_delete);
+  spell_for_older_releases(queue.declare.arguments);
   visit("arguments", queue.declare.arguments);
+  spell_as_declared(queue.declare.arguments);
   // A release of format 3 would apply only the limit of an override on a queue that was declared
   // without retries. It refuses a field that it does not know instead.
   RetryOverride& changes = queue.retry_override;

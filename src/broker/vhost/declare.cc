@@ -13,12 +13,6 @@ namespace {
 
 constexpr ArgumentValues kInitialOffsets{ArgumentValues::Type::integer, 0, (int64_t{1} << 62) - 1};
 
-bool has_effect_on_queue(const QueueArgument& row, QueueType type) {
-  // A stream's consumer holds nothing back, so it has a timeout only if it asks for one.
-  if (type == QueueType::stream && row.name == "x-consumer-timeout") return false;
-  return row.is_argument_of(type) && !row.has(QueueArgument::kNoEffect);
-}
-
 /// These arguments count when a queue is declared again. Any other one is only stored.
 bool is_compared(const QueueArgument& row, QueueType type, bool is_fed) {
   if (row.has(QueueArgument::kFeed)) return is_fed;
@@ -93,12 +87,23 @@ bool same_queue_type(const FieldValue* a, const FieldValue* b) {
   return (a ? *a : classic).equivalent(b ? *b : classic);
 }
 
+bool is_same_age(const FieldValue& a, const FieldValue& b) {
+  const auto ms = a.text() ? parse_stream_age(*a.text()) : std::nullopt;
+  return ms && b.text() && ms == parse_stream_age(*b.text());
+}
+
 bool is_integer_as_float(const FieldValue& value, const FieldValue& integer) {
   const auto number = integer.integer();
   return number && value.equivalent({'d', static_cast<double>(*number)});
 }
 
 }  // namespace
+
+bool has_effect_on_queue(const QueueArgument& row, QueueType type) {
+  // A stream's consumer holds nothing back, so it has a timeout only if it asks for one.
+  if (type == QueueType::stream && row.name == "x-consumer-timeout") return false;
+  return row.is_argument_of(type) && !row.has(QueueArgument::kNoEffect);
+}
 
 QueueType queue_type_of(const FieldTable& arguments) {
   const FieldValue* name = arguments.find("x-queue-type");
@@ -214,6 +219,8 @@ Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
     bool same = row.name == "x-queue-type" ? same_queue_type(received, current)
                                            : received && current && received->equivalent(*current);
     if (!same && received && current) same = is_same_setting(row.name, *received, *current);
+    if (!same && received && current && row.values.type == ArgumentValues::Type::age)
+      same = is_same_age(*received, *current);
     if (!same) return inequivalent_argument(row.name, whose, received, current);
   }
   return {};

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "broker/policy/queue_arguments.h"
+#include "broker/vhost/retry_arguments.h"
 #include "broker/wording.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/edit_distance.h"
@@ -110,6 +111,11 @@ std::optional<std::string> hint_for(std::string_view argument) {
 std::vector<std::string> argument_hints(const FieldTable& arguments) {
   constexpr size_t kHintsMax = 5;
   std::vector<std::string> hints;
+  if (has_retry_type_alone(arguments)) {
+    hints.emplace_back(
+        "argument 'x-delayed-retry-type' turns no retries on; add x-delayed-retry-min, unless a "
+        "retry rule or an override gives the delays");
+  }
   for (const auto& [argument, value] : arguments.entries) {
     if (const auto hint = hint_for(argument))
       hints.push_back("argument '" + argument + "' is unknown and has no effect; " + *hint);

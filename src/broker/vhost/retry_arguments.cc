@@ -32,6 +32,12 @@ std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& decla
 
 }  // namespace
 
+bool has_retry_type_alone(const FieldTable& arguments) {
+  const FieldValue* type = arguments.find(kRetryTypeArgument);
+  return type && type->to_text() != "disabled" && !arguments.find(kRetryMin) &&
+         !arguments.find(kRetryDelaysArgument);
+}
+
 std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& declare,
                                                        QueueSettings& settings) {
   FieldTable arguments = declare.arguments;
@@ -39,20 +45,19 @@ std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& decla
   const auto values = read_settings(kRetryRows, arguments, &SettingKey::argument);
   if (!values) return values.error();
   const RetryOverride given = retry_override_of(*values);
-  if (given.needs_retries() && !given.has_first_delay() && !given.disables()) {
-    const std::string& name = values->entries[0].first;
-    return {
-        {find_setting(kRetryRows, name)->argument,
-         (name == "type" ? "any type other than disabled " : "") + std::string(kNeedsRetryMin)}};
+  // In RabbitMQ, a policy may supply the minimum for a type, as a rule does here (retry-spec 4).
+  for (const auto& [name, value] : values->entries) {
+    if (name != "type" && !given.has_first_delay() && !given.disables())
+      return {{find_setting(kRetryRows, name)->argument, kNeedsRetryMin}};
   }
   const bool enabled = settings.retry_enabled = given.has_first_delay() && !given.disables();
   settings.retry = with_override({}, given);
 
   // Clients that were written for RabbitMQ send -1 for "no limit" (retry-spec 3).
   const FieldValue* limit = declare.arguments.find(kLimitKey.argument);
-  if (limit && (enabled || !is_same_setting(kLimitKey.argument, *limit, FieldValue::int64(-1)))) {
+  if (limit && !is_same_setting(kLimitKey.argument, *limit, FieldValue::int64(-1))) {
     SettingKey key = kLimitKey;
-    if (!enabled) key.values.advice = "give -1 for no limit";
+    key.values.advice = "give -1 for no limit";
     const auto read = read_setting(key, *limit);
     if (!read) return {{kLimitKey.argument, read.error()}};
     settings.delivery_limit = static_cast<uint64_t>(*read->integer());

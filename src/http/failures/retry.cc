@@ -108,8 +108,13 @@ void delete_retry(Context& context, std::shared_ptr<Request> request, Responder 
 
 Response preview(Context&, const Request& request) {
   Json values = Json::object();
+  bool has_no_limit = false;
   for (const auto& [key, value] : request.query) {
     if (key == kDeadLetterQueueKey) continue;
+    if (key == "limit" && value == "-1") {
+      has_no_limit = true;
+      continue;
+    }
     if (key == "type") {
       if (value == "all" || value == "failed" || value == "returned") continue;
       return Response::bad_request("type: got '" + value + "', expected all, failed or returned");
@@ -120,7 +125,7 @@ Response preview(Context&, const Request& request) {
   if (!asked) return Response::bad_request(asked.error());
   if (!asked->has_first_delay()) return Response::bad_request(kFirstDelayMissing);
   Json out = Json::object();
-  put_schedule(out, with_override({}, *asked), asked->limit);
+  put_schedule(out, with_override({}, *asked), has_no_limit ? kNoDeliveryLimit : asked->limit);
   return Response::json(out);
 }
 
@@ -130,8 +135,9 @@ void put_schedule(Json& out, const RetrySettings& settings, std::optional<uint64
   const RetrySchedule schedule = retry_schedule(settings, limit.value_or(settings.default_limit()));
   out["schedule"] = schedule.delays_ms;
   if (schedule.cut) out["schedule_truncated"] = true;
-  out["total_ms"] = schedule.total_ms;
-  out["deliveries_max"] = schedule.deliveries_max;
+  const bool never_ends = limit == kNoDeliveryLimit && schedule.cut;
+  out["total_ms"] = never_ends ? 0 : schedule.total_ms;
+  out["deliveries_max"] = never_ends ? Json() : Json(schedule.deliveries_max);
 }
 
 void add_retry_routes(Router& router, Context& context) {

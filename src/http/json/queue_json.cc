@@ -74,6 +74,12 @@ void put_figures(ObjectWriter& out, Management& broker, const QueueInfo& queue) 
     if (!row.field.empty()) out.lazy(row.field, [&] { return figure_json(broker, numbers, row); });
   }
   out.lazy("retry_stats", [&] { return retry_stats_json(broker, numbers); });
+  // RabbitMQ has these names, and leaves them out while nothing waits.
+  for (const auto& [field, figure] : {std::pair{"next_delayed_at", Figure::next_due_ms},
+                                      std::pair{"last_delayed_at", Figure::last_due_ms}}) {
+    if (const uint64_t ms = numbers[figure]; ms != 0)
+      out.lazy(field, [&] { return Json(broker.node->time_of_day().from_broker_ms(ms)); });
+  }
 }
 
 /// The `<field>_details` of a queue. The names are built once, because a listing asks for them for
@@ -129,6 +135,22 @@ Json flow_features_json(const FlowSettings* flow) {
   return out;
 }
 
+/// RabbitMQ has no type for rejections alone, and `all` is the one that also delays both kinds.
+std::string delayed_retry_text(const QueueInfo& queue) {
+  if (!queue.retry_enabled) return "disabled";
+  const RetrySettings& retry = queue.retry;
+  uint64_t least_ms = retry_delay_ms(retry, UINT32_MAX), most_ms = least_ms;
+  for (size_t n = retry.delays ? retry.delays.ms().size() : 1; n > 0; --n) {
+    least_ms = std::min(least_ms, retry_delay_ms(retry, n));
+    most_ms = std::max(most_ms, retry_delay_ms(retry, n));
+  }
+  const std::string type = retry.type == RetryType::failed     ? "failed"
+                           : retry.type == RetryType::returned ? "returned"
+                                                               : "all";
+  return type + " (min: " + std::to_string(least_ms) + "ms, max: " + std::to_string(most_ms) +
+         "ms)";
+}
+
 }  // namespace
 
 Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const HistoryBook::View& view,
@@ -155,6 +177,7 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("internal", queue.internal);
   if (queue.internal) out.put("owner", queue.owner);
   out.lazy("arguments", [&] { return to_json(queue.arguments); });
+  out.lazy("effective_arguments", [&] { return Json(queue.effective_arguments); });
   out.put("state", queue.numbers[Figure::paused] != 0 ? "paused" : "running");
   out.put("node", context.node);
   if (queue.type == QueueType::stream)
@@ -180,6 +203,7 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   const Json no_limit = queue.asks_for_no_limit ? Json("unlimited") : Json();
   out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : no_limit);
   out.put("retry_enabled", queue.retry_enabled);
+  out.lazy("delayed_retry", [&] { return Json(delayed_retry_text(queue)); });
   out.put("keeps_jobs", queue.keeps_jobs);
   out.put_name_or_null("retry_rule", queue.retry_rule);
   out.lazy("flow_features", [&] { return flow_features_json(queue.flow.get()); });

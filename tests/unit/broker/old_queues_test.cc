@@ -61,6 +61,32 @@ TEST_F(OldQueues, Rule4_AStoredMisspellingOpensAndMayBeRedeclared) {
   EXPECT_TRUE(another.error().text.ends_with("did you mean x-delayed-retry-max?"));
 }
 
+TEST_F(OldQueues, Rule7_ArgumentsThatOlderReleasesRefuseAreStoredInASpellingThatTheyTake) {
+  const FieldValue min = FieldValue::int32(500), all = FieldValue::text("all");
+  const FieldTable endless =
+      arguments({{"x-delivery-limit", FieldValue::int64(-1)}, {"x-delayed-retry-min", min}});
+  const FieldTable plain = arguments({{"x-delivery-limit", FieldValue::int64(-1)}});
+  const std::map<std::string, std::pair<FieldTable, FieldTable>> spellings = {
+      {"endless",
+       {endless, arguments({{"x-delivery-limit", FieldValue::int64(INT64_MAX)},
+                            {"x-delayed-retry-min", min},
+                            {"x-tarry-no-delivery-limit", FieldValue::boolean(true)}})}},
+      {"plain", {plain, plain}},
+      {"typed",
+       {arguments({{"x-delayed-retry-type", all}}), arguments({{"x-tarry-retry-type", all}})}}};
+  for (const auto& [name, both] : spellings) ASSERT_TRUE(declare(queue(name, both.first)));
+  ASSERT_TRUE(declare(queue("own", arguments({{"x-tarry-retry-type", min}}))));
+  restart();
+  for (const auto& [name, both] : spellings) {
+    EXPECT_EQ(management().queues->find("/", name).value().arguments, both.first);
+    for (const auto& [key, value] : store_->definitions().read_all()) {
+      if (key != definition::queue_key("/", name)) continue;
+      EXPECT_EQ(*definition::open_value(value)->find("arguments")->table(), both.second);
+    }
+  }
+  EXPECT_TRUE(management().queues->find("/", "own").value().arguments.find("x-tarry-retry-type"));
+}
+
 TEST_F(OldQueues, F31_AStoredListOfDelaysThatIsInvalidOpensWithoutEffect) {
   restart_with("q", arguments({{"x-delayed-retry-min", FieldValue::int32(500)},
                                {"x-delayed-retry-delays", FieldValue::int32(3)}}));

@@ -136,7 +136,9 @@ TEST(Policies, Rule7_DefaultLimitCountsOnlyIfNeitherArgumentNorPolicySaysOne) {
   EXPECT_EQ(effective_settings(none, {}, number("delivery-limit", 50)).delivery_limit, 50u);
   EXPECT_EQ(effective_settings(three, {}, number("delivery-limit", 50)).delivery_limit, 3u);
   EXPECT_EQ(effective_settings(three, {}, number("delivery-limit", 1)).delivery_limit, 1u);
-  EXPECT_EQ(effective_settings(none, {}, number("delivery-limit", -1)).delivery_limit, 20u);
+  EXPECT_EQ(effective_settings(none, {}, number("delivery-limit", -1)).delivery_limit,
+            std::nullopt);
+  EXPECT_EQ(effective_settings(three, {}, number("delivery-limit", -1)).delivery_limit, 3u);
   EXPECT_EQ(effective_settings(none, {}, number("delivery-limit", 0)).delivery_limit, 0u);
 }
 

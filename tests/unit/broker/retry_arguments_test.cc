@@ -134,13 +134,11 @@ TEST(RetryArguments, Rule3_OtherTypesAreRefusedForEachArgument) {
   }
 }
 
-TEST(RetryArguments, Rule3_LimitMinusOneMeansNoLimitOnlyWithoutRetries) {
+TEST(RetryArguments, Rule3_LimitMinusOneMeansNoLimit) {
   auto result = check({{"x-delivery-limit", integer(-1)}});
   ASSERT_TRUE(result);
   EXPECT_EQ(own_limit(*result), std::nullopt);
-  EXPECT_THAT(error({{"x-delivery-limit", integer(-1)}, {"x-delayed-retry-min", integer(1)}}),
-              AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -1"), HasSubstr("integer >= 0"),
-                    HasSubstr("retries need a limit")));
+  EXPECT_TRUE(check({{"x-delivery-limit", integer(-1)}, {"x-delayed-retry-min", integer(1)}}));
   EXPECT_THAT(error({{"x-delivery-limit", integer(-2)}}),
               AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -2"), HasSubstr("integer >= 0"),
                     HasSubstr("-1 for no limit")));
@@ -206,7 +204,9 @@ TEST(RetryArguments, Rule39_TheTypeSaysWhatWaits) {
               AllOf(HasSubstr("x-delayed-retry-type"), HasSubstr("disabled")));
   EXPECT_THAT(error({min, {"x-delayed-retry-type", integer(1)}}),
               HasSubstr("x-delayed-retry-type"));
-  EXPECT_THAT(error({{"x-delayed-retry-type", string("all")}}), HasSubstr("x-delayed-retry-min"));
+  EXPECT_FALSE(check({{"x-delayed-retry-type", string("all")}}).value().retry_enabled);
+  EXPECT_THAT(error({{"x-delayed-retry-type", string("all")}, {"x-delayed-retry-max", integer(9)}}),
+              HasSubstr("x-delayed-retry-min"));
 }
 
 TEST(RetryArguments, Rule39_DisabledNeedsNoMinAndGivesNoDefaultLimit) {

@@ -71,8 +71,8 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
        "multiplier: got 1.5, expected an integer >= 1, such as 2; a list of delays such as "
        "10s,15s,22s gives any other growth"},
       {R"({"limit": -1})",
-       "limit: got -1, expected an integer >= 0, such as 1; retries need a limit, so give a large "
-       "number instead of -1"},
+       "limit: got -1, expected an integer >= 0, such as 1; -1 is only for arguments and "
+       "policies, so give a large number"},
       {R"({"limit": []})", "limit: got a value of type array, expected an integer >= 0, such as 1"},
       {R"({"jitter": 101})",
        "jitter: got 101, expected an integer from 0 to 100 (percent), such as 20 or 20%"},

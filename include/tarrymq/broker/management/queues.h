@@ -27,6 +27,8 @@ struct QueueInfo {
   std::vector<std::string> argument_hints{};  // Only find() fills them in.
   std::shared_ptr<const FlowSettings> flow{};  // It may be null.
   std::string unreadable_due_time{};           // an example, which only find() fills in
+  RetrySettings retry{};                       // only meaningful with retry_enabled
+  std::vector<std::string_view> effective_arguments{};  // Their names are static.
 };
 /// The part of a QueueInfo that can be read without copying. It is valid only during the call that
 /// receives it.

@@ -40,7 +40,7 @@ struct RetryRuleState {
   uint64_t without_dead_letter_exchange = 0;
   uint64_t with_unroutable_dead_letters = 0;  // They have an exchange, but it leads to no queue.
   std::vector<QueueNote> skipped{};           // The text says why a setting has no effect.
-  NamedQueues asking_for_no_limit{};          // They get a limit all the same.
+  NamedQueues asking_for_no_limit{};          // with the delivery limit -1
   NamedQueues dead_lettering_to_themselves{};
   NamedQueues with_own_dead_letter_exchange{};  // They do not use the rule's dead-letter queue.
 };

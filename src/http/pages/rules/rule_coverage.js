@@ -43,7 +43,7 @@ export const Coverage = ({ of }) => html`
   <${QueueNames} title="Dead letters reach no queue" warns entries=${of.unroutable_dead_letters}
     note="Declare and bind what is missing, so that these queues keep their dead letters." detail=${(entry) => entry.reason} />
   <${QueueNames} title="Asked for no delivery limit" warns entries=${of.queue_names_asking_for_no_limit ?? []} total=${of.asking_for_no_limit}
-    note="Retries need a limit, so these queues get one. Each restart of a worker that holds a message counts towards it." />
+    note="Their retries may never end. A rule's limit takes precedence over a policy's -1, but not over that of an argument." />
   <${QueueNames} title="Their own dead-letter target" warns entries=${of.queue_names_dead_lettering_to_themselves ?? []} total=${of.dead_lettering_to_themselves}
     note="A message that exceeds the limit comes back to these queues and starts over. Keep dead-letter queues out of the pattern." />
   <${QueueNames} title="No longer covered" warns entries=${of.queue_names_no_longer_covered}

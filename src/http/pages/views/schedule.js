@@ -18,7 +18,8 @@ export function Schedule({ of, drops = false }) {
   const hidden = rows.length - SHOWN;
   return html`
     <p>${of.deliveries_max !== undefined && of.deliveries_max !== null ? html`At most <b>${count(of.deliveries_max)}</b> deliveries` : 'Unlimited deliveries'}${
-      of.total_ms ? html`, the last one at least <b>${duration(of.total_ms)}</b> after the first` : ''}; then the message is ${drops ? 'dropped' : 'dead-lettered'}.</p>
+      of.total_ms ? html`, the last one at least <b>${duration(of.total_ms)}</b> after the first` : ''}${
+      of.deliveries_max ? `; then the message is ${drops ? 'dropped' : 'dead-lettered'}` : ''}.</p>
     ${rows.length > 0 && html`
       <table class="schedule">
         <thead><tr><th scope="col" class="num">Rejection</th><th scope="col" class="num">Delay</th><th scope="col" class="num">Total</th><th scope="col"><span class="unseen">Length</span></th></tr></thead>
@@ -133,7 +134,8 @@ export const FlowFields = ({ values, change, inherited = {}, keys = FLOW_KEYS })
 /** What the schedule of these texts would be. `policy_limit` replaces the default limit and any higher one. */
 export function Preview({ texts, policy_limit, drops }) {
   const values = retry_values(texts);
-  if (policy_limit >= 0 && Number(values.limit ?? Infinity) > policy_limit) values.limit = policy_limit;
+  const height = (limit) => (Number(limit) === -1 ? Infinity : Number(limit));
+  if (policy_limit !== undefined && (values.limit === undefined || height(values.limit) > height(policy_limit))) values.limit = policy_limit;
   const asked = useSettled(JSON.stringify(values), 300);
   const usable = JSON.parse(asked);
   const live = useLive(has_first_delay(usable) && usable.type !== 'disabled' ? query('retry-preview', usable) : null, { every: false });
