@@ -1,4 +1,4 @@
-"""Tests messages that wait for the time in a header (job-spec 5 to 8).
+"""Tests messages that wait for the time in a header (job-spec 5 to 8, and 29).
 
 Run it with `tools/test conformance/due_times.py`.
 """
@@ -117,6 +117,30 @@ def test_j5_the_example(rig: Rig) -> None:
     rig.expect("reminders", messages_planned=1)
     assert "planned" in shell(rig.broker, example("job-due-commands", ("docs/jobs.md",)))
     rig.take("reminders", "call Ada")
+
+
+def test_j29_a_quorum_queue_needs_no_setting_and_its_dead_letters_wait_too(rig: Rig) -> None:
+    quorum, later = {"x-queue-type": "quorum"}, in_ms(HOUR_MS)
+    exec(example("job-delivery-time", ("docs/jobs.md",)), {"channel": rig.channel, "pika": pika, "tomorrow_ms": later})
+    rig.declare("groups", quorum | GROUPS, False)
+    rig.declare("via", {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "groups"}, False)
+    rig.declare("dead", quorum, False)
+    rig.declare("brief", {**quorum, "x-message-ttl": 1}, False)
+    rig.api("queues/%2F/brief/retry", {"dead_letter_queue": "dead"}, "PUT")
+    for queue in "via", "brief":
+        rig.channel.basic_publish("", queue, b"letter", pika.BasicProperties(headers={"x-opt-delivery-time": later}))
+    rig.expect("groups", messages_planned=1)
+    rig.expect("dead", messages_ready=1)
+    rig.broker.kill()
+    rig.start()
+    rig.expect("dead", messages_ready=1)
+    for queue in "renewals", "groups":
+        rig.expect(queue, messages_planned=1, messages_ready=0, keeps_jobs=False)
+        shown = rig.api(f"queues/%2F/{queue}?columns=next_delayed_at,last_delayed_at")
+        assert len(shown) == 2 and all(abs(at - later) < 1000 for at in shown.values())
+    assert "next_delayed_at" not in rig.api("queues/%2F/dead")
+    assert rig.act("retry", {"queue": "renewals", **PLANNED}) == 1
+    rig.take("renewals", "renew 17")
 
 
 @pytest.mark.parametrize("backlog", [False, True])

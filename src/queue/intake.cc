@@ -115,7 +115,8 @@ void Intake::publish(const PublishRequest& request) {
     expiry_.note_published_with_ttl(*lane, *position, request, first);
   }
   // The confirm also covers the park event.
-  if (queue.settings().jobs && room == Room::enough) [[unlikely]] {
+  if ((queue.settings().jobs || may_have_delivery_time(queue, request.header)) &&
+      room == Room::enough) [[unlikely]] {
     if (const DueTime due = due_time_of_arrival(queue, request.header); due.ms > queue.now_ms())
       waiting_.plan_appended(*lane, *position, parts, due);
     if (queue.ids && !queue.ids->note_stored(*lane, *position, parts))

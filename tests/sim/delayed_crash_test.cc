@@ -146,23 +146,23 @@ std::vector<GotMessage> take_from_plans(Machine& machine) {
   return taken;
 }
 
-TEST(DelayedCrash, J6_APlannedMessageIsNeitherEarlyNorRedelivered) {
+void crash_while_planning(const char* argument, const char* value, const char* header) {
   constexpr int64_t kHourMs = 3'600'000;
   (void)set_log_level("off");
   bool crashed = true;
-  for (uint32_t n = 1; crashed && !HasFailure(); ++n) {
+  for (uint32_t n = 1; crashed && !testing::Test::HasFailure(); ++n) {
     Held held{{std::make_unique<FaultyFileSystem>(), {}}};
     ASSERT_FALSE(held.disk.files->make_directory("/d") || held.disk.files->sync_directory("/"));
     {
       Machine machine(held.disk, {1, false});
       ASSERT_TRUE(machine.start());
       FieldTable arguments;
-      arguments.set("x-job-due-by", FieldValue::text("header:eta"));
+      arguments.set(argument, FieldValue::text(value));
       machine.declare("plans", arguments);
       PropertiesBuilder properties;
       properties.delivery_mode = 2;
       const auto now_ms = static_cast<int64_t>(machine.clock().system_now().floor_ms());
-      properties.headers.emplace().set("eta", FieldValue::int64(now_ms + kHourMs));
+      properties.headers.emplace().set(header, FieldValue::int64(now_ms + kHourMs));
       held.disk.files->crash_at(n);
       machine.management().exchanges->publish(
           machine.login(), {"/", "", "plans", properties.build(5), "hello"},
@@ -184,6 +184,14 @@ TEST(DelayedCrash, J6_APlannedMessageIsNeitherEarlyNorRedelivered) {
       EXPECT_TRUE(taken.empty() ? !held.confirmed : taken.size() == 1 && !taken[0].redelivered);
     }
   }
+}
+
+TEST(DelayedCrash, J6_APlannedMessageIsNeitherEarlyNorRedelivered) {
+  crash_while_planning("x-job-due-by", "header:eta", "eta");
+}
+
+TEST(DelayedCrash, J29_ThatAlsoHoldsForADeliveryTime) {
+  crash_while_planning("x-queue-type", "quorum", "x-opt-delivery-time");
 }
 
 }  // namespace

@@ -203,7 +203,7 @@ void Deliveries::serve(Consumer& consumer) {
     }
     Lane* lane = lanes_.highest_ready();
     if (!lane) break;
-    if (lane->has_only_fresh() && !has_due_times(queue_)) {
+    if (lane->has_only_fresh()) {
       count += take_fresh(*lane, consumer, most - count);
     } else if (const uint32_t taken = take_returns(*lane, consumer, most - count)) {
       count += taken;
@@ -242,6 +242,13 @@ uint32_t Deliveries::take_fresh(Lane& lane, Consumer& consumer, uint32_t most) {
       kill_expired(lane, head);
       if (blocked_) break;
       continue;
+    }
+    if (may_have_due_time(queue_, fetched.record.header)) [[unlikely]] {
+      Head head{true, fetched, fetched.counter, fetched.redelivered};
+      if (is_early(lane, head)) {
+        if (blocked_) break;
+        continue;
+      }
     }
     log.take();
     consumer.batch.push_back({fetched.record,
@@ -322,7 +329,9 @@ uint32_t Deliveries::take_in_turns(Consumer& consumer, uint32_t most) {
     while (count < most && consumer.batch_bytes < pass_bytes_ && !lane->has_changes() &&
            !flow.has_read_enough()) {
       const Ref member = groups.next_fresh(*lane, head);
-      if (member == 0 || (check_expiry && expiry_.has_expired(fetched.record, false))) break;
+      if (member == 0 || (check_expiry && expiry_.has_expired(fetched.record, false)) ||
+          may_have_delivery_time(queue_, fetched.record.header))
+        break;
       const uint64_t key = position_key(fetched.position), size = fetched.record.body.size();
       if (std::exchange(next_key, key + 1) != key && in_a_row > 0)
         count_delivered(consumer, std::exchange(in_a_row, 0), std::exchange(bytes, 0), 0);
@@ -370,11 +379,8 @@ bool Deliveries::take_head(Lane& lane, Head& head, Consumer& consumer) {
     kill_expired(lane, head);
     return false;
   }
-  using Timing = WaitingMessages::Timing;
-  if (const Timing timing = waiting_.check_timing(lane, head); timing != Timing::due) [[unlikely]] {
-    blocked_ = timing == Timing::blocked;
+  if (is_early(lane, head)) [[unlikely]]
     return false;
-  }
   lane.hand_out(head, false);
   consumer.batch.push_back({record, head.fetched.position, lane.number, head.counter,
                             head.redelivered, queue_.counts_deliveries(),
@@ -382,6 +388,14 @@ bool Deliveries::take_head(Lane& lane, Head& head, Consumer& consumer) {
   consumer.batch_bytes += cost_of(record) + consumer.batch.back().last_error.size();
   count_delivered(consumer, 1, record.body.size(), head.redelivered);
   return true;
+}
+
+/// An early message is planned (job-spec 6). If that has to wait, the pass is blocked.
+inline bool Deliveries::is_early(Lane& lane, Head& head) {
+  using Timing = WaitingMessages::Timing;
+  const Timing timing = waiting_.check_timing(lane, head);
+  if (timing == Timing::blocked) blocked_ = true;
+  return timing != Timing::due;
 }
 
 void Deliveries::kill_expired(Lane& lane, Head& head) {

@@ -72,6 +72,7 @@ class Deliveries {
   uint32_t take_in_turns(Consumer& consumer, uint32_t most);
   bool take_chosen(Consumer& consumer, bool& refused);
   bool take_head(Lane& lane, Head& head, Consumer& consumer);
+  bool is_early(Lane& lane, Head& head);
   void kill_expired(Lane& lane, Head& head);
   void count_delivered(Consumer& consumer, uint32_t count, uint64_t bytes, uint64_t redelivered);
   std::string_view error_of(Lane& lane, const Fetched& fetched);

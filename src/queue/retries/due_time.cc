@@ -43,10 +43,32 @@ std::optional<uint64_t> time_of_day_in_text(std::string_view text) {
   return std::clamp<int64_t>(*ms, 0, kDueTimeMsMax);
 }
 
-std::optional<FieldView> due_field_of(const QueueContext& queue, ByteSpan header) {
-  if (!has_due_times(queue)) return std::nullopt;
+/// As in RabbitMQ, an integer always has milliseconds, and what is no time means now.
+uint64_t delivery_time_in(const FieldView& field) {
+  if (field.type == 'T') return time_of_day_in(field).value_or(0);
+  return std::clamp<int64_t>(field_integer(field).value_or(0), 0, kDueTimeMsMax);
+}
+
+/// Returns the later of the two times that a message may ask for, or 0. `unreadable` is called if
+/// the header that the queue's setting names has no time.
+template <class Unreadable>
+uint64_t time_of_day_asked(const QueueContext& queue, ByteSpan header, Unreadable unreadable) {
+  if (!may_have_due_time(queue, header)) return 0;
   const auto view = PropertiesView::parse(header);
-  return view ? find_field(view->headers, queue.settings().jobs->job_due_by->header) : std::nullopt;
+  if (!view) return 0;
+  constexpr std::string_view kDeliveryTime = kEncodedDeliveryTime.substr(1);
+  uint64_t ms = 0;
+  if (has_due_times(queue)) {
+    const std::string& name = queue.settings().jobs->job_due_by->header;
+    if (const auto field = find_field(view->headers, name)) {
+      const auto read = time_of_day_in(*field);
+      if (!read) unreadable(*field);
+      ms = read.value_or(0);
+    }
+    if (name == kDeliveryTime || !may_have_delivery_time(queue, header)) return ms;
+  }
+  const auto field = find_field(view->headers, kDeliveryTime);
+  return field ? std::max(ms, delivery_time_in(*field)) : ms;
 }
 
 DueTime due_time_at(const QueueContext& queue, uint64_t time_of_day_ms) {
@@ -87,16 +109,12 @@ std::optional<uint64_t> time_of_day_in(const FieldView& field) {
 }
 
 DueTime due_time_of(const QueueContext& queue, ByteSpan header) {
-  const auto field = due_field_of(queue, header);
-  return due_time_at(queue, field ? time_of_day_in(*field).value_or(0) : 0);
+  return due_time_at(queue, time_of_day_asked(queue, header, [](const FieldView&) {}));
 }
 
 DueTime due_time_of_arrival(QueueContext& queue, ByteSpan header) {
-  const auto field = due_field_of(queue, header);
-  if (!field) return {};
-  const auto ms = time_of_day_in(*field);
-  if (!ms) report_unreadable(queue, *field);
-  return due_time_at(queue, ms.value_or(0));
+  const auto report = [&queue](const FieldView& field) { report_unreadable(queue, field); };
+  return due_time_at(queue, time_of_day_asked(queue, header, report));
 }
 
 }  // namespace tarry

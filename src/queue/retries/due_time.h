@@ -2,8 +2,10 @@
 
 #include <cstdint>
 #include <optional>
+#include <string_view>
 
 #include "queue/core/queue_context.h"
+#include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_view.h"
 
 namespace tarry {
@@ -17,6 +19,22 @@ std::optional<uint64_t> time_of_day_in(const FieldView& field);
 
 inline bool has_due_times(const QueueContext& queue) {
   return queue.settings().jobs && queue.settings().jobs->job_due_by;
+}
+
+/// RabbitMQ's header for a due time as it is encoded, with its length before it (job-spec 29).
+inline constexpr std::string_view kEncodedDeliveryTime = "\x13x-opt-delivery-time";
+
+/// A search for the name is much cheaper than parsing the headers, so other messages lose no time.
+inline bool may_have_delivery_time(const QueueContext& queue, ByteSpan header) {
+  return header.size() > kContentHeaderFixedBytes + kEncodedDeliveryTime.size() &&
+         queue.identity.type == QueueType::quorum &&
+         as_text(header).find(kEncodedDeliveryTime) != std::string_view::npos &&
+         !queue.settings().takes_dead_letters;
+}
+
+/// If this is false, due_time_of() finds no time in the content header.
+inline bool may_have_due_time(const QueueContext& queue, ByteSpan header) {
+  return has_due_times(queue) || may_have_delivery_time(queue, header);
 }
 
 struct DueTime {

@@ -15,9 +15,8 @@ namespace {
 /// failed, whatever count a migration has guessed for it (job-spec 6).
 DueTime planned_until(const QueueContext& queue, const GivenMessage& message) {
   const DueTime due = due_time_of(queue, as_bytes(message.header));
-  const bool has_failed =
-      due.ms <= queue.now_ms() && (message.delivery_count > 0 || !message.last_error.empty());
-  if (!has_due_times(queue) || has_failed) return {};
+  const bool has_failed = message.delivery_count > 0 || !message.last_error.empty();
+  if (due.ms <= queue.now_ms() && (has_failed || !has_due_times(queue))) return {};
   const uint64_t delayed_ms = std::min(queue.now_ceil_ms() + message.delay_ms, kDueTimeMsMax);
   return due.ms >= delayed_ms ? due : DueTime{delayed_ms};
 }

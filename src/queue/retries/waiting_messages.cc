@@ -162,6 +162,7 @@ void WaitingMessages::plan(Lane& lane, const Position& position, const RecordVie
   if (expires_ms < due.ms) warn_of_early_expiry(queue_);
   set_wait(entry, due.ms, expires_ms);
   note_expiry(expires_ms);
+  has_planned_ = true;
   park(entry);
 }
 
@@ -213,7 +214,7 @@ void WaitingMessages::drain() {
 void WaitingMessages::resume() {
   clock_.keep_watching(planned_count() > 0);
   // No delivery moves the cursor of a lane whose messages are all planned.
-  if (has_due_times(queue_)) {
+  if (has_planned_ || has_due_times(queue_)) {
     for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
   }
   report_returns(lanes_.unpacked_returns());
@@ -448,7 +449,10 @@ bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
 
 void WaitingMessages::note_recovered(const RecoveredPark& park) {
   note_expiry(park.expires_ms(queue_.ttl_ms()));
-  if (park.rejected_ms == kNeverRejectedMs) clock_.note_recovered(park.delay_ms);
+  if (park.rejected_ms == kNeverRejectedMs) {
+    has_planned_ = true;
+    clock_.note_recovered(park.delay_ms);
+  }
   if (!park.admitted) return;
   admitted_ = {admitted_.count + 1, admitted_.body_bytes + park.body_bytes,
                std::max(admitted_.last_due_ms, park.due_ms)};

@@ -85,7 +85,8 @@ class WaitingMessages {
   };
   /// Call this before a head is handed out (job-spec 6).
   Timing check_timing(Lane& lane, Head& head) {
-    return has_due_times(queue_) ? plan_if_early(lane, head) : Timing::due;
+    const bool may_be_early = may_have_due_time(queue_, head.fetched.record.header);
+    return may_be_early ? plan_if_early(lane, head) : Timing::due;
   }
 
   // -- After a change of the queue's TTL or a step of the clock, a job recomputes when each message
@@ -177,6 +178,7 @@ class WaitingMessages {
   bool returns_full_ = false;
   bool retiming_ = false, retime_again_ = false;
   bool tidying_ = false;
+  bool has_planned_ = false;  // The queue has had a planned message since the start.
 };
 
 }  // namespace tarry

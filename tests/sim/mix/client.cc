@@ -200,7 +200,8 @@ void Client::publish(std::optional<size_t> queue, uint64_t key, const JobIdValue
   if (header_id > 0) headers.set("job", integer(header_id));
   if (plan.has(Feature::due_times) && random_.one_in(4)) {
     message.due_ms = scene_.ledger.now_ms() + random_.size(1, kPlannedMaxMs);
-    headers.set("eta", integer(message.due_ms));
+    for (const char* name : {"eta", "x-opt-delivery-time"})
+      headers.set(name, integer(message.due_ms));
   }
   std::string target = queue ? plan.queues[*queue].name : kStream;
   message.through_wait_queue = queue && plan.queues[*queue].wait_ms > 0 && random_.one_in(3);

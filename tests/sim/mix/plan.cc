@@ -17,7 +17,7 @@ FieldTable flow_arguments(const QueuePlan& queue) {
   if (flow.grouped) table.set("x-group-by", FieldValue::text("header:key"));
   if (flow.ordered) table.set("x-group-order", FieldValue::text(flow.strict ? "strict" : "keep"));
   if (flow.suspects) table.set("x-isolate-suspects", FieldValue::boolean(true));
-  if (queue.due_times) table.set("x-job-due-by", FieldValue::text("header:eta"));
+  if (queue.has_due_by) table.set("x-job-due-by", FieldValue::text("header:eta"));
   set_number(table, "x-group-limit", flow.group_limit);
   set_number(table, "x-group-rate", flow.group_rate);
   set_number(table, "x-rate-limit", flow.rate);
@@ -37,8 +37,9 @@ QueuePlan draw_queue(const Plan& plan, Random& random) {
   queue.name = "w" + std::to_string(plan.queues.size());
   queue.fed = plan.uses(Feature::feeds, random);
   queue.trash = plan.uses(Feature::trash, random);
-  queue.due_times = plan.uses(Feature::due_times, random);
+  queue.has_due_by = plan.uses(Feature::due_times, random);
   queue.quorum = random.one_in(4);
+  queue.due_times = queue.has_due_by || (queue.quorum && plan.has(Feature::due_times));
   queue.priorities = !queue.quorum && plan.uses(Feature::priorities, random);
   queue.polled = random.one_in(5);
   if (!random.one_in(5)) {

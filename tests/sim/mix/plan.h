@@ -90,7 +90,8 @@ IdPlan draw_id_plan(Random& random);
 struct QueuePlan {
   std::string name;
   bool fed = false, quorum = false, priorities = false, by_rule = false, trash = false;
-  bool due_times = false, retry_rejected = false;
+  bool has_due_by = false, retry_rejected = false;
+  bool due_times = false;  // A quorum queue has them without that setting.
   bool polled = false;  // Its reliable worker uses basic.get.
   uint64_t delay_ms = 0, limit = 0, deadline_ms = 0, ttl_ms = 0, wait_ms = 0, max_length = 0;
   std::string overflow;
@@ -102,7 +103,7 @@ struct QueuePlan {
   bool has_exchange = true;  // Without one, all that it removes is in its trash.
   bool has_had_policy = false, has_policy = false;
 
-  bool keeps_jobs() const { return delay_ms > 0 || due_times || ids.source != IdSource::none; }
+  bool keeps_jobs() const { return delay_ms > 0 || has_due_by || ids.source != IdSource::none; }
   bool removes_by_itself() const { return ttl_ms > 0 || max_length > 0 || has_had_policy; }
   bool pauses(uint64_t key, uint64_t at_ms) const {
     return at_ms < paused_until_ms || (flow.grouped && paused_keys.contains(key));

@@ -1,5 +1,5 @@
 // The values of due times, and what a planned job does to its group and after a step of the clock
-// (job-spec 5, 8 and 27).
+// (job-spec 5, 8, 27 and 29).
 #include "queue/retries/due_time.h"
 
 #include <gtest/gtest.h>
@@ -167,6 +167,97 @@ TEST_F(PlannedJobs, J27_ATtlStillCountsElapsedTime) {
   advance(2 * kHourMs);
   wait_until([&] { return figure(Figure::planned) == 0; });
   EXPECT_EQ(drain(), "");
+}
+
+class DeliveryTimes : public PlannedJobs {
+ protected:
+  DeliveryTimes() {
+    identity_.type = QueueType::quorum;
+    due_by_ = std::exchange(settings_.jobs, nullptr);
+  }
+  int64_t in_ms(int64_t ms) { return static_cast<int64_t>(clock_.system_now().floor_ms()) + ms; }
+  void send_for(Names names, const FieldValue& time, FieldTable headers = {}) {
+    headers.set("x-opt-delivery-time", time);
+    send(names, {.headers = headers});
+    settle_down();
+  }
+  void pass_an_hour(uint64_t planned_after) {
+    advance(kHourMs);
+    wait_until([&] { return figure(Figure::planned) == planned_after; });
+  }
+
+  std::shared_ptr<const FlowSettings> due_by_;
+};
+
+TEST_F(DeliveryTimes, J29_IntegersHaveMillisecondsAndTimestampsSeconds) {
+  apply();
+  send_for("a", FieldValue::int64(in_ms(kHourMs)));
+  send_for("b", FieldValue::timestamp(in_ms(2 * kHourMs) / 1000));
+  send_for("c", FieldValue::int64(INT64_MAX));
+  for (const FieldValue& value :
+       {FieldValue::int64(in_ms(-1)), FieldValue::int64(-1), FieldValue::int32(INT32_MAX),
+        FieldValue::int64(in_ms(kHourMs) / 1000), FieldValue::timestamp(1), FieldValue{},
+        FieldValue{'d', static_cast<double>(in_ms(kHourMs))},
+        FieldValue::text(std::to_string(in_ms(kHourMs)))}) {
+    send_for("d", value);
+    EXPECT_EQ(drain(), "d") << value.to_text();
+  }
+  EXPECT_EQ(figure(Figure::unreadable_due_times), 0U);
+  crash();
+  pass_an_hour(2);
+  EXPECT_EQ(drain(), "a");
+  pass_an_hour(1);
+  EXPECT_EQ(drain(), "b");
+}
+
+TEST_F(DeliveryTimes, J29_AClassicQueueIgnoresThem) {
+  identity_.type = QueueType::classic;
+  apply();
+  send_for("a", FieldValue::int64(in_ms(kHourMs)));
+  EXPECT_EQ(drain(), "a");
+}
+
+TEST_F(DeliveryTimes, J29_TheLaterOfTwoTimesCounts) {
+  settings_.jobs = due_by_;
+  apply();
+  FieldTable headers;
+  headers.set("at", FieldValue::int64(in_ms(2 * kHourMs)));
+  send_for("a", FieldValue::int64(in_ms(kHourMs)), headers);
+  send_for("b", FieldValue::int64(in_ms(3 * kHourMs)), headers);
+  send_for("c", FieldValue::int64(in_ms(kHourMs)));
+  for (const auto& [left, name] : {std::pair{2, "c"}, {1, "a"}, {0, "b"}}) {
+    pass_an_hour(left);
+    EXPECT_EQ(drain(), name);
+  }
+}
+
+TEST_F(DeliveryTimes, J29_ASettingThatNamesTheHeaderDecidesItsUnit) {
+  settings_.jobs = std::make_shared<FlowSettings>(
+      FlowSettings{.job_due_by = KeySource{KeySource::Kind::header, "x-opt-delivery-time"}});
+  apply();
+  send_for("a", FieldValue::int64(in_ms(kHourMs) * 1000));
+  EXPECT_EQ(minutes_left(), 60U);
+}
+
+TEST_F(DeliveryTimes, J29_ADeadLetterQueueIgnoresThemAndABacklogIsNotEarly) {
+  settings_.takes_dead_letters = true;
+  apply();
+  send("a");
+  send_for("b", FieldValue::int64(in_ms(kHourMs)));
+  send("c");
+  EXPECT_EQ(ready(), 3U);
+  settings_.takes_dead_letters = false;
+  apply();
+  EXPECT_EQ(drain(), "a c");
+  pass_an_hour(0);
+  EXPECT_EQ(drain(), "b");
+}
+
+TEST_F(DeliveryTimes, J29_TheyFollowTheClock) {
+  apply();
+  send_for("a", FieldValue::int64(in_ms(3 * kHourMs)));
+  step(2 * kHourMs);
+  wait_until([&] { return minutes_left() == 60; });
 }
 
 }  // namespace
