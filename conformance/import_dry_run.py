@@ -18,12 +18,13 @@ pytestmark = pytest.mark.details
 
 HOUR_MS = 3600000
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
-ORIGINS = [{"product_name": "TarryMQ"}, {}, {"rabbit_version": "3.13.7"}, {"rabbit_version": "4.3.1"},
-           {"lavinmq_version": "2.11.0"}]
-KEYS = {"message-ttl": [HOUR_MS, 2 * HOUR_MS], "expires": [HOUR_MS], "max-length": [5, 50], "max-age": ["1h", "7D"],
-        "max-length-bytes": [10 ** 7, 10 ** 8], "delivery-limit": [-1, 3, 30], "queue-mode": ["lazy"],
-        "overflow": ["drop-head", "reject-publish"], "dead-letter-exchange": ["x", "y"], "ha-mode": ["all"],
-        "delayed-retry-min": [100, 200], "delayed-retry-type": ["all", "failed"], "alternate-exchange": ["x"]}
+ORIGINS: list[dict[str, str]] = [{"product_name": "TarryMQ"}, {}, {"rabbit_version": "3.13.7"},
+                                 {"rabbit_version": "4.3.1"}, {"lavinmq_version": "2.11.0"}]
+KEYS: dict[str, list[Any]] = {
+    "message-ttl": [HOUR_MS, 2 * HOUR_MS], "expires": [HOUR_MS], "max-length": [5, 50], "max-age": ["1h", "7D"],
+    "max-length-bytes": [10 ** 7, 10 ** 8], "delivery-limit": [-1, 3, 30], "queue-mode": ["lazy"],
+    "overflow": ["drop-head", "reject-publish"], "dead-letter-exchange": ["x", "y"], "ha-mode": ["all"],
+    "delayed-retry-min": [100, 200], "delayed-retry-type": ["all", "failed"], "alternate-exchange": ["x"]}
 OPERATOR_KEYS = ["message-ttl", "expires", "max-length", "max-length-bytes", "delivery-limit", "delayed-retry-min"]
 PATTERNS = ["", "^a", "^b", "[12]$", "^*a", "(?<!a)3", "(?i)^B", "("]   # Only RE2 takes ^*, and nobody the last.
 ARGUMENTS = [{}, {}, {"x-queue-type": "classic"}, {"x-queue-type": "quorum"}, {"x-queue-type": "stream"},
@@ -281,7 +282,7 @@ def test_the_exit_status(rig: Rig) -> None:
     dry_run(rig, harmless, "--vhost", "missing", status=NOT_FOUND)
     rig.api("PUT", "users/kim", {"password": "kim", "tags": "policymaker,monitoring"})
     rig.api("PUT", "permissions/%2F/kim", ALL)
-    for options in [], ["--one-vhost"]:
+    for options in list[str](), ["--one-vhost"]:
         assert not dry_run(rig, risky, "--user", "kim", "--password", "kim", *options, status=FORBIDDEN)[0]
     rig.api("DELETE", "vhosts/%2F")
     contains(dry_run(rig, harmless, "--one-vhost", status=NOT_FOUND)[1], "no vhost '/'")
@@ -312,7 +313,7 @@ def test_an_older_broker_cannot_check(rig: Rig) -> None:
 
     with Broker() as old, disguised(rig.broker, without_route) as port:
         rig.environment["TARRYMQCTL_URI"] = f"http://guest:guest@127.0.0.1:{port}"
-        for options in [], ["--one-vhost"]:
+        for options in list[str](), ["--one-vhost"]:
             contains(dry_run(rig, {"queues": [{"vhost": "/", "name": "q"}]}, *options, status=REFUSED)[1],
                      "cannot check", "nothing was imported")
         assert rig.api("GET", "queues") == []
@@ -353,7 +354,8 @@ def test_a_move_knows_the_habits_of_lavinmq(rig: Rig) -> None:
         declare(old, "log", queue_type="stream")
         move(rig, old, port)
         declare(rig.broker, "jobs", delayed_retry_min=5)
-        contains(move(rig, old, port, status=REFUSED), "'jobs' in vhost '/': delivery-limit would be 20 instead of none",
+        contains(move(rig, old, port, status=REFUSED),
+                 "'jobs' in vhost '/': delivery-limit would be 20 instead of none",
                  "'plain' in vhost '/': a restart would lose", "because 2 queues")
         version = "2.11.0-rc.1"
         contains(move(rig, old, port, status=REFUSED), "'plain'", "because 1 queue")

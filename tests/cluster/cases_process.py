@@ -214,7 +214,8 @@ def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster
     cluster.wait_for(lambda: "imported the definitions" in second.log(), "the new leader has imported the file")
     check(first.get("users/ops")["tags"] == ["monitoring"], "the file does not count as it does after a restart")
     check(first.get("users/added")["name"] == "added", "the import has removed a user")
-    file.write_text(json.dumps({"policies": [{"vhost": "/", "name": "p", "pattern": "", "definition": {"expires": 1}}]}))
+    policy = {"vhost": "/", "name": "p", "pattern": "", "definition": {"expires": 1}}
+    file.write_text(json.dumps({"policies": [policy]}))
     tried = cluster.ctl_ok(first, "import_definitions", "--dry-run", str(file))
     check("'imported' in vhost '/' can lose messages" in tried and not first.get("policies"), tried)
     file.write_text("{")
