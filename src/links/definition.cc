@@ -81,6 +81,22 @@ bool leads_back(const LinkDefinition& shovel, const std::vector<uint16_t>& ports
   return (!to.exchange || to.exchange == from.exchange) && (!to.key || to.key == from.key);
 }
 
+void read_demand(KeyReader& in, const FieldTable& value, LinkDefinition& out) {
+  constexpr const char* kKey = "dest-on-demand";
+  out.on_demand = in.flag(kKey);
+  if (out.as_is && out.source.place.queue && out.ack_mode == "on-confirm" &&
+      !out.ends_after_queue_length && !out.ends_after_count && !out.ends_after_ms) {
+    FieldTable others = value;
+    others.erase(kKey);
+    out.keys_besides_demand = others.encode();
+  } else if (out.on_demand) {
+    in.fault(kKey, "needs 'dest-as-is', 'src-queue' and confirms, and a shovel that does not end");
+  }
+  // The source's own consumers come first. A stream refuses this, and has no use for the key.
+  if (out.on_demand && !out.consumer_arguments.find("x-priority"))
+    out.consumer_arguments.set("x-priority", FieldValue::int32(-1));
+}
+
 }  // namespace
 }  // namespace links
 
@@ -116,6 +132,7 @@ Result<LinkDefinition, std::string> parse_shovel(const FieldTable& value, const 
     in.fault("dest-as-is", "needs 'dest-queue' and a 'dest-uri' without a host");
   if (out.as_is && (out.forward_headers || out.timestamp_header || !out.properties.empty()))
     in.fault("dest-as-is", "excludes the keys that add headers or set properties");
+  links::read_demand(in, value, out);
   for (LinkUri& uri : out.source.uris) {
     if (calls_url && !uri.is_here(ports))
       in.fault("src-uri",

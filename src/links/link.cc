@@ -39,7 +39,8 @@ struct Link::Ends {
             *link.wanted_.definition,
             link.status_,
             trusted,
-            [this, &link] { soon.set(0, [&link] { link.advance(monotonic_ms()); }); }},
+            [this, &link] { soon.set(0, [&link] { link.advance(monotonic_ms()); }); },
+            link.readers_ ? &*link.readers_ : nullptr},
         since_ms(now_ms) {
     run.shared.runs.add(run.link.vhost);
   }
@@ -68,6 +69,8 @@ Link::Link(Shared& shared, WantedLink wanted, std::string id)
     status_.target.place.queue = wanted_.queue->identity.name;
     if (!status_.source.place.queue) status_.source.place.queue = status_.target.place.queue;
   }
+  if (!definition.keys_besides_demand.empty())
+    readers_.emplace(shared_.host, definition.target).set_the_pace = definition.on_demand;
   status_.ack_mode = definition.ack_mode;
   status_.consumer_tag = definition.consumer_tag;
   if (status_.consumer_tag.empty()) {
@@ -90,6 +93,14 @@ void Link::set_state(State state, std::string reason) {
 }
 
 bool Link::follow(const WantedLink& wanted) {
+  // An auto-delete source would not outlast a new run.
+  if (readers_ && wanted.definition->on_demand != readers_->set_the_pace &&
+      wanted.record.id == wanted_.record.id &&
+      wanted.definition->keys_besides_demand == wanted_.definition->keys_besides_demand &&
+      !wanted_.record.bookmark) {
+    readers_->set_the_pace = wanted.definition->on_demand;
+    wanted_.record.revision = wanted.record.revision;
+  }
   if (wanted.record.revision != wanted_.record.revision || wanted.queue != wanted_.queue ||
       wanted.set_revision != wanted_.set_revision)
     return false;
@@ -167,10 +178,20 @@ void Link::finish(int64_t patience_ms) {
   ends_->run.wake();
 }
 
-bool Link::tick(int64_t now_ms, bool may_start) {
+bool Link::is_needed(int64_t now_ms) {
   constexpr int64_t kLingerMs = 10'000;
+  if (readers_) {
+    readers_->look(now_ms);
+    if (!readers_->set_the_pace) return true;
+    return readers_->queue() &&
+           (eager || !readers_->have_left() || (ends_ && ends_->source.held() > 0));
+  }
   if (eager || wanted_.queue->figures()[Figure::consumers] > 0) consumed_ms_ = now_ms;
-  const bool needed = now_ms < consumed_ms_ + kLingerMs;
+  return now_ms < consumed_ms_ + kLingerMs;
+}
+
+bool Link::tick(int64_t now_ms, bool may_start) {
+  const bool needed = is_needed(now_ms);
   measure(now_ms);
   if (ends_) {
     if (!needed) finish(kPatienceMs);
@@ -182,7 +203,7 @@ bool Link::tick(int64_t now_ms, bool may_start) {
   if (!cleanup_deletes_ && (retired_ || now_ms < next_attempt_ms_)) return false;
   if (!needed && status_.waiting_for.empty()) {
     set_state(State::running);
-    status_.waiting_for = "consumers";
+    status_.waiting_for = readers_ ? "readers" : "consumers";
   }
   if (needed && may_start) start(now_ms);
   return ends_ != nullptr;
@@ -214,7 +235,8 @@ void Link::advance(int64_t now_ms) {
   if (!run.probe) probe_claim_.set(0);
   if (!run.finishing && target && target->ready()) source.start(*target);
   if (!run.finishing && source.started() && !std::exchange(ends_->announced, true)) {
-    if (!wanted_.queue || status_.state == State::terminated)
+    const bool comes_and_goes = wanted_.queue || (readers_ && readers_->set_the_pace);
+    if (!comes_and_goes || status_.state == State::terminated)
       log_for("links")->info("{} is running", run.label());
     set_state(State::running);
     status_.connected_since_ms = shared_.host.broker_ms();

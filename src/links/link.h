@@ -3,6 +3,7 @@
 #include <memory>
 #include <optional>
 
+#include "links/readers.h"
 #include "links/run.h"
 
 namespace tarry::links {
@@ -15,7 +16,7 @@ class Link {
 
   /// Returns true if it has begun an attempt, which it does only if it `may_start`.
   bool tick(int64_t now_ms, bool may_start);
-  /// Reports whether `wanted` asks for this very link, and if so follows its pause.
+  /// Reports whether `wanted` asks for this very link, and if so follows its pause and its pace.
   bool follow(const WantedLink& wanted);
   void restart();
   /// Ends its run in good order, to free the sockets for another vhost.
@@ -30,7 +31,7 @@ class Link {
   bool gone() const { return retired_ && !ends_ && !cleanup_deletes_; }
   const LinkStatus& status();
 
-  /// A federation link that is not eager connects only while its queue has consumers.
+  /// A link that serves the readers of a queue connects only for them, unless it is eager.
   bool eager = true;
 
   bool drains() const { return !wanted_.queue && wanted_.definition->as_is; }
@@ -43,6 +44,7 @@ class Link {
 
  private:
   struct Ends;
+  bool is_needed(int64_t now_ms);
   void start(int64_t now_ms);
   void finish(int64_t patience_ms);
   void advance(int64_t now_ms);
@@ -55,6 +57,7 @@ class Link {
   Shared& shared_;
   WantedLink wanted_;
   LinkStatus status_;
+  std::optional<Readers> readers_;
   std::unique_ptr<Ends> ends_;  // null between two runs
   bool has_run_ = false, retired_ = false;
   std::optional<bool> cleanup_deletes_;  // as in Source::clean_up(), while that is to be done

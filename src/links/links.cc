@@ -120,7 +120,7 @@ class Engine final : public Links {
 
   void reconcile() {
     // A policy for thousands of queues must not open as many connections that nobody uses. The
-    // first few links of an upstream show whether it can be reached.
+    // first few links of an upstream, or shovels on demand, show whether it can be reached.
     constexpr size_t kEagerLinks = 32;
     const uint64_t changes = shared_.host.link_changes();
     if (state_ != State::running || std::exchange(changes_, changes) == changes) return;
@@ -131,7 +131,8 @@ class Engine final : public Links {
       Key key = key_of(wanted);
       if (kept.contains(key)) continue;
       auto old = links_.extract(key);
-      const bool eager = !wanted.queue || ++counts[{wanted.vhost, wanted.name}] <= kEagerLinks;
+      const bool eager = (!wanted.queue && !wanted.definition->on_demand) ||
+                         ++counts[{wanted.vhost, wanted.queue ? wanted.name : ""}] <= kEagerLinks;
       std::unique_ptr<Link>& link = kept[key];
       if (old && old.mapped()->follow(wanted)) {
         link = std::move(old.mapped());

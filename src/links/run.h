@@ -31,6 +31,8 @@ struct Shared {
   std::map<std::string, std::weak_ptr<ssl_ctx_st>> tls{};
 };
 
+class Readers;
+
 /// What the two ends share during one attempt of a link, from connecting to closing.
 struct Run {
   Shared& shared;
@@ -40,6 +42,7 @@ struct Run {
   const bool trusted;  // An administrator has declared the link.
   /// Lets the link look at its ends soon. They never call it directly, since it may destroy them.
   const std::function<void()> wake;
+  Readers* const target_readers = nullptr;  // if the shovel can follow them
 
   /// A copy of a message that earlier runs could not hand over. The target must accept it before
   /// the source consumes, because each delivery may count towards a limit there.

@@ -27,6 +27,7 @@ Source::Source(Run& run)
       queue_(source_queue(run)),
       acks_at_once_(definition_.ack_mode == "no-ack"),
       gate_(run),
+      demand_(run, [this] { follow_demand(); }),
       arriving_(run.shared),
       claim_(run.shared.shares),
       stream_(run, queue_) {}
@@ -177,7 +178,7 @@ void Source::begin_consuming() {
   if (!remaining) remaining = definition_.ends_after_count;
   to_take_ = remaining;
   arrived_ms_ = now_ms_ = monotonic_ms();
-  if (definition_.is_federation()) {
+  if (definition_.is_federation() || demand_.applies()) {
     started_ = true;
     ask_for_room();
   } else if (to_take_ == 0U) {
@@ -300,7 +301,21 @@ void Source::on_delivery(MessagePtr message) {
 
 void Source::hand_over(MessagePtr message) {
   if (acks_at_once_) acks_.push_back(message->tag);
-  target_->take(std::move(message));
+  demand_.try_pass() ? target_->take(std::move(message)) : demand_.wait(std::move(message));
+  if (run_.target_readers) flush();  // The window may have to grow.
+}
+
+/// Only a consumer whose prefetch is used up has no delivery on its way, which a quorum queue of
+/// RabbitMQ would take back and count as an attempt. So the window grows only then.
+void Source::follow_demand() {
+  if (!run_.target_readers || stream_.is_stream() || !started_ || !is_open() || run_.finishing)
+    return;
+  while (MessagePtr next = demand_.next()) target_->take(std::move(next));
+  demand_.ask_for_room(held_.size() - demand_.waiting());
+  const uint16_t wanted = demand_.window();
+  if (wanted == 0 || cancelling_) return cancel();
+  const bool grows = wanted > window_ && wanted >= std::min<int>(2 * window_, definition_.prefetch);
+  if (consumer_.empty() || wanted < window_ || (grows && held_.size() >= window_)) consume(wanted);
 }
 
 void Source::release(const Message& message) {
@@ -389,6 +404,7 @@ void Source::before_write() {
   claim_.set_whole_kib(held_bytes_);
   move_bookmark();
   ask_for_room();
+  follow_demand();
   // Each acknowledgement lets the upstream deliver another message.
   const bool withheld = definition_.is_federation() && !consumer_.empty() && !may_ack_;
   may_ack_ = false;
@@ -558,6 +574,9 @@ void Source::tick(int64_t now_ms) {
   std::string& waiting_for = run_.status.waiting_for;
   waiting_for = client().stalled() && held_.empty() ? "memory" : held_.empty() ? "messages" : "";
   if (gate_.has_waiting()) waiting_for = "the followers";
+  demand_.tick(now_ms, held_.size() - demand_.waiting());
+  follow_demand();
+  if (demand_.waiting() > 0 || demand_.window() == 0) waiting_for = "readers";
   if (!definition_.is_federation()) return;
   const bool consumed = run_.link.queue->figures()[Figure::consumers] > 0;
   if (!consumed || now_ms > room_ms_ + kNoRoomMs) {

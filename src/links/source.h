@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "links/demand_gate.h"
 #include "links/lead_gate.h"
 #include "links/peer.h"
 #include "links/stream_reader.h"
@@ -67,6 +68,7 @@ class Source final : public Peer {
   void consume(uint16_t window);
   void cancel();
   void hand_over(MessagePtr message);
+  void follow_demand();
   void release(const Message& message);
   void leave(const Message& message, const std::string& why, const std::string& brief);
   void settle_by_word(const Message& message, FieldTable headers);
@@ -84,6 +86,7 @@ class Source final : public Peer {
   const std::string queue_;
   const bool acks_at_once_;
   LeadGate gate_;
+  DemandGate demand_;
   Target* target_ = nullptr;
   std::optional<bool> cleanup_deletes_;
   bool probing_ = true, prepared_ = false, started_ = false;

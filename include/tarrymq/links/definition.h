@@ -41,6 +41,10 @@ struct LinkDefinition {
   FieldTable properties;  // to set, by their names in AMQP 0-9-1
   bool forward_headers = false, timestamp_header = false, keeps_user_id = false;
   bool as_is = false;  // A message enters the target queue with its own exchange, key and history.
+  bool on_demand = false;  // The shovel moves only what the readers of the target queue ask for.
+  /// The other keys of a shovel that may have `on_demand`, in encoded form, or else "". That key
+  /// alone can change without a new run.
+  std::string keys_besides_demand;
 
   std::vector<std::string> secrets;  // the keys that sign requests
   std::vector<std::pair<std::string, std::string>> http_headers;
