@@ -187,6 +187,9 @@ Json message_stats_json(const QueueNumbers& numbers, const HistoryBook::View& vi
     if (fields.wants("message_stats", details))
       out[details] = details_json(view, row.figure, range);
   }
+  // It is the only sign of an idle poller. A history would cost memory for every queue.
+  if (!internal && fields.wants("message_stats", "get_empty"))
+    out["get_empty"] = numbers[Figure::got_empty];
   return out;
 }
 
