@@ -3,75 +3,17 @@
 Run it with `tools/test conformance/ctl_move.py`.
 """
 import json
-import os
 import time
-from typing import Any, Callable
+from typing import Any
 
 import pika
 import pytest
-from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, Rig, contains
+from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, contains
 from examples import shell
-from harness import CTL, Broker, Process, cases, check, free_port, quote, until
+from harness import CTL, Broker, cases, check, free_port, quote, until
+from move_site import ALL, HOUR_MS, PASSWORD, Site, policy, publish, run_case
 
 pytestmark = pytest.mark.clients
-
-ALL = {"configure": ".*", "write": ".*", "read": ".*"}
-PASSWORD = "s3/cr@t"
-HOUR_MS = 3600000
-
-
-class Site(Rig):
-    def __init__(self, new: Broker, old: Broker) -> None:
-        super().__init__(new)
-        self.old, self.there = old, Rig(old)
-        self.there.opened = self.opened
-        old.api("users/mover", {"password": PASSWORD, "tags": "administrator"}, "PUT")
-        old.api("permissions/%2F/mover", ALL, "PUT")
-        self.uri = f"amqp://mover:{quote(PASSWORD)}@127.0.0.1:{old.amqp}"
-        self.options = ["--management", f"http://127.0.0.1:{old.http}", "--settle", "600ms"]
-        self.command = Process(os.path.join(new.dir, "move.log"), self.environment)
-
-    def queue(self, name: str, messages: int = 0, **arguments: object) -> None:
-        """Declares a queue on the old broker. The argument message_ttl stands for x-message-ttl."""
-        self.old.api("queues/%2F/" + quote(name), {"durable": True, "arguments": {
-            "x-" + key.replace("_", "-"): value for key, value in arguments.items()}}, "PUT")
-        for _ in range(messages):
-            publish(self.old, name)
-
-    def move(self, *options: str, **how: Any) -> tuple[str, str]:
-        out, err = self.run("move_from", self.uri, *self.options, *options, **how)
-        check("s3" not in out + err, f"the output has the password: {out} {err}")
-        return out, err
-
-    def start(self, *options: str) -> None:
-        self.command.spawn([CTL, "move_from", self.uri, *self.options, "--format", "json", "--quiet", *options])
-
-    def shows(self, holds: Callable[[dict[str, Any]], object], what: str) -> None:
-        def latest() -> Any:
-            check(self.command.running(), f"{what}: the command has ended: {self.command.log_end()}")
-            lines = self.command.log().split("\n")[:-1]
-            return lines and holds(json.loads(lines[-1]))
-        until(latest, lambda: f"{what}: {self.command.log_end(1)}")
-
-    def waits_for(self, queue: str, note: str, **figures: object) -> None:
-        self.shows(lambda state: any(
-            row["queue"] == queue and note in row["note"] and figures.items() <= row.items()
-            for row in state["queues"]), f"{queue} shows {note!r} and {figures}")
-
-    def ends(self) -> None:
-        check(self.command.wait() == 0 and json.loads(self.command.log_end(1))["done"], self.command.log_end())
-
-    def length(self, queue: str) -> int:
-        return int(self.api("GET", "queues/%2F/" + quote(queue))["messages"])
-
-
-def publish(broker: Broker, key: str, exchange: str = "amq.default", **properties: object) -> None:
-    broker.api(f"exchanges/%2F/{exchange}/publish", {
-        "routing_key": key, "payload": "m", "payload_encoding": "string", "properties": properties})
-
-
-def policy(broker: Broker, name: str, pattern: str, priority: int, definition: dict[str, object]) -> None:
-    broker.api("policies/%2F/" + name, {"pattern": pattern, "priority": priority, "definition": definition}, "PUT")
 
 
 def v3_it_copies_and_drains_and_leaves_no_trace(s: Site) -> None:
@@ -105,29 +47,20 @@ def v3_it_copies_and_drains_and_leaves_no_trace(s: Site) -> None:
     check({queue["name"] for queue in after["queues"]} == {"empty", *names}, after["queues"])
 
 
-def each_queue_keeps_its_policy_while_it_is_federated(s: Site) -> None:
-    def limits() -> dict[str, object]:
-        definitions = {one["name"]: one["effective_policy_definition"] for one in s.api("GET", "queues")}
-        return {name: keys.get("max-length") for name, keys in definitions.items() if "federation-upstream" in keys}
-
-    for name in "a", "ab", "abc", "z":
+def it_sets_no_policy_and_removes_those_of_an_older_release(s: Site) -> None:
+    for name in "a", "z":
         s.queue(name)
     policy(s.old, "low", "^a", -500, {"max-length": 1})
-    policy(s.old, "tie-2", "^ab", 7, {"max-length": 2})
-    policy(s.old, "tie-1", "^abc", 7, {"max-length": 3})
-    client = s.there.connect("/")
-    s.start("--keep-links")
-    until(lambda: limits() == {"a": 1, "ab": 2, "abc": 3, "z": None}, lambda: f"the limits are {limits()}")
-    policy(s.broker, "low", "^a", 9, {"max-length": 4})
-    until(lambda: limits() == {"a": 4, "ab": 4, "abc": 4, "z": None}, "the copies follow a change")
-    s.api("DELETE", "policies/%2F/low")
-    until(lambda: limits() == {"a": None, "ab": 2, "abc": 3, "z": None}, "the copies follow a deletion")
-    client.close()
-    s.ends()
-    check(len(s.api("GET", "federation-links")) == 4, "--keep-links has not kept them")
+    s.api("PUT", "parameters/federation-upstream/%2F/tarry.move", {"value": {"uri": s.old.url, "as-is": True}})
+    policy(s.broker, "tarry.move", ".*", -2 ** 31, {"federation-upstream": "tarry.move"})
+    policy(s.broker, "tarry.move.gone", "^z", 5, {"federation-upstream": "tarry.move", "message-ttl": 1})
+    s.move("--keep-links")
+    check([one["name"] for one in s.api("GET", "policies")] == ["low"], "policies are left")
+    check([one["name"] for one in s.api("GET", "parameters")] == ["tarry.move.a", "tarry.move.z"], "the links")
+    publish(s.old, "z")
+    check(next(s.connect("/").channel().consume("z", inactivity_timeout=60))[0], "a kept link brings nothing")
     s.run("move_from", "--remove-links")
-    check([one["name"] for one in s.api("GET", "policies")] == ["tie-1", "tie-2"], "policies are left")
-    check(s.api("GET", "parameters") == [], "the upstream is left")
+    check(s.api("GET", "parameters") == [], "shovels are left")
 
 
 def nothing_is_drained_unasked_while_a_client_is_there(s: Site) -> None:
@@ -240,7 +173,7 @@ def get(broker: Broker, queue: str, how: str = "ack_requeue_false") -> list[dict
 def a_message_goes_on_from_where_it_was(s: Site) -> None:
     for queue in "bystander", "dead", "copies":
         s.queue(queue)
-    for queue in "drained", "federated":
+    for queue in "drained", "read":
         s.queue(queue, dead_letter_exchange="amq.direct", queue_type="quorum", delivery_limit=5)
         s.old.api(f"bindings/%2F/e/amq.topic/q/{queue}", {"routing_key": "order.*"})
     s.old.api("bindings/%2F/e/amq.direct/q/dead", {"routing_key": "order.new"})
@@ -248,12 +181,12 @@ def a_message_goes_on_from_where_it_was(s: Site) -> None:
     channel = s.there.connect("/").channel()
     channel.confirm_delivery()
     channel.basic_publish("amq.topic", "order.new", bytes(3 << 20), pika.BasicProperties(headers={"CC": ["bystander"]}))
-    for queue in ["drained", "federated"] * 2:
+    for queue in ["drained", "read"] * 2:
         channel.basic_nack(until(lambda: channel.basic_get(queue)[0], "the message").delivery_tag)
     s.start()
-    until(lambda: s.api("GET", "federation-links"), "the links")
+    until(lambda: s.api("GET", "shovels"), "the links")
     here = s.connect("/").channel()
-    deliveries = [next(here.consume("federated", inactivity_timeout=60))]
+    deliveries = [next(here.consume("read", inactivity_timeout=60))]
     channel.connection.close()
     s.ends()
     deliveries.append(here.basic_get("drained"))
@@ -263,7 +196,7 @@ def a_message_goes_on_from_where_it_was(s: Site) -> None:
         here.basic_reject(method.delivery_tag, requeue=False)
     until(lambda: [s.length(queue) for queue in ("dead", "copies", "bystander")] == [2, 2, 0], "the dead letters")
     moved = {row["queue"]: row["moved"] for row in json.loads(s.command.log_end(1))["balance"] if row["found"]}
-    check(moved == {"drained": 1, "federated": 1}, moved)
+    check(moved == {"drained": 1, "read": 1}, moved)
 
 
 def dead_letters_stay_failures_and_the_balance_has_all(s: Site) -> None:
@@ -275,8 +208,9 @@ def dead_letters_stay_failures_and_the_balance_has_all(s: Site) -> None:
     until(lambda: s.old.api("failures")["dead"] == 2, "the letters arrive")
     out, _ = s.move()
     balance = " ".join(out.partition("The balance:")[2].split())
-    contains(balance, "/ dead 2 2 0", "/ private 1 0 1 it belongs to its clients",
-             "3 messages found, 2 moved and 1 left behind; 1 queue had no messages")
+    contains(balance, "/ dead 2 0 2 0 0 0", "/ private 1 0 0 0 1 0 it belongs to its clients",
+             "3 messages found and 0 arrived there; 2 moved, 0 consumed there, 1 left behind and 0 unaccounted for; "
+             "1 queue had no messages")
     check(s.api("GET", "failures")["dead"] == 2, s.api("GET", "failures"))
     s.run("redrive", "dead", "--wait")
     check(s.length("work") == 2, "the letters have not found their queue")
@@ -292,32 +226,42 @@ def what_comes_later_is_not_counted_as_found(s: Site) -> None:
     s.old.api("queues/%2F/wait/contents", method="DELETE")
     s.ends()
     row, = (row for row in json.loads(s.command.log_end(1))["balance"] if row["queue"] == "later")
-    check((row["found"], row["moved"]) == (0, 1) and "1 arrived" in row["note"], row)
+    check((row["found"], row["arrived"], row["moved"]) == (0, 1, 1), row)
 
 
-def only_wait_queues_are_waited_for(s: Site) -> None:
+def no_name_decides_whether_messages_wait(s: Site) -> None:
     def leads(queue: str, target: str, messages: int = 1, **more: object) -> None:
         s.queue(queue, messages, dead_letter_exchange="", dead_letter_routing_key=target, **more)
 
-    for queue in "nightly.dead", "archive", "mail":
+    for queue in "orders.dlx", "nightly.dead", "archive", "mail":
         s.queue(queue)
+    s.queue("ends", 1, message_ttl=HOUR_MS)
+    leads("orders", "orders.dlx", message_ttl=24 * HOUR_MS)
     leads("nightly", "nightly.dead", message_ttl=24 * HOUR_MS)
     leads("reports", "archive", message_ttl=HOUR_MS)
-    leads("jobs", "pause", message_ttl=24 * HOUR_MS)
+    leads("jobs", "pause", 0, message_ttl=24 * HOUR_MS)
     leads("pause", "jobs", message_ttl=HOUR_MS)
-    leads("sync", "sync.retry", message_ttl=HOUR_MS)
+    leads("sync", "sync.retry", 0, message_ttl=HOUR_MS)
     leads("sync.retry", "sync", 0, message_ttl=2 * HOUR_MS)
-    leads("named", "archive", message_ttl=HOUR_MS)
-    leads("mail.retry", "mail", 0)
-    publish(s.old, "mail.retry", expiration=str(HOUR_MS))
+    s.queue("named", 1)
+    leads("reminders", "mail", 0)
+    publish(s.old, "reminders", expiration=str(HOUR_MS))
     leads("mail.retry.stuck", "mail")
-    s.start("--wait-queue", "named")
-    waiting = dict.fromkeys(["mail.retry", "named", "pause"], "wait queue:")
-    s.shows(lambda state: {row["queue"]: row["note"][:11] for row in state["queues"]} == waiting, "the wait queues")
+    s.start("--wait-queue", "named", "--drain", "reports")
+
+    def waits_for(*queues: str) -> None:
+        s.shows(lambda state: {row["queue"]: row["note"][:11] for row in state["queues"]}
+                == dict.fromkeys(queues, "wait queue:"), f"the wait queues are {queues}")
+    waiting = "orders", "pause", "named", "reminders"
+    waits_for("nightly", *waiting)
+    get(s.old, "orders", "ack_requeue_true")   # An operator who looks at a message is no worker.
+    check(next(s.connect("/").channel().consume("nightly", inactivity_timeout=60))[0], "the late worker gets nothing")
+    waits_for(*waiting)
     for queue in waiting:
         s.old.api(f"queues/%2F/{queue}/contents", method="DELETE")
     s.ends()
-    check({s.length(queue) for queue in ("nightly", "reports", "jobs", "sync", "mail.retry.stuck")} == {1}, "lengths")
+    check({s.length(queue) for queue in ("ends", "reports", "mail.retry.stuck")} == {1}, "lengths")
+    check({s.length(queue) for queue in waiting} == {0}, "a timer has started anew")
     rules = [line.split()[2] for line in json.loads(s.command.log_end(1))["proposals"] if line[0] != "#"]
     check(rules == ["retry.jobs", "retry.sync"], rules)
 
@@ -387,10 +331,10 @@ def a_later_queue_with_such_a_difference_is_held_back(s: Site) -> None:
     policy(s.broker, "here", "late", 0, {"message-ttl": 1})
     client = s.there.connect("/")
     s.start("--drain", "early")
-    until(lambda: s.api("GET", "federation-links"), "the links")
+    until(lambda: s.api("GET", "shovels"), "the links")
     s.queue("too.late", 2)
     check(s.command.wait() == REFUSED and "'too.late'" in s.command.log(), s.command.log_end())
-    until(lambda: [link["queue"] for link in s.api("GET", "federation-links")] == ["early"], "only one link is left")
+    until(lambda: [link["src_queue"] for link in s.api("GET", "shovels")] == ["early"], "only one link is left")
     check(s.old.api("queues/%2F/too.late")["messages"] == 2, "messages have been taken")
     client.close()
     s.api("DELETE", "policies/%2F/here")
@@ -444,23 +388,19 @@ def mistakes_change_nothing(s: Site) -> None:
     s.broker.flags += ["--link-allowed-hosts", "127.0.0.2"]
     s.broker.start()
     contains(s.move(status=REFUSED)[1], "link_allowed_hosts")
-    check(s.api("GET", "policies") == [], "policies were set without an upstream")
+    check(s.api("GET", "parameters") == [], "a shovel was set up")
 
 
 @cases([
-    v3_it_copies_and_drains_and_leaves_no_trace, each_queue_keeps_its_policy_while_it_is_federated,
+    v3_it_copies_and_drains_and_leaves_no_trace, it_sets_no_policy_and_removes_those_of_an_older_release,
     nothing_is_drained_unasked_while_a_client_is_there, it_waits_for_messages_that_no_length_shows,
     it_does_not_overflow_a_queue, a_wrong_address_shows_and_can_be_corrected, one_vhost_moves_with_its_users,
     a_wrong_address_shows_although_no_queue_has_messages, v4_its_proposals_work, mistakes_change_nothing,
     a_message_goes_on_from_where_it_was, dead_letters_stay_failures_and_the_balance_has_all,
     what_comes_later_is_not_counted_as_found,
-    only_wait_queues_are_waited_for, it_stops_before_a_difference_that_loses_messages,
+    no_name_decides_whether_messages_wait, it_stops_before_a_difference_that_loses_messages,
     a_later_queue_with_such_a_difference_is_held_back, only_an_administrators_link_keeps_routes, amqps_means_https,
     it_reads_a_policys_pattern_as_the_broker_does, no_kind_of_policy_takes_messages_that_are_here,
 ])
 def test(case, broker):
-    with Broker() as old, Site(broker.start(), old) as site:
-        try:
-            case(site)
-        finally:
-            site.command.end()
+    run_case(case, broker)

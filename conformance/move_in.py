@@ -1,6 +1,8 @@
 """Moves in from a real RabbitMQ: the rehearsal of docs/migration.md, each kind of link, and RabbitMQ's own guide.
 
-Run it with `tools/test conformance/move_in.py`. TARRY_TEST_SEED and TARRY_TEST_SEEDS choose the random topologies.
+Run it with `tools/test conformance/move_in.py`. TARRY_TEST_SEED and TARRY_TEST_SEEDS choose the random topologies and
+applications. The latter lose jobs to a late shovel only with a short TTL, which needs an idle machine:
+    TARRY_TEST_SEEDS=200 TARRY_TEST_TTL_S=4 tools/test -n 0 -s --timeout 0 conformance/move_in.py -k every_job
 """
 import collections
 import contextlib
@@ -9,6 +11,8 @@ import os
 import shlex
 import subprocess
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Iterator
 
@@ -16,15 +20,18 @@ import pika
 import pytest
 from ctl_rig import contains
 from examples import example, shell
-from harness import CTL, ROOT, Broker, Process, check, parameter, until
+from harness import CTL, ROOT, Broker, Process, check, holds_within, parameter, until
 from harness.rabbitmq import RabbitMQ
 from move_play import Player, Topology
+from move_traffic import Application, Queue
 from sources import npm_packages
 
 pytestmark = [pytest.mark.clients, pytest.mark.together]
 
 WAIT_S = 180
 PLAY_S = parameter("play_s", WAIT_S)
+SEEDS = range(parameter("seed", 1), parameter("seed", 1) + parameter("seeds", 2))
+TTL_S = parameter("ttl_s", 600.0)
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 PROGRAMS = Path(ROOT, "conformance", "moving")
 # The command and the vhost of each flow.
@@ -40,7 +47,7 @@ def server() -> Iterator[RabbitMQ]:
     """Its statistics follow within two seconds, and it soon repeats a dead letter that a crash has interrupted."""
     samples = [f"management.sample_retention_policies.{of} = 1\n" for of in ("global.minute", "basic.minute",
                                                                              "detailed.10")]
-    one = RabbitMQ(settings="collect_statistics_interval = 500\n" + "".join(samples))
+    one = RabbitMQ(["rabbitmq_consistent_hash_exchange"], "collect_statistics_interval = 500\n" + "".join(samples))
     one.environment["RABBITMQ_SERVER_START_ARGS"] = (
         "-rabbit quorum_tick_interval 500 -rabbit dead_letter_worker_publisher_confirm_timeout 5000")
     with one:
@@ -305,7 +312,7 @@ def move_command(rabbit: RabbitMQ, broker: Broker, old: str, *options: str) -> l
             f"http://127.0.0.1:{rabbit.http}", *options]
 
 
-@pytest.mark.parametrize("seed", range(parameter("seed", 1), parameter("seed", 1) + parameter("seeds", 2)))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker: Broker, old: str,
                                             request: pytest.FixtureRequest) -> None:
     """Plays one topology in two vhosts of RabbitMQ, and moves one of them in the middle of the play."""
@@ -313,11 +320,10 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
     rabbit.api("vhosts/stays", {}, "PUT")
     request.addfinalizer(lambda: rabbit.api("vhosts/stays", method="DELETE"))
     rabbit.api("permissions/stays/guest", ALL, "PUT")
-    begun, federated, drained = topology.some("work"), topology.federated, topology.some("ttl", "own")
-    # Of two work queues that lead into each other, one looks like the other's wait queue.
-    work = [name for name, role in topology.roles.items() if role == "work"]
-    drained += [name for name in work for other in topology.targets[name]
-                if other in work and name in topology.targets[other]]
+    begun, read_early, drained = topology.some("work"), topology.read_early, topology.some("ttl", "own")
+    # A queue without a reader whose messages can expire into an exchange is taken for a wait queue.
+    drained += [name for name, role in topology.roles.items()
+                if role in ("work", "limited") and topology.targets[name] and name not in read_early]
     players = []
     for vhost in "stays", "case":
         for name, keys in topology.operator_policies.items():
@@ -343,7 +349,7 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
     last_client = moves.connection
     there = moves.channel
     moves.connect(broker.url.replace("%2F", "case"))
-    moves.consume(federated)
+    moves.consume(read_early)
 
     def playing(condition: Any) -> Any:
         def holds() -> Any:
@@ -353,7 +359,7 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
         return holds
 
     until(playing(lambda: not any(there.queue_declare(queue, passive=True).method.message_count
-                                  for queue in federated)), "federation empties its queues", WAIT_S)
+                                  for queue in read_early)), "the readers here empty their queues", WAIT_S)
     last_client.close()
     until(playing(lambda: not command.running()), command.log_end, PLAY_S)
     check(command.wait() == 0, command.log_end())
@@ -380,6 +386,59 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
         player.connection.close()
 
 
+def move_under_load(seed: int, rabbit: RabbitMQ, broker: Broker) -> str:
+    """Returns which jobs were done without a move, and not with one."""
+    stays, moves = f"stays{seed}", f"moves{seed}"
+    for vhost in stays, moves:
+        rabbit.api("vhosts/" + vhost, {}, "PUT")
+        rabbit.api(f"permissions/{vhost}/guest", ALL, "PUT")
+    old = rabbit.url.replace("%2F", moves)
+    control = Application(seed, TTL_S, *[rabbit.url.replace("%2F", stays)] * 2)
+    moved = Application(seed, TTL_S, old, broker.url.replace("%2F", moves))
+    command = Process(Path(broker.dir, f"move{seed}.log"), {})
+
+    def await_overlap(queue: Queue, seconds: float) -> None:
+        if queue.danger != "auto-delete" or seconds < 2:
+            return time.sleep(seconds)
+        until(lambda: any(one["consumer_tag"].startswith("tarry.move") and one["queue"]["name"] == queue.name
+                          for one in rabbit.api("consumers/" + moves)), "the shovel consumes")
+
+    def await_binding(queue: str, key: str) -> None:
+        holds_within(lambda: key in [one["routing_key"] for one in broker.api(f"queues/{moves}/{queue}/bindings")],
+                     TTL_S / 4)
+    try:
+        for application in control, moved:
+            application.start()
+        command.spawn(move_command(rabbit, broker, old, "--settle", "5s", "--format", "json"))
+        until(lambda: "The links are set up" in command.log() or not command.running(), "the links", WAIT_S)
+        with ThreadPoolExecutor() as pool:
+            controlled = pool.submit(control.play, lambda _, seconds: time.sleep(min(seconds, 1)), lambda *_: None)
+            moved.play(await_overlap, await_binding)
+            controlled.result()
+        check(command.wait(WAIT_S) == 0, command.log_end())
+        rabbit.api("vhosts/" + moves, method="DELETE")
+        holds_within(lambda: all(one.confirmed <= one.done for one in (control, moved)), min(3 * TTL_S, WAIT_S))
+    finally:
+        command.end()
+        for application in control, moved:
+            application.end()
+    for server, vhost in (rabbit, stays), (broker, moves):
+        server.api("vhosts/" + vhost, method="DELETE")
+    lost = moved.confirmed - moved.done - (control.confirmed - control.done)
+    balance = json.loads(command.log_end(1))["balance"]
+    print(f"seed {seed}: {len(moved.confirmed)} jobs, {sum(row['moved'] for row in balance)} moved, {len(lost)} lost; "
+          f"the control lost {len(control.confirmed - control.done)}", flush=True)
+    errors = control.errors + moved.errors
+    return f"seed {seed} lost {sorted(lost)} of {moved.queues}: {errors} {balance}\n" if lost or errors else ""
+
+
+def test_every_job_that_is_done_without_a_move_is_done_with_one(rabbit: RabbitMQ, broker: Broker) -> None:
+    broker.start()
+    with ThreadPoolExecutor(parameter("at_once", 4)) as pool:
+        losses = "".join(pool.map(lambda seed: move_under_load(seed, rabbit, broker), SEEDS))
+    check(not losses, losses)
+
+
 def test_it_stops_where_rabbitmq_heeds_other_settings(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
     """On a quorum queue there, a policy's overflow beats the argument. A skipped policy is no difference."""
     rabbit.api("policies/case/full", {"pattern": "^ledger$", "definition": {"overflow": "reject-publish"}}, "PUT")
@@ -399,6 +458,13 @@ def test_it_stops_where_rabbitmq_heeds_other_settings(rabbit: RabbitMQ, broker: 
                    timeout=WAIT_S)
     archive = broker.api("queues/case/archive")
     check(archive["messages"] == 3 and not archive["effective_policy_definition"], archive)
+
+
+def test_the_dry_run_says_that_keys_are_hashed_differently(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    rabbit.api("exchanges/case/shards", {"type": "x-consistent-hash"}, "PUT")
+    result = subprocess.run(move_command(rabbit, broker, old, "--dry-run"), capture_output=True, text=True,
+                            stdin=subprocess.DEVNULL, timeout=WAIT_S, check=True)
+    contains(result.stderr, "exchange 'shards' in vhost 'case' (x-consistent-hash) sends a key to another queue")
 
 
 def test_rabbitmqs_operator_policy_takes_no_message_here(rabbit: RabbitMQ, broker: Broker, old: str) -> None:

@@ -33,7 +33,7 @@ class Topology:
         self.entrances: list[tuple[str, str | None, bool]] = []  # the exchange, a fixed key, and whether they expire
         for app in range(apps):
             self.add_app(f"app{app}.")
-        self.federated = self.some("work")
+        self.read_early = self.some("work")
         self.early = [self.message(number) for number in range(60 * apps)]
         self.late = [self.message(number) for number in range(1000, 1000 + 15 * apps)]
 
@@ -173,7 +173,7 @@ class Player:
             act = "requeue" if queue in self.topology.requeuing and dice > 0.6 else "reject"
             self.channel.basic_reject(method.delivery_tag, requeue=act == "requeue")
         # A moved dead letter's attempts begin anew, and RabbitMQ counts one if a link stops fetching just then.
-        if act == "requeue" and (deaths or queue in self.topology.federated):
+        if act == "requeue" and (deaths or queue in self.topology.read_early):
             return
         self.deliveries[properties.message_id, queue, act, method.exchange, method.routing_key, deaths,
                         properties.priority, properties.expiration] += 1

@@ -1,72 +1,143 @@
-// The balance with which a move ends.
+#include "ctl/move/balance.h"
+
 #include <iostream>
 
-#include "ctl/move/move.h"
+#include "ctl/move/survey.h"
 
 namespace ctl {
+namespace {
 
-void Balance::note_moved(const QueuePlace& place, std::optional<uint64_t> count) {
-  Account& account = accounts_[place];
-  account.has_link = count.has_value();
-  const uint64_t moved = count.value_or(0);
-  if (!account.moved_before) account.moved_before = moved;
-  const uint64_t last = std::exchange(account.count_of_links, moved);
-  account.moved += moved >= last ? moved - last : moved;
+uint64_t excess(uint64_t more, uint64_t less) { return more - std::min(more, less); }
+
+}  // namespace
+
+bool Balance::Sum::note(uint64_t count) {
+  const uint64_t before = std::exchange(last, count).value_or(count);
+  total += count >= before ? count - before : count;
+  return count >= before;
 }
 
-/// Statistics lag, so the first look may not show all that was there, or may still show what an
-/// earlier run has moved. What comes after that lag has arrived during the move.
-void Balance::note_there(const QueuePlace& place, uint64_t messages, const std::string& why) {
-  Account& account = accounts_[place];
-  const auto now = std::chrono::steady_clock::now();
-  if (!account.lag_ends_at) account.lag_ends_at = now + lag_;
-  if (now <= *account.lag_ends_at && account.moved == account.moved_before.value_or(0)) {
-    account.found =
-        account.moved > 0 ? account.moved + messages : std::max(account.found, messages);
+void Balance::note_shovels(const std::map<QueuePlace, Shovels::Status>& shovels) {
+  for (auto& [place, account] : accounts_) {
+    if (!shovels.contains(place) && !account.moved.note(0)) account.is_complete = false;
+  }
+  for (const auto& [place, shovel] : shovels) {
+    Account& account = accounts_[place];
+    if (!account.moved.last) account.moved_before = shovel.moved;
+    const std::string node = std::exchange(account.node, shovel.node);
+    if (!node.empty() && node != shovel.node) {
+      account.moved.last = 0;
+      account.is_complete = false;
+    }
+    if (!account.moved.note(shovel.moved)) account.is_complete = false;
+  }
+}
+
+void Balance::note_queue(const Json& queue, const std::string& why) {
+  Account& account = accounts_[place_of(queue)];
+  const uint64_t messages = messages_in(queue);
+  const MoveClock::time_point now = MoveClock::now();
+  if (!account.moved.last) account.moved.last = 0;
+  // All counts of a queue that is new are of this move.
+  if (has_looked_ && (!account.lag_ends_at || account.is_deleted))
+    account.published.last = account.acked.last = 0;
+  const uint64_t without_ack =
+      acks_include_all ? 0 : stat_of(queue, "deliver_no_ack") + stat_of(queue, "get_no_ack");
+  const bool goes_on = account.published.note(stat_of(queue, "publish"));
+  if (!account.acked.note(stat_of(queue, "ack") + without_ack) || !goes_on)
+    account.is_complete = false;
+  if (!account.lag_ends_at) {
+    account.lag_ends_at = has_looked_ ? now - lag_ : now + lag_;
+    account.found = has_looked_ ? 0 : messages;
+  }
+  // Statistics lag, so the first look may not show all that was there, or may still show what an
+  // earlier run has moved.
+  if (now <= *account.lag_ends_at && account.moved.total == 0) {
+    if (account.moved_before > 0) {
+      account.found = messages;
+    } else if (account.acked.total == 0) {
+      account.shown_late += excess(messages, account.found);
+      account.found = std::max(account.found, messages);
+    }
   }
   account.left = why.empty() ? 0 : messages;
   account.why = why;
+  account.is_deleted = false;
+}
+
+void Balance::note_deletions(const Queues& there) {
+  has_looked_ = true;
+  for (auto& [place, account] : accounts_) {
+    if (there.contains(place)) continue;
+    account.is_deleted = true;
+    account.left = 0;
+  }
+  // A client's own queues come and go, and their messages are no part of the move.
+  std::erase_if(accounts_, [](const auto& one) {
+    const Account& account = one.second;
+    const bool was_used = account.why.empty() && account.found + account.published.total > 0;
+    return account.is_deleted && !was_used && account.moved.total + account.moved_before == 0;
+  });
+}
+
+void Balance::note_gap() {
+  for (auto& [place, account] : accounts_) account.is_complete = false;
 }
 
 Json Balance::rows() const {
   Json rows = Json::array();
   for (const auto& [place, account] : accounts_) {
-    const uint64_t known = account.moved + account.left;
-    std::string note = account.left > 0 ? account.why : "";
-    if (known < account.found) {
-      note += (note.empty() ? "" : "; ") + std::to_string(account.found - known) +
-              (account.has_link || !account.why.empty()
-                   ? " expired there or went to a client there"
-                   : " have left it, but it has no federation link here to count them");
-    } else if (known > account.found) {
-      note = std::to_string(known - account.found) + " arrived there during the move";
-    }
+    const uint64_t found = account.found + account.moved_before;
+    const uint64_t moved = account.moved.total + account.moved_before;
+    // The shovel's acknowledgements are among those there.
+    const uint64_t consumed =
+        account.is_complete ? excess(account.acked.total, account.moved.total) : 0;
+    const uint64_t known = moved + consumed + account.left;
+    // No counter shows the dead letters that arrive.
+    const uint64_t arrived =
+        std::max(excess(account.published.total, account.shown_late), excess(known, found));
+    const uint64_t unaccounted = found + arrived - known;
+    Json notes = Json::array();
+    if (account.left > 0) notes.push_back(account.why);
+    if (unaccounted > 0 && account.is_deleted) notes.push_back("it was deleted there");
+    if (unaccounted > 0 && !account.is_complete)
+      notes.push_back("counts were lost on the way, so more may have been moved or consumed");
     rows.push_back({{"vhost", place.first},
                     {"queue", place.second},
-                    {"found", account.found},
-                    {"moved", account.moved},
+                    {"found", found},
+                    {"arrived", arrived},
+                    {"moved", moved},
+                    {"consumed", consumed},
                     {"left", account.left},
-                    {"note", note}});
+                    {"unaccounted", unaccounted},
+                    {"note", joined(notes, "; ")}});
   }
   return rows;
 }
 
 void Balance::print() const {
+  const std::vector<std::string> columns{"vhost",    "queue", "found",       "arrived", "moved",
+                                         "consumed", "left",  "unaccounted", "note"};
   Json used = Json::array();
-  uint64_t found = 0, moved = 0, left = 0;
   for (const Json& row : rows()) {
-    if (row.at("found") == 0 && row.at("moved") == 0) continue;
-    used.push_back(row);
-    found += number_at(row, "found");
-    moved += number_at(row, "moved");
-    left += number_at(row, "left");
+    if (row.at("found") != 0 || row.at("arrived") != 0) used.push_back(row);
   }
+  const auto total = [&used](const char* column) {
+    uint64_t sum = 0;
+    for (const Json& row : used) sum += number_at(row, column);
+    return sum;
+  };
   std::cout << "\nThe balance:\n";
-  if (!used.empty())
-    print_rows(used, {"vhost", "queue", "found", "moved", "left", "note"}, Format::table, true);
-  std::cout << counted(found, "message") << " found, " << moved << " moved and " << left
-            << " left behind; " << counted(accounts_.size() - used.size(), "queue")
+  if (!used.empty()) print_rows(used, columns, Format::table, true);
+  std::cout << counted(total("found"), "message") << " found and " << total("arrived")
+            << " arrived there; " << total("moved") << " moved, " << total("consumed")
+            << " consumed there, " << total("left") << " left behind and " << total("unaccounted")
+            << " unaccounted for; " << counted(accounts_.size() - used.size(), "queue")
             << " had no messages\n";
+  if (total("unaccounted") == 0) return;
+  std::cout << "The old broker's statistics do not say where those went. They may have fallen due, "
+               "expired, or been rejected or purged there, and the figures of a busy queue can be "
+               "off by some seconds of its traffic.\n";
 }
 
 }  // namespace ctl

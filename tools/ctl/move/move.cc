@@ -1,0 +1,314 @@
+// The course of a move: the checks and the copy, and then one look after the other.
+#include <algorithm>
+#include <iostream>
+#include <thread>
+
+#include "ctl/display_text.h"
+#include "ctl/move/definitions.h"
+#include "ctl/move/leases.h"
+#include "ctl/move/planner.h"
+#include "ctl/move/progress.h"
+#include "ctl/move/retry_proposals.h"
+
+namespace ctl {
+namespace {
+
+using std::chrono::seconds;
+
+constexpr const char* kNoDefaultLimit =
+    "some quorum queues have RabbitMQ's default delivery limit there and none here, so a message "
+    "that always fails keeps coming back; give them a retry rule or a policy with delivery-limit";
+
+/// Ends the command before messages can be lost. It is no Failure, which a look would ride out.
+struct Stop {
+  Differences differences;
+};
+
+std::string line_about(const QueuePlace& place, const std::string& how) {
+  return printable(queue_label(place) + ": " + how);
+}
+
+class Move {
+ public:
+  Move(Session& session, const MoveOptions& options, OldAddress old, VhostFilter vhosts, Target api)
+      : session_(session),
+        options_(options),
+        vhosts_(std::move(vhosts)),
+        there_(std::move(api)),
+        shovels_(here_, std::move(old), vhosts_,
+                 [this](const std::string& line) { remark(line); }) {}
+
+  void run() {
+    look_at_old_broker();
+    refuse_this_broker();
+    check_names("--drain", options_.drain);
+    check_names("--wait-queue", options_.wait);
+    copy_definitions();
+    if (!options_.dry_run) {
+      remove_federation(here_, vhosts_);
+      compare();
+      if (!differences_.empty()) throw Stop{differences_};
+    }
+    act();
+    if (!options_.dry_run) watch();
+    progress_.finish(balance_, retry_proposals(definitions_, survey_.queues, readers_));
+  }
+
+ private:
+  /// What cannot be watched should fail before anything is changed.
+  void look_at_old_broker() {
+    try {
+      overview_ = there_.get(path("overview"));
+      survey_ = Survey::of(there_, vhosts_);
+      const auto patience_end = MoveClock::now() + seconds(15);
+      while (lacks_figures(survey_.queues) && MoveClock::now() < patience_end) {
+        std::this_thread::sleep_for(seconds(1));
+        survey_ = Survey::of(there_, vhosts_);
+      }
+    } catch (const Failure& failure) {
+      throw Failure{failure.code, "the old broker: " + failure.line};
+    }
+    balance_.acks_include_all = at_path(overview_, "product_name") == "TarryMQ";
+    queues_here_ = queues_of(here_, vhosts_);
+  }
+
+  void watch() {
+    session_.say(
+        "The links are set up. Unless one is reported below, move the consumers to this broker, "
+        "and then the publishers. You can interrupt this command and run it again.");
+    for (std::string last_trouble;;) {
+      const MoveClock::time_point start = MoveClock::now();
+      bool done = false;
+      const std::string trouble = try_look([&] { done = step(start); });
+      if (done) return;
+      if (!trouble.empty()) {
+        used_at_ = busy_at_ = MoveClock::now();
+        balance_.note_gap();
+      }
+      if (!trouble.empty() && trouble != last_trouble) session_.say("trying again: " + trouble);
+      last_trouble = trouble;
+      // A broker with many queues should not spend its time on these lists.
+      using Duration = MoveClock::duration;
+      const Duration took = trouble.empty() ? MoveClock::now() - start : Duration();
+      const Duration usual = std::clamp<Duration>(10 * took, seconds(1), seconds(5));
+      std::this_thread::sleep_for(std::max(std::min<Duration>(settle_ / 6, usual), 2 * took));
+    }
+  }
+
+  void check_names(const std::string& option, const std::vector<std::string>& names) const {
+    for (const std::string& name : names) {
+      const auto has_it = [&](const auto& one) { return one.first.second == name; };
+      if (std::ranges::none_of(survey_.queues, has_it))
+        throw Failure{kExitNotFound, option + ": the old broker has no queue '" + name + "'"};
+    }
+  }
+
+  void refuse_this_broker() {
+    const auto marks = [](Client& broker) {
+      const Json overview = broker.get(path("overview"));
+      return Json{at_path(overview, "node"), at_path(overview, "listeners"),
+                  broker.get(path("users"))};
+    };
+    if (marks(there_) == marks(here_))
+      throw Failure{kExitUsage, "--management and --uri name the same broker"};
+  }
+
+  void remark(const std::string& line) {
+    constexpr size_t kRememberedMax = 100'000;
+    if (remarked_.size() == kRememberedMax) remarked_.clear();
+    if (remarked_.insert(line).second) session_.say(line);
+  }
+
+  /// Returns the queues that are to be copied again, once each time: those that are missing here,
+  /// and those whose reader may have declared them anew, without the bindings that others made.
+  std::set<QueuePlace> due_for_a_copy() {
+    std::set<std::pair<QueuePlace, bool>> reasons;
+    std::set<QueuePlace> due;
+    for (const auto& [place, queue] : survey_.queues) {
+      const Json& here = queue_at(queues_here_, place);
+      if (!why_it_stays(queue, here).empty() ||
+          !(here.is_null() || (deletes_itself(here) && readers_.are_here(place))))
+        continue;
+      if (!copied_for_.contains(*reasons.emplace(place, here.is_null()).first)) due.insert(place);
+    }
+    copied_for_ = std::move(reasons);
+    return due;
+  }
+
+  /// Copies all definitions at first, and later those that the old broker has gained.
+  void copy_definitions() {
+    const bool first = definitions_.is_null();
+    Json now = there_.get(path("definitions"));
+    const std::set<QueuePlace> again = first ? std::set<QueuePlace>() : due_for_a_copy();
+    if (now == definitions_ && again.empty()) return;
+    if (!first) queues_here_ = queues_of(here_, vhosts_);
+    std::vector<std::string> remarks = removed_bindings(definitions_, now, vhosts_);
+    const Json copy = definitions_to_copy(now, definitions_since(definitions_, now, again),
+                                          here_.get(path("definitions")), vhosts_, remarks);
+    if (first && !copy.contains("vhosts"))
+      throw Failure{kExitNotFound,
+                    "the old broker has no vhost '" + vhosts_.name.value_or("/") + "'"};
+    for (const std::string& line : remarks) remark(line);
+    if (std::ranges::any_of(copy, [](const Json& section) { return section.is_array(); }))
+      import(copy, first);
+    definitions_ = std::move(now);
+  }
+
+  void import(const Json& copy, bool first) {
+    auto found = predict({overview_, survey_.queues, queues_here_}, copy, here_);
+    if (!found && !options_.accept_differences) throw Failure{kExitRefused, kCannotPredict};
+    // A queue that appears later is copied all the same, and compare() holds it.
+    if (found && first) found->endangered.merge(found->expected);
+    if (found && !unless_accepted(found->endangered).empty()) throw Stop{found->endangered};
+    const auto plan = [&] {
+      return import_plan(copy, std::nullopt) + ", and set up shovels for the queues of " +
+             counted(copy.at("vhosts").size(), "vhost");
+    };
+    if (options_.dry_run) return session_.say("This would " + plan() + ".");
+    if (first) session_.confirm(plan);
+    for (const Json& line : at_path(here_.send("POST", path("definitions"), copy), "skipped"))
+      remark("skipped or changed: " + cell(line));
+    queues_here_ = queues_of(here_, vhosts_);
+  }
+
+  Differences unless_accepted(Differences found) {
+    if (!options_.accept_differences) return found;
+    for (const auto& [place, how] : found) remark("accepted: " + line_about(place, how));
+    return {};
+  }
+
+  /// Finds the queues that must get no messages from there.
+  void compare() {
+    queues_here_ = queues_of(here_, vhosts_);
+    std::set<QueuePlace> only_there;
+    for (const Json& exchange : survey_.exchanges) only_there.insert(place_of(exchange));
+    for (const Json& exchange : here_.get(path("exchanges"), {{"columns", "vhost,name"}}))
+      only_there.erase(place_of(exchange));
+    for (const auto& [place, queue] : queues_here_) {
+      const Json& there = queue_at(survey_.queues, place);
+      if (at_path(there, "type") == "quorum" && at_path(there, "delivery_limit").is_number() &&
+          at_path(queue, "delivery_limit").is_null())
+        remark(kNoDefaultLimit);
+    }
+    differences_ =
+        unless_accepted(differences({overview_, survey_.queues, queues_here_}, only_there));
+  }
+
+  /// Returns whether the move is done, and then has removed the links unless they are to stay.
+  /// Time counts only up to its `start`, because a slow step must not pass for a quiet one.
+  bool step(MoveClock::time_point start) {
+    survey_ = Survey::of(there_, vhosts_);
+    try {
+      copy_definitions();
+    } catch (const Failure&) {
+      copied_for_.clear();
+      throw;
+    }
+    compare();
+    for (const auto& [place, how] : differences_) remark("held back: " + line_about(place, how));
+    const bool is_hindered = act();
+    if (!is_hindered) unhindered_at_ = MoveClock::now();
+    // Statistics lag, and whoever changes both brokers changes one of them first.
+    if (is_hindered && MoveClock::now() - unhindered_at_ >= settle_) throw Stop{differences_};
+    if (start - busy_at_ < settle_) return false;
+    if (!options_.keep_links) remove_links(here_, vhosts_);
+    return true;
+  }
+
+  void keep_leases() {
+    leases_.renew_here(survey_, queues_here_);
+    std::set<QueuePlace> restored;
+    const std::string trouble =
+        try_look([&] { restored = leases_.restore_there(survey_, queues_here_, readers_); });
+    if (!trouble.empty())
+      remark("a queue that deleted itself there cannot be declared: " + trouble);
+    for (const QueuePlace& place : restored) {
+      session_.say(line_about(place,
+                              "it deleted itself there when its last reader left, and is declared "
+                              "again; start a worker here before you stop the last one there"));
+      shovels_.hurry(place);
+    }
+    if (!restored.empty()) survey_ = Survey::of(there_, vhosts_);
+  }
+
+  void report_trouble(const QueuePlace& place) {
+    const auto shovel = shovels_.status().find(place);
+    // An idle queue has no row in which a wrong address would show.
+    if (shovel != shovels_.status().end() && shovel->second.is_down)
+      remark("a link cannot run: " + shovel->second.error);
+    const Json& here = queue_at(queues_here_, place);
+    if (stat_of(here, "publish") > 0 && messages_in(here) > 0 && readers_.are_there(place) &&
+        !readers_.were_here(place)) {
+      remark(line_about(place,
+                        "it gets messages here, which its readers on the old broker cannot reach; "
+                        "move them before these messages are late or expire"));
+    }
+  }
+
+  /// Brings the shovels in step with what the brokers have shown, and shows what is left. Returns
+  /// whether a difference keeps messages or clients there.
+  bool act() {
+    readers_.note(survey_, queues_here_);
+    if (!options_.dry_run) keep_leases();
+    shovels_.read_status();
+    balance_.note_shovels(shovels_.status());
+    for (const auto& [place, queue] : survey_.queues) {
+      balance_.note_queue(queue, why_it_stays(queue, queue_at(queues_here_, place)));
+      report_trouble(place);
+    }
+    balance_.note_deletions(survey_.queues);
+    if (!survey_.clients.empty()) used_at_ = MoveClock::now();
+    const bool is_deserted =
+        !options_.dry_run && survey_.clients.empty() && MoveClock::now() - used_at_ >= settle_;
+    Planner::Plan plan = planner_.plan(
+        {survey_, queues_here_, readers_, differences_, shovels_.status(), is_deserted});
+    if (plan.is_busy) busy_at_ = MoveClock::now();
+    if (!options_.dry_run) shovels_.set(plan.wishes);
+    progress_.show(std::move(plan.rows), survey_.clients, plan.is_busy);
+    return plan.is_hindered;
+  }
+
+  Session& session_;
+  const MoveOptions& options_;
+  const VhostFilter vhosts_;
+  const std::chrono::milliseconds settle_{options_.settle_ms};
+  Client there_;
+  Client& here_ = session_.client();
+
+  // What the brokers last said.
+  Json overview_, definitions_;
+  Survey survey_;
+  Queues queues_here_;
+
+  Shovels shovels_;
+  Readers readers_{settle_ / 3};
+  Leases leases_{there_, here_};
+  Planner planner_{options_, there_};
+  Balance balance_{settle_};
+  Progress progress_{session_, options_};
+  Differences differences_;
+  std::set<std::string> remarked_;
+  std::set<std::pair<QueuePlace, bool>> copied_for_;  // and whether it was missing
+  /// When the old broker last had a client, and when it last had anything that must move.
+  MoveClock::time_point used_at_ = MoveClock::now(), busy_at_ = used_at_;
+  MoveClock::time_point unhindered_at_ = used_at_;
+};
+
+}  // namespace
+
+void run_move(Session& session, const MoveOptions& options, OldAddress old, VhostFilter vhosts,
+              Target api) {
+  try {
+    Move(session, options, std::move(old), std::move(vhosts), std::move(api)).run();
+  } catch (const Stop& stop) {
+    std::string lines;
+    for (const auto& [place, how] : stop.differences) lines += line_about(place, how) + "\n";
+    std::cerr << lines;
+    throw Failure{kExitRefused,
+                  "the move has stopped, because " + counted(stop.differences.size(), "queue") +
+                      " can lose messages here; correct the settings here and run the command "
+                      "again, or add --accept-differences"};
+  }
+}
+
+}  // namespace ctl

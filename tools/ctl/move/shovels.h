@@ -1,0 +1,55 @@
+#pragma once
+
+#include "ctl/move/move.h"
+
+namespace ctl {
+
+/// What a queue's shovel moves.
+enum class Pace : uint8_t { on_demand, all };
+
+/// Keeps one shovel for each queue that a move asks for.
+class Shovels {
+ public:
+  struct Wish {
+    Pace pace = Pace::on_demand;
+    /// Only a limited number of queues get a shovel before they need it, in this order.
+    enum class Need : uint8_t { now, soon, likely, unlikely, temporary } need = Need::unlikely;
+  };
+  struct Status {
+    uint64_t moved = 0, pending = 0;
+    std::string node;
+    std::string error;  // why it moves nothing, or leaves messages
+    bool is_down = false;
+  };
+  using Remark = std::function<void(const std::string&)>;
+
+  Shovels(Client& here, OldAddress old, VhostFilter vhosts, Remark remark);
+
+  void read_status();
+  const std::map<QueuePlace, Status>& status() const { return status_; }
+  /// Declares, changes and removes shovels, and leaves those alone that are as they should be.
+  void set(const std::map<QueuePlace, Wish>& wishes);
+  /// Ends the delay before a shovel's next attempt.
+  void hurry(const QueuePlace& place);
+
+ private:
+  std::map<QueuePlace, Pace> choose(const std::map<QueuePlace, Wish>& wishes);
+  Json value_of(const QueuePlace& place, Pace pace) const;
+  /// Returns false if the broker has shown a limit that calls for another choice.
+  bool declare(const Json& shovels);
+
+  Client& here_;
+  const OldAddress old_;
+  const VhostFilter vhosts_;
+  const Remark remark_;
+  std::map<QueuePlace, Status> status_;
+  size_t idle_max_ = 1000;
+  bool knows_demand_ = true;
+};
+
+/// Removes the policies and the upstream with which releases before 0.19 federated the queues.
+void remove_federation(Client& here, const VhostFilter& vhosts);
+/// Removes those and the shovels.
+void remove_links(Client& here, const VhostFilter& vhosts);
+
+}  // namespace ctl
