@@ -5,7 +5,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 from cases_links import start_apart
-from clients import Messages, publisher
+from clients import Client, Messages, publisher
 from cluster_rig import Cluster, hosts
 from harness import check, free_port
 from servers import Node
@@ -123,3 +123,24 @@ def a_draining_shovel_waits_for_what_a_lost_leader_held(cluster: Cluster) -> Non
     for queue in drains:
         check(copies(new, queue) == list(range(30)), f"{queue}: the shovel has moved other messages")
     cluster.wait_for(lambda: {queue["name"] for queue in other.get("queues")} == set(drains), "no mark is left")
+
+
+def a_shovel_on_demand_serves_the_readers_of_the_next_leader(cluster: Cluster) -> None:
+    old, *followers = cluster.form()
+    other = start_apart(cluster)
+    sent = Messages("work").add(other, 30)
+    Messages("work.out").add(old, 0)
+    shovel(old, f"amqp://guest:guest@{other.host}:{other.amqp}", "amqp://", "work", dest_as_is=True,
+           dest_on_demand=True)
+    with Client(old) as busy:
+        busy.qos(1, 2)
+        busy.consume(1, "work.out")
+        busy.next_delivery()
+        cluster.wait_for(lambda: [(one["forwarded"], one["pending"] > 0) for one in old.get("shovels")] == [(2, True)],
+                         "messages wait in the shovel")
+        old.kill()
+    missing = {sent.body(number) for number in sent.confirmed}
+    with Client(cluster.leader(among=followers)) as worker:
+        worker.consume(1, "work.out")
+        while missing:
+            missing.discard(worker.next_delivery().body)

@@ -65,7 +65,7 @@ class Ledger:
                     client.ack(1, event.tag)
 
 
-@pytest.mark.parametrize("kind", ["push", "pull", "federation", "webhook"])
+@pytest.mark.parametrize("kind", ["push", "pull", "on-demand", "federation", "webhook"])
 def test_no_kill_loses_a_confirmed_message(own, web, kind):
     seed, kills = parameter("seed", random.randrange(1 << 24)), parameter("kills", 4)
     print("TARRY_TEST_SEED =", seed)
@@ -86,6 +86,9 @@ def test_no_kill_loses_a_confirmed_message(own, web, kind):
         target.declare("q")
         if kind == "federation":
             here.federate(there.uri(), prefetch_count=PREFETCH)
+        elif kind == "on-demand":
+            here.shovel(src_uri=there.uri(), dest_queue="q", src_prefetch_count=PREFETCH, dest_as_is=True,
+                        dest_on_demand=True)
         else:
             here.shovel(**{"dest_uri" if kind == "push" else "src_uri": there.uri()}, dest_queue="q",
                         src_prefetch_count=PREFETCH)
