@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/statvfs.h>
+#include <sys/sysmacros.h>
 #include <sys/uio.h>
 #include <sys/utsname.h>
 #include <unistd.h>
@@ -13,6 +14,7 @@
 #include <atomic>
 #include <cerrno>
 #include <cstdlib>
+#include <fstream>
 
 #include "tarrymq/runtime/disk_space.h"
 #include "tarrymq/runtime/log.h"
@@ -27,14 +29,38 @@ FileError result_of(int rc) { return rc == 0 ? FileError{} : last_error(); }
 
 constexpr size_t kPiecesPerCall = 512;  // below IOV_MAX
 
-/// Returns 0 if it is unknown.
-uint32_t type_of_file_system(const std::string& path) {
-  struct statfs st;
-  return ::statfs(path.c_str(), &st) == 0 ? static_cast<uint32_t>(st.f_type) : 0;
-}
-
 bool is_supported_file_system(uint32_t type) {
   return type == EXT4_SUPER_MAGIC || type == XFS_SUPER_MAGIC || type == BTRFS_SUPER_MAGIC;
+}
+
+/// Returns the driver that has mounted the device of `path`, such as "ext4". It returns "" without
+/// /proc, and for a subvolume of btrfs, which has a device number of its own.
+std::string driver_of_mount(const std::string& path) {
+  struct stat st;
+  if (::stat(path.c_str(), &st) != 0) return "";
+  const std::string device = fmt::format(" {}:{} ", major(st.st_dev), minor(st.st_dev));
+  std::ifstream mounts("/proc/self/mountinfo");
+  for (std::string line; std::getline(mounts, line);) {  // "36 35 8:1 / /mnt rw - ext4 /dev/a rw"
+    const size_t dash = line.find(" - ");
+    if (dash != line.npos && line.find(device) < line.find('/'))
+      return line.substr(dash + 3, line.find(' ', dash + 3) - dash - 3);
+  }
+  return "";
+}
+
+/// Returns 0 if it is unknown. 9p and other file systems that pass statfs on report the type of
+/// what lies behind them, so a local type counts only if the table of mounts does not contradict
+/// it.
+uint32_t type_of_file_system(const std::string& path) {
+  struct statfs st;
+  if (::statfs(path.c_str(), &st) != 0) return 0;
+  const auto type = static_cast<uint32_t>(st.f_type);
+  const std::string driver = driver_of_mount(path);
+  if (driver == "9p") return V9FS_MAGIC;
+  for (const char* local : {"", "ext2", "ext3", "ext4", "xfs", "btrfs", "tmpfs", "rootfs"}) {
+    if (driver == local) return type;
+  }
+  return is_supported_file_system(type) || type == TMPFS_MAGIC ? 0 : type;
 }
 
 std::string describe_file_system(uint32_t type) {
@@ -55,6 +81,8 @@ std::string describe_file_system(uint32_t type) {
     case CEPH_SUPER_MAGIC:
     case V9FS_MAGIC:
       return "a network file system, whose syncs and locks may not hold";
+    case 0:
+      return "a file system of an unknown type, whose syncs and locks may not hold";
     default:
       return fmt::format("a file system of type {:#x}, whose syncs and locks may not hold", type);
   }
