@@ -238,7 +238,7 @@ bool ClusterProcess::is_secret(std::string_view text) const {
 int ClusterProcess::run() {
   announce_ready(manager_, settings_, where());
   node_->start();
-  for (;;) {
+  for (bool announces = command_line_.announce_as_rabbitmq;;) {
     const int signal = requests_->wait();
     const NodeRequests::Open open = requests_->peek();
     if (signal == SIGTERM || signal == SIGINT) return report_stop(stop());
@@ -262,6 +262,8 @@ int ClusterProcess::run() {
         daemon_->close_clients_of(node);
       }
       daemon_->tick();
+      if (daemon_->has_definitions() && std::exchange(announces, false))
+        announce_as_rabbitmq(settings_);
     } else if (!daemon_) {
       keep_clock_file(false);
     }

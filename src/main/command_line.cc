@@ -80,6 +80,12 @@ CommandLine read_command_line(int argc, const char* const* argv) {
   bool print_url = false;
   app.add_flag("--print-url", print_url,
                "Print the URL of the HTTP API under these settings, if it has a port, and exit");
+  bool print_login = false;
+  app.add_flag("--print-login", print_login,
+               "Print the default user and its password under these settings, and exit");
+  app.add_flag("--announce-as-rabbitmq", result.announce_as_rabbitmq,
+               "Also print the lines that tools wait for in RabbitMQ's output, once clients are "
+               "served and load_definitions has finished");
   bool leaves = false, sets_aside = false;
   CLI::Option* leave = app.add_flag(
       "--leave-cluster", leaves,
@@ -118,6 +124,7 @@ CommandLine read_command_line(int argc, const char* const* argv) {
   if (leaves) result.action = CommandLine::Action::leave_cluster;
   if (sets_aside) result.action = CommandLine::Action::set_data_aside;
   if (print_url) result.action = CommandLine::Action::print_url;
+  if (print_login) result.action = CommandLine::Action::print_login;
   if (print_config) {
     result.action = CommandLine::Action::exit_well;
     result.output = render_settings_toml();

@@ -267,6 +267,7 @@ std::string Daemon::open() {
 
 std::string Daemon::load_definitions(std::shared_ptr<Definitions> definitions) {
   if (!definitions) {
+    has_definitions_ = settings_.load_definitions.empty();
     broker_->warn_of_logins();
     return {};
   }
@@ -301,6 +302,7 @@ std::string Daemon::finish_import() {
   const auto imported = import_.get();
   broker_->warn_of_logins();
   if (!imported) return file + " (load_definitions): " + imported.error().text;
+  has_definitions_ = true;
   for (const std::string& line : imported->skipped) log_for("main")->warn("{}", line);
   log_for("main")->info("imported the definitions from {} with {} warnings", file,
                         imported->skipped.size());

@@ -43,6 +43,8 @@ class Daemon {
 
   /// "amqp 127.0.0.1:5672, http 127.0.0.1:15672, data ./data": what is open and where.
   std::string where() const;
+  /// It is false while load_definitions runs, which can outlast the start, and if that has failed.
+  bool has_definitions() const { return has_definitions_; }
   /// Certificates and what else of TLS may change while we run; logs what came of it.
   void reload(const Settings& settings);
   /// To be called about once a second: notices a step of the wall clock and goes on with a drain.
@@ -143,6 +145,7 @@ class Daemon {
   std::unique_ptr<Operations> operations_;  // called by the servers below
   std::unique_ptr<ManagementServer> management_, metrics_;
   std::future<Result<ImportReport, PeerError>> import_;  // valid while load_definitions runs
+  bool has_definitions_ = false;
   bool started_ = false;  // the broker was brought up: a stop has something to flush
   bool flushed_ = true, clients_closed_ = false;
   std::shared_ptr<std::atomic<size_t>>

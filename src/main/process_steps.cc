@@ -6,6 +6,7 @@
 #include <initializer_list>
 
 #include "main/part_settings.h"
+#include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/log_file.h"
 #include "tarrymq/runtime/printable.h"
@@ -81,6 +82,16 @@ void announce_ready(const ServiceManager& manager, const Settings& settings,
   std::printf("tarrymq %s ready: %s\n", kVersion, where.c_str());
   std::fflush(stdout);
   (void)manager.ready(where);  // nobody there: started by hand
+}
+
+void announce_as_rabbitmq(const Settings& settings) {
+  for (const std::string& address : settings.bind_addresses) {
+    if (settings.amqps_port == 0) break;
+    std::printf("started TLS (SSL) listener on %s\n",
+                host_and_port(address, settings.amqps_port).c_str());
+  }
+  std::puts("Server startup complete");
+  std::fflush(stdout);
 }
 
 int fail(int status, const std::string& line) {

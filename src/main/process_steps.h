@@ -32,6 +32,9 @@ std::optional<Settings> reload_settings(const CommandLine& command_line, const S
 /// Prints the ready line and tells the service manager.
 void announce_ready(const ServiceManager& manager, const Settings& settings,
                     const std::string& where);
+/// Prints what Testcontainers and other tools wait for. It bypasses the log, whose level, format
+/// and file must not matter.
+void announce_as_rabbitmq(const Settings& settings);
 /// These log or print how the process ends, and return its exit status.
 int fail(int status, const std::string& line);
 int report_interrupted_start();

@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <optional>
+#include <utility>
 
 #include "main/cluster_process.h"
 #include "main/command_line.h"
@@ -92,7 +93,9 @@ int run(const CommandLine& command_line, const SelfRestart& self) {
   announce_ready(manager, *settings, (*daemon)->where());
 
   sigset_t awaited = awaited_signals();
-  for (;;) {
+  for (bool announces = command_line.announce_as_rabbitmq;;) {
+    if ((*daemon)->has_definitions() && std::exchange(announces, false))
+      announce_as_rabbitmq(*settings);
     timespec second{1, 0};
     int got = ::sigtimedwait(&awaited, nullptr, &second);
     if (got == SIGTERM || got == SIGINT) break;
@@ -131,6 +134,14 @@ int print_url(const CommandLine& command_line) {
   return kExitWell;
 }
 
+int print_login(const CommandLine& command_line) {
+  auto settings = load_settings(command_line);
+  if (settings) settings = read_default_password(*settings);
+  if (!settings) return fail(kExitRefused, settings.error().line);
+  std::printf("%s\n%s\n", settings->default_user.c_str(), settings->default_password.c_str());
+  return kExitWell;
+}
+
 }  // namespace
 }  // namespace tarry
 
@@ -143,6 +154,7 @@ int main(int argc, char** argv) {
   if (command_line.action == Action::leave_cluster || command_line.action == Action::set_data_aside)
     return tarry::run_on_stopped_node(command_line);
   if (command_line.action == Action::print_url) return tarry::print_url(command_line);
+  if (command_line.action == Action::print_login) return tarry::print_login(command_line);
   bool well = command_line.action == Action::exit_well;
   std::fputs(command_line.output.c_str(), well ? stdout : stderr);
   return well ? tarry::kExitWell : tarry::kExitRefused;

@@ -182,14 +182,18 @@ def released_data(broker: Broker) -> None:
         "users": [{"name": "loaded", "password": "secret", "tags": []}],
         "permissions": [{"user": "loaded", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
         "queues": [{"vhost": "/", "name": "loaded", "durable": True}]}))
-    broker.flags += ["--load-definitions", str(definitions)]
+    broker.flags += ["--load-definitions", str(definitions), "--announce-as-rabbitmq"]
     with small_disk(broker) as disk:
         os.makedirs(broker.data, exist_ok=True)
         subprocess.run(["tar", "-xf", ROOT + "/tests/released/b09eec7/data-killed.tar.xz", "--strip-components=1",
                         "-C", broker.data + "/"], check=True)
         start_without_room(broker, disk)
         Wire(broker.amqp, user="loaded", password="secret").close()
+        output = broker.process.stdout
+        os.set_blocking(output.fileno(), False)
+        check(not output.read(), "the start counts as complete before the import has finished")
         disk.make_room()
+        until(lambda: output.read() == b"Server startup complete\n", "the start does not become complete")
         until(lambda: "imported" in broker.log() and not alarm(broker), "the import does not finish")
         publish(broker, "loaded", 1)
         check(broker.stop() == 0 and "damaged" not in broker.log(), "the stop was not clean")
