@@ -20,18 +20,26 @@ USER_ID = 999
 WRITABLE = ("var/lib/tarrymq", "var/lib/tarrymq-backups", "var/lib/rabbitmq", "var/lib/rabbitmq/mnesia",
             "var/log/rabbitmq", "etc/rabbitmq", "etc/rabbitmq/conf.d")
 SCRIPTS = {"entrypoint": ("docker-entrypoint.sh", "rabbitmq-server", "rabbitmq-plugins"),
-           "healthcheck": ("rabbitmq-diagnostics", "rabbitmqctl")}
+           "healthcheck": ("rabbitmq-diagnostics", "rabbitmqctl", "tarrymqctl"), "rabbitmqadmin": ()}
 ACCOUNTS = {"root": (0, "/root"), "tarrymq": (USER_ID, "/var/lib/tarrymq"), "rabbitmq": (USER_ID, "/var/lib/rabbitmq"),
             "nobody": (65534, "/nonexistent")}
 NOTICES = ("copyright", "licences", "sbom.cdx.json")
 # The image has to stay under 80 MB.
-UNUSED = {"usr/lib/*": "gconv engines-3 libmvec.* libnsl.* libnss_compat.* libnss_hesiod.* libthread_db.*",
-          "usr/share": "doc-base info initramfs-tools lintian locale man menu zoneinfo/posix zoneinfo/right",
-          "usr/sbin": "iconvconfig ldconfig zic",
-          "usr/bin": "basenc chcon dir factor localedef pathchk pinky pldd pr ptx runcon tsort users vdir zdump"}
-BUSYBOX = ("awk bunzip2 bzip2 clear cmp diff dmesg fallocate free getopt hexdump hostname ionice ip kill killall less "
-           "logger more mount netstat nslookup pidof ping ps renice rev run-parts setsid taskset top umount unxz "
-           "uptime vi watch wget which")
+UNUSED = {"usr/lib/*": "gconv engines-3 libmvec.* libnsl.* libnss_compat.* libnss_hesiod.* libthread_db.* libtic.* "
+                       "libBrokenLocale.* libc_malloc_debug.* libmemusage.* libpcprofile.*",
+          "usr/libexec": "coreutils",
+          "usr/share": "doc-base info initramfs-tools lintian locale man menu zoneinfo/posix zoneinfo/right "
+                       "zoneinfo/*.tab zoneinfo/tzdata.zi",
+          "usr/sbin": "iconvconfig ldconfig rmt-tar tarcat zic",
+          "usr/bin": "b2sum base32 basenc bashbug chcon clear_console csplit dir dircolors factor fmt gzexe localedef "
+                     "numfmt pathchk pinky pldd pr ptx runcon sha224sum sha384sum stdbuf sum tsort tzselect users vdir "
+                     "zdump zforce znew"}
+# BusyBox provides the tools that no package brings. It also replaces those of GNU that start scripts rarely use, or
+# only with options that it has too.
+BUSYBOX = ("[ arch awk bunzip2 bzip2 clear cmp diff dmesg expand expr fallocate false fold free getopt groups "
+           "hexdump hostid hostname ionice ip kill killall less link logger logname mkfifo mknod more mount netstat nl "
+           "nslookup paste pidof ping ps pwd renice rev run-parts setsid shred shuf stty sync tac taskset top true tty "
+           "umount uname unexpand unlink unxz uptime vi watch wget which who whoami yes")
 OCI = "application/vnd.oci.image."
 
 
@@ -76,6 +84,7 @@ def make_root(arch: str, staged: Path, root: Path) -> None:
 
     # The scripts of Debian's packages would do the rest.
     for name in BUSYBOX.split():
+        (root / "usr/bin" / name).unlink(missing_ok=True)
         (root / "usr/bin" / name).symlink_to("busybox")
     (root / "var/run").rmdir()
     (root / "var/run").symlink_to("../run")

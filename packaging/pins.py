@@ -36,7 +36,7 @@ SETS = {
         "dash": "BSD-3-Clause AND GPL-2.0-or-later", "libc-bin": f"{LGPL} AND GPL-2.0-or-later",
         "grep": GPL3, "sed": GPL3, "tar": GPL3, "gzip": GPL3, "busybox": "GPL-2.0-only", "openssl": "Apache-2.0",
         "ca-certificates": "MPL-2.0 AND GPL-2.0-or-later", "tzdata": "LicenseRef-public-domain", "ncurses-base": "X11",
-        "libc6": LGPL, "libacl1": LGPL, "libattr1": LGPL, "libgmp10": "LGPL-3.0-or-later",
+        "libc6": LGPL, "libacl1": LGPL, "libattr1": LGPL,
         "libpcre2-8-0": "BSD-3-Clause", "libselinux1": "LicenseRef-public-domain", "libssl3": "Apache-2.0",
         "libtinfo6": "X11", "netcat-openbsd": "BSD-3-Clause", "libbsd0": "BSD-3-Clause", "libmd0": "BSD-3-Clause"},
 }
