@@ -199,14 +199,16 @@ def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster
         "users": [{"name": "ops", "password": "made up", "tags": ["monitoring"]}],
         "queues": [{"vhost": "/", "name": "imported"}],
         "bindings": [{"vhost": "/", "source": "amq.direct", "destination": "imported", "routing_key": "key"}]}))
-    first, second = cluster.prepare(size=2, load_definitions=file, cluster_min_in_sync=2)
+    first, second = cluster.prepare(size=2, load_definitions=file, cluster_min_in_sync=2, announce_as_rabbitmq="true")
     first.start()
     cluster.leader()   # It serves although the import has to wait for a second node.
     with publisher(first) as client:
         client.send("key", b"routed", exchange="amq.direct")
         cluster.wait_for(lambda: any(each["state"] == "blocked" for each in first.get("connections")), "it is blocked")
+        check("Server startup complete" not in first.log(), "the start counts as complete during the import")
         cluster.start()
         client.wait_for_confirms()
+    cluster.wait_for(lambda: "Server startup complete" in first.log(), "the start is complete")
     cluster.ctl_ok(first, "set_user_tags", "ops", "management")
     cluster.ctl_ok(first, "add_user", "added", "made up")
     messages = Messages().add(first)
