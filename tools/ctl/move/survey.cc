@@ -1,22 +1,31 @@
 #include "ctl/move/survey.h"
 
 namespace ctl {
+namespace {
 
-Queues queues_of(Client& broker, const VhostFilter& vhosts) {
+Queues list_queues(Client& broker, const VhostFilter& vhosts, const std::string& stats) {
   constexpr const char* kColumns =
-      "vhost,name,exclusive,auto_delete,internal,arguments,effective_policy_definition,"
-      "messages_planned,retry_enabled,consumers,messages,messages_delayed,messages_dead_lettering,"
-      "messages_dlx,message_bytes_ready,message_stats,dead_letter_queue,type,durable,policy,"
-      "delivery_limit";
+      "vhost,name,exclusive,auto_delete,internal,arguments,effective_policy_definition,type,"
+      "durable,policy,delivery_limit,retry_enabled,keeps_jobs,dead_letter_queue,consumers,messages,"
+      "messages_planned,messages_delayed,messages_dead_lettering,messages_dlx,message_bytes_ready,";
   Queues queues;
-  const Query query{{"columns", kColumns}, {"hide_companions", "true"}};
+  const Query query{{"columns", kColumns + stats}, {"hide_companions", "true"}};
   for (Json& queue : vhosts.select(broker.get(path("queues"), query)))
     queues[place_of(queue)].swap(queue);
   return queues;
 }
 
+}  // namespace
+
+/// All counters with their rates would be most of the answer.
+Queues queues_of(Client& here, const VhostFilter& vhosts) {
+  return list_queues(here, vhosts,
+                     "message_stats.publish,message_stats.deliver_get,message_stats.get_empty,"
+                     "message_stats.ack");
+}
+
 Survey Survey::of(Client& there, const VhostFilter& vhosts) {
-  Survey found{queues_of(there, vhosts), {}, {}, Json::array()};
+  Survey found{list_queues(there, vhosts, "message_stats"), {}, {}, Json::array()};
   for (const Json& consumer : there.get(path("consumers"))) {
     if (!is_of_move(text_at(consumer, "consumer_tag")))
       ++found.consumers[place_of(consumer.at("queue"))];

@@ -4,7 +4,8 @@
 
 namespace ctl {
 
-Queues queues_of(Client& broker, const VhostFilter& vhosts);
+/// Returns the queues of this broker.
+Queues queues_of(Client& here, const VhostFilter& vhosts);
 
 /// What the old broker shows at one time. The move's own consumers and connections are left out.
 struct Survey {
