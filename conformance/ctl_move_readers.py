@@ -169,7 +169,8 @@ def the_balance_shows_what_no_counter_explains(s: Site) -> None:
     balance = finish(s)
     columns = "found", "arrived", "moved", "consumed", "left", "unaccounted"
     figures = {queue: [row[column] for column in columns] for queue, row in balance.items()}
-    check(figures == {"work": [10, 1, 8, 2, 0, 1], "purged": [4, 0, 0, 0, 0, 4], "deleted": [3, 0, 0, 0, 0, 3]}, figures)
+    check(figures == {"work": [10, 1, 8, 2, 0, 1], "purged": [4, 0, 0, 0, 0, 4], "deleted": [3, 0, 0, 0, 0, 3]},
+          figures)
     contains(balance["deleted"]["note"], "deleted there")
 
 

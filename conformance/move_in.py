@@ -422,8 +422,8 @@ def move_under_load(seed: int, rabbit: RabbitMQ, broker: Broker) -> str:
         command.end()
         for application in control, moved:
             application.end()
-    for server, vhost in (rabbit, stays), (broker, moves):
-        server.api("vhosts/" + vhost, method="DELETE")
+    rabbit.api("vhosts/" + stays, method="DELETE")
+    broker.api("vhosts/" + moves, method="DELETE")
     lost = moved.confirmed - moved.done - (control.confirmed - control.done)
     balance = json.loads(command.log_end(1))["balance"]
     print(f"seed {seed}: {len(moved.confirmed)} jobs, {sum(row['moved'] for row in balance)} moved, {len(lost)} lost; "

@@ -67,8 +67,10 @@ def policy(broker: Broker, name: str, pattern: str, priority: int, definition: d
 
 
 def run_case(case: Callable[[Site], None], broker: Broker) -> None:
-    with Broker() as old, Site(broker.start(), old) as site:
-        try:
-            case(site)
-        finally:
-            site.command.end()
+    with Broker() as old:
+        site = Site(broker.start(), old)
+        with site:
+            try:
+                case(site)
+            finally:
+                site.command.end()
