@@ -212,6 +212,8 @@ def test_it_leaves_no_trace_and_shows_no_secret(rig: Rig) -> None:
              "would create policy 'short' in vhost '/'", "queue 'jobs' in vhost '/' would get policy \"short\"",
              "queue 'jobs' in vhost '/' can lose messages: message-ttl would be 1 instead of none", "it holds 2 ready")
     contains(err, "nothing was imported", "create 8 objects and change 1", "1 queue that can lose")
+    contains(dry_run(rig, {"users": [{"name": "kim", "tags": "monitoring"}]})[0],
+             "would change user 'kim': it would lose its password")
     as_json = dry_run(rig, file, "--format", "json")[0]
     assert json.loads(as_json) == broker.api("definitions-dry-run", file)
     assert "SECRET" not in out + as_json and "'kim'" not in out

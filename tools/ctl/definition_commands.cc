@@ -119,7 +119,9 @@ void add_field_changes(const Json& before, const Json& after, bool is_new,
     const Json from = at_path(before, item.key()), to = at_path(after, item.key());
     const std::string name = prefix + item.key();
     if (to == "(hidden)")
-      words.push_back(is_new ? name + " (hidden)" : "another " + name);
+      words.push_back(is_new || from == "" ? name + " (hidden)" : "another " + name);
+    else if (name == "password_hash" && from == "(hidden)")
+      words.push_back("it would lose its password");
     else if (is_new ? !to.empty() && to != false && to != "" : from != to)
       words.push_back(name + " " + shown(to) + (is_new ? "" : " instead of " + shown(from)));
   }

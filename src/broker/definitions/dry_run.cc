@@ -75,7 +75,8 @@ void each_object(const Sandbox& sandbox, const std::function<void(json, json)>& 
 json without_secret(const json& identity, const std::string& key, const json& value) {
   const bool is_secret = key == "password_hash" || key == "payload" || key == "properties" ||
                          (key == "value" && field_of(identity, "component") != "vhost-limits");
-  return is_secret && !value.is_null() ? json(kHiddenSecret) : value;
+  const bool is_absent = value.is_null() || (key == "password_hash" && value == "");
+  return is_secret && !is_absent ? json(kHiddenSecret) : value;
 }
 
 using ObjectTexts = std::map<std::string, std::string>;  // the other fields by the identity
