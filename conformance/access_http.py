@@ -192,7 +192,7 @@ def what_each_tag_may(world):
                 check(status not in (401, 403), "%s %s as %s: %d %s" % (method, path, tag, status, text))
                 check(status != 500, "%s %s as %s: %d %s" % (method, path, tag, status, text))
             else:
-                check(status == 403 and "the user does not have the tag required" in text,
+                check(status == 403 and "does not have the tag required" in text and "administrator" in text,
                       "%s %s as %s: %d %s" % (method, path, tag, status, text))
 
 

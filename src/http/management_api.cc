@@ -79,6 +79,13 @@ bool allowed(Access access, const Caller& caller) {
   return false;
 }
 
+const char* tags_for(Access access) {
+  return access == Access::monitoring                  ? "monitoring or administrator"
+         : access == Access::policymaker               ? "policymaker or administrator"
+         : access == Access::monitoring_or_policymaker ? "monitoring, policymaker or administrator"
+                                                       : "administrator";
+}
+
 /// A user without permissions in the path's vhost gets no further, so that no answer tells what is
 /// there or what is wrong with the request. The controllers check an administrator's permissions
 /// where the operation needs them.
@@ -103,8 +110,8 @@ std::optional<Response> route_refusal(Context& context, const Route& route,
   }
   if (!allowed(route.access, caller)) {
     return Response::forbidden(
-        std::string("the user does not have the tag required for this operation") +
-        hint_of(caller.token.get()));
+        std::string("the user does not have the tag required for this operation: ") +
+        tags_for(route.access) + hint_of(caller.token.get()));
   }
   return vhost ? stranger_to_vhost(context, route, *vhost, caller) : std::nullopt;
 }
