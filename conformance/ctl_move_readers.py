@@ -143,7 +143,8 @@ def later_definitions_come_once(s: Site) -> None:
     check(keys() == {"removed", "late"}, keys())
     s.run("authenticate_user", "newcomer", "newcomer")
     check([one["name"] for one in s.api("GET", "policies")] == ["new"], "the policy is missing")
-    contains(s.command.log(), "has lost its binding to 'amq.direct' with the key 'removed'")
+    contains(s.command.log(), "has lost its binding to 'amq.direct' with the key 'removed'",
+             "The old broker has changed")
 
 
 def it_says_when_a_publisher_has_switched_too_early(s: Site) -> None:
@@ -172,6 +173,17 @@ def the_balance_shows_what_no_counter_explains(s: Site) -> None:
     check(figures == {"work": [10, 1, 8, 2, 0, 1], "purged": [4, 0, 0, 0, 0, 4], "deleted": [3, 0, 0, 0, 0, 3]},
           figures)
     contains(balance["deleted"]["note"], "deleted there")
+
+
+def a_second_run_says_what_had_moved_before_it(s: Site) -> None:
+    s.queue("work", 5)
+    start(s)
+    s.connect("/").channel().basic_consume("work", print)
+    until(lambda: [one["forwarded"] for one in s.api("GET", "shovels")] == [5], "the messages move")
+    s.command.stop()
+    s.client.close()
+    out = " ".join(s.move()[0].split())
+    contains(out, "/ work 5 0 5 0 0 0 5 had moved before this run", "counts as found and moved")
 
 
 def a_lost_count_calls_nothing_consumed(s: Site) -> None:
@@ -208,6 +220,7 @@ def more_queues_than_shovels_move(s: Site) -> None:
     a_queue_that_deleted_itself_between_two_workers_is_declared_again, later_definitions_come_once,
     an_expiring_queue_is_renewed_here_until_its_worker_comes, it_says_when_a_publisher_has_switched_too_early,
     the_balance_shows_what_no_counter_explains, a_lost_count_calls_nothing_consumed, more_queues_than_shovels_move,
+    a_second_run_says_what_had_moved_before_it,
 ])
 def test(case, broker):
     run_case(case, broker)

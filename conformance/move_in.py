@@ -366,8 +366,9 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
     balance = {row["queue"]: row for row in json.loads(command.log_end(1))["balance"]}
     check(balance.keys() == topology.roles.keys() and not any(row["left"] for row in balance.values()), balance)
     for queue, role in topology.roles.items():
-        if role == "limited":
-            check(balance[queue]["found"] == balance[queue]["moved"] == moves.length(queue), balance[queue])
+        if role == "limited":   # What RabbitMQ's statistics showed too late counts as arrived.
+            row = balance[queue]
+            check(row["found"] + row["arrived"] >= row["moved"] == moves.length(queue), row)
     moves.publish(topology.late)
     moves.consume(list(stays.consumed))
 
@@ -465,6 +466,23 @@ def test_the_dry_run_says_that_keys_are_hashed_differently(rabbit: RabbitMQ, bro
     result = subprocess.run(move_command(rabbit, broker, old, "--dry-run"), capture_output=True, text=True,
                             stdin=subprocess.DEVNULL, timeout=WAIT_S, check=True)
     contains(result.stderr, "exchange 'shards' in vhost 'case' (x-consistent-hash) sends a key to another queue")
+
+
+def test_the_dry_run_sees_a_poller_and_a_lost_limit(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    """A run has only one look, which shows a poller only if it falls into the window of RabbitMQ's rates."""
+    fill(old, "polled", "quorum", 1)
+
+    def names_the_poller() -> bool:
+        with subprocess.Popen(move_command(rabbit, broker, old, "--dry-run"), stdin=subprocess.DEVNULL,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as command:
+            while command.poll() is None:
+                channel.basic_get("polled")
+                channel.connection.sleep(0.05)
+            output = command.communicate()[0]
+        check(command.returncode == 0, output)
+        return "move its consumers" in output and "keeps coming back to queue 'polled' in vhost 'case';" in output
+    with channel_of(old) as channel:
+        until(names_the_poller, "the dry run names the poller and the limit", WAIT_S)
 
 
 def test_rabbitmqs_operator_policy_takes_no_message_here(rabbit: RabbitMQ, broker: Broker, old: str) -> None:

@@ -1,5 +1,6 @@
 #include "ctl/move/balance.h"
 
+#include <algorithm>
 #include <iostream>
 
 #include "ctl/move/survey.h"
@@ -33,7 +34,7 @@ void Balance::note_shovels(const std::map<QueuePlace, Shovels::Status>& shovels)
   }
 }
 
-void Balance::note_queue(const Json& queue, const std::string& why) {
+void Balance::note_queue(const Json& queue, const std::string& why, const Readers& readers) {
   Account& account = accounts_[place_of(queue)];
   const uint64_t messages = messages_in(queue);
   const MoveClock::time_point now = MoveClock::now();
@@ -62,6 +63,8 @@ void Balance::note_queue(const Json& queue, const std::string& why) {
   }
   account.left = why.empty() ? 0 : messages;
   account.why = why;
+  account.was_read_there = account.was_read_there || readers.were_there(place_of(queue));
+  account.may_wait = readers.may_be_wait_queue(queue);
   account.is_deleted = false;
 }
 
@@ -89,9 +92,11 @@ Json Balance::rows() const {
   for (const auto& [place, account] : accounts_) {
     const uint64_t found = account.found + account.moved_before;
     const uint64_t moved = account.moved.total + account.moved_before;
-    // The shovel's acknowledgements are among those there.
-    const uint64_t consumed =
-        account.is_complete ? excess(account.acked.total, account.moved.total) : 0;
+    // The shovel's acknowledgements are among those there. Its last ones from before this run may
+    // show late, and must not pass for a reader's.
+    const bool is_known =
+        account.is_complete && (account.moved_before == 0 || account.was_read_there);
+    const uint64_t consumed = is_known ? excess(account.acked.total, account.moved.total) : 0;
     const uint64_t known = moved + consumed + account.left;
     // No counter shows the dead letters that arrive.
     const uint64_t arrived =
@@ -99,6 +104,10 @@ Json Balance::rows() const {
     const uint64_t unaccounted = found + arrived - known;
     Json notes = Json::array();
     if (account.left > 0) notes.push_back(account.why);
+    if (account.moved_before > 0)
+      notes.push_back(std::to_string(account.moved_before) + " had moved before this run");
+    if (unaccounted > 0 && account.may_wait)
+      notes.push_back("what has fallen due in a wait queue is unaccounted for");
     if (unaccounted > 0 && account.is_deleted) notes.push_back("it was deleted there");
     if (unaccounted > 0 && !account.is_complete)
       notes.push_back("counts were lost on the way, so more may have been moved or consumed");
@@ -134,6 +143,10 @@ void Balance::print() const {
             << " consumed there, " << total("left") << " left behind and " << total("unaccounted")
             << " unaccounted for; " << counted(accounts_.size() - used.size(), "queue")
             << " had no messages\n";
+  if (std::ranges::any_of(accounts_, [](const auto& one) { return one.second.moved_before > 0; })) {
+    std::cout << "What had moved before this run counts as found and moved. What was consumed "
+                 "there before it is not counted.\n";
+  }
   if (total("unaccounted") == 0) return;
   std::cout << "The old broker's statistics do not say where those went. They may have fallen due, "
                "expired, or been rejected or purged there, and the figures of a busy queue can be "

@@ -2,6 +2,7 @@
 
 #include <optional>
 
+#include "ctl/move/readers.h"
 #include "ctl/move/shovels.h"
 
 namespace ctl {
@@ -17,7 +18,7 @@ class Balance {
 
   void note_shovels(const std::map<QueuePlace, Shovels::Status>& shovels);
   /// `why` says why its messages stay, if they do.
-  void note_queue(const Json& queue, const std::string& why);
+  void note_queue(const Json& queue, const std::string& why, const Readers& readers);
   /// Notes the queues that the old broker no longer has.
   void note_deletions(const Queues& there);
   /// A broker did not answer. If it has restarted, its counts are incomplete.
@@ -38,7 +39,7 @@ class Balance {
     Sum published, acked, moved;
     uint64_t found = 0, shown_late = 0, moved_before = 0, left = 0;
     std::string why, node;
-    bool is_complete = true, is_deleted = false;
+    bool is_complete = true, is_deleted = false, was_read_there = false, may_wait = false;
   };
   std::chrono::milliseconds lag_;
   std::map<QueuePlace, Account> accounts_;

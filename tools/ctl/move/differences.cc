@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ctl/display_text.h"
+
 namespace ctl {
 namespace {
 
@@ -178,6 +180,24 @@ Differences differences(const BothSides& queues, const std::set<QueuePlace>& exc
   return found;
 }
 
+std::string about_lost_limits(const BothSides& queues) {
+  constexpr size_t kNamesMax = 3;
+  Json names = Json::array();
+  size_t count = 0;
+  for (const auto& [place, here] : queues.here) {
+    const Json& there = queue_at(queues.there, place);
+    if (at_path(there, "type") == "quorum" && at_path(there, "delivery_limit").is_number() &&
+        at_path(here, "delivery_limit").is_null() && ++count <= kNamesMax)
+      names.push_back(queue_label(place));
+  }
+  if (count == 0) return "";
+  return "RabbitMQ's default delivery limit does not apply here, so a message that always fails "
+         "keeps coming back to " +
+         printable(joined(names, ", ")) +
+         (count > kNamesMax ? " and " + counted(count - kNamesMax, "more quorum queue") : "") +
+         "; set a retry rule or a policy with delivery-limit";
+}
+
 std::optional<Prediction> predict(const BothSides& queues, const Json& copy, Client& here) {
   const auto answer = dry_run_of_import(here, path("definitions-dry-run"),
                                         json_line(without_policies_of_move(copy, here)));
@@ -191,6 +211,7 @@ std::optional<Prediction> predict(const BothSides& queues, const Json& copy, Cli
                                         new_sources(queue) + " " + joined(queue.at("risks"), ", ");
   }
   found.expected = differences({queues.overview, queues.there, after}, {});
+  found.lost_limits = about_lost_limits({queues.overview, queues.there, after});
   return found;
 }
 

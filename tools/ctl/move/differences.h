@@ -20,12 +20,15 @@ struct BothSides {
 };
 /// Compares the queues that both brokers have. `exchanges` are those that only the old one has.
 Differences differences(const BothSides& queues, const std::set<QueuePlace>& exchanges);
+/// Returns a remark about the quorum queues that have a delivery limit only there, or "".
+std::string about_lost_limits(const BothSides& queues);
 /// RabbitMQ shows a new queue's policy only together with its figures, some seconds later.
 bool lacks_figures(const Queues& there);
 
 /// What an import means for the messages that are still there, and for those that are here already.
 struct Prediction {
   Differences expected, endangered;
+  std::string lost_limits;
 };
 /// Asks this broker for a dry run of the import of `copy`, as if the policies of a move were gone.
 /// Returns nothing if the broker is too old for that.

@@ -15,10 +15,6 @@ namespace {
 
 using std::chrono::seconds;
 
-constexpr const char* kNoDefaultLimit =
-    "some quorum queues have RabbitMQ's default delivery limit there and none here, so a message "
-    "that always fails keeps coming back; give them a retry rule or a policy with delivery-limit";
-
 /// Ends the command before messages can be lost. It is no Failure, which a look would ride out.
 struct Stop {
   Differences differences;
@@ -75,7 +71,8 @@ class Move {
   void watch() {
     session_.say(
         "The links are set up. Unless one is reported below, move the consumers to this broker, "
-        "and then the publishers. You can interrupt this command and run it again.");
+        "and then the publishers. You can interrupt this command and run it again, and the links "
+        "keep working meanwhile.");
     for (std::string last_trouble;;) {
       const MoveClock::time_point start = MoveClock::now();
       bool done = false;
@@ -116,7 +113,7 @@ class Move {
   void remark(const std::string& line) {
     constexpr size_t kRememberedMax = 100'000;
     if (remarked_.size() == kRememberedMax) remarked_.clear();
-    if (remarked_.insert(line).second) session_.say(line);
+    if (!line.empty() && remarked_.insert(line).second) session_.say(line);
   }
 
   /// Returns the queues that are to be copied again, once each time: those that are missing here,
@@ -149,8 +146,11 @@ class Move {
       throw Failure{kExitNotFound,
                     "the old broker has no vhost '" + vhosts_.name.value_or("/") + "'"};
     for (const std::string& line : remarks) remark(line);
-    if (std::ranges::any_of(copy, [](const Json& section) { return section.is_array(); }))
+    if (std::ranges::any_of(copy, [](const Json& section) { return section.is_array(); })) {
+      if (!first && now != definitions_)
+        session_.say("The old broker has changed, so this will " + import_plan(copy, {}) + ".");
       import(copy, first);
+    }
     definitions_ = std::move(now);
   }
 
@@ -160,6 +160,7 @@ class Move {
     // A queue that appears later is copied all the same, and compare() holds it.
     if (found && first) found->endangered.merge(found->expected);
     if (found && !unless_accepted(found->endangered).empty()) throw Stop{found->endangered};
+    if (found && first) remark(found->lost_limits);
     const auto plan = [&] {
       return import_plan(copy, std::nullopt) + ", and set up shovels for the queues of " +
              counted(copy.at("vhosts").size(), "vhost");
@@ -184,12 +185,7 @@ class Move {
     for (const Json& exchange : survey_.exchanges) only_there.insert(place_of(exchange));
     for (const Json& exchange : here_.get(path("exchanges"), {{"columns", "vhost,name"}}))
       only_there.erase(place_of(exchange));
-    for (const auto& [place, queue] : queues_here_) {
-      const Json& there = queue_at(survey_.queues, place);
-      if (at_path(there, "type") == "quorum" && at_path(there, "delivery_limit").is_number() &&
-          at_path(queue, "delivery_limit").is_null())
-        remark(kNoDefaultLimit);
-    }
+    remark(about_lost_limits({overview_, survey_.queues, queues_here_}));
     differences_ =
         unless_accepted(differences({overview_, survey_.queues, queues_here_}, only_there));
   }
@@ -253,7 +249,7 @@ class Move {
     shovels_.read_status();
     balance_.note_shovels(shovels_.status());
     for (const auto& [place, queue] : survey_.queues) {
-      balance_.note_queue(queue, why_it_stays(queue, queue_at(queues_here_, place)));
+      balance_.note_queue(queue, why_it_stays(queue, queue_at(queues_here_, place)), readers_);
       report_trouble(place);
     }
     balance_.note_deletions(survey_.queues);

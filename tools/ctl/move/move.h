@@ -34,6 +34,12 @@ inline QueuePlace place_of(const Json& queue) {
   return {text_at(queue, "vhost"), text_at(queue, "name")};
 }
 
+inline const Json& queue_at(const Queues& queues, const QueuePlace& place) {
+  static const Json kMissing;
+  const auto found = queues.find(place);
+  return found == queues.end() ? kMissing : found->second;
+}
+
 /// Counts all that a queue holds. Its length leaves out retries and dead letters on their way.
 inline uint64_t messages_in(const Json& queue) {
   return number_at(queue, "messages") + number_at(queue, "messages_delayed") +

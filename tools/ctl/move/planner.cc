@@ -48,8 +48,7 @@ std::string why_it_stays(const Json& there, const Json& here) {
 bool Planner::is_published_to(const Json& queue) {
   const uint64_t count = stat_of(queue, "publish");
   const auto [last, is_first] = published_.try_emplace(place_of(queue), count);
-  const Json rate = at_path(queue, "message_stats.publish_details.rate");
-  return std::exchange(last->second, count) < count || (rate.is_number() && rate > 0);
+  return std::exchange(last->second, count) < count || has_rate(queue, "publish");
 }
 
 /// No figure shows an expiration, so this fetches the first message and gives it back. Some queues

@@ -52,10 +52,4 @@ class Planner {
 /// Returns why a queue's messages do not move, or "" if they do. `here` is null if it is missing.
 std::string why_it_stays(const Json& there, const Json& here);
 
-inline const Json& queue_at(const Queues& queues, const QueuePlace& place) {
-  static const Json kMissing;
-  const auto found = queues.find(place);
-  return found == queues.end() ? kMissing : found->second;
-}
-
 }  // namespace ctl

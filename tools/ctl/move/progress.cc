@@ -10,13 +10,22 @@ namespace ctl {
 
 void Progress::show(Json::array_t rows, const Json& clients, bool is_busy) {
   constexpr size_t kRowsShownMax = 40, kClientsShownMax = 5;
-  constexpr int kPauseMaxMs = 5000;
+  constexpr int kPauseMaxMs = 5000, kPausesForFigures = 12;
   std::ranges::stable_sort(rows, std::greater(),
                            [](const Json& row) { return number_at(row, "messages"); });
   const Json state{{"queues", rows}, {"clients", clients}, {"settling", !is_busy}};
-  if (MoveClock::now() < next_at_ || state == std::exchange(shown_, state)) return;
-  next_at_ =
-      MoveClock::now() + std::chrono::milliseconds(std::min(options_.settle_ms / 6, kPauseMaxMs));
+  std::map<QueuePlace, std::string> notes;
+  for (const Json& row : rows)
+    notes[{text_at(row, "vhost"), text_at(row, "queue")}] = text_at(row, "note");
+  const bool is_news = session_.format() == Format::json || notes != notes_ ||
+                       state.at("settling") != at_path(shown_, "settling");
+  const MoveClock::time_point now = MoveClock::now();
+  if (now < (is_news ? next_at_ : next_figures_at_) || state == std::exchange(shown_, state))
+    return;
+  notes_ = std::move(notes);
+  const std::chrono::milliseconds pause(std::min(options_.settle_ms / 6, kPauseMaxMs));
+  next_at_ = now + pause;
+  next_figures_at_ = now + kPausesForFigures * pause;
   if (session_.format() == Format::json) {
     std::cout << json_line(state) << std::endl;
     return;

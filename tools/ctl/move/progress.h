@@ -9,7 +9,8 @@ class Progress {
  public:
   Progress(Session& session, const MoveOptions& options) : session_(session), options_(options) {}
 
-  /// Prints nothing if it is the same as before, or if that was only moments ago.
+  /// Prints nothing if it is the same as before, or if that was only moments ago. A table in which
+  /// only figures have changed waits longer.
   void show(Json::array_t rows, const Json& clients, bool is_busy);
   void finish(const Balance& balance, const std::vector<std::string>& proposals) const;
 
@@ -17,7 +18,8 @@ class Progress {
   Session& session_;
   const MoveOptions& options_;
   Json shown_;
-  MoveClock::time_point next_at_{};
+  std::map<QueuePlace, std::string> notes_;
+  MoveClock::time_point next_at_{}, next_figures_at_{};
 };
 
 }  // namespace ctl

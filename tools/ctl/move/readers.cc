@@ -2,10 +2,11 @@
 
 namespace ctl {
 
-/// Nobody knows how old the counts of the first look are.
+/// Nobody knows how old the counts of the first look are, so that one goes by their rates.
 bool Readers::has_grown(Side& side, const Json& queue, const char* counter) const {
   const uint64_t count = stat_of(queue, counter);
-  return std::exchange(side.counts[counter], count) < count && began_at_;
+  if (std::exchange(side.counts[counter], count) >= count) return false;
+  return began_at_ || has_rate(queue, counter);
 }
 
 void Readers::note(const Survey& there, const Queues& here) {

@@ -16,6 +16,7 @@ class Readers {
 
   bool are_there(const QueuePlace& place) const { return is_recent(of(place).there.read_at); }
   bool are_here(const QueuePlace& place) const { return is_recent(of(place).here.read_at); }
+  bool were_there(const QueuePlace& place) const { return of(place).there.read_at.has_value(); }
   bool were_here(const QueuePlace& place) const { return of(place).here.read_at.has_value(); }
   /// Returns whether the last reader was here, and none is left there.
   bool have_switched(const QueuePlace& place) const;

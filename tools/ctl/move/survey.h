@@ -7,6 +7,12 @@ namespace ctl {
 /// Returns the queues of this broker.
 Queues queues_of(Client& here, const VhostFilter& vhosts);
 
+/// Returns whether the old broker says that this counter of a queue has grown just now.
+inline bool has_rate(const Json& queue, const std::string& counter) {
+  const Json rate = at_path(queue, "message_stats." + counter + "_details.rate");
+  return rate.is_number() && rate > 0;
+}
+
 /// What the old broker shows at one time. The move's own consumers and connections are left out.
 struct Survey {
   static Survey of(Client& there, const VhostFilter& vhosts);
