@@ -291,7 +291,8 @@ def test_the_broker_cannot_get_root_back_through_its_files(container):
     (files / "secret").chmod(0o600)
     container.start(mounts={OWN: own}, user="0:0")
     (files / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/secret")
-    assert "Permission denied" in container.refusal(mounts={OWN: own, "/etc/rabbitmq": files}, user="0:0")
+    refusal = container.refusal(mounts={OWN: own, "/etc/rabbitmq": files}, user="0:0")
+    assert "Permission denied" in refusal and "give that user access to /etc/rabbitmq/secret" in refusal
 
 
 @pytest.mark.parametrize("user", [None, "0:0"])
@@ -432,17 +433,23 @@ def test_rabbitmqadmin_moves_messages_deletes_and_refuses_the_rest(container):
     container.start(mounts={"/tmp": container.volume("/tmp")})
     for line in ("declare queue name=q queue_type=quorum", "declare exchange name=x type=fanout",
                  "declare binding source=x destination=q 'routing_key=a b'", "export /tmp/all.json",
-                 "publish exchange=x routing_key= payload=-"):
+                 "publish exchange=x routing_key= payload=-",
+                 "publish routing_key=q payload=aGk= payload_encoding=base64"):
         container.shell(f"rabbitmqadmin {line}")
-    got = json.loads(container.shell("rabbitmqadmin -f pretty_json get queue=q ackmode=ack_requeue_false"))
-    assert [message["payload"] for message in got] == ["-"]
+    got = json.loads(container.shell("rabbitmqadmin -f pretty_json get queue=q count=2 ackmode=ack_requeue_false"))
+    assert [message["payload"] for message in got] == ["-", "hi"]
     for line in ("delete binding source=x destination_type=queue destination=q properties_key=a%20b",
                  "purge queue name=q", "delete queue name=q", "delete exchange name=x"):
         container.shell(f"rabbitmqadmin {line}")
     assert container.listed("queues", "name") == []
     container.shell("rabbitmqadmin import /tmp/all.json")
     assert container.listed("queues", "name", "type") == [["q", "quorum"]]
-    for line, text in (("", "these commands"), ("declare queue", "needs name="), ("--vhost", "needs a value"),
+    container.shell("rabbitmqadmin -f tsv declare queue name=a")
+    assert container.shell("rabbitmqadmin -f bash list queues").strip() == "a q"
+    assert container.shell("rabbitmqadmin -f tsv -q list queues name --sort=name -R").split() == ["q", "a"]
+    for line, text in (("-f tsv list queues name type", "one column"),
+                       ("publish routing_key=q payload=% payload_encoding=base64", "not base64"),
+                       ("", "these commands"), ("declare queue", "needs name="), ("--vhost", "needs a value"),
                        ("declare queue name=q durabel=true", "no field 'durabel'"), ("--depth=1 list users", "--depth"),
                        ("declare queue name=q durable=1", "true or false"), ("get queue=q ackmode=x", "one of"),
                        ("declare queue 'name durable=x'", "no field")):
