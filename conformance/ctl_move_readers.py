@@ -214,13 +214,32 @@ def more_queues_than_shovels_move(s: Site) -> None:
     check({s.length(name) for name in names} == {1}, "messages are missing")
 
 
+def more_read_queues_than_connections_take_turns(s: Site) -> None:
+    s.broker.stop()
+    s.broker.flags += ["--connections-max", "20"]
+    s.broker.start()
+    names = [f"q{number}" for number in range(12)]
+    for name in names:
+        s.queue(name, 1)
+    start(s)
+    channel = s.connect("/").channel()
+    for name in names:
+        channel.basic_consume(name, print)
+    until(lambda: {s.length(name) for name in names} == {1}, "each queue gets its backlog")
+    for name in names:
+        publish(s.old, name)
+    until(lambda: {s.length(name) for name in names} == {2}, "each queue gets a later job")
+    finish(s)
+    contains(s.command.log(), "connections_max allows no more shovels")
+
+
 @cases([
     a_poller_gets_its_jobs_also_while_the_command_is_away, the_backlog_comes_when_the_last_reader_has_switched,
     a_poller_there_is_a_reader, an_auto_delete_queue_keeps_its_backlog_and_its_publishers,
     a_queue_that_deleted_itself_between_two_workers_is_declared_again, later_definitions_come_once,
     an_expiring_queue_is_renewed_here_until_its_worker_comes, it_says_when_a_publisher_has_switched_too_early,
     the_balance_shows_what_no_counter_explains, a_lost_count_calls_nothing_consumed, more_queues_than_shovels_move,
-    a_second_run_says_what_had_moved_before_it,
+    a_second_run_says_what_had_moved_before_it, more_read_queues_than_connections_take_turns,
 ])
 def test(case, broker):
     run_case(case, broker)

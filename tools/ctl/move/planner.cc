@@ -152,8 +152,8 @@ Planner::Plan Planner::plan(const Situation& now) {
       if (!status.error.empty()) note = status.error;
       wish.need = now.readers.have_worked(place) ? Need::likely : Need::unlikely;
       if (wish.pace == Pace::all || now.readers.were_here(place)) wish.need = Need::now;
-      // If there is no room for all shovels, those that have done their work give way.
-      if (now.is_deserted && !is_used && wish.need == Need::now) wish.need = Need::soon;
+      wish.can_rest = queue.contains("messages") && number_at(queue, "messages") == 0 &&
+                      status.pending == 0 && (now.is_deserted || !deletes_itself(queue));
     }
     if (!is_used) continue;
     plan.rows.push_back({{"vhost", place.first},

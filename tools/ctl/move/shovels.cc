@@ -66,11 +66,27 @@ Json Shovels::value_of(const QueuePlace& place, Pace pace) const {
   return value;
 }
 
+bool Shovels::must_take_turns(const std::map<QueuePlace, Wish>& wishes) {
+  const bool lacks_connection = std::ranges::any_of(wishes, [this](const auto& one) {
+    const auto shovel = status_.find(one.first);
+    return one.second.need == Wish::Need::now && !one.second.can_rest && shovel != status_.end() &&
+           shovel->second.error.find("connections_max") != std::string::npos;
+  });
+  if (!std::exchange(was_refused_, false) && !lacks_connection) return false;
+  remark_(std::string(lacks_connection ? "connections_max" : "memory_limit_bytes") +
+          " allows no more shovels, so they take turns and jobs wait longer on the old broker; "
+          "raise it, or switch the publishers of some queues before more consumers");
+  idle_max_ = 0;
+  return true;
+}
+
 std::map<QueuePlace, Pace> Shovels::choose(const std::map<QueuePlace, Wish>& wishes) {
+  const bool take_turns = must_take_turns(wishes);
   std::map<QueuePlace, Pace> chosen;
   std::set<std::pair<Wish::Need, QueuePlace>> idle;
   for (const auto& [place, wish] : wishes) {
-    if (wish.need == Wish::Need::now || (wish.need == Wish::Need::soon && idle_max_ > 0))
+    if (take_turns && wish.can_rest) continue;
+    if (wish.need == Wish::Need::now)
       chosen[place] = knows_demand_ ? wish.pace : Pace::all;
     else
       idle.emplace(wish.need, place);
@@ -102,7 +118,7 @@ bool Shovels::declare(const Json& shovels) {
     }
     if (!has("memory_limit_bytes")) throw Failure{kExitRefused, line};
     if (std::exchange(idle_max_, 0) > 0) return false;
-    remark_("memory_limit_bytes allows no more shovels, so some queues must wait for theirs");
+    was_refused_ = true;
   }
   return true;
 }

@@ -13,7 +13,9 @@ class Shovels {
   struct Wish {
     Pace pace = Pace::on_demand;
     /// Only a limited number of queues get a shovel before they need it, in this order.
-    enum class Need : uint8_t { now, soon, likely, unlikely, temporary } need = Need::unlikely;
+    enum class Need : uint8_t { now, likely, unlikely, temporary } need = Need::unlikely;
+    /// It has nothing to move at present, and gives way if another one finds no room.
+    bool can_rest = false;
   };
   struct Status {
     uint64_t moved = 0, pending = 0;
@@ -33,6 +35,7 @@ class Shovels {
   void hurry(const QueuePlace& place);
 
  private:
+  bool must_take_turns(const std::map<QueuePlace, Wish>& wishes);
   std::map<QueuePlace, Pace> choose(const std::map<QueuePlace, Wish>& wishes);
   Json value_of(const QueuePlace& place, Pace pace) const;
   /// Returns false if the broker has shown a limit that calls for another choice.
@@ -45,6 +48,7 @@ class Shovels {
   std::map<QueuePlace, Status> status_;
   size_t idle_max_ = 1000;
   bool knows_demand_ = true;
+  bool was_refused_ = false;  // A shovel that is needed now has found no memory.
 };
 
 /// Removes the policies and the upstream with which releases before 0.19 federated the queues.
