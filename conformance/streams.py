@@ -122,7 +122,7 @@ def test_sizes_are_checked(broker: Broker, writer: Writer) -> None:
 def test_declaring_again_needs_the_same_arguments(broker: Broker, writer: Writer) -> None:
     first = dict(max_age="1h", max_length_bytes=10**6, stream_max_segment_size_bytes=10**5,
                  stream_filter_size_bytes=16, initial_cluster_size=1, queue_leader_locator="balanced")
-    other = dict(max_age="60m", max_length_bytes=10**7, stream_max_segment_size_bytes=10**4,
+    other = dict(max_age="61m", max_length_bytes=10**7, stream_max_segment_size_bytes=10**4,
                  stream_filter_size_bytes=32, initial_cluster_size=3, queue_leader_locator="client-local")
     writer.stream(**first).add(numbered(range(3)))
     for name in first:
