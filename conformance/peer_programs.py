@@ -13,7 +13,7 @@ from harness import DEADLINE_S, Broker
 pytestmark = pytest.mark.details
 
 QUICK = {"x-delayed-retry-min": 1, "x-delayed-retry-max": 1}
-ENDLESS = {"x-delivery-limit": -1}
+ENDLESS = {"x-delivery-limit": -1, "x-queue-type": "quorum"}
 
 
 @pytest.fixture
@@ -49,6 +49,13 @@ def test_rule7_retries_without_a_limit_go_on_after_a_crash(api: Api) -> None:
         assert api("GET", queue)["delivery_limit"] == "unlimited"
     assert "maximum deliveries: no limit\n" in shell(api.broker, "tarrymqctl retry argument")
     assert api("GET", "/definitions")["queues"][0]["arguments"] == QUICK | ENDLESS
+
+
+def test_rule3_only_a_quorum_queue_takes_both_retries_and_minus_one(api: Api) -> None:
+    queue = {"durable": True, "arguments": QUICK | {"x-delivery-limit": -1}}
+    assert "a quorum queue or a policy" in str(api("PUT", "/queues/%2F/q", queue, 400))
+    api("PUT", "/vhosts/%2F", {"default_queue_type": "quorum"}, 204)
+    api("PUT", "/queues/%2F/q", queue, 201)
 
 
 def test_rule7_minus_one_is_higher_than_any_other_limit(api: Api) -> None:
@@ -105,7 +112,7 @@ def test_effective_arguments_leave_out_what_is_ignored_or_replaced(api: Api) -> 
     policy(api, "q", {"max-length": 1, "message-ttl": 10, "delivery-limit": 3})
     api.put("q/retry", max=5)
     api.put("q/flow", rate="1/s")
-    assert shown() == {"x-delayed-retry-min", "x-message-ttl"}
+    assert shown() == {"x-delayed-retry-min", "x-message-ttl", "x-queue-type"}
 
 
 def test_equal_ages_of_a_stream_are_equivalent(api: Api) -> None:

@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "broker/vhost/declare.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/setting_values.h"
 #include "tarrymq/queue/setting_table.h"
@@ -63,6 +64,12 @@ std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& decla
     settings.delivery_limit = static_cast<uint64_t>(*read->integer());
   }
   if (!enabled) return std::nullopt;
+  // No other broker takes this on a classic queue, so there it is more likely a mistake.
+  if (limit && !settings.delivery_limit && queue_type_of(declare.arguments) != QueueType::quorum) {
+    return {{kLimitKey.argument,
+             "got -1, but with retries that needs a quorum queue or a policy; give an integer >= "
+             "0"}};
+  }
   return conflict_with_retries(declare, given.delays ? kRetryDelaysArgument : kRetryMin);
 }
 

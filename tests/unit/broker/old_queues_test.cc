@@ -63,13 +63,15 @@ TEST_F(OldQueues, Rule4_AStoredMisspellingOpensAndMayBeRedeclared) {
 
 TEST_F(OldQueues, Rule7_ArgumentsThatOlderReleasesRefuseAreStoredInASpellingThatTheyTake) {
   const FieldValue min = FieldValue::int32(500), all = FieldValue::text("all");
-  const FieldTable endless =
-      arguments({{"x-delivery-limit", FieldValue::int64(-1)}, {"x-delayed-retry-min", min}});
+  const FieldTable endless = arguments({{"x-delivery-limit", FieldValue::int64(-1)},
+                                        {"x-delayed-retry-min", min},
+                                        {"x-queue-type", FieldValue::text("quorum")}});
   const FieldTable plain = arguments({{"x-delivery-limit", FieldValue::int64(-1)}});
   const std::map<std::string, std::pair<FieldTable, FieldTable>> spellings = {
       {"endless",
        {endless, arguments({{"x-delivery-limit", FieldValue::int64(INT64_MAX)},
                             {"x-delayed-retry-min", min},
+                            {"x-queue-type", FieldValue::text("quorum")},
                             {"x-tarry-no-delivery-limit", FieldValue::boolean(true)}})}},
       {"plain", {plain, plain}},
       {"typed",

@@ -138,7 +138,11 @@ TEST(RetryArguments, Rule3_LimitMinusOneMeansNoLimit) {
   auto result = check({{"x-delivery-limit", integer(-1)}});
   ASSERT_TRUE(result);
   EXPECT_EQ(own_limit(*result), std::nullopt);
-  EXPECT_TRUE(check({{"x-delivery-limit", integer(-1)}, {"x-delayed-retry-min", integer(1)}}));
+  EXPECT_TRUE(check({{"x-delivery-limit", integer(-1)},
+                     {"x-delayed-retry-min", integer(1)},
+                     {"x-queue-type", string("quorum")}}));
+  EXPECT_THAT(error({{"x-delivery-limit", integer(-1)}, {"x-delayed-retry-min", integer(1)}}),
+              AllOf(HasSubstr("x-delivery-limit"), HasSubstr("a quorum queue or a policy")));
   EXPECT_THAT(error({{"x-delivery-limit", integer(-2)}}),
               AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -2"), HasSubstr("integer >= 0"),
                     HasSubstr("-1 for no limit")));
