@@ -337,6 +337,8 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
         player.publish(topology.early)
         for queue in begun:
             player.take_some(queue)
+    until(lambda: all(one["messages"] == moves.length(one["name"]) for one in rabbit.api("queues/case")
+                      if topology.roles[one["name"]] == "limited"), "RabbitMQ's figures show the backlogs", WAIT_S)
 
     command = Process(Path(broker.dir, "move.log"), {})
     request.addfinalizer(command.end)
@@ -366,9 +368,8 @@ def test_messages_end_where_they_would_have(seed: int, rabbit: RabbitMQ, broker:
     balance = {row["queue"]: row for row in json.loads(command.log_end(1))["balance"]}
     check(balance.keys() == topology.roles.keys() and not any(row["left"] for row in balance.values()), balance)
     for queue, role in topology.roles.items():
-        if role == "limited":   # What RabbitMQ's statistics showed too late counts as arrived.
-            row = balance[queue]
-            check(row["found"] + row["arrived"] >= row["moved"] == moves.length(queue), row)
+        if role == "limited":
+            check(balance[queue]["found"] == balance[queue]["moved"] == moves.length(queue), balance[queue])
     moves.publish(topology.late)
     moves.consume(list(stays.consumed))
 
