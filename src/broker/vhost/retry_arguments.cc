@@ -67,8 +67,8 @@ std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& decla
   // No other broker takes this on a classic queue, so there it is more likely a mistake.
   if (limit && !settings.delivery_limit && queue_type_of(declare.arguments) != QueueType::quorum) {
     return {{kLimitKey.argument,
-             "got -1, but with retries that needs a quorum queue or a policy; give an integer >= "
-             "0"}};
+             "got -1, expected an integer >= 0; retries without a limit need a quorum queue or a "
+             "policy"}};
   }
   return conflict_with_retries(declare, given.delays ? kRetryDelaysArgument : kRetryMin);
 }
