@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <utility>
 
 #include "tarrymq/runtime/lower_case.h"
 
@@ -35,6 +36,21 @@ bool varies(Text part) {
          std::ranges::count_if(suffix, is_upper) > 2 && std::ranges::any_of(suffix, is_lower);
 }
 
+/// Reports whether three digits are an error's status in HTTP or SMTP.
+bool is_known_status(Text number) {
+  constexpr std::pair<Text, Text> kRanges[] = {
+      {"400", "432"}, {"450", "455"}, {"500", "511"}, {"520", "535"}, {"550", "557"}};
+  return std::ranges::any_of(
+      kRanges, [&](const auto& range) { return number >= range.first && number <= range.second; });
+}
+
+/// Reports whether a text begins with what a number before it would count, as in "450 rows".
+bool names_amount(Text text) {
+  const Text word = text.substr(0, std::ranges::find_if_not(text, is_lower) - text.begin());
+  return (word.ends_with('s') && !word.ends_with("ss") && !word.ends_with("us")) ||
+         is_one_of(word, {"of", "out", "is", "more", "sec", "min", "k", "kb", "mb", "gb"});
+}
+
 /// Reports whether a number is a status or an error code. `before` is the word before it, `gap`
 /// the text between the two, and `after` the rest of the line.
 bool is_code(Text number, Text before, Text gap, Text after) {
@@ -48,6 +64,12 @@ bool is_code(Text number, Text before, Text gap, Text after) {
   if (is_one_of(word, {"error", "returned", "answered", "responded", "response", "got"}))
     return !after.starts_with(" ") || (after.size() > 1 && !is_lower(after[1])) ||
            after.starts_with(" from ");
+  // A server's reply, as in "451 greylisted", or as Python's smtplib quotes it.
+  const bool begins_reply = (before.empty() && gap.empty()) || gap == ": " || gap.ends_with('(');
+  if (begins_reply && is_known_status(number) &&
+      (after.starts_with(", b'") || (after.size() > 1 && after[0] == ' ' && is_alnum(after[1]) &&
+                                     !names_amount(after.substr(1)))))
+    return true;
   // As in "503 Service Unavailable", but not in "Order 503 Failed".
   return (before.empty() || gap != " ") && gap.find('#') == Text::npos && after.size() > 1 &&
          after[0] == ' ' && is_upper(after[1]);
