@@ -44,6 +44,7 @@ struct CauseCount {
 struct CauseCensus {
   std::vector<CauseCount> counts;
   std::optional<PeerError> error;
+  uint64_t snoozed = 0;  // whose delay is running, including those without a cause
 };
 
 /// The place of a message in a list. Dead letters come first and then ready messages, each newest
@@ -80,7 +81,7 @@ struct FoundMessage : WaitingMessage {
   MessageState state = MessageState::ready;
   std::string vhost, stored_in, queue, reason;
   std::string cause, cause_id;  // "" if it has not failed
-  bool last_attempt = false;
+  bool last_attempt = false, snoozed = false;
   uint64_t published_ms = 0;
   std::vector<Attempt> attempts;  // oldest first
   std::optional<MessageHolder> holder;
@@ -106,6 +107,8 @@ struct SearchQuery {
   /// The search ends without a result once this is true. The queue's shard calls it.
   std::function<bool()> cancelled{};
   std::optional<WaitingAct> act{};  // Only the dead letters that this action takes are matches.
+  /// The filter's `queue` also matches what that queue holds. FailureOperations sees to that.
+  bool or_held = false;
 };
 
 struct MatchCounts {

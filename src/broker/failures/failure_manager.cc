@@ -79,6 +79,13 @@ bool wants_trash_of(const std::string& name, const MessageFilter& filter) {
          filter.queue.value_or(name) == name && filter.stored_in.value_or(name) == name;
 }
 
+/// Returns the filter for one queue or trash. See SearchQuery for `or_held`.
+MessageFilter filter_in(const QueueHandle& holder, MessageFilter filter, bool or_held) {
+  if (or_held && filter.queue == holder.identity.name)
+    filter.stored_in = std::exchange(filter.queue, std::nullopt);
+  return filter;
+}
+
 MessageState state_in(const QueueHandle& trash) {
   return trash_kind(trash.id) == TrashKind::dropped ? MessageState::dropped
                                                     : MessageState::discarded;
@@ -129,7 +136,12 @@ void add_to_row(CauseRow& row, const QueueIdentity& holder, const CauseCount& co
   }
   (count.reason.empty() ? row.waiting : row.dead) += count.count;
   row.due += count.due;
-  if (count.snoozed) row.snoozed += count.count;
+  if (count.snoozed) {
+    row.snoozed += count.count;
+  } else if (count.reason.empty()) {
+    row.failed_waiting += count.count - count.due;
+    row.failed_due += count.due;
+  }
   row.breaker_since_ms = std::max(row.breaker_since_ms, count.breaker_since_ms);
   if (count.reason.empty()) return;
   row.reasons[count.reason] += count.count;
@@ -179,13 +191,13 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     round->queues = std::move(chosen.queues);
     round->ask = [this](const Handle& queue, auto done) {
       if (outcome_.at_ms == 0) set_limit_in_time();
-      queue->search({.filter = order_.filter, .counts_last_attempts = true, .act = order_.act},
+      queue->search({.filter = filter_for(*queue), .counts_last_attempts = true, .act = order_.act},
                     std::move(done));
     };
     round->take = [this](const Handle& queue, const SearchResult& found) { plan(queue, found); };
     round->done = [self = shared_from_this()] {
       if (self->outcome_.at_ms == 0) self->set_limit_in_time();
-      self->next_step();
+      self->count_left_held();
     };
     round->start(core_);
   }
@@ -199,6 +211,24 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     bool has_owner = false;
   };
 
+  MessageFilter filter_for(const QueueHandle& queue) const {
+    return filter_in(queue, order_.filter, order_.or_held);
+  }
+
+  /// Whoever names a dead-letter queue as `queue` has to learn why its letters stay.
+  void count_left_held() {
+    if (!named_ || order_.or_held || !order_.filter.allows(MessageState::dead)) return next_step();
+    SearchQuery query{.filter = filter_in(*named_, order_.filter, true)};
+    query.filter.states = {MessageState::dead};
+    named_->search(query, [self = shared_from_this()](const SearchResult& found) {
+      const uint64_t held = found.error ? 0 : found.counts.dead;
+      self->core_.shards[0]->post([self, held] {
+        self->outcome_.left_held = held - std::min(held, self->own_of_named_);
+        self->next_step();
+      });
+    });
+  }
+
   /// A message that fails again during the action must not be taken a second time.
   void set_limit_in_time() {
     std::optional<uint64_t>& before_ms = order_.filter.failed_before_ms;
@@ -210,6 +240,10 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     if (has_failed(found.error)) add_problem(outcome_.problems, found.error->text);
     if (found.error) return;
     add_counts(outcome_.matched, found.counts);
+    if (queue->identity.name == order_.filter.queue && queue->identity.type != QueueType::trash) {
+      named_ = queue;
+      own_of_named_ = found.counts.dead + found.left.without_origin + found.left.doubtful;
+    }
     outcome_.left.unnamed += found.left.unnamed;
     outcome_.left.without_origin += found.left.without_origin;
     outcome_.left.doubtful += found.left.doubtful;
@@ -270,9 +304,12 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     const Step& step = steps_[next_++];
     const QueueIdentity& identity = step.queue->identity;
     if (!step.dead) {
-      const WaitingOrder order{
-          order_.act,     {}, order_.filter, rate_of(step), order_.reset_budget.value_or(false),
-          order_.delay_ms};
+      const WaitingOrder order{order_.act,
+                               {},
+                               filter_for(*step.queue),
+                               rate_of(step),
+                               order_.reset_budget.value_or(false),
+                               order_.delay_ms};
       return retries_.act_on_waiting(
           login_, identity.vhost, identity.name, order,
           [self = shared_from_this()](const Result<WaitingOutcome, PeerError>& result) {
@@ -280,7 +317,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
           });
     }
     RedriveRequest request{
-        "", {}, rate_of(step), order_.filter, order_.reset_budget.value_or(true)};
+        "", {}, rate_of(step), filter_for(*step.queue), order_.reset_budget.value_or(true)};
     const bool from_trash = identity.type == QueueType::trash;
     request.filter.states = {from_trash ? state_in(*step.queue) : MessageState::dead};
     request.discard = order_.act == WaitingAct::drop;
@@ -322,6 +359,8 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   FailureOutcome outcome_;
   std::vector<Step> steps_;
   size_t next_ = 0;
+  Handle named_;               // the filter's `queue`, if it was searched
+  uint64_t own_of_named_ = 0;  // its dead letters that have it as their origin
 };
 
 class FailureManager final : public FailureOperations {
@@ -347,6 +386,7 @@ class FailureManager final : public FailureOperations {
     round->take = [sum](const Handle& queue, const CauseCensus& census) {
       if (has_failed(census.error)) add_problem(sum->list.problems, census.error->text);
       const QueueIdentity& holder = queue->identity;
+      if (census.snoozed > 0) sum->list.snoozed[holder.name] += census.snoozed;
       for (const CauseCount& count : census.counts)
         add_to_row(sum->rows[{holder.vhost, failed_in(holder, count), count.id}], holder, count);
     };
@@ -384,7 +424,9 @@ class FailureManager final : public FailureOperations {
       merge_into(*page, std::move(found), limit);
     };
     round->ask = [query = std::move(query)](const Handle& queue, auto done) {
-      queue->search(query, std::move(done));
+      SearchQuery own = query;
+      own.filter = filter_in(*queue, query.filter, query.or_held);
+      queue->search(std::move(own), std::move(done));
     };
     round->done = [page, answer] { read_body_files(page, 0, answer); };
     round->start(core_);

@@ -19,26 +19,25 @@ void count_objects(const Core& core, const Scope& scope, OverviewInfo& info) {
 
 /// A deleted vhost adds its counters to Registry::past when it is empty. Both are therefore read in
 /// one slice, so that no vhost is missed or counted twice.
-QueueNumbers totals_of_broker(const Core& core) {
+void total_broker(const Core& core, OverviewInfo& info) {
   const Registry& registry = core.registry;
   std::vector<std::shared_ptr<const Vhost>> vhosts;
   RegistryReader reader(core);
-  QueueNumbers totals = *registry.past;
+  info.totals = *registry.past;
   vhosts.reserve(registry.vhosts->size() + registry.leaving_vhosts->size());
   for (const auto& [name, vhost] : *registry.vhosts) vhosts.push_back(vhost);
   for (const auto& [name, vhost] : *registry.leaving_vhosts) vhosts.push_back(vhost);
   for (const auto& vhost : vhosts) {
-    reader.add_totals(*vhost, totals);
+    info.in_delayed_exchanges += reader.add_totals(*vhost, info.totals);
     reader.count();
   }
-  return totals;
 }
 
-QueueNumbers totals_of_scope(const Core& core, const Scope& scope) {
-  QueueNumbers totals;
+void total_scope(const Core& core, const Scope& scope, OverviewInfo& info) {
   RegistryReader reader(core);
-  reader.each_vhost(scope, [&](const Vhost& vhost) { reader.add_totals(vhost, totals); });
-  return totals;
+  reader.each_vhost(scope, [&](const Vhost& vhost) {
+    info.in_delayed_exchanges += reader.add_totals(vhost, info.totals);
+  });
 }
 
 void count_connections(const std::vector<std::shared_ptr<const ConnectionFigures>>& connections,
@@ -79,7 +78,7 @@ class NodeManager final : public NodeOperations {
       count_objects(core_, scope, info);
       count_connections(connections_.list(scope), info);
     }
-    info.totals = whole ? totals_of_broker(core_) : totals_of_scope(core_, scope);
+    whole ? total_broker(core_, info) : total_scope(core_, scope, info);
     info.consumers = info.totals[Figure::consumers];
     return info;
   }

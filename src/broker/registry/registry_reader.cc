@@ -151,17 +151,24 @@ void RegistryReader::each_binding(const Vhost& vhost, const std::string& source,
   }
 }
 
-void RegistryReader::add_totals(const Vhost& vhost, QueueNumbers& totals) {
+uint64_t RegistryReader::add_totals(const Vhost& vhost, QueueNumbers& totals) {
+  uint64_t in_exchanges = 0;
   totals.add(vhost.past);
   QueueIndex::Walk walk(vhost.queue_index, {.figures = true});
   while (const QueueIndex::Item* queue = walk.next()) {
-    if (vhost.deleted || vhost.is_abandoned(*queue->entry))
-      totals.add_counters(queue->figures->read());
-    else
-      totals.add(queue->figures->read());
+    const QueueNumbers numbers = queue->figures->read();
+    if (vhost.deleted || vhost.is_abandoned(*queue->entry)) {
+      totals.add_counters(numbers);
+    } else {
+      totals.add(numbers);
+      if (numbers[Figure::delayed] > 0 && queue->entry->identity().type == QueueType::holding)
+        in_exchanges += numbers[Figure::delayed];
+    }
     count();
   }
   totals.add_counters(walk.missed());
+  totals.set(Figure::planned, totals[Figure::planned] + in_exchanges);
+  return in_exchanges;
 }
 
 }  // namespace tarry

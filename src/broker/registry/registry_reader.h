@@ -79,8 +79,9 @@ class RegistryReader {
                     const std::function<void(const Binding&)>& visit);
 
   /// Adds the figures of a vhost's queues. Its counters include every deleted queue exactly once,
-  /// even one that is deleted during the call.
-  void add_totals(const Vhost& vhost, QueueNumbers& totals);
+  /// even one that is deleted during the call. The messages of delayed exchanges count as planned,
+  /// and it returns their number.
+  uint64_t add_totals(const Vhost& vhost, QueueNumbers& totals);
 
  private:
   template <class Key, class Value>

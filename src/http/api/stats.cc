@@ -59,9 +59,13 @@ Result<HistoryRange, std::string> parse_range(const Request& request, const std:
 
 SteadyTime stats_now() { return stats_clock().steady_now(); }
 
+uint64_t messages_waiting(const QueueNumbers& numbers) {
+  return numbers[Figure::delayed] - std::min(numbers[Figure::delayed], numbers[Figure::planned]);
+}
+
 QueueValues queue_values(const QueueNumbers& numbers) {
   static constexpr auto kFigures = [] {
-    std::array<Figure, kQueueValues> figures{};
+    std::array<Figure, kWaitingValue> figures{};
     size_t next = 0;
     for (const FigureRow& row : kFigureTable) {
       if (has_history(row)) figures[next++] = row.figure;
@@ -69,7 +73,8 @@ QueueValues queue_values(const QueueNumbers& numbers) {
     return figures;
   }();
   QueueValues values{};
-  for (size_t i = 0; i < kQueueValues; ++i) values[i] = as_value(numbers[kFigures[i]]);
+  for (size_t i = 0; i < kWaitingValue; ++i) values[i] = as_value(numbers[kFigures[i]]);
+  values[kWaitingValue] = as_value(messages_waiting(numbers));
   return values;
 }
 
@@ -187,6 +192,11 @@ Json message_stats_json(const QueueNumbers& numbers, const HistoryBook::View& vi
     if (fields.wants("message_stats", details))
       out[details] = details_json(view, row.figure, range);
   }
+  // Snoozes also count as rejected and as scheduled retries, so a chart of failures needs them.
+  if (!internal && fields.wants("message_stats", "snooze"))
+    out["snooze"] = numbers[Figure::snoozed];
+  if (!internal && fields.wants("message_stats", "snooze_details"))
+    out["snooze_details"] = details_json(view, Figure::snoozed, range);
   // It is the only sign of an idle poller. A history would cost memory for every queue.
   if (!internal && fields.wants("message_stats", "get_empty"))
     out["get_empty"] = numbers[Figure::got_empty];

@@ -28,8 +28,12 @@ struct Context;
 constexpr bool has_history(const FigureRow& row) {
   return row.details || !row.message_stat.empty() || row.figure == Figure::snoozed;
 }
-inline constexpr size_t kQueueValues = std::ranges::count_if(kFigureTable, has_history);
-/// The figures with a history of a queue, a vhost or all queues, in the order of the table.
+inline constexpr size_t kWaitingValue = std::ranges::count_if(kFigureTable, has_history);
+inline constexpr size_t kQueueValues = kWaitingValue + 1;
+/// Returns how many messages are in the state `waiting`.
+uint64_t messages_waiting(const QueueNumbers& numbers);
+/// The figures with a history of a queue, a vhost or all queues, in the order of the table, and
+/// then messages_waiting().
 using QueueValues = std::array<int64_t, kQueueValues>;
 QueueValues queue_values(const QueueNumbers& numbers);
 /// An internal queue lists its waiting messages as ready, but the history has them as delayed,

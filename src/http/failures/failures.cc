@@ -22,6 +22,8 @@ Json cause_json(const CauseRow& row, TimeOfDay day) {
           {"waiting", row.waiting},
           {"due", row.due},
           {"snoozed", row.snoozed},
+          {"failed_waiting", row.failed_waiting},
+          {"failed_due", row.failed_due},
           {"breaker_since", instant(row.breaker_since_ms)},
           {"dead", row.dead},
           {"dropped", row.dropped},
@@ -34,42 +36,73 @@ Json cause_json(const CauseRow& row, TimeOfDay day) {
 
 BodyWriter causes_writer(const std::shared_ptr<const CauseList>& list, TimeOfDay day) {
   constexpr size_t kCausesPerSlice = 256;
-  return [list, day, next = size_t{0}, waiting = uint64_t{0}, dead = uint64_t{0},
-          dropped = uint64_t{0}](std::string& text) mutable {
+  return [list, day, next = size_t{0}, sum = CauseRow{}](std::string& text) mutable {
     if (next == 0) text += R"({"causes":[)";
     for (const size_t end = std::min(next + kCausesPerSlice, list->rows.size()); next < end;
          ++next) {
       const CauseRow& row = list->rows[next];
       text += (next > 0 ? "," : "") + json_text(cause_json(row, day));
-      waiting += row.waiting;
-      dead += row.dead;
-      dropped += row.dropped;
+      for (const auto count : {&CauseRow::waiting, &CauseRow::failed_waiting, &CauseRow::failed_due,
+                               &CauseRow::dead, &CauseRow::dropped})
+        sum.*count += row.*count;
     }
     if (next < list->rows.size()) return true;
-    text += "]," + json_text({{"waiting", waiting},
-                              {"dead", dead},
-                              {"dropped", dropped},
+    for (const auto& [queue, count] : list->snoozed) sum.snoozed += count;
+    text += "]," + json_text({{"waiting", sum.waiting},
+                              {"failed_waiting", sum.failed_waiting},
+                              {"failed_due", sum.failed_due},
+                              {"snoozed_waiting", sum.snoozed},
+                              {"dead", sum.dead},
+                              {"dropped", sum.dropped},
                               {"problems", list->problems}})
                        .substr(1);
     return false;
   };
 }
 
+void keep_failed_in(CauseList& list, const std::string& queue) {
+  std::erase_if(list.rows, [&](const CauseRow& row) { return row.queue != queue; });
+  std::erase_if(list.snoozed, [&](const auto& entry) { return entry.first != queue; });
+}
+
+/// Adds the letters of other queues that `queue` holds, of which `held` has the counts.
+void add_held(CauseList& list, CauseList held, const std::string& queue) {
+  for (CauseRow& row : held.rows) {
+    if (row.queue != queue) list.rows.push_back(std::move(row));
+  }
+  std::ranges::stable_sort(list.rows, std::greater<>(), [](const CauseRow& row) {
+    return row.waiting + row.dead + row.dropped;
+  });
+}
+
 void list_causes(Context& context, std::shared_ptr<Request> request, Responder responder) {
   for (const auto& [key, value] : request->query) {
-    if (key == "queue" || key == "stored_in") continue;
+    if (key == "queue" || key == "stored_in" || key == "in_queue") continue;
     return responder.send(Response::bad_request(
-        "'" + key + "' is not a parameter of this route; valid ones: queue, stored_in"));
+        "'" + key + "' is not a parameter of this route; valid ones: queue, stored_in, in_queue"));
   }
   const auto send = [request, responder, day = context.broker.node->time_of_day()](CauseList list) {
-    if (const std::string* queue = request->query_value("queue"))
-      std::erase_if(list.rows, [&](const CauseRow& row) { return row.queue != *queue; });
+    if (const std::string* queue = request->query_value("queue")) keep_failed_in(list, *queue);
     note_unreadable(list.unreadable, list.problems);
     send_in_pieces(responder, {}, causes_writer(std::make_shared<CauseList>(std::move(list)), day));
   };
-  context.broker.failures->causes(login_of(*request), request->scope_vhost,
-                                  request->query_text("stored_in"),
-                                  answer_later<CauseList>(responder, send));
+  const auto count = [&context, request, responder](const std::string& stored_in,
+                                                    std::function<void(CauseList)> take) {
+    context.broker.failures->causes(login_of(*request), request->scope_vhost, stored_in,
+                                    answer_later<CauseList>(responder, std::move(take)));
+  };
+  const std::string stored_in = request->query_text("stored_in");
+  const std::string* in_queue = request->query_value("in_queue");
+  if (in_queue == nullptr || (!stored_in.empty() && stored_in == *in_queue))
+    return count(stored_in, send);
+  count(stored_in, [=, queue = *in_queue](CauseList list) {
+    keep_failed_in(list, queue);
+    if (!stored_in.empty() || queue.empty()) return send(std::move(list));
+    count(queue, [=, list = std::move(list)](CauseList held) mutable {
+      add_held(list, std::move(held), queue);
+      send(std::move(list));
+    });
+  });
 }
 
 // -- Actions
@@ -122,11 +155,23 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
   return text + " At this rate it takes about " + rough_duration_text(whole * 1000) + ".";
 }
 
-std::string why_no_match(const MessageFilter& filter, uint64_t unreadable) {
+std::string left_held_text(const MessageFilter& filter, uint64_t count) {
+  if (count == 0) return "";
+  return " This leaves " + counted(count, "dead letter", "dead letters") + " that '" +
+         filter.queue.value_or("") +
+         "' holds for other queues. To take what it holds, name it as stored_in (--stored-in) "
+         "instead of queue.";
+}
+
+std::string why_no_match(const FailureOrder& order, uint64_t unreadable) {
+  const MessageFilter& filter = order.filter;
   std::string text;
   if (unreadable > 0)
     text += " You may not read " + counted(unreadable, "queue", "queues") + " with messages.";
-  if (filter.queue) text += " The queue is the one in which a message failed, by its whole name.";
+  if (order.act == WaitingAct::postpone || order.act == WaitingAct::dead_letter)
+    text += " This action takes no dead letters.";
+  if (filter.queue && !order.or_held)
+    text += " The queue is the one in which a message failed, by its whole name.";
   if (filter.message_id && !filter.names(MessageState::planned))
     text += " A job that waits for its due time needs the state planned.";
   if (filter.names(MessageState::dropped) && !filter.names(MessageState::discarded))
@@ -158,8 +203,9 @@ std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome)
   const std::string text =
       matches_text(matched) +
       places_text(outcome.failed_in, matched.planned > 0 ? "are or failed" : "failed");
-  if (matched.taken() == 0 && !outcome.left.text().empty()) return "No message is taken.";
-  if (matched.taken() == 0) return text + why_no_match(order.filter, outcome.unreadable);
+  if (matched.taken() == 0 && (outcome.left_held > 0 || !outcome.left.text().empty()))
+    return "No message is taken.";
+  if (matched.taken() == 0) return text + why_no_match(order, outcome.unreadable);
   if (order.act == WaitingAct::redeliver) return text + retry_text(order, matched);
   if (order.act == WaitingAct::postpone)
     return text + " No retry comes for at least " + duration_text(order.delay_ms) + ".";
@@ -167,7 +213,7 @@ std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome)
   return text + " Each goes to the dead-letter exchange of its queue, without another attempt.";
 }
 
-constexpr Field kActionFields[] = {kFilter,
+constexpr Field kActionFields[] = {{"filter", Field::object, kOptional, kWideFilterFields},
                                    {"all", Field::flag},
                                    kDryRun,
                                    {"rate", Field::rate},
@@ -189,7 +235,8 @@ FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& re
   } else if (act == WaitingAct::postpone) {
     order.delay_ms = static_cast<uint32_t>(read_duration_ms(reader, "delay", {.bare_unit_ms = 1}));
   }
-  const FilterTerms terms = filter_terms(reader, false);
+  FilterTerms terms = filter_terms(reader, false);
+  order.or_held = take_in_queue(terms, reader);
   if (reader.flag("all", false) && body.contains("filter"))
     reader.fail("the body must have either 'filter' or 'all'");
   if (!reader.flag("all", false) && terms.empty()) reader.fail(kNoCondition);
@@ -223,7 +270,9 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
                   return Response::json(
                       {{"matched", std::move(counts)},
                        {"last_attempt", matched.last_attempt},
-                       {"summary", summary_of(order, outcome) + outcome.left.text()},
+                       {"summary", summary_of(order, outcome) + outcome.left.text() +
+                                       left_held_text(order.filter, outcome.left_held)},
+                       {"left_stored", outcome.left_held},
                        {"at", day.from_broker_ms(outcome.at_ms)},
                        {"affected", outcome.affected},
                        {"failed", outcome.failed},
@@ -235,7 +284,8 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
 
 void word_filtered_action(AuditEvent& event, const Request& request, const Json& body, bool) {
   word_action(event, request, body, false);
-  event.name = audit_text(audit_field(body, "filter"), "queue");
+  const Json filter = audit_field(body, "filter");
+  event.name = audit_text(filter, filter.contains("in_queue") ? "in_queue" : "queue");
 }
 
 }  // namespace
@@ -245,7 +295,7 @@ void add_failure_routes(Router& router, Context& context) {
   add(kGet, "/api/failures", in_vhost(list_causes),
       "Counts waiting messages and dead letters by cause")
       .on(Work::listing)
-      .query({"queue", "stored_in"})
+      .query({"queue", "stored_in", "in_queue"})
       .also("/api/failures/{vhost}");
   add(kPost, "/api/messages/{vhost}/{action}", act_on_failures,
       "Acts on the failed messages that match a filter; {action} is retry (which takes rate "

@@ -59,6 +59,7 @@ ShownMessage shown_found(FoundMessage& message, TimeOfDay day) {
   out["cause"] = text_or_null(message.cause);
   out["cause_id"] = text_or_null(message.cause_id);
   out["last_attempt"] = message.last_attempt;
+  out["snoozed"] = message.snoozed;
   out["published_at"] = day.from_broker_ms(message.published_ms);
   out["attempts"] = Json::array();
   for (const Attempt& attempt : message.attempts) {
@@ -212,6 +213,7 @@ std::string read_search(Context& context, const Request& request, SearchTask& ta
   }
   const Json none;
   BodyReader reader(none);
+  query.or_held = take_in_queue(terms, reader);
   query.filter = filter_of_terms(context, terms, reader);
   if (query.filter.states.empty() && query.filter.ids.empty())
     query.filter.states = {MessageState::waiting, MessageState::dead};
@@ -237,7 +239,7 @@ void add_search_routes(Router& router, Context& context) {
   add(kGet, "/api/messages", in_vhost(search_messages),
       "Lists, counts or exports the messages that match a filter")
       .on(Work::searching)
-      .query(kFilterFields)
+      .query(kWideFilterFields)
       .query({{"limit payload_bytes", Field::integer},
               "cursor format",
               {"skip_counts unacked", Field::flag}})

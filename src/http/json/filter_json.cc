@@ -13,6 +13,19 @@ MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyRe
   return {};
 }
 
+bool take_in_queue(FilterTerms& terms, BodyReader& reader) {
+  const auto found = std::ranges::find(terms, "in_queue", &FilterTerms::value_type::first);
+  if (found == terms.end()) return false;
+  if (found->second.empty()) reader.fail("filter: 'in_queue' must not be empty");
+  const auto names_queue = [](const auto& term) {
+    return term.first == "queue" || term.first == "in_queue";
+  };
+  if (std::ranges::count_if(terms, names_queue) > 1)
+    reader.fail("filter: 'in_queue' may be given only once, and not with 'queue'");
+  found->first = "queue";
+  return true;
+}
+
 FilterTerms filter_terms(BodyReader& reader, bool skips_unset) {
   FilterTerms terms;
   if (!reader.has("filter")) return terms;

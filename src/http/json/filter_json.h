@@ -23,6 +23,10 @@ inline constexpr Field kFilterFields[] = {
     {"failed_before failed_after due_before due_after", Field::instant},
     {"halted", Field::flag}};
 inline constexpr Field kFilter{"filter", Field::object, kOptional, kFilterFields};
+/// The routes that cover several queues take one more key.
+inline constexpr Field kWideFilterFields[] = {
+    {"", Field::object, kOptional, kFilterFields},
+    {"in_queue", Field::text, kOptional, "The queue in which it failed, or the one that holds it"}};
 inline constexpr Field kDryRun{"dry_run", Field::flag};
 
 /// Returns the action on failed messages that is the last segment of the path. The error is the
@@ -35,6 +39,8 @@ inline Json text_or_null(const std::string& text) { return text.empty() ? Json()
 
 /// Fails the reader if the terms are no valid filter.
 MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader);
+/// Turns the key `in_queue` into `queue`, and returns whether it was there.
+bool take_in_queue(FilterTerms& terms, BodyReader& reader);
 /// Returns the terms of the object `filter` in a body. A list gives one term for each value. With
 /// `skips_unset`, null counts as absent, and so does "" where the first routes took it that way.
 FilterTerms filter_terms(BodyReader& reader, bool skips_unset);

@@ -73,6 +73,7 @@ void put_figures(ObjectWriter& out, Management& broker, const QueueInfo& queue) 
     if (row.needs_stream && queue.type != QueueType::stream) continue;
     if (!row.field.empty()) out.lazy(row.field, [&] { return figure_json(broker, numbers, row); });
   }
+  out.put("messages_waiting", messages_waiting(numbers));
   out.lazy("retry_stats", [&] { return retry_stats_json(broker, numbers); });
   // RabbitMQ has these names, and leaves them out while nothing waits.
   for (const auto& [field, figure] : {std::pair{"next_delayed_at", Figure::next_due_ms},
@@ -96,7 +97,7 @@ const std::vector<std::pair<Figure, std::string>>& details_fields() {
 }
 
 bool wants_rates(const Fields& fields) {
-  return fields.wants("message_stats") ||
+  return fields.wants("message_stats") || fields.wants("messages_waiting_details") ||
          std::ranges::any_of(details_fields(),
                              [&](const auto& one) { return fields.wants(one.second); });
 }
@@ -115,6 +116,9 @@ void put_rates(Context& context, ObjectWriter& out, const QueueInfo& queue, cons
     const Figure source = queue.internal ? Figure::delayed : figure;
     out.lazy(name, [&] { return details_json(view, source, range.lengths); });
   }
+  if (queue.internal) return;
+  out.lazy("messages_waiting_details",
+           [&] { return details_json(view, kWaitingValue, range.lengths); });
 }
 
 /// The connection that an exclusive queue belongs to.

@@ -15,7 +15,9 @@ Response aggregated_metrics(Context& context, const Request&) {
   const OverviewInfo info = context.broker.node->overview({});
   put_broker_metrics(out, context, info, {metric_group::kAggregated});
   put_client_sums(out, context.broker, info);
-  put_queue_sums(out, info.totals, context.broker.node->now());
+  QueueNumbers sums = info.totals;
+  sums.set(Figure::planned, sums[Figure::planned] - info.in_delayed_exchanges);
+  put_queue_sums(out, sums, context.broker.node->now());
   put_link_sums(out, context.broker);
   return metrics_response(out.text());
 }

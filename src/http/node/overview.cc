@@ -50,6 +50,9 @@ Json listeners_json(const Context& context, const OverviewInfo& info) {
 Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook::View& view,
                    const Caller& caller, bool whole, const StatsRange& range) {
   Json totals = totals_json(&FigureRow::in_overview, info.totals, view, range.lengths);
+  totals["messages_waiting"] = messages_waiting(info.totals);
+  totals["messages_waiting_details"] = details_json(view, kWaitingValue, range.lengths);
+  totals["messages_planned"] = info.totals[Figure::planned] - info.in_delayed_exchanges;
   Json stats = message_stats_json(info.totals, view, range.msg_rates);
   Json out{{"product_name", "TarryMQ"},
            {"product_version", info.version},

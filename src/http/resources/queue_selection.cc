@@ -121,6 +121,8 @@ std::optional<SortKey> sort_key(Context& context, const std::string& path) {
   if (path == "exclusive") return SortKey{[](Queue q) { return q.exclusive; }};
   if (path == "auto_delete") return SortKey{[](Queue q) { return q.auto_delete; }};
   if (path == "internal") return SortKey{[](Queue q) { return q.internal; }};
+  if (path == "messages_waiting")
+    return SortKey{[](Queue q) { return static_cast<double>(messages_waiting(q.numbers)); }};
   for (const FigureRow& row : kFigureTable) {
     if (auto key = key_of_figure(context, row, path)) return key;
   }

@@ -64,8 +64,8 @@ uint16_t CauseTable::add(CauseCount cause) {
   return entry->second;
 }
 
-std::vector<CauseCount> CauseTable::close_count(const std::map<uint16_t, uint64_t>& counts) {
-  std::vector<CauseCount> present;
+CauseCensus CauseTable::close_count(const std::map<uint16_t, uint64_t>& counts) {
+  CauseCensus present;
   for (auto entry = by_key_.begin(); entry != by_key_.end();) {
     CauseCount& cause = causes_[entry->second - kFirstLabel];
     const auto counted = [&](bool due) {
@@ -75,7 +75,8 @@ std::vector<CauseCount> CauseTable::close_count(const std::map<uint16_t, uint64_
     cause.due = counted(true);
     cause.count = cause.due + counted(false);
     if (cause.count > 0) {
-      if (!cause.snoozed || !cause.id.empty()) present.push_back(cause);
+      if (cause.snoozed) present.snoozed += cause.count - cause.due;
+      if (!cause.snoozed || !cause.id.empty()) present.counts.push_back(cause);
       ++entry;
       continue;
     }

@@ -31,7 +31,7 @@ class CauseTable {
     return static_cast<uint16_t>(2 * label + (due ? 1 : 0));
   }
   /// Takes the number of messages for each count_key(), and forgets the causes that have none.
-  std::vector<CauseCount> close_count(const std::map<uint16_t, uint64_t>& counts);
+  CauseCensus close_count(const std::map<uint16_t, uint64_t>& counts);
 
   bool is_being_counted = false;
 

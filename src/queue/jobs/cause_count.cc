@@ -42,7 +42,7 @@ class CauseCounting final : public QueueJob, public RecordWalk::Visitor {
     if (!has_turn_) has_turn_ = !std::exchange(table_.is_being_counted, true);
     CauseCensus census;
     if (has_turn_ && walk_.advance(parts_, *this)) {
-      census.counts = table_.close_count(counts_);
+      census = table_.close_count(counts_);
       mark_breakers_cause(queue_, census.counts);
     } else {
       if (walk_.has_moved()) note_progress();

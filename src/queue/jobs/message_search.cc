@@ -279,6 +279,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     message.queue = facts.queue;
     message.reason = facts.reason;
     message.last_error = facts.error;
+    message.snoozed = facts.is_snoozed();
     message.cause = facts.cause();
     message.cause_id = facts.cause_id();
     message.published_ms = facts.fetched.record.published_ms;

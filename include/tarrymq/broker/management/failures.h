@@ -21,12 +21,16 @@ struct CauseRow {
   uint64_t first_ms = 0, last_ms = 0, last_dead_ms = 0;  // in broker time; 0 if unknown
   uint64_t due = 0, snoozed = 0;                         // of the waiting ones, as in CauseCount
   uint64_t breaker_since_ms = 0;                         // as in CauseCount
+  uint64_t failed_waiting = 0,
+           failed_due = 0;  // Neither has snoozes, and the first has no due ones.
 };
 
 struct CauseList {
   std::vector<CauseRow> rows;         // the largest first
   std::vector<std::string> problems;  // They say which queues could not be counted.
   uint64_t unreadable = 0;  // queues that were left out, because the user lacks the permission
+  /// The snoozed messages whose delay is running, by the name of their queue. Most have no cause.
+  std::map<std::string, uint64_t> snoozed{};
 };
 
 /// A page of the messages in several queues that match a filter.
@@ -52,6 +56,7 @@ struct FailureOrder {
   std::optional<bool> reset_budget{};  // By default only dead letters get a new budget.
   uint32_t delay_ms = 0;
   bool dry_run = false;
+  bool or_held = false;  // as in SearchQuery
 };
 
 struct FailureOutcome {
@@ -65,6 +70,8 @@ struct FailureOutcome {
   std::vector<std::string> problems;
   uint64_t unreadable = 0;  // as in CauseList
   FaultsLeft left{};
+  /// The dead letters that are no matches only because the filter's `queue` merely holds them.
+  uint64_t left_held = 0;
 };
 
 /// Failed messages across queues (retry-spec 46 to 49). Each operation covers the queues that the

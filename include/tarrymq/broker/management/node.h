@@ -27,6 +27,7 @@ struct OverviewInfo {
   uint64_t uptime_ms = 0;
   uint64_t connections = 0, channels = 0, exchanges = 0, queues = 0, consumers = 0;
   QueueNumbers totals;  // summed over all queues; companions count as delayed
+  uint64_t in_delayed_exchanges = 0;  // messages, which `totals` has among the planned ones
   uint64_t connections_opened = 0, connections_closed = 0, queues_created = 0, queues_deleted = 0;
   uint64_t connection_moves = 0;  // from one shard to another
   uint64_t queues_declared = 0;  // includes declarations of queues that existed
