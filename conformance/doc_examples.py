@@ -231,15 +231,18 @@ def redrives(s: Session) -> None:
     s.channel.queue_declare("failed-messages", durable=True)
     s.channel.queue_declare("invoices", durable=True, arguments=TO_FAILED)
     s.channel.queue_declare("orders", durable=True, arguments={"x-delivery-limit": 0, **TO_FAILED})
-    s.fail("invoices", "rejected", {"x-retry-permanent": True})
-    redrive = "tarrymqctl redrive failed-messages --reason delivery_limit --rate 100"
+    redrive = "tarrymqctl redrive failed-messages --rate 100"
     for commands in (example("redrive-commands"), f"{redrive} --dry-run; {redrive} --wait; tarrymqctl list_redrives"):
-        s.channel.queue_purge("orders")
+        s.fail("invoices", "a bad input", {"x-retry-permanent": True})
         s.fail("orders", "over the limit", {})
         s.expect("failed-messages", messages_ready=2)
         s.shell(commands)
-        s.expect("orders", messages_ready=1)
-        s.expect("failed-messages", messages_ready=1)
+        s.expect("failed-messages", messages=0)
+        for queue in "orders", "invoices":
+            s.expect(queue, messages_ready=1)
+            s.channel.queue_purge(queue)
+    s.fail("invoices", "rejected", {"x-retry-permanent": True})
+    s.expect("failed-messages", messages_ready=1)
     s.shell(r"""
         curl -sf -u guest:guest localhost:15672/api/queues/%2F/failed-messages/redrive \
             -d '{"filter": {"queue": "invoices"}, "rate": 100}'

@@ -199,8 +199,8 @@ void add_redrive_commands(CLI::App& app, Session& session) {
           "Move only messages that this queue dead-lettered; the same as --queue")
       ->check(not_empty());
   add_example(*start,
-              "  tarrymqctl redrive failed-messages --reason delivery_limit --rate 100 --dry-run\n"
-              "  tarrymqctl redrive failed-messages --reason delivery_limit --rate 100 --wait");
+              "  tarrymqctl redrive failed-messages --rate 100 --dry-run\n"
+              "  tarrymqctl redrive failed-messages --rate 100 --wait");
   add_command_across_vhosts(
       app, session, kRedriveGroup, "list_redrives", "Lists running and finished redrives",
       [&session](const VhostFilter& vhosts) {
