@@ -93,7 +93,7 @@ def queues(world):
     out, _ = world.run("list_queues", "name", "messages")
     lines = out.splitlines()
     check(lines[0].split() == ["name", "messages"] and ["work", "2"] in [line.split() for line in lines], out)
-    check("amq.retry-work" in out, "no companion: " + out)
+    check("amq.retry-work" not in out, "a companion: " + out)
     check({"name": "work", "messages": 2} in world.json("list_queues", "name", "messages"), "as JSON")
     check(world.run("-q", "list_queues", "name", "--name", "oth")[0] == "other\n", "filter")
     _, err = world.run("list_queues", "name", "mesages", "message_stats.publish")

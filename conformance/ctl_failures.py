@@ -106,6 +106,37 @@ def lists_and_exports_reach_every_message(shop: Shop) -> None:
         contains(terminal.finish(REFUSED), "cannot write")
 
 
+def a_list_finds_a_dead_letter_queue_by_its_name(shop: Shop) -> None:
+    for words in ["list_messages"], ["list_messages", "--error", "503"], ["find", "order"]:
+        check(shop.names(*words, "--queue", "dead") == ["order-4"], words)
+    for words in [], ["--error", "503"]:
+        rows = shop.json("list_failures", "--queue", "dead", *words)
+        check([(row["queue"], row["waiting"], row["dead"]) for row in rows] == [("pay", 0, 1)], rows)
+    check(json.loads(shop.run("export_messages", "--queue", "dead")[0])["stored_in"] == "dead", "the export")
+    check(shop.names("list_messages", "--queue", "dead", "--stored-in", "pay") == [], "both conditions")
+    check(len(shop.names("list_messages", "--queue", "pay")) == 4, "the queue in which they failed")
+    check(shop.api("GET", "messages?queue=dead")["items"] == [], "the key queue of the API")
+
+
+def an_action_says_which_letters_a_named_queue_only_holds(shop: Shop) -> None:
+    shop.channel.queue_declare("pay2", durable=True, arguments={
+        "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "pay"})
+    shop.fail("order-6", "bad input", dies=True, queue="pay2")
+    shop.expect(waiting=3, dead=2)
+    for action in "retry_messages", "drop_messages":
+        out, _ = shop.run(action, "--queue", "dead")
+        contains(out, "No message is taken. This leaves 1 dead letter that 'dead' holds", "--stored-in")
+    contains(shop.run("postpone_messages", "--queue", "dead", "--for", "1h")[0], "takes no dead letters")
+    shop.expect(waiting=3, dead=2)
+    either = shop.api("POST", "messages/%2F/drop", {"filter": {"in_queue": "pay"}, "dry_run": True})
+    check(either["matched"] == {"waiting": 3, "dead": 2} and either["left_stored"] == 0, either)
+    contains(shop.run("drop_messages", "--queue", "pay")[0], "This leaves 1 dead letter", "dropped 4 messages")
+    shop.expect(waiting=0, dead=1)
+    check(shop.names("list_messages", "--queue", "pay") == ["order-6"], "what is left")
+    shop.api("POST", "messages/%2F/retry", {"filter": {"in_queue": "pay"}})
+    until(lambda: shop.api("GET", "queues/%2F/pay2")["messages_ready"] == 1, "the letter is back")
+
+
 def a_message_is_found_and_shown(shop: Shop) -> None:
     check(sorted(shop.names("find", "order-")) == [f"order-{n}" for n in range(1, 6)], shop.names("find", "order-"))
     check(shop.run("-q", "find", "order-4")[0].split()[1:5] == ["pay", "dead", "dead", "1"], "the place")
@@ -113,7 +144,9 @@ def a_message_is_found_and_shown(shop: Shop) -> None:
     check(shop.run("find", "absent") == ("", "no message matches\n") and shop.json("find", "absent") == [], "no match")
     for command in "list_messages", "list_failures", "retry_messages":
         contains(shop.run(command, "--queue", "pa")[1], "there is no queue 'pa'")
-    check(shop.run("list_messages", "--queue", "mail")[1] == "no message matches\n", "a queue that exists")
+    check(shop.run("list_messages", "--queue", "mail")[1].splitlines() == [
+        "no message matches", "ready and unacked messages were not searched; --state any includes them"],
+        "a queue that exists")
     check(not shop.channel.basic_get("mail")[0].redelivered, "the search counted a delivery")
     out, _ = shop.run("show_message", shop.one("order-3")["id"])
     contains(out, "state: waiting", "\n  KeyError: 'CHF'\n", 'File "worker.py"', "\n  body of order-3\n")
@@ -278,6 +311,7 @@ def texts_stay_text(shop: Shop) -> None:
 
 @cases([
     causes_are_counted_with_any_filter, lists_and_exports_reach_every_message, a_message_is_found_and_shown,
+    a_list_finds_a_dead_letter_queue_by_its_name, an_action_says_which_letters_a_named_queue_only_holds,
     actions_take_ids_a_filter_or_all, the_older_commands_take_the_filter, a_mistake_never_widens_an_action,
     a_question_covers_only_what_it_counted, top_shows_what_is_wrong_and_restores_the_terminal,
     tail_prints_each_new_failure_once, the_trash_is_shown_and_tables_keep_their_columns,

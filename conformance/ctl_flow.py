@@ -87,7 +87,7 @@ def f10_groups_are_listed_given_exceptions_and_purged(rig: Rig) -> None:
     rig.run("group_clear", "tenants", ODD_KEY)
     contains(rig.run("group", "tenants", ODD_KEY)[0], "state: ready\n")
     out, err = rig.run("purge_group", "tenants", ODD_KEY)
-    check(out.startswith("purged 2 messages from group") and "This will" in err and "\x1b" not in out + err, out + err)
+    check(out.startswith("purged 2 messages from group") and not err and "\x1b" not in out + err, out + err)
     until(lambda: rig.json("list_queues", "--name", "tenants", "groups") == [{"groups": 1}], "one group is left")
     declare(rig, "spaces", ["a"], group_by="header: k ")
     rig.run("publish", "spaces", "no key")

@@ -120,7 +120,7 @@ def only_a_yes_goes_on(rig: Rig) -> None:
 
 
 def scripts_are_not_asked(rig: Rig) -> None:
-    shown = "This will remove 5 messages from queue 'jobs' in vhost 'x'.\npurged 5 messages from queue 'jobs'\n"
+    shown = "purged 5 messages from queue 'jobs'\n"
     shown += "the trash keeps 5 messages; to undo this, run:\n  tarrymqctl retry_messages --vhost x --queue jobs "
     fill_vhost(rig, "x")
     with Terminal(rig, "purge_queue", "-p", "x", "jobs", "--yes") as terminal:

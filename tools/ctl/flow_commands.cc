@@ -94,8 +94,10 @@ void set_group(Session& session, const FlowCall& call) {
 
 void purge_group(Session& session, const FlowCall& call) {
   const std::string group = "group '" + call.key + "' of queue '" + call.queue + "'";
-  session.confirm([&] {
-    return "remove all ready and waiting messages from " + group + " in vhost '" + call.vhost + "'";
+  session.confirm([&]() -> std::string {
+    if (!session.asks()) return "";  // The result says it all.
+    return "remove all ready, waiting and planned messages from " + group + " in vhost '" +
+           call.vhost + "'";
   });
   const Json answer = session.client().call("DELETE", call.group_at("/contents")).json();
   if (session.format() == Format::json) return print_object(answer, Format::json);
@@ -166,7 +168,8 @@ void add_flow_commands(CLI::App& app, Session& session) {
   add_setting_options(*group, tarry::kExceptionRows, o->body);
   add_for_group("group_clear", "Removes the exception of one group, which also ends its pause",
                 [](Session& s, const FlowCall& call) { s.client().remove(call.group_at()); });
-  add_for_group("purge_group", "Removes the ready and waiting messages of one group", purge_group);
+  add_for_group("purge_group", "Removes the ready, waiting and planned messages of one group",
+                purge_group);
 }
 
 }  // namespace ctl

@@ -47,14 +47,13 @@ std::vector<std::string> words_of(const std::string& text) {
 }
 
 const List kLists[] = {
-    {"list_queues", "Lists queues, including the companion queues that hold waiting retries",
-     "queues", ListScope::one_vhost, default_queue_columns(),
+    {"list_queues", "Lists queues", "queues", ListScope::one_vhost, default_queue_columns(),
      "arguments auto_delete consumer_capacity consumer_utilisation delivery_limit durable "
      "effective_policy_definition exclusive exclusive_consumer_tag head_message_timestamp internal "
      "last_due_at memory message_stats messages_details messages_delayed_details "
      "messages_ready_details messages_unacknowledged_details next_due_at node operator_policy "
      "dead_letter_exchange dead_letter_queue delayed_retry effective_arguments last_delayed_at "
-     "next_delayed_at "
+     "next_delayed_at messages_waiting messages_waiting_details "
      "owner policy retry_enabled retry_rule retry_stats single_active_consumer_tag state type "
      "vhost"},
     {"list_exchanges", "Lists exchanges", "exchanges", ListScope::one_vhost,
@@ -124,7 +123,7 @@ const List kLists[] = {
 struct ListOptions {
   std::vector<std::string> columns;
   std::string filter, sort;
-  bool all_vhosts = false, reverse = false, regex = false;
+  bool all_vhosts = false, reverse = false, regex = false, companions = false;
 };
 
 void collect_fields(const Json& object, const std::string& prefix, std::vector<std::string>& out) {
@@ -203,6 +202,23 @@ void hide_upstream_passwords(Json& uri) {
   uri = without_password(text.substr(0, text.find('?')));
 }
 
+/// A companion shows its owner's delayed messages once more, and as ready.
+bool asks_for_companions(const ListOptions& options) {
+  const auto has = [&](const char* column) {
+    return std::ranges::count(options.columns, column) > 0;
+  };
+  return options.companions || options.filter.find("amq") != std::string::npos ||
+         options.filter.find("retry-") != std::string::npos || has("owner") || has("internal");
+}
+
+void remark_on_planned(const Session& session, const Json& queues) {
+  uint64_t planned = 0;
+  for (const Json& queue : queues) planned += number_at(queue, "messages_planned");
+  if (planned == 0) return;
+  session.say("messages_delayed includes " + counted(planned, "planned job") +
+              "; the columns messages_waiting and messages_planned tell them apart");
+}
+
 /// Prints the rows at the path `at` that `vhosts` selects.
 void list(Session& session, const List& what, const ListOptions& options, const std::string& at,
           const VhostFilter& vhosts) {
@@ -220,6 +236,11 @@ void list(Session& session, const List& what, const ListOptions& options, const 
     for (const tarry::SettingKey& key : tarry::kFlowRows) wanted.append(",").append(key.name);
   }
   Query query;
+  const bool of_queues = std::string_view(what.base) == "queues";
+  if (of_queues && !asks_for_companions(options)) query.emplace_back("hide_companions", "true");
+  const bool names_planned =
+      of_queues && options.columns.empty() && session.format() != Format::json;
+  if (names_planned) wanted += ",messages_planned";
   if (!options.sort.empty()) {
     query.emplace_back("sort", options.sort);
     wanted += "," + options.sort;
@@ -244,6 +265,7 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   }
   if (of_clients && std::ranges::any_of(rows, is_by_token)) columns.emplace_back("auth");
   remark_on_unknown(session, what, at, rows, typed);
+  if (names_planned) remark_on_planned(session, rows);
   session.print_list(std::move(rows), columns);
 }
 
@@ -283,6 +305,9 @@ void add_list_commands(CLI::App& app, Session& session) {
     command->add_flag("--regex", options->regex, "Treat --name as a regular expression");
     command->add_option("--sort", options->sort, "Field to sort by");
     command->add_flag("--reverse", options->reverse, "Sort in descending order");
+    if (std::string_view(what.base) == "queues")
+      command->add_flag("--companions", options->companions,
+                        "Also list amq.retry-*, which show delayed messages once more, as ready");
     if (what.scope == ListScope::one_vhost)
       command->add_flag("--all-vhosts", options->all_vhosts,
                         "List all virtual hosts instead of only --vhost");

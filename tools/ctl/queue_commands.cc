@@ -118,6 +118,7 @@ void delete_queues(Session& session, const std::string& vhost, const QueueOption
 
 void purge_queues(Session& session, const std::string& vhost, const QueueOptions& o) {
   session.confirm([&]() -> std::string {
+    if (!session.asks()) return "";  // The result says it all.
     const QueueContents contents = contents_of(session, vhost, o.names);
     if (!contents.complete) return "remove all messages from " + contents.label;
     if (contents.queued == 0) return "";

@@ -22,7 +22,7 @@ void show_so_far(const Json& queue) {
   const auto number = [&](const char* key) { return cell(stats.value(key, Json(0))); };
   std::cout << "since the broker started: " << number("scheduled") << " scheduled, "
             << number("redelivered") << " came due, " << number("postponed") << " postponed, "
-            << cell(queue.value("messages_delayed", Json(0))) << " waiting now\n"
+            << messages_waiting(queue) << " waiting now\n"
             << "dead-lettered: " << by_reason(stats.value("dead_lettered", Json::object()))
             << "; dropped: " << by_reason(stats.value("dropped", Json::object())) << "\n";
   if (const uint64_t kept = number_at(queue, "trash_messages"),
@@ -93,8 +93,9 @@ void show_retry(Session& session, const std::string& vhost, const ScheduleOption
     const std::string gap = dead_letter_gap(retry);
     if (!gap.empty()) std::cout << "the queue drops messages at the limit, because " << gap << "\n";
   }
-  show_so_far(session.client().get(path("queues", vhost, o.queue),
-                                   {{"columns", "retry_stats,messages_delayed,trash_messages"}}));
+  show_so_far(session.client().get(
+      path("queues", vhost, o.queue),
+      {{"columns", "retry_stats,messages_delayed,messages_planned,trash_messages"}}));
   say_warnings(session, retry);
 }
 
@@ -226,7 +227,11 @@ std::string delayed_plan(Session& session, const std::string& vhost, const Delay
         "GET", path("queues", vhost, o.queue) + "/delayed?page_size=1&payload_bytes=0");
     if (page.status == 401 || page.status == 404) return "";  // The action will fail as well.
     const bool known = page.status == 200;
-    const uint64_t count = known ? number_at(page.json(), "total_count") : 0;
+    // That list also has the planned jobs, which these actions leave alone.
+    const Json queue =
+        session.client().try_get(path("queues", vhost, o.queue), {{"columns", "messages_planned"}});
+    uint64_t count = known ? number_at(page.json(), "total_count") : 0;
+    count -= std::min(count, number_at(queue, "messages_planned"));
     if (known && count == 0) return "";
     messages = known ? counted(count, "waiting message") : "the waiting messages";
   }
@@ -270,7 +275,7 @@ void add_delayed(CLI::App& app, Session& session) {
   const Commands<DelayedOptions> commands{app, session, kRetryGroup};
   const auto& o = commands.options;
   CLI::App* list = commands.add(
-      "list_delayed", "Lists the messages of a queue that wait for a retry, ordered by due time",
+      "list_delayed", "Lists the waiting messages and planned jobs of a queue, ordered by due time",
       list_delayed);
   add_required(*list, "queue", o->queue);
   add_defaulted(*list, "-n,--count", o->count, "Maximum number of messages")

@@ -8,6 +8,7 @@
 
 #include "ctl/command.h"
 #include "ctl/display_text.h"
+#include "ctl/failures/selection.h"
 
 namespace ctl {
 namespace {
@@ -55,9 +56,9 @@ void status(Session& session) {
   line("Unacknowledged",
        std::to_string(number_at(overview, "queue_totals.messages_unacknowledged")));
   const uint64_t delayed = number_at(overview, "queue_totals.messages_delayed");
-  const uint64_t planned = std::min(delayed, number_at(overview, "queue_totals.messages_planned"));
-  line("Waiting for a retry", std::to_string(delayed - planned));
-  if (planned > 0) line("Planned", std::to_string(planned));
+  const uint64_t waiting = messages_waiting(at_path(overview, "queue_totals"));
+  line("Waiting for a retry", std::to_string(waiting));
+  if (delayed > waiting) line("Planned", std::to_string(delayed - waiting));
   if (const uint64_t kept = number_at(overview, "queue_totals.stream_messages"))
     line("Kept in streams", std::to_string(kept));
   if (const auto reason = overview.value("disk_alarm_reason", std::string()); !reason.empty())

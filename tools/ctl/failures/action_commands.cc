@@ -101,6 +101,7 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   if (matched_in(answer) == 0) name_unknown_queues(session, {vhost}, o.filter);
   if (action.takes_dropped && o.ids.empty() && matched_in(answer) == 0)
     point_to_trash(session, {vhost}, o.filter);
+  if (o.ids.empty() && matched_in(answer) == 0) point_to_planned(session, {vhost}, o.filter);
   const auto none_found = [&] {
     const std::string states = action.takes_dropped ? "waiting, dead or dropped" : "waiting";
     return no_such_message(

@@ -28,7 +28,7 @@ using QueueKey = std::pair<std::string, std::string>;  // the vhost and the name
 constexpr std::pair<const char*, const char*> kTopFigures[] = {
     {"ready", "messages_ready"},
     {"unacked", "messages_unacknowledged"},
-    {"waiting", "messages_delayed"},
+    {"planned", "messages_planned"},
     {"consumers", "consumers"},
     {"in/s", "message_stats.publish_details.rate"},
     {"ack/s", "message_stats.ack_details.rate"},
@@ -36,9 +36,8 @@ constexpr std::pair<const char*, const char*> kTopFigures[] = {
 
 void keep_top_queues(Json::array_t& rows, size_t count) {
   std::ranges::stable_sort(rows, std::greater(), [](const Json& row) {
-    return std::tuple(
-        number_at(row, "waiting") + number_at(row, "dead") + number_at(row, "dropped"),
-        number_at(row, "ready") + number_at(row, "unacked"), row.value("in/s", 0.0));
+    return std::tuple(number_at(row, "failed"), number_at(row, "ready") + number_at(row, "unacked"),
+                      row.value("in/s", 0.0));
   });
   rows.resize(std::min(rows.size(), count));
 }
@@ -49,12 +48,16 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
   std::map<QueueKey, Json> found;
   const Json failures = client.get(path_in(vhosts, "failures"));
   for (const Json& cause : failures.at("causes")) {
+    if (failed_in_cause(cause) == 0) continue;
     Json& row = found[{text_at(cause, "vhost"), text_at(cause, "queue")}];
     row.emplace("cause", cause.at("cause"));
-    for (const char* key : {"waiting", "dead", "dropped"})
+    row["failed"] = number_at(row, "failed") + failed_in_cause(cause);
+    row["due"] = number_at(row, "due") + failed_due(cause);
+    for (const char* key : {"dead", "dropped"})
       row[key] = number_at(row, key) + number_at(cause, key);
   }
-  std::string columns = "vhost,name,type,messages_planned";
+  std::string columns =
+      "vhost,name,type,messages_waiting,messages_delayed,message_stats.snooze_details";
   for (const auto& figure : kTopFigures) columns += std::string(",") + figure.second;
   const auto add_figures = [](Json& row, const Json& queue) {
     for (const auto& [column, field] : kTopFigures) {
@@ -63,8 +66,10 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
                     : std::string_view(column).ends_with("/s") ? Json(0.0)
                                                                : Json(0);
     }
-    const uint64_t delayed = number_at(row, "waiting");
-    row["waiting"] = delayed - std::min(delayed, number_at(queue, "messages_planned"));
+    row["waiting"] = messages_waiting(queue);
+    if (const Json snoozes = at_path(queue, "message_stats.snooze_details.rate");
+        !snoozes.is_null())
+      row["retry/s"] = std::max(row["retry/s"].get<double>() - snoozes.get<double>(), 0.0);
     if (at_path(queue, "type") == "stream") row["ready"] = 0;  // Its messages are no backlog.
   };
   for (const char* order : {"messages", "message_stats.publish_details.rate"}) {
@@ -80,7 +85,8 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
   Json::array_t rows;
   for (auto& [key, row] : found) {
     row.update({{"vhost", key.first}, {"queue", key.second}});
-    for (const char* state : {"dead", "dropped"}) row[state] = number_at(row, state);
+    for (const char* state : {"failed", "due", "dead", "dropped"})
+      row[state] = number_at(row, state);
     rows.push_back(std::move(row));
   }
   keep_top_queues(rows, count);
@@ -144,10 +150,13 @@ std::vector<std::string> top_lines(const Json& look, std::optional<size_t> width
     columns.insert(columns.end() - 1, "retry/s");
     columns.insert(columns.begin() + 1, "consumers");
   }
-  // A script may count the columns, so only a terminal gets this one.
-  const auto has_dropped = [](const Json& row) { return number_at(row, "dropped") > 0; };
-  if (output_columns() && std::any_of(queues.begin(), queues.end(), has_dropped))
-    columns.insert(std::ranges::find(columns, "in/s"), "dropped");
+  // A script may count the columns, so only a terminal gets these.
+  for (const auto& [column, before] :
+       {std::pair{"due", "dead"}, std::pair{"planned", "dead"}, std::pair{"dropped", "in/s"}}) {
+    const auto has_some = [key = column](const Json& row) { return number_at(row, key) > 0; };
+    if (output_columns() && std::any_of(queues.begin(), queues.end(), has_some))
+      columns.insert(std::ranges::find(columns, before), column);
+  }
   if (std::any_of(queues.begin(), queues.end(), names_vhost))
     columns.insert(columns.begin(), "vhost");
   if (look.contains("clusters")) columns.insert(columns.begin(), "cluster");

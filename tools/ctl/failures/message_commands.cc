@@ -61,11 +61,13 @@ void sort_causes(Json::array_t& rows) {
   });
 }
 
-/// The broker keeps counts for each queue. Any other filter needs a walk through the matches.
-Json count_causes(Session& session, const VhostFilter& vhosts, Json filter) {
-  if (filter.size() == filter.count("queue") + filter.count("stored_in")) {
+/// The broker keeps counts for each queue. Any other filter needs a walk through the matches. It
+/// adds the waiting messages that were snoozed to `snoozed`.
+Json count_causes(Session& session, const VhostFilter& vhosts, Json filter, uint64_t& snoozed) {
+  if (names_only_queues(filter)) {
     const Json counted = session.client().get(path_in(vhosts, "failures"), query_of(filter));
     say_problems(session, counted);
+    snoozed += number_at(counted, "snoozed_waiting");
     return counted.at("causes");
   }
   // An older broker has no trash, and would refuse that state.
@@ -76,7 +78,9 @@ Json count_causes(Session& session, const VhostFilter& vhosts, Json filter) {
   for_each_page(session, vhosts, filter, 0, 0, [&](Json& messages) {
     for (Json& message : messages) {
       if (std::ranges::count(kFailedStates, text_at(message, "state")) == 0) continue;
-      if (message["cause"].is_null()) continue;  // It is snoozed.
+      const bool is_snoozed = at_path(message, "snoozed") == true || message["cause"].is_null();
+      snoozed += is_snoozed ? 1 : 0;
+      if (message["cause"].is_null()) continue;
       const Json key{{"id", message["cause_id"]},
                      {"cause", message["cause"]},
                      {"vhost", message["vhost"]},
@@ -84,6 +88,8 @@ Json count_causes(Session& session, const VhostFilter& vhosts, Json filter) {
       Json& row = found.try_emplace(key, key).first->second;
       for (const char* state : kFailedStates)
         row[state] = number_at(row, state) + (message["state"] == state ? 1 : 0);
+      row["failed_waiting"] =
+          number_at(row, "failed_waiting") + (message["state"] == "waiting" && !is_snoozed ? 1 : 0);
       const Json& time = message["failed_at"];
       if (row["first_seen"].is_null() || time < row["first_seen"]) row["first_seen"] = time;
       if (row["last_seen"] < time) row["last_seen"] = time;
@@ -95,10 +101,17 @@ Json count_causes(Session& session, const VhostFilter& vhosts, Json filter) {
   return rows;
 }
 
+void say_due(const Session& session, uint64_t due) {
+  if (due == 0) return;
+  session.say("an open breaker holds back " + counted(due, "failed message") +
+              " whose delay is over; those are due, and list_messages --state ready shows them");
+}
+
 void print_causes(Session& session, const VhostFilter& vhosts, const ReadOptions& o, Json rows) {
   uint64_t dropped = 0, due = 0;
   for (Json& row : rows) {
     dropped += number_at(row, "dropped");
+    row.update({{"waiting", failed_waiting(row)}, {"due", failed_due(row)}});
     due += number_at(row, "due");
     for (const char* key : {"first_seen", "last_seen"}) row[key] = time_text(row[key]);
   }
@@ -108,11 +121,9 @@ void print_causes(Session& session, const VhostFilter& vhosts, const ReadOptions
   // A script may count the columns, so it gets this one only if it asks.
   const bool shows_dropped = names_state(o.filter, "dropped") || (dropped > 0 && output_columns());
   if (shows_dropped) columns.insert(std::ranges::find(columns, "first_seen"), "dropped");
+  if (due > 0 && output_columns()) columns.insert(std::ranges::find(columns, "dead"), "due");
   print_with_errors(session, rows, columns, !session.quiet);
-  if (due > 0)
-    session.say(
-        "an open breaker holds " + std::to_string(due) +
-        " of the waiting messages beyond their delay, which list_messages --state ready shows");
+  say_due(session, due);
   if (dropped > 0 && !shows_dropped)
     session.say("the trash has " + counted(dropped, "message") +
                 " with these causes, which --state dropped counts");
@@ -123,8 +134,9 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
   clusters.identify();
   Json::array_t rows;
   std::vector<const Session*> sources;
+  uint64_t snoozed = 0;
   clusters.each([&](Session& one) {
-    Json causes = count_causes(one, vhosts, o.filter);
+    Json causes = count_causes(one, vhosts, list_filter(one, vhosts, o.filter), snoozed);
     mark_rows(one, causes);
     rows.insert(rows.end(), causes.begin(), causes.end());
     if (!causes.empty()) sources.push_back(&one);
@@ -132,23 +144,47 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
   if (clusters.are_several()) sort_causes(rows);
   if (session.format() == Format::json) {
     print_object(rows, Format::json);
-  } else if (rows.empty()) {
+    return clusters.finish();
+  }
+  std::erase_if(rows, [](const Json& row) { return failed_in_cause(row) == 0; });
+  uint64_t waiting = snoozed;
+  for (const Json& row : rows) waiting += failed_waiting(row);
+  if (rows.empty()) {
     clusters.each([&](Session& one) {
       one.say(o.filter.empty() ? "no failed messages" : "no failed message matches the filter");
       name_unknown_queues(one, vhosts, o.filter);
-      if (o.filter.contains("state")) point_to_trash(one, vhosts, o.filter);
+      if (o.filter.contains("state"))
+        point_to_trash(one, vhosts, list_filter(one, vhosts, o.filter));
     });
   } else {
     print_causes(session, vhosts, o, std::move(rows));
     for (const Session* one : sources) say_address(*one);
   }
+  if (snoozed > 0)
+    session.say("this leaves out " + counted(snoozed, "snoozed job") + " of the " +
+                counted(waiting, "waiting message") + ", because a snooze is no failure");
   clusters.finish();
 }
 
-void explain_no_match(Session& session, const VhostFilter& vhosts, const Json& filter) {
-  session.say("no message matches");
-  name_unknown_queues(session, vhosts, filter);
-  if (!names_state(filter, "any")) point_to_trash(session, vhosts, filter);
+/// Says what else the filter would match in other states. It does not count the ready messages,
+/// because a search would have to read the whole backlog.
+void name_hidden_states(Session& session, const VhostFilter& vhosts, const Json& filter,
+                        bool is_empty) {
+  if (session.quiet || session.format() == Format::json || names_state(filter, "any")) return;
+  const bool by_default = !filter.contains("state");
+  if (by_default || is_empty) {
+    point_to_planned(session, vhosts, filter);
+    point_to_trash(session, vhosts, filter);
+  }
+  Json places = filter;
+  places.erase("state");
+  if ((by_default || names_state(filter, "waiting")) && !names_state(filter, "ready") &&
+      names_only_queues(places)) {
+    const Json counts = session.client().try_get(path_in(vhosts, "failures"), query_of(places));
+    say_due(session, number_at(counts, "failed_due"));
+  }
+  if (by_default && is_empty)
+    session.say("ready and unacked messages were not searched; --state any includes them");
 }
 
 /// Prints the matches page by page, so that any number of them fits in memory.
@@ -166,7 +202,9 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   };
   const auto print_table = [&](Json& messages) {
     for (Json& message : messages) {
-      message["error"] = error_line(message);
+      const std::string error = error_line(message);
+      const bool is_snoozed = at_path(message, "snoozed") == true;
+      message["error"] = !is_snoozed ? error : error.empty() ? "snoozed" : "snoozed: " + error;
       message["failed"] = time_text(message["failed_at"]);
       message["delivered"] = time_text(message["delivered_at"]);
       message["holder"] = at_path(message, "holder.name");
@@ -186,11 +224,13 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
     held.clear();
   };
   std::map<const Session*, uint64_t> listed, matched;
+  std::map<const Session*, Json> filters;
   Clusters clusters(session, vhosts);
   clusters.identify();
   clusters.each([&](Session& one) {
+    const Json& filter = filters[&one] = list_filter(one, vhosts, o.filter);
     matched[&one] =
-        for_each_page(one, vhosts, o.filter, limit, as_json ? 1024 : 200, [&](Json& messages) {
+        for_each_page(one, vhosts, filter, limit, as_json ? 1024 : 200, [&](Json& messages) {
           mark_messages(one, messages);
           listed[&one] += messages.size();
           for (Json& message : messages) held.push_back(std::move(message));
@@ -204,11 +244,15 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   }
   std::cout.flush();
   clusters.each([&](Session& one) {
-    if (shown == 0) return explain_no_match(one, vhosts, o.filter);
+    if (shown == 0) {
+      one.say("no message matches");
+      name_unknown_queues(one, vhosts, o.filter);
+    }
     if (listed[&one] == limit && limit != 0 && matched[&one] > limit) {
       one.say("these are " + std::to_string(limit) + " of " + std::to_string(matched[&one]) +
               " matches; narrow the filter, or list all with --count 0");
     }
+    name_hidden_states(one, vhosts, filters[&one], shown == 0);
     if (listed[&one] > 0) say_address(one);
   });
   clusters.finish();
@@ -266,7 +310,8 @@ void show_message(Session& session, const VhostFilter& vhosts, const ReadOptions
 }
 
 void export_messages(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
-  Query query = query_of(o.filter);
+  const Json filter = list_filter(session, vhosts, o.filter);
+  Query query = query_of(filter);
   query.emplace_back("format", o.format);
   // A file gets the exact text of a CSV. JSON can be escaped without changing its value.
   const bool is_json = o.format == "jsonl", escapes = is_json || output_columns();
@@ -286,7 +331,7 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
         return std::cout.good();
       });
   if (!std::cout.flush()) throw Failure{kExitRefused, "cannot write the output"};
-  if (lines <= 0) point_to_trash(session, vhosts, o.filter);
+  name_hidden_states(session, vhosts, filter, lines <= 0);
 }
 
 }  // namespace
@@ -337,6 +382,10 @@ void add_message_commands(CLI::App& app, Session& session) {
       ->check(one_of({"jsonl", "csv"}));
   add_example(*save, "  tarrymqctl export_messages --state dead --format csv > dead.csv");
   for (CLI::App* command : {causes, list, save}) add_filter_options(*command, o->filter);
+  for (CLI::App* command : {causes, list, save, find}) {
+    command->get_option("--queue")->description(
+        "The queue in which the message failed, or the one that holds it");
+  }
   causes->get_option("--state")->description(
       "Repeat it for several; the default is waiting, dead and dropped");
 }
