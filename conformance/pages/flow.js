@@ -1,7 +1,7 @@
 // Pauses, breakers, groups and flow settings on the pages.
 'use strict';
 const amqp = require('amqplib');
-const { log_in, open, visit } = require('./browser.js');
+const { log_in, open, reached, visit } = require('./browser.js');
 const { shoot, too_wide, violations } = require('./looks.js');
 const { LONG, until } = require('./seed.js');
 const { equal, expect, none } = require('./walks.js');
@@ -148,6 +148,54 @@ check('planned messages are no failures, and are sent only by name', { ...RETRIE
       await button(dialog(page), `${verb} ${n} message`).click();
       await until(`${ready} are ready`, async () => (await api.call('GET', HERE)).messages_ready === ready);
     }
+  });
+
+const FAR = '2100-01-01T00:00:00Z';
+check('in an outage, every page has the same numbers of waiting, due and planned messages', { ...RETRIES, 'x-job-due-by': 'header:key', 'x-breaker-failures': 7 },
+  [...Array(9).fill('2000-01-01T00:00:00Z'), ...Array(6).fill(FAR)], async ({ page, show, channel, api }) => {
+    const snooze = { 'x-retry-free': true, 'x-retry-delay': '1h' };
+    const failure = (delay) => ({ 'x-retry-error': 'HTTP 503', 'x-retry-delay': delay });
+    const endings = [snooze, { ...snooze, 'x-retry-error': 'locked' }, ...Array(3).fill(failure('1h')), ...Array(4).fill(failure(1))];
+    const taken = [];
+    while (taken.length < endings.length) taken.push(await until('a message', () => channel.get('flowing')));
+    await until('a sample before the failures', async () => (await api.call('GET', `${HERE}?lengths_age=60&lengths_incr=5`)).messages_details.samples
+      .filter((s) => s.sample > 0).length > 0);
+    taken.forEach((m, i) => channel.publish('amq.retry', String(m.fields.deliveryTag), Buffer.alloc(0), { headers: endings[i] }));
+    await channel.waitForConfirms();
+    await until('the due retries', async () => (await api.call('GET', 'failures?queue=flowing')).failed_due === 4);
+    const figure = (text) => page.locator('.figure', { hasText: text }).waitFor();
+
+    await show(HERE);
+    for (const text of [/^Waiting5\s*2 snoozed$/, /^Planned6$/, /^Ready4.*4 retries are due$/s]) await figure(text);
+    await page.locator('.tabs').getByRole('link', { name: 'Waiting 5', exact: true }).waitFor();
+    await page.getByText('has 3 waiting, 4 due, 0 dead').waitFor();
+    await page.getByRole('img', { name: 'Messages: ready 4, unacked 0, waiting 5, planned 6', exact: true }).waitFor();
+    await page.getByRole('img', { name: /^Failures per 5s: rejected 7, retries scheduled 7,/ }).waitFor();
+    await looks_right(page, 'outage-queue');
+    await show(`${HERE}?tab=waiting`);
+    await page.getByText('5 waiting messages').waitFor();
+    equal(await page.locator('.found .where', { hasText: 'snoozed' }).count(), 2, 'snoozed rows');
+    await show('queues?name=flowing');
+    await page.getByRole('cell', { name: '5 6 planned', exact: true }).waitFor();
+    await show('failures?queue=flowing');
+    await page.locator('.causes').getByRole('row', { name: /^HTTP 503 3 4 0 / }).waitFor();
+    equal(await page.locator('.causes').getByText('locked').count(), 0, 'causes of snoozes');
+    await page.getByText('4 retries are due').waitFor();
+    await looks_right(page, 'outage-failures');
+    await page.getByRole('link', { name: '6 planned jobs' }).click();
+    await reached(page, 'Planned jobs');
+    await page.getByText('6 planned messages').waitFor();
+
+    // The other queues of this broker have waiting messages too, which may come due meanwhile.
+    const agrees = (what, text) => until(what, async () => {
+      const { waiting } = (await api.call('GET', 'messages?state=waiting&limit=0')).matched;
+      return text(waiting.toLocaleString('en-US')).isVisible();
+    });
+    await show('');
+    await agrees('the tile', (n) => page.locator('.figure', { hasText: new RegExp(`^Waiting for a retry${n}\\s*2 snoozed$`) }));
+    await agrees('the chart', (n) => page.getByRole('img', { name: new RegExp(`^Messages: .* waiting ${n}, planned`) }));
+    await show('failures');
+    await agrees('the failures', (n) => page.getByRole('link', { name: `${n} messages wait`, exact: true }));
   });
 
 const BYTES = Buffer.from([0x61, 0xff]);

@@ -106,6 +106,19 @@ check('a filter is kept in the address, and one that is refused offers no action
   }
 }, { expect_status: (answer) => answer.status() === 400 });
 
+check('a dead-letter queue is listed and acted on by its name', async ({ page, api, show }) => {
+  const { dead } = await matched(api, 'stored_in=failed');
+  await show('failures?queue=failed');
+  await counted(page, `${dead} dead letters`);
+  await page.locator('.causes .in-queues').getByText('payments').first().waitFor();
+  await button(page, 'Move to …').click();
+  await dialog(page).getByLabel('To', { exact: true }).selectOption('origin');
+  await button(dialog(page), `Move ${dead} messages`).waitFor();
+  await button(dialog(page), 'Cancel').click();
+  await act(page, 'Drop', `${dead} dead letters match.`, dead);
+  await until('the queue is empty', async () => (await matched(api, 'stored_in=failed')).dead === 0);
+});
+
 check('one message, a selection and all vhosts are acted on', async ({ page, api, broker, show }) => {
   await show('failures?queue=mails');
   for (const order of [4708, 4709]) await page.getByLabel(`Select mails-${order}`).check();

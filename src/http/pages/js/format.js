@@ -100,8 +100,8 @@ export const visible = (text) => (typeof text !== 'string' ? text
 /** A value of a table of arguments or headers. */
 export const value_text = (value) => (typeof value === 'string' ? value : JSON.stringify(value, null, 1).replace(/\n\s*/g, ' '));
 
-/** Returns how many messages of a queue, or of all queues, wait because they have failed. */
-export const retries_in = (q) => q.messages_delayed && q.messages_delayed - (q.messages_planned ?? 0);
+/** Returns how many stored messages have failed, by one cause or by all. Snoozed ones have not. */
+export const failures_in = (counts) => counts.failed_waiting + counts.failed_due + counts.dead + counts.dropped;
 
 /** Returns the ready messages of a queue, or of all queues, without the dead letters that are stored there. */
 export const ready_in = (q, dead = 0) => Math.max(0, q.messages_ready - dead);

@@ -1,7 +1,7 @@
 // The frame of every page: name, menu, vhost, refresh, light or dark, who is logged in.
 import { log_out_everywhere, may, reach, session, take_undone, vhost_header } from './api.js';
 import { Dialogs, ask, failed } from './dialog.js';
-import { clock, short_count, visible } from './format.js';
+import { clock, failures_in, short_count, visible } from './format.js';
 import { Icon, Logo } from './icons.js';
 import { html, useEffect, useState } from './lib.js';
 import { latest, refresh, scope, useLive } from './live.js';
@@ -66,7 +66,7 @@ function useCounts(vhost, totals) {
   const urgent = useStore(latest.attention)?.items.filter((item) => item.level === 'action');
   const failures = useStore(latest.failures);
   return { ...totals, '': new Set(urgent?.map((item) => JSON.stringify([item.vhost, item.queue]))).size,
-    failures: failures && failures.waiting + failures.dead + failures.dropped };
+    failures: failures && failures_in(failures) };
 }
 
 function Menu({ here, folded, counts }) {

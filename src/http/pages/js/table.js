@@ -108,20 +108,18 @@ function Filter({ search, change, what }) {
 }
 
 /**
- * A list that the API pages. `path`: null while it is not known. `fixed`: more parameters of the query. `name_pattern`
- * (text, is_regex) -> {name, use_regex} for lists whose names the user does not type in full. `orders` are {sort, label} without
- * a column. `empty` is a sentence, and `instead` replaces it.
+ * A list that the API pages. `path`: null while it is not known. `fixed`: more parameters of the query. `orders` are
+ * {sort, label} without a column. `empty` is a sentence, and `instead` replaces it.
  */
 export function List({ path, what, columns, row_key, sort: first_sort, reverse: first_reverse = false, fixed = {}, empty, tools,
-  selected, onSelect, name_pattern, filter = true, more_filters, live_out, headers, orders = [], instead }) {
+  selected, onSelect, filter = true, more_filters, live_out, headers, orders = [], instead }) {
   const narrow = useNarrow();
   const { search } = useStore(route);
   const sort = search.sort ?? first_sort;
   const reverse = search.sort ? search.desc === '1' : first_reverse;
   const size = search.size ?? '50';
   const page = Math.max(1, Number(search.page) || 1);
-  const names = name_pattern ? name_pattern(search.name ?? '', search.regex === '1')
-    : { name: search.name, use_regex: search.name && search.regex === '1' };
+  const names = { name: search.name, use_regex: search.name && search.regex === '1' };
   const live = useLive(path === null ? null : query(path, { page, page_size: size, sort, sort_reverse: reverse, ...names, ...fixed }), { headers });
   if (live_out) live_out.again = live.again;
   useEffect(() => {   // what was on this page is gone

@@ -1,4 +1,4 @@
-// Why messages fail: waiting, dead and dropped messages counted by cause, the largest first.
+// Why messages fail: waiting, due, dead and dropped messages counted by cause, the largest first.
 import { path, query } from '../js/api.js';
 import { count, many, visible } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
@@ -11,7 +11,7 @@ const CAUSES_SHOWN = 5;
 const QUEUES_SHOWN = 3;
 
 /** The path that counts failures. A `vhost` of "" means all. */
-export const causes_path = (vhost, filter) => query(vhost ? path`failures/${vhost}` : 'failures', { queue: filter?.queue, stored_in: filter?.stored_in });
+export const causes_path = (vhost, filter) => query(vhost ? path`failures/${vhost}` : 'failures', { queue: filter?.queue, in_queue: filter?.in_queue, stored_in: filter?.stored_in });
 
 /** Sums the API's rows, of which each queue has its own, by cause. Only messages in one of `states` count. */
 function by_cause(rows, states) {
@@ -20,34 +20,37 @@ function by_cause(rows, states) {
     const n = sum_of(row, states);
     if (n === 0) continue;
     const id = row.id ?? '';   // "Other errors" has none, so no filter can name it.
-    if (!causes.has(id)) causes.set(id, { id, cause: row.cause, example: row.example, waiting: 0, dead: 0, dropped: 0, first: Infinity, last: 0, queues: [] });
+    if (!causes.has(id)) causes.set(id, { id, cause: row.cause, example: row.example, all: 0, waiting: 0, due: 0, dead: 0, dropped: 0, first: Infinity, last: 0, queues: [] });
     const sum = causes.get(id);
     for (const state of states) sum[state] += row[state];
+    sum.all += n;
     sum.first = Math.min(sum.first, row.first_seen ?? Infinity);
     sum.last = Math.max(sum.last, row.last_seen ?? 0);
     sum.queues.push({ vhost: row.vhost, queue: row.queue, n });
   }
-  return [...causes.values()].sort((a, b) => sum_of(b) - sum_of(a));
+  return [...causes.values()].sort((a, b) => b.all - a.all);
 }
 
 /**
  * The table of causes. `rows` are the API's. Above a list of messages it gets that list's `filter`, and a tick narrows the list
  * at once, so that no action takes more than what is ticked. There it shows only the chosen or the largest causes at first.
  */
-export function Causes({ rows, filter: given }) {
+export function Causes({ rows: counted, filter: given }) {
+  const rows = counted.map((row) => ({ ...row, waiting: row.failed_waiting, due: row.failed_due }));
   const filter = given ?? {};
   const [picked, pick] = useState(new Set());
   const [most, set_most] = useState(given ? null : Infinity);   // null: as few as make sense
   const { parts, search } = route.read();
   const to = (changes) => link(parts, { ...search, cursor: '', page: '', ...changes });
-  const states = failed_states(filter).filter((state) => state !== 'dropped' || rows.some((row) => row.dropped > 0));
+  const states = failed_states(filter).flatMap((state) => (state === 'waiting' ? [state, 'due'] : state))
+    .filter((state) => state === 'waiting' || state === 'dead' || rows.some((row) => row[state] > 0));
   const all = by_cause(rows, states);
   const chosen = [filter.cause ?? []].flat();
   const is_chosen = (c) => chosen.includes(c.id) || chosen.includes(c.cause);
   const only_chosen = most === null && all.some(is_chosen);
   const causes = all.filter((c, i) => is_chosen(c) || (!only_chosen && i < (most ?? CAUSES_SHOWN)));
   if (causes.length === 0) return null;
-  const largest = sum_of(causes[0]);
+  const largest = causes[0].all;
   const several_vhosts = rows.some((row) => row.vhost !== rows[0].vhost);
   const ids = causes.filter((c) => c.id && (given ? is_chosen(c) : picked.has(c.id))).map((c) => c.id);
   const narrow_list = (next) => { set_most(most ?? CAUSES_SHOWN); search_for({ cause: [...next], cursor: '', page: '' }, true); };
@@ -59,7 +62,7 @@ export function Causes({ rows, filter: given }) {
     { key: 'cause', label: 'Cause', cell: (c) => html`
       <div class="cause" title=${c.example && `For example: ${visible(c.example)}`} onClick=${(e) => { if (given && e.target.href) set_most(null); }}>
         <${Name} to=${c.id && !(only_chosen && causes.length === 1) && to({ cause: c.id })}>${c.cause}<//></div>
-      ${!filter.queue && html`<div class="below in-queues">${c.queues.slice(0, QUEUES_SHOWN).map((q) => queue_of(c, q))}
+      ${c.queues.some((q) => q.queue !== (filter.queue ?? filter.in_queue)) && html`<div class="below in-queues">${c.queues.slice(0, QUEUES_SHOWN).map((q) => queue_of(c, q))}
         ${c.queues.length > QUEUES_SHOWN && html`<span>and ${many(c.queues.length - QUEUES_SHOWN, 'more queue')}</span>`}</div>`}` },
     causes.length > 1 && { key: 'share', label: 'Share', wide: true, cell: (c) => html`<div class="share" aria-hidden="true">
       ${states.map((state) => c[state] > 0 && html`<span key=${state} class=${state} style=${{ width: `${100 * c[state] / largest}%` }} />`)}</div>` },

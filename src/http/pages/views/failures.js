@@ -1,6 +1,6 @@
 // The failures of all queues: their causes, their messages, and the redrives that bring them back. A search ends here too.
 import { path, query } from '../js/api.js';
-import { count, many, visible } from '../js/format.js';
+import { count, failures_in, many, visible } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
@@ -12,7 +12,8 @@ import { filter_of } from './message_filter.js';
 import { MessageList } from './message_list.js';
 import { Redrives } from './redrive.js';
 
-const NO_FAILURES = 'No message waits for a retry, no dead letters are stored, and the trash is empty.';
+const TITLES = { unacked: 'Running jobs', planned: 'Planned jobs', any: 'Search', ready: 'Search' };
+const NO_FAILURES = 'No failed message waits for a retry, no dead letters are stored, and the trash is empty.';
 
 /** These counters include the drops that the trash does not take, which have no cause to be counted by. */
 function Dropped({ vhost }) {
@@ -23,14 +24,19 @@ function Dropped({ vhost }) {
     ${queues.map((q, i) => html`${i > 0 ? ',' : ''} ${count(q.n)} of <${QueueLink} vhost=${q.vhost} name=${q.name} tab="dead" />`)}.</p>`;
 }
 
+const Lead = ({ failed_waiting, snoozed_waiting, failed_due, dead, dropped }) => html`
+  <p class="lead"><a href=${link(['failures'], { state: 'waiting' })}>${many(failed_waiting + snoozed_waiting, 'message waits', 'messages wait')}</a> for a retry,
+    and <a href=${link(['failures'], { state: 'dead' })}>${many(dead, 'is dead', 'are dead')}</a>.${snoozed_waiting > 0 && ` Of the waiting ones, ${many(snoozed_waiting, 'is', 'are')} snoozed, which is no failure.`}
+    ${failed_due > 0 && ` An open breaker holds back ${many(failed_due, 'retry that is', 'retries that are')} due.`}
+    ${dropped > 0 && html` The trash has <a href=${link(['failures'], { state: 'dropped' })}>${many(dropped, 'dropped message')}</a>.`}
+    ${' '}Choose a cause to act on its messages.</p>`;
+
 function AllCauses({ vhost }) {
   const live = useLive(causes_path(vhost));
   return html`
-    <${Loaded} live=${live}>${({ causes, waiting, dead, dropped, problems }) => (causes.length + problems.length === 0 ? html`<${Empty}>${NO_FAILURES}<//>` : html`
+    <${Loaded} live=${live}>${({ causes, problems, ...counts }) => (failures_in(counts) + problems.length === 0 ? html`<${Empty}>${NO_FAILURES}<//>` : html`
       ${problems.map((text) => html`<p key=${text} class="caution">These counts are incomplete: ${visible(text)}</p>`)}
-      <p class="lead"><a href=${link(['failures'], { state: 'waiting' })}>${many(waiting, 'message waits', 'messages wait')}</a> for a retry,
-        and <a href=${link(['failures'], { state: 'dead' })}>${many(dead, 'is dead', 'are dead')}</a>.${dropped > 0 && html` The trash has <a href=${link(['failures'], { state: 'dropped' })}>${many(dropped, 'dropped message')}</a>.`}
-        ${' '}Choose a cause to act on its messages.</p>
+      <${Lead} ...${counts} />
       <${Causes} rows=${causes} />`)}<//>
     <${Dropped} vhost=${vhost} />`;
 }
@@ -41,11 +47,11 @@ export function Failures() {
   const vhost = String(search.vhost || chosen);
   const filter = filter_of(search);
   const tab = search.tab === 'redrives' ? 'redrives' : search.tab === 'messages' || Object.keys(filter).length > 0 ? 'messages' : '';
-  const is_search = ['any', 'ready', 'unacked'].includes(filter.state);
+  const is_search = Object.hasOwn(TITLES, filter.state);
   const note = vhost && tab !== 'redrives' && html`
     ${filter.queue && html`of <${QueueLink} vhost=${vhost} name=${String(filter.queue)} /> `}in vhost <${Name}>${vhost}<//>`;
   return html`
-    <${Title} note=${note}>${filter.state === 'unacked' ? 'Running jobs' : is_search ? 'Search' : 'Failures'}<//>
+    <${Title} note=${note}>${is_search ? TITLES[filter.state] : 'Failures'}<//>
     ${!is_search && html`<${Tabs} tabs=${[['', 'Causes'], ['messages', 'Messages'], ['redrives', 'Redrives']]} now=${tab} at=${(key) => link(['failures'], { tab: key })} />`}
     ${tab === '' && html`<${AllCauses} vhost=${vhost} />`}
     ${tab === 'messages' && html`<${MessageList} vhost=${vhost} with_causes=${!is_search && Boolean(filter.cause || filter.queue || filter.stored_in)} empty=${NO_FAILURES} />`}

@@ -17,12 +17,22 @@ export const ONCE = { every: false, patience_ms: 0 };
 /** The cursors of the latest list by their page, since the API only leads forward. They outlast a look at a message. */
 let trail = { of: '', cursors: [] };
 
-/** Causes also count the retries whose delay is over. Those are ready, so a list of failures lacks them. */
+/** The retries that an open breaker holds back after their delay are ready, so a list of failures lacks them. */
 function DueNote({ rows = [], filter, vhost }) {
-  const due = rows.filter((row) => row.due > 0 && row.id && (!filter.cause || [filter.cause].flat().includes(row.id)));
-  const n = due.reduce((sum, row) => sum + row.due, 0);
-  const to = link(['failures'], { vhost, queue: filter.queue, state: 'ready', cause: [...new Set(due.map((row) => row.id))] });
-  return n > 0 && html`<p class="lead"><a href=${to}>${many(n, 'retry is', 'retries are')} due</a> and listed as ready.</p>`;
+  const due = rows.filter((row) => row.failed_due > 0 && row.id && (!filter.cause || [filter.cause].flat().includes(row.id)));
+  const n = due.reduce((sum, row) => sum + row.failed_due, 0);
+  const to = link(['failures'], { vhost, queue: filter.queue ?? filter.in_queue, state: 'ready', cause: [...new Set(due.map((row) => row.id))] });
+  return n > 0 && html`<p class="lead"><a href=${to}>${many(n, 'retry is', 'retries are')} due</a>: the delay is over, but an open breaker holds such messages back. They are listed as ready.</p>`;
+}
+
+/** Names the planned jobs and discarded messages that match too, but that a list of failures leaves out. */
+function HiddenNote({ vhost, filter, search }) {
+  const states = ['planned', 'discarded'];
+  const { data } = useLive(messages_path(vhost, { ...filter, state: states, limit: 0 }), ONCE);
+  const to = (state) => link(['failures'], { ...search, state, cursor: '', page: '' });
+  const found = states.filter((state) => data?.matched[state] > 0);
+  const name = (state) => many(data.matched[state], state === 'planned' ? 'planned job' : 'discarded message');
+  return found.length > 0 && html`<p class="quiet">This list leaves out ${found.map((state, i) => html`${i > 0 && ' and '}<a href=${to(state)}>${name(state)}</a>`)}.</p>`;
 }
 
 function Counts({ matched }) {
@@ -40,7 +50,9 @@ function Counts({ matched }) {
 export function MessageList({ vhost, fixed, with_causes = true, empty, group_by, changed, known, children }) {
   const { search } = useStore(route);
   const own = filter_of(search);
-  const filter = { state: own.id ? 'any' : FAILED, ...own, ...fixed };
+  // A queue that the user names may be the one that holds the messages. The actions get the same filter as the list.
+  const either = own.queue && !own.in_queue && !fixed?.queue && { queue: undefined, in_queue: own.queue };
+  const filter = { state: own.id ? 'any' : FAILED, ...own, ...either, ...fixed };
   const is_filtered = Object.keys(own).length > 0;
   const skip_counts = Boolean(known) && !is_filtered;
   const size = { limit: 50, payload_bytes: own.text || own.body ? 16000 : 160, skip_counts };
@@ -84,8 +96,9 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   const is_empty = matched && !any && !is_filtered && data.problems.length === 0;
   useEffect(() => { if (is_empty) live.again(); }, [causes.data?.waiting, causes.data?.dead, causes.data?.dropped]);   // The first failure shows by itself.
   const due = has_waiting && html`<${DueNote} rows=${causes.data?.causes} filter=${filter} vhost=${vhost} />`;
+  const hidden = matched && filter.state === FAILED && html`<${HiddenNote} vhost=${vhost} filter=${filter} search=${search} />`;
   if (is_empty) {
-    return html`${progress}${due}<${Empty}>${empty} <button class="plain" onClick=${again}>Refresh</button><//>`;
+    return html`${progress}${due}<${Empty}>${empty} <button class="plain" onClick=${again}>Refresh</button><//>${hidden}`;
   }
   return html`
     ${progress}
@@ -107,7 +120,9 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
           : html`<${Actions} vhost=${vhost} filter=${filter} matched=${matched} what="all that match" changed=${after_action} />`)}
       </div>
       ${matched && !any && html`<${Empty}>No message matches${vhost && html` in vhost <${Name}>${vhost}<//>`}.
-        ${own.text && ' A search heeds upper and lower case, and takes a number as a whole. Acknowledged messages are gone.'}<//>`}
+        ${own.text && ' A search heeds upper and lower case, and takes a number as a whole. Acknowledged messages are gone.'}
+        ${filter.state === FAILED && html` <a href=${link(['failures'], { ...search, state: 'any' })}>Search all states</a>`}<//>`}
+      ${hidden}
       ${data && html`<${MessageTable} key=${live.path} messages=${data.items} vhost=${vhost} filter=${filter} fixed=${fixed} group_by=${group_by} busy=${busy} selected=${picked} onSelect=${pick} />`}
       ${(data?.next || page > 1) && html`<nav class="pager" aria-label="Pages of messages">
         <button aria-label="First page" disabled=${page === 1} onClick=${() => turn(1, '')}>«</button>

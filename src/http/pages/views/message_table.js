@@ -52,10 +52,10 @@ const Where = ({ m, vhost, fixed }) => html`
   <div class="where"><div><${State} m=${m} />${!fixed.queue && html` <span class="quiet">in</span> <${Name}>${m.queue}<//>`}
     ${!vhost && m.vhost !== '/' && html` <span class="quiet">in vhost <${Name}>${m.vhost}<//></span>`}</div>
     <div class="below">${m.stored_in !== m.queue && !fixed.stored_in && html`stored in <${Name}>${m.stored_in}<//>`}
-      ${m.due_at && html`due <${Countdown} at=${m.due_at} />`}${m.holder && html`held by <${Holder} of=${m.holder} />`}</div></div>`;
+      ${m.snoozed && m.due_at && 'snoozed, '}${m.due_at && html`due <${Countdown} at=${m.due_at} />`}${m.holder && html`held by <${Holder} of=${m.holder} />`}</div></div>`;
 
 /** Returns the latest thing that happened to a message, and its time. */
-const last_event = (m) => Object.entries({ Delivered: m.delivered_at, Failed: m.failed_at, Arrived: m.stored_at ?? m.published_at }).find(([, at]) => at);
+const last_event = (m) => Object.entries({ Delivered: m.delivered_at, [m.snoozed ? 'Snoozed' : 'Failed']: m.failed_at, Arrived: m.stored_at ?? m.published_at }).find(([, at]) => at);
 
 function When({ m, with_word }) {
   const [word, at] = last_event(m);

@@ -2,7 +2,7 @@
 import { call, may, path, query, vhost_header } from '../js/api.js';
 import { Form, ask, attempt, confirm, done, failed, save_file } from '../js/dialog.js';
 import { useForm } from '../js/form.js';
-import { bytes, count, duration, many, rate, ready_in, retries_in, visible } from '../js/format.js';
+import { bytes, count, duration, many, rate, ready_in, visible } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html, useRef } from '../js/lib.js';
@@ -41,14 +41,19 @@ function Backlog({ vhost, failures }) {
 function Totals({ overview: o, failures }) {
   const queues_with = (key) => new Set(failures?.causes.filter((row) => row[key] > 0).map((row) => JSON.stringify([row.vhost, row.queue]))).size;
   const spread = (word, key) => (queues_with(key) > 0 ? `${word} ${many(queues_with(key), 'queue')}` : undefined);
+  const planned = o.queue_totals.messages_delayed - o.queue_totals.messages_waiting;
+  const in_exchanges = planned - o.queue_totals.messages_planned;
   const per_second = (key) => rate(o.message_stats?.[key + '_details']?.rate) + '/s';
   const objects = (one) => [count(o.object_totals[one + 's']), o.object_totals[one + 's'] === 1 ? one : one + 's', `#/${one}s`];
   return html`
     <${Figures}>
-      <${Figure} label="Ready" state="ready" value=${count(ready_in(o.queue_totals, failures?.dead))} to="#/queues?sort=messages_ready&desc=1" />
+      <${Figure} label="Ready" state="ready" value=${count(ready_in(o.queue_totals, failures?.dead))} to="#/queues?sort=messages_ready&desc=1"
+        note=${failures?.failed_due > 0 ? `${many(failures.failed_due, 'retry is', 'retries are')} due` : undefined} />
       <${Figure} label="Unacked" state="unacked" value=${count(o.queue_totals.messages_unacknowledged)} note="running jobs" to="#/failures?state=unacked" />
-      <${Figure} label="Waiting for a retry" state="waiting" value=${count(retries_in(o.queue_totals))} note=${spread('in', 'waiting')} to="#/failures?state=waiting" />
-      ${o.queue_totals.messages_planned > 0 && html`<${Figure} label="Planned" state="planned" value=${count(o.queue_totals.messages_planned)} to="#/failures?state=planned" />`}
+      <${Figure} label="Waiting for a retry" state="waiting" value=${count(o.queue_totals.messages_waiting)} to="#/failures?state=waiting"
+        note=${failures?.snoozed_waiting > 0 ? `${count(failures.snoozed_waiting)} snoozed` : spread('in', 'failed_waiting')} />
+      ${planned > 0 && html`<${Figure} label="Planned" state="planned" value=${count(planned)} note=${in_exchanges > 0 ? `${count(in_exchanges)} in delayed exchanges` : undefined}
+          to=${in_exchanges < planned ? '#/failures?state=planned' : '#/queues?name=amq.delayed-'} />`}
       <${Figure} label="Dead letters" state="dead" title="Dead letters that are stored" value=${count(failures?.dead)} note=${spread('from', 'dead')} to="#/failures?state=dead" />
       ${failures?.dropped > 0 && html`<${Figure} label="In the trash" title="Dropped messages that can still be retried" value=${count(failures.dropped)}
           note=${spread('from', 'dropped')} kind="bad" to="#/failures?state=dropped" />`}

@@ -1,7 +1,7 @@
 // One queue: what it holds, what waits and when it comes due, and everything one may do with it.
 import { may, path, query } from '../js/api.js';
 import { ask, confirm, done } from '../js/dialog.js';
-import { bytes, count, duration, many, rate, ready_in, retries_in } from '../js/format.js';
+import { bytes, count, duration, failures_in, many, rate, ready_in } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -28,7 +28,7 @@ import { StreamMessages } from '../streams/browse.js';
 import { Feed, StreamFigures, StreamReaders, retention_of, trim } from '../streams/stream.js';
 
 /** Messages keep waiting after retries were turned off. */
-const can_have_waiting = (q) => q.retry_enabled || retries_in(q) > 0;
+const can_have_waiting = (q) => q.retry_enabled || q.messages_waiting > 0;
 
 /** The queue of a delayed exchange, which goes only with that exchange. */
 const is_holding = (q) => q.internal && q.name.startsWith('amq.delayed-');
@@ -41,22 +41,27 @@ const oldest = (ms) => ms > 0 && `the oldest for ${duration(ms)}`;
 
 function Now({ q, live, range, vhost, name, failures, stored }) {
   const stats = q.message_stats ?? {};
-  const per_second = (key) => rate(stats[key + '_details']?.rate ?? 0) + '/s';
+  const rate_of = (key) => stats[key + '_details']?.rate ?? 0;
+  const per_second = (key) => rate(Math.max(0, rate_of(key) - (key === 'retry_scheduled' ? rate_of('snooze') : 0))) + '/s';
+  const so_far = (key) => Math.max(0, (stats[key] ?? 0) - (key === 'retry_scheduled' || key === 'reject' ? stats.snooze : 0));
   const moves = [['publish', 'published'], ['deliver_get', 'delivered'], ['ack', 'acked'], ...(q.retry_enabled ? [['retry_scheduled', 'retried']] : [])];
   const dropped = Object.entries(q.retry_stats?.dropped ?? {});
   const own = failures?.dead;
-  const top = failures?.causes.find((row) => row.cause !== 'No error text') ?? failures?.causes[0];
+  const causes = failures?.causes.filter((row) => failures_in(row) > 0) ?? [];
+  const top = causes.find((row) => row.cause !== 'No error text') ?? causes[0];
   const ready = ready_in(q, stored);
-  const failed = stats.reject > 0 ? [[`${rate(100 * stats.reject / (stats.reject + stats.ack))} %`, 'failed since the start']] : [];
+  const failed = so_far('reject') > 0 ? [[`${rate(100 * so_far('reject') / (so_far('reject') + stats.ack))} %`, 'failed since the start']] : [];
   const tab_link = (tab) => link(['queues', vhost, name], { tab });
   const [stream, source] = [q.type === 'stream', q.arguments?.['x-stream-source']];
   return html`
     ${stream ? html`<${StreamFigures} q=${q} />` : html`<${Figures}>
       <${Figure} label="Ready" state="ready" value=${count(ready)} to=${tab_link('messages')}
-        note=${ready > 0 && html`${oldest(q.oldest_ready_age_ms)}${q.messages_deliverable < ready && html`<div>${count(q.messages_deliverable)} deliverable now</div>`}`} />
+        note=${ready > 0 && html`${oldest(q.oldest_ready_age_ms)}${q.messages_deliverable < ready && html`<div>${count(q.messages_deliverable)} deliverable now</div>`}
+          ${failures?.failed_due > 0 && html`<div>${many(failures.failed_due, 'retry is', 'retries are')} due</div>`}`} />
       <${Figure} label="Unacked" state="unacked" value=${count(q.messages_unacknowledged)} to=${tab_link('unacked')} note=${oldest(q.oldest_unacked_age_ms)} />
-      ${can_have_waiting(q) && html`<${Figure} label="Waiting for a retry" state="waiting" value=${count(retries_in(q))} to=${tab_link('waiting')}
-          note=${q.next_due_at && !q.messages_planned ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
+      ${can_have_waiting(q) && html`<${Figure} label="Waiting" title="Their retry delay is running" state="waiting" value=${count(q.messages_waiting)} to=${tab_link('waiting')}
+          note=${failures?.snoozed_waiting > 0 ? `${count(failures.snoozed_waiting)} snoozed`
+            : q.next_due_at && !q.messages_planned ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
       ${q.messages_planned > 0 && html`<${Figure} label="Planned" state="planned" value=${count(q.messages_planned)} to=${tab_link('planned')} />`}
       ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" state="dead" value=${count(own)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
       ${stored > 0 && html`<${Figure} label="Dead letters" state="dead" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
@@ -69,7 +74,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
     ${q.argument_hints?.map((hint) => html`<p key=${hint} class="caution">The ${hint}</p>`)}
     ${!stream && source && html`<${Feed} q=${q} stream=${source} />`}
     ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
-      <span class="quiet">${count(top.waiting - top.due)} waiting, ${top.due > 0 && `${count(top.due)} due, `}${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
+      <span class="quiet">has ${count(top.failed_waiting)} waiting, ${top.failed_due > 0 && `${count(top.failed_due)} due, `}${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what]).concat(failed)} />
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} stream=${stream} />
     <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
@@ -89,7 +94,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
           ['Owner', q.owner_pid_details?.name && html`<${Name} to=${link(['connections', q.owner_pid_details.name])}>${q.owner_pid_details.name}<//>`],
           ['Consumer capacity', !stream && q.consumers > 0 && `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`],
           ['Idle since', q.idle_since && html`<${Time} at=${Date.parse(q.idle_since)} />`],
-          ['Since the start', [...moves, ...(stream ? [] : [['dead_lettered', 'dead-lettered']])].map(([key, what]) => `${count(stats[key] ?? 0)} ${what}`).join(', ')],
+          ['Since the start', [...moves, ...(stream ? [] : [['dead_lettered', 'dead-lettered']])].map(([key, what]) => `${count(so_far(key))} ${what}`).join(', ')],
           ['Bodies', !stream && `${bytes(q.message_bytes_ready)} ready, ${bytes(q.message_bytes_unacknowledged)} unacked`],
           ['On disk', q.disk_bytes !== undefined && `${bytes(q.disk_bytes)} in ${many(q.segments, 'segment')}`],
           ['In memory', bytes(q.memory)],
@@ -106,11 +111,11 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
 
 /** A companion: what waits for its owner, which is a queue or a delayed exchange. */
 const Companion = ({ q, vhost }) => html`
-  <p><${Badge}>internal<//> ${is_holding(q) ? html`Messages of exchange <${ExchangeLink} vhost=${vhost} name=${q.owner} />, waiting for their x-delay.`
-    : html`Rejected messages of <${QueueLink} vhost=${vhost} name=${q.owner} />, waiting for retry.
-    ${' '}To inspect or move them, use <a href=${link(['queues', vhost, q.owner], { tab: 'waiting' })}>that queue's Waiting tab</a>.`}</p>
+  <p><${Badge}>internal<//> ${is_holding(q) ? html`Messages of exchange <${ExchangeLink} vhost=${vhost} name=${q.owner} />, which their x-delay plans for later.`
+    : html`The waiting messages and planned jobs of <${QueueLink} vhost=${vhost} name=${q.owner} />.
+    ${' '}To inspect or move them, use <a href=${link(['queues', vhost, q.owner], { tab: 'waiting' })}>that queue's tabs</a>.`}</p>
   <${Figures}>
-    <${Figure} label="Waiting" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} />
+    <${Figure} label=${is_holding(q) ? 'Planned' : 'Waiting or planned'} value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} />
     <${Figure} label="Next due" value=${html`<${Countdown} at=${q.next_due_at} />`} />
     <${Figure} label="Last due" value=${html`<${Countdown} at=${q.last_due_at} />`} />
   <//>`;
@@ -137,13 +142,13 @@ export function Queue({ of: [vhost, name] }) {
   const purge = async () => {
     const n = (q.messages_ready ?? 0) + (q.messages_delayed ?? 0);
     const sure = await confirm({ title: `Purge ${name}?`, action: 'Purge',
-      text: q.internal ? `${many(q.messages_ready, 'waiting message')} ${fate_in(q)}, and will not be dead-lettered.`
-        : `${many(n, 'message')}, ready or waiting for a retry, ${fate_in(q)}. Unacknowledged messages${q.trash_messages > 0 ? ' and the trash' : ''} are kept.` });
+      text: q.internal ? `${many(q.messages_ready, 'message')} ${fate_in(q)}, and will not be dead-lettered.`
+        : `${many(n, 'message')}, ready, waiting or planned, ${fate_in(q)}. Unacknowledged messages${q.trash_messages > 0 ? ' and the trash' : ''} are kept.` });
     if (sure && await remove_messages(`${here}/contents`, `${name} was purged.`)) live.again();
   };
   const remove = async () => {
     const sure = await confirm({ title: `Delete ${name}?`, action: 'Delete',
-      text: q.internal ? `Its waiting messages ${fate_in(q)}. The queue is created again when the next message has to wait.`
+      text: q.internal ? `Its messages ${fate_in(q)}. The queue is created again when the next message has to wait.`
         : `The queue and its bindings will be deleted, and its ${many(q.consumers, 'consumer')} will be cancelled. Its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} ${fate_in(q)}.${q.trash_messages > 0 ? trash_fate(q) : ''}` });
     if (sure && await remove_messages(here, `${name} was deleted.`)) go(['queues']);
   };
@@ -164,7 +169,7 @@ export function Queue({ of: [vhost, name] }) {
   const discarded = html`<${QueueDiscarded} vhost=${vhost} name=${name} changed=${changed} />`;
   const ready = q && ready_in(q, stored);
   const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [['messages', 'Ready', ready], ['unacked', 'Unacked', q.messages_unacknowledged],
-    ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', retries_in(q)]] : []),
+    ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_waiting]] : []),
     ...(q.messages_planned > 0 || search.tab === 'planned' ? [['planned', 'Planned', q.messages_planned]] : []),
     ['dead', 'Dead letters', failures?.dead || stored], ...(has_trash ? [['trash', 'Trash', q.trash_messages]] : []),
     ...(has_discarded ? [['discarded', 'Discarded', q.discarded_messages]] : []),
@@ -179,11 +184,11 @@ export function Queue({ of: [vhost, name] }) {
       ${!stream && html`<${Held} q=${q} failures=${failures} flow=${flow} changed=${changed} />`}
       <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} failures=${failures} stored=${stored} />`}
-      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${group_by} halted=${q.messages_halted} changed=${changed} />`}
+      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${group_by} halted=${q.messages_halted} planned=${q.messages_planned} changed=${changed} />`}
       ${tab === 'planned' && html`<${QueuePlanned} vhost=${vhost} name=${name} group_by=${group_by} changed=${changed} />`}
       ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} changed=${changed} />`}
-      ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} changed=${changed} />`}
+      ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} planned=${q.messages_planned} changed=${changed} />`}
       ${tab === 'messages' && (stream ? html`<${StreamMessages} q=${q} replay=${replay} />` : html`<${QueueMessages} q=${q} ready=${ready} view=${search.view} group_by=${group_by} changed=${changed} />`)}
       ${tab === 'unacked' && html`<${QueueUnacked} q=${q} group_by=${group_by} changed=${changed} />`}
       ${tab === 'readers' && html`<${StreamReaders} q=${q} />`}

@@ -50,7 +50,7 @@ function Exception({ close, at, exception, effective }) {
 }
 
 /** `flow` is the answer of GET .../flow. */
-export function QueueGroups({ vhost, name, flow, changed }) {
+export function QueueGroups({ vhost, name, flow, planned, changed }) {
   const { search } = useStore(route);
   const here = path`queues/${vhost}/${name}`;
   const key = useSettled(search.key ?? '', 250);
@@ -65,7 +65,7 @@ export function QueueGroups({ vhost, name, flow, changed }) {
   };
   const purge = async (group) => {
     const sure = await confirm({ title: `Purge group ${group.key}?`, action: 'Purge',
-      text: `${many(group.ready + group.delayed, 'message')}, ready, waiting or halted, will be lost. Unacknowledged messages are kept.` });
+      text: `${many(group.ready + group.delayed, 'message')}, ready, waiting, planned or halted, will be lost. Unacknowledged messages are kept.` });
     if (sure && await attempt(() => del(address_of(group, '/contents')), (answer) => `${many(answer.message_count, 'message')} purged.`)) reload();
   };
   const columns = [
@@ -74,7 +74,7 @@ export function QueueGroups({ vhost, name, flow, changed }) {
     { key: 'state', label: 'State', cell: (g) => html`<${Badge} kind=${STATES[g.state][0]} title=${STATES[g.state][1]}>${STATES[g.state][2] ?? g.state}<//>` },
     { key: 'ready', label: 'Ready', num: true, always: true, cell: (g) => html`<${Count} of=${g.ready} />` },
     { key: 'unacked', label: 'Unacked', num: true, cell: (g) => html`<${Count} of=${g.unacked} />` },
-    { key: 'waiting', label: 'Waiting', num: true, cell: (g) => html`<${Count} of=${g.delayed} />` },
+    { key: 'waiting', label: planned > 0 ? 'Waiting or planned' : 'Waiting', num: true, cell: (g) => html`<${Count} of=${g.delayed} />` },
     { key: 'exception', label: 'Exception', cell: (g) => exception_text(g.exception) },
     { key: 'act', label: '', num: true, cell: (g) => html`<span class="acts">
         <button class="small" aria-label="Pause or limit ${g.key}" onClick=${() => change(g)}>Pause or limit …</button>

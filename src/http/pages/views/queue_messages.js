@@ -49,7 +49,7 @@ function Get({ vhost, name, q, done }) {
         <${Choice} label="Payload" value=${v.encoding} onChange=${(encoding) => change({ encoding })} options=${[['auto', 'as text if possible'], ['base64', 'as base64']]} />
         <button class="primary" disabled=${busy}>${ASKED[v.mode] ? 'Get …' : 'Get'}</button>
       </form>
-      <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready).${q.messages_delayed > 0 && ' Messages waiting for retry are in the Waiting tab.'}</p>
+      <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready).${q.messages_waiting > 0 && ' Messages waiting for retry are in the Waiting tab.'}</p>
     <//>
     ${got && (got.length === 0 ? html`<${Empty}>No messages are ready.<//>`
       : html`<${MessageTable} messages=${got.map((m, i) => ({ ...m, id: i + 1 }))} />`)}`;

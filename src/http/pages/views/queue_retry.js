@@ -115,7 +115,7 @@ export function QueueRetry({ vhost, name, q, changed }) {
               ${data.warnings.map((warning) => html`<p key=${warning} class="caution">${warning}</p>`)}
               <${Schedule} of=${data} drops=${data.dead_letter_exchange === null} /><//>` : html`
             <${Panel} title="Retries are off" tools=${!data.unavailable && html`<button class="primary" onClick=${() => change(data)}>Turn retries on …</button>`}>
-              <${RetriesOff} data=${data} waiting=${q.messages_delayed} /><//>`}
+              <${RetriesOff} data=${data} waiting=${q.messages_waiting} /><//>`}
           ${[data.effective, data.declared, data.override].some(has_values) && html`<${Panel} title="Settings" tools=${tools}>
             ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
             ${data.sources.dead_letter_queue === 'rule' && data.dead_letter_rule !== data.rule?.name

@@ -29,10 +29,10 @@ function DueChart({ data }) {
   const bars = useMemo(() => bars_of(data.histogram), [JSON.stringify(data.histogram)]);
   // One or two bars say no more than the due times in the list.
   return bars.times.length > 2 && html`<${Panel}><${Chart} title="Messages coming due, per ${duration(bars.width)}" bars times=${bars.times}
-    lines=${[{ label: 'due', colour: 'waiting', values: bars.values }]} say=${count} /><//>`;
+    lines=${[{ label: 'coming due', colour: 'waiting', values: bars.values }]} say=${count} /><//>`;
 }
 
-/** The histogram of due times. Read again every few seconds; a page of one row is enough for it. */
+/** The histogram of the due times of waiting and planned messages. Read again every few seconds; a page of one row is enough for it. */
 export function Due({ vhost, name }) {
   const live = useLive(query(path`queues/${vhost}/${name}/delayed`, { page: 1, page_size: 1 }));
   if (live.error?.status === 404 || !live.data?.histogram) return null;
@@ -42,11 +42,11 @@ export function Due({ vhost, name }) {
 export const QueuePlanned = ({ vhost, name, ...more }) => html`
   <${MessageList} ...${more} vhost=${vhost} fixed=${{ queue: name, state: 'planned' }} with_causes=${false} empty="No messages are planned for later." />`;
 
-export const QueueWaiting = ({ vhost, name, retries, group_by, halted, changed }) => html`
+export const QueueWaiting = ({ vhost, name, retries, group_by, halted, planned, changed }) => html`
   <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'waiting' }} group_by=${group_by} changed=${changed}
     empty="No messages are waiting. ${retries ? 'A message that a consumer rejects with requeue waits here until its retry is due.' : 'Retries are off for this queue.'}">
     ${!retries && html`<p>Retries are off for this queue. These messages were rejected earlier and still come back at their due time.</p>`}
-    <${Due} vhost=${vhost} name=${name} />
+    ${!planned && html`<${Due} vhost=${vhost} name=${name} />`}
     ${halted > 0 && html`<p><a href=${link(['queues', vhost, name], { tab: 'waiting', halted: true })}>${many(halted, 'message is', 'messages are')} halted.</a>
       ${' '}A halted message is never due, and its group waits behind it.</p>`}
   <//>`;

@@ -2,7 +2,7 @@
 import { del, path, vhost_header } from '../js/api.js';
 import { SmallChart } from '../js/chart.js';
 import { confirm, done, failed } from '../js/dialog.js';
-import { bytes, count, duration, many, rate, ready_in, retries_in, visible } from '../js/format.js';
+import { bytes, count, duration, many, rate, ready_in, visible } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html, useEffect, useState } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
@@ -46,7 +46,7 @@ function Subject({ q, attention, stored }) {
   return html`
     <div class="tagged"><${QueueLink} vhost=${q.vhost} name=${q.name} /><${Trouble} q=${q} findings=${findings} stored=${stored} />
       ${q.state === 'paused' && html` <${Badge} kind="strong">paused<//>`}
-      ${q.internal && html` <${Badge} title=${`Waiting messages of ${q.owner}`}>internal<//>`}
+      ${q.internal && html` <${Badge} title=${`The waiting and planned messages of ${q.owner}`}>internal<//>`}
       ${stored > 0 && html` <${Badge} kind="dead">stores ${many(stored, 'dead letter')}<//>`}<${QueueFeatures} queue=${q} />
       <span class="below">${q.type === 'stream' ? `${count(q.messages_ready)} kept` : is_idle && 'idle'}</span></div>
     ${cause && html`<div class="below one-line name" title=${visible(cause)}>${visible(cause)}</div>`}`;
@@ -59,7 +59,7 @@ const only_if_sorted = { has: () => false };
 
 function columns_of([dead, stored], attention) {
   const ready = (q) => (q.type === 'stream' ? 0 : ready_in(q, stored(q)));   // A stream's messages are no backlog.
-  const layers = (q) => [[stored(q) > ready(q) ? 'dead' : 'ready', q.messages_ready_details], ['waiting', !q.messages_planned && q.messages_delayed_details]];
+  const layers = (q) => [[stored(q) > ready(q) ? 'dead' : 'ready', q.messages_ready_details], ['waiting', q.messages_waiting_details]];
   return [
     { key: 'name', label: 'Queue', sort: 'name', cell: (q) => html`<${Subject} q=${q} attention=${attention} stored=${stored(q)} />` },
     { key: 'vhost', label: 'Vhost', sort: 'vhost', has: (q) => q.vhost !== (scope.read() || '/'), cell: (q) => html`<${Name}>${q.vhost}<//>` },
@@ -69,8 +69,8 @@ function columns_of([dead, stored], attention) {
     { ...figure('Ready', 'messages_ready', count, ready), state: 'ready' },
     { ...figure('Oldest', 'oldest_ready_age_ms', duration), has: (q) => ready(q) && q.oldest_ready_age_ms, title: 'The age of the oldest ready message' },
     { ...figure('Unacked', 'messages_unacknowledged', count), state: 'unacked', title: 'Delivered but not yet acknowledged' },
-    { ...figure('Waiting', 'messages_delayed'), state: 'waiting', title: 'Rejected and waiting for retry',
-      cell: (q) => html`${retries_in(q) > 0 && failed_count(q, 'waiting', retries_in(q))}${q.messages_planned > 0 && html`<div class="below">${failed_count(q, 'planned', q.messages_planned)} planned</div>`}` },
+    { ...figure('Waiting', 'messages_waiting'), state: 'waiting', title: 'Their retry delay is running', has: (q) => q.messages_delayed,
+      cell: (q) => html`${q.messages_waiting > 0 && failed_count(q, 'waiting', q.messages_waiting)}${q.messages_planned > 0 && html`<div class="below">${failed_count(q, 'planned', q.messages_planned)} planned</div>`}` },
     { key: 'dead', label: 'Dead', state: 'dead', num: true, title: 'Stored dead letters that came from this queue', has: dead, cell: (q) => failed_count(q, 'dead', dead(q)) },
     figure('Consumers', 'consumers', count),
     { ...figure('Work', 'work_time_ms', duration), wide: true, title: 'How long a delivery has lately taken until it was settled' },
@@ -80,8 +80,8 @@ function columns_of([dead, stored], attention) {
 }
 const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 'internal', 'owner', 'arguments', 'policy', 'flow_features',
   'state', 'breaker_open', 'groups_breaker_open', 'groups_halted', 'messages_halted', 'messages_planned', 'consumer_left_at',
-  'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'consumers', 'disk_bytes', 'trash_messages', 'message_stats.publish_details',
-  'message_stats.deliver_get_details', 'message_stats.ack_details', 'messages_ready_details', 'messages_delayed_details', 'oldest_ready_age_ms', 'work_time_ms'].join();
+  'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'messages_waiting', 'consumers', 'disk_bytes', 'trash_messages', 'message_stats.publish_details',
+  'message_stats.deliver_get_details', 'message_stats.ack_details', 'messages_ready_details', 'messages_waiting_details', 'oldest_ready_age_ms', 'work_time_ms'].join();
 
 /** The same to each of them, a few at once; tells how many it did not work for, and why. */
 async function to_each(keys, work, what) {
@@ -128,7 +128,7 @@ export function Queues() {
     <button class="danger" onClick=${remove}>Delete …</button>
     <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`;
   const companion_choice = html`
-    <label class="check" title="These internal queues list the waiting retries of their owners once more"><input type="checkbox" checked=${companions}
+    <label class="check" title="These internal queues list the waiting and planned messages of their owners once more, as ready"><input type="checkbox" checked=${companions}
       onChange=${(e) => search_for({ companions: e.target.checked ? '1' : '', page: '' }, true)} /><span>show amq.retry-*</span></label>`;
   return html`
     <${Title} tools=${html`<button onClick=${() => declare_queue(vhost).then(reload)}>Declare a queue …</button>`}>Queues<//>

@@ -90,7 +90,9 @@ export function Redrive({ close, vhost, queue, filter }) {
     const places = filter.state.flatMap((state) => rows.flatMap((row) => holders(row, state).map((name) => [row.vhost, name, state])));
     const sources = [...new Map(places.map((place) => [JSON.stringify(place), place])).values()];
     if (sources.length === 0) return html`<${Empty}>No message matches any more.<//>`;
-    return html`<${RedriveFrom} close=${close} vhost=${sources[chosen][0]} queue=${sources[chosen][1]} filter=${{ ...filter, state: sources[chosen][2] }}>
+    const { in_queue, ...of_source } = filter;   // A redrive does not know this key.
+    if (in_queue && in_queue !== sources[chosen][1]) of_source.queue = in_queue;
+    return html`<${RedriveFrom} close=${close} vhost=${sources[chosen][0]} queue=${sources[chosen][1]} filter=${{ ...of_source, state: sources[chosen][2] }}>
       ${sources.length > 1 && html`<${Choice} label="From" value=${chosen} onChange=${choose}
         options=${sources.map(([its_vhost, name, state], i) => [String(i), trash_of({ state }) + visible(vhost ? name : `${name} in ${its_vhost}`)])} />`}<//>`;
   }}<//>`;
