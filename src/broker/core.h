@@ -19,6 +19,7 @@
 #include "broker/registry/registry.h"
 #include "broker/registry/sliced_work.h"
 #include "broker/stored/failed_job_pages.h"
+#include "broker/stored/held_back.h"
 #include "broker/stored/unstored_keys.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/broker/login_guard.h"
@@ -86,6 +87,7 @@ struct Core {
   const std::unique_ptr<Redrives> redrives;
   const std::unique_ptr<Trashes> trashes;
   SlicedWork sliced{*this};
+  HeldBack held_back{*this};
   const std::unique_ptr<RuleSweeps> rule_sweeps;
   Signal signal;  // a connection closed, the last write came back
   ConnectionList connections;

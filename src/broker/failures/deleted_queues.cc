@@ -2,6 +2,7 @@
 
 #include "broker/moves/trashes.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/stored/stored_arguments.h"
 #include "broker/vhost/holding.h"
 
 namespace tarry {
@@ -110,6 +111,7 @@ void restore_deleted_queue(Core& core, const Login& login, const QueueIdentity& 
         "no " + exchange_named(trash.holds_for, trash.vhost) +
         "; declare and bind it again, and then repeat this to bring its messages back"));
   }
+  drop_ignored_arguments(stored->queue);
   const auto steps = std::make_shared<QueueRestoration>(core, login, trash.vhost,
                                                         std::move(*stored), std::move(answer));
   if (exists) return steps->give_overrides(!is_bound);

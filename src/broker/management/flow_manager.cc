@@ -5,7 +5,7 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/flow_format.h"
+#include "broker/stored/formats.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/queue/setting_table.h"
 
@@ -92,7 +92,8 @@ class FlowManager final : public FlowOperations {
     change(std::move(of), std::move(answer),
            [this, pause](QueueEntry& entry,
                          DefinitionBatch& batch) mutable -> Result<void, PeerError> {
-             if (auto allowed = check_flow_format(core_); pause && !allowed) return allowed;
+             if (auto allowed = check_format(core_, {feature::kPauses}); pause && !allowed)
+               return allowed;
              const auto present = flow_info(entry, core_.clock).pause;
              if (pause && present) pause->since_ms = present->since_ms;
              entry.changed_flow().set_pause(std::move(pause));
@@ -178,7 +179,7 @@ class FlowManager final : public FlowOperations {
 
 Result<void, PeerError> set_flow_override(const Core& core, QueueEntry& entry,
                                           const FlowValues& changes, DefinitionBatch& batch) {
-  if (auto allowed = check_flow_format(core, changes); !allowed) return allowed;
+  if (auto allowed = check_format(core, flow_features(changes)); !allowed) return allowed;
   entry.has_older_override = false;
   entry.changed_flow().changes = changes;
   definition::put_queue(entry, batch);
@@ -208,7 +209,7 @@ Result<void, PeerError> set_exceptions(const Core& core, QueueEntry& entry,
   if (all.size() > kGroupExceptionsMax)
     return bad_request(queue_of(entry) + " may have at most 10000 exceptions: remove one first");
   if (all.size() > before) {
-    if (auto allowed = check_flow_format(core); !allowed) return allowed;
+    if (auto allowed = check_format(core, {feature::kGroupExceptions}); !allowed) return allowed;
     if (!definitions_may_grow()) return no_memory_for("exception of " + queue_of(entry));
   }
   entry.changed_flow().set_exceptions(std::move(all));

@@ -5,7 +5,7 @@
 #include "broker/management/link_rights.h"
 #include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
-#include "broker/stored/formats.h"
+#include "broker/stored/definition_codec.h"
 #include "broker/vhost/declare.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/json_values.h"
@@ -18,8 +18,6 @@ namespace tarry {
 namespace {
 
 using ParsedLink = Result<LinkDefinition, std::string>;
-
-constexpr const char* kAsIsLinks = "links that move messages as they are";
 
 /// An older release has stored any value, so one that is not JSON counts as null.
 FieldValue parameter_fields(const ParameterInfo& parameter) {
@@ -136,10 +134,7 @@ Result<void, PeerError> check_link(const Core& core, const ParameterInfo& parame
                              uri.ignored);
     }
   }
-  if (link->as_is) return check_format(core, kMoveFormat, kAsIsLinks);
-  if (!value.table()->find("dest-http-headers") && !value.table()->find("dest-http-proxy"))
-    return {};
-  return check_format(core, kMoveFormat, "webhooks with headers or a proxy");
+  return {};
 }
 
 Result<void, PeerError> check_set(const Core& core, const ParameterInfo& set,
@@ -152,8 +147,6 @@ Result<void, PeerError> check_set(const Core& core, const ParameterInfo& set,
     const FieldTable any{{{"uri", FieldValue::text("amqp://")}}};
     const auto parsed = parse_link(core, set, overridden(any, *member.table()));
     if (!parsed) return bad_request(parsed.error());
-    if (auto known = check_format(core, kMoveFormat, kAsIsLinks); parsed->as_is && !known)
-      return known;
     if (!member.table()->find("uri")) continue;
     if (auto allowed = check_declarer(core, set, *parsed); !allowed) return allowed;
   }
@@ -238,7 +231,22 @@ Result<void, PeerError> check_link_parameter(const Core& core, const ParameterIn
   }
   const auto check = parameter.component == kUpstreamSet ? check_set : check_link;
   if (auto checked = check(core, parameter, value); !checked) return checked;
-  return check_format(core, kLinkFormat, "shovels and upstreams");
+  return check_format(core, link_features(parameter));
+}
+
+/// An older release does not run a link with a key that it does not know, whatever its value.
+Features link_features(const ParameterInfo& parameter) {
+  const FieldValue value = parameter_fields(parameter);
+  const FieldArray links = value.array() ? *value.array() : FieldArray{value};
+  const auto has = [&links](std::string_view key) {
+    return std::ranges::any_of(
+        links, [key](const FieldValue& link) { return link.table() && link.table()->find(key); });
+  };
+  Features used{feature::kLinks};
+  if (has("as-is") || has("dest-as-is")) used.push_back(feature::kAsIsLinks);
+  if (has("dest-http-headers") || has("dest-http-proxy")) used.push_back(feature::kWebhookKeys);
+  if (has("dest-on-demand")) used.push_back(feature::kOnDemandLinks);
+  return used;
 }
 
 std::string why_link_waits(const Core& core, const ParameterInfo& parameter) {
@@ -250,21 +258,35 @@ std::string why_link_waits(const Core& core, const ParameterInfo& parameter) {
   return link.fault;
 }
 
-bool may_store_place(const Core& core) { return check_format(core, kMoveFormat, "").has_value(); }
+void store_place_when_allowed(Core& core, ParameterInfo& shovel) {
+  LinkRecord& record = *shovel.link;
+  record.stores_place = may_use_format(core, feature::kShovelPlaces.format);
+  if (record.stores_place || (!record.bookmark && record.old_bindings.empty())) return;
+  const std::string key = definition::parameter_key(kShovel, shovel.vhost, shovel.name);
+  core.held_back.add(key, [&core, key, vhost = shovel.vhost, name = shovel.name] {
+    Registry::Lock lock(core.registry.mutex);
+    auto& all = core.registry.parameters.changed();
+    const auto found = all.find(ParameterKey{kShovel, vhost, name});
+    if (found == all.end() || !core.registry.find_vhost(vhost)) return;
+    store_place_when_allowed(core, found->second);
+    core.commit(lock, {{{key, definition::value_of(found->second)}}, {}});
+  });
+}
 
-void inherit_place(const Core& core, ParameterInfo& shovel, const ParameterInfo& old) {
+void inherit_place(Core& core, ParameterInfo& shovel, const ParameterInfo& old) {
   constexpr size_t kOldBindingsMax = 100;
   const ParsedLink now = parse_link(core, shovel, parameter_fields(shovel));
   const ParsedLink before = parse_link(core, old, parameter_fields(old));
   if (shovel.component != kShovel || !old.link || !now || !before) return;
   LinkRecord& record = *shovel.link;
-  record.stores_place = may_store_place(core);
   if (inherits_bookmark(*now, *before)) record.bookmark = old.link->bookmark;
-  if (!now->source.place.exchange) return;
-  record.old_bindings = old.link->old_bindings;
-  if (before->source.place.exchange && record.old_bindings.size() < kOldBindingsMax)
-    record.old_bindings.push_back(before->source.place);
-  std::erase(record.old_bindings, now->source.place);
+  if (now->source.place.exchange) {
+    record.old_bindings = old.link->old_bindings;
+    if (before->source.place.exchange && record.old_bindings.size() < kOldBindingsMax)
+      record.old_bindings.push_back(before->source.place);
+    std::erase(record.old_bindings, now->source.place);
+  }
+  store_place_when_allowed(core, shovel);
 }
 
 std::vector<WantedLink> list_wanted_links(const Core& core) {

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "broker/core.h"
+#include "broker/stored/formats.h"
 #include "tarrymq/links/links.h"
 
 namespace tarry {
@@ -16,10 +17,13 @@ Result<void, PeerError> check_link_parameter(const Core& core, const ParameterIn
 void resolve_link_times(ParameterInfo& parameter);
 /// Returns "" or the right that the owner of an imported link lacks. It takes the registry's lock.
 std::string why_link_waits(const Core& core, const ParameterInfo& parameter);
-/// Returns the value for LinkRecord::stores_place.
-bool may_store_place(const Core& core);
+/// Returns what the value of a parameter that defines_link() uses.
+Features link_features(const ParameterInfo& parameter);
+/// Sets LinkRecord::stores_place. If the cluster's format is too old, the shovel is stored again
+/// when that rises. Call it with the registry's exclusive lock, before the shovel is stored.
+void store_place_when_allowed(Core& core, ParameterInfo& shovel);
 /// Gives the record of a shovel what it keeps of the source of the one that it replaces.
-void inherit_place(const Core& core, ParameterInfo& shovel, const ParameterInfo& old);
+void inherit_place(Core& core, ParameterInfo& shovel, const ParameterInfo& old);
 /// Returns the shovels, and a link for each pair of a federated queue and one of its upstreams.
 std::vector<WantedLink> list_wanted_links(const Core& core);
 

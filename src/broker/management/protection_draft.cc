@@ -214,7 +214,7 @@ Result<Protection, PeerError> draft_protection(const Core& core, const ProtectRe
   if (!pattern) return bad_request("pattern: " + pattern.error());
   if (too_slow_on_names(core.registry, request.vhost, *pattern))
     return bad_request("pattern: " + PatternScan::too_slow(request.pattern));
-  const bool may_mark = check_format(core, kProtectFormat, "").has_value();
+  const bool may_mark = may_use_format(core, feature::kProtectMark.format);
   RegistryReader reader(core);
   const auto vhost = core.registry.find_vhost(request.vhost);
   if (!vhost) return no_vhost(request.vhost);

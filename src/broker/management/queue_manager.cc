@@ -11,6 +11,7 @@
 #include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/stored/stored_arguments.h"
 #include "broker/success.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
@@ -231,8 +232,9 @@ class QueueManager final : public QueueOperations {
     if (!entry) return std::nullopt;
     QueueInfo info = queue_info(core_.registry, *entry);
     info.unreadable_due_time = entry->handle->figures().unreadable_due_time();
+    info.argument_hints = ignored_argument_hints(core_, entry->identity(), *entry);
     lock.unlock();
-    info.argument_hints = argument_hints(info.arguments);
+    std::ranges::move(argument_hints(info.arguments), std::back_inserter(info.argument_hints));
     return info;
   }
 

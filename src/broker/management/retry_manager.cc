@@ -10,7 +10,6 @@
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/flow_format.h"
 #include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/vhost/holding.h"
@@ -31,8 +30,7 @@ Result<void, PeerError> check_override(const Core& core, const QueueEntry& entry
                                        const RetryOverride& changes, bool is_import) {
   const QueueIdentity& identity = entry.identity();
   const std::string queue = queue_named(identity.name, identity.vhost);
-  if (auto allowed = check_flow_format(core); changes.delays && !allowed) return allowed;
-  if (auto allowed = check_settings_format(core, changes); !allowed) return allowed;
+  if (auto allowed = check_format(core, retry_features(changes)); !allowed) return allowed;
   if (changes.dead_letter_queue == identity.name)
     return bad_request("dead_letter_queue: " + queue + " cannot be its own dead-letter queue");
   if (changes.dead_letter_queue && !changes.needs_retries()) return {};

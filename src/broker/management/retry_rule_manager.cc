@@ -294,7 +294,7 @@ class RetryRuleManager final : public RetryRuleOperations {
   }
 
   std::vector<RetryRuleInfo> older_protections(const Scope& scope) override {
-    if (!check_format(core_, kProtectFormat, "")) return {};
+    if (!may_use_format(core_, feature::kProtectMark.format)) return {};
     return gather<RetryRuleInfo>(core_, [&](RegistryReader& reader, auto& found) {
       reader.each_vhost(scope, [&](const Vhost& vhost) {
         reader.each(vhost.retry_rules, [&](const auto& named) {
@@ -356,7 +356,7 @@ class RetryRuleManager final : public RetryRuleOperations {
     const RetryRuleInfo& info = rule.info;
     const auto& target = info.settings.dead_letter_queue;
     if (!target) return {};
-    if (auto allowed = check_settings_format(core_, info.settings); !allowed) return allowed;
+    if (auto allowed = check_format(core_, retry_features(info.settings)); !allowed) return allowed;
     const std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(info.vhost);
     if (!vhost) return no_vhost(info.vhost);

@@ -27,10 +27,6 @@ std::string turn_id(const ScheduleSpec& spec, uint64_t time_ms) {
   return spec.name + "@" + std::to_string(time_ms);
 }
 
-Result<void, PeerError> check_pause_format(const Core& core) {
-  return check_format(core, kRescueFormat, "schedules with a pause or an id_header");
-}
-
 /// Makes the message of a turn, and routes it with the rights that the owner has now. The result
 /// borrows `spec` and `header`.
 Result<RoutedPublish, PeerError> route_turn(Core& core, const ScheduleSpec& spec,
@@ -84,11 +80,9 @@ void ScheduleManager::put(ScheduleRequest request, Answer<bool> answer) {
     return answer(bad_request("the name of a schedule must have 1 to " +
                               std::to_string(kScheduleNameBytesMax) + " bytes"));
   }
-  if (auto known = check_format(core_, kJobIdFormat, "schedules"); !known)
-    return answer(known.error());
-  if (request.paused.value_or(false) || !spec.id_header.empty()) {
-    if (auto known = check_pause_format(core_); !known) return answer(known.error());
-  }
+  Features used = schedule_features(spec);
+  if (request.paused.value_or(false)) used.push_back(feature::kSchedulePauses);
+  if (auto known = check_format(core_, used); !known) return answer(known.error());
   std::string header;
   if (auto way = route_turn(core_, spec, request.owner, now, 0, header); !way && !request.imported)
     return answer(way.error().code == 404 ? bad_request(way.error().text) : way.error());
@@ -135,7 +129,8 @@ void ScheduleManager::remove(std::string vhost, std::string name, Answer<void> a
 
 void ScheduleManager::set_paused(std::string vhost, std::string name, bool paused,
                                  Answer<void> answer) {
-  if (auto known = check_pause_format(core_); paused && !known) return answer(known.error());
+  if (auto known = check_format(core_, {feature::kSchedulePauses}); paused && !known)
+    return answer(known.error());
   RegistryChange change(core_, answer);
   const auto schedule = schedule_in(core_.registry, vhost, name);
   if (!schedule) return change.refuse(PeerError::not_found("no " + named("schedule", name, vhost)));

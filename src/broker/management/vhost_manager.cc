@@ -172,9 +172,8 @@ class VhostManager final : public VhostOperations {
       return answer(bad_request("default_queue_type: expected classic, quorum or stream, got '" +
                                 info.default_queue_type + "'"));
     }
-    if (declarable_queue_type(info.default_queue_type) == QueueType::stream) {
-      if (auto allowed = check_stream_format(core_); !allowed) return answer(allowed.error());
-    }
+    if (auto allowed = check_format(core_, vhost_features(info)); !allowed)
+      return answer(allowed.error());
     RegistryChange change(core_, answer);
     if (core_.registry.reserved_vhost_names->contains(name)) {
       return core_.registry.reserved_vhost_names.changed().wait_for(name, [this, info, answer] {

@@ -117,15 +117,8 @@ void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
   }
   if (request.dry_run || request.discard)
     return count(std::move(queue), std::move(request), std::move(answer));
-  if (!definition::later_terms(request.filter).empty()) {
-    if (auto allowed = check_format(core_, kRedriveFilterFormat, "redrives with such a filter");
-        !allowed)
-      return answer(allowed.error());
-  }
-  if (std::ranges::count(request.filter.states, MessageState::dropped) > 0) {
-    if (auto allowed = check_format(core_, kTrashFormat, "dropped messages"); !allowed)
-      return answer(allowed.error());
-  }
+  if (auto allowed = check_format(core_, redrive_features(request)); !allowed)
+    return answer(allowed.error());
   Entry entry;
   entry.info.vhost = queue->identity.vhost;
   entry.info.queue = queue->identity.name;

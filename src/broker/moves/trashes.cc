@@ -22,9 +22,9 @@ constexpr size_t kTrashesWithoutQueueMax = 1000;
 // A message that is on its way into an empty trash, or a redrive out of it, is done long before.
 constexpr uint64_t kEmptyTrashMs = 60'000;
 
-bool uses_format(const Core& core, std::atomic<uint32_t>& known, uint32_t format) {
-  if (known < format && check_format(core, format, "")) known = format;
-  return known >= format;
+bool uses_format(const Core& core, std::atomic<uint32_t>& known, const Feature& wanted) {
+  if (known < wanted.format && may_use_format(core, wanted.format)) known = wanted.format;
+  return known >= wanted.format;
 }
 
 /// Returns nothing if they are too many to be stored. It needs the registry's lock.
@@ -234,7 +234,8 @@ void Trashes::erase(Entry& entry, DefinitionBatch& batch) {
 const char* Trashes::why_closed(TrashKind kind) {
   if (bounds_.bytes == 0 || (kind == TrashKind::discarded && !bounds_.keeps_discarded))
     return "the trash is turned off; to keep such messages, give the queue a dead-letter queue";
-  if (!uses_format(core_, format_, kind == TrashKind::dropped ? kTrashFormat : kRescueFormat))
+  if (!uses_format(core_, format_,
+                   kind == TrashKind::dropped ? feature::kTrash : feature::kDiscarded))
     return "the trash needs tarrymqctl cluster finish-upgrade";
   Store& store = core_.store;
   if (store.refuses_appends() &&
@@ -243,7 +244,7 @@ const char* Trashes::why_closed(TrashKind kind) {
   return nullptr;
 }
 
-bool Trashes::outlives_queues() { return uses_format(core_, format_, kRescueFormat); }
+bool Trashes::outlives_queues() { return uses_format(core_, format_, feature::kTrashWithoutQueue); }
 
 uint64_t Trashes::room_for(const QueueIdentity& queue, TrashKind kind) {
   const std::lock_guard lock(mutex_);

@@ -6,9 +6,7 @@
 #include "broker/policy/rule_sweeps.h"
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
-#include "broker/registry/link_changes.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/flow_format.h"
 #include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
@@ -133,31 +131,15 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
   respell_stream_age(info.definition, "max-age");
   const auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
-  if (federates(info.definition)) {
-    if (auto allowed = check_format(core, kLinkFormat, "federated queues"); !allowed)
-      return allowed.error();
-  }
+  if (auto allowed = check_format(core, policy_features(info)); !allowed) return allowed.error();
   return refuse_if_slow(core, check_policy(std::move(info), for_operators));
 }
 
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {
   const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
-  if (auto allowed = check_format(core, kProtectFormat, "rules with the mark protects");
-      !allowed && info.protects)
-    return allowed.error();
-  if (auto allowed = check_flow_format(core, info.flow); !allowed) return allowed.error();
-  if (auto allowed = check_settings_format(core, info.settings); !allowed) return allowed.error();
-  if (auto allowed = check_format(core, kMoveFormat, "rules for one type of queue");
-      !allowed && info.apply_to != "queues")
-    return allowed.error();
-  if (auto allowed = check_format(core, kJobFormat, "rules that leave queues out");
-      !allowed && (info.apply_to == kWorkQueues || !info.except.empty()))
-    return allowed.error();
+  if (auto allowed = check_format(core, rule_features(info)); !allowed) return allowed.error();
   auto rule = refuse_if_slow(core, check_retry_rule(std::move(info)));
-  if (rule && (*rule)->info.settings.delays) {
-    if (auto allowed = check_flow_format(core); !allowed) return allowed.error();
-  }
   if (rule && !present && !definitions_may_grow())
     return no_memory_for(named("retry rule", (*rule)->info.name, (*rule)->info.vhost));
   return rule;

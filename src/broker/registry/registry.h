@@ -64,7 +64,7 @@ struct QueueFlow {
 struct QueueEntry {
   std::shared_ptr<QueueHandle> handle;
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
-  bool ignores_flow_arguments = false;  // An older release stored them (stored/flow_format.h).
+  bool ignores_flow_arguments = false;  // An older release stored them (stored_arguments.h).
   bool ignores_stream_source = false;   // The same is true of x-stream-source.
   bool ignores_id_arguments = false;    // It is also true of those for job ids.
   bool has_older_arguments = false;     // They were stored without the mark of format 12.
@@ -72,7 +72,8 @@ struct QueueEntry {
   bool is_older_than_stream = false;    // So that stream feeds it from its first message.
   uint32_t position = 0;         // in Vhost::queue_index
   uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
-  FieldTable arguments;          // as declared
+  /// As declared. These two and the flags above change only while ignores_some_arguments().
+  FieldTable arguments;
   SharedValue<QueueSettings> declared;        // by the arguments alone
   SharedValue<RetryOverride> retry_override;  // retry-spec 36
   SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.

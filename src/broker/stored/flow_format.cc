@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "broker/policy/queue_arguments.h"
-#include "broker/stored/formats.h"
 #include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
@@ -29,29 +28,27 @@ bool has_job_settings(const FieldTable& table, const char* SettingKey::*naming) 
   });
 }
 
+bool is_job_argument(std::string_view argument) {
+  return is_job_setting(find_setting(kFlowRows, argument, &SettingKey::argument));
+}
+
+bool is_id_argument(std::string_view argument) {
+  return is_id_setting(find_setting(kFlowRows, argument, &SettingKey::argument));
+}
+
+bool is_flow_argument(std::string_view argument) {
+  const SettingKey* key = find_setting(kFlowRows, argument, &SettingKey::argument);
+  return argument == kRetryDelaysArgument || (key && !is_job_setting(key) && !is_id_setting(key));
+}
+
+}  // namespace
+
 bool needs_id_format(const FlowValues& values) {
   const GroupBy by = flow_settings_of(values).group_by.value_or(GroupBy());
   return std::ranges::count(by, KeySource::Kind::message_id, &KeySource::kind) > 0 ||
          std::ranges::any_of(values.entries, [](const auto& given) {
            return is_id_setting(find_setting(kFlowRows, given.first));
          });
-}
-
-}  // namespace
-
-Result<void, PeerError> check_flow_format(const Core& core) {
-  return check_format(core, kFlowFormat, "flow settings, pauses and lists of delays");
-}
-
-Result<void, PeerError> check_flow_format(const Core& core, const FlowValues& values) {
-  if (values.empty()) return {};
-  if (values.find("breaker_by")) return check_format(core, kProtectFormat, "kinds (breaker_by)");
-  if (needs_id_format(values))
-    return check_format(core, kJobIdFormat, "job ids and keys from message-id");
-  if (!needs_job_format(values)) return check_flow_format(core);
-  return check_format(
-      core, kJobFormat,
-      "job_due_by, job_deadline, retry_rejected and keys from type, json or a list");
 }
 
 bool needs_job_format(const FlowValues& values) {
@@ -62,37 +59,27 @@ bool arguments_need_job_format(const FieldTable& arguments) {
   return has_job_settings(arguments, &SettingKey::argument);
 }
 
-bool is_job_argument(std::string_view argument) {
-  return is_job_setting(find_setting(kFlowRows, argument, &SettingKey::argument));
-}
-
-bool is_id_argument(std::string_view argument) {
-  return is_id_setting(find_setting(kFlowRows, argument, &SettingKey::argument));
-}
-
 bool has_id_arguments(const FieldTable& arguments) {
   return std::ranges::any_of(arguments.entries,
                              [](const auto& entry) { return is_id_argument(entry.first); });
 }
 
-bool needs_flow_format(std::string_view argument) {
-  const SettingKey* key = find_setting(kFlowRows, argument, &SettingKey::argument);
-  return argument == kRetryDelaysArgument || (key && !is_job_setting(key) && !is_id_setting(key));
-}
-
 bool needs_flow_format(const FieldTable& arguments) {
   return std::ranges::any_of(arguments.entries,
-                             [](const auto& entry) { return needs_flow_format(entry.first); });
+                             [](const auto& entry) { return is_flow_argument(entry.first); });
+}
+
+bool ignores_argument(const QueueEntry& entry, std::string_view argument) {
+  return (entry.ignores_flow_arguments && is_flow_argument(argument)) ||
+         (entry.has_older_arguments && is_job_argument(argument)) ||
+         (entry.ignores_id_arguments && is_id_argument(argument)) ||
+         (entry.ignores_stream_source && argument == kStreamSource);
 }
 
 FieldTable heeded_arguments(const QueueEntry& entry) {
   FieldTable heeded = entry.arguments;
-  std::erase_if(heeded.entries, [&entry](const auto& given) {
-    return (entry.ignores_flow_arguments && needs_flow_format(given.first)) ||
-           (entry.has_older_arguments && is_job_argument(given.first)) ||
-           (entry.ignores_id_arguments && is_id_argument(given.first)) ||
-           (entry.ignores_stream_source && given.first == kStreamSource);
-  });
+  std::erase_if(heeded.entries,
+                [&entry](const auto& given) { return ignores_argument(entry, given.first); });
   return heeded;
 }
 

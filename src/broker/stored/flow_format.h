@@ -7,25 +7,21 @@
 
 #include <string_view>
 
-#include "broker/core.h"
+#include "broker/registry/registry.h"
 
 namespace tarry {
 
-/// Returns 406 in a cluster that may still have a node of an older release.
-Result<void, PeerError> check_flow_format(const Core& core);
-Result<void, PeerError> check_flow_format(const Core& core, const FlowValues& values);
-
-/// Returns true for the queue arguments that came with format 6.
-bool needs_flow_format(std::string_view argument);
+/// Returns true if one of the queue's arguments came with format 6.
 bool needs_flow_format(const FieldTable& arguments);
 /// Returns true if a setting or a source of keys needs the marks of format 12.
 bool needs_job_format(const FlowValues& values);
 bool arguments_need_job_format(const FieldTable& arguments);
-bool is_job_argument(std::string_view argument);
-/// These are about the arguments that came with format 13.
-bool is_id_argument(std::string_view argument);
+/// These are about the settings and arguments that came with format 13.
+bool needs_id_format(const FlowValues& values);
 bool has_id_arguments(const FieldTable& arguments);
-/// Returns the queue's arguments without those that it ignores, which may include x-stream-source.
+/// Returns true if an older release stored the argument without knowing it (stored_arguments.h).
+bool ignores_argument(const QueueEntry& entry, std::string_view argument);
+/// Returns the queue's arguments without those that it ignores.
 FieldTable heeded_arguments(const QueueEntry& entry);
 
 }  // namespace tarry

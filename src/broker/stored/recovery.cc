@@ -15,7 +15,6 @@
 #include "broker/registry/schedules.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/first_definitions.h"
-#include "broker/stored/flow_format.h"
 #include "broker/stored/hidden_parameters.h"
 #include "broker/stored/stored_arguments.h"
 #include "broker/stored/stored_patterns.h"
@@ -332,9 +331,10 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
            "newer one; run that version, and use tarrymqctl move_from on a new cluster";
   }
   auto entry = std::make_shared<QueueEntry>();
-  auto checked = check_stored_queue(core_, vhost->name, stored, *entry);
+  auto checked = check_stored_queue(vhost->name, stored, *entry);
   if (!checked)
     return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
+  log_stored_arguments(core_, checked->identity, *entry);
   r = {vhost, stored.id, std::make_unique<QueueIdentity>(std::move(checked->identity)),
        std::move(entry)};
   r.entry->durable = true;
@@ -345,9 +345,7 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   const bool pause_has_ended = stored.pause && stored.pause->until_ms.value_or(UINT64_MAX) <=
                                                    core_.clock.wall_now().floor_ms();
   if (stored.pause && !pause_has_ended) r.entry->changed_flow().set_pause(stored.pause);
-  r.has_changed =
-      pause_has_ended || (!stored.heeds_flow_arguments && !r.entry->ignores_flow_arguments &&
-                          needs_flow_format(r.entry->arguments));
+  r.has_changed = pause_has_ended;
   const auto own = exceptions_.empty() ? exceptions_.end() : exceptions_.find({vhost->name, name});
   if (own != exceptions_.end()) r.entry->changed_flow().set_exceptions(own->second);
   Registry::refresh_policy(*vhost, *r.identity, *r.entry);

@@ -9,6 +9,7 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/flow_format.h"
 #include "broker/stored/formats.h"
+#include "broker/stored/stored_arguments.h"
 #include "broker/success.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/exclusive_queues.h"
@@ -60,13 +61,7 @@ Result<CheckedQueue, PeerError> check_new_queue(const Core& core, const std::str
   if (!checked) return checked;
   auto allowed = check_foreign_arguments(vhost, declare);
   if (allowed) allowed = check_initial_offset(vhost, declare);
-  if (allowed && needs_flow_format(declare.arguments)) allowed = check_flow_format(core);
-  if (allowed) allowed = check_flow_format(core, checked->flow);
-  if (allowed && !checked->flow.empty() && !check_queue(vhost, declare))
-    allowed = check_format(core, kJobFormat, "arguments that require the retries of a rule");
-  if (allowed &&
-      (checked->identity.type == QueueType::stream || declare.arguments.find(kStreamSource)))
-    allowed = check_stream_format(core);
+  if (allowed) allowed = check_format(core, queue_features(declare, *checked));
   if (!allowed) return allowed.error();
   return checked;
 }
@@ -82,6 +77,36 @@ Result<void, PeerError> check_needed_retries(const Vhost& vhost, const QueueDecl
   Registry::refresh_retry_rule(vhost, queue.identity, trial);
   if (has_retries(queue.identity, trial, {})) return {};
   return alone.error();
+}
+
+/// Returns the declaration without the ignored arguments that it repeats, or nothing if it has
+/// none.
+std::optional<QueueDeclare> without_ignored(QueueDeclare declare, const FieldTable& stored,
+                                            const FieldTable& heeded) {
+  const size_t count = std::erase_if(declare.arguments.entries, [&](const auto& given) {
+    const FieldValue* kept = stored.find(given.first);
+    return !heeded.find(given.first) && kept &&
+           (kept->equivalent(given.second) || is_same_setting(given.first, *kept, given.second));
+  });
+  return count > 0 ? std::optional(std::move(declare)) : std::nullopt;
+}
+
+/// Checks the declaration of a queue that exists with the `stored` arguments.
+Result<void, PeerError> check_repeated(const QueueEntry& entry, const QueueDeclare& declare,
+                                       const FieldTable& stored, const FieldTable& heeded) {
+  const std::string& vhost = entry.identity().vhost;
+  auto same =
+      check_queue_equivalent(vhost, declare, {entry.durable, entry.identity().auto_delete, heeded});
+  if (!same || declare.arguments == stored) return same;
+  // What was not compared must still be valid, such as 10.0 in place of 10.
+  if (auto checked = check_queue(vhost, declare, RetriesFrom::anywhere); !checked)
+    return checked.error();
+  if (auto checked = check_foreign_arguments(vhost, declare); !checked) return checked;
+  log_argument_hints(vhost, declare.name, declare.arguments);
+  const FieldValue* given = declare.arguments.find(kInitialOffset);
+  const FieldValue* kept = stored.find(kInitialOffset);
+  if (given && !(kept && kept->equivalent(*given))) log_unused_initial_offset(entry);
+  return {};
 }
 
 }  // namespace
@@ -211,38 +236,20 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
     answer(locked_queue(declare.name, name()));
     return;
   }
-  if (auto spelt = check_spelling(name(), declare, entry->arguments); !spelt)
-    return answer(spelt.error());
-  saturate_amounts(declare.arguments, &entry->arguments);
-  // The arguments that the queue ignores may be repeated or left out, as misspelt ones may.
-  FieldTable heeded;
+  std::shared_lock lock(core_.registry.mutex);
   const bool ignores_some = entry->ignores_some_arguments();
-  if (ignores_some) {
-    heeded = heeded_arguments(*entry);
-    std::erase_if(declare.arguments.entries, [&](const auto& given) {
-      const FieldValue* kept = entry->arguments.find(given.first);
-      return !heeded.find(given.first) && kept && kept->equivalent(given.second);
-    });
-  }
-  ExistingQueue existing{entry->durable, entry->identity().auto_delete,
-                         ignores_some ? heeded : entry->arguments};
-  if (auto same = check_queue_equivalent(name(), declare, existing); !same) {
-    answer(same.error());
-    return;
-  }
-  // What was not compared must still be valid, such as 10.0 in place of 10.
-  if (!(declare.arguments == entry->arguments)) {
-    if (auto checked = check_queue(name(), declare, RetriesFrom::anywhere); !checked) {
-      answer(checked.error());
-      return;
-    }
-    if (auto checked = check_foreign_arguments(name(), declare); !checked)
-      return answer(checked.error());
-    log_argument_hints(name(), declare.name, declare.arguments);
-    const FieldValue* given = declare.arguments.find(kInitialOffset);
-    const FieldValue* kept = entry->arguments.find(kInitialOffset);
-    if (given && !(kept && kept->equivalent(*given))) log_unused_initial_offset(*entry);
-  }
+  const FieldTable kept_copy = ignores_some ? entry->arguments : FieldTable();
+  const FieldTable heeded = ignores_some ? heeded_arguments(*entry) : FieldTable();
+  lock.unlock();
+  const FieldTable& arguments = ignores_some ? kept_copy : entry->arguments;
+  if (auto spelt = check_spelling(name(), declare, arguments); !spelt) return answer(spelt.error());
+  saturate_amounts(declare.arguments, &arguments);
+  // The arguments that the queue ignores may be repeated or left out, as misspelt ones may.
+  const auto repeated = ignores_some ? without_ignored(declare, arguments, heeded) : std::nullopt;
+  const auto same = check_repeated(*entry, repeated ? *repeated : declare, arguments,
+                                   ignores_some ? heeded : arguments);
+  if (!same) return answer(same.error());
+  if (repeated) heed_repeated_arguments(core_, entry, declare.arguments);
   auto self = core_.face(vhost_);
   auto again = [self, kept = KeptActor(actor), declare, answer] {
     self->declare_queue(kept.actor(), declare, answer);
@@ -258,7 +265,7 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
   if (!entry->stream_source())
     return answer_counts(entry->handle, true, std::move(counted), std::move(again));
   // The first declaration may still be waiting for the stream to store the queue's place.
-  std::shared_lock lock(core_.registry.mutex);
+  lock.lock();
   const Feed feed(*vhost_, *entry);
   lock.unlock();
   feed.start([self, entry, counted, again](const Result<void, PeerError>& fed) {
@@ -500,6 +507,7 @@ void VhostFace::purge_queue_as(const Actor& actor, std::string queue, std::share
                                VhostAnswer<uint64_t> answer) {
   std::shared_lock lock(core_.registry.mutex);
   const auto entry = usable_queue(actor, Right::read, meant_queue(*vhost_, queue));
+  const Lifetime lifetime = entry ? lifetime_of(**entry) : Lifetime();
   lock.unlock();
   if (!entry) return answer(entry.error());
   ShardDesk* desk = core_.desk();
@@ -511,14 +519,15 @@ void VhostFace::purge_queue_as(const Actor& actor, std::string queue, std::share
     self->tell(answer, success(reply.message_count), *noted);
   });
   // The messages are gone even if the reply never comes, so the entry does not wait for it.
-  const auto note = [self, noted, how, queue_entry = *entry, by = KeptActor(actor)](Purged purged) {
+  const auto note = [self, noted, how, lifetime, queue_entry = *entry,
+                     by = KeptActor(actor)](Purged purged) {
     const std::string& its_name = queue_entry->identity().name;
     how->note(*queue_entry->handle, DeathReason::purged, purged.kept, purged.removed_ms);
     *noted = self->core_.audit->note(by.actor().login, {ObjectChange::Action::purge,
                                                         "queue",
                                                         self->name(),
                                                         its_name,
-                                                        lifetime_of(*queue_entry),
+                                                        lifetime,
                                                         purged.messages,
                                                         {},
                                                         how->kept,

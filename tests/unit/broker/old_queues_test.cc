@@ -1,11 +1,16 @@
 // Queues that earlier versions could store, and that this version would not create.
+#include <gmock/gmock.h>
+
 #include "broker/stored/definition_codec.h"
+#include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/queues.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
 namespace {
+
+using testing::HasSubstr;
 
 class OldQueues : public BrokerTest {
  protected:
@@ -29,12 +34,27 @@ class OldQueues : public BrokerTest {
   }
 
   /// Returns true if the stored queue has the field that makes older releases refuse it.
-  bool is_marked_for_flow(const std::string& name) {
+  bool is_marked(const std::string& name, std::string_view field = "flow_arguments") {
     return std::ranges::any_of(store_->definitions().read_all(), [&](const auto& stored) {
       return stored.first == definition::queue_key("/", name) &&
-             definition::open_value(stored.second)->find("flow_arguments");
+             definition::open_value(stored.second)->find(field);
     });
   }
+
+  FieldTable flow_of(const std::string& name) {
+    return ask<Answered<FlowInfo>>([&](auto answer) {
+             management().flows->show({guest, "/", name}, answer);
+           })
+        ->effective;
+  }
+
+  std::string hints_of(const std::string& name) {
+    return testing::PrintToString(management().queues->find("/", name).value().argument_hints);
+  }
+
+  const FieldTable once_ = arguments({{"x-job-id-by", FieldValue::text("header:id")},
+                                      {"x-job-keep", FieldValue::text("first")},
+                                      {"x-job-window", FieldValue::text("10m")}});
 };
 
 TEST_F(OldQueues, ANameWithALineEndMeansThatQueueForAsLongAsItExists) {
@@ -103,36 +123,81 @@ TEST_F(OldQueues, F1_InvalidFlowArgumentsOpenWithoutEffectAndMayBeRedeclared) {
   EXPECT_TRUE(declare(queue("q", stored)));
   EXPECT_TRUE(declare(queue("q")));
   EXPECT_FALSE(declare(queue("q", arguments({{"x-rate-limit", FieldValue::int32(6)}}))));
-  EXPECT_FALSE(is_marked_for_flow("q"));
+  EXPECT_FALSE(is_marked("q"));
+  EXPECT_THAT(hints_of("q"), HasSubstr("x-rate-limit; a new queue would be refused them"));
 }
 
-TEST_F(OldQueues, F44_ValidFlowArgumentsTakeEffectOnceTheFormatAllowsIt) {
-  const FieldTable stored = arguments({{"x-group-by", FieldValue::text("queue")}});
-  options_.cluster_format = [] { return 5u; };
-  restart_with("q", stored);
-  EXPECT_FALSE(is_marked_for_flow("q"));
-  EXPECT_TRUE(declare(queue("q", stored)));
-  options_.cluster_format = [] { return 6u; };
-  restart();
-  EXPECT_TRUE(declare(queue("another")));  // Its answer waits for all earlier writes.
-  EXPECT_TRUE(is_marked_for_flow("q"));
-  EXPECT_TRUE(declare(queue("q", stored)));
-  EXPECT_FALSE(declare(queue("q")));
-}
-
-TEST_F(OldQueues, J1_JobArgumentsStayWithoutEffectBesideFlowArguments) {
+TEST_F(OldQueues, F44_ArgumentsTakeEffectOnlyWhenADeclarationRepeatsThemAll) {
   const FieldTable stored = arguments({{"x-group-by", FieldValue::text("queue")},
-                                       {"x-job-due-by", FieldValue::text("header:eta")},
-                                       {"x-job-keep", FieldValue::text("all")},
-                                       {"x-job-deadline", FieldValue::text("soon")}});
+                                       {"x-delayed-retry-delays", FieldValue::text("1s,1m")},
+                                       {"x-job-due-by", FieldValue::text("header:eta")}});
   restart_with("q", stored);
-  EXPECT_TRUE(declare(queue("another")));  // Its answer waits for all earlier writes.
-  restart();
+  EXPECT_TRUE(declare(queue("q")));
+  EXPECT_TRUE(declare(queue("q", arguments({stored.entries[0]}))));
+  EXPECT_EQ(flow_of("q"), FieldTable());
+  EXPECT_FALSE(management().queues->find("/", "q")->retry_enabled || is_marked("q"));
+  EXPECT_THAT(hints_of("q"), HasSubstr("x-job-due-by; declare the queue again"));
   EXPECT_TRUE(declare(queue("q", stored)));
-  const auto flow = ask<Answered<FlowInfo>>([&](auto answer) {
-    management().flows->show({guest, "/", "q"}, answer);
-  });
-  EXPECT_EQ(flow->effective, arguments({{"group_by", FieldValue::text("queue")}}));
+  for (int run = 0; run < 2; ++run, restart()) {
+    EXPECT_TRUE(is_marked("q") && is_marked("q", "job_arguments"));
+    EXPECT_EQ(flow_of("q").entries.size(), 2u);
+    EXPECT_TRUE(management().queues->find("/", "q")->retry_enabled);
+    EXPECT_EQ(hints_of("q"), "{}");
+    EXPECT_FALSE(declare(queue("q")));
+  }
+}
+
+TEST_F(OldQueues, J1_IdsThatTakeEffectLeaveTheBacklogAndAreStoredInTheUsualSpelling) {
+  const FieldTable job = arguments({{"id", FieldValue::text("a")}});
+  restart_with("q", once_);
+  ASSERT_TRUE(publish("", "q", "1", job) && publish("", "q", "2", job));
+  ASSERT_TRUE(declare(queue("q", once_)));
+  ASSERT_TRUE(publish("", "q", "duplicate", job));
+  EXPECT_EQ(get("q", 5).size(), 2u);
+  restart();
+  EXPECT_EQ(management().queues->find("/", "q")->arguments.find("x-job-window")->integer(),
+            600'000);
+  EXPECT_TRUE(declare(queue("q", once_)));
+}
+
+TEST_F(OldQueues, J1_AQueueWhoseDeletionIsUndoneHasOnlyTheArgumentsThatHadAnEffect) {
+  const FieldTable retries = arguments({{"x-delayed-retry-min", FieldValue::int64(1000)}});
+  FieldTable stored = once_;
+  stored.entries.push_back(retries.entries[0]);
+  restart_with("q", stored);
+  ASSERT_TRUE(publish("", "q", "job") && delete_queue("q"));
+  const FailureOrder undo{.filter = *MessageFilter::parse({{"state", "discarded"}})};
+  ASSERT_TRUE(comes_true([&] {
+    const auto outcome = ask<Answered<FailureOutcome>>(
+        [&](auto answer) { management().failures->act(guest, "/", undo, answer); });
+    return outcome && outcome->affected > 0;
+  }));
+  EXPECT_EQ(management().queues->find("/", "q").value().arguments, retries);
+}
+
+TEST_F(OldQueues, J1_RepeatedArgumentsTakeEffectWhenTheFormatOfTheClusterRises) {
+  const auto format = std::make_shared<std::atomic<uint32_t>>(9);
+  options_.cluster_format = [format] { return format->load(); };
+  restart_with("unasked", once_);
+  restart_with("at a stop", once_);
+  restart_with("q", once_);
+  ASSERT_TRUE(declare(queue("q", once_)));
+  EXPECT_THAT(hints_of("q"), HasSubstr("finish-upgrade"));
+  *format = 12;
+  restart();
+  ASSERT_TRUE(declare(queue("q", once_)));
+  EXPECT_FALSE(is_marked("q", "job_ids"));
+  *format = 13;
+  EXPECT_TRUE(comes_true([&] { return is_marked("q", "job_ids"); }));
+  EXPECT_EQ(flow_of("q").entries.size(), 3u);
+
+  *format = 12;
+  restart();
+  ASSERT_TRUE(declare(queue("at a stop", once_)));
+  *format = 13;
+  restart();
+  EXPECT_TRUE(is_marked("at a stop", "job_ids"));
+  EXPECT_FALSE(is_marked("unasked", "job_ids"));
 }
 
 TEST_F(OldQueues, J1_IdArgumentsStayWithoutEffectBesideThoseOfFormat12) {
@@ -141,10 +206,7 @@ TEST_F(OldQueues, J1_IdArgumentsStayWithoutEffectBesideThoseOfFormat12) {
                                        {"x-job-window", FieldValue::text("long")}});
   restart_with("q", stored, true);
   EXPECT_TRUE(declare(queue("q", stored)));
-  const auto flow = ask<Answered<FlowInfo>>([&](auto answer) {
-    management().flows->show({guest, "/", "q"}, answer);
-  });
-  EXPECT_EQ(flow->effective, arguments({{"job_due_by", FieldValue::text("header:eta")}}));
+  EXPECT_EQ(flow_of("q"), arguments({{"job_due_by", FieldValue::text("header:eta")}}));
 }
 
 TEST_F(OldQueues, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {

@@ -184,6 +184,8 @@ TEST_F(Streams, ASourceThatAnOlderReleaseStoredFeedsNothing) {
     restart();
     EXPECT_EQ(refusal(queue(name, stored)), "");
     EXPECT_EQ(refusal(queue(name)), "");
+    EXPECT_THAT(management().queues->find("/", name)->argument_hints,
+                testing::Contains(testing::HasSubstr("no effect: x-stream-source")));
   }
   EXPECT_THAT(places(), testing::IsEmpty());
 }
