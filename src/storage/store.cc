@@ -142,6 +142,7 @@ Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSyste
     return loaded.error().code;
   }
   for (const std::string& finding : loaded->damage) log_for("storage")->error("{}", finding);
+  impl.synced_ends = loaded->synced_ends;
   impl.journal_damage = loaded->damage.size();
   impl.has_lost_unknown_records = impl.journal_damage > 0;
   if (impl.journal_damage > 0) impl.bodies->doubt_references();

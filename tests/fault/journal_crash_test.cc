@@ -170,7 +170,7 @@ TEST(JournalCrash, ACutAtEveryByteOfTheTailKeepsWhatCameBefore) {
   }
   const std::vector<std::string> paths = files_ending_with(fs, ".jnl");
   ASSERT_EQ(paths.size(), 1U);
-  const auto first_bytes = decode_journal_head(read_whole_file(fs, paths[0])->data()).bytes();
+  const uint32_t first_end = std::next(promised_at.begin())->first;
   for (uint32_t cut = 0; cut <= promised_at.rbegin()->first && !HasFailure(); ++cut) {
     SCOPED_TRACE("cut at " + std::to_string(cut));
     const auto disk = fs.clone();
@@ -186,8 +186,8 @@ TEST(JournalCrash, ACutAtEveryByteOfTheTailKeepsWhatCameBefore) {
       promise.counter_durable = earlier.counter_durable;
     }
     ASSERT_TRUE(after.start());
-    // Only a file without any whole record can be told from a torn tail.
-    EXPECT_EQ(after.store().impl().journal_damage, cut < first_bytes ? 1U : 0U);
+    // The marks go with the tail, so only the inventory knows of the first commit.
+    EXPECT_EQ(after.store().impl().journal_damage, cut < first_end ? 1U : 0U);
     EXPECT_EQ(after.log().damaged_count(), 0U);
     after.check();
   }

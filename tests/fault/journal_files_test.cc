@@ -50,6 +50,8 @@ TEST_F(JournalFiles, EachOneIsNeededFromItsFirstConfirmOn) {
     ASSERT_TRUE(world.start());
     for (int i = 0; i < 20; ++i) {
       publish(1);
+      // The cleaner may have begun a file in which nothing is committed yet.
+      ASSERT_FALSE(world.store().impl().barrier->journal().commit());
       expect_each_file_needed(*after(FaultyFileSystem::Survives::everything));
       if (durability == Durability::fsync)
         expect_each_file_needed(*after(FaultyFileSystem::Survives::nothing));

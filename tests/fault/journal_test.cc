@@ -30,14 +30,14 @@ class JournalUse : public testing::Test {
   StorageWorld world{fs};
 };
 
-TEST_F(JournalUse, OneWriteAndOneSyncCommitAllQueues) {
+TEST_F(JournalUse, OneSyncCommitsAllQueues) {
   ASSERT_TRUE(world.start() && world.append(1) && world.commit());
   count_calls();
   const uint64_t size = journal_bytes();
   for (uint32_t log = 0; log < StorageWorld::kLogs; ++log) ASSERT_TRUE(world.append(2 + log, log));
   world.settle(world.deliver());
   ASSERT_TRUE(world.commit());
-  EXPECT_EQ(calls, (std::map<std::string, int>{{"sync", 1}, {"write", 1}}));
+  EXPECT_EQ(calls, (std::map<std::string, int>{{"sync", 1}, {"write", 2}})) << "records and mark";
   EXPECT_EQ(journal_bytes(), size) << "the write needed new blocks";
 }
 

@@ -14,7 +14,7 @@ import pytest
 from harness import Broker, check, skip, until
 from harness.shims import faulty_disk, set_fault
 from harness.small_machine import SmallDisk
-from harness.stored_files import JOURNAL, PLACES, SEGMENTS, Place
+from harness.stored_files import JOURNAL, MARK_KIND, PLACES, SEGMENTS, Place, journal_records
 from harness.stream_ledger import LARGE_MESSAGE_BYTES, StreamLedger
 from harness.streams import Reader, Writer, ended, numbered, numbers, offsets, path, shows, stands_at
 from harness.wire import Confirm
@@ -252,12 +252,32 @@ def test_damaged_segments(broker: Broker, damage: str, end: Callable[[Broker], o
     serves_the_rest(broker, set(DAMAGES[damage](broker)))
 
 
-@pytest.mark.parametrize("number, end", [(13, Broker.stop), (29, Broker.stop), (13, Broker.kill), (29, late_kill)])
+@pytest.mark.parametrize("number, end", [(13, Broker.stop), (29, Broker.stop), (13, Broker.kill), (29, Broker.kill)])
 def test_a_damaged_journal(broker: Broker, number: int, end: Callable[[Broker], object]) -> None:
     fill(broker, JOURNAL)
     assert not end(broker)
     overwrite(*where(broker, number, JOURNAL), b"?")
     serves_the_rest(broker, {number})
+
+
+def test_a_torn_write_to_the_journal_is_no_damage(broker: Broker) -> None:
+    broker.environment = faulty_disk(broker, "0")
+    writer = Writer(broker.start()).stream()
+    for queue in "one", "two":
+        writer.queue(queue).bind(queue, "amq.fanout")
+    writer.add(numbered([0]))
+    [file] = JOURNAL.files(broker)
+    until(lambda: [kind for kind, _ in journal_records(file)][-2:] == [MARK_KIND] * 2, "the last mark is committed")
+    body = numbered([1], JOURNAL.body_bytes)[0]
+    set_fault(broker, "H")
+    writer.publish(1, "amq.fanout", "", body, flush=True)
+    until(lambda: file.read_bytes().count(body) == 2, "both copies are written")
+    assert broker.kill() == ""
+    set_fault(broker, "0")
+    overwrite(*where(broker, 1, JOURNAL), bytes(4096))
+    Writer(broker.start()).add(numbered([2]))
+    assert offsets(Reader(broker, "first").take(2)) == [0, 1]
+    assert "interrupted before its sync" in broker.log() and " error " not in broker.log()
 
 
 def test_a_missing_journal(broker: Broker) -> None:

@@ -5,7 +5,7 @@ from typing import Iterator, NamedTuple
 
 from .broker import Broker
 
-APPLIED_KIND, COPY_FLAG = 3, 2
+APPLIED_KIND, MARK_KIND, COPY_FLAG = 3, 6, 2
 RECORD_HEAD = struct.Struct("<4xII4xBB26x")
 
 

@@ -135,7 +135,7 @@ void finish_work(Machine& machine) {
 }
 
 void expect_promises_kept(MachineDisk& disk, Machine::Shards shards, MachineLimits limits,
-                          StreamPromises promises, Survives way) {
+                          StreamPromises promises) {
   std::map<std::string, BodiesByOffset> stored;
   Machine machine(disk, shards);
   ASSERT_TRUE(machine.start(limits));
@@ -149,8 +149,7 @@ void expect_promises_kept(MachineDisk& disk, Machine::Shards shards, MachineLimi
     const Bodies bodies = bodies_of(messages);
     const std::set<std::string> distinct(bodies.begin(), bodies.end());
     EXPECT_EQ(distinct.size(), bodies.size());
-    // A lost write before a kept one looks like damage, after which the offsets jump.
-    EXPECT_TRUE(messages.rbegin()->first < 100 || way == Survives::last_writes);
+    EXPECT_LT(messages.rbegin()->first, 100U);
     const uint64_t first = stream == "short" ? messages.begin()->first : 0;
     EXPECT_TRUE(std::includes(messages.begin(), messages.end(),
                               promises.seen[stream].lower_bound(first),
@@ -203,7 +202,7 @@ uint32_t crash_streams_everywhere(Machine::Shards shards, MachineLimits limits, 
       SCOPED_TRACE("way " + std::to_string(static_cast<int>(way)));
       MachineDisk disk = used.copy();
       disk.files->reboot(way, n);
-      expect_promises_kept(disk, shards, limits, promises, way);
+      expect_promises_kept(disk, shards, limits, promises);
     }
     SCOPED_TRACE("a kill, a start that shows what it has found, and a power cut");
     used.files->reboot(Survives::everything, n);
@@ -215,7 +214,7 @@ uint32_t crash_streams_everywhere(Machine::Shards shards, MachineLimits limits, 
       machine.run();
     }
     used.files->reboot(Survives::nothing, n);
-    expect_promises_kept(used, shards, limits, promises, Survives::nothing);
+    expect_promises_kept(used, shards, limits, promises);
   }
   std::printf("streams: %u crash points\n", n);
   return n;

@@ -190,6 +190,28 @@ void FaultyFileSystem::sync_inode(Inode& inode) {
   inode.unsynced.clear();
 }
 
+void FaultyFileSystem::mix_blocks(Inode& inode, uint32_t seed) const {
+  if (inode.unsynced.empty()) return;
+  std::vector<std::vector<std::byte>> versions{inode.synced};
+  for (const Write& write : inode.unsynced) {
+    versions.push_back(versions.back());
+    apply(versions.back(), write);
+  }
+  seed += static_cast<uint32_t>(inode.now.size());
+  const auto draw = [&]() -> const std::vector<std::byte>& {
+    seed = scramble(seed + 1);
+    return seed % 2 == 0 ? versions.back() : versions[seed / 2 % versions.size()];
+  };
+  std::vector<std::byte> bytes(draw().size());
+  for (size_t from = 0; from < bytes.size(); from += block_bytes_) {
+    const std::vector<std::byte>& version = draw();
+    const size_t to = std::min({from + block_bytes_, bytes.size(), version.size()});
+    if (from < to) std::copy_n(version.data() + from, to - from, bytes.data() + from);
+  }
+  inode.now = inode.synced = std::move(bytes);
+  inode.unsynced.clear();
+}
+
 void FaultyFileSystem::forget_unsynced(Inode& inode, Survives how, uint32_t seed) {
   size_t count = inode.unsynced.size();
   if (count == 0) return;
@@ -277,6 +299,8 @@ void FaultyFileSystem::reboot(Survives how, uint32_t seed) {
     inode->unreported = {};  // Only the kernel knew of it.
     if (how == Survives::old_names || how == Survives::some_names) {
       sync_inode(*inode);
+    } else if (how == Survives::some_blocks) {
+      mix_blocks(*inode, seed);
     } else {
       forget_unsynced(*inode, how, seed);
     }

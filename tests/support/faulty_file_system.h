@@ -30,7 +30,9 @@ class FaultyFileSystem final : public FileSystem {
     garbage,       // as torn, and what is missing is there as garbage
     old_names,     // all bytes, but names as they were last synced
     some_names,    // all bytes, but of the changes of names only some, whichever came first
+    some_blocks,   // all names; each block and the size as after any one of the unsynced writes
   };
+  /// It lacks `some_blocks`, which needs a block size that suits the test.
   static constexpr Survives kAllWays[] = {
       Survives::everything, Survives::nothing, Survives::first_writes, Survives::last_writes,
       Survives::torn,       Survives::garbage, Survives::old_names,    Survives::some_names};
@@ -128,6 +130,7 @@ class FaultyFileSystem final : public FileSystem {
   void move_tree(const std::string& from, const std::string& to);
   static void apply(std::vector<std::byte>& bytes, const Write& write);
   void sync_inode(Inode& inode);
+  void mix_blocks(Inode& inode, uint32_t seed) const;
   void forget_unsynced(Inode& inode, Survives how, uint32_t seed);
 
   mutable std::mutex mutex_;

@@ -347,6 +347,7 @@ void Barrier::sync_streams(const std::vector<BarrierLink*>& links) {
             at_once && !*at_once ? stream->unsynced_file()->sync_data() : at_once.error();
         if (!error) {
           stream->clear_durable();
+          journal_.mark_synced({files->key(), stream == &files->acks()}, stream->durable_end());
           continue;
         }
         failed(*link, stream->path(), "sync", error);
@@ -432,6 +433,7 @@ std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& l
     }
   }
   sync_streams(syncing);
+  if (!journal_link_.failing) check_journal(journal_.write());  // the marks of these syncs
   for (BarrierLink* link : syncing) sync_names(*link);
   std::erase_if(syncing, [this](auto* link) { return link->failing || journal_link_.failing; });
   for (BarrierLink* link : syncing) link->sync_wanted = link->anything_unsynced = false;

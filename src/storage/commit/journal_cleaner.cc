@@ -32,6 +32,7 @@ void JournalCleaner::set_space(uint64_t free_bytes, bool scarce) {
 
 void JournalCleaner::each_second() {
   journal_.update_inventory();
+  journal_.commit_old_marks();
   ++quiet_seconds_;
   if (journal_.appended_bytes() - appended_before_bytes_ >= kQuietJournalBytes) {
     appended_before_bytes_ = journal_.appended_bytes();

@@ -92,6 +92,16 @@ void Repairs::write_header(const std::string& path, const FileHeader& header) {
   steps_.push_back({"rewrite the header of " + path, std::move(run)});
 }
 
+void Repairs::overwrite(const std::string& path, uint64_t offset, std::vector<std::byte> bytes) {
+  auto run = [path, offset, bytes = std::move(bytes)](FileSystem& files) {
+    return change_file(files, path, [&](File& file) {
+      const FileError error = write_at(file, bytes, offset);
+      return error ? error : file.sync_data();
+    });
+  };
+  steps_.push_back({"write to " + path, std::move(run)});
+}
+
 void Repairs::unlink_in_order(const std::string& directory,
                               std::vector<std::vector<std::string>> groups) {
   auto run = [directory, groups = std::move(groups)](FileSystem& files) -> FileError {

@@ -25,6 +25,8 @@ class Repairs {
   void keep_original(const std::string& data_dir, const std::string& path);
   void truncate(const std::string& path, uint64_t size_bytes);
   void write_header(const std::string& path, const FileHeader& header);
+  /// Changes bytes of a file durably.
+  void overwrite(const std::string& path, uint64_t offset, std::vector<std::byte> bytes);
   /// Unlinks groups of files in `directory`, each after the removal of the one before is durable.
   void unlink_in_order(const std::string& directory, std::vector<std::vector<std::string>> groups);
 

@@ -56,7 +56,7 @@ std::string unknown_in_journal_head(const std::byte* head) {
   const auto version = static_cast<unsigned>(head[kJournalVersionAt]);
   if (version != kJournalVersion) return "a record of format version " + std::to_string(version);
   const auto kind = static_cast<JournalKind>(head[kJournalKindAt]);
-  if (kind < JournalKind::write || kind > JournalKind::definitions)
+  if (kind < JournalKind::write || kind > JournalKind::mark)
     return "a record of kind " + std::to_string(static_cast<unsigned>(kind));
   if (const auto flags = static_cast<unsigned>(head[kJournalFlagsAt]); flags > kJournalFlags)
     return "a record with the flags " + std::to_string(flags);

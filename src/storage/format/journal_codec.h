@@ -30,7 +30,7 @@ enum class JournalKind : uint8_t {
   applied = 3,         // the segment's files hold everything that earlier records say about it
   remove_segment = 4,  // the segment is gone
   remove_queue = 5,    // all segments of the queue are gone
-  definitions = 6,     // only older releases write it, and a start ignores it
+  mark = 6,            // says what had been synced; older releases ignore this kind
 };
 
 /// The head of a record.
@@ -47,6 +47,10 @@ struct JournalRecord {
   uint32_t payload_checksum = 0;
 
   bool fits_stream() const;
+  /// Older releases wrote this kind with a payload, which a start ignores.
+  bool is_mark() const { return kind == JournalKind::mark && payload_bytes == 0; }
+  /// Reports whether it says that everything before it in its file had been synced.
+  bool marks_commit() const { return is_mark() && segment.queue_id == 0; }
   uint64_t bytes() const { return uint64_t{kJournalHeadBytes} + payload_bytes; }
 };
 
@@ -76,6 +80,8 @@ struct JournalFileName {
   /// It seeds the checksums of the heads. A new name therefore voids everything in a reused file.
   uint32_t seed = 0;
 
+  /// Reports whether a mark follows each commit in the file. Older releases draw only odd seeds.
+  bool has_marks() const { return seed % 2 == 0; }
   std::string text() const;
   static std::optional<JournalFileName> parse(const std::string& name);
 };

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "storage/files/file_calls.h"
+#include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
 
 namespace tarry {
@@ -23,12 +24,19 @@ Journal::Journal(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::
       directory_(data_dir_ + kJournalDirectory),
       durability_(durability),
       sizes_(sizes),
-      index_(sizes.write_bytes / 4 * 3) {}
+      index_(sizes.write_bytes / 4 * 3) {
+  if (writes_marks()) add_mark({.seals = true});
+}
 
 Result<LoadedJournal, StoreFailure> Journal::load(const Inventory& inventory, bool accept_loss) {
   auto loaded =
       load_journal(files_, open_files_, data_dir_, inventory, accept_loss, index_, manifest_);
   if (!loaded) return loaded;
+  for (const auto& file : index_.files()) {
+    if (!file->torn) continue;
+    log_for("storage")->warn("{} ends at byte {} with a write that was interrupted before its sync",
+                             file->path(), file->end.load());
+  }
   spare_paths_ = loaded->spare_paths;
   has_reserve_ = loaded->has_reserve;
   if (!index_.files().empty()) next_sequence_ = index_.files().back()->name().sequence + 1;
@@ -38,6 +46,8 @@ Result<LoadedJournal, StoreFailure> Journal::load(const Inventory& inventory, bo
 void Journal::append(JournalRecord record, std::span<const ByteSpan> payload) {
   if (pending_.size() >= std::min<size_t>(kJournalBatchBytes, sizes_.file_bytes) && !unreported_)
     unreported_ = commit();
+  take_marks();
+  has_news_ = true;
   const size_t head_at = pending_.size(), payload_at = head_at + kJournalHeadBytes;
   pending_.resize(payload_at);
   for (const ByteSpan& piece : payload) pending_.insert(pending_.end(), piece.begin(), piece.end());
@@ -64,7 +74,9 @@ FileError Journal::begin_file() {
   FileError error = files_.make_directory(directory_);
   if (error && error != boost::system::errc::file_exists)
     return failed("create", directory_, error);
-  const JournalFileName name{next_sequence_, static_cast<uint32_t>(random_seed()) | 1};
+  // With the seed 0, zeros would pass for a record.
+  const auto odd_seed = static_cast<uint32_t>(random_seed()) | 3;
+  const JournalFileName name{next_sequence_, writes_marks() ? odd_seed - 1 : odd_seed};
   auto file = std::make_shared<JournalFile>(files_, open_files_, directory_, name);
   bool reused = false;
   if (!spare_paths_.empty()) {
@@ -79,6 +91,7 @@ FileError Journal::begin_file() {
   if (!opened) return failed("open", file->path(), opened.error());
   active_ = std::move(*opened);
   synced_end_ = 0;
+  marks_written_bytes_ = 0;
   if (const auto size = reused ? active_->size() : Result<uint64_t>(uint64_t{0}))
     file->size_bytes = *size;
   file->keep_open(active_);
@@ -110,8 +123,16 @@ FileError Journal::write_zeros(File& file, uint64_t from, uint64_t to) {
   return {};
 }
 
+void Journal::seal_heads(std::vector<std::byte>& records, size_t from) const {
+  const JournalFile& file = *index_.files().back();
+  for (size_t at = from; at < records.size();
+       at += decode_journal_head(records.data() + at).bytes())
+    seal_journal_head(records.data() + at, file.name().seed, static_cast<uint32_t>(file.end + at));
+}
+
 FileError Journal::write_pending() {
   if (unreported_) return std::exchange(unreported_, {});
+  write_marks();
   if (written_bytes_ == pending_.size()) return {};
   if (active_ && written_bytes_ == 0 && index_.files().back()->end >= sizes_.file_bytes) {
     if (FileError error = end_file()) return error;
@@ -120,10 +141,7 @@ FileError Journal::write_pending() {
     if (FileError error = begin_file()) return error;
   }
   const JournalFile& file = *index_.files().back();
-  for (size_t at = written_bytes_; at < pending_.size();
-       at += decode_journal_head(pending_.data() + at).bytes()) {
-    seal_journal_head(pending_.data() + at, file.name().seed, static_cast<uint32_t>(file.end + at));
-  }
+  seal_heads(pending_, written_bytes_);
   extend_to(file.end + pending_.size());
   const ByteSpan unwritten = ByteSpan(pending_).subspan(written_bytes_);
   bytes_unsynced_ = true;
@@ -148,7 +166,8 @@ FileError Journal::commit() {
 }
 
 void Journal::show_pending() {
-  if (!pending_.empty()) {
+  const bool had_records = !pending_.empty();
+  if (had_records) {
     const bool begins_file = index_.files().back()->end == 0;
     const JournalFile& file = *index_.files().back();
     for (size_t at = 0; keeps_manifest_ && at < pending_.size();) {
@@ -166,6 +185,7 @@ void Journal::show_pending() {
   if (pending_.capacity() > 2 * kJournalBatchBytes) pending_.shrink_to_fit();
   written_bytes_ = owed_bytes_ = 0;
   needs_sync_ = false;
+  if (had_records) mark_commit(std::exchange(has_news_, false));
   for (Task& task : std::exchange(when_committed_, {})) task();
 }
 
@@ -237,8 +257,9 @@ FileError Journal::write_inventory(size_t skipped) {
   for (size_t i = skipped; i < index_.files().size(); ++i) {
     // A file without committed records may still be abandoned and removed.
     const JournalFile& file = *index_.files()[i];
-    // The last stamp cannot show that an earlier file has lost its end.
-    if (file.end > 0) names[file.name().text()] = keeps_manifest_ ? file.end.load() : 0;
+    // Neither the last stamp nor the last mark can show that an earlier file has lost its end.
+    const bool has_end = keeps_manifest_ || writes_marks();
+    if (file.end > 0) names[file.name().text()] = has_end ? file.end.load() : 0;
   }
   const FileError error = Inventory::write_running(files_, data_dir_, names);
   inventory_lacks_files_ = error.failed();
@@ -253,6 +274,7 @@ void Journal::update_inventory() {
 }
 
 FileError Journal::begin_inventory() {
+  cut_torn_files();
   // The manifest of a node that has left its cluster would soon be out of date.
   if (keeps_manifest_ || manifest_.has_file()) {
     if (FileError error = replace_manifest({next_sequence_, 0})) return error;

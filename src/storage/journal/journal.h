@@ -65,6 +65,15 @@ class Journal {
   const char* failed_action() const { return failed_action_; }
   const std::string& failed_path() const { return failed_path_; }
 
+  // -- Marks
+
+  /// Says that the stream's files are synced up to `end`. The next write() hands that to the
+  /// kernel, and it causes no sync.
+  void mark_synced(const Manifest::Stream& stream, uint64_t end);
+  /// Call it once a second. It makes marks pending that no commit has taken along since the last
+  /// call.
+  void commit_old_marks();
+
   // -- The manifest of a cluster's node
 
   const Manifest& manifest() const { return manifest_; }
@@ -109,6 +118,17 @@ class Journal {
  private:
   [[nodiscard]] FileError begin_file();
   [[nodiscard]] FileError write_pending();
+  /// Ties the heads from `from` on to their places behind the last file's committed records.
+  void seal_heads(std::vector<std::byte>& records, size_t from) const;
+  /// At durability `os`, records are confirmed before their sync, so any hole is a loss.
+  bool writes_marks() const { return durability_ == Durability::fsync; }
+  void add_mark(JournalRecord mark);
+  /// `is_news` is false after a commit of marks alone, whose own mark needs no sync.
+  void mark_commit(bool is_news);
+  /// Makes the marks the first pending records.
+  void take_marks();
+  void write_marks();
+  void cut_torn_files();
   /// Both leave out the oldest `skipped` files. After a success of the second one, there may be no
   /// inventory at all.
   [[nodiscard]] FileError write_inventory(size_t skipped);
@@ -148,6 +168,11 @@ class Journal {
   size_t written_bytes_ = 0;        // of those
   size_t owed_bytes_ = 0;           // up to the last record that a confirm depends on
   bool needs_sync_ = false;         // an older file will be retired because of a pending record
+  bool has_news_ = false;           // a pending record is no mark
+  /// The encoded marks that follow the committed records. It is empty while records are pending.
+  std::vector<std::byte> marks_;
+  size_t marks_written_bytes_ = 0;
+  bool marks_wait_ = false, marks_are_old_ = false;  // for a commit
   std::vector<Task> when_committed_;
   FileError unreported_;  // of a commit that append() began
   const char* failed_action_ = "";

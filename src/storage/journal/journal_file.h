@@ -39,6 +39,7 @@ class JournalFile {
   // Only a start and the barrier's thread use these.
   uint64_t size_bytes = 0;
   bool damaged = false;
+  bool torn = false;  // intact records follow `end`, but a power cut has left a hole before them
 
  private:
   FileSystem& files_;

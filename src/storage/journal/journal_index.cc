@@ -202,7 +202,7 @@ void JournalIndex::apply_locked(const JournalRecord& record, JournalPosition pos
       }
       break;
     case JournalKind::in_file:
-    case JournalKind::definitions:
+    case JournalKind::mark:
       break;
   }
 }

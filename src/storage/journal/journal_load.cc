@@ -11,17 +11,18 @@ namespace {
 
 /// Applies the records of one file to the index.
 ///
-/// Bad bytes are a torn tail unless an intact record follows them or the file is known to be
-/// longer. In those cases they are damage, and everything that can still be read is used.
+/// Bad bytes are damage if they had been committed, and everything that can still be read is used.
+/// Otherwise a crash has torn them, and the file ends there.
 class JournalFileScan {
  public:
   JournalFileScan(JournalFile& file, std::span<std::byte> bytes, JournalIndex& index,
                   Manifest& manifest, LoadedJournal& loaded)
       : file_(file), bytes_(bytes), index_(index), manifest_(manifest), loaded_(loaded) {}
 
-  /// `complete` says that the bytes end with the last record. Returns "" or the reason to refuse
-  /// the start.
-  std::string run(bool complete) {
+  /// `complete` says that the bytes end with the last record. The inventory knows that those before
+  /// `least_end` were committed. Returns "" or the reason to refuse the start.
+  std::string run(bool complete, size_t least_end) {
+    committed_end_ = complete || !file_.name().has_marks() ? bytes_.size() : least_end;
     // No head lies in the zeros that were written ahead of the records.
     size_t zeros_at = bytes_.size();
     while (zeros_at > 0 && bytes_[zeros_at - 1] == std::byte{0}) --zeros_at;
@@ -47,6 +48,11 @@ class JournalFileScan {
                        at + kJournalHeadBytes, record.payload_bytes)) == record.payload_checksum;
       if (!whole) break;
       if (head_intact && intact) {
+        if (end_ < at && !was_committed(end_)) {
+          file_.torn = true;
+          doubtful_.clear();
+          break;
+        }
         accept_doubtful(at);
         apply(record, offset, true);
         end_ = at + record.bytes();
@@ -77,11 +83,23 @@ class JournalFileScan {
     bool intact = false;  // its payload is
   };
 
+  bool was_committed(size_t offset) {
+    for (size_t at = bytes_.size() - kJournalHeadBytes; committed_end_ <= offset && offset < at;
+         --at) {
+      const std::byte* head = bytes_.data() + at;
+      if (journal_head_is_intact(head, file_.name().seed, static_cast<uint32_t>(at)) &&
+          decode_journal_head(head).marks_commit())
+        committed_end_ = at;
+    }
+    return offset < committed_end_;
+  }
+
   void apply(const JournalRecord& record, uint32_t offset, bool intact) {
     const JournalPosition place{file_.name().sequence, offset};
     index_.apply(record, place, intact);
     const ByteSpan payload = bytes_.subspan(offset + kJournalHeadBytes, record.payload_bytes);
     if (intact) manifest_.apply(record, payload, place);
+    loaded_.synced_ends.apply(record);
   }
 
   /// Treats everything between the last intact record and `to` as damage. Records with a damaged
@@ -104,13 +122,15 @@ class JournalFileScan {
   LoadedJournal& loaded_;
   size_t end_ = 0;       // of the last record that was applied
   size_t expected_ = 0;  // where the next record begins if nothing is damaged
+  size_t committed_end_ = 0;  // as far as it is known yet
   std::vector<Doubtful> doubtful_;
 };
 
 std::optional<StoreFailure> load_journal_file(FileSystem& files, JournalFile& file,
                                               std::optional<uint64_t> end_at_stop,
-                                              std::vector<std::byte>& buffer, JournalIndex& index,
-                                              Manifest& manifest, LoadedJournal& loaded) {
+                                              uint64_t least_end, std::vector<std::byte>& buffer,
+                                              JournalIndex& index, Manifest& manifest,
+                                              LoadedJournal& loaded) {
   const auto opened = files.open(file.path(), FileSystem::Open::read);
   if (!opened) return read_failure(file.path(), opened.error());
   const auto size = (*opened)->size();
@@ -120,8 +140,8 @@ std::optional<StoreFailure> load_journal_file(FileSystem& files, JournalFile& fi
   buffer.assign(std::min<uint64_t>(end_at_stop.value_or(*size), UINT32_MAX), std::byte{0});
   if (const auto read = (*opened)->pread(buffer, 0); !read)
     return read_failure(file.path(), read.error());
-  std::string refusal =
-      JournalFileScan(file, buffer, index, manifest, loaded).run(end_at_stop.has_value());
+  std::string refusal = JournalFileScan(file, buffer, index, manifest, loaded)
+                            .run(end_at_stop.has_value(), least_end);
   if (refusal.empty()) return {};
   return StoreFailure{make_error_code(StoreError::wrong_format), std::move(refusal)};
 }
@@ -189,12 +209,14 @@ Result<LoadedJournal, StoreFailure> load_journal(FileSystem& files,
     if (at_stop != nullptr && at_stop->contains(text)) end_at_stop = at_stop->at(text);
     index.add_file(std::make_shared<JournalFile>(files, open_files, directory, name));
     JournalFile& file = *index.files().back();
-    if (auto failure = load_journal_file(files, file, end_at_stop, buffer, index, manifest, loaded))
+    const auto needed = inventory.needed().find(text);
+    const bool is_needed = needed != inventory.needed().end();
+    const uint64_t least_end = is_needed ? needed->second : 0;
+    if (auto failure =
+            load_journal_file(files, file, end_at_stop, least_end, buffer, index, manifest, loaded))
       return std::move(*failure);
     // A power cut at durability `os` can do this too, so it does not stop the start.
-    const auto needed = inventory.needed().find(text);
-    if (!file.damaged && needed != inventory.needed().end() &&
-        (file.end == 0 || file.end < needed->second)) {
+    if (!file.damaged && is_needed && (file.end == 0 || file.end < least_end)) {
       loaded.damage.push_back(file.path() +
                               (file.size_bytes == 0 ? " is empty" : " has lost its end") +
                               "; its messages are lost or delivered again");
@@ -202,11 +224,16 @@ Result<LoadedJournal, StoreFailure> load_journal(FileSystem& files,
     }
     // Without an inventory a gap is only a suspicion, because errors of the disk can leave one too.
     if (before != nullptr && before->name().sequence + 1 != name.sequence && file.end > 0 &&
-        !inventory.needed().contains(text)) {
+        !is_needed) {
       loaded.damage.push_back("a journal file is missing between " + before->path() + " and " +
                               text + "; its messages are lost, or are delivered again");
     }
   }
+  // A run that writes marks gives each file an end in its inventory. After any other run they are
+  // out of date, and after a clean stop nothing is torn.
+  const bool marks_are_current =
+      !inventory.needed().empty() && inventory.needed().begin()->second > 0;
+  if (!marks_are_current || !loaded.damage.empty()) loaded.synced_ends = {};
   return loaded;
 }
 

@@ -7,6 +7,7 @@
 #include "storage/files/file_calls.h"
 #include "storage/files/inventory.h"
 #include "storage/journal/journal_index.h"
+#include "storage/journal/synced_ends.h"
 #include "storage/segment/manifest.h"
 
 namespace tarry {
@@ -16,6 +17,7 @@ struct LoadedJournal {
   std::vector<std::string> damage;  // one line for each finding
   std::vector<std::string> spare_paths;
   bool has_reserve = false;
+  SyncedEnds synced_ends;
 };
 
 /// Reads all journal files of a data directory into the empty `index` and `manifest`, and changes

@@ -107,7 +107,7 @@ void Journal::keep_reserve() {
 uint64_t Journal::room_bytes() const {
   if (!active_) return 0;
   const JournalFile& file = *index_.files().back();
-  return file.size_bytes - std::min(file.size_bytes, file.end + pending_.size());
+  return file.size_bytes - std::min(file.size_bytes, file.end + pending_.size() + marks_.size());
 }
 
 }  // namespace tarry

@@ -73,7 +73,7 @@ FileError LogRecovery::run() {
 FileError LogRecovery::recover_segment(const ListedSegment& found) {
   auto opened = open_segment(files_, &journal_, found, OpenFor::writing);
   if (!opened) return fail(opened.error());
-  act_on_findings(opened->records, false);
+  act_on_findings(opened->records, false, was_unsynced(found.key.number, false, 0));
   if (opened->records.parts.empty()) {
     found.records.empty() ? put_aside_acks(found, opened->acks) : quarantine(found, *opened);
     return {};
@@ -91,11 +91,13 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
   if (vanished && !size_at_stop(opening.records.path()))
     report_file(opening.records.path(),
                 "is missing; the messages that the journal still holds are kept");
-  if (opening.sealed && !vanished) {
-    // Seals reach the journal and the files at different times, so only files show their order.
-    if (opening.records.journal.empty()) report_open_ends();
-  } else if (FileError error = scan(opening)) {
-    return error;
+  // A power cut may keep a footer and lose records that were written together with it.
+  const uint64_t file_size = opening.records.file_size;
+  const bool may_be_torn = file_size > 0 && was_unsynced(found.key.number, false, file_size - 1);
+  // Seals reach the journal and the files at different times, so only files show their order.
+  if (opening.sealed && opening.records.journal.empty()) report_open_ends();
+  if (!opening.sealed || vanished || may_be_torn) {
+    if (FileError error = scan(opening)) return error;
   }
   Segment& segment = *opening.segment;
   segment.count = segment.handed_ordinal = opening.summary.count;
@@ -251,24 +253,20 @@ FileError LogRecovery::scan(Opening& opening) {
       at += head->header_bytes;
       continue;
     }
-    // Torn, unless a whole record follows: then it is damage.
+    // The segment ends here unless a whole record follows.
     const auto next = scanner.next_whole_record(at, {expected + 1, count_max - expected - 1});
     if (opening.records.error()) break;
     if (!next) {
       if (!opening.sealed) note_open_end(opening, at, end);
       break;
     }
-    uint32_t lost = next->ordinal - expected;
-    log_.report_damage(*opening.segment, static_cast<uint32_t>(at), lost);
-    index.add_skip(lost, static_cast<uint32_t>(next->at - at));
+    skip_hole(opening, index, next->ordinal - expected, at, next->at);
     at = next->at;
   }
   if (FileError error = error_of(opening.records)) return error;
   if (opening.sealed) {
-    if (const uint32_t lost = count_max - index.summary().count; lost > 0) {
-      log_.report_damage(*opening.segment, static_cast<uint32_t>(at), lost);
-      index.add_skip(lost, static_cast<uint32_t>(end - at));
-    }
+    if (const uint32_t lost = count_max - index.summary().count; lost > 0)
+      skip_hole(opening, index, lost, at, end);
     at = end;
   }
   // Only a torn tail may go without a copy, and a clean stop leaves none.
@@ -280,11 +278,30 @@ FileError LogRecovery::scan(Opening& opening) {
   return {};
 }
 
+/// The records behind a torn write stay, because the last marks may be lost too. They may then have
+/// been confirmed.
+void LogRecovery::skip_hole(Opening& opening, SegmentIndex& index, uint32_t records, size_t from,
+                            size_t to) {
+  const Segment& segment = *opening.segment;
+  const auto bytes = static_cast<uint32_t>(to - from);
+  if (bytes / kHeadBytes >= records && was_unsynced(segment.number, false, from)) {
+    const std::string path = opening.records.path(from);
+    warn_of_tear(path, from);
+    std::vector<std::byte> skip(kHeadBytes);
+    encode_skip(skip.data(), index.summary().count, records, bytes, segment.files->seed());
+    repairs.overwrite(path, from, std::move(skip));
+  } else {
+    log_.report_damage(segment, static_cast<uint32_t>(from), records);
+  }
+  index.add_skip(records, bytes);
+}
+
 void LogRecovery::note_open_end(const Opening& opening, size_t from, size_t to) {
   if (from == to && !opening.records.journal.empty()) return;
   const std::string path = opening.records.path();
   if (!size_at_stop(path)) {
-    if (opening.records.journal.empty()) open_ends_.push_back(path);
+    if (opening.records.journal.empty() && !was_unsynced(opening.segment->number, false, from))
+      open_ends_.push_back(path);
   } else if (from < to) {
     report_file(
         path, "is damaged from byte " + std::to_string(from) + " to its end; that part is cut off");

@@ -49,11 +49,16 @@ class LogRecovery {
   void finish_removal(const ListedSegment& found);
   void put_aside_acks(const ListedSegment& found, const OpenedStream& acks);
   void quarantine(const ListedSegment& found, const OpenedSegment& opened);
-  void act_on_findings(const OpenedStream& stream, bool ack_log);
+  void act_on_findings(const OpenedStream& stream, bool ack_log, bool is_new);
   /// Has the file unlinked if it is `empty`, and renamed to *.damaged otherwise.
   void discard(const std::string& path, bool empty);
   void forget_in_journal(const SegmentKey& key);
   void report_file(const std::string& path, const std::string& what);
+  /// Only warns if the file `is_new`, which means that none of its segment's bytes were synced.
+  void report_unless_new(bool is_new, const std::string& path, const std::string& what);
+  /// Reports whether the stream's bytes from `offset` on may have been waiting for their sync.
+  bool was_unsynced(uint32_t segment, bool ack_log, uint64_t offset) const;
+  void warn_of_tear(const std::string& path, uint64_t offset) const;
   /// The size at the last clean stop, if that is known.
   std::optional<uint64_t> size_at_stop(const std::string& path) const;
 
@@ -70,6 +75,8 @@ class LogRecovery {
   [[nodiscard]] FileError tell_followers(Opening& opening);
   [[nodiscard]] FileError read_trailer(Opening& opening);
   [[nodiscard]] FileError scan(Opening& opening);
+  /// Leaves out `records` records, which the bytes from `from` to `to` should have held.
+  void skip_hole(Opening& opening, SegmentIndex& index, uint32_t records, size_t from, size_t to);
   /// The segment ends in something that is no whole record: a torn tail, unless it was stopped
   /// cleanly, or a later segment was sealed.
   void note_open_end(const Opening& opening, size_t from, size_t to);

@@ -21,7 +21,7 @@ void keep_numbers_above(const Origin& origin, std::atomic<uint32_t>& floor) {
 FileError LogRecovery::read_acks(Opening& opening) {
   OpenedStream& stream = opening.acks;
   Segment& segment = *opening.segment;
-  act_on_findings(stream, true);
+  act_on_findings(stream, true, false);
   const uint32_t last_index = stream.files.empty() ? 0 : stream.files.back().index;
   if (stream.parts.empty()) {
     // A torn one may lie there: a part of the next number can't be mixed up with it.
@@ -30,19 +30,24 @@ FileError LogRecovery::read_acks(Opening& opening) {
     return {};
   }
   AckScan scan;
+  std::optional<uint64_t> torn_at;
   scan.on_event = [&](const AckEvent& event, uint64_t offset) {
-    opening.events.apply(segment, event, offset);
+    if (!torn_at) opening.events.apply(segment, event, offset);
   };
   scan.on_damage = [&](uint64_t from, uint64_t to) {
-    report_damaged_acks(segment.number, from, to);
+    if (from >= stream.parts.back().start && was_unsynced(segment.number, true, from))
+      torn_at = torn_at.value_or(from);
+    else
+      report_damaged_acks(segment.number, from, to);
   };
   const uint64_t end = stream.end();
   if (!scan.run(stream, end, segment.files->seed())) {
     return stream.error() ? error_of(stream)
                           : refuse(stream.path(scan.whole_end), scan.whole_end, scan.unknown);
   }
-  const uint64_t at = std::max(scan.whole_end, stream.parts.back().start);
+  const uint64_t at = std::max(torn_at.value_or(scan.whole_end), stream.parts.back().start);
   const std::string last_path = stream.path();
+  if (torn_at) warn_of_tear(last_path, at);
   if (at < end && size_at_stop(last_path)) report_damaged_acks(segment.number, at, end);
   if (at < stream.file_size) {
     // So that a later start does not take it for damage. If it fails, that only says too much.

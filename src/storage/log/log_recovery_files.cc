@@ -29,6 +29,21 @@ void LogRecovery::report_file(const std::string& path, const std::string& what) 
   log_for("storage")->error("{}: {} {}", options_.label(), path, what);
 }
 
+void LogRecovery::report_unless_new(bool is_new, const std::string& path, const std::string& what) {
+  is_new ? warn_of_tear(path, 0) : report_file(path, what);
+}
+
+bool LogRecovery::was_unsynced(uint32_t segment, bool ack_log, uint64_t offset) const {
+  if (shard_.context().writing) return false;
+  const auto synced_end = shard_.context().synced_ends.of(key_of(segment), ack_log);
+  return synced_end && offset >= *synced_end;
+}
+
+void LogRecovery::warn_of_tear(const std::string& path, uint64_t offset) const {
+  log_for("storage")->warn("{}: {} has a write at byte {} that was interrupted before its sync",
+                           options_.label(), path, offset);
+}
+
 std::optional<uint64_t> LogRecovery::size_at_stop(const std::string& path) const {
   if (!inventory_) return {};
   auto it = inventory_->find(path.substr(path.rfind('/') + 1));
@@ -124,7 +139,8 @@ void LogRecovery::put_aside_acks(const ListedSegment& found, const OpenedStream&
   for (const PartFile& part : acks.files) {
     discard(part.path, !part.has_content());
     if (part.has_content() && !std::exchange(reported, true))
-      report_file(records, "is missing, but its ack log exists");
+      report_unless_new(was_unsynced(found.key.number, false, 0), records,
+                        "is missing, but its ack log exists");
   }
   if (!found.journal.has_acks) return;
   if (!found.journal.has_file) return forget_in_journal(found.key);  // No record became durable.
@@ -145,7 +161,7 @@ void LogRecovery::discard(const std::string& path, bool empty) {
   shard_.context().bodies->note_set_aside(options_.directory);
 }
 
-void LogRecovery::act_on_findings(const OpenedStream& stream, bool ack_log) {
+void LogRecovery::act_on_findings(const OpenedStream& stream, bool ack_log, bool is_new) {
   for (const PartFile& part : stream.files) {
     shard_.context().pool->forget_end(part.path);  // of an earlier opening by this process
     // Its header is written again when the journal's bytes are written back.
@@ -167,15 +183,16 @@ void LogRecovery::act_on_findings(const OpenedStream& stream, bool ack_log) {
         log_for("storage")->warn("{}: {} had no header, so it was given one", options_.label(),
                                  part.path);
       else
-        report_file(part.path, "had a damaged header, which was rebuilt");
+        report_unless_new(is_new, part.path, "had a damaged header, which was rebuilt");
     }
     if (part.counts) continue;
     if (part.index == 0 && stream.journal.empty() && (ack_log ? part.blank : stream.parts.empty()))
       continue;  // a segment: quarantine()
     if (!may_be_torn)
-      report_file(part.path,
-                  "has a header that is damaged or belongs to another file; the file is kept as " +
-                      part.path + ".damaged");
+      report_unless_new(
+          is_new, part.path,
+          "has a header that is damaged or belongs to another file; the file is kept as " +
+              part.path + ".damaged");
     discard(part.path, !part.has_content());
   }
 }
@@ -191,9 +208,10 @@ void LogRecovery::quarantine(const ListedSegment& found, const OpenedSegment& op
     }
   }
   if (lost) {
-    report_file(LogStream::part_name(found.base, false, 0),
-                "is empty or has no readable header; what remains of it is kept as *.damaged (see "
-                "tarrymq-dump --recover)");
+    report_unless_new(
+        was_unsynced(found.key.number, false, 0), LogStream::part_name(found.base, false, 0),
+        "is empty or has no readable header; what remains of it is kept as *.damaged (see "
+        "tarrymq-dump --recover)");
   }
 }
 

@@ -55,6 +55,7 @@ struct StoreContext {
 
   /// The start has found a loss that may concern any log, without a trace in that log.
   bool has_lost_unknown_records = false;
+  SyncedEnds synced_ends;  // of the last run; it counts until `writing`
   Inventory inventory;  // of the last clean stop; not changed while shards run
   /// The queues that had a directory at the start, in ascending order. It counts until `writing`.
   std::optional<std::vector<uint64_t>> found_directories;
