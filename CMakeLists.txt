@@ -36,13 +36,13 @@ tarry_module(http COLD MODULES broker LINK prometheus::core)
 target_link_libraries(tarry_http INTERFACE tarry_pages)
 tarry_module(cluster COLD WITH links oauth MODULES queue io LINK cjose::cjose)
 tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL)
-tarry_module(main ONCE MODULES settings http cluster LINK CLI11::CLI11)
+tarry_module(main ONCE MODULES settings http cluster offline LINK CLI11::CLI11)
 tarry_module(settings ONCE MODULES io)
 # The linker keeps the first copy of a template, so the modules that are optimised most come first.
 add_executable(tarrymq ${tarry_objects})
 target_link_libraries(tarrymq PRIVATE tarry_main)
 
-# What only tarrymq-dump and the tests need of the storage.
+# What reads a data directory without opening its store, for tarrymq-dump and tarrymq --check-going-back.
 file(GLOB offline_sources CONFIGURE_DEPENDS src/storage/offline/*.cc)
 add_library(tarry_offline STATIC ${offline_sources})
 target_link_libraries(tarry_offline PUBLIC tarry_storage)

@@ -98,6 +98,12 @@ std::string describe_member(FileSystem& files, const std::string& data_dir) {
       (*record)->node, describe_data((*record)->data_epoch, (*record)->data_time_ms));
 }
 
+Result<uint32_t, std::string> format_of_cluster(FileSystem& files, const std::string& data_dir) {
+  const auto record = read_member(files, data_dir);
+  if (!record) return record.error();
+  return *record && !(*record)->cluster_id.empty() ? (*record)->seen_format : 0;
+}
+
 Result<bool, std::string> leave_cluster(FileSystem& files, const std::string& data_dir) {
   if (const auto status = files.status(data_dir); !status) {
     return "cannot open the data directory " + data_dir + ": " + status.error().message();

@@ -97,6 +97,12 @@ CommandLine read_command_line(int argc, const char* const* argv) {
       "cluster as a new node, and exit");
   leave->excludes(aside)->disable_flag_override();
   aside->disable_flag_override();
+  const CLI::Option* going_back =
+      app.add_option("--check-going-back", result.older_version,
+                     "Name all in the data directory that keeps an older version such as 0.17 from "
+                     "using it, and exit, with 1 if there is anything. The broker may be running")
+          ->type_name("VERSION")
+          ->excludes(leave, aside);
   app.add_flag("--accept-journal-loss", result.accept_journal_loss,
                "Start although journal files are missing. Their messages are lost, and messages "
                "that they settled are delivered again");
@@ -123,6 +129,7 @@ CommandLine read_command_line(int argc, const char* const* argv) {
   }
   if (leaves) result.action = CommandLine::Action::leave_cluster;
   if (sets_aside) result.action = CommandLine::Action::set_data_aside;
+  if (going_back->count() > 0) result.action = CommandLine::Action::check_going_back;
   if (print_url) result.action = CommandLine::Action::print_url;
   if (print_login) result.action = CommandLine::Action::print_login;
   if (print_config) {

@@ -14,6 +14,7 @@ struct CommandLine {
     demo,
     leave_cluster,
     set_data_aside,
+    check_going_back,
     print_url,
     print_login,
     exit_well,
@@ -22,6 +23,7 @@ struct CommandLine {
   Action action = Action::run;
   std::string output;       // for stdout (exit_well) or stderr (exit_badly): one line then
   std::string config_path;  // "": no file
+  std::string older_version;  // for check_going_back
   SettingLayer flags;
   bool accept_journal_loss = false;
   bool announce_as_rabbitmq = false;

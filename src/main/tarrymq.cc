@@ -17,6 +17,7 @@
 #include "main/process_steps.h"
 #include "main/service_manager.h"
 #include "main/start_watch.h"
+#include "tarrymq/broker/going_back.h"
 #include "tarrymq/cluster/membership.h"
 #include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/log.h"
@@ -122,6 +123,23 @@ int run_on_stopped_node(const CommandLine& command_line) {
   return change_membership(command_line.action, *settings);
 }
 
+int check_going_back(const CommandLine& command_line) {
+  const auto settings = load_settings(command_line);
+  if (!settings) return fail(kExitRefused, settings.error().line);
+  const auto format = cluster::format_of_cluster(posix_file_system(), settings->data_dir);
+  if (!format) return fail(kExitRefused, format.error());
+  const auto data = survey_data(settings->data_dir);
+  if (!data) return fail(kExitRefused, data.error());
+  const std::string& version = command_line.older_version;
+  const auto obstacles = obstacles_to_going_back(version, *data, *format);
+  if (!obstacles) return fail(kExitRefused, obstacles.error());
+  for (const std::string& line : *obstacles) std::printf("%s\n", line.c_str());
+  if (!obstacles->empty()) return kExitFailed;
+  std::printf("Nothing in %s stands in the way of going back to %s.\n", settings->data_dir.c_str(),
+              version.c_str());
+  return kExitWell;
+}
+
 int print_url(const CommandLine& command_line) {
   auto settings = load_settings(command_line);
   if (settings) settings = look_up_bind(*settings);
@@ -153,6 +171,7 @@ int main(int argc, char** argv) {
   if (command_line.action == Action::demo) return tarry::run_demo(command_line.flags);
   if (command_line.action == Action::leave_cluster || command_line.action == Action::set_data_aside)
     return tarry::run_on_stopped_node(command_line);
+  if (command_line.action == Action::check_going_back) return tarry::check_going_back(command_line);
   if (command_line.action == Action::print_url) return tarry::print_url(command_line);
   if (command_line.action == Action::print_login) return tarry::print_login(command_line);
   bool well = command_line.action == Action::exit_well;

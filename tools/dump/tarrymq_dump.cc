@@ -4,12 +4,10 @@
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
-#include <array>
 #include <cinttypes>
 #include <cstdio>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 
 #include "storage/offline/inspect.h"
@@ -193,19 +191,6 @@ void print_journal(const JournalSnapshot& journal, Totals& totals) {
   for (const std::string& line : journal.damage()) print_damage(2, line, totals);
 }
 
-/// The names of the lanes, by the name of their queue's directory. Neither needs to exist.
-using Lanes = std::map<std::string, std::set<std::string>>;
-
-Lanes lanes_in(const JournalIndex& index) {
-  Lanes lanes;
-  for (const SegmentKey& segment : index.segments()) {
-    std::array<char, sizeof segment.queue_id * 2 + 1> name{};
-    (void)std::snprintf(name.data(), name.size(), "%016" PRIx64, segment.queue_id);
-    lanes[name.data()].insert(std::to_string(segment.lane));
-  }
-  return lanes;
-}
-
 /// A missing directory is empty. Returns nothing after printing an error.
 std::optional<std::vector<DirectoryEntry>> entries_of(const std::string& directory,
                                                       Totals& totals) {
@@ -228,16 +213,11 @@ void print_lane(const std::string& directory, const LogInJournal& log, const Wan
   }
 }
 
-/// `lanes` are those that the journal knows.
-void print_queue(const std::string& directory, LogInJournal log, std::set<std::string> lanes,
+void print_queue(const std::string& directory, LogInJournal log, const ListedQueue& queue,
                  const Wanted& wanted, Totals& totals) {
-  const auto entries = entries_of(directory, totals);
-  if (!entries) return;
-  for (const DirectoryEntry& entry : *entries) {
-    if (entry.directory) lanes.insert(entry.name);
-  }
+  if (!queue.error.empty()) return print_error(queue.error, totals);
   const std::string prefix = directory + "/";
-  for (const std::string& lane : lanes) {
+  for (const std::string& lane : queue.lanes) {
     std::printf("  lane %s\n", lane.c_str());
     log.lane = static_cast<uint8_t>(std::strtoul(lane.c_str(), nullptr, 10));
     print_lane(prefix + lane, log, wanted, totals);
@@ -250,20 +230,14 @@ int run(const Wanted& wanted) {
   const auto names = read_definitions(wanted, totals);
   // The journal comes first, so that bytes that leave it meanwhile are found in their files.
   JournalSnapshot journal(files, wanted.data_dir);
-  const std::string top = wanted.data_dir + "/queues";
-  const auto directories = files.list(top);
-  if (!directories) {
-    std::fprintf(stderr, "tarrymq-dump: %s: %s\n", top.c_str(),
-                 directories.error().message().c_str());
+  const auto queues = list_logs(files, wanted.data_dir, journal.index());
+  if (!queues) {
+    std::fprintf(stderr, "tarrymq-dump: %s\n", queues.error().c_str());
     return 2;
   }
   print_journal(journal, totals);
-  Lanes queues = lanes_in(journal.index());
-  for (const DirectoryEntry& entry : *directories) {
-    if (entry.directory) queues.try_emplace(entry.name);
-  }
-  const std::string prefix = top + "/";
-  for (const auto& [queue, lanes] : queues) {
+  const std::string prefix = wanted.data_dir + "/queues/";
+  for (const auto& [queue, listed] : *queues) {
     const uint64_t id = std::strtoull(queue.c_str(), nullptr, 16);
     auto named = names.find(id);
     const std::string name = named == names.end() ? "(no definition)" : named->second;
@@ -271,7 +245,7 @@ int run(const Wanted& wanted) {
         !name.starts_with("'" + wanted.queue + "'"))
       continue;
     std::printf("queue %s %s\n", queue.c_str(), printable(name).c_str());
-    print_queue(prefix + queue, {.snapshot = &journal, .queue_id = id}, lanes, wanted, totals);
+    print_queue(prefix + queue, {.snapshot = &journal, .queue_id = id}, listed, wanted, totals);
   }
   std::printf("%" PRIu64 " segments: %s; %" PRIu64 " findings of damage\n", totals.segments,
               counts_text(totals.records).c_str(), totals.damage);

@@ -1,6 +1,9 @@
 #include "storage/offline/inspect.h"
 
 #include <algorithm>
+#include <array>
+#include <cinttypes>
+#include <cstdio>
 #include <map>
 #include <optional>
 #include <utility>
@@ -16,6 +19,7 @@ namespace {
 
 using RecordState = InspectedRecord::State;
 
+constexpr uint8_t kLastReasonOfFormat14 = 5;
 constexpr const char* kOfAnotherSegment = ": belongs to another segment (its incarnation differs)";
 
 using ListedLog = std::map<uint32_t, ListedSegment>;
@@ -48,7 +52,7 @@ class SegmentInspector {
     out_.number = found.key.number;
   }
 
-  InspectedSegment run(FileSystem& files, const JournalIndex* journal) {
+  InspectedSegment run(FileSystem& files, const JournalIndex* journal, Inspect depth) {
     auto opened = open_segment(files, journal, found_, OpenFor::showing);
     if (!opened) {
       const OpenFailure& failure = opened.error();
@@ -59,7 +63,8 @@ class SegmentInspector {
       return std::move(out_);
     }
     const InspectedStream acks = read_stream(opened->acks, true);
-    const InspectedStream records = read_stream(opened->records, false);
+    const InspectedStream records =
+        depth == Inspect::events ? InspectedStream() : read_stream(opened->records, false);
     if (!out_.error.empty()) return std::move(out_);
     if (found_.records.empty()) report_missing_file();
     out_.has_files = !found_.records.empty() || !found_.acks.empty();
@@ -232,6 +237,8 @@ class SegmentInspector {
         return each(0, event.first, [](InspectedRecord& r) { r.delivered = true; });
       case AckKind::dying:
       case AckKind::dying_run:
+        out_.has_discards |=
+            event.kind == AckKind::dying_run || event.dying.reason > kLastReasonOfFormat14;
         return each(event.first, event.count, [](InspectedRecord& r) {
           if (r.state != RecordState::gone) r.state = RecordState::dying;
         });
@@ -268,11 +275,11 @@ Result<ListedLog> find_segments(FileSystem& files, const std::string& directory,
 /// is gone by then. `found` is renewed with the snapshot.
 std::optional<InspectedSegment> inspect_segment(FileSystem& files, const std::string& directory,
                                                 const LogInJournal& journal, uint32_t number,
-                                                ListedLog& found) {
+                                                Inspect depth, ListedLog& found) {
   constexpr int kLooksMax = 4;
   std::optional<std::vector<std::string>> earlier;
   for (int look = 1; found.contains(number); ++look) {
-    InspectedSegment segment = SegmentInspector(found[number]).run(files, index_of(journal));
+    InspectedSegment segment = SegmentInspector(found[number]).run(files, index_of(journal), depth);
     if (earlier) keep_repeated(segment.damage, *earlier);
     if ((segment.damage.empty() && segment.error.empty()) || journal.snapshot == nullptr)
       return segment;
@@ -292,8 +299,35 @@ std::optional<InspectedSegment> inspect_segment(FileSystem& files, const std::st
 
 }  // namespace
 
+Result<LogNames, std::string> list_logs(FileSystem& files, const std::string& data_dir,
+                                        const JournalIndex& journal) {
+  LogNames logs;
+  for (const SegmentKey& segment : journal.segments()) {
+    std::array<char, sizeof segment.queue_id * 2 + 1> name{};
+    (void)std::snprintf(name.data(), name.size(), "%016" PRIx64, segment.queue_id);
+    logs[name.data()].lanes.insert(std::to_string(segment.lane));
+  }
+  const std::string top = data_dir + "/queues";
+  const auto queues = files.list(top);
+  if (!queues) return read_failure_text(top, queues.error());
+  for (const DirectoryEntry& queue : *queues) {
+    if (!queue.directory) continue;
+    ListedQueue& listed = logs[queue.name];
+    const std::string directory = top + "/" + queue.name;
+    const auto entries = list_if_present(files, directory);
+    if (!entries) {
+      listed.error = read_failure_text(directory, entries.error());
+      continue;
+    }
+    for (const DirectoryEntry& lane : *entries) {
+      if (lane.directory) listed.lanes.insert(lane.name);
+    }
+  }
+  return logs;
+}
+
 std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory,
-                                          const LogInJournal& journal) {
+                                          const LogInJournal& journal, Inspect depth) {
   std::vector<InspectedSegment> out;
   auto found = find_segments(files, directory, journal);
   if (!found) {
@@ -304,7 +338,7 @@ std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& 
   std::vector<uint32_t> numbers;
   for (const auto& segment : *found) numbers.push_back(segment.first);
   for (const uint32_t number : numbers) {
-    if (auto segment = inspect_segment(files, directory, journal, number, *found))
+    if (auto segment = inspect_segment(files, directory, journal, number, depth, *found))
       out.push_back(std::move(*segment));
   }
   return out;

@@ -1,6 +1,8 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -10,6 +12,7 @@
 
 namespace tarry {
 
+class JournalIndex;
 class JournalSnapshot;
 
 /// A record as the files and the journal show it.
@@ -33,6 +36,7 @@ struct InspectedSegment {
   uint64_t incarnation = 0;
   bool sealed = false;
   bool has_files = false;
+  bool has_discards = false;  // Its ack log has an event of format 15.
   uint64_t file_bytes = 0, ack_bytes = 0, ack_events = 0;
   uint64_t journal_bytes = 0, journal_ack_bytes = 0;  // the journal's share of those bytes
   uint32_t ordinals = 0, skipped = 0;
@@ -50,10 +54,22 @@ struct LogInJournal {
   uint8_t lane = 0;
 };
 
+struct ListedQueue {
+  std::set<std::string> lanes;
+  std::string error;  // It is set if the queue's directory cannot be read.
+};
+using LogNames = std::map<std::string, ListedQueue>;
+/// Lists the logs that have a directory or are in the journal, by the names of their directories.
+Result<LogNames, std::string> list_logs(FileSystem& files, const std::string& data_dir,
+                                        const JournalIndex& journal);
+
+enum class Inspect : uint8_t { everything, events };
+
 /// Reads the segments of a log as a start would, by ascending number, and changes nothing. It
 /// blocks and holds them in memory. The directory need not exist. If it cannot be read, the result
 /// is one segment with an error. The call may refresh the snapshot.
 std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory,
-                                          const LogInJournal& journal = {});
+                                          const LogInJournal& journal = {},
+                                          Inspect depth = Inspect::everything);
 
 }  // namespace tarry

@@ -8,6 +8,7 @@
 
 #include "broker/stored/definition_codec.h"
 #include "support/source_tree.h"
+#include "tarrymq/broker/going_back.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry::definition {
@@ -333,6 +334,41 @@ TEST_F(StoredBytes, AreThoseOfTheReleases) {
   EXPECT_EQ(released.size(), samples_.size());
   for (const auto& [name, key, value] : samples_)
     EXPECT_EQ(name + " " + printable_bytes(key) + " " + printable_bytes(value), released[name]);
+}
+
+TEST_F(StoredBytes, AreObstaclesToGoingBackBeforeTheVersionThatKnowsThem) {
+  // Every sample must be here. The state of a schedule counts only for what its schedule lacks.
+  const std::map<int, std::string> first_versions = {
+      {4,
+       "vhost-none vhost-all user-none user-all permission topic_permission exchange-none "
+       "exchange-all binding-none binding-all tombstone queue-none policy operator_policy "
+       "retry_rule-none parameter-none redrive-none redrive-first_filter redrive-ended_filter "
+       "redrive-ended_replay schedule_state-none schedule_state-all"},
+      {6, "group_exception-none group_exception-all"},
+      {8, "parameter-link"},
+      {9,
+       "stream_place-end stream_place-feed stream_place-reader stream_place-replay redrive-replay "
+       "redrive-all"},
+      {10, "parameter-without_place"},
+      {11, "queue-added_retries queue-all retry_rule-all parameter-all"},
+      {12, "queue-jobs retry_rule-jobs retry_rule-except"},
+      {14, "queue-job_ids schedule"},
+      {17, "retry_rule-protects"},
+      {18, "schedule-id_header schedule_state-paused trash"}};
+  for (const auto& [name, key, value] : samples_) {
+    DataSurvey data;
+    data.definitions.emplace_back(key, value);
+    int first = 19;
+    for (; first > 4; --first) {
+      const auto found = obstacles_to_going_back("0." + std::to_string(first - 1), data, 0);
+      ASSERT_TRUE(found) << name << ": " << found.error();
+      if (!found->empty()) break;
+    }
+    const auto row = first_versions.find(first);
+    EXPECT_TRUE(row != first_versions.end() &&
+                (" " + row->second + " ").find(" " + name + " ") != std::string::npos)
+        << "the check says that " << name << " needs 0." << first;
+  }
 }
 
 TEST_F(StoredBytes, AreReadWithoutLoss) {
