@@ -148,6 +148,11 @@ class Etcd:
         request = {name: base64.b64encode(text.encode()).decode() for name, text in texts.items()}
         until(lambda: self.members[0].call("kv/put", request), "etcd does not take a write", DEADLINE_S)
 
+    def delete_keys(self) -> None:
+        texts = {"key": "/tarrymq/tarrymq/", "range_end": "/tarrymq/tarrymq0"}
+        request = {name: base64.b64encode(text.encode()).decode() for name, text in texts.items()}
+        until(lambda: self.members[0].call("kv/deleterange", request), "etcd does not delete the keys", DEADLINE_S)
+
     def read(self, key: str, cluster: str = "tarrymq") -> Any:
         """Returns the value of one of the cluster's keys, {} if it does not exist, and None without an answer."""
         for member in self.members:
