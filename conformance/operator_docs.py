@@ -51,10 +51,9 @@ OTHER_NAMES = {
     "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target", "older_rule",
     "due_time", "standing_by", "failures_seen", "completed_by_protect",
-    "job_arguments", "job_ids", "job_override", "job_settings",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms", "wait_p1_ms", "wait_p99_ms", "read_bytes_each",
-    "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "old_bindings", "error_queue",
+    "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "error_queue",
     "close_breakers", "connection_name", "dead_letter", "dead_lettering", "finish_upgrade", "hand_over",
 }
 ADD_LINKS = """tarrymqctl add_shovel s --src-exchange amq.topic --src-exchange-key a --dest-queue b
