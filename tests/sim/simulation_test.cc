@@ -55,14 +55,6 @@ TEST_P(Simulation, NothingIsLostDoubledEarlyOrStalled) {
 }
 INSTANTIATE_TEST_SUITE_P(Seeds, Simulation, testing::Range<uint64_t>(1, 801, kSeedsATest));
 
-TEST(SimulatedReplay, OneThatStopsCountsTheLaterCopiesThatAPowerCutHasKept) {
-  constexpr uint64_t kSeed = 8'311'221;
-  (void)set_log_level("off");
-  Outcome outcome = run_seed(kSeed);
-  EXPECT_TRUE(outcome.faults.empty()) << report(kSeed, outcome);
-  EXPECT_EQ(outcome.counts["replayed copies behind a gap"], 3U);
-}
-
 TEST(SimulationItself, TheSameSeedDoesTheSameAgain) {
   (void)set_log_level("off");
   for (uint64_t seed : {1, 2, 3, 4, 5, 6, 7, 8, 601, 603}) {

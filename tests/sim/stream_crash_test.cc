@@ -12,6 +12,7 @@
 #include "sim/sim_machine.h"
 #include "storage/offline/store_digest.h"
 #include "support/test_follower.h"
+#include "tarrymq/broker/management/policies.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/streams.h"
 #include "tarrymq/runtime/log.h"
@@ -135,7 +136,7 @@ void finish_work(Machine& machine) {
 }
 
 void expect_promises_kept(MachineDisk& disk, Machine::Shards shards, MachineLimits limits,
-                          StreamPromises promises) {
+                          StreamPromises promises, Survives way) {
   std::map<std::string, BodiesByOffset> stored;
   Machine machine(disk, shards);
   ASSERT_TRUE(machine.start(limits));
@@ -149,7 +150,9 @@ void expect_promises_kept(MachineDisk& disk, Machine::Shards shards, MachineLimi
     const Bodies bodies = bodies_of(messages);
     const std::set<std::string> distinct(bodies.begin(), bodies.end());
     EXPECT_EQ(distinct.size(), bodies.size());
-    EXPECT_LT(messages.rbegin()->first, 100U);
+    // A hole in a file that no mark covers yet looks like damage, after which the offsets jump.
+    EXPECT_TRUE(messages.rbegin()->first < 100 ||
+                (limits.small_segments && way == Survives::last_writes));
     const uint64_t first = stream == "short" ? messages.begin()->first : 0;
     EXPECT_TRUE(std::includes(messages.begin(), messages.end(),
                               promises.seen[stream].lower_bound(first),
@@ -202,7 +205,7 @@ uint32_t crash_streams_everywhere(Machine::Shards shards, MachineLimits limits, 
       SCOPED_TRACE("way " + std::to_string(static_cast<int>(way)));
       MachineDisk disk = used.copy();
       disk.files->reboot(way, n);
-      expect_promises_kept(disk, shards, limits, promises);
+      expect_promises_kept(disk, shards, limits, promises, way);
     }
     SCOPED_TRACE("a kill, a start that shows what it has found, and a power cut");
     used.files->reboot(Survives::everything, n);
@@ -214,7 +217,7 @@ uint32_t crash_streams_everywhere(Machine::Shards shards, MachineLimits limits, 
       machine.run();
     }
     used.files->reboot(Survives::nothing, n);
-    expect_promises_kept(used, shards, limits, promises);
+    expect_promises_kept(used, shards, limits, promises, Survives::nothing);
   }
   std::printf("streams: %u crash points\n", n);
   return n;
@@ -281,6 +284,62 @@ TEST(StreamCrash, AKillKeepsTheOrderOfABurstOfCopiesAndAPowerCutThatChangesItIsL
     }
   }
   EXPECT_GT(reordered, 0u);
+}
+
+/// The first copy goes to a file and the other three to the journal, which is synced earlier. The
+/// target gets a limit before either sync.
+void replay_into_queue_that_fills(Machine& machine, FaultyFileSystem& files, uint32_t crash_call) {
+  FieldTable priorities;
+  priorities.set("x-max-priority", FieldValue::int64(1));
+  machine.declare("s", stream_arguments());
+  machine.declare("replayed", priorities);
+  machine.publish("s", std::string(JournalSizes().write_bytes, 'x'));
+  PropertiesBuilder urgent;
+  urgent.delivery_mode = 2;
+  urgent.priority = 1;
+  for (int i = 0; i < 3; ++i) {
+    machine.management().exchanges->publish(machine.login(), {"/", "", "s", urgent.build(1), "u"},
+                                            [](auto) {});
+  }
+  machine.run();
+  machine.slow_down_syncs();
+  files.crash_at(crash_call);
+  RedriveRequest request;
+  request.target = "replayed";
+  request.replay.emplace();
+  machine.management().retries->start_redrive(machine.login(), "/", "s", request, [](auto) {});
+  PolicyInfo limit{"/", "limit", "^replayed$", "queues", 0, {}};
+  limit.definition.set("max-length", FieldValue::int64(1));
+  limit.definition.set("overflow", FieldValue::text("reject-publish"));
+  bool limited = false;
+  machine.run([&] {
+    if (machine.ready("replayed") == 4 && !std::exchange(limited, true))
+      machine.management().policies->put(limit, false, [](auto) {});
+  });
+}
+
+TEST(StreamCrash, AReplayThatStopsCountsTheLaterCopiesThatAPowerCutHasKept) {
+  (void)set_log_level("off");
+  uint32_t n = 0, gaps = 0;
+  for (bool crashed = true; crashed && !HasFailure();) {
+    MachineDisk disk{std::make_unique<FaultyFileSystem>(), {}};
+    ASSERT_FALSE(disk.files->make_directory("/d") || disk.files->sync_directory("/"));
+    {
+      Machine machine(disk, {});
+      ASSERT_TRUE(machine.start());
+      replay_into_queue_that_fills(machine, *disk.files, ++n);
+      crashed = disk.files->crashed();
+    }
+    disk.files->reboot(Survives::nothing, n);
+    Machine machine(disk, {});
+    ASSERT_TRUE(machine.start());
+    machine.run();
+    for (const RedriveInfo& replay : machine.management().retries->redrives()) {
+      EXPECT_EQ(replay.moved, machine.ready("replayed")) << "call " << n << ": " << replay.reason;
+      gaps += replay.reason.ends_with("from 0 to 3, which repeats 3 copied already");
+    }
+  }
+  EXPECT_GT(gaps, 0U);
 }
 
 Bodies digest_lines(FileSystem& files) {
