@@ -8,7 +8,11 @@ WorkerThread::WorkerThread(AtStop at_stop, size_t threads) : at_stop_(at_stop) {
   try {
     while (threads_.size() < threads) {
       threads_.emplace_back([this] {
-        while (Task task = take()) task();
+        while (Task task = take()) {
+          task_began_.store(std::chrono::steady_clock::now(), std::memory_order_relaxed);
+          task();
+          task_began_.store({}, std::memory_order_relaxed);
+        }
       });
     }
   } catch (const std::exception&) {
@@ -68,6 +72,13 @@ bool WorkerThread::run_queued() {
   }
   for (Task& task : tasks) task();
   return !tasks.empty();
+}
+
+int64_t WorkerThread::task_age_ms() const {
+  using std::chrono::steady_clock;
+  const steady_clock::time_point began = task_began_.load(std::memory_order_relaxed);
+  if (began == steady_clock::time_point{}) return 0;
+  return std::chrono::duration_cast<std::chrono::milliseconds>(steady_clock::now() - began).count();
 }
 
 Task WorkerThread::take() {

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <deque>
@@ -33,6 +34,8 @@ class WorkerThread {
   void wait();
   /// Runs the tasks that are queued now on the caller's thread. Returns false if there were none.
   bool run_queued();
+  /// Returns for how long the present task has been running, or 0. It is for a single thread.
+  int64_t task_age_ms() const;
 
  private:
   /// Waits for the next task. An empty one ends the thread.
@@ -44,6 +47,7 @@ class WorkerThread {
   std::deque<Task> queue_;
   std::multimap<std::chrono::steady_clock::time_point, Task> later_;
   bool stopping_ = false;
+  std::atomic<std::chrono::steady_clock::time_point> task_began_{};
   std::vector<std::thread> threads_;
 };
 
