@@ -9,6 +9,9 @@ namespace {
 constexpr int64_t kFoundingPauseMs = 200;
 constexpr int64_t kSuccessorHeadStartMs = 3000, kUnfitDelayMs = 2000, kDiskProofMs = 3000;
 constexpr int64_t kWitnessPatienceMs = 5000;
+/// Each further setback in a row doubles this time, up to about an hour.
+constexpr int64_t kDiskForgivenMs = 30'000;
+constexpr uint32_t kDiskSetbacksMax = 8;
 
 }  // namespace
 
@@ -35,6 +38,7 @@ std::string Candidate::campaign() {
   const ClusterView& view = session_.view();
   const ClusterState& state = *view.state;
   lacks_witness_ = false;
+  review_disk_fault();
   if (std::exchange(lease_, session_.lease()) != session_.lease())
     lease_since_ms_ = context_.now_ms();
   if (lease_ != 0 && follower_.heard_ms() > lease_since_ms_ && replica_.status().live)
@@ -99,6 +103,15 @@ Standing Candidate::standing() const {
           context_.options.restart.follows_hand_over()};
 }
 
+void Candidate::review_disk_fault() {
+  const ClusterView::Registered* leader = session_.view().find(session_.view().state->leader);
+  if (!follower_.follows() || leader == nullptr || !leader->trouble.empty())
+    well_led_since_ms_ = context_.now_ms();
+  const uint32_t setbacks = std::clamp(context_.options.restart.setbacks, 1U, kDiskSetbacksMax);
+  if (context_.since_ms(well_led_since_ms_) >= kDiskForgivenMs << (setbacks - 1))
+    disk_fault_.clear();
+}
+
 bool Candidate::lead_is_vacant() const {
   const ClusterView& view = session_.view();
   const ClusterView::Registered* leader = view.find(view.state->leader);
@@ -142,10 +155,11 @@ bool Candidate::is_less_fit_than(const std::set<std::string>& others) const {
   if (status.damaged || !status.trouble.empty() || !follower_.address_problem().empty())
     return true;
   // A leader with a disk alarm blocks all publishers. The nodes' disks often fill up together.
-  return status.disk_alarm && std::ranges::any_of(others, [this](const std::string& name) {
-           const ClusterView::Registered* rival = session_.view().find(name);
-           return !rival->disk_alarm && rival->trouble.empty();
-         });
+  if (!status.disk_alarm && disk_fault_.empty()) return false;
+  return std::ranges::any_of(others, [this](const std::string& name) {
+    const ClusterView::Registered* rival = session_.view().find(name);
+    return !rival->disk_alarm && rival->trouble.empty();
+  });
 }
 
 bool Candidate::disk_works() {

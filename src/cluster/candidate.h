@@ -21,7 +21,8 @@ class Candidate {
         member_(member),
         replica_(replica),
         follower_(follower),
-        started_ms_(context.now_ms()) {}
+        started_ms_(context.now_ms()),
+        disk_fault_(context.options.restart.disk_fault) {}
 
   /// Call it while no cluster exists. Returns a sentence that says what the node waits for.
   std::string found();
@@ -31,12 +32,17 @@ class Candidate {
   /// Requires that the view has a state.
   Standing standing() const;
   bool lacks_witness() const { return lacks_witness_; }
+  /// Says what was wrong with this node's disk when it gave up the lead, or is "". That stands
+  /// until another leader has done well for a while, or a fault of all nodes would make the lead
+  /// circle.
+  const std::string& disk_fault() const { return disk_fault_; }
   /// Returns the leader before `epoch`, if this node has campaigned for that epoch.
   Predecessor predecessor(uint64_t epoch) const {
     return epoch == claimed_epoch_ ? predecessor_ : Predecessor{};
   }
 
  private:
+  void review_disk_fault();
   bool lead_is_vacant() const;
   /// Returns the other running nodes that could be elected.
   std::set<std::string> rivals() const;
@@ -53,6 +59,8 @@ class Candidate {
   const LocalReplica& replica_;
   const Follower& follower_;
   const int64_t started_ms_;
+  std::string disk_fault_;
+  int64_t well_led_since_ms_ = started_ms_;
   RequestPace pace_;
   std::optional<int64_t> vacant_since_ms_;
   uint64_t vacant_epoch_ = 0, claimed_epoch_ = 0;

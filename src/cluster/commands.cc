@@ -37,6 +37,12 @@ void Commands::amend(ClusterState& state) const {
   for (const Open& command : open_) {
     if (command.amendment) command.amendment(state);
   }
+  // The time is in the state, so that changes of leader do not hide a forgotten finish-upgrade.
+  const Formats formats = survey_formats();
+  if (formats.common <= state.format)
+    state.upgradable_since_ms = 0;
+  else if (formats.absent.empty() && state.upgradable_since_ms == 0)
+    state.upgradable_since_ms = leader_->time_ms();
 }
 
 std::vector<std::function<void()>> Commands::step() {
@@ -155,31 +161,38 @@ void Commands::forget(const std::string& node, Done done) {
   begin({std::move(done), attempt, unstored_refusal(), amendment});
 }
 
+Commands::Formats Commands::survey_formats() const {
+  const ClusterState& state = leader_->set().state();
+  Formats formats;
+  formats.common = formats.highest = context_.options.format_max;
+  for (const auto& [name, node] : session_.view().nodes) {
+    formats.common = std::min(formats.common, node.format_max);
+    formats.highest = std::max(formats.highest, node.format_max);
+    if (node.format_max <= state.format) formats.older.insert(name);
+  }
+  for (const std::string& name : state.members) {
+    if (session_.view().find(name) == nullptr) formats.absent.insert(name);
+  }
+  return formats;
+}
+
 void Commands::finish_upgrade(Done done) {
   if (refused_without_lead(done)) return;
   const ClusterState& state = leader_->set().state();
-  uint32_t common = context_.options.format_max, highest = common;
-  std::set<std::string> older, absent;
-  for (const auto& [name, node] : session_.view().nodes) {
-    common = std::min(common, node.format_max);
-    highest = std::max(highest, node.format_max);
-    if (node.format_max <= state.format) older.insert(name);
-  }
-  for (const std::string& name : state.members) {
-    if (session_.view().find(name) == nullptr) absent.insert(name);
-  }
-  if (highest <= state.format) {
+  const Formats formats = survey_formats();
+  const uint32_t common = formats.common;
+  if (formats.highest <= state.format) {
     return done(fmt::format("The cluster already uses format {}, the newest that its nodes know.",
                             state.format));
   }
   if (common <= state.format) {
     return done(conflict_refusal(fmt::format("The cluster keeps format {}. Upgrade {} first.",
-                                             state.format, list_names(older))));
+                                             state.format, list_names(formats.older))));
   }
-  if (!absent.empty()) {
+  if (!formats.absent.empty()) {
     return done(
         conflict_refusal(fmt::format("The cluster keeps format {}. Start or forget {} first.",
-                                     state.format, list_names(absent))));
+                                     state.format, list_names(formats.absent))));
   }
   const auto attempt = [this, common]() -> std::optional<Answer> {
     if (leader_->set().state().format < common) return std::nullopt;
@@ -205,7 +218,7 @@ void Commands::recover(bool accept_loss, Done done) {
 /// The leader has all data, so it only has to stop waiting for the nodes that are lost.
 void Commands::recover_as_leader(bool accept_loss, Done done) {
   const InSyncSet& set = leader_->set();
-  if (leader_->waiting_for().empty()) {
+  if (leader_->waiting_for_nodes().empty()) {
     return done(conflict_refusal("The cluster needs no recovery. Node " + context_.options.node +
                                  " leads, and enough nodes are in sync."));
   }
@@ -223,7 +236,7 @@ void Commands::recover_as_leader(bool accept_loss, Done done) {
         list_names(kept))));
   }
   const auto attempt = [this, kept]() -> std::optional<Answer> {
-    if (!leader_->waiting_for().empty()) return std::nullopt;
+    if (!leader_->waiting_for_nodes().empty()) return std::nullopt;
     context_.log->warn("an operator has recovered the cluster with {} in sync", list_names(kept));
     return "The cluster goes on with " + list_names(kept) + " in sync.";
   };

@@ -26,7 +26,7 @@ class Commands {
   void finish_upgrade(Done done);
   void recover(bool accept_loss, Done done);
 
-  /// Applies the changes that open commands want to the leader's next state.
+  /// Applies the changes that commands want or wait for to the leader's next state.
   void amend(ClusterState& state) const;
   /// Returns the answers of the commands that have ended. Send them once the status shows that.
   std::vector<std::function<void()>> step();
@@ -58,6 +58,12 @@ class Commands {
     std::map<std::pair<std::string, uint64_t>, int64_t> fit_since_ms;
     std::string text;
   };
+  /// What the nodes know of formats beyond the one in use.
+  struct Formats {
+    uint32_t common = 0, highest = 0;  // of the running nodes
+    std::set<std::string> older, absent;
+  };
+  Formats survey_formats() const;
   void begin(Open command);
   /// Answers the command if this node does not lead.
   bool refused_without_lead(const Done& done) const;

@@ -35,6 +35,7 @@ class NodeContext {
 
   int64_t now_ns() const { return ports.clock.steady_now().ns; }
   int64_t now_ms() const { return now_ns() / 1'000'000; }
+  int64_t system_ms() const { return ports.clock.system_now().ns / 1'000'000; }
   int64_t since_ms(int64_t instant_ms) const { return now_ms() - instant_ms; }
   std::string random_id() const { return fmt::format("{:016x}", ports.random()); }
   /// Pings come more often if the timeout is so short that it needs them.

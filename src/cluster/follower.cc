@@ -143,8 +143,11 @@ void Follower::note_address_problem(const std::string& problem) {
 void Follower::send_pong() {
   pong_ms_ = context_.now_ms();
   told_data_epoch_ = member_.durable_data_epoch();
-  link_->send(
-      {.type = ControlMessage::Type::pong, .data_epoch = told_data_epoch_, .stamp_ms = stamp_ms_});
+  link_->send({.type = ControlMessage::Type::pong,
+               .data_epoch = told_data_epoch_,
+               .stamp_ms = stamp_ms_,
+               .system_ms = context_.system_ms(),
+               .lacks_etcd = !session_.reachable()});
 }
 
 void Follower::link_ended(const LinkEnd& end) {

@@ -4,6 +4,7 @@
 #include <optional>
 #include <string>
 
+#include "cluster/coordinator_session.h"
 #include "cluster/local_replica.h"
 
 namespace tarry::cluster {
@@ -11,8 +12,9 @@ namespace tarry::cluster {
 /// Keeps a link to the leader of the newest epoch, and gathers what is known about its fate.
 class Follower {
  public:
-  Follower(NodeContext& context, MemberFile& member, LocalReplica& replica)
-      : context_(context), member_(member), replica_(replica) {}
+  Follower(NodeContext& context, const CoordinatorSession& session, MemberFile& member,
+           LocalReplica& replica)
+      : context_(context), session_(session), member_(member), replica_(replica) {}
 
   /// Turns to the leader of `state`, and drops the link to any earlier one.
   void turn_to(const ClusterState& state);
@@ -66,6 +68,7 @@ class Follower {
   void send_pong();
 
   NodeContext& context_;
+  const CoordinatorSession& session_;
   MemberFile& member_;
   LocalReplica& replica_;
   std::optional<Target> target_;

@@ -1,5 +1,7 @@
 #include "cluster/follower_links.h"
 
+#include <algorithm>
+
 namespace tarry::cluster {
 
 void FeedLink::serve(ChangeSource& source, const std::string& member,
@@ -82,13 +84,24 @@ void FollowerLinks::read(Peer& peer) {
   while (const auto arrival = peer.link->take()) {
     const ControlMessage& message = arrival->message;
     if (message.type == ControlMessage::Type::leaving) peer.leaving = true;
-    if (message.type == ControlMessage::Type::pong && peer.reports_data_epoch)
-      peer.has_recorded_data = message.data_epoch == epoch_;
-    if (message.type == ControlMessage::Type::pong && message.stamp_ms != 0) {
-      int64_t& answered_ms = histories_[peer.id].answered_ms;
-      answered_ms = std::max(answered_ms, std::min(message.stamp_ms, peer.pinged_ms));
-    }
+    if (message.type == ControlMessage::Type::pong) take_pong(peer, *arrival);
   }
+}
+
+void FollowerLinks::take_pong(Peer& peer, const PeerLink::Arrival& pong) {
+  const ControlMessage& message = pong.message;
+  if (peer.reports_data_epoch) peer.has_recorded_data = message.data_epoch == epoch_;
+  peer.lacks_etcd = message.lacks_etcd;
+  const int64_t asked_ms = std::min(message.stamp_ms, peer.pinged_ms);
+  if (message.stamp_ms == 0 || asked_ms <= histories_[peer.id].answered_ms) return;
+  histories_[peer.id].answered_ms = asked_ms;
+  if (message.system_ms <= 0) return;
+  // The follower has read its clock between the ping and this answer. Of the differences that this
+  // allows, the smallest is taken, so that a slow link never looks like a wrong clock.
+  const int64_t ahead_ms = message.system_ms - context_.system_ms();
+  const int64_t most_ms = ahead_ms + context_.since_ms(asked_ms);
+  const int64_t least_ms = ahead_ms + context_.since_ms(pong.at_ns / 1'000'000);
+  peer.clock_ahead_ms = std::max(least_ms, std::min<int64_t>(0, most_ms));
 }
 
 void FollowerLinks::hang_up(const std::string& successor) {

@@ -38,6 +38,8 @@ class FollowerLinks {
     bool served = false, leaving = false, released = false;
     bool reports_data_epoch = false;
     bool has_recorded_data = false;  // of this epoch; it is assumed of a program that does not say
+    bool lacks_etcd = false;
+    std::optional<int64_t> clock_ahead_ms = {};  // as in ClusterMember
     int64_t pinged_ms = kLongAgo;
   };
   /// What outlasts the links of one member.
@@ -67,6 +69,7 @@ class FollowerLinks {
 
  private:
   void read(Peer& peer);
+  void take_pong(Peer& peer, const PeerLink::Arrival& pong);
   bool is_first_of_its_node(const Peer& peer) const;
 
   NodeContext& context_;

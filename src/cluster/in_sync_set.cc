@@ -67,7 +67,8 @@ std::set<std::string> InSyncSet::possible_members() const {
   return ids;
 }
 
-void InSyncSet::step(ChangeSource& source, const Amendment& amend) {
+void InSyncSet::step(ChangeSource& source, const Amendment& amend, bool commits_wait) {
+  commits_wait_ = commits_wait;
   if (!serving_since_ms_) serving_since_ms_ = context_.now_ms();
   if (links_.served_node(predecessor_.node) != nullptr) predecessor_ = {};
   laggards_.clear();
@@ -116,7 +117,8 @@ std::string InSyncSet::complaint(const ChangeSource& source, const std::string& 
     if (peer->leaving) return "it is stopping";
     const FollowerProgress progress = source.progress(id);
     if (!progress.trouble.empty()) return progress.trouble;
-    if (progress.lag_ms <= timeout_ms) return "";
+    // A leader that dropped the nodes that wait for its own disk would have no successor.
+    if (progress.lag_ms <= timeout_ms || (commits_wait_ && !progress.live)) return "";
     return fmt::format("it is more than {} ms behind", timeout_ms);
   }
   if (links_.served_node(node) != nullptr) return "it has lost its data";

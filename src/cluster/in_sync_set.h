@@ -32,7 +32,8 @@ class InSyncSet {
 
   /// Takes the view's state if it is a later one of this epoch.
   void observe();
-  void step(ChangeSource& source, const Amendment& amend);
+  /// While `commits_wait` for the leader's own disk, so do its comparisons with the followers.
+  void step(ChangeSource& source, const Amendment& amend, bool commits_wait);
   /// Puts the predecessor back if the election has dropped it. It still has everything, because
   /// nothing passes before the first step(). Returns false while that change is not stored.
   bool readmit_predecessor();
@@ -83,6 +84,7 @@ class InSyncSet {
   std::map<std::string, std::pair<int64_t, int64_t>> setbacks_ms_;  // the last two of each node
   std::map<std::string, std::string> fed_;  // the node of each member that the source knows
   std::set<std::string> awaited_, forgotten_;
+  bool commits_wait_ = false;
   std::optional<bool> held_;  // as the source was told last
   std::optional<int64_t> serving_since_ms_, stuck_since_ms_;
 };

@@ -7,7 +7,6 @@ namespace {
 
 /// A leader that achieves nothing for this long lets another node try. Each setback doubles it.
 constexpr int64_t kInVainMs = 10'000;
-constexpr int64_t kSlowSyncMs = 500;
 constexpr int64_t kHoldBackMs = 3000, kResignPatienceMs = 500, kBlockAfterMs = 500;
 constexpr int64_t kSetbacksForgivenMs = 60'000;
 constexpr int64_t kReadmitPatienceMs = 2000;
@@ -42,11 +41,12 @@ void Leader::step(const InSyncSet::Amendment& amend) {
   if (const std::string reason = why_replaced(); !reason.empty()) return quit(reason, {});
   links_.step(started_);
   if (!is_backed()) return quit("neither etcd nor all nodes in sync have answered in time", {});
+  const LocalDisk disk = started_ ? source().local_disk() : LocalDisk{};
   if (started_) {
-    set_.step(*started_->source, amend);
-    const WallTime now{context_.now_ns() + started_->time_ahead_ns};
+    set_.step(*started_->source, amend,
+              !disk.commit_failure.empty() || disk.commit_ms >= kSlowCommitMs);
     // A leader that has passed nothing has no newer data than before, and must not seem to.
-    if (source().passed() != 0) member_.note_data(set_.state().version.epoch, now.floor_ms());
+    if (source().passed() != 0) member_.note_data(set_.state().version.epoch, time_ms());
     tell_publishers();
     relays_.step(links_, session_.view());
   }
@@ -56,9 +56,16 @@ void Leader::step(const InSyncSet::Amendment& amend) {
   }
   restore_key();
   if (!started_ && !setback_) start_broker();
-  if (std::string reason = setback_ ? "" : why_in_vain(); !reason.empty())
-    setback_ = Setback{std::move(reason), "", context_.now_ms()};
+  const std::string bad_disk = why_disk_is_bad(disk), cut_off = why_cut_off();
+  const std::string& reason = bad_disk.empty() ? cut_off : bad_disk;
+  // Without the coordinator's state no other node can be elected.
+  if (!setback_ && !reason.empty() && fault_.empty())
+    setback_ = Setback{reason, "", context_.now_ms(), !bad_disk.empty()};
   if (setback_) give_way();
+}
+
+uint64_t Leader::time_ms() const {
+  return WallTime{context_.now_ns() + started_->time_ahead_ns}.floor_ms();
 }
 
 std::string Leader::why_replaced() const {
@@ -154,8 +161,8 @@ void Leader::give_way() {
     hang_up();
     return context_.fail(setback_->start_error);
   }
-  quit(setback_->reason,
-       {kHoldBackMs << std::min(setbacks_, kDoublingsMax), setbacks_ + 1, setback_->start_error});
+  quit(setback_->reason, {kHoldBackMs << std::min(setbacks_, kDoublingsMax), setbacks_ + 1,
+                          setback_->start_error, setback_->blames_disk ? setback_->reason : ""});
 }
 
 bool Leader::has_connected_successor() const {
@@ -166,8 +173,43 @@ bool Leader::has_connected_successor() const {
   return false;
 }
 
-std::string Leader::why_in_vain() {
-  const int64_t patience_ms = kInVainMs << std::min(setbacks_, kDoublingsMax);
+int64_t Leader::patience_ms() const { return kInVainMs << std::min(setbacks_, kDoublingsMax); }
+
+Successors Leader::healthy_successors() const {
+  Successors found;
+  for (const auto& [node, token] : set_.state().in_sync) {
+    const ClusterView::Registered* entry = session_.view().find(node);
+    if (node == context_.options.node || entry == nullptr || entry->token != token ||
+        !entry->trouble.empty() || entry->disk_alarm)
+      continue;
+    if (!started_) {
+      if (session_.reachable()) ++found.count;
+      continue;
+    }
+    const FollowerLinks::Peer* peer = links_.served(member_id(node, token));
+    if (peer == nullptr || peer->leaving || peer->lacks_etcd) continue;
+    const FollowerProgress progress = source().progress(peer->id);
+    // One that is not live yet may only be waiting for this node's disk.
+    if (!progress.trouble.empty() || (progress.live && set_.laggards().contains(node))) continue;
+    ++found.count;
+    found.one_is_quick |= progress.live && progress.lag_ms < kSlowCommitMs;
+  }
+  return found;
+}
+
+std::string Leader::why_disk_is_bad(const LocalDisk& of_store) {
+  LocalDisk disk = of_store;
+  disk.other_ms = std::max(disk.other_ms, member_.busy_ms());
+  if (disk.other_failure.empty()) disk.other_failure = member_.error();
+  const Successors successors = healthy_successors();
+  disk_.step(context_.now_ms(), disk, successors, patience_ms());
+  // This node may be of no use as a follower, and giving way must not end confirms that go on.
+  if (disk_.verdict().empty() || (successors.count < set_.min_in_sync() && waiting_for().empty()))
+    return "";
+  return disk_.verdict();
+}
+
+std::string Leader::why_cut_off() {
   bool another_runs = false;
   std::string apart;  // a node in sync that runs but has not connected for a long time
   std::string fruitless;  // one that connects again and again, but acknowledges nothing
@@ -181,54 +223,29 @@ std::string Leader::why_in_vain() {
     const uint64_t links = links_.history(id).links;
     Contact& contact = contacts_.try_emplace(node, Contact{context_.now_ms(), links}).first->second;
     if (connected || !registered || !started_) contact.apart_since_ms = context_.now_ms();
-    if (context_.since_ms(contact.apart_since_ms) >= patience_ms) apart = node;
+    if (context_.since_ms(contact.apart_since_ms) >= patience_ms()) apart = node;
     if (!started_) continue;
     const int64_t lag_ms = source().progress(id).lag_ms;
     if (!registered || lag_ms < kBlockAfterMs) contact.links_when_level = links;
-    if (lag_ms >= patience_ms && links - contact.links_when_level >= kFruitlessLinksMin)
+    if (lag_ms >= patience_ms() && links - contact.links_when_level >= kFruitlessLinksMin)
       fruitless = node;
   }
-  std::string bad_disk = why_disk_is_bad(patience_ms);
-  // Without the coordinator's state no other node can be elected.
-  if (!another_runs || !fault_.empty()) return "";
-  if (!bad_disk.empty()) return bad_disk;
-  if (set_.stuck_ms() >= patience_ms)
+  if (!another_runs) return "";
+  if (set_.stuck_ms() >= patience_ms())
     return fmt::format("it could not change the nodes in sync in etcd for {} ms", set_.stuck_ms());
   // Publishers are blocked by then, so this does not depend on something waiting in the store.
   if (!set_.is_short()) return "";
-  if (!fruitless.empty() && source().stalled_ms() >= patience_ms)
+  if (!fruitless.empty() && source().stalled_ms() >= patience_ms())
     return "it cannot confirm anything, and its links to " + fruitless + " keep breaking";
   if (apart.empty()) return "";
   return fmt::format("it cannot confirm anything, and {} runs but has not connected for {} ms",
-                     apart, patience_ms);
-}
-
-std::string Leader::why_disk_is_bad(int64_t patience_ms) {
-  const int64_t now = context_.now_ms(), busy_ms = started_ ? source().disk_busy_ms() : 0;
-  const int64_t step_ms = std::min(now - std::exchange(disk_watched_ms_, now), kSlowSyncMs);
-  if (!started_ || !source().cannot_read()) readable_ms_ = now;
-  const bool another_is_quick = std::ranges::any_of(set_.possible_members(), [&](const auto& id) {
-    if (!started_) return false;
-    const FollowerProgress progress = source().progress(id);
-    return progress.live && progress.lag_ms < kSlowSyncMs;
-  });
-  slow_disk_ms_ += busy_ms >= kSlowSyncMs ? step_ms : -step_ms / 4;
-  if (slow_disk_ms_ < 0 || !another_is_quick) slow_disk_ms_ = 0;
-
-  if (const int64_t disk_ms = std::max(member_.busy_ms(), busy_ms); disk_ms >= patience_ms)
-    return fmt::format("its disk has not answered for {} ms", disk_ms);
-  // The member file is written only every few seconds, so the disk has failed for longer than this.
-  if (member_.broken_ms() >= patience_ms / 2) return "its disk fails: " + member_.error();
-  if (now - readable_ms_ >= patience_ms / 2) return "it cannot read its disk";
-  return slow_disk_ms_ >= patience_ms ? "its disk is much slower than another node's" : "";
+                     apart, patience_ms());
 }
 
 void Leader::tell_publishers() {
   const int64_t now = context_.now_ms();
-  if (!set_.is_short() && set_.stuck_ms() == 0)
-    confirming_ms_ = now;
-  else
-    troubled_ms_ = now;
+  if (!set_.is_short() && set_.stuck_ms() == 0) confirming_ms_ = now;
+  if (confirming_ms_ != now || !disk_.fault().empty()) troubled_ms_ = now;
   if (now - troubled_ms_ > kSetbacksForgivenMs) setbacks_ = 0;
   const bool blocked = now - confirming_ms_ >= kBlockAfterMs;
   if (blocked == blocked_) return;
@@ -241,6 +258,15 @@ void Leader::tell_publishers() {
 }
 
 std::string Leader::waiting_for() const {
+  if (quit_ || setback_ || !disk_.stops_commits()) return waiting_for_nodes();
+  return fmt::format("The leader {} cannot commit, because {}. {}", context_.options.node,
+                     disk_.fault(),
+                     healthy_successors().count > 0
+                         ? "It will give up the lead unless the disk recovers."
+                         : "No healthy follower is in sync to take over, so repair the disk.");
+}
+
+std::string Leader::waiting_for_nodes() const {
   if (quit_) return "This node has given up the lead.";
   if (setback_) return "This node is giving up the lead because " + setback_->reason + ".";
   if (!started_) {

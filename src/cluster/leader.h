@@ -3,6 +3,7 @@
 #include <optional>
 #include <string>
 
+#include "cluster/health/disk_watch.h"
 #include "cluster/in_sync_set.h"
 #include "cluster/local_replica.h"
 #include "cluster/relay_watch.h"
@@ -36,14 +37,21 @@ class Leader {
   const ChangeSource& source() const { return *started_->source; }
   const InSyncSet& set() const { return set_; }
   const FollowerLinks& links() const { return links_; }
+  /// Returns the broker time. Requires that the broker has started.
+  uint64_t time_ms() const;
+  /// Says how the local disk fails or hangs, or is "".
+  const std::string& disk_fault() const { return disk_.fault(); }
   /// Says in a sentence why nothing can be confirmed, or returns "".
   std::string waiting_for() const;
+  /// Does the same, but leaves the local disk out.
+  std::string waiting_for_nodes() const;
 
  private:
   /// The reason for which this node is about to let another one lead.
   struct Setback {
     std::string reason, start_error;
     int64_t since_ms = 0;
+    bool blames_disk = false;
   };
   /// How the links to a node in sync have fared.
   struct Contact {
@@ -60,9 +68,12 @@ class Leader {
   /// Gives up the lead after a setback, but first sees to it that another node can be elected.
   void give_way();
   bool has_connected_successor() const;
-  /// Says why another node would be a better leader, or returns "".
-  std::string why_in_vain();
-  std::string why_disk_is_bad(int64_t patience_ms);
+  int64_t patience_ms() const;
+  Successors healthy_successors() const;
+  /// Says why another node would be a better leader because of the local disk, or returns "".
+  std::string why_disk_is_bad(const LocalDisk& of_store);
+  /// Does the same for the links to etcd and the other nodes.
+  std::string why_cut_off();
   Testimony testimony() const;
   void tell_publishers();
   bool followers_have_everything();
@@ -77,6 +88,7 @@ class Leader {
   FollowerLinks links_;
   InSyncSet set_;
   RelayWatch relays_{context_};
+  DiskWatch disk_{elected_ms_};
   RequestPace key_pace_;
   bool replica_closed_ = false, starting_ = false, restarting_ = false, quit_ = false;
   bool blocked_ = false;
@@ -84,8 +96,6 @@ class Leader {
   std::string successor_, fault_;
   uint32_t setbacks_ = 0;
   int64_t backed_until_ms_ = 0, confirming_ms_ = 0, troubled_ms_ = 0;
-  int64_t readable_ms_ = 0, disk_watched_ms_ = 0;
-  int64_t slow_disk_ms_ = 0;  // It grows while only the local disk is slow, and fades otherwise.
   std::optional<int64_t> resigning_since_ms_;
   std::optional<Setback> setback_;
   std::map<std::string, Contact> contacts_;

@@ -262,10 +262,6 @@ void MemberFile::step() {
 
 void MemberFile::note_write(const MemberRecord& written, const FileError& error) {
   writing_since_ms_.reset();
-  if (!error || is_passing_shortage(error))
-    broken_since_ms_.reset();
-  else if (!broken_since_ms_)
-    broken_since_ms_ = context_.now_ms();
   if (!error) {
     durable_ = written;
     saved_at_ms_ = context_.now_ms();

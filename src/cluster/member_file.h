@@ -54,8 +54,6 @@ class MemberFile {
   int64_t saved_at_ms() const { return saved_at_ms_; }
   /// Returns for how long the present write has been running, or 0.
   int64_t busy_ms() const { return writing_since_ms_ ? context_.since_ms(*writing_since_ms_) : 0; }
-  /// Returns for how long all writes have failed for a reason that only a broken disk explains.
-  int64_t broken_ms() const { return broken_since_ms_ ? context_.since_ms(*broken_since_ms_) : 0; }
   /// Says why the last write failed, or is "".
   const std::string& error() const { return error_; }
 
@@ -68,7 +66,7 @@ class MemberFile {
   std::unique_ptr<FileLock> member_lock_, store_lock_;
   MemberRecord record_, durable_;
   bool found_data_ = false, dirty_ = false;
-  std::optional<int64_t> writing_since_ms_, broken_since_ms_;
+  std::optional<int64_t> writing_since_ms_;
   int64_t saved_at_ms_ = kLongAgo, failed_at_ms_ = kLongAgo;
   std::string error_;
 };

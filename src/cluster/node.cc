@@ -5,6 +5,7 @@
 
 #include "cluster/candidate.h"
 #include "cluster/commands.h"
+#include "cluster/health/catch_up_watch.h"
 #include "cluster/registration.h"
 #include "cluster/status_report.h"
 
@@ -98,6 +99,7 @@ class RunningNode final : public Node {
   void route_clients();
   NodeRole role() const;
   NodeRecord own_record() const;
+  std::string own_trouble(const Replica::Status& replica) const;
   void publish_status(const std::string& waiting_for);
 
   NodeContext context_;
@@ -105,10 +107,11 @@ class RunningNode final : public Node {
   CoordinatorSession session_{context_};
   Registration registration_{context_, session_};
   LocalReplica replica_{context_, member_};
-  Follower follower_{context_, member_, replica_};
+  Follower follower_{context_, session_, member_, replica_};
   Candidate candidate_{context_, session_, member_, replica_, follower_};
   std::optional<Leader> leader_;
   Commands commands_{context_, session_, member_, leader_};
+  CatchUpWatch catch_ups_;
 
   std::optional<ClusterState> state_;            // the newest one that had no fault
   std::list<std::shared_ptr<FeedLink>> guests_;  // links that have not greeted yet
@@ -300,12 +303,20 @@ NodeRecord RunningNode::own_record() const {
     record.opening = !replica_.is_open();
     record.lacks_witness = !leader_ && candidate_.lacks_witness();
   }
-  record.trouble = replica.trouble.empty() ? member_.error() : replica.trouble;
-  if (record.trouble.empty() && replica.damaged) record.trouble = "some of its data is damaged";
-  if (record.trouble.empty() && !leader_) record.trouble = follower_.address_problem();
-  if (record.trouble.empty() && !has_followed_ && record.role == NodeRole::waiting)
-    record.trouble = options.restart.start_error;
+  record.trouble = own_trouble(replica);
   return record;
+}
+
+std::string RunningNode::own_trouble(const Replica::Status& replica) const {
+  if (leader_ && !leader_->disk_fault().empty()) return leader_->disk_fault();
+  if (!replica.trouble.empty()) return replica.trouble;
+  if (!member_.error().empty()) return member_.error();
+  if (replica_.is_open() && member_.busy_ms() >= kDiskSilenceMs) return "its disk does not answer";
+  if (replica.damaged) return "some of its data is damaged";
+  if (!leader_ && !follower_.address_problem().empty()) return follower_.address_problem();
+  if (!leader_ && !candidate_.disk_fault().empty())
+    return "it gave up the lead because " + candidate_.disk_fault();
+  return !has_followed_ && role() == NodeRole::waiting ? context_.options.restart.start_error : "";
 }
 
 void RunningNode::publish_status(const std::string& waiting_for) {
@@ -340,6 +351,12 @@ void RunningNode::publish_status(const std::string& waiting_for) {
   status.leader_changes = leader_changes_;
   status.members = describe_members(context_, session_.view(), state_ ? &*state_ : nullptr,
                                     own_record(), leader_ ? &*leader_ : nullptr);
+  if (leader_ && leader_->serves()) {
+    catch_ups_.step(context_.now_ms(), status.members);
+    status.time_ms = leader_->time_ms();
+    if (const uint64_t since_ms = leader_->set().state().upgradable_since_ms; since_ms != 0)
+      status.upgradable_ms = status.time_ms - std::min(since_ms, status.time_ms);
+  }
   std::lock_guard lock(status_mutex_);
   status_ = std::move(status);
 }

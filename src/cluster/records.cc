@@ -109,6 +109,7 @@ void each_field(RecordOf<ClusterState> auto& state, auto& field) {
   field("recovery_epoch", state.recovery.epoch);
   field("recovery_weighed", state.recovery.weighed);
   field("preferred_moves", state.preferred_moves);
+  field("upgradable_since_ms", state.upgradable_since_ms);
 }
 
 void each_field(RecordOf<LeaderRecord> auto& record, auto& field) {
@@ -172,6 +173,8 @@ void each_field(RecordOf<ControlMessage> auto& message, auto& field) {
   field("format_max", message.format_max);
   field("stamp_ms", message.stamp_ms);
   field("time_ns", message.time_ns);
+  field("system_ms", message.system_ms);
+  field("lacks_etcd", message.lacks_etcd);
   each_field(message.stamp, field);
 }
 

@@ -58,6 +58,8 @@ struct ClusterState {
   LastRecovery recovery;
   /// How often the lead was moved to a preferred node since one has last kept it for long.
   uint32_t preferred_moves = 0;
+  /// The broker time since which all members have known a higher format, or 0.
+  uint64_t upgradable_since_ms = 0;
   std::string original;     // the text that was read, whose unknown fields are written back
 
   bool operator==(const ClusterState&) const = default;
@@ -135,7 +137,7 @@ struct ControlMessage {
     refuse,    // `text` says why. The link is closed after it.
     welcome,   // Frames of changes follow.
     ping,      // It has `stamp_ms` and the broker time. `text` says why `address` does not work.
-    pong,      // The follower repeats the last `stamp_ms`.
+    pong,      // The follower repeats the last `stamp_ms`, and adds `system_ms` and `lacks_etcd`.
     leaving,   // The follower is about to stop.
     released,  // The leader answers that it may.
     goodbye,   // The leader gives up the lead. `text` names its successor or is "".
@@ -146,6 +148,8 @@ struct ControlMessage {
   uint64_t epoch = 0, data_epoch = 0;
   uint32_t protocol_min = 0, protocol_max = 0, format_min = 0, format_max = 0;
   int64_t stamp_ms = 0, time_ns = 0;
+  int64_t system_ms = 0;  // the sender's time of day
+  bool lacks_etcd = false;
   /// In `hello` it is the follower's. A leader that had restarted before its election gives in
   /// `welcome` the lowest stamp that it lacked then.
   Stamp stamp = {};

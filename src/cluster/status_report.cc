@@ -20,6 +20,7 @@ void add_leaders_knowledge(const Leader& leader, ClusterMember& member) {
   }
   if (peer == nullptr) return;
   member.running = member.connected = true;
+  member.clock_ahead_ms = peer->clock_ahead_ms;
   member.role = NodeRole::follower;
   member.in_sync = state.has_in_sync(peer->node, peer->token);
 }

@@ -41,7 +41,7 @@ SelfRestart::SelfRestart(char** argv) : argv_(argv) {
   pid_t pid = 0;
   cluster::RestartNote note;
   in >> pid >> std::quoted(name_) >> note.hold_back_ms >> note.setbacks >>
-      std::quoted(note.start_error);
+      std::quoted(note.start_error) >> std::quoted(note.disk_fault);
   if (in && pid == ::getpid()) {
     note_ = std::move(note);
     restarted_ = true;
@@ -77,8 +77,9 @@ void SelfRestart::cut_connections() const {
 std::string SelfRestart::execute(const cluster::RestartNote& note) const {
   std::ostringstream out;
   out << kRestartVariable << '=' << ::getpid() << ' ' << std::quoted(name_) << ' '
-      << note.hold_back_ms << ' ' << note.setbacks << ' '
-      << std::quoted(std::string(note.start_error.c_str()).substr(0, 2000));
+      << note.hold_back_ms << ' ' << note.setbacks;
+  for (const std::string& line : {note.start_error, note.disk_fault})
+    out << ' ' << std::quoted(line.substr(0, std::min<size_t>(line.find('\0'), 2000)));
   for (int fd : inherited_) out << ' ' << fd;
   std::string variable = out.str();
   std::vector<char*> environment{variable.data()};

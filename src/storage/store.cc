@@ -39,6 +39,7 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
   const auto each_second = [this] {
     remover.retry();
     bodies->retry_unlinks();
+    if (writing && changes) changes->probe_followers();
   };
   barrier = std::make_unique<Barrier>(
       files, Barrier::Options{.data_dir = options.data_dir,
@@ -201,10 +202,10 @@ Store::~Store() {
 
 ChangeSource& replicate(Store& store, const ChangeSourceOptions& options) {
   Store::Impl& impl = store.impl();
-  impl.changes = std::make_unique<ChangeLog>(
-      ChangeLog::Parts{impl.files, impl.options.data_dir, *impl.barrier, impl.read_alarm,
-                       impl.databases.snapshot, impl.manual},
-      options);
+  impl.changes =
+      std::make_unique<ChangeLog>(ChangeLog::Parts{impl.files, impl.options.data_dir, *impl.barrier,
+                                                   impl, impl.databases.snapshot, impl.manual},
+                                  options);
   impl.has_lost_unknown_records |= has_loss_mark(impl.files, impl.options.data_dir);
   if (impl.has_lost_unknown_records) impl.changes->found_damage_anywhere();
   impl.replicator = impl.bodies->replicator = impl.changes.get();

@@ -24,6 +24,7 @@ struct RestartNote {
   int64_t hold_back_ms = 0;  // The new process lets the other nodes campaign first for this long.
   uint32_t setbacks = 0;     // how often in a row the node has led in vain
   std::string start_error;   // why the broker did not start, or ""
+  std::string disk_fault = {};  // what was wrong with its disk while it led, or ""
 
   bool follows_hand_over() const { return hold_back_ms > 0 && setbacks == 0; }
 };
@@ -89,7 +90,7 @@ struct NodePorts {
   Network& network;
   NodeHost& host;
   FileSystem& files;
-  const Clock& clock;  // Only its steady time is used.
+  const Clock& clock;  // No rule depends on its wall clock.
   Executor& rules;     // makes all decisions, and never waits for the disk
   Executor& disk;
   std::function<uint64_t()> random;

@@ -38,6 +38,11 @@ struct ClusterMember {
   uint64_t lag_bytes = 0;
   int64_t lag_ms = 0;
   uint64_t copied_bytes = 0, bytes_to_copy = 0;
+  /// For how long it has been out of sync or without a link, and its copy has not advanced.
+  uint64_t stalled_ms = 0;
+  /// By how much its time of day is at least ahead of the leader's, or behind it if negative. Older
+  /// programs do not tell their time.
+  std::optional<int64_t> clock_ahead_ms;
 };
 
 /// A member of etcd, or a URL of etcd_endpoints that leads to none.
@@ -67,7 +72,7 @@ struct ClusterStatus {
   std::string leader;  // "" if there is none
   uint32_t min_in_sync = 1;
   uint32_t format = 0;      // that the leader may write
-  bool confirming = false;  // This node leads, and enough nodes are in sync.
+  bool confirming = false;  // This node leads, its commits advance, and enough nodes are in sync.
   std::string waiting_for;  // says in a sentence why there is no leader or no confirm, or is ""
   std::string preference;   // says in a sentence why a preferred node does not lead, or is ""
   bool coordinator_reachable = false;
@@ -76,6 +81,10 @@ struct ClusterStatus {
   std::optional<int64_t> lease_age_ms;  // since the last renewal of this node's lease
   uint64_t leader_changes = 0;          // that this process has seen
   std::vector<ClusterMember> members;   // by name, this node included
+  // Only the leader knows the rest.
+  uint64_t time_ms = 0;  // the broker time of this status
+  /// For how long all members have known a higher format than the one in use, if they do.
+  std::optional<uint64_t> upgradable_ms;
 };
 
 /// Any thread may call it, and no call blocks.

@@ -55,6 +55,16 @@ struct FollowerProgress {
   std::string trouble;
 };
 
+/// How the leader's own disk does the work that clients wait for.
+struct LocalDisk {
+  /// Why commits fail, or "". Publishers wait meanwhile.
+  std::string commit_failure;
+  /// Why reads or the writes of large bodies fail, or "".
+  std::string other_failure;
+  /// For how long the present commit and the oldest other call have been running, or 0.
+  int64_t commit_ms = 0, other_ms = 0;
+};
+
 /// The leader's end of the connection to one follower. Destroying it ends the transfer and may
 /// block briefly. It must not outlive its source.
 class ChangeFeed {
@@ -92,10 +102,7 @@ class ChangeSource {
   virtual void hurry() = 0;
   /// Returns for how long something has waited while nothing passed, or 0.
   virtual int64_t stalled_ms() const = 0;
-  /// Returns for how long the present write or sync of the local disk has been running, or 0.
-  virtual int64_t disk_busy_ms() const = 0;
-  /// Reports whether a queue or a copy waits because the local disk fails to read.
-  virtual bool cannot_read() const = 0;
+  virtual LocalDisk local_disk() const = 0;
 };
 
 struct ChangeSourceOptions {

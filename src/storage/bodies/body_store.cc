@@ -177,6 +177,18 @@ void BodyStore::retry_unlinks() {
     options_.on_remover([this, id] { unlink(id, false); });
 }
 
+void BodyStore::note_outcome(const std::string& failure) {
+  std::lock_guard lock(mutex_);
+  failure_ = failure;
+  failed_at_ = std::chrono::steady_clock::now();
+}
+
+std::string BodyStore::recent_failure() {
+  constexpr std::chrono::seconds kRecent{5};
+  std::lock_guard lock(mutex_);
+  return std::chrono::steady_clock::now() - failed_at_ < kRecent ? failure_ : "";
+}
+
 void BodyStore::close() {
   std::map<Origin, std::shared_ptr<StoredBody>> released;
   std::lock_guard lock(mutex_);

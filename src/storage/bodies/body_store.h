@@ -1,6 +1,7 @@
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <map>
 #include <mutex>
 #include <set>
@@ -57,6 +58,9 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
   bool may_be_missing(const StoredBody& body) const;
   /// Tries the failed unlinks again. The barrier calls it once a second.
   void retry_unlinks();
+  /// Says why a write has failed in the last seconds, unless a body was completed since. Nobody
+  /// repeats such a write, so an older failure says nothing about the disk.
+  std::string recent_failure();
   /// No file is unlinked after this, so the pinned ones stay for the next start.
   void close();
 
@@ -72,6 +76,8 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
   bool take_descriptor();
   void give_descriptor_back() { --descriptors_; }
   void forget(const StoredBody& body);
+  /// Takes the failure of a write, or "" for a body that is complete.
+  void note_outcome(const std::string& failure);
   std::atomic<uint64_t> queued_bytes = 0;
 
  private:
@@ -91,6 +97,8 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
   std::map<Origin, std::shared_ptr<StoredBody>> pins_;
   std::vector<uint64_t> failed_unlinks_;
   bool references_known_ = false, closed_ = false;
+  std::string failure_;
+  std::chrono::steady_clock::time_point failed_at_;
 };
 
 }  // namespace tarry

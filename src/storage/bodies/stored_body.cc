@@ -36,6 +36,7 @@ class StoredBody::Writing {
     // pages. Reading it back therefore finds what the sync did not report.
     if (failure_.empty() && left() == 0 && syncs_ && !keeps_open_)
       failure_ = verify_body(store_.files(), options_.data_dir, body_, 0, body_.size).failure;
+    if (!failure_.empty() || left() == 0) store_.note_outcome(failure_);
     return failure_;
   }
 

@@ -162,6 +162,7 @@ void Barrier::thread_main() {
     auto now = steady_clock::now();
     if (now >= next_space_check_) {
       next_space_check_ = now + kSpaceCheck;
+      round_began_.store(now, std::memory_order_relaxed);  // Commits wait for this work too.
       each_second();
     }
     run_round(false);
@@ -496,8 +497,8 @@ bool Barrier::run_round(bool lazily_too) {
     for (BarrierLink* link : links) {
       if (!journal_link_.failing) link->release_footers();
     }
-    round_began_.store({}, std::memory_order_relaxed);
   }
+  round_began_.store({}, std::memory_order_relaxed);
   {
     std::lock_guard lock(mutex_);
     in_round_ = false;

@@ -11,6 +11,11 @@ std::string DiskAlarm::reason() {
   return reason_;
 }
 
+std::string DiskAlarm::failure() {
+  std::lock_guard lock(mutex_);
+  return failure_;
+}
+
 void DiskAlarm::listen(Listener listener) {
   std::lock_guard lock(mutex_);
   listener_ = std::move(listener);
@@ -20,16 +25,17 @@ void DiskAlarm::update(const Causes& causes) {
   const uint64_t free_bytes = causes.free_bytes, margin = free_bytes_min_;
   free_bytes_ = free_bytes;
   const bool failing = !causes.write_failure.empty();
-  std::string why =
-      causes.repairs_failure.empty() ? causes.definitions_failure : causes.repairs_failure;
-  if (failing) {
-    why = causes.write_failure;
-  } else if (free_bytes < margin) {
+  const std::string& failure = failing                          ? causes.write_failure
+                               : causes.repairs_failure.empty() ? causes.definitions_failure
+                                                                : causes.repairs_failure;
+  std::string why = failure;
+  if (!failing && free_bytes < margin) {
     why = std::to_string(free_bytes) + " bytes are free on the disk of " + data_dir_ +
           ", but disk_free_min_bytes is " + std::to_string(margin);
   }
   std::unique_lock lock(mutex_);
   reason_ = why;
+  failure_ = failure;
   lock.unlock();
   // Publishers stop at the first mark. What was under way then, dead letters and retries go on
   // below it: to refuse those while there is room would lose them.

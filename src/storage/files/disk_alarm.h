@@ -32,6 +32,8 @@ class DiskAlarm {
   uint64_t backlog_bytes_max() const { return backlog_bytes_max_.load(std::memory_order_relaxed); }
   uint64_t free_bytes() const { return free_bytes_.load(std::memory_order_relaxed); }
   std::string reason();
+  /// Says which write fails, or is "" if the alarm is off or only warns of little space.
+  std::string failure();
   void listen(Listener listener);
 
  private:
@@ -39,9 +41,9 @@ class DiskAlarm {
   const uint64_t free_bytes_min_;
   std::atomic<bool> on_{false}, refuses_{false};
   std::atomic<uint64_t> backlog_bytes_max_{UINT64_MAX}, free_bytes_{UINT64_MAX};
-  std::mutex mutex_;  // guards the next two
+  std::mutex mutex_;  // guards what follows
   Listener listener_;
-  std::string reason_;
+  std::string reason_, failure_;
 };
 
 }  // namespace tarry

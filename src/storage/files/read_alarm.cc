@@ -28,11 +28,12 @@ void ReadAlarm::clear(const void* reader) {
     log_for("storage")->warn("read alarm is over");
 }
 
-bool ReadAlarm::blames_disk() const {
+std::string ReadAlarm::failed_call() const {
   std::lock_guard lock(mutex_);
-  return std::ranges::any_of(failures_, [](const auto& failure) {
-    return failure.second.find("cannot read ") != std::string::npos;
-  });
+  for (const auto& [reader, why] : failures_) {
+    if (const size_t at = why.find("cannot read "); at != std::string::npos) return why.substr(at);
+  }
+  return {};
 }
 
 std::string ReadAlarm::text() const {

@@ -21,8 +21,9 @@ class ReadAlarm {
   void clear(const void* reader);
   /// Returns one of the current failures and how many others there are, or "" if there is none.
   std::string text() const;
-  /// Reports whether a call has failed. A reader may also wait for a follower or a newer program.
-  bool blames_disk() const;
+  /// Names a call that has failed, or is "". A reader may also wait for a follower or a newer
+  /// program.
+  std::string failed_call() const;
 
  private:
   mutable std::mutex mutex_;

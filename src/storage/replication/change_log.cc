@@ -6,10 +6,11 @@
 #include <utility>
 
 #include "storage/commit/barrier.h"
-#include "storage/files/read_alarm.h"
+#include "storage/log/store_context.h"
 #include "storage/replication/definition_changes.h"
 #include "storage/replication/follower_feed.h"
 #include "storage/replication/loss_mark.h"
+#include "storage/rocksdb/definition_reader.h"
 #include "storage/segment/staged_acks.h"
 #include "tarrymq/runtime/log.h"
 
@@ -83,10 +84,17 @@ void ChangeLog::when_led_after(Mark mark, Task task) {
   gate_.when_passed(mark + 1, this, std::move(task));
 }
 
-int64_t ChangeLog::disk_busy_ms() const { return parts_.barrier.round_age_ms(); }
-
-bool ChangeLog::cannot_read() const {
-  return options_.clock->steady_now() < copy_fails_until_.load() || parts_.read_alarm.blames_disk();
+LocalDisk ChangeLog::local_disk() const {
+  const StoreContext& store = parts_.context;
+  LocalDisk disk{
+      .commit_failure = parts_.barrier.alarm().failure(),
+      .other_failure = store.read_alarm.failed_call(),
+      .commit_ms = parts_.barrier.round_age_ms(),
+      .other_ms = std::max(store.store_thread.task_age_ms(), store.body_thread.task_age_ms())};
+  if (disk.other_failure.empty()) disk.other_failure = store.bodies->recent_failure();
+  if (disk.other_failure.empty() && options_.clock->steady_now() < copy_fails_until_.load())
+    disk.other_failure = "cannot read the data that a follower lacks";
+  return disk;
 }
 
 void ChangeLog::found_segment(std::shared_ptr<SegmentFiles> files, const SegmentExtent& extent,
@@ -257,6 +265,17 @@ void ChangeLog::definitions_written(const std::string& batch) {
   const std::lock_guard lock(mutex_);
   offer({.kind = ChangeKind::definitions}, changes);
   definitions_position_ = send_offered(true);
+}
+
+void ChangeLog::probe_followers() {
+  constexpr int64_t kHangMs = 2000;
+  const LocalDisk disk = local_disk();
+  if (!parts_.definitions || (disk.commit_failure.empty() && disk.other_ms < kHangMs)) return;
+  std::vector<std::byte> erase;  // No definition has the empty key.
+  encode_definition_change(erase, {{&definition_keys::kPrefix, 1}, std::nullopt});
+  const std::lock_guard lock(mutex_);
+  offer({.kind = ChangeKind::definitions}, erase);
+  (void)send_offered(true);
 }
 
 void ChangeLog::when_definitions_passed(Task task) {

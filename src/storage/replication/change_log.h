@@ -25,7 +25,7 @@ namespace tarry {
 
 class Barrier;
 class FollowerFeed;
-class ReadAlarm;
+struct StoreContext;
 
 /// A follower's answer to a fetch. It is empty if the follower lacks the bytes, and nothing if the
 /// connection has ended.
@@ -69,7 +69,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
     FileSystem& files;
     std::string data_dir;
     Barrier& barrier;
-    const ReadAlarm& read_alarm;
+    const StoreContext& context;
     DefinitionSnapshot definitions;  // null if the store has none
     bool manual = false;             // Feeds have no threads, and a test runs their steps.
   };
@@ -84,8 +84,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   FollowerProgress progress(const std::string& member) const override;
   void hurry() override;
   int64_t stalled_ms() const override { return gate_.stalled_ms(); }
-  int64_t disk_busy_ms() const override;
-  bool cannot_read() const override;
+  LocalDisk local_disk() const override;
 
   Mark mark() const override { return gate_.position(); }
   bool led_after(Mark mark) const override { return gate_.passed() > mark; }
@@ -130,6 +129,9 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   void definitions_written(const std::string& batch);
   /// Runs a task as when_passed() does, for all definitions that were written so far.
   void when_definitions_passed(Task task);
+  /// While local writes fail or hang, it has the followers write a change of the definitions that
+  /// changes nothing. They would otherwise get no such write, and seem healthy with the same fault.
+  void probe_followers();
   void queue_removed(uint64_t queue_id);
 
   // -- For repairs

@@ -343,11 +343,14 @@ TEST_F(ClusterChecklist, Row20_AFollowerWithAFullDiskLeavesAndComesBackByItself)
   EXPECT_TRUE(becomes("abc", 1000));
 }
 
-TEST_F(ClusterChecklist, Row21_ALeaderWithAFullDiskKeepsTheLead) {
+TEST_F(ClusterChecklist, Row21_ALeaderWithAFullDiskKeepsTheLeadUntilAnotherNodeHasRoom) {
   form();
-  sim["a"].disk.full = true;
+  sim["a"].disk.full = sim["b"].disk.nearly_full = sim["c"].disk.nearly_full = true;
   sim.run(25'000);
   EXPECT_EQ(sim.state().version.epoch, 1u);
+  sim["c"].disk.nearly_full = false;
+  EXPECT_TRUE(sim.confirms_within(11'000));
+  EXPECT_EQ(sim.leader(), "c");
 }
 
 TEST_F(ClusterChecklist, Row22_ALeaderWhoseDiskHangsIsReplaced) {

@@ -70,25 +70,15 @@ TEST_F(ClusterFailedLeader, OfThreeNodesTheOldLeaderReturnsIfBothOthersDoNotStar
   EXPECT_EQ(sim.leader(), "a");
 }
 
-TEST_F(ClusterFailedLeader, ALeaderWhoseDiskFailsIsReplaced) {
-  form();
-  sim["a"].disk.full = true;  // The store's writes fail at once.
-  sim["a"].fail_member_file(boost::system::errc::io_error);
-  sim.run(100);
-  EXPECT_TRUE(sim.confirms_within(16'000));
-  EXPECT_NE(sim.leader(), "a");
-}
-
-TEST_F(ClusterFailedLeader, ALeaderWithAFullDiskStaysUntilItHandsOverAndThenPassesClientsOn) {
+TEST_F(ClusterFailedLeader, ALeaderWithAFullDiskGivesWayAndThenPassesClientsOn) {
   form();
   sim["a"].disk.full = true;
   sim["a"].fail_member_file(boost::system::errc::no_space_on_device);
-  sim.run(25'000);
-  ASSERT_THAT(hand_over("a", "b"), HasSubstr("done:"));
-  EXPECT_TRUE(sim.confirms_within(1500));
+  sim.run(100);
+  EXPECT_TRUE(sim.confirms_within(11'000));
   sim.run(200);
   ASSERT_EQ(sim["a"].exit_line, "");
-  EXPECT_EQ(sim["a"].process->route, "b");
+  EXPECT_EQ(sim["a"].process->route, sim.leader());
   EXPECT_THAT(sim.status("a").waiting_for, HasSubstr("cannot write /data/member"));
   sim["a"].disk.full = false;
   sim["a"].files->set_fault({});

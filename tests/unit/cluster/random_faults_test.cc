@@ -67,7 +67,7 @@ class RandomFaults {
     const std::string name = time.chance(30) && !sim_.leader().empty() ? sim_.leader() : any_name();
     SimMachine& machine = sim_[name];
     if (!machine.process) return start(name);
-    switch (time.between(0, 19)) {
+    switch (time.between(0, 20)) {
       case 0:
         return sim_.kill(name);
       case 1:
@@ -114,6 +114,9 @@ class RandomFaults {
         return void(snapshots_.insert_or_assign(name, machine.disk));
       case 18:
         return restore_snapshot();
+      case 19:
+        (time.chance(50) ? machine.disk.commits_fail : machine.disk.reads_fail) = true;
+        return sim_.run(time.between(0, 12'000));  // A leader may give way meanwhile.
       default:
         return replace_disk(name);
     }
@@ -156,6 +159,7 @@ class RandomFaults {
       machine.start_ms = 20;
       machine.start_error = machine.port_error = "";
       machine.disk.full = machine.disk.hangs = false;
+      machine.disk.commits_fail = machine.disk.reads_fail = false;
       if (machine.process) machine.process->life->resume();
     }
     start_all();

@@ -21,6 +21,7 @@ struct SimDisk {
   bool nearly_full = false;  // A broker would raise its disk alarm.
   bool damaged = false, unreadable = false;
   bool reads_fail = false;
+  bool commits_fail = false;  // Only a leader notices it.
   Stamp stamp;        // of what is synced
   Records originals;  // that a comparison has taken away
 };
@@ -166,14 +167,17 @@ class SimSource final : public ChangeSource {
   }
   void hurry() override {}
   int64_t stalled_ms() const override { return age_ms_after(passed_); }
-  int64_t disk_busy_ms() const override { return disk_.full ? 0 : age_ms_after(synced_); }
-  bool cannot_read() const override { return disk_.reads_fail; }
+  LocalDisk local_disk() const override {
+    return {.commit_failure = commits_fail() ? "could not write" : "",
+            .other_failure = disk_.reads_fail ? "cannot read" : "",
+            .commit_ms = commits_fail() ? 0 : age_ms_after(synced_)};
+  }
 
  private:
   struct Copy {
     std::shared_ptr<ChangeChannel> channel = {};
     uint64_t acknowledged = 0;
-    bool compared = false, live = false, full = false;
+    bool asked = false, compared = false, live = false, full = false;
   };
   struct Feed final : ChangeFeed {
     Feed(SimSource& owner, std::string name) : source(owner), member(std::move(name)) {}
@@ -185,8 +189,8 @@ class SimSource final : public ChangeSource {
       const SimFrame frame = SimFrame::parse(bytes);
       Copy& follower = source.followers_[member];
       if (frame.word == "have") {
-        follower.compared = true;
-        SimFrame{"all", source.position(), source.disk_.written}.send(*follower.channel);
+        follower.asked = true;
+        source.compare();
       } else if (frame.word == "ack") {
         follower.live = true;
         follower.acknowledged = std::max(follower.acknowledged, frame.position);
@@ -200,6 +204,16 @@ class SimSource final : public ChangeSource {
     const std::string member;
   };
 
+  bool commits_fail() const { return disk_.full || disk_.commits_fail; }
+  /// A comparison waits while the leader's own writes fail.
+  void compare() {
+    if (commits_fail()) return life_->after(100, [this] { compare(); });
+    for (auto& [member, follower] : followers_) {
+      if (!std::exchange(follower.asked, false)) continue;
+      follower.compared = true;
+      SimFrame{"all", position(), disk_.written}.send(*follower.channel);
+    }
+  }
   int64_t age_ms_after(uint64_t done) const {
     return done < position() ? time_.now_ms() - changes_[done].first : 0;
   }
@@ -209,7 +223,7 @@ class SimSource final : public ChangeSource {
   }
   void sync_after(int64_t delay_ms, uint64_t up_to) {
     life_->after(delay_ms, [this, up_to] {
-      if (disk_.hangs || disk_.full) return sync_after(100, up_to);
+      if (disk_.hangs || commits_fail()) return sync_after(100, up_to);
       for (; synced_ < up_to; ++synced_)
         disk_.synced.insert(changes_[synced_].second.begin(), changes_[synced_].second.end());
       disk_.stamp = {epoch_, synced_};

@@ -26,6 +26,31 @@ class ClusterUpgrade : public SimFixture {
   }
 };
 
+TEST_F(ClusterUpgrade, TheTimeSinceTheLastNodeWasUpgradedOutlastsAChangeOfLeader) {
+  const auto upgradable_ms = [&] { return sim.status(sim.leader()).upgradable_ms; };
+  const auto restart_with = [&](const std::string& name, uint32_t format_max) {
+    sim.stop(name);
+    sim.run(300);
+    sim[name].options.format_max = format_max;
+    sim.start(name);
+    sim.run(1000);
+  };
+  form();
+  EXPECT_EQ(upgradable_ms(), std::nullopt);
+  upgrade_all();
+  sim.run(20'000);
+  const std::string first = sim.leader();
+  restart_with(first, 5);
+  ASSERT_NE(sim.leader(), first);
+  EXPECT_GE(upgradable_ms(), 20'000u);
+  restart_with(first, 4);
+  EXPECT_EQ(upgradable_ms(), std::nullopt);
+  restart_with(first, 5);
+  EXPECT_LT(upgradable_ms().value_or(UINT64_MAX), 2000u);
+  EXPECT_THAT(finish_upgrade(sim.leader()), HasSubstr("now uses format 5"));
+  EXPECT_EQ(upgradable_ms(), std::nullopt);
+}
+
 TEST_F(ClusterUpgrade, AFollowerOfTheFirstLinkProtocolJoins) {
   sim["b"].speaks_first_protocol = true;
   form();

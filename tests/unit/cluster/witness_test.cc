@@ -172,7 +172,7 @@ TEST_F(ClusterWitness, AnOrdinaryFailoverSetsNothingAside) {
 TEST_F(ClusterWitness, Row49_ALeaderThatCannotReadItsDiskHandsOver) {
   form();
   sim["a"].disk.reads_fail = true;
-  EXPECT_TRUE(sim.run_until(6000, [&] { return sim.state().leader != "a"; }));
+  EXPECT_TRUE(sim.run_until(11'000, [&] { return sim.state().leader != "a"; }));
   EXPECT_TRUE(sim.confirms_within(1000));
 }
 
