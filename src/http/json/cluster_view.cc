@@ -23,6 +23,8 @@ Json cluster_member_json(const ClusterMember& member) {
               {"lag_ms", member.lag_ms},
               {"copied_bytes", member.copied_bytes},
               {"bytes_to_copy", member.bytes_to_copy},
+              {"stalled_ms", member.stalled_ms},
+              {"clock_ahead_ms", member.clock_ahead_ms ? Json(*member.clock_ahead_ms) : Json()},
               {"trouble", member.trouble}};
 }
 
@@ -90,6 +92,7 @@ Json cluster_json(const ClusterStatus& status) {
               {"leader", status.leader},
               {"min_in_sync", status.min_in_sync},
               {"format", status.format},
+              {"upgradable_ms", status.upgradable_ms ? Json(*status.upgradable_ms) : Json()},
               {"confirming", status.confirming},
               {"waiting_for", status.waiting_for},
               {"preference", status.preference},

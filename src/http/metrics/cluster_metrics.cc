@@ -28,7 +28,15 @@ void put_follower_metrics(MetricsText& out, const ClusterMember& member) {
   const MetricsText::Labels labels{{"node", member.name}};
   out.gauge("tarrymq_cluster_follower_in_sync", "1 if the follower is in the in-sync set",
             member.in_sync ? 1 : 0, labels);
+  out.gauge("tarrymq_cluster_follower_stalled_seconds",
+            "Time for which the follower has been out of sync without its copy advancing",
+            static_cast<double>(member.stalled_ms) / 1000, labels);
   if (!member.connected) return;
+  if (member.clock_ahead_ms) {
+    out.gauge("tarrymq_cluster_follower_clock_ahead_seconds",
+              "Time of day of the follower minus that of the leader",
+              static_cast<double>(*member.clock_ahead_ms) / 1000, labels);
+  }
   out.gauge("tarrymq_cluster_follower_lag_bytes",
             "Bytes that the follower has not yet acknowledged",
             static_cast<double>(member.lag_bytes), labels);
@@ -52,7 +60,8 @@ void put_cluster_metrics(MetricsText& out, const ClusterStatus& status) {
             static_cast<double>(std::ranges::count_if(status.members, &ClusterMember::in_sync)));
   out.gauge("tarrymq_cluster_min_in_sync_nodes", "Nodes that must be in sync for a confirm",
             status.min_in_sync);
-  out.gauge("tarrymq_cluster_confirming", "1 if this node leads and enough nodes are in sync",
+  out.gauge("tarrymq_cluster_confirming",
+            "1 if this node leads, its commits advance, and enough nodes are in sync",
             status.confirming ? 1 : 0);
   out.gauge("tarrymq_cluster_waiting", "1 if this node waits for other nodes, etcd or an operator",
             status.waiting_for.empty() ? 0 : 1);
@@ -67,7 +76,12 @@ void put_cluster_metrics(MetricsText& out, const ClusterStatus& status) {
               static_cast<double>(*status.lease_age_ms) / 1000);
   }
   if (status.role != NodeRole::leader) return;
+  out.gauge("tarrymq_cluster_upgradable_seconds",
+            "Time for which all nodes have known a higher data format than the one in use",
+            static_cast<double>(status.upgradable_ms.value_or(0)) / 1000);
   for (const ClusterMember& member : status.members) {
+    out.gauge("tarrymq_cluster_node_trouble", "1 if the node reports a problem, as with its disk",
+              member.trouble.empty() ? 0 : 1, {{"node", member.name}});
     if (member.name != status.node) put_follower_metrics(out, member);
   }
 }

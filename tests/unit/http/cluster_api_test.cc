@@ -203,7 +203,9 @@ TEST_F(ClusterHttp, ADegradedClusterNeedsAttention) {
   cluster.change([](ClusterStatus& status) { status.members[0].in_sync = false; });
   const auto seen = items(TestClient::kWatcher);
   ASSERT_EQ(seen.size(), 2u);
-  EXPECT_EQ(seen[0]["text"], "Node c is down.");
+  EXPECT_EQ(
+      seen[0]["text"],
+      "Node c is down. Start it, or if it is gone for good, run: tarrymqctl cluster forget c");
   EXPECT_EQ(seen[0]["level"], "action");
   EXPECT_EQ(seen[1]["text"], "Node a is catching up.");
   EXPECT_EQ(seen[1]["level"], "notice");
@@ -211,6 +213,45 @@ TEST_F(ClusterHttp, ADegradedClusterNeedsAttention) {
   cluster.change([](ClusterStatus& status) { status.confirming = false; });
   EXPECT_EQ(items(TestClient::kTenant).at(0)["text"],
             "The cluster cannot confirm messages, so publishers wait.");
+}
+
+TEST_F(ClusterHttp, AStalledFollowerWrongClocksAndAForgottenUpgradeNeedActionOnlyBeyondALimit) {
+  const auto seen_after = [&](const std::function<void(ClusterStatus&)>& change) {
+    cluster.change([&](ClusterStatus& status) {
+      status = FakeCluster().status();
+      change(status);
+    });
+    std::string lines;
+    const auto items = get("/api/attention")["items"];
+    for (const auto& item : items)
+      lines += item["level"].get<std::string>() + ": " + item["text"].get<std::string>();
+    return lines;
+  };
+  const auto stalled = [&](uint64_t ms) {
+    return seen_after([ms](ClusterStatus& status) {
+      status.members[0].in_sync = false;
+      status.members[0].stalled_ms = ms;
+    });
+  };
+  EXPECT_EQ(stalled(59'000), "notice: Node a is catching up.");
+  EXPECT_THAT(stalled(60'000), StartsWith("action: Node a is out of sync and does not catch up"));
+
+  const auto clocks = [&](int64_t ms) {
+    return seen_after([ms](ClusterStatus& status) {
+      status.members[0].clock_ahead_ms = ms;
+      status.members[2].clock_ahead_ms = -ms;
+    });
+  };
+  EXPECT_EQ(clocks(4999), "");
+  EXPECT_THAT(clocks(59'998), StartsWith("action: The clocks disagree. Compared with the leader b, "
+                                         "a is 1m ahead, and c is 1m behind."));
+
+  const auto upgraded = [&](uint64_t hours) {
+    return seen_after([hours](ClusterStatus& status) { status.upgradable_ms = hours * 3'600'000; });
+  };
+  EXPECT_THAT(upgraded(23), StartsWith("notice: All nodes are upgraded"));
+  EXPECT_THAT(upgraded(24), StartsWith("action: All nodes are upgraded"));
+  EXPECT_THAT(upgraded(24), HasSubstr("tarrymqctl cluster finish-upgrade"));
 }
 
 TEST_F(ClusterHttp, CommandsReachTheCluster) {
@@ -409,6 +450,10 @@ TEST_F(ClusterHttp, TheLeadersMetricsHaveTheLagOfConnectedFollowers) {
   cluster.change([](ClusterStatus& status) {
     status.members[0].lag_bytes = 4096;
     status.members[0].lag_ms = 250;
+    status.members[0].clock_ahead_ms = -6500;
+    status.members[1].trouble = "its disk does not answer";
+    status.members[2].stalled_ms = 61'000;
+    status.upgradable_ms = 9000;
   });
   const auto open = ManagementServer::start_metrics(settings, broker);
   ASSERT_TRUE(open.has_value());
@@ -419,7 +464,9 @@ TEST_F(ClusterHttp, TheLeadersMetricsHaveTheLagOfConnectedFollowers) {
          {"role{role=\"leader\"} 1", "role{role=\"follower\"} 0", "epoch 7", "members 3",
           "in_sync_nodes 2", "min_in_sync_nodes 2", "confirming 1", "leader_changes_total 0",
           "etcd_reachable 1", "lease_age_seconds 1.5", "follower_lag_bytes{node=\"a\"} 4096",
-          "follower_lag_seconds{node=\"a\"} 0.25", "follower_in_sync{node=\"c\"} 0"}) {
+          "follower_lag_seconds{node=\"a\"} 0.25", "follower_in_sync{node=\"c\"} 0",
+          "follower_clock_ahead_seconds{node=\"a\"} -6.5", "node_trouble{node=\"b\"} 1",
+          "follower_stalled_seconds{node=\"c\"} 61", "upgradable_seconds 9"}) {
       EXPECT_NE(text.find("\ntarrymq_cluster_" + sample + "\n"), std::string::npos) << sample;
     }
     EXPECT_EQ(text.find("lag_bytes{node=\"c\"}"), std::string::npos);
