@@ -277,7 +277,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The cluster cannot confirm messages, because it has no leader or too few nodes are in sync."
+          summary: "The cluster cannot confirm messages, because it has no leader, too few nodes are in sync, or the leader's disk fails."
 
       - alert: TarryMQClusterNeedsRecovery
         expr: tarrymq_cluster_waiting == 1 and tarrymq_cluster_confirming == 1
@@ -286,12 +286,32 @@ groups:
         annotations:
           summary: "The leader at {{ $labels.instance }} still confirms, but etcd has lost the state that a failover needs."
 
+      # The time stays at 0 while a copy advances. These four rules have the limits of GET /api/attention.
       - alert: TarryMQClusterNodeNotInSync
-        expr: max by (job, cluster, namespace, service, node) (tarrymq_cluster_follower_in_sync) == 0
-        for: 10m
+        expr: max by (job, cluster, namespace, service, node) (tarrymq_cluster_follower_stalled_seconds) >= 60
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.node }} is not in sync, so it cannot take over from the leader."
+          summary: "Node {{ $labels.node }} is down or does not catch up, so it cannot take over from the leader."
+
+      - alert: TarryMQClusterNodeTrouble
+        expr: max by (job, cluster, namespace, service, node) (tarrymq_cluster_node_trouble) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node }} has a problem, which tarrymqctl cluster status names."
+
+      - alert: TarryMQClusterClocksDisagree
+        expr: max by (job, cluster, namespace, service) (abs(tarrymq_cluster_follower_clock_ahead_seconds)) >= 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes' clocks are {{ $value | humanizeDuration }} apart, so a change of leader would shift planned jobs and schedules."
+
+      - alert: TarryMQClusterUpgradeUnfinished
+        expr: max by (job, cluster, namespace, service) (tarrymq_cluster_upgradable_seconds) >= 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "All nodes were upgraded over a day ago, but nobody has run tarrymqctl cluster finish-upgrade."
 
       # A follower that is still copying lags by design, and no confirm waits for it.
       - alert: TarryMQClusterFollowerSlow

@@ -404,16 +404,50 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQClusterNeedsRecovery", alertstate="firing"}', value: 1}]
 
+  # Node b restarts and later stalls, while node c gets a long copy.
   - name: TarryMQClusterNodeNotInSync
     interval: 1m
     input_series:
-      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", instance="a", node="b"}', values: 1x30 0x30}
-      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", instance="a", node="c"}', values: 1x61}
+      - {series: 'tarrymq_cluster_follower_stalled_seconds{job="tarrymq", instance="a", node="b"}', values: 0x10 45 0x19 30+60x10}
+      - {series: 'tarrymq_cluster_follower_stalled_seconds{job="tarrymq", instance="a", node="c"}', values: 0x45}
+      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", instance="a", node="c"}', values: 0x45}
     promql_expr_test:
-      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - eval_time: 42m
+      - {eval_time: 11m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - {eval_time: 32m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 33m
         expr: sum without (job, instance, node, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQClusterNodeNotInSync", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQClusterNodeTrouble
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_node_trouble{job="tarrymq", instance="a", node="b"}', values: 0x10 1 0x19 1x10}
+    promql_expr_test:
+      - {eval_time: 11m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - {eval_time: 30m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, node, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterNodeTrouble", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQClusterClocksDisagree
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_follower_clock_ahead_seconds{job="tarrymq", instance="a", node="b"}', values: 4x30 -6x10}
+    promql_expr_test:
+      - {eval_time: 30m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, node, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterClocksDisagree", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQClusterUpgradeUnfinished
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_upgradable_seconds{job="tarrymq", instance="a"}', values: 84600+60x40}
+    promql_expr_test:
+      - {eval_time: 29m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 31m
+        expr: sum without (job, instance, node, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterUpgradeUnfinished", alertstate="firing"}', value: 1}]
 
   - name: TarryMQClusterFollowerSlow
     interval: 1m
@@ -505,8 +539,8 @@ tests:
     input_series:
       - {series: 'tarrymq_cluster_confirming{job="tarrymq", namespace="a"}', values: 0x40}
       - {series: 'tarrymq_cluster_confirming{job="tarrymq", namespace="b"}', values: 1x40}
-      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", service="a", node="mq1"}', values: 0x40}
-      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", service="b", node="mq1"}', values: 1x40}
+      - {series: 'tarrymq_cluster_follower_stalled_seconds{job="tarrymq", service="a", node="mq1"}', values: 0+60x40}
+      - {series: 'tarrymq_cluster_follower_stalled_seconds{job="tarrymq", service="b", node="mq1"}', values: 0x40}
       - {series: 'tarrymq_cluster_etcd_members{job="tarrymq", cluster="a"}', values: 2x40}
       - {series: 'tarrymq_cluster_etcd_members{job="tarrymq", cluster="b"}', values: 3x40}
       - {series: 'tarrymq_cluster_epoch{job="tarrymq", namespace="a"}', values: 1x30 5x10}
