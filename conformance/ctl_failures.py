@@ -109,8 +109,8 @@ def lists_and_exports_reach_every_message(shop: Shop) -> None:
 def a_list_finds_a_dead_letter_queue_by_its_name(shop: Shop) -> None:
     for words in ["list_messages"], ["list_messages", "--error", "503"], ["find", "order"]:
         check(shop.names(*words, "--queue", "dead") == ["order-4"], words)
-    for words in [], ["--error", "503"]:
-        rows = shop.json("list_failures", "--queue", "dead", *words)
+    for words in ["list_failures"], ["list_failures", "--error", "503"]:
+        rows = shop.json(*words, "--queue", "dead")
         check([(row["queue"], row["waiting"], row["dead"]) for row in rows] == [("pay", 0, 1)], rows)
     check(json.loads(shop.run("export_messages", "--queue", "dead")[0])["stored_in"] == "dead", "the export")
     check(shop.names("list_messages", "--queue", "dead", "--stored-in", "pay") == [], "both conditions")

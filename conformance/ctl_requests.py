@@ -36,7 +36,8 @@ def run(path: str, *words: str) -> tuple[subprocess.CompletedProcess[str], list[
     return done, requests
 
 
-@pytest.mark.parametrize("words", [("redrive", "dlq", "--limit", "10"), ("purge_queue", "q"), ("set_user_tags", "kim")])
+@pytest.mark.parametrize("words",
+                         [("redrive", "dlq", "--limit", "10"), ("delete_queue", "q"), ("set_user_tags", "kim")])
 def test_a_change_whose_answer_is_lost_is_not_repeated(words: tuple[str, ...]) -> None:
     done, requests = run("", *words)
     check(sum(one.startswith("changes") for one in requests) == 1 and len(requests) > 1, requests)

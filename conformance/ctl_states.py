@@ -3,6 +3,7 @@
 Run it with `tools/test conformance/ctl_states.py`.
 """
 import re
+from typing import Any
 
 import pika
 import pytest
@@ -24,14 +25,16 @@ def begin_outage(rig: Rig) -> None:
         "x-delayed-retry-min": HOUR_MS, "x-breaker-failures": FAILED + DUE, "x-job-due-by": "header:at"})
     channel.exchange_declare("later", "x-delayed-message", arguments={"x-delayed-type": "direct"})
 
-    def publish(exchange: str, key: str, headers: dict) -> None:
+    def publish(exchange: str, key: str, headers: dict[str, Any]) -> None:
         channel.basic_publish(exchange, key, b"", pika.BasicProperties(headers=headers))
 
-    snooze = {"x-retry-free": True, "x-retry-delay": HOUR_MS}
+    snooze: dict[str, Any] = {"x-retry-free": True, "x-retry-delay": HOUR_MS}
     endings = [snooze, {**snooze, "x-retry-error": "locked"}]
     endings += [{"x-retry-error": "451 greylisted", "x-retry-delay": ms} for ms in [HOUR_MS] * FAILED + [1] * DUE]
-    for headers in [{}] * len(endings) + [{"at": "2100-01-01T00:00:00Z"}] * PLANNED:
-        publish("", "pay", headers)
+    for _ in endings:
+        publish("", "pay", {})
+    for _ in range(PLANNED):
+        publish("", "pay", {"at": "2100-01-01T00:00:00Z"})
     publish("later", "pay", {"x-delay": HOUR_MS})
     tags = [until(lambda: channel.basic_get("pay")[0], "a message is ready").delivery_tag for _ in endings]
     for tag, headers in zip(tags, endings, strict=True):
@@ -42,7 +45,7 @@ def begin_outage(rig: Rig) -> None:
 
 def table(text: str, heading: str) -> list[dict[str, str]]:
     """Returns the rows below the line that begins with `heading`. Cells with spaces spoil the later ones."""
-    head, *rows = text[re.search(f"^{heading} ", text, re.M).start():].splitlines()
+    head, *rows = re.findall(f"^{heading} .*", text, re.M | re.S)[0].splitlines()
     return [dict(zip(head.split(), row.split(), strict=False)) for row in rows]
 
 
@@ -61,9 +64,9 @@ def every_place_has_the_same_number_of_waiting_messages(rig: Rig) -> None:
         "the causes": failures["failed_waiting"] + failures["snoozed_waiting"],
         "top": table(rig.run("top")[0], "queue")[0]["waiting"],
         "list_queues": rig.run("-q", "list_queues", "messages_waiting", "--name", "pay")[0],
-        "list_failures": re.search(r"of the (\d+) waiting", rig.run("list_failures")[1])[1],
-        "status": re.search(r"Waiting for a retry:? +(\d+)", rig.run("status")[0])[1],
-        "retry": re.search(r"(\d+) waiting now", rig.run("retry", "pay")[0])[1]}
+        "list_failures": re.findall(r"of the (\d+) waiting", rig.run("list_failures")[1])[0],
+        "status": re.findall(r"Waiting for a retry:? +(\d+)", rig.run("status")[0])[0],
+        "retry": re.findall(r"(\d+) waiting now", rig.run("retry", "pay")[0])[0]}
     check({int(count) for count in seen.values()} == {WAITING}, seen)
     until(lambda: newest_sample("queues/%2F/pay") == newest_sample("overview", "queue_totals") == WAITING, "the charts")
     with Terminal(rig, "top", "--once", columns=120) as terminal:
@@ -83,8 +86,8 @@ def the_older_fields_keep_their_values(rig: Rig) -> None:
 
 
 def snoozes_are_no_failures(rig: Rig) -> None:
-    for words in [], ["--age-max", "1d"]:
-        out, err = rig.run("list_failures", *words)
+    for words in ["list_failures"], ["list_failures", "--age-max", "1d"]:
+        out, err = rig.run(*words)
         check([row["waiting"] for row in table(out, "id")] == [str(FAILED)], out)
         contains(err, f"leaves out {SNOOZED} snoozed jobs of the {WAITING} waiting messages")
     with Terminal(rig, "list_failures", columns=160) as terminal:

@@ -235,12 +235,11 @@ FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& re
   } else if (act == WaitingAct::postpone) {
     order.delay_ms = static_cast<uint32_t>(read_duration_ms(reader, "delay", {.bare_unit_ms = 1}));
   }
-  FilterTerms terms = filter_terms(reader, false);
-  order.or_held = take_in_queue(terms, reader);
+  const FilterTerms terms = filter_terms(reader, false);
   if (reader.flag("all", false) && body.contains("filter"))
     reader.fail("the body must have either 'filter' or 'all'");
   if (!reader.flag("all", false) && terms.empty()) reader.fail(kNoCondition);
-  order.filter = filter_of_terms(context, terms, reader);
+  order.filter = wide_filter_of_terms(context, terms, reader, order.or_held);
   return order;
 }
 

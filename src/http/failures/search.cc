@@ -213,8 +213,7 @@ std::string read_search(Context& context, const Request& request, SearchTask& ta
   }
   const Json none;
   BodyReader reader(none);
-  query.or_held = take_in_queue(terms, reader);
-  query.filter = filter_of_terms(context, terms, reader);
+  query.filter = wide_filter_of_terms(context, terms, reader, query.or_held);
   if (query.filter.states.empty() && query.filter.ids.empty())
     query.filter.states = {MessageState::waiting, MessageState::dead};
   return reader.reason().value_or("");

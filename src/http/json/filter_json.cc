@@ -13,17 +13,25 @@ MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyRe
   return {};
 }
 
-bool take_in_queue(FilterTerms& terms, BodyReader& reader) {
-  const auto found = std::ranges::find(terms, "in_queue", &FilterTerms::value_type::first);
-  if (found == terms.end()) return false;
-  if (found->second.empty()) reader.fail("filter: 'in_queue' must not be empty");
-  const auto names_queue = [](const auto& term) {
-    return term.first == "queue" || term.first == "in_queue";
-  };
-  if (std::ranges::count_if(terms, names_queue) > 1)
+MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyReader& reader,
+                                   bool& or_held) {
+  size_t queues = 0;
+  for (auto& [key, value] : terms) {
+    if (key == "in_queue") {
+      if (value.empty()) reader.fail("filter: 'in_queue' must not be empty");
+      or_held = true;
+      key = "queue";
+    }
+    if (key == "queue") ++queues;
+  }
+  if (or_held && queues > 1)
     reader.fail("filter: 'in_queue' may be given only once, and not with 'queue'");
-  found->first = "queue";
-  return true;
+  auto filter =
+      MessageFilter::parse(terms, context.broker.node->time_of_day(), present_ms(context));
+  if (filter) return std::move(*filter);
+  const bool lists_keys = filter.error().find("valid keys: ") != std::string::npos;
+  reader.fail("filter: " + filter.error() + (lists_keys ? ", in_queue" : ""));
+  return {};
 }
 
 FilterTerms filter_terms(BodyReader& reader, bool skips_unset) {

@@ -39,8 +39,9 @@ inline Json text_or_null(const std::string& text) { return text.empty() ? Json()
 
 /// Fails the reader if the terms are no valid filter.
 MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader);
-/// Turns the key `in_queue` into `queue`, and returns whether it was there.
-bool take_in_queue(FilterTerms& terms, BodyReader& reader);
+/// Also takes `in_queue`, which it returns as `queue`, and then sets `or_held`.
+MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyReader& reader,
+                                   bool& or_held);
 /// Returns the terms of the object `filter` in a body. A list gives one term for each value. With
 /// `skips_unset`, null counts as absent, and so does "" where the first routes took it that way.
 FilterTerms filter_terms(BodyReader& reader, bool skips_unset);
