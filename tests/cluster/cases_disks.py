@@ -98,7 +98,8 @@ def row_49_a_leader_that_cannot_read_its_disk_hands_over(cluster: Cluster) -> No
     set_fault(old, "R")
     messages.verify(first)
     check(old.wait() == 2, "the node follows although it cannot read its data")
-    check("gives up the lead because its disk fails: cannot read" in old.log(), "the log does not say why the leader has changed")
+    check("gives up the lead because its disk fails: cannot read" in old.log(),
+          "the log does not say why the leader has changed")
     set_fault(old, "0")
     end_level(cluster, messages)
 

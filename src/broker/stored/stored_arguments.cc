@@ -8,6 +8,7 @@
 #include "broker/vhost/declare.h"
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/wording.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/throttled_log.h"
 
