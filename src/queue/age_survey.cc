@@ -47,6 +47,7 @@ void AgeSurvey::survey(const QueueParts& parts) {
   figures.set(Figure::ready_since_ms, time_or_zero(ready_since_ms(parts)));
   const Consumers::Ages ages = parts.consumers.ages();
   figures.set(Figure::unacked_since_ms, time_or_zero(ages.oldest_ms));
+  figures.set(Figure::buffered_since_ms, time_or_zero(ages.buffered_since_ms));
   figures.set(Figure::busy_since_ms, time_or_zero(ages.busy_since_ms));
   publish_work(queue, parts.settlement.take_work_done());
   outside_ = idle() ? 0 : figures[Figure::feed_backlog];

@@ -265,7 +265,8 @@ Withdrawals& AwakeQueue::made_withdrawals() {
 }
 
 QueueLook AwakeQueue::look() {
-  QueueLook look{.consumers = consumers_.infos()};
+  QueueLook look{.consumers = consumers_.infos(),
+                 .slowest_worker = std::string(consumers_.ages().busiest)};
   if (flow_) {
     queue_.refresh_time();
     look.flow = flow_->look();

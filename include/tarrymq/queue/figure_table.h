@@ -150,6 +150,10 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .help = "Time since the oldest unacknowledged delivery",
      .field = "oldest_unacked_age_ms",
      .metric = "oldest_unacked_age_seconds"},
+    {.figure = Figure::buffered_since_ms,
+     .kind = FigureKind::earliest,
+     .unit = FigureUnit::age_ms,
+     .help = "Time since the oldest delivery to a consumer that holds more than it works on"},
     {.figure = Figure::deliverable,
      .help = "Messages that could be delivered now, if consumers had room",
      .field = "messages_deliverable",
@@ -305,6 +309,16 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .help = "Messages rejected by consumers",
      .message_stat = "reject",
      .metric = "rejected_total"},
+    // These three tell whether a queue needs action (http/watch/queue_watch.h).
+    {.figure = Figure::failed,
+     .kind = FigureKind::counter,
+     .help = "Deliveries that a worker has asked to retry, or has held beyond their deadline"},
+    {.figure = Figure::first_failed,
+     .kind = FigureKind::counter,
+     .help = "Those of them that were the first attempt of their message"},
+    {.figure = Figure::repeated,
+     .kind = FigureKind::counter,
+     .help = "Returns of messages that keep coming back at once, or keep losing their workers"},
 
     // -- Retries and dead letters (retry-spec section 8)
     {.figure = Figure::retries_scheduled,

@@ -48,7 +48,8 @@ inline constexpr std::array kCommon{
     Figure::acked,       Figure::acked_manually,   Figure::redelivered,
     Figure::rejected,    Figure::ready_since_ms,   Figure::unacked_since_ms,
     Figure::deliverable, Figure::work_time_ms,     Figure::worked,
-    Figure::worked_ms,   Figure::busy_since_ms,    Figure::longest_work_ms};
+    Figure::worked_ms,   Figure::busy_since_ms,    Figure::longest_work_ms,
+    Figure::failed,      Figure::first_failed,     Figure::buffered_since_ms};
 
 struct Layout {
   std::array<uint16_t, kFigureTable.size()> first{};  // Indexed by Figure.

@@ -34,6 +34,8 @@ struct QueueLook {
   std::optional<uint64_t> head_timestamp_s{};
   FlowLook flow{};
   std::vector<StreamReaderInfo> readers{};  // of a stream
+  /// The name of the consumer that has been busy with one delivery for the longest time, or "".
+  std::string slowest_worker{};
 };
 
 }  // namespace tarry

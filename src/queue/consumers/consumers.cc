@@ -140,18 +140,23 @@ HeldMessages Consumers::held_by(ConnectionId connection) const {
 
 Consumers::Ages Consumers::ages() const {
   Ages ages;
-  const auto look = [&](const Workload& workload) {
-    ages = {std::min(ages.oldest_ms, workload.oldest_ms()),
-            std::min(ages.busy_since_ms, workload.busy_since_ms())};
+  const auto look = [&](const Workload& workload, uint64_t busy_since_ms, std::string_view name) {
+    ages.oldest_ms = std::min(ages.oldest_ms, workload.oldest_ms());
+    ages.buffered_since_ms = std::min(ages.buffered_since_ms, workload.buffered_since_ms());
+    if (busy_since_ms >= ages.busy_since_ms) return;
+    ages.busy_since_ms = busy_since_ms;
+    ages.busiest = name;
   };
   for (const Consumer& consumer : all_) {
-    look(consumer.workload);
+    const Workload& workload = consumer.workload;
+    look(workload, workload.busy_since_ms(), consumer.request.name);
     // Deadlines have taken its deliveries away, but it gets no others until it answers.
     if (consumer.overdue.hung && consumer.room_in_prefetch() == 0)
-      ages.busy_since_ms = std::min(ages.busy_since_ms, consumer.workload.changed_ms());
+      look(workload, workload.changed_ms(), consumer.request.name);
   }
-  for (const auto& [id, leaver] : leavers_.view()) look(leaver.workload);
-  if (gets_) look(*gets_);
+  for (const auto& [id, leaver] : leavers_.view())
+    look(leaver.workload, leaver.workload.busy_since_ms(), leaver.name);
+  if (gets_) look(*gets_, gets_->busy_since_ms(), "");
   return ages;
 }
 

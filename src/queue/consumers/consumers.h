@@ -121,6 +121,8 @@ class Consumers {
   /// The earliest times of all workloads.
   struct Ages {
     uint64_t oldest_ms = UINT64_MAX, busy_since_ms = UINT64_MAX;
+    std::string_view busiest{};  // the name of the consumer that `busy_since_ms` is about
+    uint64_t buffered_since_ms = UINT64_MAX;
   };
   Ages ages() const;
 

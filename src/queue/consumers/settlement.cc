@@ -9,13 +9,22 @@
 namespace tarry {
 namespace {
 
+/// Chance and deployments rarely bring one message back more often than this.
+constexpr uint32_t kUsualRequeuesMax = 10, kUsualLossesMax = 2;
+
 AttemptKind attempt_kind_of(const OwnWord& word) {
   if (word.overdue) return AttemptKind::timeout;
   return word.permanent ? AttemptKind::permanent : AttemptKind::retry;
 }
 
+void count_failures(QueueCounters& counts, const SettleRun& settled) {
+  counts.add(Figure::failed, settled.run.count);
+  if (settled.counter == 0) counts.add(Figure::first_failed, settled.run.count);
+}
+
 void count_word(QueueCounters& counts, const OwnWord& word) {
   counts.add(Figure::free_returns, word.free);
+  if (word.overdue || (!word.free && !word.permanent)) count_failures(counts, word.delivery);
   if (word.overdue) return counts.add(Figure::overdue);
   counts.add(Figure::rejected);
   counts.add(Figure::snoozed, word.free);
@@ -129,11 +138,10 @@ bool Settlement::is_look(Outcome outcome, const SettleRun& settled) {
 /// Splits the run where the fate of its messages changes.
 void Settlement::settle_each(Outcome outcome, const SettleRun& settled) {
   const bool undone = outcome >= Outcome::cut_off;
-  // Clients hand back what they have prefetched after they have cancelled (flow-spec 26).
   const bool orderly = outcome == Outcome::stopped ||
                        ((outcome == Outcome::reject_requeue || outcome == Outcome::nack_requeue ||
                          outcome == Outcome::recovered) &&
-                        settled.consumer != ConsumerId{} && !consumers_.find(settled.consumer));
+                        has_cancelled(settled));
   const bool lost = orderly || outcome == Outcome::channel_closed || outcome == Outcome::timed_out;
   const Ending ending{
       .success = outcome == Outcome::ack || outcome == Outcome::auto_ack,
@@ -172,6 +180,21 @@ Return Settlement::weigh(const SettleRun& settled, const Position& position, End
   return withdrawn ? Return{.withdrawn = true} : how;
 }
 
+void Settlement::count_return(Outcome outcome, const SettleRun& settled) {
+  const uint32_t count = settled.run.count;
+  if (outcome <= Outcome::drop) {
+    queue_.counts.add(Figure::rejected, count);
+    if (outcome != Outcome::drop && !has_cancelled(settled)) count_failures(queue_.counts, settled);
+  } else if (outcome < Outcome::cut_off && settled.counter >= kUsualLossesMax) {
+    queue_.counts.add(Figure::repeated, count);
+  }
+}
+
+/// Clients hand back what they have prefetched after they have cancelled (flow-spec 26).
+bool Settlement::has_cancelled(const SettleRun& settled) {
+  return settled.consumer != ConsumerId{} && !consumers_.find(settled.consumer);
+}
+
 void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return how) {
   const bool acked = outcome <= Outcome::auto_ack;
   if (!acked && !how.withdrawn) note_attempts(outcome, settled);
@@ -183,8 +206,8 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return ho
       lane.end_delivery(settled);
       return lane.settle(settled.run, EndCause::acked);
     }
-  } else if (outcome <= Outcome::drop && !how.withdrawn) {
-    queue_.counts.add(Figure::rejected, settled.run.count);
+  } else if (!how.withdrawn) {
+    count_return(outcome, settled);
   }
   const bool cut_off = outcome == Outcome::cut_off;
   carry_out(lane, settled,
@@ -252,6 +275,7 @@ void Settlement::carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end
 void Settlement::requeue(Lane& lane, const SettleRun& settled, bool free) {
   const uint32_t counter = free ? settled.counter : raised(settled.counter);
   const bool store = free ? may_be_unstored(counter) : queue_.counts_deliveries();
+  if (!free && counter > kUsualRequeuesMax) queue_.counts.add(Figure::repeated, settled.run.count);
   if (!store) lane.unpark(settled, counter);
   lane.put_back({settled.run, counter, Place::requeued, Past::delivered, false, settled.body_bytes},
                 store);

@@ -67,6 +67,8 @@ class Settlement {
   void note_attempts(Outcome outcome, const SettleRun& settled);
   void note_attempts(AttemptKind kind, const SettleRun& settled, std::string_view error = {});
   void store_attempts();
+  void count_return(Outcome outcome, const SettleRun& settled);
+  bool has_cancelled(const SettleRun& settled);
   void settle_run(Outcome outcome, const SettleRun& settled, Return how);
   bool is_look(Outcome outcome, const SettleRun& settled);
   void settle_each(Outcome outcome, const SettleRun& settled);

@@ -106,6 +106,8 @@ class Workload {
   /// These two return UINT64_MAX for none. The second says when the oldest one became the oldest.
   uint64_t oldest_ms() const;
   uint64_t busy_since_ms() const { return count_ > 0 ? busy_since_ms_ : UINT64_MAX; }
+  /// Like oldest_ms(), if some deliveries wait in a prefetch buffer. Scheduled tasks do not count.
+  uint64_t buffered_since_ms() const { return count_ > at_once_ ? list_.oldest_ms() : UINT64_MAX; }
   uint64_t changed_ms() const { return changed_ms_; }
 
  private:

@@ -68,13 +68,36 @@ TEST_F(Ages, TheWaitInAPrefetchBufferIsNoWork) {
   consume(1);
   std::vector<Got> all = sink_.take();
   all.pop_back();
+  advance(400);
+  EXPECT_EQ(age_s(Figure::buffered_since_ms), 0);
+  work_off({all.front()}, 1600);
+  all.erase(all.begin());
   work_off(all, 2000);
+  EXPECT_EQ(age_s(Figure::buffered_since_ms), -1);
   EXPECT_EQ(age_s(Figure::unacked_since_ms), 10);
   EXPECT_EQ(age_s(Figure::busy_since_ms), 0);
   EXPECT_EQ(figure(Figure::work_time_ms), 2000u);
   EXPECT_EQ(figure(Figure::longest_work_ms), 2000u);
   EXPECT_EQ(figure(Figure::worked), 5u);
   EXPECT_EQ(figure(Figure::worked_ms), 10'000u);
+}
+
+TEST_F(Ages, OnlyAWorkersOwnRequeueIsAFailureAndOnlyManyReturnsAreALoop) {
+  declare();
+  publish({"loops"});
+  for (int i = 0; i < 12; ++i) settle(Outcome::nack_requeue, {*get()});
+  settle(Outcome::drop, {*get()});
+  publish({"crashes"});
+  for (int i = 0; i < 3; ++i) settle(Outcome::channel_closed, {*get()});
+  settle(Outcome::ack, {*get()});
+  publish({"is handed back"});
+  consume(1);
+  on_shard([&] { queue_->cancel(ConsumerId(1), here(), ++token_); });
+  settle(Outcome::nack_requeue, sink_.take());
+  EXPECT_EQ(figure(Figure::rejected), 14u);
+  EXPECT_EQ(figure(Figure::failed), 12u);
+  EXPECT_EQ(figure(Figure::first_failed), 1u);
+  EXPECT_EQ(figure(Figure::repeated), 2u + 1u);
 }
 
 TEST_F(Ages, AHungThreadShowsWhileItsConsumerGoesOn) {
