@@ -11,6 +11,7 @@
 #include "broker/policy/policies.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/broker/alert_settings.h"
 #include "tarrymq/broker/definition_files.h"
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/json_values.h"
@@ -340,8 +341,17 @@ class DefinitionsParser {
     else if (defines_link(component))
       add(in, out_.links,
           ParameterInfo{component, vhost_, name, with_link_types(*value).dump(), link});
+    else if (component == kQueueAlerts || component == kExchangeAlerts)
+      alerts(in, {component, vhost_, name, value->dump()});
     else
       leave_out("this broker has no such component");
+  }
+
+  void alerts(EntryReader& in, ParameterInfo info) {
+    if (const auto read = AlertSettings::from_json_text(info.value_json); !read)
+      in.fail(read.error());
+    if (info.name.empty()) in.fail("'name' must be that of a queue or an exchange");
+    add(in, out_.global_parameters, std::move(info));
   }
 
   PolicyInfo policy_fields(EntryReader& in, const std::string& name, const char* default_apply_to) {

@@ -57,6 +57,9 @@ class ParameterManager final : public ParameterOperations {
       if (auto begun = begin_link(parameter.vhost, *parameter.link, old); !begun)
         return change.refuse(begun.error());
       if (old) inherit_place(core_, parameter, *old);
+    } else if (!parameter.component.empty() && !core_.registry.parameters->contains(key) &&
+               !has_room(parameter.vhost)) {
+      return change.refuse(no_room());
     }
     change.put(definition::parameter_key(parameter.component, parameter.vhost, parameter.name),
                definition::value_of(parameter));
@@ -81,7 +84,7 @@ class ParameterManager final : public ParameterOperations {
   }
 
  private:
-  bool has_room_for_link(const std::string& vhost) const {
+  bool has_room(const std::string& vhost) const {
     const size_t count = core_.registry.parameters->size(), room = core_.options.links_max;
     if (count < room) return true;
     std::map<std::string_view, size_t> held;
@@ -92,13 +95,15 @@ class ParameterManager final : public ParameterOperations {
     return own < assured_share(room, count, held.size());
   }
 
+  PeerError no_room() const {
+    return bad_request("there are " + std::to_string(core_.options.links_max) +
+                       " parameters, which is the most that memory_limit_bytes allows");
+  }
+
   /// Completes the record of a link that is being put. The registry's lock is held.
   Result<void, PeerError> begin_link(const std::string& vhost, LinkRecord& record,
                                      const ParameterInfo* old) {
-    if (!old && !has_room_for_link(vhost)) {
-      return bad_request("there are " + std::to_string(core_.options.links_max) +
-                         " parameters, which is the most that memory_limit_bytes allows");
-    }
+    if (!old && !has_room(vhost)) return no_room();
     record.id = old && old->link ? old->link->id : random_name(8);
     // Programs and tools repeat their declarations, which must not end a pause.
     if (old && old->link) {
