@@ -82,67 +82,13 @@ groups:
 
   - name: tarrymq-queues
     rules:
-      # A queue's counter for a reason appears with its first message, and increase() misses that step. The second half of
-      # the next two rules catches it. It requires an earlier scrape, so that a new Prometheus does not report old counts.
-      #
-      # Expiry and length limits usually drop messages on purpose, so those reasons are left out.
-      - alert: TarryMQMessagesDropped
-        expr: |
-          increase(tarrymq_dropped_total{reason!~"expired|maxlen"}[10m]) > 0
-          or (
-            tarrymq_dropped_total{reason!~"expired|maxlen"} > 0
-            unless tarrymq_dropped_total offset 10m
-            and on (job, cluster, namespace, service, instance) tarrymq_uptime_seconds offset 10m
-          )
+      # The broker judges its queues, exchanges, links and schedules by what is usual for each. This rule fires for exactly
+      # what is red in its overview, apart from the alarms and the cluster, which have rules of their own.
+      - alert: TarryMQNeedsAction
+        expr: tarrymq_needs_action{kind!~"alarm|cluster"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "Failed messages of {{ or $labels.queue $labels.instance }} were dropped because no dead-letter queue took them."
-
-      - alert: TarryMQRetriesExhausted
-        expr: |
-          increase(tarrymq_dead_lettered_total{reason=~"delivery_limit|max_age"}[10m]) > 0
-          or (
-            tarrymq_dead_lettered_total{reason=~"delivery_limit|max_age"} > 0
-            unless tarrymq_dead_lettered_total offset 10m
-            and on (job, cluster, namespace, service, instance) tarrymq_uptime_seconds offset 10m
-          )
-        labels: {severity: warning}
-        annotations:
-          summary: "Messages of {{ or $labels.queue $labels.instance }} have used up their retries and were dead-lettered."
-
-      - alert: TarryMQTrashNotEmpty
-        expr: tarrymq_trash_messages > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} dropped messages of {{ or $labels.queue $labels.instance }} are in the trash, which keeps them for a limited time."
-
-      # The second half catches a counter that is above zero when it first appears.
-      - alert: TarryMQMessagesLost
-        expr: |
-          increase(tarrymq_trash_lost_total[10m]) > 0
-          or (
-            tarrymq_trash_lost_total > 0
-            unless tarrymq_trash_lost_total offset 10m
-            and on (job, cluster, namespace, service, instance) tarrymq_uptime_seconds offset 10m
-          )
-        labels: {severity: critical}
-        annotations:
-          summary: "Dropped messages of {{ or $labels.queue $labels.instance }} are lost because the trash could not keep them."
-
-      # Dead letters in transit count too, so a busy queue may never reach zero. Its dead letters keep leaving, however.
-      - alert: TarryMQDeadLettersHeld
-        expr: tarrymq_queue_messages_dead_lettering > 0 and resets(tarrymq_queue_messages_dead_lettering[10m]) == 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} dead letters of {{ or $labels.queue $labels.instance }} are held because no queue takes them."
-
-      - alert: TarryMQRetryRateHigh
-        expr: rate(tarrymq_retries_scheduled_total[5m]) / rate(tarrymq_queue_delivered_total[5m]) > 0.25
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "Consumers of {{ or $labels.queue $labels.instance }} reject {{ $value | humanizePercentage }} of their deliveries."
+          summary: "{{ or $labels.queue $labels.name $labels.instance }} needs action ({{ $labels.kind }}). Run tarrymqctl top to see why."
 
       - alert: TarryMQRetriesLate
         expr: histogram_quantile(0.99, rate(tarrymq_retry_lag_seconds_bucket[5m])) > 5
@@ -151,81 +97,8 @@ groups:
         annotations:
           summary: "Retries of {{ or $labels.queue $labels.instance }} return more than 5 seconds after their due time."
 
-      - alert: TarryMQBreakerOpen
-        expr: tarrymq_queue_breaker_open > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "Only probes leave {{ or $labels.queue $labels.instance }}, because its breaker has been open for 15 minutes."
-
-      - alert: TarryMQGroupBreakersOpen
-        expr: tarrymq_queue_groups_breaker_open > 0
-        for: 1h
-        labels: {severity: warning}
-        annotations:
-          summary: "The breakers of {{ $value }} groups of {{ or $labels.queue $labels.instance }} are open."
-
-      - alert: TarryMQGroupsHalted
-        expr: tarrymq_queue_messages_halted > 0
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} messages of {{ or $labels.queue $labels.instance }} are halted and wait for an operator."
-
-      - alert: TarryMQQueuePaused
-        expr: tarrymq_queue_paused > 0
-        for: 1h
-        labels: {severity: warning}
-        annotations:
-          summary: "Deliveries of {{ or $labels.queue $labels.instance }} have been paused for an hour."
-
-      # Dead-letter queues often have no consumers by design, so the rule covers only queues that recently had one.
-      - alert: TarryMQConsumersGone
-        expr: |
-          tarrymq_queue_messages_ready > 0
-          and tarrymq_queue_consumers == 0
-          and max_over_time(tarrymq_queue_consumers[1d]) > 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "Messages are ready in {{ or $labels.queue $labels.instance }}, but its consumers are gone."
-
-      - alert: TarryMQConsumersStuck
-        expr: |
-          tarrymq_queue_messages_unacked > 0
-          and increase(tarrymq_queue_acknowledged_total[15m]) == 0
-          and increase(tarrymq_queue_rejected_total[15m]) == 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "Consumers of {{ or $labels.queue $labels.instance }} hold messages but do not acknowledge or reject any."
-
-      # Only /metrics/per-object can tell a dead-letter queue from one that has consumers.
-      - alert: TarryMQBacklogOld
-        expr: |
-          tarrymq_queue_oldest_ready_age_seconds{queue!=""} > 3600
-          and tarrymq_queue_consumers > 0
-          and tarrymq_queue_messages_deliverable > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "A message of {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}, and its consumers are all busy."
-
-      - alert: TarryMQBacklogGrowing
-        expr: tarrymq_queue_messages_ready > 10000 and deriv(tarrymq_queue_messages_ready[15m]) > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "The backlog of {{ or $labels.queue $labels.instance }} has reached {{ $value }} messages and is growing."
-
   - name: tarrymq-streams
     rules:
-      - alert: TarryMQStreamReaderOvertaken
-        expr: increase(tarrymq_stream_overtaken_total[10m]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "Retention has dropped messages of {{ or $labels.queue $labels.instance }} before a reader had them."
-
       # Only /metrics/per-object has this series.
       - alert: TarryMQStreamReaderBehind
         expr: tarrymq_stream_reader_lag > 10000 and deriv(tarrymq_stream_reader_lag[15m]) > 0
@@ -236,21 +109,6 @@ groups:
 
   - name: tarrymq-links
     rules:
-      - alert: TarryMQLinkDown
-        expr: tarrymq_link_down > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "A link of {{ or $labels.link $labels.instance }} has been down for 5 minutes."
-
-      # A link stops holding for a moment at each new attempt.
-      - alert: TarryMQLinkHolding
-        expr: avg_over_time(tarrymq_link_holding[5m]) > 0.5
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "A link of {{ or $labels.link $labels.instance }} holds messages that its target does not take."
-
       # The sum on /metrics falls when a link is deleted, which increase() would take for new refusals.
       - alert: TarryMQLinkRefused
         expr: delta(tarrymq_link_refused_total[10m]) > 0

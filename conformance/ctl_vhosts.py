@@ -27,7 +27,7 @@ list_operator_policies vhost; list_vhost_limits; list_user_permissions kim; list
 list_retry_rules vhost; audit; timeline; list_failures; list_messages; find m; export_messages; top
 list_shovels; list_federation_upstreams; list_federation_links; list_schedules"""
 # These run in order, on objects that only the chosen vhost has or that the other vhosts must keep.
-ACTING = """move_from --remove-links
+ACTING = """move_from --remove-links; alerts chosen --mute 1h
 declare_queue new; declare_exchange topic x; bind x new k; unbind x new k; delete_exchange x; publish new m
 get new; purge_queue new; delete_queue new; retry chosen; retry_set chosen --min 600000; retry_clear chosen
 show_message MESSAGE; postpone_messages --all --delay 1h --dry-run; dead_letter_messages --all --dry-run

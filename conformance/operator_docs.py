@@ -45,6 +45,7 @@ PAGES_WITH_EXAMPLES = ("settings", "security", "command-line", "monitoring", "op
                        "troubleshooting", "definitions")
 # Names that the programs do not print in the state that Site creates, or that belong to other software.
 OTHER_NAMES = {
+    "failed_share", "lost_share", "wait_ms", "work_ms",   # Only a queue that has had work shows these.
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
     "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id", "key_base64",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
@@ -335,12 +336,14 @@ def settings_and_fields_exist(site: Site) -> None:
     output += site.shell(f"cat '{ROOT}'/docker/{{entrypoint,healthcheck,rabbitmqadmin}}")
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
     output += site.shell("tarrymqctl --format json protect . --dry-run")
+    output += site.shell("tarrymqctl --format json retry_messages --all --dry-run")
     site.shell(ADD_LINKS)
     output += site.shell(ADD_STREAM + "; tarrymqctl --format json read_stream kept")
     until(lambda: site.json("/api/federation-links"), "the queue is federated")
     until(lambda: "idle_since" in site.get("/api/queues")[1], "a queue is idle")
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
                  "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics",
+                 "/api/queues/%2F/orders/alerts",
                  "/api/queues/%2F/grouped/flow", "/api/failures", "/api/messages", "/api/attention",
                  "/api/shovels", "/api/federation-links", "/api/queues/%2F/kept", "/api/schedule-preview?cron=@daily"):
         output += site.get(path)[1]

@@ -16,6 +16,7 @@ from link_peers import Web, reply
 from link_rig import Site
 
 pytestmark = pytest.mark.clients
+QUICK = "--stuck-after-ms", "3000"   # An outage then needs action at the first look.
 WEEK = "?msg_rates_age=604800&msg_rates_incr=3600&lengths_age=604800&lengths_incr=3600"
 TO_DEAD = {"x-delayed-retry-min": 3600000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 
@@ -44,7 +45,7 @@ def growth(broker, path, stat):
 
 
 def test_incidents_and_figures_outlast_a_stop_and_a_kill():
-    with Broker() as broker, Site(broker, "shop") as shop:
+    with Broker(None, *QUICK) as broker, Site(broker, "shop") as shop:
         shop.declare("dead")
         for queue in "pay", "mail":
             shop.declare(queue, TO_DEAD)
@@ -52,7 +53,7 @@ def test_incidents_and_figures_outlast_a_stop_and_a_kill():
         shop.take("work", 7)
         fail(shop, "pay", 12, "HTTP 503 from the bank")
         fail(shop, "mail", 3, "no such address", **{"x-retry-permanent": True})
-        outage = recorded(broker, "name=pay&kind=failing",
+        outage = recorded(broker, "name=pay&kind=failing&level=action",
                           lambda one: one["counts"] == {"waited": 12, "failed": 12, "dead": 0})
         deaths = recorded(broker, "name=mail&kind=dead_letters", lambda one: one["ended"])
         assert (outage["level"], outage["ended"]) == ("action", None)
@@ -70,10 +71,10 @@ def test_incidents_and_figures_outlast_a_stop_and_a_kill():
             assert [growth(broker, path, stat) for stat in ("ack", "reject", "dead_lettered")] == [7, 15, 3]
         assert broker.api("queues/shop/pay" + WEEK)["messages_delayed_details"]["samples"][1]["sample"] == 12
         assert growth(broker, "queues/shop/pay", "retry_scheduled") == 12
-        recorded(broker, "name=work", lambda one: "no consumer has come back" in one["text"])
+        recorded(broker, "name=work&level=action", lambda one: "no consumer has come back" in one["text"])
         assert [one["level"] for one in broker.api("attention")["items"] if one["queue"] == "work"] == ["action"]
         assert incidents(broker, "kind=failing") == [outage] and incidents(broker, "kind=dead_letters") == [deaths]
-        assert re.search(r"^! [\d:]+ until now, pay in shop: HTTP 503 from the bank. So far, 12 messages waited, and",
+        assert re.search(r"^! [\d:]+ until now, pay in shop: HTTP 503 from the bank. So far, .* 12 messages, and",
                          shell(broker, "tarrymqctl timeline pay --since 1h"), re.M)
 
         paged, cursor = [], ""
@@ -104,14 +105,15 @@ def test_dead_letters_from_just_before_a_stop_are_recorded_after_it():
 
 
 def test_an_outage_on_a_queue_without_retries_is_recorded():
-    with Broker() as broker, Site(broker, "shop") as shop:
+    with Broker(None, *QUICK) as broker, Site(broker, "shop") as shop:
         shop.fill("plain", [b"m"] * 50)
         worker = shop.consumer("plain", 1)
         until(lambda: worker.nack(1, receive(worker, 1)[0].tag) or incidents(broker, "kind=failing&level=action"),
               "the outage is recorded", pause_s=0.2)
         shop.shows("queues/{}/plain", {"messages_unacknowledged": 1})
-        worker.ack(1, receive(worker, 1)[0].tag)
-        assert re.match(r"Deliveries failed. (49|50) messages waited, and none died.",
+        for _ in range(50):
+            worker.ack(1, receive(worker, 1)[0].tag)
+        assert re.match(r"Deliveries failed. The backlog reached (49|50) messages, and none died.",
                         recorded(broker, "kind=failing", lambda one: one["ended"])["text"])
 
 
@@ -135,7 +137,7 @@ def test_snoozes_are_no_outage_and_hide_none():
         until(has_snoozed_for_a_round, "the history has the redeliveries", pause_s=0.1)
         [outage] = until(lambda: worker.nack(1, receive(worker, 1)[0].tag) or failing(), "the outage is listed",
                          pause_s=0.1)
-        assert outage["text"].startswith("Deliveries keep coming back.")
+        assert outage["text"].startswith("All deliveries fail.")
 
 
 def test_a_large_broker_shows_its_week_before_its_first_sample():
@@ -152,12 +154,13 @@ def test_a_large_broker_shows_its_week_before_its_first_sample():
 
 def test_the_recipe_tells_a_chat_and_a_failing_chat_does_not_feed_itself(tmp_path):
     Path(tmp_path, "settings").write_text(example("incident-settings"))
-    flags = "--config", str(tmp_path / "settings"), "--incident-quiet-ms", "0"
+    flags = "--config", str(tmp_path / "settings"), "--incident-quiet-ms", "0", *QUICK
     with Broker(tmp_path, *flags) as broker, Site(broker, "shop") as shop, closing(Web()) as chat:
         shop.declare("dead")
         shop.declare("pay", TO_DEAD)
         fail(shop, "pay", 12, "the bank says <!channel> @all")
         assert "does not exist" in recorded(broker, "kind=notifications")["text"]
+        recorded(broker, "name=pay&level=action")
         chat.answer = lambda _: reply("503 Down")
         shell(broker, example("incident-chat").replace("https://chat.example/hooks/token", chat.uri()))
         recorded(broker, "name=chat&kind=breaker")
@@ -170,7 +173,7 @@ def test_the_recipe_tells_a_chat_and_a_failing_chat_does_not_feed_itself(tmp_pat
         began, ended = (one for one in taken if one["incident"]["cause"])
         assert began["event"] == "began" and began["incident"]["id"] == ended["incident"]["id"]
         assert ended["incident"]["cause"] == "the bank says <!channel> @all" and not re.search("[<>@]", ended["text"])
-        assert re.match(r"Over after .*, pay in shop: the bank .* 12 messages waited, and none died. A user removed",
+        assert re.match(r"Over after .*, pay in shop: the bank .* reached 12 messages, and none died. A user removed",
                         ended["text"])
 
 

@@ -67,8 +67,8 @@ async function morning({ browser }) {
     await page.locator('.menu a[href="#/timeline"]').click();
     await reached(page, 'Timeline');
     const told = [[night.kill, /The broker crashed or was killed/], [night.purge, /exports.*guest purged 400 messages/],
-      [night.hang, /mails.*A worker was stuck\. 1,881 messages waited\./],
-      [night.outage, /payments.*HTTP 503 from the bank <img.*>\. 1,204 messages waited, and none died\./]];
+      [night.hang, /mails.*The worker '.+' was stuck\. The backlog reached 1,881 messages\./],
+      [night.outage, /payments.*HTTP 503 from the bank <img.*>\. The backlog reached 1,204 messages, and none died\./]];
     const rows = (pattern) => page.locator('.audit > li', { hasText: pattern });
     for (const [[from, to], pattern] of told) {
       await rows(pattern).waitFor();
@@ -92,7 +92,7 @@ async function morning({ browser }) {
     const phone = await open(browser, broker.base, { size: 'narrow', scheme: 'dark' });
     await log_in(phone.page, broker.base, 'mailer', 'secret');
     await visit(phone.page, broker.base, 'timeline');
-    await phone.page.getByText('A worker was stuck').waitFor();
+    await phone.page.getByText('was stuck').waitFor();
     equal(await phone.page.getByText(/payments|bank/).count(), 0);
     await looks_right(phone.page, 'morning-timeline-narrow');
     none([...troubles, ...phone.troubles]);

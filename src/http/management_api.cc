@@ -10,6 +10,7 @@
 #include "http/node/cluster.h"
 #include "http/node/page_login.h"
 #include "http/timeline/recorder.h"
+#include "http/watch/watch_book.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
@@ -121,6 +122,8 @@ std::optional<Response> route_refusal(Context& context, const Route& route,
 Context::Context(Management& management, const HttpSettings& settings)
     : broker(management),
       stuck_after_ms(settings.stuck_after_ms),
+      incident_quiet_ms(settings.incident_quiet_ms),
+      watches(std::make_shared<WatchBook>()),
       node(settings.cluster == nullptr ? management.node->status().node
                                        : api_node_name(settings.cluster->status().node)),
       process(settings.process),
@@ -146,6 +149,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_page_login_routes(router_, context_, settings);
   add_overview_routes(router_, context_);
   add_attention_routes(router_, context_);
+  add_alert_routes(router_, context_);
   add_node_routes(router_, context_);
   add_cluster_routes(router_, context_.cluster);
   add_health_routes(router_, context_);

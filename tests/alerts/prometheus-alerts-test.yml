@@ -66,17 +66,6 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQCertificateExpiring", alertstate="firing"}', value: 1}]
 
-  # Dead letters that keep leaving are ignored.
-  - name: TarryMQDeadLettersHeld
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_messages_dead_lettering{job="tarrymq", instance="mq", queue="orders"}', values: 90-2x30 30+1x30}
-    promql_expr_test:
-      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - eval_time: 55m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQDeadLettersHeld", alertstate="firing", queue="orders"}', value: 1}]
-
   - name: TarryMQReadAlarm
     interval: 1m
     input_series:
@@ -131,90 +120,18 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQLoginFailures", alertstate="firing", protocol="http"}', value: 1}]
 
-  # A count from before the first scrape is ignored, and so is expiry.
-  - name: TarryMQMessagesDropped
+  # The broker has already waited, and the alarms and the cluster have rules of their own.
+  - name: TarryMQNeedsAction
     interval: 1m
     input_series:
-      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
-      - {series: 'tarrymq_dropped_total{job="tarrymq", instance="mq", queue="orders", reason="rejected"}', values: 7x30 8x30}
-      - {series: 'tarrymq_dropped_total{job="tarrymq", instance="mq", queue="orders", reason="expired"}', values: 0+1x61}
-    promql_expr_test:
-      - {eval_time: 5m, expr: ALERTS, exp_samples: []}
-      - eval_time: 33m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQMessagesDropped", alertstate="firing", queue="orders", reason="rejected"}', value: 1}]
-
-  # The counter appears with the first drop.
-  - name: TarryMQMessagesDropped
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
-      - {series: 'tarrymq_dropped_total{job="tarrymq", instance="mq", queue="orders", reason="delivery_limit"}', values: _x30 1x30}
-    promql_expr_test:
-      - {eval_time: 50m, expr: ALERTS, exp_samples: []}
-      - eval_time: 33m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQMessagesDropped", alertstate="firing", queue="orders", reason="delivery_limit"}', value: 1}]
-
-  # It fires until the trash is empty.
-  - name: TarryMQTrashNotEmpty
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_trash_messages{job="tarrymq", instance="mq", queue="orders"}', values: 20x60 0x10}
-    promql_expr_test:
-      - {eval_time: 65m, expr: ALERTS, exp_samples: []}
-      - eval_time: 59m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQTrashNotEmpty", alertstate="firing", queue="orders"}', value: 1}]
-
-  # A count from before the first scrape is ignored, but a counter that appears later is not.
-  - name: TarryMQMessagesLost
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
-      - {series: 'tarrymq_trash_lost_total{job="tarrymq", instance="mq", queue="orders"}', values: 7x30 8x30}
-      - {series: 'tarrymq_trash_lost_total{job="tarrymq", instance="mq", queue="mails"}', values: _x30 1x30}
-    promql_expr_test:
-      - {eval_time: 5m, expr: ALERTS, exp_samples: []}
-      - {eval_time: 50m, expr: ALERTS, exp_samples: []}
-      - eval_time: 33m
-        expr: sum without (job, instance, severity, queue) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQMessagesLost", alertstate="firing"}', value: 2}]
-
-  # A count from before the first scrape is ignored.
-  - name: TarryMQRetriesExhausted
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
-      - {series: 'tarrymq_dead_lettered_total{job="tarrymq", instance="mq", queue="orders", reason="max_age"}', values: 7x30 8x30}
-    promql_expr_test:
-      - {eval_time: 5m, expr: ALERTS, exp_samples: []}
-      - eval_time: 33m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQRetriesExhausted", alertstate="firing", queue="orders", reason="max_age"}', value: 1}]
-
-  # The counter appears with the first dead letter.
-  - name: TarryMQRetriesExhausted
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
-      - {series: 'tarrymq_dead_lettered_total{job="tarrymq", instance="mq", queue="orders", reason="delivery_limit"}', values: _x30 1x30}
-    promql_expr_test:
-      - {eval_time: 50m, expr: ALERTS, exp_samples: []}
-      - eval_time: 33m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQRetriesExhausted", alertstate="firing", queue="orders", reason="delivery_limit"}', value: 1}]
-
-  - name: TarryMQRetryRateHigh
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_retries_scheduled_total{job="tarrymq", instance="mq", queue="orders"}', values: 0+10x30 350+50x30}
-      - {series: 'tarrymq_queue_delivered_total{job="tarrymq", instance="mq", queue="orders"}', values: 0+100x61}
+      - {series: 'tarrymq_needs_action{job="tarrymq", instance="mq", kind="none"}', values: 0x60}
+      - {series: 'tarrymq_needs_action{job="tarrymq", instance="mq", kind="alarm"}', values: 1x60}
+      - {series: 'tarrymq_needs_action{job="tarrymq", instance="mq", kind="breaker", queue="orders"}', values: _x31 1x30}
     promql_expr_test:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - eval_time: 55m
+      - eval_time: 31m
         expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQRetryRateHigh", alertstate="firing", queue="orders"}', value: 1}]
+        exp_samples: [{labels: '{alertname="TarryMQNeedsAction", alertstate="firing", kind="breaker", queue="orders"}', value: 1}]
 
   - name: TarryMQRetriesLate
     interval: 1m
@@ -228,109 +145,6 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQRetriesLate", alertstate="firing", queue="orders"}', value: 1}]
 
-  # In the next four cases, the condition ends once, and the wait begins again.
-  - name: TarryMQBreakerOpen
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_breaker_open{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
-    promql_expr_test:
-      - {eval_time: 30m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
-      - eval_time: 40m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQBreakerOpen", alertstate="firing", queue="orders"}', value: 1}]
-
-  - name: TarryMQGroupBreakersOpen
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_groups_breaker_open{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
-    promql_expr_test:
-      - {eval_time: 75m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
-      - eval_time: 85m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQGroupBreakersOpen", alertstate="firing", queue="orders"}', value: 1}]
-
-  - name: TarryMQGroupsHalted
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_messages_halted{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
-    promql_expr_test:
-      - {eval_time: 15m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
-      - eval_time: 25m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQGroupsHalted", alertstate="firing", queue="orders"}', value: 1}]
-
-  - name: TarryMQQueuePaused
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_paused{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
-    promql_expr_test:
-      - {eval_time: 75m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
-      - eval_time: 85m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQQueuePaused", alertstate="firing", queue="orders"}', value: 1}]
-
-  # A queue that never had a consumer is ignored.
-  - name: TarryMQConsumersGone
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_messages_ready{job="tarrymq", instance="mq", queue="orders"}', values: 5x61}
-      - {series: 'tarrymq_queue_consumers{job="tarrymq", instance="mq", queue="orders"}', values: 1x30 0x30}
-      - {series: 'tarrymq_queue_messages_ready{job="tarrymq", instance="mq", queue="failed"}', values: 5x61}
-      - {series: 'tarrymq_queue_consumers{job="tarrymq", instance="mq", queue="failed"}', values: 0x61}
-    promql_expr_test:
-      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - eval_time: 45m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQConsumersGone", alertstate="firing", queue="orders"}', value: 1}]
-
-  - name: TarryMQConsumersStuck
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_messages_unacked{job="tarrymq", instance="mq", queue="orders"}', values: 5x70}
-      - {series: 'tarrymq_queue_acknowledged_total{job="tarrymq", instance="mq", queue="orders"}', values: 0+1x30 30x40}
-      - {series: 'tarrymq_queue_rejected_total{job="tarrymq", instance="mq", queue="orders"}', values: 0x70}
-    promql_expr_test:
-      - {eval_time: 40m, expr: ALERTS, exp_samples: []}
-      - eval_time: 65m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQConsumersStuck", alertstate="firing", queue="orders"}', value: 1}]
-
-  # A large backlog that shrinks is ignored.
-  - name: TarryMQBacklogGrowing
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_messages_ready{job="tarrymq", instance="mq", queue="orders"}', values: 50000-100x30 47000+500x40}
-    promql_expr_test:
-      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - eval_time: 65m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQBacklogGrowing", alertstate="firing", queue="orders"}', value: 1}]
-
-  - name: TarryMQLinkDown
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_link_down{job="tarrymq", instance="mq", link="old"}', values: 0x30 1x30}
-      - {series: 'tarrymq_link_down{job="tarrymq", instance="mq", link="paused"}', values: 0x60}
-      - {series: 'tarrymq_link_paused{job="tarrymq", instance="mq", link="paused"}', values: 1x60}
-    promql_expr_test:
-      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - eval_time: 37m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQLinkDown", alertstate="firing", link="old"}', value: 1}]
-
-  # The link moves nothing either, but that is not reported as well.
-  - name: TarryMQLinkHolding
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_link_holding{job="tarrymq", instance="mq", link="old"}', values: 0x30 1x10 0 1x30}
-      - {series: 'tarrymq_link_messages_pending{job="tarrymq", instance="mq", link="old"}', values: 5x70}
-      - {series: 'tarrymq_link_forwarded_total{job="tarrymq", instance="mq", link="old"}', values: 0+10x30 300x40}
-    promql_expr_test:
-      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - eval_time: 55m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQLinkHolding", alertstate="firing", link="old"}', value: 1}]
-
   # The other counter falls, as a sum does when a link is deleted.
   - name: TarryMQLinkRefused
     interval: 1m
@@ -342,16 +156,6 @@ tests:
       - eval_time: 32m
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQLinkRefused", alertstate="firing", link="old"}', value: 1}]
-
-  - name: TarryMQStreamReaderOvertaken
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_stream_overtaken_total{job="tarrymq", instance="mq", queue="events"}', values: 0x30 500x30}
-    promql_expr_test:
-      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - eval_time: 32m
-        expr: sum without (job, instance, severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQStreamReaderOvertaken", alertstate="firing", queue="events"}', value: 1}]
 
   # A reader that catches up is fine.
   - name: TarryMQStreamReaderBehind
@@ -520,19 +324,6 @@ tests:
       - eval_time: 35m
         expr: sum without (job, instance, node, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQClusterLeaderUnstable", alertstate="firing"}', value: 1}]
-
-  - name: TarryMQBacklogOld
-    interval: 1m
-    input_series:
-      - {series: 'tarrymq_queue_oldest_ready_age_seconds{queue="q"}', values: 0+60x80}
-      - {series: 'tarrymq_queue_consumers{queue="q"}', values: 1x80}
-      - {series: 'tarrymq_queue_messages_deliverable{queue="q"}', values: 5x77 0x3}
-    promql_expr_test:
-      - {eval_time: 60m, expr: ALERTS, exp_samples: []}
-      - eval_time: 77m
-        expr: sum without (severity) (ALERTS)
-        exp_samples: [{labels: '{alertname="TarryMQBacklogOld", alertstate="firing", queue="q"}', value: 1}]
-      - {eval_time: 79m, expr: ALERTS, exp_samples: []}
 
   - name: A healthy cluster hides no alert of another
     interval: 1m

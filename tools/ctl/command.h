@@ -195,6 +195,7 @@ void add_connection_commands(CLI::App& app, Session& session);
 void add_retry_commands(CLI::App& app, Session& session);
 void add_retry_rule_commands(CLI::App& app, Session& session);
 void add_flow_commands(CLI::App& app, Session& session);
+void add_alert_commands(CLI::App& app, Session& session);
 void add_live_commands(CLI::App& app, Session& session);
 void add_message_commands(CLI::App& app, Session& session);
 void add_action_commands(CLI::App& app, Session& session);

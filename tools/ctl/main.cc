@@ -283,6 +283,7 @@ int main(int argc, char** argv) {
   ctl::add_retry_commands(app, session);
   ctl::add_retry_rule_commands(app, session);
   ctl::add_flow_commands(app, session);
+  ctl::add_alert_commands(app, session);
   ctl::add_redrive_commands(app, session);
   ctl::add_stream_commands(app, session);
   ctl::add_migrate_commands(app, session);

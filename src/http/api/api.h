@@ -26,6 +26,7 @@ namespace tarry::http {
 
 class Recorder;
 class SecretLogin;
+class WatchBook;
 
 /// What every controller has at hand. The server's thread and the workers share it.
 struct Context {
@@ -33,8 +34,9 @@ struct Context {
   bool takes_tokens() const;
 
   Management& broker;
-  uint64_t stuck_after_ms;
+  uint64_t stuck_after_ms, incident_quiet_ms;
   HistoryBook history;
+  const std::shared_ptr<WatchBook> watches;
   std::string node;  // the name of this node in the API, such as "tarrymq@localhost"
   ProcessOperations* process = nullptr;  // null: there is none around the broker
   ClusterControl* cluster = nullptr;     // null on a single node
@@ -82,6 +84,7 @@ bool get_only_looks(const Request& request);
 // One controller a resource; each adds its routes. `context` outlives the router.
 void add_overview_routes(Router& router, Context& context);
 void add_attention_routes(Router& router, Context& context);
+void add_alert_routes(Router& router, Context& context);
 void add_node_routes(Router& router, Context& context);
 void add_health_routes(Router& router, Context& context);
 void add_vhost_routes(Router& router, Context& context);

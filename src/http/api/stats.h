@@ -23,10 +23,9 @@ namespace tarry::http {
 
 struct Context;
 
-/// HistoryBook keeps the figures that the API shows with `_details`, and the snoozes, which explain
-/// redeliveries that are no failures.
+/// HistoryBook keeps the figures that the API shows with `_details`.
 constexpr bool has_history(const FigureRow& row) {
-  return row.details || !row.message_stat.empty() || row.figure == Figure::snoozed;
+  return row.details || !row.message_stat.empty();
 }
 inline constexpr size_t kWaitingValue = std::ranges::count_if(kFigureTable, has_history);
 inline constexpr size_t kQueueValues = kWaitingValue + 1;

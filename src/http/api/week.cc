@@ -107,14 +107,6 @@ void Week::open(Records& stored, uint64_t bytes_max, uint64_t now_ms) {
     std::ranges::sort(slice.rows, {}, &Row::key);
     slice.rows.shrink_to_fit();
   }
-  std::set<uint64_t> consumed;
-  for (const auto& [begin_ms, slice] : slices_) {
-    if (slice.end_ms + 24 * kSliceHourMs < round_begin_ms_) continue;
-    for (const Row& row : slice.rows) {
-      if (row[Figure::acked] > 0) consumed.insert(row.key);
-    }
-  }
-  consumed_.assign(consumed.begin(), consumed.end());
   // The first round thins the slices, because only then are the vhosts of the queues known.
   round_begin_ms_ = std::max(round_begin_ms_, now_ms);
 }
@@ -133,11 +125,8 @@ void Week::end_round(uint64_t now_ms) {
   const uint64_t begin_ms = std::exchange(round_begin_ms_, round.end_ms);
   if (!round.rows.empty()) {
     round.keep(slice_rows_max(), vhost_of_);
-    slices_[begin_ms] = round;
+    slices_[begin_ms] = std::move(round);
     changed_.insert(begin_ms);
-    std::erase_if(round.rows, [](const Row& row) { return row.failed() + row.died() == 0; });
-    failures_.append(round);
-    failures_.keep(slice_rows_max(), vhost_of_);
   }
   thin(now_ms);
 }
@@ -191,11 +180,6 @@ void Week::take_changes(Records& changes) {
   });
 }
 
-Week::Slice Week::take_failures() {
-  const std::lock_guard lock(mutex_);
-  return std::exchange(failures_, {});
-}
-
 void Week::forget(uint64_t key) {
   const std::lock_guard lock(mutex_);
   for (auto& [begin_ms, slice] : slices_) {
@@ -220,11 +204,6 @@ Week::Past Week::past(uint64_t key, size_t column, uint64_t from_ms) const {
     past.is_partial |= slice.is_partial && row == nullptr && key < kSumBit;
   }
   return past;
-}
-
-bool Week::was_consumed(uint64_t queue) const {
-  const std::lock_guard lock(mutex_);
-  return std::ranges::binary_search(consumed_, queue);
 }
 
 }  // namespace tarry::http

@@ -85,13 +85,9 @@ class Week {
   void end_round(uint64_t now_ms);
   /// Adds what has to be written, or the first part of it.
   void take_changes(Records& changes);
-  /// Returns the sum of the rows with failures that were added since the last call.
-  Slice take_failures();
   void forget(uint64_t key);
 
   Past past(uint64_t key, size_t column, uint64_t from_ms) const;
-  /// Says whether a queue's messages were acknowledged in the last day of the earlier runs.
-  bool was_consumed(uint64_t queue) const;
 
  private:
   size_t slice_rows_max() const;
@@ -101,10 +97,9 @@ class Week {
   mutable std::mutex mutex_;          // guards what follows
   std::map<uint64_t, Slice> slices_;  // by their beginnings
   std::set<uint64_t> changed_, stored_;
-  Slice round_, failures_;
+  Slice round_;
   uint64_t round_begin_ms_ = 0;
   size_t rows_max_ = 0;
-  std::vector<uint64_t> consumed_;  // sorted
 };
 
 }  // namespace tarry::http

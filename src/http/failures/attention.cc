@@ -28,6 +28,7 @@ Json concern_json(const Concern& concern, TimeOfDay day) {
               {"text", concern.text},
               {"cause", concern.cause ? Json(concern.cause->cause) : Json()},
               {"cause_id", concern.cause ? text_or_null(concern.cause->id) : Json()},
+              {"muted", concern.is_muted},
               {"since", concern.since_ms ? Json(day.from_broker_ms(concern.since_ms)) : Json()}};
 }
 
@@ -35,6 +36,7 @@ Json concern_json(const Concern& concern, TimeOfDay day) {
 class UrgentConcerns {
  public:
   void add(Concern concern) {
+    if (concern.shown == Shown::in_timeline) return;
     ++total_;
     (concern.vhost.empty() ? of_node_ : kept_).push_back(std::move(concern));
     if (kept_.size() >= 10 * kConcernsMax) cut(kConcernsMax);
@@ -97,7 +99,7 @@ void with_attention(Context& context, const Request& request, const Responder& r
   find_node_concerns(context, request.caller, request.scope_vhost, context.broker.node->status(),
                      take);
   find_older_rules(context, request, take);
-  find_queue_concerns(context, login_of(request), request.scope_vhost, responder, take,
+  find_queue_concerns(context, {login_of(request), request.scope_vhost}, responder, take,
                       [&context, urgent, then = std::move(then)] {
                         then(urgent->answer(context.broker.node->time_of_day()));
                       });

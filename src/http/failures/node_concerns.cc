@@ -8,6 +8,7 @@
 #include "http/failures/concerns.h"
 #include "http/json/filter_json.h"
 #include "http/json/link_view.h"
+#include "http/watch/watch_book.h"
 #include "tarrymq/broker/management/links.h"
 #include "tarrymq/broker/management/schedules.h"
 
@@ -23,7 +24,7 @@ const char* trouble_of(const LinkStatus& link, uint64_t time_of_day_ms) {
   if (link.paused) return "is paused";
   if (is_down(link)) return link.reason.empty() && link.last_error.empty() ? nullptr : "is down";
   if (is_holding(link)) return "holds messages that its target does not take";
-  const bool failed_lately = link.last_error_ms + kRecentFailureMs > time_of_day_ms;
+  const bool failed_lately = link.last_error_ms + kRecentMs > time_of_day_ms;
   return link.refused > 0 && failed_lately ? "has had messages refused by its target" : nullptr;
 }
 
@@ -135,6 +136,16 @@ void find_schedule_trouble(Context& context, const Caller& caller, const std::st
   }
 }
 
+/// The restart of a follower or of a member of etcd should wake nobody.
+bool may_come_back(Context& context, const Concern& concern, uint64_t now_ms) {
+  constexpr uint64_t kGraceMsMax = 60'000;
+  if (concern.kind != ConcernKind::cluster || concern.subject.empty()) return false;
+  const uint64_t since_ms =
+      concern.since_ms != 0 ? concern.since_ms
+                            : context.watches->trouble_since_ms(concern.subject).value_or(now_ms);
+  return since_ms + std::min(context.incident_quiet_ms / 5, kGraceMsMax) > now_ms;
+}
+
 }  // namespace
 
 bool is_among(Audience audience, const Caller& caller) {
@@ -146,6 +157,7 @@ bool is_among(Audience audience, const Caller& caller) {
 void find_node_concerns(Context& context, const Caller& caller, const std::string& vhost,
                         const OverviewInfo& node, const TakeConcern& take) {
   const TakeConcern add = [&](Concern concern) {
+    if (may_come_back(context, concern, node.now_ms)) concern.needs_action = false;
     if (is_among(concern.audience, caller)) take(std::move(concern));
   };
   find_alarms(node, add);

@@ -1,6 +1,7 @@
 // The Prometheus routes (retry-spec section 8). Metrics have our own names, and also RabbitMQ's
 // where dashboards and alert rules rely on those.
 #include <algorithm>
+#include <map>
 
 #include "http/api/common.h"
 #include "http/metrics/metrics.h"
@@ -9,6 +10,26 @@
 
 namespace tarry::http {
 namespace {
+
+/// Puts what needs action, either by its kind alone or with the names of its object.
+void put_alerts(MetricsText& out, Management& broker, bool per_object) {
+  constexpr const char* kName = "tarrymq_needs_action";
+  constexpr const char* kHelp = "Findings of the overview that need action";
+  std::map<std::string, uint64_t> by_kind;
+  for (const auto& one :
+       broker.records ? broker.records->alerts() : std::set<RecordOperations::Alert>()) {
+    if (!per_object) {
+      ++by_kind[one.kind];
+      continue;
+    }
+    out.gauge(kName, kHelp, 1,
+              {{"kind", one.kind}, {"vhost", one.vhost}, {"queue", one.queue}, {"name", one.name}});
+  }
+  for (const auto& [kind, count] : by_kind)
+    out.gauge(kName, kHelp, as_double(count), {{"kind", kind}});
+  // So that the metric always exists, and its sum is 0 while all is well.
+  out.gauge(kName, kHelp, 0, {{"kind", "none"}});
+}
 
 Response aggregated_metrics(Context& context, const Request&) {
   MetricsText out;
@@ -19,6 +40,7 @@ Response aggregated_metrics(Context& context, const Request&) {
   sums.set(Figure::planned, sums[Figure::planned] - info.in_delayed_exchanges);
   put_queue_sums(out, sums, context.broker.node->now());
   put_link_sums(out, context.broker);
+  put_alerts(out, context.broker, false);
   return metrics_response(out.text());
 }
 
@@ -27,6 +49,7 @@ void send_selected_metrics(Context& context, const OverviewInfo& info,
                            const MetricSelection& selection, Responder responder) {
   MetricsText head;
   put_broker_metrics(head, context, info, selection);
+  if (selection.wants(metric_group::kPerObject)) put_alerts(head, context.broker, true);
   std::vector<MetricSeries> series;
   std::vector<StreamReaders> streams = add_queue_series(context.broker, selection, series);
   add_exchange_series(context.broker, selection, series);

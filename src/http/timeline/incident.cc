@@ -7,23 +7,32 @@ namespace tarry::http {
 // These names are stored, so they must not change.
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Incident, id, topic, vhost, queue, subject, kind,
                                                 text, cause, cause_id, link_queue, kinds, severity,
-                                                audience, began_ms, ended_ms, episodes, queue_id,
-                                                cause_size, waited, failed, died, letters, is_open,
-                                                of_queues, was_emptied, told)
+                                                audience, began_ms, ended_ms, episodes, worker,
+                                                waited, failed, died, letters, is_open, of_queues,
+                                                was_emptied, was_muted, told)
 
 namespace {
 
+std::string backlog_in_words(const Incident& one) {
+  return std::string(one.ended_ms == 0 ? "So far, the backlog has" : "The backlog") + " reached " +
+         counted(one.waited, "message", "messages");
+}
+
 std::string story_of_failures(const Incident& one) {
+  const bool is_loss = one.kind != "failing" && one.kind != "breaker";
+  if (is_loss && one.cause.empty()) return one.text;
+  if (one.kind == "failing" && one.cause.empty() && one.failed == 0)
+    return "The same messages kept coming back, because a worker requeued them or crashed on them.";
   std::string story = one.cause.empty()           ? "Deliveries failed"
                       : one.cause == kNoErrorText ? "Messages failed without an error text"
                                                   : one.cause;
   story += story.ends_with('.') ? " " : ". ";
-  if (one.ended_ms == 0) story += "So far, ";
   const uint64_t dead = std::max(one.died, one.letters);
-  if (one.waited == 0) {
-    story += counted(dead, "message died.", "messages died.");
+  if (one.waited == 0 || is_loss) {
+    story +=
+        (one.ended_ms == 0 ? "So far, " : "") + counted(dead, "message died.", "messages died.");
   } else {
-    story += counted(one.waited, "message", "messages") + " waited, and " +
+    story += backlog_in_words(one) + ", and " +
              (dead == 0 ? "none died." : counted(dead, "died.", "died."));
   }
   if (one.kinds.contains("breaker")) story += " A breaker opened.";
@@ -43,6 +52,8 @@ const char* past_tense_of(const Incident& one) {
       {"planned", "Ordered groups waited behind planned jobs."},
       {"paused", "Deliveries were paused."},
       {"no_consumer", "Nobody consumed."},
+      {"backlog", "The workers did not keep up."},
+      {"dropped", "Messages were in the trash, because no queue had taken them."},
       {"disk", "The disk was nearly full or failing, so publishers were blocked."},
       {"memory", "Memory use was over its limit, so publishers were blocked."}};
   for (const auto& [name, words] : kWords) {
@@ -55,15 +66,17 @@ const char* past_tense_of(const Incident& one) {
 
 std::string Incident::story() const {
   std::string story = topic == kFailuresTopic ? story_of_failures(*this) : text;
-  if (const char* past = past_tense_of(*this); past != nullptr && ended_ms != 0) {
-    story = past;
-    if (waited > 0) story += " " + counted(waited, "message waited.", "messages waited.");
+  if (const char* past = past_tense_of(*this);
+      past != nullptr && ended_ms != 0 && topic != kFailuresTopic) {
+    story = worker.empty() ? past : "The worker '" + worker + "' was stuck.";
+    if (waited > 0) story += " " + backlog_in_words(*this) + ".";
   } else if (ended_ms != 0 && !topic.empty() && topic != kFailuresTopic) {
     story.insert(0, "At the time: ");
   }
   if (gave_way())
     story += " It may have gone on, but its vhost had too many incidents to follow this one.";
   if (was_emptied) story += " A user removed messages or the queue.";
+  if (was_muted) story += " It may have gone on, but a user muted it.";
   if (episodes > 1) story += " The trouble began " + counted(episodes, "time.", "times.");
   return story;
 }

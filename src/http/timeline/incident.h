@@ -9,13 +9,13 @@
 
 namespace tarry::http {
 
-/// A higher severity begins a new incident unless the present one is young, so that a trickle of
-/// retries or dead letters does not hide the times of an outage.
+/// Only the second and the third need action.
 enum class Severity : uint8_t { notice, deaths, outage };
 /// The last notification that was published. Like Severity, it is stored as a number.
 enum class Told : uint8_t { nothing, began_as_notice, began, ended };
 
-/// Retries, breakers and deaths of one queue belong together, and so share this topic.
+/// The failures, breakers and deaths of one queue that have one cause are one incident of this
+/// topic.
 inline constexpr const char* kFailuresTopic = "failures";
 
 /// A stretch of time in which one thing was wrong. Times are times of day.
@@ -23,19 +23,20 @@ struct Incident {
   uint64_t id = 0;
   /// One incident is open at a time for each combination of these four.
   std::string topic{}, vhost{}, queue{}, subject{};
-  std::string kind{}, text{}, cause{}, cause_id{}, link_queue{};
+  std::string kind{}, text{}, cause{}, cause_id{}, link_queue{}, worker{};
   std::set<std::string> kinds{};
   Severity severity = Severity::notice;
   Audience audience = Audience::anyone;
   uint64_t began_ms = 0, ended_ms = 0;  // It has no end while it lasts.
-  uint64_t episodes = 1, queue_id = 0, cause_size = 0;
-  uint64_t waited = 0, failed = 0;
+  uint64_t episodes = 1;
+  uint64_t waited = 0, failed = 0;  // the largest backlog, and the failed deliveries
   /// The queue's count of deaths, and the growth of its stored dead letters. Only the second
   /// includes those that a framework has moved, and only the first those that were consumed.
   uint64_t died = 0, letters = 0;
   bool is_open = false;    // It lasts, or has ended so lately that a relapse would continue it.
   bool of_queues = false;  // It comes from find_queue_concerns().
   bool was_emptied = false;  // A user has removed messages, so its end may be no recovery.
+  bool was_muted = false;    // It has ended only because a user has muted it.
   Told told = Told::nothing;
 
   friend bool operator==(const Incident&, const Incident&) = default;

@@ -18,11 +18,30 @@ constexpr uint64_t kEchoSurveys = 3;
 
 std::string incident_name(uint64_t id) { return std::string(kIncidentPrefix) + std::to_string(id); }
 
-const char* topic_of(ConcernKind kind) {
+bool is_outage(std::string_view kind) { return kind == "failing" || kind == "breaker"; }
+
+const char* topic_of(const Concern& concern) {
   using enum ConcernKind;
-  const bool fails =
-      kind == failing || kind == breaker || kind == dead_letters || kind == dropped || kind == lost;
-  return fails ? kFailuresTopic : name_of(kind);
+  if (is_outage(name_of(concern.kind)) || concern.kind == dead_letters || concern.kind == losing ||
+      concern.shown == Shown::in_timeline)
+    return kFailuresTopic;
+  // Workers that come back have the backlog of their absence to get through.
+  return name_of(concern.kind == backlog ? no_consumer : concern.kind);
+}
+
+Severity severity_of(const Concern& concern) {
+  if (!concern.needs_action) return Severity::notice;
+  const bool is_loss =
+      concern.kind == ConcernKind::dead_letters || concern.kind == ConcernKind::losing;
+  return is_loss ? Severity::deaths : Severity::outage;
+}
+
+/// An incident gets its kind, its words and its times from the concerns of the highest rank.
+std::pair<Severity, bool> rank_of(const Concern& concern) {
+  return {severity_of(concern), is_outage(name_of(concern.kind))};
+}
+std::pair<Severity, bool> rank_of(const Incident& one) {
+  return {one.severity, is_outage(one.kind)};
 }
 
 /// The cause is left out, because those who may read the log need not have rights to the queue.
@@ -41,18 +60,15 @@ std::string_view beginning_of(std::string_view text) {
   return utf8_prefix(text, std::min(command_start(text), kIncidentTextBytesMax));
 }
 
-/// Lets an incident's words and counts follow a concern that is as severe as itself.
-void describe_by(const Concern& concern, Incident& one, bool is_first) {
-  // A breaker says more than the retries that it holds.
-  if (is_first || concern.kind == ConcernKind::breaker) one.text = beginning_of(concern.text);
-  if (one.kind.empty() || concern.kind == ConcernKind::breaker) one.kind = name_of(concern.kind);
-  if (concern.cause == nullptr) return;
-  const CauseRow& row = concern.newest_cause != nullptr ? *concern.newest_cause : *concern.cause;
-  const uint64_t size = row.example.empty() ? 1 : 2 + row.waiting;
-  if (size <= one.cause_size) return;
-  one.cause = row.cause;
-  one.cause_id = row.id;
-  one.cause_size = size;
+/// Lets an incident's words follow a concern of its own rank.
+void describe_by(const Concern& concern, Incident& one) {
+  one.text = beginning_of(concern.text);
+  if (concern.kind == ConcernKind::breaker) one.kind = name_of(concern.kind);
+  if (!concern.worker.empty()) one.worker = beginning_of(concern.worker);
+  // The first few failures of an outage can point to a wrong cause.
+  if (concern.cause == nullptr || (!one.cause.empty() && one.needs_action())) return;
+  one.cause = concern.cause->cause;
+  one.cause_id = concern.cause->id;
 }
 
 }  // namespace
@@ -68,6 +84,7 @@ void IncidentBook::open(const Records& stored, uint64_t surveyed_ms, uint64_t no
       continue;
     }
     Entry& entry = entries_[incident->id] = {*incident};
+    entry.opened_ms = now_ms;
     entry.seen_ms = now_ms;  // Workers need time to come back, and to fail again.
     entry.unsaved = Unsaved::nothing;
     entry.is_stored = true;
@@ -120,8 +137,9 @@ bool IncidentBook::make_room(const Survey& survey, const std::string& vhost, con
 std::optional<uint64_t> IncidentBook::growth_of(const Concern& concern) {
   if (!concern.last_ms) return 0;
   const Part& part = parts_[1];
-  const size_t hash = std::hash<std::string>()(concern.vhost + '\0' + concern.queue + '\0' +
-                                               concern.subject + name_of(concern.kind));
+  const size_t hash =
+      std::hash<std::string>()(concern.vhost + '\0' + concern.queue + '\0' + concern.subject +
+                               '\0' + (concern.cause ? concern.cause->id : name_of(concern.kind)));
   Trace before = std::exchange(traces_[hash], {concern.size, *concern.last_ms, part.surveys});
   if (part.surveys == 0)
     before = {concern.since_ms > part.surveyed_ms ? 0 : concern.size, part.surveyed_ms};
@@ -129,90 +147,134 @@ std::optional<uint64_t> IncidentBook::growth_of(const Concern& concern) {
   return *concern.last_ms > before.last_ms ? std::optional<uint64_t>(0) : std::nullopt;
 }
 
-Severity IncidentBook::severity_of(const Survey& survey, const Concern& concern,
-                                   const Entry* open) const {
-  // A deploy, or the restart of a follower, should wake nobody.
-  const uint64_t since_ms = concern.since_ms != 0 ? concern.since_ms
-                            : open                ? open->opened_ms
-                                                  : survey.now_ms;
-  const bool is_absence = concern.kind == ConcernKind::no_consumer ||
-                          (concern.kind == ConcernKind::cluster && !concern.subject.empty());
-  const bool may_come_back = is_absence && (open == nullptr || !open->needs_action()) &&
-                             since_ms + std::min<uint64_t>(quiet_ms_ / 5, 60'000) > survey.now_ms;
-  if (!concern.needs_action || may_come_back) return Severity::notice;
-  return concern.last_ms ? Severity::deaths : Severity::outage;
+IncidentBook::Entry* IncidentBook::continued_by(const Concern& concern, std::string_view topic) {
+  if (topic != kFailuresTopic) {
+    const auto found = open_.find({topic, concern.vhost, concern.queue, concern.subject});
+    return found == open_.end() ? nullptr : found->second;
+  }
+  const CauseRow* cause = concern.cause;
+  Entry *of_cause = nullptr, *lasting = nullptr, *outage = nullptr;
+  for (auto next = open_.lower_bound({topic, concern.vhost, concern.queue, ""});
+       next != open_.end(); ++next) {
+    Entry& one = *next->second;
+    if (one.topic != topic || one.vhost != concern.vhost || one.queue != concern.queue) break;
+    if (cause ? one.cause == cause->cause : one.cause.empty()) of_cause = &one;
+    if (one.ended_ms != 0 || concern.last_ms) continue;
+    if (is_outage(one.kind)) outage = &one;
+    if (is_outage(name_of(concern.kind)) ? is_outage(one.kind) : one.severity == Severity::deaths)
+      lasting = &one;
+  }
+  // An outage often has several errors, so only one that is newer than the incident ends it.
+  const bool has_new_cause = lasting && lasting->needs_action() && !lasting->cause.empty() &&
+                             cause && cause->first_ms > lasting->opened_ms;
+  if (has_new_cause && cause->waiting + cause->dead < kNewCauseMessagesMin) return lasting;
+  if (lasting && !has_new_cause) return lasting;
+  return of_cause || cause ? of_cause : outage;
+}
+
+bool IncidentBook::is_earlier(const Survey& survey, const Entry& entry,
+                              const Concern& concern) const {
+  constexpr uint64_t kSlackMs = 10'000;
+  if (concern.since_ms == 0) return entry.opened_ms + quiet_ms_ < survey.now_ms;
+  return entry.began_ms + kSlackMs < survey.day.from_broker_ms(concern.since_ms);
 }
 
 void IncidentBook::see(const Survey& survey, const Concern& concern) {
+  if (concern.shown == Shown::in_list) return;
   const std::lock_guard lock(mutex_);
   take(survey, concern);
 }
 
 void IncidentBook::take(const Survey& survey, const Concern& concern) {
   const auto growth = growth_of(concern);
-  if (!growth) return;
-  const char* topic = topic_of(concern.kind);
-  const auto found = open_.find({topic, concern.vhost, concern.queue, concern.subject});
-  Entry* entry = found == open_.end() ? nullptr : found->second;
-  const Severity severity = severity_of(survey, concern, entry);
-  const bool needs_room =
-      entry == nullptr || (!entry->needs_action() && severity > entry->severity);
+  if (!growth && !concern.needs_action) return;
+  const char* topic = topic_of(concern);
+  Entry* entry = continued_by(concern, topic);
+  // The trash has an incident of its own, so its messages only count for one that has their cause.
+  if (entry == nullptr && concern.kind == ConcernKind::dropped && concern.last_ms) return;
+  const Severity severity = severity_of(concern);
+  const bool needs_room = entry == nullptr || (!entry->needs_action() && concern.needs_action);
   if (needs_room && !make_room(survey, concern.vhost, topic, severity)) {
-    ++parts_.at(survey.of_queues).unrecorded.at(severity != Severity::notice);
+    ++parts_.at(survey.of_queues).unrecorded.at(concern.needs_action);
     if (entry == nullptr) return;
   } else if (entry == nullptr) {
     entry = &begin(survey, concern, severity, topic);
-  } else if (severity > entry->severity && entry->opened_ms + quiet_ms_ < survey.now_ms) {
+  } else if (rank_of(concern) > rank_of(*entry) && is_earlier(survey, *entry, concern)) {
     close(*entry, survey.day.from_broker_ms(survey.now_ms));
     entry = &begin(survey, concern, severity, topic);
-  } else if (severity > entry->severity) {
+  } else if (rank_of(concern) > rank_of(*entry)) {
+    describe_by(concern, *entry);
     count_open(*entry, false);
     entry->severity = severity;
     count_open(*entry, true);
     entry->kind = name_of(concern.kind);
-    entry->is_seen = false;
+    entry->ended_ms = 0;
+    if (concern.since_ms != 0)
+      entry->began_ms = std::min(entry->began_ms, survey.day.from_broker_ms(concern.since_ms));
     entry->unsaved = Unsaved::state;
     if (needs_room) log_incident(*entry);
   }
-  const Incident before = static_cast<const Incident&>(*entry);
-  entry->kinds.insert(name_of(concern.kind));
-  entry->queue_id = concern.queue_id;
-  if (concern.kind != ConcernKind::lost && entry->topic == kFailuresTopic)
-    entry->letters += *growth;
-  if (!concern.last_ms) entry->waited = std::max(entry->waited, concern.waiting);
-  if (severity >= entry->severity) {
-    describe_by(concern, *entry, !std::exchange(entry->is_seen, true));
-    entry->seen_ms = survey.now_ms;
-    if (std::exchange(entry->ended_ms, 0) != 0 && !concern.last_ms) ++entry->episodes;
+  update(survey, concern, *entry, growth.value_or(0));
+}
+
+void IncidentBook::update(const Survey& survey, const Concern& concern, Entry& entry,
+                          uint64_t growth) {
+  const Incident before = static_cast<const Incident&>(entry);
+  entry.kinds.insert(name_of(concern.kind));
+  if (entry.topic == kFailuresTopic) entry.letters += growth;
+  if (!concern.last_ms) entry.waited = std::max(entry.waited, concern.backlog);
+  if (concern.is_muted && entry.needs_action()) entry.was_muted = true;
+  const bool is_own = rank_of(concern) >= rank_of(entry);
+  if (is_own) describe_by(concern, entry);
+  if (is_own || concern.needs_action) {
+    entry.is_seen = true;
+    const bool was_muted = std::exchange(entry.was_muted, false);
+    entry.seen_ms = survey.now_ms;
+    const uint64_t until_ms = concern.needs_action ? concern.last_ms.value_or(concern.until_ms) : 0;
+    entry.until_ms = std::max(entry.until_ms, until_ms != 0 ? until_ms : survey.now_ms);
+    if (std::exchange(entry.ended_ms, 0) != 0 && !concern.last_ms && is_own && !was_muted) {
+      ++entry.episodes;
+      entry.earlier_failed = entry.failed;
+      entry.earlier_died = entry.died;
+    }
   }
-  if (before != *entry) entry->unsaved = std::max(entry->unsaved, Unsaved::counts);
+  // The deaths of a known cause are counted as letters.
+  if (is_own || concern.cause == nullptr) {
+    entry.failed = std::max(entry.failed, entry.earlier_failed + concern.failed);
+    entry.died = std::max(entry.died, entry.earlier_died + concern.died);
+  }
+  if (before != entry) entry.unsaved = std::max(entry.unsaved, Unsaved::counts);
 }
 
 IncidentBook::Entry& IncidentBook::begin(const Survey& survey, const Concern& concern,
                                          Severity severity, const char* topic) {
   const Part& part = parts_.at(survey.of_queues);
-  // Only these two are noticed long after their trouble began.
-  const bool is_dated = concern.kind == ConcernKind::stuck ||
-                        concern.kind == ConcernKind::feed_stopped ||
-                        concern.since_ms > part.surveyed_ms;
+  // Other concerns are dated by their oldest message, which may be from an earlier incident.
+  const bool is_dated =
+      concern.since_ms > part.surveyed_ms ||
+      (concern.since_ms != 0 && !concern.last_ms && concern.kind != ConcernKind::dropped);
   const uint64_t began_ms = is_dated ? std::min(concern.since_ms, survey.now_ms) : survey.now_ms;
   const uint64_t id = next_id_++;
-  Entry& entry = entries_[id] = {Incident{.id = id,
-                                          .topic = topic,
-                                          .vhost = concern.vhost,
-                                          .queue = concern.queue,
-                                          .subject = concern.subject,
-                                          .kind = name_of(concern.kind),
-                                          .link_queue = concern.link_queue,
-                                          .severity = severity,
-                                          .audience = concern.audience,
-                                          .began_ms = survey.day.from_broker_ms(began_ms),
-                                          .is_open = true,
-                                          .of_queues = survey.of_queues},
-                                 survey.now_ms};
+  Entry& entry = entries_[id] = {
+      Incident{.id = id,
+               .topic = topic,
+               .vhost = concern.vhost,
+               .queue = concern.queue,
+               .subject =
+                   std::string_view(topic) == kFailuresTopic ? std::to_string(id) : concern.subject,
+               .kind = name_of(concern.kind),
+               .link_queue = concern.link_queue,
+               .severity = severity,
+               .audience = concern.audience,
+               .began_ms = survey.day.from_broker_ms(began_ms),
+               .is_open = true,
+               .of_queues = survey.of_queues},
+      survey.now_ms};
   for (const auto& [other_id, other] : entries_) {
     if (other.end_told_in != 0 && other.end_told_in + kEchoSurveys > part.surveys &&
-        other.key() == entry.key())
+        std::tie(other.topic, other.vhost, other.queue) ==
+            std::tie(entry.topic, entry.vhost, entry.queue) &&
+        (entry.topic == kFailuresTopic || other.subject == entry.subject))
       entry.echoes = other.echoes + 1;
   }
   open_[entry.key()] = &entry;
@@ -231,7 +293,7 @@ void IncidentBook::close(Entry& entry, uint64_t time_of_day_ms) {
   log_incident(entry);
 }
 
-void IncidentBook::finish(const Survey& survey, const Week::Slice& failures,
+void IncidentBook::finish(const Survey& survey,
                           const std::function<bool(const Incident&)>& was_emptied) {
   const std::lock_guard lock(mutex_);
   Part& part = parts_.at(survey.of_queues);
@@ -251,15 +313,11 @@ void IncidentBook::finish(const Survey& survey, const Week::Slice& failures,
   for (auto next = open_.begin(); next != open_.end();) {
     Entry& entry = *next++->second;
     if (entry.of_queues != survey.of_queues) continue;
-    const Week::Row* row = failures.find(entry.queue_id);
-    if (row != nullptr && (entry.is_seen || entry.topic == kFailuresTopic)) {
-      entry.failed += row->failed();
-      entry.died += row->died();
-      entry.unsaved = std::max(entry.unsaved, Unsaved::counts);
-    }
     if (std::exchange(entry.is_seen, false)) continue;
     if (entry.ended_ms == 0) {
-      entry.ended_ms = std::max(end_ms, entry.began_ms);
+      const bool has_lingered = entry.until_ms != 0 && entry.until_ms < entry.seen_ms;
+      entry.ended_ms = std::max(has_lingered ? survey.day.from_broker_ms(entry.until_ms) : end_ms,
+                                entry.began_ms);
       entry.was_emptied = entry.waited > 0 && was_emptied && was_emptied(entry);
       entry.unsaved = Unsaved::state;
     }

@@ -7,7 +7,6 @@
 #include <unordered_map>
 #include <vector>
 
-#include "http/api/week.h"
 #include "http/timeline/incident.h"
 #include "tarrymq/runtime/fair_share.h"
 
@@ -29,9 +28,8 @@ class IncidentBook {
   /// Takes the stored incidents. `surveyed_ms` is the broker time up to which they are complete.
   void open(const Records& stored, uint64_t surveyed_ms, uint64_t now_ms);
   void see(const Survey& survey, const Concern& concern);
-  /// Ends the incidents that the survey has not seen, and adds `failures` to their counts.
-  void finish(const Survey& survey, const Week::Slice& failures = {},
-              const std::function<bool(const Incident&)>& was_emptied = {});
+  /// Ends the incidents that the survey has not seen.
+  void finish(const Survey& survey, const std::function<bool(const Incident&)>& was_emptied = {});
   /// Adds something that is already over.
   void add(Incident incident);
   /// Leaves a deleted vhost's incidents to administrators, because another vhost may get its name.
@@ -49,7 +47,8 @@ class IncidentBook {
  private:
   enum class Unsaved : uint8_t { nothing, counts, state };
   struct Entry : Incident {
-    uint64_t opened_ms = 0, seen_ms = 0;  // broker time
+    uint64_t opened_ms = 0, seen_ms = 0, until_ms = 0;  // broker time; the last as in Concern
+    uint64_t earlier_failed = 0, earlier_died = 0;      // before the present episode
     uint64_t end_told_in = 0;             // the number of a survey
     uint32_t echoes = 0;  // how often in a row the trouble has followed the news of its own end
     Unsaved unsaved = Unsaved::state;
@@ -68,7 +67,11 @@ class IncidentBook {
   void take(const Survey& survey, const Concern& concern);
   /// Returns by how much the traces of past events have grown, or nothing if there is no new event.
   std::optional<uint64_t> growth_of(const Concern& concern);
-  Severity severity_of(const Survey& survey, const Concern& concern, const Entry* open) const;
+  /// Returns the open incident that a concern continues, or null.
+  Entry* continued_by(const Concern& concern, std::string_view topic);
+  /// Says whether an open incident had begun long before a concern that outranks it.
+  bool is_earlier(const Survey& survey, const Entry& entry, const Concern& concern) const;
+  void update(const Survey& survey, const Concern& concern, Entry& entry, uint64_t growth);
   Entry& begin(const Survey& survey, const Concern& concern, Severity severity, const char* topic);
   void close(Entry& entry, uint64_t time_of_day_ms);
   /// Failures and other trouble, as notices and otherwise, each have their own share of the open

@@ -18,10 +18,10 @@ std::string chat_line(const Incident& one, const std::string& broker) {
   const auto clock = [](uint64_t ms) {
     return instant_text(static_cast<int64_t>(ms)).substr(11, 5);
   };
-  std::string line = one.is_open
-                         ? "Since " + clock(one.began_ms) + " UTC"
-                         : "Over after " + rough_duration_text(one.ended_ms - one.began_ms) +
-                               ", at " + clock(one.ended_ms) + " UTC";
+  std::string line = one.is_open ? "Since " + clock(one.began_ms) + " UTC"
+                                 : (one.was_muted ? "Muted after " : "Over after ") +
+                                       rough_duration_text(one.ended_ms - one.began_ms) + ", at " +
+                                       clock(one.ended_ms) + " UTC";
   line += ", " + (one.queue.empty() ? broker : one.queue);
   if (!one.vhost.empty() && one.vhost != "/") line += " in " + one.vhost;
   return without_markup(line + ": " + one.story());

@@ -3,6 +3,7 @@
 #include <ctime>
 
 #include "http/json/filter_json.h"
+#include "http/watch/watch_book.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/runtime/cluster_control.h"
@@ -16,6 +17,11 @@ constexpr const char* kRunRecord = "run";
 constexpr int64_t kHeartbeatMs = 30'000, kSavePauseMsMax = 60'000;
 /// Figures and counts are saved less often if they would take more than this.
 constexpr size_t kSavedBytesPerMs = 8;
+constexpr size_t kAlertsMax = 1000;
+
+void cut_alerts(std::vector<RecordOperations::Alert>& alerts) {
+  keep_fairly(alerts, kAlertsMax, &RecordOperations::Alert::vhost, std::less<>());
+}
 
 int64_t thread_cpu_ns() {
   timespec time{};
@@ -48,6 +54,7 @@ Recorder::Recorder(Context& context, const HttpSettings& settings)
     Records stored = records_->take_stored();
     context.history.set_broker_time(stats_now(), context.broker.node->now());
     context.history.week.open(stored, process_memory.sizes.week_bytes, node.now_ms);
+    context.watches->open(stored, process_memory.sizes.week_bytes / 2, node.now_ms);
     const Json note = Json::parse(stored[kRunRecord], nullptr, false);
     BodyReader reader(note);
     const auto now_ms = static_cast<int64_t>(node.now_ms);
@@ -144,26 +151,49 @@ IncidentBook::Survey Recorder::survey(bool of_queues) const {
   return {of_queues, context_.broker.node->now().floor_ms(), context_.broker.node->time_of_day()};
 }
 
+void Recorder::see(const IncidentBook::Survey& survey, const Concern& concern) {
+  incidents_.see(survey, concern);
+  // The metrics' own port needs no login.
+  if (!concern.needs_action || concern.audience == Audience::administrator) return;
+  auto& alerts = new_alerts_.at(survey.of_queues);
+  alerts.push_back({name_of(concern.kind), concern.vhost, concern.queue, concern.subject});
+  if (alerts.size() >= 2 * kAlertsMax) cut_alerts(alerts);
+}
+
+void Recorder::publish_alerts(bool of_queues) {
+  cut_alerts(alerts_.at(of_queues) = std::exchange(new_alerts_.at(of_queues), {}));
+  std::set<RecordOperations::Alert> all;
+  for (const auto& some : alerts_) all.insert(some.begin(), some.end());
+  records_->set_alerts(std::move(all));
+}
+
 void Recorder::survey_node() {
   const IncidentBook::Survey present = survey(false);
   OverviewInfo node = context_.broker.node->status();
   node.disk_alarm |= records_->had_disk_alarm.exchange(false);
   node.memory_alarm |= records_->had_memory_alarm.exchange(false);
-  find_node_concerns(context_, {"", {"administrator"}}, "", node,
-                     [&](const Concern& concern) { incidents_.see(present, concern); });
+  std::set<std::string> troubled;
+  find_node_concerns(context_, {"", {"administrator"}}, "", node, [&](const Concern& concern) {
+    if (concern.kind == ConcernKind::cluster) troubled.insert(concern.subject);
+    see(present, concern);
+  });
+  context_.watches->note_trouble(troubled, present.now_ms, context_.incident_quiet_ms);
   incidents_.finish(present);
+  publish_alerts(false);
 }
 
 void Recorder::survey_queues() {
   constexpr int64_t kPauseFactor = 20;  // The shards do much of this work.
   const auto present = std::make_shared<IncidentBook::Survey>(survey(true));
   queue_survey_ = present;
+  new_alerts_[1].clear();  // The last survey may have failed halfway.
   find_queue_concerns(
-      context_, {.user = "", .unrestricted = true}, "", thread_.adopt(Responder(nullptr)),
-      [this, present](const Concern& concern) { incidents_.see(*present, concern); },
+      context_, {.login = {.user = "", .unrestricted = true}, .learns = true},
+      thread_.adopt(Responder(nullptr)),
+      [this, present](const Concern& concern) { see(*present, concern); },
       [this, present, began = stats_now()] {
-        incidents_.finish(*present, context_.history.week.take_failures(),
-                          emptied_queues(*context_.broker.audit));
+        incidents_.finish(*present, emptied_queues(*context_.broker.audit));
+        publish_alerts(true);
         surveyed_ms_ = context_.broker.node->now().floor_ms();
         const int64_t took_ms = (stats_now().ns - began.ns) / 1'000'000;
         next_queue_survey_ = began.plus_ms(std::min(kPauseFactor * took_ms, kHeartbeatMs));
@@ -183,6 +213,7 @@ void Recorder::save() {
   const bool all = (is_last || now >= next_full_save_) && !node.disk_alarm;
   Records changes;
   incidents_.take_changes(changes, all);
+  if (!node.disk_alarm) context_.watches->take_changes(changes, is_last);
   if (all) {
     context_.history.week.take_changes(changes);
     size_t bytes = 0;

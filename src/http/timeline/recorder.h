@@ -37,6 +37,9 @@ class Recorder {
   IncidentBook::Survey survey(bool of_queues) const;
   void survey_node();
   void survey_queues();
+  /// Passes a concern on to the incidents, and keeps it for the metrics if it needs action.
+  void see(const IncidentBook::Survey& survey, const Concern& concern);
+  void publish_alerts(bool of_queues);
   void save();
 
   Context& context_;
@@ -44,6 +47,8 @@ class Recorder {
   Run run_;
   uint64_t surveyed_ms_ = 0;  // Dead letters after this broker time are news, also to the next run.
   IncidentBook incidents_;
+  /// By Survey::of_queues: those of the survey that is under way, and those of the last one.
+  std::array<std::vector<RecordOperations::Alert>, 2> new_alerts_, alerts_;
   std::atomic<bool> round_is_posted_{false};
   std::weak_ptr<void> queue_survey_;  // It lives while one is under way.
   SteadyTime next_round_{}, next_queue_survey_{}, next_full_save_{}, next_heartbeat_{};

@@ -30,7 +30,7 @@ class Attention : public ManagementWorld {
     row.queue = name;
     row.cause = text;
     row.id = "id of " + text;
-    row.waiting = waiting;
+    row.waiting = row.failed_waiting = waiting;
     row.dead = dead;
     row.first_ms = last_ms - 1000;
     row.last_ms = row.last_dead_ms = last_ms;
@@ -88,7 +88,9 @@ TEST_F(Attention, WhatNeedsActionComesFirst) {
   queue("paused", {{Figure::paused, 1}});
   queue("unread", {{Figure::ready, 9}});
   queue("failing", {});
-  queue("lost", {{Figure::ready, 1}, {Figure::consumer_left_ms, kAnHourAgoMs}});
+  queue("lost", {{Figure::ready, 1},
+                 {Figure::ready_since_ms, kAnHourAgoMs},
+                 {Figure::consumer_left_ms, kAnHourAgoMs}});
   queue("halted", {{Figure::halted, 2}});
   queue("open", {{Figure::breaker_open, 1}});
   queue("tenants", {{Figure::groups_breaker_open, 3}});
@@ -96,10 +98,10 @@ TEST_F(Attention, WhatNeedsActionComesFirst) {
   cause("halted", "bug", 2, 0);
   cause("deleted", "bug", 0, 1);
   EXPECT_THAT(said(), ElementsAre("action alarm", "action breaker tenants", "action breaker open",
-                                  "action halted halted", "action failing failing",
-                                  "action dead_letters deleted", "action no_consumer lost",
-                                  "notice paused paused", "notice no_consumer unread"));
-  EXPECT_EQ(items()[6]["since"], kAnHourAgoMs);
+                                  "action halted halted", "action no_consumer lost",
+                                  "notice paused paused", "notice failing failing",
+                                  "notice no_consumer unread", "notice dead_letters deleted"));
+  EXPECT_EQ(items()[4]["since"], kAnHourAgoMs);
 }
 
 TEST_F(Attention, TheTopCauseIsTheLargestThatStillOccurs) {
@@ -125,12 +127,15 @@ TEST_F(Attention, OldFailuresAndAFewRetriesAreNotices) {
 }
 
 TEST_F(Attention, DeadLetterQueuesAndWaitQueuesNeedNoConsumer) {
-  queue("letters", {{Figure::ready, 3}, {Figure::consumer_left_ms, kAnHourAgoMs}});
+  queue("letters", {{Figure::ready, 3},
+                    {Figure::ready_since_ms, kAnHourAgoMs},
+                    {Figure::consumer_left_ms, kAnHourAgoMs}});
   queue("expired", {{Figure::ready, 3}});
   queue("wait", {{Figure::ready, 3}, {Figure::expires_onward, 1}});
-  queue(
-      "work",
-      {{Figure::ready, 3}, {Figure::expires_onward, 1}, {Figure::consumer_left_ms, kAnHourAgoMs}});
+  queue("work", {{Figure::ready, 3},
+                 {Figure::ready_since_ms, kAnHourAgoMs},
+                 {Figure::expires_onward, 1},
+                 {Figure::consumer_left_ms, kAnHourAgoMs}});
   CauseRow& rejected = cause("a", "bug", 0, 3, kAnHourAgoMs);
   rejected.reasons = {{"rejected", 3}};
   rejected.stored_in = {{"letters", 3}};
@@ -141,27 +146,20 @@ TEST_F(Attention, DeadLetterQueuesAndWaitQueuesNeedNoConsumer) {
                                   "notice dead_letters a"));
 }
 
-TEST_F(Attention, WhatExpiresInAWaitQueueNeedsNoAction) {
+TEST_F(Attention, WhatExpiresNeedsActionOnlyIfTheQueueHasWorkers) {
   queue("wait", {{Figure::expires_onward, 1}});
-  queue("slow", {{Figure::expires_onward, 1}, {Figure::consumers, 1}});
-  for (const char* name : {"wait", "slow"}) cause(name, "Expired", 0, 3).reasons = {{"expired", 3}};
-  EXPECT_THAT(said(), ElementsAre("action dead_letters slow", "notice dead_letters wait"));
-}
-
-TEST_F(Attention, RetriesThatBlockAllGroupsNeedAction) {
-  for (const auto& [name, groups] : {std::pair{"all", 3U}, {"some", 4U}}) {
-    queue(name, {{Figure::ready, 900},
-                 {Figure::consumers, 1},
-                 {Figure::groups, groups},
-                 {Figure::ready_since_ms, kAnHourAgoMs}});
-    cause(name, "bank", 3, 0);
+  queue("slow", {{Figure::expires_onward, 1}, {Figure::consumers, 1}, {Figure::acked, 1}});
+  for (QueueInfo& one : broker.queue_list) {
+    one.numbers.set(Figure::dead_lettered, DeathReason::expired, 30);
+    cause(one.name, "Expired", 0, 30).reasons = {{"expired", 30}};
   }
-  EXPECT_THAT(said(), ElementsAre("action failing all", "notice failing some"));
+  EXPECT_THAT(said(), ElementsAre("action dead_letters slow", "notice dead_letters wait"));
 }
 
 TEST_F(Attention, AShovelWithAFullTargetIsNoStuckWorker) {
   for (const char* name : {"shovelled", "worked"})
-    queue(name, {{Figure::consumers, 1}, {Figure::busy_since_ms, kAnHourAgoMs}});
+    queue(name,
+          {{Figure::consumers, 1}, {Figure::unacked, 1}, {Figure::busy_since_ms, kAnHourAgoMs}});
   LinkStatus& link = broker.link_list.emplace_back();
   link.vhost = "/";
   link.source.place.queue = "shovelled";

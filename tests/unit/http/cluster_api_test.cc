@@ -195,6 +195,7 @@ TEST_F(ClusterHttp, TheStatusHasTheMembersUnderTheirOwnNames) {
 }
 
 TEST_F(ClusterHttp, ADegradedClusterNeedsAttention) {
+  settings.incident_quiet_ms = 0;  // A node then gets no time to come back.
   const auto items = [&](std::string_view user) {
     return call("GET", "/api/attention", "", user).json()["items"];
   };
@@ -215,7 +216,24 @@ TEST_F(ClusterHttp, ADegradedClusterNeedsAttention) {
             "The cluster cannot confirm messages, so publishers wait.");
 }
 
+TEST_F(ClusterHttp, AFollowerGetsAMinuteToComeBack) {
+  constexpr uint64_t kNowMs = 1'700'000'000'000;
+  broker.overview_info.now_ms = kNowMs;
+  cluster.lose(2);
+  const auto level_after = [&](uint64_t ms) {
+    cluster.change([ms](ClusterStatus& status) {
+      status.time_ms = kNowMs;
+      status.members[2].stalled_ms = ms;
+    });
+    return get("/api/attention")["items"].at(0)["level"];
+  };
+  EXPECT_EQ(level_after(0), "notice");
+  EXPECT_EQ(level_after(59'000), "notice");
+  EXPECT_EQ(level_after(60'000), "action");
+}
+
 TEST_F(ClusterHttp, AStalledFollowerWrongClocksAndAForgottenUpgradeNeedActionOnlyBeyondALimit) {
+  settings.incident_quiet_ms = 0;
   const auto seen_after = [&](const std::function<void(ClusterStatus&)>& change) {
     cluster.change([&](ClusterStatus& status) {
       status = FakeCluster().status();

@@ -27,16 +27,28 @@ class Incidents : public ::testing::Test {
             .cause = &bank,
             .vhost = vhost,
             .queue = queue,
-            .waiting = count};
+            .backlog = count};
   }
-  Concern dead(uint64_t count) {
+  static Concern muted(Concern concern) {
+    concern.needs_action = false;
+    concern.is_muted = true;
+    return concern;
+  }
+  Concern dead(uint64_t count, const CauseRow& cause) {
     return {.kind = ConcernKind::dead_letters,
-            .needs_action = true,
             .size = count,
-            .cause = &bank,
+            .cause = &cause,
+            .since_ms = cause.first_ms,
             .last_ms = now_ms,
             .vhost = "/",
-            .queue = "q"};
+            .queue = "q",
+            .shown = Shown::in_timeline};
+  }
+  Concern outage(const CauseRow& cause) {
+    Concern concern = failing(50);
+    concern.cause = &cause;
+    concern.since_ms = now_ms + kMinute;
+    return concern;
   }
   void pass(uint64_t minutes, const std::vector<Concern>& concerns = {}) {
     for (uint64_t i = 0; i < minutes; ++i) {
@@ -65,7 +77,7 @@ class Incidents : public ::testing::Test {
     return lines;
   }
 
-  const CauseRow bank{"/", "q", "HTTP 503", "", "id"};
+  const CauseRow bank{"/", "q", "HTTP 503", "", "id"}, input{"/", "q", "no address", "", "other"};
   uint64_t now_ms = 0;
   Records disk;
   Lines told;
@@ -79,9 +91,8 @@ TEST_F(Incidents, AFlappingQueueIsOneIncidentAlsoAcrossARestart) {
     if (i == 10) restart(60);
   }
   pass(5);
-  EXPECT_EQ(
-      stories(),
-      Lines{"1-138 HTTP 503. 1,204 messages waited, and none died. The trouble began 20 times."});
+  EXPECT_EQ(stories(), Lines{"1-138 HTTP 503. The backlog reached 1,204 messages, and none died. "
+                             "The trouble began 20 times."});
   EXPECT_EQ(told, (Lines{"action began", "action ended"}));
 }
 
@@ -89,49 +100,68 @@ TEST_F(Incidents, WhatARestartHasCuredEndedWithTheLastRun) {
   pass(3, {failing(10)});
   restart(60);
   pass(1);
-  EXPECT_EQ(stories(), Lines{"1-3 HTTP 503. 10 messages waited, and none died."});
+  EXPECT_EQ(stories(), Lines{"1-3 HTTP 503. The backlog reached 10 messages, and none died."});
 }
 
-TEST_F(Incidents, ATrickleOfRetriesDoesNotHideTheTimesOfAnOutage) {
-  pass(100, {failing(1)});
-  pass(40, {failing(500)});
-  pass(100, {failing(2)});
-  EXPECT_EQ(stories(), (Lines{"146-0 HTTP 503. So far, 2 messages waited, and none died.",
-                              "101-141 HTTP 503. 500 messages waited, and none died.",
-                              "1-101 HTTP 503. 1 message waited, and none died."}));
-}
-
-TEST_F(Incidents, AnOutageIncludesItsFirstRetriesAndOnlyItsOwnDeadLetters) {
-  const Concern old = dead(380);
+TEST_F(Incidents, AnOutageHasItsOwnBeginningAndOnlyItsOwnDeadLetters) {
+  const Concern old = dead(380, bank);
   pass(10, {old});
-  pass(1, {failing(1), old});
-  pass(9, {failing(50), old});
-  const Concern more = dead(383);
+  pass(2, {old, dead(1, input)});
+  const Concern down = outage(bank);
+  pass(4, {down, old, dead(2, input)});
+  const Concern more = dead(383, bank);
+  pass(5, {down, more});
   pass(30, {more});
   restart(1);
   pass(30, {more});
-  EXPECT_EQ(stories(), Lines{"11-21 HTTP 503. 50 messages waited, and 3 died."});
-  EXPECT_EQ(told, (Lines{"notice began", "action began", "action ended"}));
+  EXPECT_EQ(stories(), (Lines{"13-22 HTTP 503. The backlog reached 50 messages, and 3 died.",
+                              "11-14 no address. 2 messages died."}));
+  EXPECT_EQ(told, (Lines{"notice began", "action began", "notice ended", "action ended"}));
 }
 
-TEST_F(Incidents, ConsumersGetAMinuteToComeBack) {
-  const Concern gone{.kind = ConcernKind::no_consumer,
+TEST_F(Incidents, AnOutageDoesNotBeginWithTheEarlierDeathsOfItsCause) {
+  pass(1);
+  for (uint64_t count = 1; count <= 3; ++count) pass(1, {dead(count, bank)});
+  pass(2, {outage(bank)});
+  pass(1);
+  EXPECT_EQ(stories(), (Lines{"5-7 HTTP 503. The backlog reached 50 messages, and none died.",
+                              "2-5 HTTP 503. 3 messages died."}));
+}
+
+TEST_F(Incidents, AnotherCauseBeginsAnIncidentUnlessItWasPartOfTheOutage) {
+  pass(2, {outage(bank)});
+  pass(2, {outage(input)});  // It has no first time, so it is older than the incident.
+  ASSERT_EQ(all().size(), 1U);
+  CauseRow later{"/", "q", "disk full", "", "third", 3};
+  later.first_ms = now_ms + 1;
+  pass(2, {outage(later)});
+  pass(2);
+  pass(2, {outage(input)});
+  pass(1);
+  EXPECT_EQ(stories(), (Lines{"9-11 no address. The backlog reached 50 messages, and none died.",
+                              "5-7 disk full. The backlog reached 50 messages, and none died.",
+                              "1-5 HTTP 503. The backlog reached 50 messages, and none died."}));
+}
+
+TEST_F(Incidents, TheEndIsNotToldWhileTheOverviewIsRed) {
+  pass(1);
+  const Concern lost{.kind = ConcernKind::lost,
                      .needs_action = true,
-                     .since_ms = kMinute / 2,
+                     .size = 3,
+                     .last_ms = now_ms + 1,
                      .vhost = "/",
                      .queue = "q"};
-  pass(2, {gone});
-  EXPECT_EQ(told, (Lines{"notice began", "action began"}));
+  pass(15, {lost});
+  EXPECT_EQ(told, Lines{"action began"});
+  pass(5);
+  EXPECT_EQ(told, (Lines{"action began", "action ended"}));
 }
 
-TEST_F(Incidents, AFollowerGetsAMinuteToComeBack) {
-  pass(2, {{.kind = ConcernKind::cluster,
-            .needs_action = true,
-            .text = "It is down.",
-            .subject = "b"}});
-  pass(1);
-  EXPECT_EQ(told, (Lines{"notice began", "action began"}));
-  EXPECT_EQ(stories(), Lines{"1-3 At the time: It is down."});
+TEST_F(Incidents, AMuteIsNoRecovery) {
+  pass(2, {failing(10)});
+  pass(5, {muted(failing(10))});
+  EXPECT_THAT(stories().back(), ::testing::EndsWith("It may have gone on, but a user muted it."));
+  EXPECT_EQ(told, (Lines{"action began", "action ended"}));
 }
 
 TEST_F(Incidents, TroubleThatEachNotificationCausesComesToAnEnd) {
@@ -212,8 +242,9 @@ TEST_F(Incidents, StoredOnesKeepOpeningAndBrokenOnesAreErased) {
   disk = {{"incident-7", stored}, {"incident-8", "{"}, {"incident-9", R"({"id": "9"})"}};
   restart(0);
   pass(1);
-  ASSERT_EQ(stories(), Lines{"1-2 c. 4 messages waited, and 6 died. A breaker opened."});
-  EXPECT_EQ(disk, (Records{{"incident-7", all().front().stored()}}));
+  ASSERT_EQ(stories(),
+            Lines{"1-2 c. The backlog reached 4 messages, and 6 died. A breaker opened."});
+  EXPECT_EQ(disk, (Records{{"incident-7", stored}}));
   EXPECT_TRUE(told.empty());
 }
 

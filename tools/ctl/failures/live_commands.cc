@@ -129,7 +129,8 @@ std::vector<std::string> top_lines(const Json& look, std::optional<size_t> width
     if (item.contains("cluster"))
       place.insert(0, text_at(item, "cluster") + (place.empty() ? "" : ": "));
     std::string text = (item.at("level") == "action" ? "! " : "- ") + place +
-                       (place.empty() ? "" : ": ") + text_at(item, "text");
+                       (place.empty() ? "" : ": ") +
+                       (item.value("muted", false) ? "(muted) " : "") + text_at(item, "text");
     if (item.at("cause").is_string()) {
       // This text ends in a command, which nothing may follow on its line.
       if (item.at("kind") == "dropped") {

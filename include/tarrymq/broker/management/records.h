@@ -2,6 +2,8 @@
 
 #include <atomic>
 #include <map>
+#include <mutex>
+#include <set>
 #include <string>
 
 #include "tarrymq/broker/management.h"
@@ -27,6 +29,25 @@ class RecordOperations {
 
   /// An alarm sets its flag when it begins, because it may end before the recorder looks.
   std::atomic<bool> had_disk_alarm{false}, had_memory_alarm{false};
+
+  /// One finding that needs action. `name` is that of a link, an exchange or a node, or "".
+  struct Alert {
+    std::string kind, vhost, queue, name;
+    friend auto operator<=>(const Alert&, const Alert&) = default;
+  };
+  /// The recorder keeps these up to date for the metrics, which may have a server of their own.
+  void set_alerts(std::set<Alert> alerts) {
+    const std::lock_guard lock(alerts_mutex_);
+    alerts_.swap(alerts);
+  }
+  std::set<Alert> alerts() const {
+    const std::lock_guard lock(alerts_mutex_);
+    return alerts_;
+  }
+
+ private:
+  mutable std::mutex alerts_mutex_;
+  std::set<Alert> alerts_;
 };
 
 }  // namespace tarry

@@ -35,12 +35,15 @@ const KINDS = {
   notifications: ['Notifications', () => link(['exchanges'])],
   no_stream: ['No stream', queue_tab('')],
   lost: ['Lost', queue_tab('trash')],
+  losing: ['Losing jobs', queue_tab('trash')],
+  unroutable: ['Unroutable', () => link(['exchanges'])],
   dropped: ['Dropped', queue_tab('trash')],
   no_target: ['No target', queue_tab('dead')],
   due_time: ['Unreadable time', queue_tab('flow')],
   planned: ['Held up', (item) => link(['queues', item.vhost, item.queue], { tab: 'groups', state: 'planned' })],
   dead_letters: ['Dead letters', cause_page],
   no_consumer: ['No consumer', queue_tab('')],
+  backlog: ['Backlog', queue_tab('')],
   failing: ['Failing', (item) => (item.cause ? cause_page(item) : queue_tab('')(item))],
   paused: ['Paused', queue_tab('')],
   older_rule: ['Older rule', () => link(['retries'], { tab: 'rules' })],
@@ -58,7 +61,7 @@ function Finding({ item, with_cause }) {
   const to = place(item);
   return html`
     <${to ? 'a' : 'div'} class="finding ${item.level}" href=${to}>
-      <span class="kind">${label}</span>
+      <span class="kind">${label}${item.muted && ' (muted)'}</span>
       <span class="says"><span role=${item.kind === 'alarm' ? 'alert' : undefined}>${visible(item.text)}</span>
         ${with_cause && html` <span class="cause"><span class="quiet">Top cause: </span><span class="name">${visible(item.cause)}</span></span>`}</span>
       ${item.since && html`<${Since} at=${item.since} />`}
@@ -105,7 +108,7 @@ function Findings({ items, more }) {
   return html`
     <section class="attention ${urgent.length > 0 ? 'urgent' : 'calm'}" aria-label="What is wrong">
       <header><h2>${urgent.length > 0 ? headline(urgent, more > 0 && items.at(-1).level === 'action') : calm}</h2>
-        ${items.length === 0 && html`<span class="quiet">No failed messages, lost consumers, pauses or alarms.</span>`}</header>
+        ${items.length === 0 && html`<span class="quiet">No failed messages, long waits, lost consumers, pauses or alarms.</span>`}</header>
       ${urgent.length > 0 && html`<${Subjects} subjects=${urgent.slice(0, shown)} with_vhost=${with_vhost} />`}
       ${notices.length > 0 && html`<h3>Worth knowing</h3><${Subjects} subjects=${notices} with_vhost=${with_vhost} />`}
       ${shown < subjects.length ? html`<footer><button class="plain" onClick=${() => show_all(true)}>Show ${count(subjects.length - shown)} more</button></footer>`
