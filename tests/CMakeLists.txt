@@ -102,6 +102,9 @@ if(TARRY_LONG_TESTS)
   file(GLOB scenario_sources CONFIGURE_DEPENDS sim/scenario/*.cc)
   list(FILTER scenario_sources EXCLUDE REGEX "_test.cc$")
   target_sources(scenario_test PRIVATE ${scenario_sources} sim/seeds.cc sim/sim_entropy.cc sim/sim_link.cc)
+  # Days of modelled queues go through the real survey, and its alarms are scored.
+  tarry_tests(days_test sim/days OPTIMISED LABEL faults MODULES http)
+  target_sources(days_test PRIVATE sim/days/plan.cc sim/days/model_queue.cc sim/days/score.cc)
 endif()
 tarry_tests(main_test unit/main LABEL details MODULES settings storage LINK CLI11::CLI11)
 # Of the daemon what stands on its own: its main() is tried from outside, in conformance/.
