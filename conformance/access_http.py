@@ -33,6 +33,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"(PUT|POST|DELETE) /api/(vhost|user)-limits/.*", "administrator"),
     (r"\w+ /api/operator-policies/{vhost}/{name}", "administrator"),
     (r"PUT /api/cluster-name", "administrator"),
+    (r"(PUT|DELETE) /api/(queues|exchanges)/.*/alerts", "policymaker"),
     (r"(POST|DELETE) /api/cluster/.*", "administrator"),
     (r"GET /api/cluster", "monitoring"),
     (r"PUT /api/feature-flags/.*", "administrator"),
