@@ -27,7 +27,9 @@ Result<AlertTarget, Response> target_of(Context& context, const Request& request
                      request.capture(1), std::nullopt};
   if (auto refusal = vhost_refusal(context, request, target.vhost)) return std::move(*refusal);
   if (is_queue) {
-    if (!context.broker.permissions->may_read(login_of(request), target.vhost, target.name))
+    // An administrator could get the right anyway.
+    if (!request.caller.administrator() &&
+        !context.broker.permissions->may_read(login_of(request), target.vhost, target.name))
       return Response::forbidden("read access to queue '" + target.name + "' in vhost '" +
                                  target.vhost + "' refused for user '" + request.caller.user + "'");
     const auto queue = context.broker.queues->find(target.vhost, target.name);
