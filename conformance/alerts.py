@@ -5,6 +5,7 @@ stuck_after_ms. tests/sim/days has the rules that need days.
 """
 import json
 import re
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -12,6 +13,7 @@ import pytest
 from examples import shell
 from harness import Broker, until
 from harness.client import receive
+from harness.ports import free_port
 from link_rig import Site
 
 pytestmark = pytest.mark.clients
@@ -125,6 +127,19 @@ def test_a_message_that_keeps_coming_back_needs_action(watched: Watched) -> None
 
     until(is_red, "the loop is announced", pause_s=0.05)
     assert "The same messages kept coming back" in watched.news[-1]["text"]
+
+
+def test_a_link_that_is_down_gets_time_to_come_back() -> None:
+    flags = "--incident-quiet-ms", "30000", "--incident-exchange", "amq.topic"   # A link gets a fifth of that.
+    with Broker(None, *flags) as broker, Site(broker, "shop") as site:
+        watched = Watched(broker, site)
+        broker.api("parameters/shovel/shop/s", {"value": {
+            "src-uri": "amqp:///shop", "src-queue": "q", "dest-uri": f"amqp://127.0.0.1:{free_port()}",
+            "dest-queue": "q"}}, "PUT")
+        began = time.monotonic()
+        until(lambda: any(one["level"] == "action" for one in watched.listed()), "the link needs action")
+        assert time.monotonic() - began > 5
+        until(lambda: [{kind for kind, _ in view} for view in watched.views()] == 3 * [{"link"}], "all views agree")
 
 
 def test_the_settings_are_checked_audited_and_exported(watched: Watched) -> None:

@@ -187,7 +187,7 @@ def test_H3_a_link_that_cannot_connect_is_listed_restarted_and_deleted(site: Sit
     first = site.listed("shovels", state="terminated")
     assert "refused" in first["reason"] and first["next_attempt_at"] > first["last_error_at"]
     [(level, text)] = site.concerns()
-    assert level == "action" and text.startswith("Shovel 's' is down: " + first["reason"])
+    assert level == "notice" and text.startswith("Shovel 's' is down: " + first["reason"])   # It may yet come back.
 
     def tries_again() -> bool:
         assert site.status("DELETE", "shovels/vhost/%2F/s/restart") == 204

@@ -83,6 +83,10 @@ struct Concern {
 };
 using TakeConcern = std::function<void(Concern)>;
 
+/// Returns a key for the follower, etcd or link that a concern is about, or "". These get a minute
+/// to come back, because the restart of another machine should wake nobody.
+std::string peer_of(const Concern& concern);
+
 /// Finds the alarms and the trouble of the cluster and the links. The vhost "" stands for all.
 void find_node_concerns(Context& context, const Caller& caller, const std::string& vhost,
                         const OverviewInfo& node, const TakeConcern& take);

@@ -136,17 +136,23 @@ void find_schedule_trouble(Context& context, const Caller& caller, const std::st
   }
 }
 
-/// The restart of a follower or of a member of etcd should wake nobody.
 bool may_come_back(Context& context, const Concern& concern, uint64_t now_ms) {
   constexpr uint64_t kGraceMsMax = 60'000;
-  if (concern.kind != ConcernKind::cluster || concern.subject.empty()) return false;
-  const uint64_t since_ms =
-      concern.since_ms != 0 ? concern.since_ms
-                            : context.watches->trouble_since_ms(concern.subject).value_or(now_ms);
+  const std::string peer = peer_of(concern);
+  if (peer.empty()) return false;
+  const uint64_t since_ms = concern.since_ms != 0
+                                ? concern.since_ms
+                                : context.watches->trouble_since_ms(peer).value_or(now_ms);
   return since_ms + std::min(context.incident_quiet_ms / 5, kGraceMsMax) > now_ms;
 }
 
 }  // namespace
+
+std::string peer_of(const Concern& concern) {
+  if (concern.subject.empty()) return "";
+  if (concern.kind == ConcernKind::link) return concern.vhost + '\0' + concern.subject;
+  return concern.kind == ConcernKind::cluster ? concern.subject : "";
+}
 
 bool is_among(Audience audience, const Caller& caller) {
   if (audience == Audience::anyone || caller.administrator()) return true;

@@ -174,7 +174,7 @@ void Recorder::survey_node() {
   node.memory_alarm |= records_->had_memory_alarm.exchange(false);
   std::set<std::string> troubled;
   find_node_concerns(context_, {"", {"administrator"}}, "", node, [&](const Concern& concern) {
-    if (concern.kind == ConcernKind::cluster) troubled.insert(concern.subject);
+    troubled.insert(peer_of(concern));
     see(present, concern);
   });
   context_.watches->note_trouble(troubled, present.now_ms, context_.incident_quiet_ms);

@@ -26,7 +26,7 @@ class WatchBook {
   /// Adds what has to be written. Unless it `is_last`, that is only a part.
   void take_changes(Records& changes, bool is_last);
 
-  /// Returns when the recorder first saw a node or etcd in trouble, or nothing.
+  /// Returns when the recorder first saw a peer in trouble, or nothing. See peer_of().
   std::optional<uint64_t> trouble_since_ms(const std::string& subject) const;
   /// Notes those that are in trouble now, and forgets those that have not been for `quiet_ms`.
   void note_trouble(const std::set<std::string>& subjects, uint64_t now_ms, uint64_t quiet_ms);
