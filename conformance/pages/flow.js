@@ -52,6 +52,30 @@ async function looks_right(page, name) {
   }
 }
 
+check('the wait of a queue is stated, and the queue is muted', {}, [], async ({ page, show, api }) => {
+  const alerts = () => api.call('GET', `${HERE}/alerts`);
+  await show(HERE);
+  await button(page, 'State the wait …').click();
+  await dialog(page).getByLabel('Longest wait').fill('90s');
+  await looks_right(page, 'alerts-dialog-wait');
+  await button(dialog(page), 'Apply').click();
+  await page.getByText('1m30s, as stated').waitFor();
+  await button(page, 'Mute …').click();
+  await dialog(page).getByLabel('Duration').fill('2h');
+  await button(dialog(page), 'Mute').click();
+  await button(page, 'End the mute').waitFor();
+  const { max_wait, muted, muted_until } = await alerts();
+  equal([max_wait, muted, muted_until > 0], [90000, true, true], 'the settings');
+  await looks_right(page, 'alerts-muted');
+  await button(page, 'End the mute').click();
+  await button(page, 'Mute …').waitFor();
+  await button(page, 'State the wait …').click();
+  await dialog(page).getByLabel('Longest wait').fill('');
+  await button(dialog(page), 'Apply').click();
+  await page.getByText('judged by what is usual').waitFor();
+  equal(await alerts(), { max_wait: null, muted: false, muted_until: null, usual: null }, 'the settings');
+});
+
 check('a queue is paused with a note and an end, says so, and is resumed', {}, [], async ({ page, show, flow }) => {
   await show(`${HERE}?tab=flow`);
   await page.getByText('No flow settings').waitFor();

@@ -16,6 +16,7 @@ import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
 import { protect } from '../rules/protect.js';
 import { Publish } from './publish.js';
+import { QueueAlerts } from './queue_alerts.js';
 import { QueueDead, QueueDiscarded, QueueTrash, fate_in, remove_messages, trash_fate } from './queue_dead.js';
 import { Held, QueueFlow, pause } from './queue_flow.js';
 import { QueueGroups } from './queue_groups.js';
@@ -106,6 +107,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
         ]} />
       <//>
       <${Panel} title="Arguments"><${Table} of=${q.arguments} none="The queue was declared without arguments." /><//>
+      ${!stream && html`<${QueueAlerts} q=${q} />`}
     </div>`;
 }
 

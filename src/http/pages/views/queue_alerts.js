@@ -1,0 +1,54 @@
+// What is usual for a queue, the wait that a user allows it, and its mute.
+import { may, path, put } from '../js/api.js';
+import { Form, ask, attempt, done } from '../js/dialog.js';
+import { Text, useForm } from '../js/form.js';
+import { duration, rate } from '../js/format.js';
+import { html } from '../js/lib.js';
+import { useLive } from '../js/live.js';
+import { Countdown, Facts, Panel } from '../js/parts.js';
+
+/** Asks for one duration, which may be empty. */
+function DurationForm({ close, action, about, label, hint, initial = '', send }) {
+  const [v, change] = useForm({ text: initial });
+  return html`
+    <${Form} close=${close} action=${action} send=${() => send(v.text.trim())}>
+      <p>${about}</p>
+      <${Text} label=${label} hint=${hint} value=${v.text} onChange=${(text) => change({ text })}
+        pattern=".*[a-zA-Z].*" title="A number with a unit, such as 30m" />
+    <//>`;
+}
+
+const usual_time = (ms) => ms > 0 && `up to ${duration(ms)}`;
+const usual_share = (share) => share > 0 && `up to ${rate(100 * share)} %`;
+
+export function QueueAlerts({ q }) {
+  const here = path`queues/${q.vhost}/${q.name}/alerts`;
+  const { data, again } = useLive(may().policymaker ? here : null);
+  if (!data) return null;
+  const change = (title, form) => async () => {
+    if (!await ask(title, (close) => html`<${DurationForm} close=${close} ...${form} />`)) return;
+    done(`The alerts of ${q.name} were changed.`);
+    again();
+  };
+  const state_wait = change(`The wait of ${q.name}`, {
+    action: 'Apply', label: 'Longest wait', hint: 'such as 2m or 3h; empty: the broker judges by what is usual',
+    about: 'The queue needs action once a message has waited this long. An outage, a loop or a stuck worker still counts sooner.',
+    initial: data.max_wait === null ? '' : duration(data.max_wait), send: (text) => put(here, { max_wait: text || null }) });
+  const mute = change(`Mute ${q.name}`, {
+    action: 'Mute', label: 'Duration', hint: 'such as 30m or 2h; empty: until somebody ends the mute',
+    about: 'The queue asks for no action in the overview, the chat or Prometheus. Its findings stay in the overview as notices.',
+    send: (text) => put(here, text ? { mute_for: text } : { muted: true }) });
+  const end_mute = async () => { if (await attempt(() => put(here, { muted: false }), 'The mute has ended.')) again(); };
+  const tools = html`
+    <button onClick=${state_wait}>State the wait …</button>
+    ${data.muted ? html`<button onClick=${end_mute}>End the mute</button>` : html`<button onClick=${mute}>Mute …</button>`}`;
+  return html`
+    <${Panel} title="Alerts" tools=${tools}>
+      <${Facts} of=${[
+        ['Longest wait', data.max_wait === null ? 'judged by what is usual' : `${duration(data.max_wait)}, as stated`],
+        ['Mute', data.muted && (data.muted_until ? html`ends <${Countdown} at=${data.muted_until} />` : 'without an end')],
+        ['Usual wait', usual_time(data.usual?.wait_ms)], ['Usual job', usual_time(data.usual?.work_ms)],
+        ['Usually failed', usual_share(data.usual?.failed_share)], ['Usually lost', usual_share(data.usual?.lost_share)],
+      ]} />
+    <//>`;
+}
