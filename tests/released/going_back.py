@@ -43,7 +43,9 @@ def test_a_running_broker_is_checked_and_what_cannot_be_checked_fails(broker: Br
     assert going_back(broker.data, "0.14").returncode == 0
     for version in "0.1.0", "0.999", "14":
         assert going_back(broker.data, version).returncode == 2
-    assert going_back(folder + "/missing", "0.14").returncode == 2
+    for wrong in folder + "/missing", broker.data + "/journal":
+        refused = going_back(wrong, "0.14")
+        assert refused.returncode == 2 and "holds no data of a broker" in refused.stderr
 
 
 def test_a_purge_is_found_in_the_ack_log_of_a_queue_with_retries(broker: Broker) -> None:

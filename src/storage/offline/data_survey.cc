@@ -11,6 +11,9 @@ namespace tarry {
 
 Result<DataSurvey, std::string> survey_data(const std::string& data_dir) {
   FileSystem& files = posix_file_system();
+  const auto found = files.status(data_dir + "/" + kRocksDirectoryName);
+  if (!found && found.error() == boost::system::errc::no_such_file_or_directory)
+    return data_dir + " holds no data of a broker; name the right directory with --data-dir";
   DataSurvey survey;
   std::string error;
   survey.definitions = inspect_definitions(data_dir, error);
