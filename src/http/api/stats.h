@@ -25,7 +25,7 @@ struct Context;
 
 /// HistoryBook keeps the figures that the API shows with `_details`.
 constexpr bool has_history(const FigureRow& row) {
-  return row.details || !row.message_stat.empty();
+  return row.details || !row.message_stat.empty() || row.figure == Figure::snoozed;
 }
 inline constexpr size_t kWaitingValue = std::ranges::count_if(kFigureTable, has_history);
 inline constexpr size_t kQueueValues = kWaitingValue + 1;

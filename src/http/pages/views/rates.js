@@ -27,9 +27,15 @@ const gauge = (label, colour, key, of) => ({
   label, colour, value: (o) => of(o)?.[key], details: (o) => of(o)?.[key + '_details'],
 });
 
-/** Subtracts the samples of `part` from those of `whole`. Both are from one answer, so they have the same times. */
-const without = (whole, part) => whole?.samples && part?.samples
-  && { ...whole, samples: whole.samples.map((s, i) => ({ ...s, sample: s.sample - part.samples[i].sample })) };
+/**
+ * Subtracts the samples of the counter `part` from those of `whole`. Both are from one answer, so they have the same times, newest
+ * first. The stored past of `whole` is only an estimate, which must not make the result fall.
+ */
+function without(whole, part) {
+  let later = Infinity;
+  return whole?.samples && part?.samples
+    && { ...whole, samples: whole.samples.map((s, i) => ({ ...s, sample: later = Math.min(later, s.sample - part.samples[i].sample) })) };
+}
 
 /** The broker also counts a snooze as a rejection and as a scheduled retry. */
 const failure_line = (label, colour, key, dash) => ({
