@@ -10,9 +10,9 @@ const { equal, expect, none } = require('./walks.js');
 const ODD = '<img src=x onerror=globalThis.hit=1>abc\u202egnp.exe';
 const checks = [];
 
-/** A check with an empty broker of its own. */
+/** A check with an empty broker of its own, which has patience for only a second. */
 const check = (name, run) => checks.push({ name, async run({ browser }) {
-  const broker = await Broker.make();
+  const broker = await Broker.make(['--stuck-after-ms', '1000']);
   try {
     await run({ browser, broker, base: broker.base, api: new Api(broker.base) });
   } finally {
@@ -35,6 +35,8 @@ async function bad_night({ broker, api }) {
     const message = await until(`a message of ${queue}`, () => channel.get(queue));
     channel.publish('amq.retry', String(message.fields.deliveryTag), Buffer.alloc(0), { headers: { 'x-retry-error': error, 'x-retry-permanent': permanent } });
   };
+  publish('payments');
+  channel.ack(await until('a job that succeeds', () => channel.get('payments')));
   for (let i = 0; i < 12; ++i) await fail('payments', 'The bank is away', false);
   for (let i = 0; i < 3; ++i) await fail('payments', 'The card was declined', true);
   await fail(ODD, ODD, false);
@@ -46,7 +48,11 @@ async function bad_night({ broker, api }) {
     const { waiting, dead } = await api.call('GET', 'failures');
     return waiting === 13 && dead === 3;
   });
+  await needs_action(api, 'invoices', 'payments');
 }
+
+const needs_action = (api, ...queues) => until(`${queues} need action`, async () => String(queues) === String(
+  (await api.call('GET', 'attention')).items.filter((item) => item.level === 'action').map((item) => item.queue).sort()));
 
 /** The texts on the page that are red, without the incidents, which are recorded at their own pace. */
 const red_texts = (page) => page.evaluate(() => {
@@ -83,7 +89,7 @@ check('the overview starts with what is wrong, in every look', async (world) => 
     await tile(page, 'Ready', '2');
     await tile(page, 'Waiting for a retry', '13');
     equal(await page.locator('.subject').allTextContents(), ['payments', 'invoices', 'reports', ODD.replace('\u202e', '\\u202e')], 'queues');
-    equal(await red_texts(page), ['2 queues need action', 'Failing', 'Dead letters', 'No consumer'], 'red');
+    equal(await red_texts(page), ['2 queues need action', 'Failing', 'No consumer'], 'red');
     const first = await page.locator('.finding').first().boundingBox();
     expect(first.y + first.height < page.viewportSize().height / 2, `the first finding ends at ${first.y + first.height}`);
     equal(await page.evaluate(() => globalThis.hit), undefined, 'markup ran');
@@ -143,6 +149,22 @@ check('an open breaker is listed, and so is a halted message whose settings are 
   none(troubles);
 });
 
+check('the list of queues is red only where the overview is', async (world) => {
+  await bad_night(world);
+  await world.api.call('PUT', 'queues/%2F/invoices/alerts', { max_wait: '1h' });
+  await world.api.call('PUT', 'queues/%2F/payments/alerts', { muted: true });
+  const { page, troubles } = await open(world.browser, world.base);
+  await log_in(page, world.base);
+  await visit(page, world.base, 'queues');
+  await page.locator('tr', { hasText: 'payments' }).getByText('muted').waitFor();
+  await page.locator('tr', { hasText: 'invoices' }).getByText('no consumer').waitFor();
+  equal(await red_texts(page), [], 'red in the list');
+  await visit(page, world.base, 'queues/%2F/invoices');
+  await page.getByText('1h, as stated').waitFor();
+  equal(await red_texts(page), ['Purge …', 'Delete …'], 'red on the page');
+  none(troubles);
+});
+
 check('a long list of findings is folded, and says what it leaves out', async ({ browser, base, api }) => {
   for (let i = 0; i < 103; ++i) await api.call('PUT', `queues/%2F/q${i}`, {}).then(() => api.call('PUT', `queues/%2F/q${i}/pause`, {}));
   const { page, troubles } = await open(browser, base);
@@ -158,6 +180,7 @@ check('lists hide amq.retry-* until asked, and count stored dead letters by orig
   await bad_night(world);
   await world.broker.stop();
   await world.broker.start();
+  await needs_action(world.api, 'invoices', 'payments');
   const { page, troubles } = await open(world.browser, world.base);
   await log_in(page, world.base);
   await visit(page, world.base, 'queues');
@@ -167,7 +190,7 @@ check('lists hide amq.retry-* until asked, and count stored dead letters by orig
   await page.locator('tr', { hasText: 'payments' }).locator('a[href$="state=dead"]', { hasText: /^3$/ }).waitFor();
   await page.locator('tr', { hasText: 'failed' }).getByText('dead letters').waitFor();
   await page.locator('.badge.bad').first().waitFor();
-  equal(await red_texts(page), ['failing', 'dead letters'], 'red');
+  equal(await red_texts(page), ['failing', 'no consumer'], 'red');
   await page.getByLabel('show amq.retry-*').check();
   await rows(8);
   await page.getByLabel('show amq.retry-*').uncheck();

@@ -100,9 +100,6 @@ export const Count = ({ of }) => html`<span class=${of ? '' : 'zero'}>${count(of
 export const Rate = ({ of }) => html`<span class=${of ? '' : 'zero'}>${rate(of)}</span>`;
 export const Bytes = ({ of }) => html`<span class=${of ? '' : 'zero'}>${bytes(of)}</span>`;
 
-/** A queue has ready messages, and its last consumer has left. That is in order for one that stores dead letters. */
-export const lost_consumer = (queue, stored_dead) => Boolean(queue.type !== 'stream' && queue.messages_ready && queue.consumer_left_at && !stored_dead);
-
 const FLOW_FEATURES = { groups: 'fair turns', order: 'ordered', rate: 'rate limit', breaker: 'breaker' };
 
 /** What a queue is, in a few letters. Without `all`, it leaves out what most queues have. */

@@ -5,8 +5,8 @@ import { bytes, count, duration, failures_in, many, rate, ready_in } from '../js
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
-import { useLive } from '../js/live.js';
-import { Badge, Count, Countdown, Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time, lost_consumer } from '../js/parts.js';
+import { latest, useLive } from '../js/live.js';
+import { Badge, Count, Countdown, Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time } from '../js/parts.js';
 import { go, link, route } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -52,6 +52,8 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
   const top = causes.find((row) => row.cause !== 'No error text') ?? causes[0];
   const ready = ready_in(q, stored);
   const failed = so_far('reject') > 0 ? [[`${rate(100 * so_far('reject') / (so_far('reject') + stats.ack))} %`, 'failed since the start']] : [];
+  const misses_consumer = useStore(latest.attention)?.items
+    .some((item) => item.kind === 'no_consumer' && item.level === 'action' && item.queue === name && item.vhost === vhost);
   const tab_link = (tab) => link(['queues', vhost, name], { tab });
   const [stream, source] = [q.type === 'stream', q.arguments?.['x-stream-source']];
   return html`
@@ -69,7 +71,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
       ${q.trash_messages > 0 && html`<${Figure} label="In the trash" value=${count(q.trash_messages)} note=${bytes(q.trash_bytes)} kind="bad" to=${tab_link('trash')} />`}
       ${q.discarded_messages > 0 && html`<${Figure} label="Discarded" value=${count(q.discarded_messages)} note="in the trash" to=${tab_link('discarded')} />`}
       ${q.work_time_ms !== null && html`<${Figure} label="Work takes" value=${q.work_time_ms < 1 ? '<1ms' : duration(q.work_time_ms)} note="for each message" />`}
-      <${Figure} label="Consumers" value=${count(q.consumers)} kind=${lost_consumer(q, stored) ? 'bad' : ''} to=${tab_link('consumers')}
+      <${Figure} label="Consumers" value=${count(q.consumers)} kind=${misses_consumer ? 'bad' : ''} to=${tab_link('consumers')}
         note=${q.consumer_left_at ? html`the last left <${Countdown} at=${q.consumer_left_at} />` : undefined} />
     <//>`}
     ${q.argument_hints?.map((hint) => html`<p key=${hint} class="caution">The ${hint}</p>`)}

@@ -6,7 +6,7 @@ import { bytes, count, duration, many, rate, ready_in, visible } from '../js/for
 import { Title } from '../js/layout.js';
 import { html, useEffect, useState } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Badge, Name, QueueFeatures, QueueLink, lost_consumer } from '../js/parts.js';
+import { Badge, Name, QueueFeatures, QueueLink } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -27,24 +27,33 @@ export function dead_letter_counts(failures) {
   return [own, stored].map((counts) => (q) => (failures ? counts.get(key_of(q)) ?? 0 : undefined));
 }
 
-/** What is wrong with a queue. Its figures speak where they can, because the list of `findings` is bounded. */
-function Trouble({ q, findings, stored }) {
-  const urgent = {
+/** A queue has ready messages, and its last consumer has left. That is in order for one that stores dead letters. */
+const lost_consumer = (queue, stored_dead) => Boolean(queue.type !== 'stream' && queue.messages_ready && queue.consumer_left_at && !stored_dead);
+
+/**
+ * What is wrong with a queue, in red where the overview is. Its figures speak where they can, because the list of `findings` is
+ * bounded. Only the broker knows whether a consumer is missed.
+ */
+function Trouble({ q, findings, is_muted, stored }) {
+  const troubles = {
     ...Object.fromEntries(findings.map(({ kind }) => [kind, kind_label(kind).toLowerCase()])),
     breaker: q.breaker_open > 0 ? 'breaker open' : q.groups_breaker_open > 0 && `${many(q.groups_breaker_open, 'group breaker')} open`,
     halted: q.messages_halted > 0 && `${q.groups_halted > 0 ? many(q.groups_halted, 'group') : many(q.messages_halted, 'message')} halted`,
     dropped: q.trash_messages > 0 && `${count(q.trash_messages)} in the trash`,
-    no_consumer: lost_consumer(q, stored) && 'no consumer',
+    muted: is_muted && 'muted',
   };
-  return Object.values(urgent).filter(Boolean).map((text) => html` <${Badge} kind="bad">${text}<//>`);
+  const is_only_away = !troubles.no_consumer && lost_consumer(q, stored);
+  return [...Object.values(troubles).filter(Boolean).map((text) => html` <${Badge} kind=${is_muted ? undefined : 'bad'}>${text}<//>`),
+    is_only_away && html` <${Badge}>no consumer<//>`];
 }
 
 function Subject({ q, attention, stored }) {
-  const findings = attention?.items.filter((item) => item.level === 'action' && item.queue === q.name && item.vhost === q.vhost) ?? [];
+  const own = attention?.items.filter((item) => item.queue === q.name && item.vhost === q.vhost) ?? [];
+  const findings = own.filter((item) => item.level === 'action');
   const cause = findings.find((item) => item.cause)?.cause;
   const is_idle = findings.length + q.messages_ready + q.messages_unacknowledged + q.messages_delayed + q.consumers === 0;
   return html`
-    <div class="tagged"><${QueueLink} vhost=${q.vhost} name=${q.name} /><${Trouble} q=${q} findings=${findings} stored=${stored} />
+    <div class="tagged"><${QueueLink} vhost=${q.vhost} name=${q.name} /><${Trouble} q=${q} findings=${findings} is_muted=${own.some((item) => item.muted)} stored=${stored} />
       ${q.state === 'paused' && html` <${Badge} kind="strong">paused<//>`}
       ${q.internal && html` <${Badge} title=${`The waiting and planned messages of ${q.owner}`}>internal<//>`}
       ${stored > 0 && html` <${Badge} kind="dead">stores ${many(stored, 'dead letter')}<//>`}<${QueueFeatures} queue=${q} />
