@@ -214,7 +214,7 @@ def test_F7_federation_links_are_listed_and_restarted(site: Site) -> None:
         until(lambda: {link["queue"] for link in site.api("GET", path) if link["error"]} == {"lost1", "lost2", "lost3"},
               "only the failed links are down")
     [(level, text)] = site.concerns()
-    assert level == "action" and text.endswith("The same goes for 2 other links of this upstream.")
+    assert level == "notice" and text.endswith("The same goes for 2 other links of this upstream.")
     restart = "federation-links/vhost/%2F/{}/" + one["node"] + "/restart"
     assert [site.status("DELETE", restart.format(name)) for name in (one["id"], "old")] == [204, 404]
     entry = site.api("GET", "audit?action=restart")["items"][0]
