@@ -14,7 +14,7 @@ import pytest
 from harness import Broker, check, skip, until
 from harness.shims import faulty_disk, set_fault
 from harness.small_machine import SmallDisk
-from harness.stored_files import JOURNAL, MARK_KIND, PLACES, SEGMENTS, Place, journal_records
+from harness.stored_files import JOURNAL, MARK_KIND, PLACES, SEGMENTS, Place, journal_records, placed_records
 from harness.stream_ledger import LARGE_MESSAGE_BYTES, StreamLedger
 from harness.streams import Reader, Writer, ended, numbered, numbers, offsets, path, shows, stands_at
 from harness.wire import Confirm
@@ -261,7 +261,6 @@ def test_a_damaged_journal(broker: Broker, number: int, end: Callable[[Broker], 
 
 
 def test_a_torn_write_to_the_journal_is_no_damage(broker: Broker) -> None:
-    broker.environment = faulty_disk(broker, "0")
     writer = Writer(broker.start()).stream()
     for queue in "one", "two":
         writer.queue(queue).bind(queue, "amq.fanout")
@@ -269,11 +268,12 @@ def test_a_torn_write_to_the_journal_is_no_damage(broker: Broker) -> None:
     [file] = JOURNAL.files(broker)
     until(lambda: [kind for kind, _ in journal_records(file)][-2:] == [MARK_KIND] * 2, "the last mark is committed")
     body = numbered([1], JOURNAL.body_bytes)[0]
-    set_fault(broker, "H")
-    writer.publish(1, "amq.fanout", "", body, flush=True)
-    until(lambda: file.read_bytes().count(body) == 2, "both copies are written")
+    writer.add([body], "", "amq.fanout")
     assert broker.kill() == ""
-    set_fault(broker, "0")
+    # Had the sync not returned, no mark would follow the first copy.
+    first_copy = file.read_bytes().index(body)
+    for at in [at for at, kind, _ in placed_records(file) if kind == MARK_KIND and at > first_copy]:
+        overwrite(file, at, bytes(8))
     overwrite(*where(broker, 1, JOURNAL), bytes(4096))
     Writer(broker.start()).add(numbered([2]))
     assert offsets(Reader(broker, "first").take(2)) == [0, 1]

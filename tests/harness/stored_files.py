@@ -26,12 +26,16 @@ SEGMENTS = Place("segment files", ".seg", "/journal", 70_000)
 PLACES = (JOURNAL, SEGMENTS)
 
 
-def journal_records(path: Path) -> Iterator[tuple[int, int]]:
-    """Yields the kind and the flags of each record in a journal file. It does not verify checksums."""
+def placed_records(path: Path) -> Iterator[tuple[int, int, int]]:
+    """Yields the position, the kind and the flags of each record in a journal file. It does not verify checksums."""
     content, seed, at = path.read_bytes(), int(path.stem.split("-")[1], 16), 0
     while at + RECORD_HEAD.size <= len(content):
         mark, payload_bytes, kind, flags = RECORD_HEAD.unpack_from(content, at)
         if mark != seed ^ at:
             return
-        yield kind, flags
+        yield at, kind, flags
         at += RECORD_HEAD.size + payload_bytes
+
+
+def journal_records(path: Path) -> list[tuple[int, int]]:
+    return [(kind, flags) for _, kind, flags in placed_records(path)]
