@@ -126,10 +126,10 @@ int run_on_stopped_node(const CommandLine& command_line) {
 int check_going_back(const CommandLine& command_line) {
   const auto settings = load_settings(command_line);
   if (!settings) return fail(kExitRefused, settings.error().line);
-  const auto format = cluster::format_of_cluster(posix_file_system(), settings->data_dir);
-  if (!format) return fail(kExitRefused, format.error());
   const auto data = survey_data(settings->data_dir);
   if (!data) return fail(kExitRefused, data.error());
+  const auto format = cluster::format_of_cluster(posix_file_system(), settings->data_dir);
+  if (!format) return fail(kExitRefused, format.error());
   const std::string& version = command_line.older_version;
   const auto obstacles = obstacles_to_going_back(version, *data, *format);
   if (!obstacles) return fail(kExitRefused, obstacles.error());

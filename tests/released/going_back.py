@@ -43,7 +43,7 @@ def test_a_running_broker_is_checked_and_what_cannot_be_checked_fails(broker: Br
     assert going_back(broker.data, "0.14").returncode == 0
     for version in "0.1.0", "0.999", "14":
         assert going_back(broker.data, version).returncode == 2
-    for wrong in folder + "/missing", broker.data + "/journal":
+    for wrong in folder + "/missing", broker.data + "/journal", __file__:
         refused = going_back(wrong, "0.14")
         assert refused.returncode == 2 and "holds no data of a broker" in refused.stderr
 

@@ -44,9 +44,10 @@ class Search {
     }
     visit_logs();
     if (first_version_of(cluster_format_) > version_) {
-      lines_.push_back("the cluster: it uses format " + std::to_string(cluster_format_) +
-                       ", which cannot be lowered. Remove all other obstacles, and then make a "
-                       "new cluster from the leader's data, as the manual says.");
+      lines_.push_back(
+          "the cluster: it uses format " + std::to_string(cluster_format_) +
+          ", which cannot be lowered. Remove all other obstacles, and then make a "
+          "new cluster from the leader's data, as the manual's page on clustering says.");
     }
     return std::move(lines_);
   }
