@@ -92,6 +92,7 @@ def test_clocks_that_disagree_are_reported_until_they_agree() -> None:
         leader, follower = cluster.start()
         follower.set_clock(-86_430)
         cluster.wait_for(lambda: f"{follower} is 1d behind" in concerns(leader), "the clocks are reported")
+        assert "clock 1d behind" in cluster.ctl_ok(leader, "cluster", "status")
         leader.set_clock(-86_430)
         cluster.wait_for(lambda: "clocks" not in concerns(leader), "the report ends")
 

@@ -1,9 +1,11 @@
 #include "ctl/cluster_report.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <iostream>
 
 #include "ctl/display_text.h"
+#include "tarrymq/runtime/cluster_control.h"
 #include "tarrymq/runtime/duration.h"
 
 namespace ctl {
@@ -26,13 +28,23 @@ std::string member_progress(const Json& status, const Json& member) {
   return copied < all ? "copying, " + in_units(copied) + " of " + in_units(all) : "catching up";
 }
 
+/// Returns "" unless the member's clock is far enough from the leader's to need action.
+std::string clock_remark(const Json& member) {
+  const Json ahead = at_path(member, "clock_ahead_ms");
+  const int64_t ahead_ms = ahead.is_number() ? ahead.get<int64_t>() : 0;
+  if (std::abs(ahead_ms) < tarry::kClocksApartMs) return "";
+  const auto seconds = static_cast<uint64_t>(std::abs(ahead_ms) + 500) / 1000;
+  return ", clock " + tarry::rough_duration_text(seconds * 1000) +
+         (ahead_ms > 0 ? " ahead" : " behind");
+}
+
 Json member_row(const Json& status, const Json& member) {
   Json row = member;
   if (!member.value("running", false)) row["role"] = "-";
   row["in_sync"] = member.value("in_sync", false) ? "yes" : "no";
   if (const std::string commit = member.value("commit", ""); !commit.empty())
     row["version"] = member.value("version", "") + "+" + commit;
-  row["state"] = member_state(status, member);
+  row["state"] = member_state(status, member) + clock_remark(member);
   const bool lags = member.value("connected", false) && member.value("role", "") != "leader";
   row["lag"] = lags ? in_units(number_at(member, "lag_bytes")) + ", " +
                           tarry::rough_duration_text(number_at(member, "lag_ms"))

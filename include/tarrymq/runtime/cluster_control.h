@@ -14,6 +14,9 @@
 
 namespace tarry {
 
+/// Clocks that are this far apart need action.
+inline constexpr int64_t kClocksApartMs = 5000;
+
 enum class NodeRole : uint8_t {
   waiting,  // It knows no leader that it can reach.
   follower,

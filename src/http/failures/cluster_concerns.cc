@@ -10,9 +10,8 @@
 namespace tarry::http {
 namespace {
 
-// The rules in config/prometheus-alerts.yml have the same three limits.
+// The rules in config/prometheus-alerts.yml have the same limits, and kClocksApartMs.
 constexpr uint64_t kFollowerStalledMs = 60'000;
-constexpr int64_t kClocksApartMs = 5000;
 /// An operator may want to try a new version before giving up the way back.
 constexpr uint64_t kUpgradeTrialMs = uint64_t{24} * 3'600'000;
 
