@@ -371,8 +371,10 @@ const SettingRow kRows[] = {
      .max = 20'000},
     {.name = "incident_quiet_ms",
      .unit = "ms",
-     .text = "Trouble that returns within this time continues its incident. The end of an incident "
-             "is published when this time has passed.",
+     .text =
+         "Trouble that returns within this time continues its incident. The end of an incident "
+         "is published when this time has passed. A link, a follower or etcd gets a fifth of it "
+         "to come back before it needs action, and at most a minute.",
      .field = &S::incident_quiet_ms,
      .default_text = "300000",
      .max = 43'200'000},

@@ -140,10 +140,9 @@ bool may_come_back(Context& context, const Concern& concern, uint64_t now_ms) {
   constexpr uint64_t kGraceMsMax = 60'000;
   const std::string peer = peer_of(concern);
   if (peer.empty()) return false;
-  const uint64_t since_ms = concern.since_ms != 0
-                                ? concern.since_ms
-                                : context.watches->trouble_since_ms(peer).value_or(now_ms);
-  return since_ms + std::min(context.incident_quiet_ms / 5, kGraceMsMax) > now_ms;
+  const uint64_t trouble_ms = concern.since_ms != 0 ? now_ms - std::min(now_ms, concern.since_ms)
+                                                    : context.watches->trouble_ms(peer);
+  return trouble_ms < std::min(context.incident_quiet_ms / 5, kGraceMsMax);
 }
 
 }  // namespace

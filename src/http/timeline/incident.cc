@@ -73,6 +73,9 @@ std::string Incident::story() const {
   } else if (ended_ms != 0 && !topic.empty() && topic != kFailuresTopic) {
     story.insert(0, "At the time: ");
   }
+  // A text may end with a command, which the next sentence must not seem to continue.
+  const bool goes_on = gave_way() || was_emptied || was_muted || episodes > 1;
+  if (goes_on && !story.ends_with('.')) story += " -";
   if (gave_way())
     story += " It may have gone on, but its vhost had too many incidents to follow this one.";
   if (was_emptied) story += " A user removed messages or the queue.";

@@ -187,7 +187,7 @@ void QueueWatch::observe_wait(const Moment& moment, const QueueNumbers& numbers,
                              : left_ms == 0
                                  ? undone_ms
                                  : std::min(undone_ms, figure_age_ms(left_ms, moment.now_ms));
-  harm.is_absent = absent_ms >= moment.step_ms();
+  harm.is_absent = absent_ms >= std::min(moment.step_ms(), terms.max_wait_ms.value_or(UINT64_MAX));
   // Workers that are away do not fall behind. One that has come and gone without finishing a job
   // does not end their absence.
   const uint64_t away_ms = absent_ms >= moment.patience_ms / 2 ? undone_ms : 0;

@@ -30,7 +30,7 @@ struct Harm {
   uint64_t behind_ms = 0;   // for which the backlog has not shrunk
   uint64_t wait_ms = 0;     // as in wait_of()
   bool is_failing = false;
-  bool is_absent = false;    // Nobody has consumed or fetched for a minute.
+  bool is_absent = false;    // Nobody has consumed or fetched for a minute, or the stated wait.
   bool is_draining = false;  // Work still waits much longer than usual, after trouble has ended.
 
   bool delays_work() const { return behind_ms + wait_ms > 0; }

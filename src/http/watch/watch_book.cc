@@ -1,5 +1,6 @@
 #include "http/watch/watch_book.h"
 
+#include <algorithm>
 #include <charconv>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -119,17 +120,20 @@ void WatchBook::take_changes(Records& changes, bool is_last) {
   }
 }
 
-std::optional<uint64_t> WatchBook::trouble_since_ms(const std::string& subject) const {
+uint64_t WatchBook::trouble_ms(const std::string& subject) const {
   const std::lock_guard lock(mutex_);
   const auto found = troubles_.find(subject);
-  return found == troubles_.end() ? std::nullopt : std::optional(found->second.since_ms);
+  return found == troubles_.end() ? 0 : found->second.total_ms;
 }
 
 void WatchBook::note_trouble(const std::set<std::string>& subjects, uint64_t now_ms,
                              uint64_t quiet_ms) {
   const std::lock_guard lock(mutex_);
-  for (const std::string& subject : subjects)
-    troubles_.try_emplace(subject, Trouble{now_ms}).first->second.seen_ms = now_ms;
+  const uint64_t passed_ms = now_ms - std::min(now_ms, std::exchange(troubles_noted_ms_, now_ms));
+  for (const std::string& subject : subjects) {
+    const auto [found, is_new] = troubles_.try_emplace(subject);
+    found->second = {is_new ? 0 : found->second.total_ms + passed_ms, now_ms};
+  }
   std::erase_if(troubles_, [&](const auto& one) { return one.second.seen_ms + quiet_ms < now_ms; });
 }
 

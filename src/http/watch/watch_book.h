@@ -26,8 +26,8 @@ class WatchBook {
   /// Adds what has to be written. Unless it `is_last`, that is only a part.
   void take_changes(Records& changes, bool is_last);
 
-  /// Returns when the recorder first saw a peer in trouble, or nothing. See peer_of().
-  std::optional<uint64_t> trouble_since_ms(const std::string& subject) const;
+  /// Returns for how long in all the recorder has lately seen a peer in trouble. See peer_of().
+  uint64_t trouble_ms(const std::string& subject) const;
   /// Notes those that are in trouble now, and forgets those that have not been for `quiet_ms`.
   void note_trouble(const std::set<std::string>& subjects, uint64_t now_ms, uint64_t quiet_ms);
 
@@ -38,7 +38,7 @@ class WatchBook {
     bool is_seen = false, is_stored = false;
   };
   struct Trouble {
-    uint64_t since_ms = 0, seen_ms = 0;
+    uint64_t total_ms = 0, seen_ms = 0;
   };
 
   mutable std::mutex mutex_;  // guards what follows
@@ -46,6 +46,7 @@ class WatchBook {
   std::set<uint64_t> changed_;  // It includes those that are to be erased.
   size_t stored_count_ = 0, stored_max_ = 0;
   std::map<std::string, Trouble> troubles_;
+  uint64_t troubles_noted_ms_ = 0;
 };
 
 }  // namespace tarry::http

@@ -118,6 +118,26 @@ TEST_F(Watching, AQueueThatAlwaysGivesUpAThirdIsQuietAfterItsFirstDayButNotIfItL
   EXPECT_TRUE(pass(0, 90));
 }
 
+TEST_F(Watching, AShortStatedWaitWithoutAWorkerIsAnAbsence) {
+  terms.max_wait_ms = 20'000;
+  numbers.set(Figure::ready, 1);
+  numbers.set(Figure::ready_since_ms, terms.now_ms + kMinute - 20'000);
+  const Harm harm = look();
+  EXPECT_TRUE(harm.delays_work() && harm.is_absent);
+}
+
+TEST_F(Watching, OnlyTheTimeInTroubleCountsForAPeer) {
+  WatchBook book;
+  for (uint64_t seconds = 0; seconds <= 90; seconds += 5) {
+    const std::set<std::string> troubled{"down", seconds % 30 == 0 ? "restarted" : ""};
+    book.note_trouble(troubled, terms.now_ms + seconds * 1000, 5 * kMinute);
+  }
+  EXPECT_EQ(book.trouble_ms("down"), 90'000U);
+  EXPECT_EQ(book.trouble_ms("restarted"), 15'000U);
+  book.note_trouble({}, terms.now_ms + 10 * kMinute, 5 * kMinute);
+  EXPECT_EQ(book.trouble_ms("down"), 0U);
+}
+
 TEST_F(Watching, WhatIsUsualOutlastsARestartAndEndsWithItsQueue) {
   work(10);
   stay_away(60);
