@@ -74,6 +74,11 @@ def test_all_views_agree_on_absent_workers_a_stated_wait_and_a_mute(watched: Wat
     until(lambda: re.search(r"^- muted in shop: \(muted\)", watched.ctl("top --once"), re.M), "top shows the mute")
     assert set(re.findall(r"^! (\w+)", watched.ctl("top --once"), re.M)) == {"gone", "unread"}
 
+    for tags, told in ("monitoring", ["1 queue that you may not read needs action"]), ("management", []):
+        login = shop.user(tags, tags, read="^gone$")
+        items = watched.broker.request("GET", "/api/attention", login=login).body["items"]
+        assert [one["text"].split(".")[0] for one in items if one["queue"] != "gone"] == told
+
     assert set(watched.broker.api("queues/shop/gone/alerts")["usual"]) == {
         "wait_ms", "work_ms", "failed_share", "lost_share", "since"}
     watched.ctl("alerts gone --mute always")

@@ -1,9 +1,12 @@
 // Lists the most urgent of the concerns.
 #include <algorithm>
+#include <set>
 
 #include "http/api/common.h"
 #include "http/failures/concerns.h"
 #include "http/json/filter_json.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/records.h"
 #include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/shell_word.h"
@@ -85,6 +88,26 @@ void find_older_rules(Context& context, const Request& request, const TakeConcer
   }
 }
 
+/// The metrics tell such a user of every queue that needs action, so the list must not look calm.
+void find_hidden_queues(Context& context, const Request& request, const TakeConcern& take) {
+  if (!request.caller.monitoring() || !context.broker.records) return;
+  const Login login = login_of(request);
+  std::set<std::pair<std::string, std::string>> queues;
+  for (const RecordOperations::Alert& one : context.broker.records->alerts()) {
+    const bool is_asked = request.scope_vhost.empty() || request.scope_vhost == one.vhost;
+    if (is_asked && !one.queue.empty() &&
+        !context.broker.permissions->may_read(login, one.vhost, one.queue))
+      queues.emplace(one.vhost, one.queue);
+  }
+  if (queues.empty()) return;
+  take({.kind = ConcernKind::hidden,
+        .needs_action = true,
+        .text = counted(queues.size(), "queue that you may not read needs",
+                        "queues that you may not read need") +
+                " action. To see why, log in as a user who may.",
+        .size = queues.size()});
+}
+
 void get_attention(Context& context, std::shared_ptr<Request> request, Responder responder) {
   with_attention(context, *request, responder,
                  [responder](const Json& answer) { responder.send(Response::json(answer)); });
@@ -99,6 +122,7 @@ void with_attention(Context& context, const Request& request, const Responder& r
   find_node_concerns(context, request.caller, request.scope_vhost, context.broker.node->status(),
                      take);
   find_older_rules(context, request, take);
+  find_hidden_queues(context, request, take);
   find_queue_concerns(context, {login_of(request), request.scope_vhost}, responder, take,
                       [&context, urgent, then = std::move(then)] {
                         then(urgent->answer(context.broker.node->time_of_day()));

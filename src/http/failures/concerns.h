@@ -41,15 +41,16 @@ enum class ConcernKind : uint8_t {
   backlog,
   failing,
   unrecorded,
-  older_rule
+  older_rule,
+  hidden
 };
 inline const char* name_of(ConcernKind kind) {
   constexpr std::array kNames{
-      "alarm",       "cluster",  "notifications", "link",       "schedule",
-      "dropped",     "lost",     "losing",        "unroutable", "breaker",
-      "stuck",       "halted",   "overtaken",     "no_stream",  "feed_stopped",
-      "no_target",   "due_time", "planned",       "paused",     "dead_letters",
-      "no_consumer", "backlog",  "failing",       "unrecorded", "older_rule"};
+      "alarm",      "cluster",      "notifications", "link",      "schedule", "dropped",
+      "lost",       "losing",       "unroutable",    "breaker",   "stuck",    "halted",
+      "overtaken",  "no_stream",    "feed_stopped",  "no_target", "due_time", "planned",
+      "paused",     "dead_letters", "no_consumer",   "backlog",   "failing",  "unrecorded",
+      "older_rule", "hidden"};
   return kNames.at(static_cast<size_t>(kind));
 }
 

@@ -46,6 +46,7 @@ const KINDS = {
   backlog: ['Backlog', queue_tab('')],
   failing: ['Failing', (item) => (item.cause ? cause_page(item) : queue_tab('')(item))],
   paused: ['Paused', queue_tab('')],
+  hidden: ['Other queues', () => undefined],
   older_rule: ['Older rule', () => link(['retries'], { tab: 'rules' })],
 };
 
