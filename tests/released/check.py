@@ -10,6 +10,7 @@ anything that is gone or has another type fails.
 """
 import functools
 import json
+import lzma
 import os
 import pathlib
 import re
@@ -313,7 +314,7 @@ def used_journal_bytes(data: str) -> int:
 
 
 def check_part(release: str, part: str, report: Report, bin_dir: str, folder: str) -> None:
-    with open(f"{release}/expected.json") as file:
+    with lzma.open(f"{release}/expected.json.xz") as file:
         expected = json.load(file)
     if part == "data after a kill":
         check_killed(report, bin_dir, unpack(f"{release}/data-killed.tar.xz", folder), expected["killed"])
@@ -324,7 +325,7 @@ def check_part(release: str, part: str, report: Report, bin_dir: str, folder: st
         data = unpack(f"{release}/data.tar.xz", folder + "/again")
         check_in_place(report, bin_dir, data, expected["clean"]["stopped_ms"])
         return
-    with open(f"{release}/api.json") as file:
+    with lzma.open(f"{release}/api.json.xz") as file:
         api = json.load(file)
     found = surface.collect(bin_dir, data, expected["clean"]["stopped_ms"], api["config"], api["settings"])
     surface.compare(report, api, found)
@@ -332,7 +333,7 @@ def check_part(release: str, part: str, report: Report, bin_dir: str, folder: st
 
 def releases() -> list[str]:
     given = [os.path.abspath(path) for path in parameter("releases", "").split(os.pathsep) if path]
-    found = given or sorted(str(path.parent) for path in pathlib.Path(HERE).glob("*/expected.json"))
+    found = given or sorted(str(path.parent) for path in pathlib.Path(HERE).glob("*/expected.json.xz"))
     check(found, "there is no release to compare with")
     return found
 

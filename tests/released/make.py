@@ -7,6 +7,7 @@ docs/internals/storage-versions.md describes the files. expected.json is derived
 documented rules, not from the broker's answers.
 """
 import json
+import lzma
 import os
 import shutil
 import sys
@@ -43,9 +44,9 @@ def main() -> None:
     os.mkdir(f"{work}/killed")
     expected["killed"] = make_killed(bin_dir, f"{work}/killed/data")
     pack(f"{work}/killed/data", f"{out}/data-killed.tar.xz")
-    with open(f"{out}/expected.json", "w") as file:
+    with lzma.open(f"{out}/expected.json.xz", "wt", encoding="utf-8") as file:
         json.dump(expected, file, ensure_ascii=False, separators=(",", ":"))
-    surface.freeze(bin_dir, f"{work}/data", expected["clean"]["stopped_ms"], f"{out}/api.json", work)
+    surface.freeze(bin_dir, f"{work}/data", expected["clean"]["stopped_ms"], f"{out}/api.json.xz", work)
     shutil.rmtree(work)
     for name in sorted(os.listdir(out)):
         print(f"{os.path.getsize(f'{out}/{name}'):>9} {name}")

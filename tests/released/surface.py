@@ -4,6 +4,7 @@ Every command goes to the broker that collect() starts. tarrymqctl always gets -
 --from, because another broker may be listening at their default addresses.
 """
 import json
+import lzma
 import os
 import re
 import shutil
@@ -481,5 +482,5 @@ def freeze(bin_dir: str, data: str, stopped_ms: int, path: str, work: str) -> No
         shutil.copytree(data, folder + "/data")
         runs.append(collect(bin_dir, folder + "/data", stopped_ms))
     text = json.dumps(steady(runs), ensure_ascii=False, indent=1, sort_keys=True)
-    with open(path, "w") as file:
+    with lzma.open(path, "wt", encoding="utf-8") as file:
         file.write(text + "\n")
