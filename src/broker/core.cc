@@ -81,6 +81,13 @@ Core::~Core() {
   desks.clear();
   queue_shards.clear();  // from here on an actor ends where its last handle does
   registry.mutex.set_required(false);
+  // A request that still waits for a name holds its vhost, which holds the request.
+  for (const Registry::Vhosts* vhosts : {&*registry.vhosts, &*registry.leaving_vhosts}) {
+    for (const auto& [name, vhost] : *vhosts) {
+      vhost->reserved_queue_names = {};
+      vhost->reserved_exchange_names = {};
+    }
+  }
   if (options.process_ends_with_broker) {
     // Freeing 100,000 queues takes longer than the rest of the stop. They stay reachable, so that a
     // leak checker does not report them.
