@@ -18,10 +18,16 @@ constexpr LookAlike kLookAlikes[] = {
     {"\u3002", "\u2024"},  {"\uff0e", "\u2024"},  {"\uff61", "\u2024"},  {":", "\u2236"},
     {"#", "\uff03"},       {"~", "\u223c"},       {"&", "\uff06"},       {"](", "] (", true}};
 
-bool begins_with_time(std::string_view text) {
+/// Returns the length of the beginning of a word that no chat takes for an address: a time such as
+/// 12:30, or a number such as 58.9 up to its dot. A second dot is still replaced.
+size_t harmless_start(std::string_view word) {
   const auto is_digit = [](char c) { return c >= '0' && c <= '9'; };
-  return text.size() >= 5 && text[2] == ':' &&
-         std::ranges::count_if(text.substr(0, 5), is_digit) == 4;
+  if (word.size() >= 5 && word[2] == ':' && std::ranges::count_if(word.substr(0, 5), is_digit) == 4)
+    return 5;
+  const size_t dot = word.find_first_not_of("0123456789");
+  const bool is_number =
+      dot > 0 && dot < word.size() - 1 && word[dot] == '.' && is_digit(word[dot + 1]);
+  return is_number ? dot + 1 : 1;
 }
 
 }  // namespace
@@ -35,8 +41,8 @@ std::string without_markup(std::string_view text) {
       return rest.starts_with(one.sign) && (one.always || (end < rest.size() && rest[end] != ' '));
     });
     const bool is_replaced = found != std::end(kLookAlikes);
-    const bool is_time = (plain.empty() || plain.ends_with(' ')) && begins_with_time(rest);
-    const size_t taken = is_replaced ? found->sign.size() : is_time ? 5 : 1;
+    const bool begins_word = plain.empty() || plain.ends_with(' ');
+    const size_t taken = is_replaced ? found->sign.size() : begins_word ? harmless_start(rest) : 1;
     plain += is_replaced ? found->shown : rest.substr(0, taken);
     rest.remove_prefix(taken);
   }

@@ -19,6 +19,7 @@ TEST(ChatText, NothingIsLeftThatAChatTakesForALinkOrAMention) {
     EXPECT_FALSE(std::regex_search(shown.starts_with("12:34") ? shown.substr(5) : shown, markup))
         << shown;
   }
+  EXPECT_EQ(without_markup("after 58.9s 1.org 1.2.org"), "after 58.9s 1\u2024org 1.2\u2024org");
   EXPECT_EQ(without_markup("a\u3002org a\uff0eorg a\uff61org"), "a\u2024org a\u2024org a\u2024org");
 }
 
