@@ -100,8 +100,8 @@ void ReplicaSegments::each_second() {
   std::erase_if(vanishing_queues_, [](const auto& queue) { return queue.second->load(); });
   if (comparing_) return;
   if (!leaving_.empty() && disk_.flush().empty()) leaving_.clear();
-  // The unlink of a mark cannot be synced when its directory is gone.
-  if (!disk_.barrier().has_unfinished_removals()) remove_empty_directories();
+  // The unlink of a segment or a mark cannot be synced when its directory is gone.
+  if (!maybe_empty_queues_.empty() && disk_.flush().empty()) remove_empty_directories();
   // The events that say which records are gone have to be durable before the holes.
   if (punches_.empty() || !disk_.flush().empty()) return;
   for (auto wanted = punches_.begin(); wanted != punches_.end();)
