@@ -164,7 +164,7 @@ void AwakeQueue::cancel(ConsumerId consumer, Requester from, uint64_t token, boo
 void AwakeQueue::get(bool no_ack, Requester from, uint64_t token, bool peek) {
   if (intake_.waits_for_room()) return intake_.hold([=, this] { get(no_ack, from, token, peek); });
   auto_deletion_.note_use();
-  gets_.add({from, token, no_ack, peek});
+  gets_.add({from, token, no_ack, peek, queue_.now_ceil_ms()});
   queue_.schedule();
 }
 
@@ -185,7 +185,7 @@ void AwakeQueue::purge(Requester from, uint64_t token, const std::function<void(
     const uint64_t removed_ms = queue_.now_ms();
     const EndCause cause = erase ? EndCause::erased : EndCause::purged;
     const uint64_t trash_before = dead_letters_.trash_count();
-    const uint64_t in_lanes = lanes_.ready() + waiting_.count();
+    const uint64_t in_lanes = lanes_.ready() + waiting_.count() - waiting_.moving_count();
     // Finding the room of the trash is not worth it for an empty queue.
     const uint64_t rescued = dead_letters_.purge(in_lanes > 0 ? cause : EndCause::erased);
     queue_.balance.ended[size_t(cause)] += static_cast<uint32_t>(in_lanes - rescued);

@@ -203,7 +203,7 @@ class AwakeQueue {
   AutoDeletion auto_deletion_{queue_, dead_letters_, consumers_};
   Deliveries deliveries_{queue_,   lanes_,     answers_,    dead_letters_, expiry_,
                          waiting_, consumers_, settlement_, auto_deletion_};
-  Gets gets_{queue_, lanes_, answers_, expiry_, waiting_, settlement_};
+  Gets gets_{queue_, lanes_, answers_, expiry_, waiting_, retries_, settlement_};
   Intake intake_{queue_,  lanes_,   work_,      answers_,   dead_letters_,
                  expiry_, waiting_, consumers_, deliveries_};
   FigurePublisher figures_;

@@ -116,6 +116,7 @@ void AwakeQueue::continue_ending() {
 void AwakeQueue::end() {
   const bool fills_trash = fills_trash_at_end();
   queue_.mark_gone();
+  queue_.figures().set(Figure::deleted_ms, queue_.now_ms());
   queue_.set_emptying(fills_trash);
   if (!fills_trash) queue_.figures().gone.store(true, std::memory_order_release);
   deliveries_.end();
@@ -127,7 +128,6 @@ void AwakeQueue::end() {
   const uint64_t kept = fills_trash ? dead_letters_.rescue_all(expires_by_policy_) : 0;
   if (kept == 0) return leave();
   queue_.figures().set(Figure::kept_by_deletion, kept);
-  queue_.figures().set(Figure::deleted_ms, queue_.now_ms());
   queue_.schedule();
 }
 

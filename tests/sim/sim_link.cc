@@ -38,7 +38,7 @@ bool SimLink::leave_shard() {
 
 void SimLink::join_shard(Shard& shard) {
   shard_ = &shard;
-  travelling_ = false;
+  travelling_ = moving_ = false;
   request_flush();
   run_tasks_later();
 }
@@ -71,8 +71,11 @@ void SimLink::offer() {
   pending_.insert(0, bytes, used);
   consumed_ += used;
   ends_.consumed(consumed_);
-  if (Random random(consumed_ + home_); connection_ && random.one_in(3))
+  if (Random random(consumed_ + home_); connection_ && random.one_in(3)) {
+    const bool was_reading = reading_;
     connection_->move_to(broker_.queue_shard(random.below(broker_.shard_count())));
+    moving_ = was_reading && !reading_;
+  }
 }
 
 std::string SimLink::read() {
@@ -111,6 +114,7 @@ void SimLink::set_reading(bool on) {
   if (reading_ == on) return;
   reading_ = on;
   if (!on) return;
+  moving_ = false;
   offer_wanted_ = true;
   request_flush();
 }

@@ -52,6 +52,8 @@ class SimLink final : public OutboundPort,
   std::string look_ahead() const;
   size_t unsent() const { return outbound_.unsent_bytes(); }
   uint64_t appended() { return outbound_.appended(); }
+  /// Returns true from the start of a move to another shard. Deliveries wait meanwhile.
+  bool is_moving() const { return moving_ && !ended_; }
   /// The shard that the connection is on, or that it is leaving.
   Shard& shard() { return *shard_; }
   /// Runs `task` on the connection's shard. The tasks keep their order across a move.
@@ -79,7 +81,7 @@ class SimLink final : public OutboundPort,
   const size_t home_;
   Shard* shard_;
   std::deque<Task> tasks_;
-  bool travelling_ = false;
+  bool travelling_ = false, moving_ = false;
   const SessionSettings& settings_;
   const size_t window_;
   const Ends ends_;

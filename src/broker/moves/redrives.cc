@@ -163,7 +163,8 @@ void Redrives::count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
                   answer = std::move(answer)](RedriveEnd end, const std::string& reason) {
     if (end != RedriveEnd::completed) {
       const auto handle = source.lock();
-      const bool deleted = !handle || handle->gone();
+      // A deleted queue is gone only when it has filled its trash.
+      const bool deleted = !handle || handle->gone() || handle->figures()[Figure::deleted_ms] != 0;
       return answer(deleted ? PeerError::not_found(reason) : PeerError::soft(506, reason));
     }
     RedriveStarted counted{0, progress->matched.load(), {}, {}};

@@ -19,9 +19,11 @@ void Gets::refuse_all(const QueueReply& reply) {
 Fetch Gets::find(Request& request, Pick& pick) {
   if (Flow* flow = request.peek ? nullptr : queue_.flow) {
     const Fetch fetch = flow->next(request.from.connection, pick);
-    return fetch == Fetch::none && flow->delivers_soon(request.awaited, request.syncs)
-               ? Fetch::pending
-               : fetch;
+    if (fetch != Fetch::none) return fetch;
+    // A rejected message keeps its place in its group until its record has been read.
+    const bool waits = retries_.has_undecided_from(request.asked_ms) ||
+                       flow->delivers_soon(request.awaited, request.syncs);
+    return waits ? Fetch::pending : Fetch::none;
   }
   pick.lane = lanes_.highest_ready();
   return pick.lane ? pick.lane->head(pick.head) : Fetch::none;

@@ -17,17 +17,19 @@ class Gets {
     uint64_t token = 0;
     bool no_ack = false;
     bool peek = false;   ///< It does not count as a delivery, and Flow does not apply.
+    uint64_t asked_ms = 0;
     uint8_t syncs = 0;   ///< Flow::delivers_soon() uses these two.
     Ticket awaited = 0;
   };
 
   Gets(QueueContext& queue, Lanes& lanes, Answers& answers, Expiry& expiry,
-       WaitingMessages& waiting, Settlement& settlement)
+       WaitingMessages& waiting, Retries& retries, Settlement& settlement)
       : queue_(queue),
         lanes_(lanes),
         answers_(answers),
         expiry_(expiry),
         waiting_(waiting),
+        retries_(retries),
         settlement_(settlement) {}
 
   bool empty() const { return requests_.empty(); }
@@ -48,6 +50,7 @@ class Gets {
   Answers& answers_;
   Expiry& expiry_;
   WaitingMessages& waiting_;
+  Retries& retries_;
   Settlement& settlement_;
   Fifo<Request> requests_;
 };

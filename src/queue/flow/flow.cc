@@ -294,7 +294,9 @@ void Flow::note_calm_deliveries(std::span<const Delivery> deliveries, const Cons
 /// Otherwise a program that gets messages until none is left would stop too early.
 bool Flow::delivers_soon(Ticket& ticket, uint8_t& syncs) const {
   constexpr uint8_t kSyncsMax = 4;  // Another settlement may come in during each.
-  if (!deciding_groups() || held_until_ms() != 0 || groups_->may_deliver()) return false;
+  if (!deciding_groups() || held_until_ms() != 0) return false;
+  // A suspect does not count, because the one who waits may not be allowed to take it.
+  if (groups_->may_deliver() && groups_->turns().has_turn_besides_suspects()) return false;
   if (!groups_->all_sorted() && !groups_->stalled()) return true;
   const Ticket awaited = groups_->turns().awaited_ticket();
   if (awaited != 0 && queue_.store.passed(ticket) && syncs < kSyncsMax) {

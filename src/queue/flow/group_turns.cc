@@ -44,10 +44,13 @@ const std::optional<Rate>& GroupTurns::rate_of(const Group& group) const {
 
 [[gnu::flatten]] Ref GroupTurns::group_for(std::string_view key, Ticket ticket) {
   const uint64_t hash = index_.hash_of(key);
-  if (const Ref found = index_.find_group(key, hash)) return found;
-  const Ref added = index_.add_group(key, hash);
-  if (ordered_ && !key.empty() && !queue_.store.passed(ticket)) wait_for_sync(added);
-  return added;
+  Ref ref = index_.find_group(key, hash);
+  if (ref == 0) ref = index_.add_group(key, hash);
+  // A group with messages waits when the one before the new one ends.
+  if (ordered_ && !key.empty() && !queue_.store.passed(ticket) &&
+      index_.see_group(ref).messages() == 0)
+    wait_for_sync(ref);
+  return ref;
 }
 
 void GroupTurns::set_state(Group& group, Member& member, Member::State state) {

@@ -64,7 +64,7 @@ class GroupTurns {
 
   // -- For Groups
 
-  /// Finds or adds a group. A new one with order waits until `ticket` has passed.
+  /// Finds or adds a group. An empty one with order waits until `ticket` has passed.
   Ref group_for(std::string_view key, Ticket ticket);
   void set_state(Group& group, Member& member, Member::State state);
   /// Puts a group where it belongs after any change. It may forget an empty one.

@@ -31,7 +31,11 @@ struct LogSizes {
 Lane* Lanes::create(uint8_t number) {
   constexpr uint64_t kOpenErrorLogMs = 1000;
   auto log = MessageLog::open(queue_.store, queue_.log_options(number));
-  if (log) return &adopt(number, std::move(*log));
+  if (log) {
+    Lane& lane = adopt(number, std::move(*log));
+    lane.report_changes(queue_.has_groups());  // Its first message may end before the next turn.
+    return &lane;
+  }
   if (queue_.now_ms() < last_open_error_ms_ + kOpenErrorLogMs) return nullptr;
   last_open_error_ms_ = queue_.now_ms();
   queue_.home.impl().log->error("{}: cannot open its log, so publishes are refused: {}",

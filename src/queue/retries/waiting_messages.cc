@@ -98,6 +98,7 @@ void WaitingMessages::park(const DueEntry& entry, uint32_t count) {
 
 void WaitingMessages::purge() {
   if (companion_) companion_->clear();
+  moving_.clear();
   admitted_ = {};
 }
 

@@ -41,6 +41,8 @@ class WaitingMessages {
   /// Returns null until a message has waited.
   Companion* companion() const { return companion_.get(); }
   uint64_t count() const { return companion_ ? companion_->count() : 0; }
+  /// Returns how many of those have left already, as recovery has found. A job removes them soon.
+  uint64_t moving_count() const { return moving_.size(); }
   uint64_t planned_count() const { return companion_ ? companion_->planned() : 0; }
   bool idle() const { return !companion_ && moving_.empty(); }
   /// Returns how many park events are not known to be durable yet.

@@ -177,9 +177,8 @@ void Ledger::discarding(size_t queue) {
 }
 
 void Ledger::restoring(size_t queue) {
-  // Nothing tells which copies a feed had made before the purge.
-  for (auto& [id, copy] : copies_)
-    copy.may_be_late |= id.first == queue && (copy.arrived || plan_.queues[queue].fed);
+  // Nothing tells which copies a feed or a replay had made before the purge.
+  for (auto& [id, copy] : copies_) copy.may_be_late |= id.first == queue;
 }
 
 void Ledger::set_disk_trouble(bool trouble) {

@@ -135,7 +135,7 @@ class Ledger {
     JobIdValues ids{};
     Period period{};
     Way way = Way::direct;
-    bool cancels = false, persistent = true, confirmed = false, refused = false;
+    bool cancels = false, persistent = true, confirmed = false, refused = false, failed = false;
 
     bool outranks(const Request& other) const { return persistent || !other.persistent; }
     bool shares_id(const Request& other, const IdPlan& plan) const {

@@ -178,6 +178,7 @@ void Ledger::publish_answered(const CopyId& id, Answer answer) {
   end(request.period);
   request.confirmed = answer == Answer::confirmed;
   request.refused = !request.confirmed && answer != Answer::failed;
+  request.failed = answer == Answer::failed;
   const IdPlan ids = sure_setting(id.first, request.period);
   if (ids.source == IdSource::none || answer > Answer::refused) return;
   if (!ids.keeps_first) {
@@ -294,6 +295,8 @@ void Ledger::check_pairs(size_t queue, const Places& places) {
       const Period both{a.period.from, std::max(a.period.until, b.period.until)};
       const IdPlan ids = sure_setting(queue, both);
       if (!a.shares_id(b, ids)) continue;
+      // On a failing disk, a nack may mean that it has not replaced the other (job-spec 19).
+      if (b.failed && !ids.keeps_first) continue;
       if (both.from.life == life_ && has_stayed(id, copy) && has_stayed(first_id, first))
         return fault(id, "is live together with " + std::to_string(first_id.second));
       const bool remembered =

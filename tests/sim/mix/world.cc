@@ -173,6 +173,8 @@ void World::count_displaced() {
 void World::after_turn(size_t shard) {
   if (store_->disk_alarm()) ledger_.disk_alarm();
   for (const auto& seat : seats_) seat->read();
+  if (std::ranges::any_of(seats_, [](const auto& seat) { return seat->link().is_moving(); }))
+    return;
   if (turned_.set(shard).count() < shard_count_) return;
   turned_.reset();
   ledger_.round_ended();

@@ -194,7 +194,7 @@ class Model {
   bool crash_is_near() const;
   void keep_counter(const Copy& seen);
   void keep_copy(const Copy& kept);
-  void allow_version(int lineage);
+  void allow_version(int lineage, bool without_crash = false);
   void note_unwritten(const Model& before);
   std::vector<Copy> on_disk(int lineage) const;
   int likeness(const std::vector<Copy>& version) const;

@@ -203,7 +203,9 @@ Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) con
   for (int reading = 0; reading < (grouped(queue) ? 1 : kReadings); ++reading) {
     offer_first(ready, [&](const Copy& c) {
       const bool requeued = grouped(queue) ? c.redelivered : is_requeued(c, reading);
-      return suspects ? Position() : position(c, requeued, streak && is_new(c));
+      // A redrive that reads a message finds out that it was delivered before the restart.
+      const bool found_old = requeued && c.redelivered && c.passed;
+      return suspects ? Position() : position(c, requeued, streak && is_new(c) && !found_old);
     });
   }
   const bool probe = own.opened != 0 || (whole.opened != 0 && asked == Asked::next);
@@ -316,7 +318,11 @@ void Model::note_flow_delivery(Copy& copy, bool seen) {
     }
     if (own.opened == 0) continue;
     int& turns = copy.turns[slot == kWhole];
-    if (turns == 0) own.probe_was_old = copy.redelivered || !is_new(copy);
+    // After a start, a message may be both new and redelivered.
+    const bool other_is_new = std::ranges::any_of(copies_, [&](const Copy& c) {
+      return &c != &copy && is_member(c, queue, slot) && c.place == Place::ready && is_new(c);
+    });
+    if (turns == 0) own.probe_was_old = !is_new(copy) || (copy.redelivered && !other_is_new);
     for (Copy& other : copies_) {
       if (!is_member(other, queue, slot)) continue;
       other.probe &= ~breaker_bit(slot);

@@ -74,9 +74,14 @@ bool Model::may_accept(int queue, const Copy& copy) const {
   // A start finishes an operator's dead letter like any other.
   if (!rejects_when_full(queue) && copy.trip == Trip::forced && round().starts_broker) return true;
   if (grouped(queue) || now() < definition(queue).paused_until) return false;
-  const std::vector<int> next = takers(queue);
-  return std::any_of(next.begin(), next.end(),
-                     [&](int i) { return capacity(consumers_[i]) > count(queue, Place::ready); });
+  const int ready = count(queue, Place::ready);
+  const auto gets_room = [&](const Consumer& consumer) {  // from a commit (retry-spec 53)
+    const int freed =
+        consumer.queue == queue && is_active(consumer) ? being_committed(consumer) : 0;
+    return freed > 0 && capacity(consumer) + freed > ready;
+  };
+  return std::ranges::any_of(consumers_, gets_room) ||
+         std::ranges::any_of(takers(queue), [&](int i) { return capacity(consumers_[i]) > ready; });
 }
 
 bool Model::may_refuse(int queue, const Copy& copy) const {
@@ -119,10 +124,13 @@ bool Model::route(int index, int inferred_reason) {
   return true;
 }
 
-/// A try that fails leaves no trace, so the model makes only those that a queue accepts.
+/// A try that fails leaves no trace, so the model makes only those that a queue accepts or passes
+/// on. A queue that may do either gets the choice as any other target does.
 bool Model::retry_held(int index, int queue) {
   route(index, 0);
-  return may_accept(queue, copies_[index]) ? accept(index, queue) : refuse(index, queue);
+  const Copy& copy = copies_[index];
+  if (passes_on(queue) && may_accept(queue, copy) && may_refuse(queue, copy)) return true;
+  return may_accept(queue, copy) ? accept(index, queue) : refuse(index, queue);
 }
 
 /// Returns the message as its targets get it.

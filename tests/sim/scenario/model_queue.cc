@@ -247,6 +247,11 @@ bool Model::deliver(int index, int consumer_index) {
       });
   if (!ends && !round().crashes())
     return contradicts([&] { return "a delivery to consumer " + std::to_string(consumer.id); });
+  if (round().ending) {  // The broker may stop before the queue learns that it has not gone out.
+    const int redelivered = std::exchange(copy.redelivered, 1);
+    allow_version(copy.lineage, true);
+    copy.redelivered = redelivered;
+  }
   hand_out(copy, consumer.actor, nullptr);
   copy.place = Place::settling;
   copy.settlement.verdict = Verdict::put_back;

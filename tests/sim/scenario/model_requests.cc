@@ -294,6 +294,13 @@ bool Model::declare(int number) {
   const Step& step = request(number).step;
   Queue& queue = queues_[step.queue];
   const bool active = step.action == Action::declare;
+  // The name of a deleted queue stays taken for a moment after its clients have lost it.
+  const auto removes_it = [&](const Request& other) {
+    return other.step.action == Action::remove && other.step.queue == step.queue;
+  };
+  if (active && !exists(step.queue) && request(number).answer == "406" &&
+      std::ranges::any_of(round().requests, removes_it))
+    return answer(number, "406");
   if (active && !exists(step.queue)) {
     if (lacks_min(step)) return answer(number, "406");
     queue.definition.declaration = catalog_->steps.add(step);

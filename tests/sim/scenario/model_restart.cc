@@ -52,8 +52,9 @@ void Model::keep_copy(const Copy& kept) {
   }
 }
 
-void Model::allow_version(int lineage) {
-  if (at_risk_) insert_sorted(unwritten_, {lineage, catalog_->versions.add(on_disk(lineage))});
+void Model::allow_version(int lineage, bool without_crash) {
+  if (at_risk_ || without_crash)
+    insert_sorted(unwritten_, {lineage, catalog_->versions.add(on_disk(lineage))});
 }
 
 void Model::note_unwritten(const Model& before) {

@@ -311,10 +311,55 @@ TEST_F(Regression, AGetWaitsForTheSyncOfASecondRequeue) {
   }
 }
 
+TEST_F(Regression, AGetWaitsForTheRecordOfARejectedMessage) {
+  expect_agreement({step(declare, 0, {{min, 2500}, {group_by, kByQueue}, {group_limit, 1}}),
+                    step(publish), step(publish, 0, {{count, 2}, {ttl, 9000}}), step(get),
+                    step(settle, 0, {Verdict::permanent}), step(get), step(settle),
+                    step(publish, 0, {{ttl, 1}}), step(publish, 0, {{count, 3}, {ttl, 1000}}),
+                    step(get), step(settle), step(get, 0, {after_answer})});
+}
+
+TEST_F(Regression, F22_ANewMessageThatIsRedeliveredDoesNotShortenTheNextPause) {
+  expect_agreement({step(declare, 0, {{min, 9000}, {breaker, 1}}), step(publish, 0, {{count, 3}}),
+                    step(consume), step(kill), step(get), step(settle), step(consume),
+                    step(wait, 0, {{ms, 100}}), step(settle), step(wait, 0, {{ms, 1000}})});
+}
+
+TEST_F(Regression, ADryRunThatMeetsTheDeletionOfItsQueueAnswers404) {
+  for (int turns = 0; turns < 4; ++turns) {
+    expect_agreement({step(declare, 0, {{min, 5000}}), step(publish), step(get),
+                      step(redrive, 0, {dry_run, {after_turns, 0}}, kOperator),
+                      step(remove, 0, {{after_turns, turns}}, 1)});
+  }
+}
+
 TEST_F(Regression, AConsumerThatWasCancelledBeforeIsolationCountsForNoConnection) {
   expect_agreement({step(declare, 0, {{min, 6000}}), step(publish, 0, {{count, 2}}), step(consume),
                     step(cancel), step(publish), step(get, 0, {}, 1),
                     step(set_flow, 0, {{breaker, 2}, isolate}), step(settle, 0, {}, 1), step(cut)});
+}
+
+TEST_F(Regression, AFullQueueWithARatePassesAHeldLetterOnBesideAnIdleConsumer) {
+  expect_agreement(
+      {step(declare, 0, {{dead_letter, kFanout}, at_least_once}),
+       step(declare, 1, {{max_length, 0}, {overflow, kRejectPublishDlx}, {dead_letter, 2}, rate}),
+       step(declare, 2), step(consume, 1), step(publish),
+       step(get, 0, {Verdict::discard}, kOperator), step(bind, 1), step(wait, 0, {{ms, 5000}})});
+}
+
+TEST_F(Regression, ACommitMakesRoomInAQueueThatMayHoldNothing) {
+  expect_agreement({step(declare, 0, {{max_length, 0}, {overflow, kRejectPublishDlx}}),
+                    step(consume, 0, {{prefetch, 1}}, kTransactingClient), step(publish),
+                    step(settle, 0, {Verdict::ack, uncommitted}),
+                    step(publish, 0, {}, kTransactingClient)});
+}
+
+TEST_F(Regression, ARedeliveredMessageThatARedriveHasReadYieldsToANewOneInAStreak) {
+  expect_agreement({step(declare, 0, {{min, 2500}, {breaker, 2}}),
+                    step(declare, 1, {{max_length, 0}}), step(publish, 0, {{count, 3}}),
+                    step(consume, 0, {{prefetch, 2}}), step(wait, 0, {{ms, 1000}}), step(kill),
+                    step(get), step(redrive, 0, {{target, 1}}, kOperator), step(settle),
+                    step(get)});
 }
 
 TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {

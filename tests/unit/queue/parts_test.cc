@@ -380,7 +380,8 @@ TEST_F(QueuePart, DeliveriesStopAtThePrefetchAndGetsTakeWhatIsLeft) {
   AutoDeletion deletion(*context_, parts.dead_letters, parts.consumers);
   Deliveries deliveries(*context_, *lanes_, *answers_, parts.dead_letters, parts.expiry,
                         parts.waiting, parts.consumers, parts.settlement, deletion);
-  Gets gets(*context_, *lanes_, *answers_, parts.expiry, parts.waiting, parts.settlement);
+  Gets gets(*context_, *lanes_, *answers_, parts.expiry, parts.waiting, parts.retries,
+            parts.settlement);
   append();
   append();
   const Position last = append();

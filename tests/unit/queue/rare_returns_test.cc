@@ -145,6 +145,24 @@ TEST_F(RareReturns, ARetryDoesNotComeDueDuringItsRecoveredMove) {
   on_shard([&] { letters_->answer_all(1); });
 }
 
+TEST_F(RareReturns, APurgeRightAfterRecoveryForgetsARecoveredMove) {
+  retry_queue(100);
+  dead_letter_to("dead");
+  declare();
+  publish({"a"});
+  const Got got = get().value();
+  settle(Outcome::nack_requeue, {got});
+  restart();
+  letters_->answer.reset();
+  on_shard([&] {  // The audit after this turn fails if the queue still counts the message.
+    EXPECT_TRUE(
+        queue_->finish_move({queue_->id, 0, got.position.segment, got.position.ordinal}, {}));
+    queue_->purge(here(), ++token_, {});
+  });
+  EXPECT_EQ(letters_->letters.size(), 1u);
+  on_shard([&] { letters_->answer_all(1); });
+}
+
 TEST_F(RareReturns, RetriesGoOnOnceTheDeadLettersOfOthersHaveLeft) {
   retry_queue(100);
   dead_letter_to("dead");

@@ -273,6 +273,51 @@ TEST_F(WithIds, J15_ATransientMessageNeverDisplacesAPersistentOne) {
   EXPECT_EQ(drain(), "a1 a3 b1");
 }
 
+/// The ids are the keys of ordered groups.
+class OrderedWithIds : public WithIds {
+ protected:
+  OrderedWithIds() { use_groups(GroupOrder::keep); }
+  /// Cancels a1 before it is sorted into its group, and checks that a2 waits until that is durable.
+  void cancel_and_replace_here() {
+    send_here("a1", {});
+    withdraw_here("a");
+    const Ticket ticket = queues_->store().ticket();
+    EXPECT_FALSE(queues_->store().passed(ticket));
+    sink_.after_deliver = [this, ticket](ConsumerId) {
+      EXPECT_TRUE(queues_->store().passed(ticket));
+    };
+    send_here("a2", {});
+  }
+};
+
+TEST_F(OrderedWithIds, F14_TheCancelOfAQueuesFirstMessageIsDurableBeforeItsGroupGoesOn) {
+  use_ids();
+  work(1);
+  on_shard([&] { cancel_and_replace_here(); });
+  EXPECT_EQ(seen(), "a2");
+}
+
+TEST_F(OrderedWithIds, F14_AnEmptyGroupThatIsKeptForItsRateWaitsForACancelToo) {
+  flow_.group_rate = Rate{5, 1000, 5};
+  use_ids();
+  work(1);
+  send("a0");
+  ack(seen());
+  on_shard([&] { cancel_and_replace_here(); });
+  EXPECT_EQ(seen(), "a2");
+}
+
+TEST_F(OrderedWithIds, F14_TheEndOfATransientMessageWaitsForACancelBehindIt) {
+  use_ids();
+  work(1);
+  send("a0", {.persistent = false});
+  seen();
+  shard_->post([&] { cancel_and_replace_here(); });
+  shard_->run_turn_for_test();
+  on_shard([&] { end_here(Outcome::ack, "a0"); });
+  EXPECT_EQ(seen(), "a2");
+}
+
 TEST_F(WithIds, J16_ACancelledMessageLeavesCountsAndListsAtOnce) {
   use_ids();
   plan("a1 b1 c1 " + many("", 2000), 3'600'000);
