@@ -156,7 +156,8 @@ def row_28_confirms_do_not_wait_for_a_new_follower_whose_copy_is_limited(cluster
     backlog, messages = Messages("backlog", 100_000).add(slow, 200), Messages()
     began = time.monotonic()
     new.start()
-    cluster.wait_for_member(new, lambda member: member["copied_bytes"] > 0, "gets its copy")
+    cluster.wait_for_member(new, lambda member: member["copied_bytes"] > 0 and member["bytes_to_copy"] > 4 * MIB,
+                            "gets its copy of the backlog")
     for _ in range(10):
         messages.add(slow)
     member = cluster.wait_for_member(new, bool, "is listed")

@@ -85,6 +85,7 @@ def row_13_followers_stay_with_their_leader_when_etcd_comes_back_from_an_old_bac
     shutil.copytree(etcd.data, etcd.path("backup"))
     etcd.resume()
     restarted.stop()
+    cluster.wait_until_dropped(restarted)   # This makes the backup old.
     cluster.start()
     with publisher(restarted) as client:
         etcd.kill()

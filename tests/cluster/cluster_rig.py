@@ -261,6 +261,7 @@ def run_apart(case: Callable[[Cluster], None]) -> None:
     worker = os.getpid()
 
     def play() -> None:
+        status = 0
         try:
             isolate()
             end_with_parent()
@@ -269,10 +270,13 @@ def run_apart(case: Callable[[Cluster], None]) -> None:
                 case(cluster)
         except pytest.skip.Exception as why:
             outcome.write_text(str(why))
-            sys.exit(SKIPPED)
+            status = SKIPPED
         except Exception as why:
             outcome.write_text(f"{why!r}\n{traceback.format_exc()}")
-            sys.exit(1)
+            status = 1
+        # A worker may run its cases outside the main thread. Python's usual end of a child then gives the status 1.
+        sys.stdout.flush()
+        os._exit(status)
 
     with cluster_folder() as top:
         outcome, child = top / "outcome", multiprocessing.get_context("fork").Process(target=play)
