@@ -1,4 +1,5 @@
 """The Debian packages that a release is made of. pins.txt has the exact files, and `tools/release pin` writes it."""
+import functools
 import hashlib
 import re
 import subprocess
@@ -56,6 +57,7 @@ def output(*command: object) -> str:
     return subprocess.run([str(word) for word in command], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
+@functools.cache
 def mirror(suite: str) -> str:
     """Returns the address from which this machine's apt gets a suite."""
     found = output("apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)", f"Release: {suite}")

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.release
 OLD_PACKAGES = {
     "781a45b": "cmake --preset release -DTARRY_TESTS=OFF -DTARRY_BENCH=OFF -DCMAKE_CXX_FLAGS_RELWITHDEBINFO=-O0; "
                "CMAKE_BUILD_PARALLEL_LEVEL=$(nproc) tools/package",
-    "c82ef1a": "tools/release pin; tools/release amd64"}   # Debian may no longer have what it had pinned.
+    "89e7654": "tools/release pin; tools/release amd64"}   # Debian may no longer have what it had pinned.
 GIVEN_PACKAGE = parameter("old_package", "")
 SETTINGS, DATA, BACKUPS = "/etc/tarrymq/tarrymq.toml", "/var/lib/tarrymq", "/var/lib/tarrymq-backups"
 UNIT, ENABLED = "/usr/lib/systemd/system/tarrymq.service", "/etc/systemd/system/multi-user.target.wants/tarrymq.service"
