@@ -37,7 +37,7 @@ install(TARGETS tarrymq tarrymqctl tarrymqperf tarrymq-dump RUNTIME)
 install(SCRIPT ${pages}/install_service.cmake COMPONENT service)
 install(FILES packaging/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME tarrymq.conf COMPONENT service)
 # The documentation and the files it links to keep their relative paths, so that the links work when installed.
-# conformance/doc_examples.py installs this component and checks them.
+# conformance/manual/doc_examples.py installs this component and checks them.
 file(GLOB documents RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS README.md LIBRARIES.md docs/*.md docs/*/*.md src/*.md
   src/*/*.md src/http/pages/vendor/*.md src/*/*/*.md tests/bench/*.md tests/cluster/*.md tests/cluster/*/*.md conformance/*.md)
 set(linked_files)

@@ -1,4 +1,4 @@
-# Prometheus alert rules for TarryMQ. docs/monitoring.md says what to do about each alert.
+# Prometheus alert rules for TarryMQ. docs/reference/on-call.md says what to do about each alert.
 # The rules expect a scrape job named "tarrymq". Scrape /metrics/per-object to get an alert for each queue.
 # After a change, run: promtool test rules tests/alerts/prometheus-alerts-test.yml
 groups:

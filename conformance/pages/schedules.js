@@ -14,7 +14,7 @@ const TICK = `{"cron": "@yearly", "routing_key": "jobs", "late_max": 90000, "pay
 
 async function add(page) {
   await fill(page, 'Add a schedule', { Name: 'tick', 'Cron line': '30 25 * * *', 'Time zone': 'asia/kathmandu', 'Routing key': MARKUP });
-  const turns = page.getByRole('group', { name: 'Next turns' });
+  const turns = page.getByRole('group', { name: 'Next runs' });
   await turns.getByText('from 0 to 23').waitFor();
   await page.getByLabel('Cron line').fill('30 2 * * mon');
   await turns.getByText(/Mon.*02:30:00 GMT\+5:45/).nth(4).waitFor();

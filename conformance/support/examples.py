@@ -1,15 +1,15 @@
-"""Reads the examples of the README and the retry pages, and runs them against a test's own broker.
+"""Reads the examples of the README and the manual, and runs them against a test's own broker.
 
-An example is the fenced block or table that follows a line `<!-- example: NAME -->`.
+An example is the fenced block or table that follows a line `<!-- example: NAME -->`. It may be on any page.
 """
+import glob
 import os
 import re
 import subprocess
 
 from harness import BUILD, DEADLINE_S, ROOT, Broker, check
 
-PAGES = ("README.md", "docs/retries.md", "docs/flow.md", "docs/dead-letters.md", "docs/migration.md", "docs/links.md",
-         "docs/webhooks.md", "docs/streams.md")
+PAGES = ("README.md", *sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)))
 
 
 def pages(names: tuple[str, ...] = PAGES) -> str:
@@ -20,8 +20,8 @@ def pages(names: tuple[str, ...] = PAGES) -> str:
     return text
 
 
-def example(name: str, among: tuple[str, ...] = PAGES) -> str:
-    found = re.findall(rf"<!-- example: {re.escape(name)} -->\n(?:```\w+\n(.*?)```|(\|.*?)\n\n)", pages(among), re.S)
+def example(name: str) -> str:
+    found = re.findall(rf"<!-- example: {re.escape(name)} -->\n(?:```\w+\n(.*?)```|(\|.*?)\n\n)", pages(), re.S)
     check(len(found) == 1, f"the pages have {len(found)} examples named {name}")
     return "".join(found[0])
 

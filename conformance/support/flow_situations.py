@@ -1,4 +1,4 @@
-"""Tries the five sets of queue arguments in docs/flow.md on ordinary workers. doc_examples.py runs it."""
+"""Tries the five sets of queue arguments in docs/reference/flow.md on ordinary workers. doc_examples.py runs it."""
 import ast
 import os
 import random

@@ -3,8 +3,8 @@ import re
 import time
 from typing import Callable
 
+from examples import example
 from framework_rig import Call, Rig
-from frameworks import from_manual
 from harness import DEADLINE_S, Process, check, parameter
 
 FULL_SIZE = parameter("full_size", 0)
@@ -145,7 +145,7 @@ def hangs(rig: Rig) -> None:
 
 
 def flood(rig: Rig) -> None:
-    key, = re.findall(rf"^\| .*`{rig.framework.name}`.* `(\S+)` \|$", from_manual("keys"), re.M)
+    key, = re.findall(rf"^\| .*`{rig.framework.name}`.* `(\S+)` \|$", example("keys"), re.M)
     rig.protect("--group-by", key)
     rig.start(workers=1)
     rig.answer = lambda call: None

@@ -24,7 +24,7 @@ from examples import shell
 from frameworks import Framework
 from harness import DEADLINE_S, ROOT, Broker, Fail, Process, check, until
 
-WORKERS = Path(ROOT, "conformance", "workers")
+WORKERS = Path(ROOT, "conformance", "frameworks", "workers")
 SPEED = 100_000  # A schedule of four days takes three seconds.
 UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 

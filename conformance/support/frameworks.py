@@ -1,4 +1,4 @@
-"""What a row of framework_matrix.py has to say: how to start its worker from conformance/workers, and how to send jobs.
+"""What a row of framework_matrix.py has to say: how to start its worker, and how to send jobs.
 
 A job is a text such as "charge.acme.7", which names its kind, its tenant and its number.
 
@@ -9,7 +9,6 @@ variable RETRIES. For a protected run, comments at the ends of lines say what ch
     unless protected           the line is removed
 """
 import contextlib
-import glob
 import json
 import os
 import re
@@ -20,16 +19,10 @@ from typing import Any, Callable
 
 import pika
 
-from examples import example
 from harness import DEADLINE_S, ROOT, Process, check, free_ports, need
 
-PAGES = tuple(glob.glob("docs/frameworks/*.md", root_dir=ROOT))
 PYPI = Path(ROOT, "build", "python")  # tools/setup installs conformance/requirements.txt here.
 PYTHON = [sys.executable, "-S"]  # This keeps Debian's packages out.
-
-
-def from_manual(name: str) -> str:
-    return example(name, PAGES)
 
 
 def kind_and_tenant(job: str) -> list[str]:

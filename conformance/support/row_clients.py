@@ -31,7 +31,7 @@ class FromNpm(Framework):
     window = 10
 
     def prepare(self) -> None:
-        self.environment["NODE_PATH"] = os.path.join(npm_packages("npm"), "node_modules")
+        self.environment["NODE_PATH"] = os.path.join(npm_packages("clients/npm"), "node_modules")
 
 
 class Amqplib(FromNpm):

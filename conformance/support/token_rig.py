@@ -45,8 +45,8 @@ def refusal(act, *arguments, **options):
 
 
 def manual_settings(issuer, pages_url):
-    """Returns the example of docs/security.md with other addresses."""
-    text = example("oauth", ("docs/security.md",))
+    """Returns the example of docs/oauth.md with other addresses."""
+    text = example("oauth")
     return text.replace("https://login.example.org/realms/company", issuer).replace("https://mq.example.org", pages_url)
 
 

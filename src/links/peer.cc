@@ -20,9 +20,10 @@ void Peer::connect() {
   untried_.pop_back();
   shown_.uri = uri_->shown;
   dialed_ms_ = monotonic_ms();
-  place_ = run_.take_socket();
+  const bool is_local = uri_->scheme == LinkUri::Scheme::local;
+  place_ = run_.take_socket(is_local);
   if (!place_) return drop(kNoSocket);
-  if (uri_->scheme == LinkUri::Scheme::local) {
+  if (is_local) {
     std::array<int, 2> ends{};
     if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends.data()) != 0)
       return drop("cannot open a socket: " + error_text(errno));

@@ -13,8 +13,8 @@ int64_t time_of_day_ms() {
   return static_cast<int64_t>(clock.system_now().floor_ms());
 }
 
-std::unique_ptr<SocketPlace> Run::take_socket() {
-  return shared.sockets.take(link.vhost, monotonic_ms());
+std::unique_ptr<SocketPlace> Run::take_socket(bool is_local) {
+  return shared.sockets.take(link.vhost, is_local, monotonic_ms());
 }
 
 void Run::fail(std::string why) {

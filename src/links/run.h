@@ -53,7 +53,7 @@ struct Run {
   bool hurries = false;    // Events are lost until the next attempt, so that comes soon.
   bool done = false;       // The shovel has moved all that it should.
 
-  std::unique_ptr<SocketPlace> take_socket();
+  std::unique_ptr<SocketPlace> take_socket(bool is_local = false);
   void fail(std::string why);
   /// Shows an error that does not end the run.
   /// If the error tells of a message, `brief` is the same without that.

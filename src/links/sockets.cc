@@ -12,16 +12,20 @@ constexpr int64_t kPromiseMs = 75'000;  // This outlasts the longest usual pause
 
 SocketPlace::~SocketPlace() {
   sockets_.held_.remove(vhost_);
-  sockets_.hold_(sockets_.count());
+  sockets_.local_ -= is_local_ ? 1 : 0;
+  sockets_.hold_(sockets_.count(), sockets_.local_);
 }
 
-std::unique_ptr<SocketPlace> Sockets::take(const std::string& vhost, int64_t now_ms) {
+std::unique_ptr<SocketPlace> Sockets::take(const std::string& vhost, bool is_local,
+                                           int64_t now_ms) {
   const uint64_t own = held_.of(vhost), promised = owed();
   const auto promise = promises_.find(vhost);
   const uint64_t own_promise = promise == promises_.end() ? 0 : promise->second.count;
-  if ((promised == 0 || own < own_promise || has_room(promised + 1)) && hold_(count() + 1)) {
+  const size_t local = local_ + (is_local ? 1 : 0);
+  if ((promised == 0 || own < own_promise || has_room(promised + 1)) && hold_(count() + 1, local)) {
+    local_ = local;
     held_.add(vhost);
-    return std::make_unique<SocketPlace>(*this, vhost);
+    return std::make_unique<SocketPlace>(*this, vhost, is_local);
   }
   // While a promise is open, its places may be free or still those of another vhost.
   uint64_t room = count(), vhosts = held_.vhosts() + (own == 0 && own_promise == 0 ? 1 : 0);
@@ -53,6 +57,8 @@ uint64_t Sockets::owed() const {
   return sum;
 }
 
-bool Sockets::has_room(uint64_t more) { return hold_(count() + more) && hold_(count()); }
+bool Sockets::has_room(uint64_t more) {
+  return hold_(count() + more, local_ + more) && hold_(count(), local_);
+}
 
 }  // namespace tarry::links

@@ -420,15 +420,17 @@ std::string Daemon::listen() {
   return {};
 }
 
-/// The sockets of the links take the place of clients, but at most of half of them.
+/// The sockets of the links take the place of clients, but at most of half of them. A local socket
+/// takes a second place as a client, and a tenth of the places is kept from those too.
 void Daemon::start_links() {
   LinkOptions options{
       link_hosts_, broker_->management().node->status().node, memory_.limit_bytes / 4,
       [this](Descriptor socket, std::string owner) {
         listener_->adopt_link(std::move(socket), std::move(owner));
       },
-      [this, most = connections_max(), held = size_t{0}](size_t count) mutable {
-        if (count > held && (count > most / 2 || count + listener_->open_links() > most))
+      [this, most = connections_max(), held = size_t{0}](size_t count, size_t local) mutable {
+        if (count > held && (count > most / 2 || count + local > most - most / 10 ||
+                             count + listener_->open_links() > most))
           return false;
         held = count;
         listener_->set_connections_max(most - held);

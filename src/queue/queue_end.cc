@@ -66,7 +66,7 @@ bool AwakeQueue::fills_trash_at_end() const {
 
 /// Until the source of a move has durably dropped its copy, only the target's record shows that the
 /// message has moved. If either queue ended before that, a crash could lose the message or repeat
-/// the move (docs/dead-letters.md).
+/// the move (docs/reference/dead-letters.md).
 bool AwakeQueue::has_unfinished_moves() {
   if (lanes_.disk_error()) return false;  // Deleting the queue may be the way to repair the disk.
   return dead_letters_.has_unfinished_moves() || jobs_.move_count() > 0 ||

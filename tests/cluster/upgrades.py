@@ -1,4 +1,4 @@
-"""What finish-upgrade stores, and the way back after it (docs/clustering.md).
+"""What finish-upgrade stores, and the way back after it (docs/reference/clustering.md).
 
     TARRY_TEST_OLDER_BROKER=PROGRAM_OF_0_9 tools/test tests/cluster/upgrades.py
 

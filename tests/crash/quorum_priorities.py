@@ -97,7 +97,7 @@ def test_the_documented_policy_sets_a_default_limit(broker: Broker) -> None:
     client = Client(broker.start().amqp)
     client.declare(1, "jobs", QUORUM)
     client.declare(1, "classic")
-    shell(broker, example("quorum-limit", ("docs/reference/compatibility.md",)))
+    shell(broker, example("quorum-limit"))
     limits = {queue["name"]: queue["delivery_limit"] for queue in broker.api("queues")}
     check(limits == {"jobs": 20, "classic": None}, limits)
 

@@ -148,18 +148,27 @@ def full_priority_queues(now: Situation) -> Iterable[str]:
 
 def priority_queues_with_batches(now: Situation) -> Iterable[str]:
     is_batch = len(now.ours.effects.published) + len(now.ours.effects.settled()) > 1 or now.letter_sources()
-    return [queue for queue in now.receivers() | now.requeued_to()
-            if is_batch and now.has_priorities(queue) and now.ours.delivered(queue)]
+    expiring = [queue for queue in now.requeued_to() if now.has_priorities(queue) and now.may_expire(queue)
+                and sum(one.queue == queue for one in now.ours.effects.requeued) > 1]
+    return [*now.letter_reach(expiring), *(queue for queue in now.receivers() | now.requeued_to()
+                                           if is_batch and now.has_priorities(queue) and now.ours.delivered(queue))]
 
 
 def targets_of_mixed_rejections(now: Situation) -> Iterable[str]:
     effects = now.ours.effects
     readers = {(one.queue, one.consumer) for one in effects.rejected}
     readers |= {(one.queue, one.consumer) for one in effects.requeued if now.may_drop_requeued(one.queue)}
-    return now.letter_reach(queue for queue, _ in readers) if len(readers) > 1 else []
+    is_mixed = len(readers) > 1 or (isinstance(now.step, steps.Commit) and len(effects.rejected) > 1)
+    return now.letter_reach(queue for queue, _ in readers) if is_mixed else []
 
 
 # -- Rules that explain a mismatch
+
+
+def is_commit_to_deleted_queue(now: Situation, mismatch: Mismatch) -> bool:
+    """An error has closed the channel of an auto-delete queue's last consumer, which no rule can foresee."""
+    return isinstance(now.step, steps.Commit) and "answer lost" in mismatch.symptoms() and any(
+        now.is_auto_delete(queue) and queue not in now.ours.queues for queue in now.publish_targets())
 
 
 def rivals(now: Situation, mismatch: Mismatch) -> list[list[steps.Consume]]:
@@ -178,6 +187,13 @@ def is_other_turn(now: Situation, mismatch: Mismatch) -> bool:
 
 
 def is_turn_lost_under_channel_prefetch(now: Situation, mismatch: Mismatch) -> bool:
+    for channel in now.ours.channels.values():
+        # If the turn has filled the channel, a consumer without acknowledgements misses the later messages too.
+        differing = [channel.consumers[one.name] for one in mismatch.sources() if one.name in channel.consumers]
+        if 0 < channel.shared_prefetch <= len(channel.unsettled()) and any(
+                high.no_ack and high.queue == low.queue and high.priority > low.priority
+                for high in differing for low in differing):
+            return True
     return any(now.ours.channels.get(consumer.channel, Channel()).shared_prefetch
                for group in rivals(now, mismatch) for consumer in group)
 
@@ -190,6 +206,10 @@ def is_other_share(now: Situation, mismatch: Mismatch) -> bool:
         differing = [ours.consumers[source.name] for source in mismatch.sources() if source.name in ours.consumers]
         # A consumer without acknowledgements needs room too, but uses none.
         if is_full and (len(differing) > 1 or any(one.no_ack for one in differing) and len(ours.consumers) > 1):
+            return True
+        # If TarryMQ has served such a consumer first, only RabbitMQ's channel may be full.
+        if 0 < ours.shared_prefetch <= len(theirs.unsettled()) and len(differing) > 1 and any(
+                one.no_ack and now.gain(one.queue) >= 0 for one in differing):
             return True
     return False
 
@@ -262,6 +282,23 @@ def is_other_successor(now: Situation, mismatch: Mismatch) -> bool:
                and sum(consumer.queue == queue for consumer in now.ours.subscribed.values()) > 2
                and (queue in busy or now.ours.delivered(queue))
                for queue in {source.queue for source in mismatch.sources() if source.kind == "consumer"})
+
+
+def is_resumed_after_successor(now: Situation, mismatch: Mismatch) -> bool:
+    """TarryMQ must be ahead, and a consumer with a higher priority must have left in this step."""
+    left = [one for channel in now.ours.effects.closed for one in channel.consumers.values()]
+    return any(now.is_quorum(one.queue) and now.is_single_active(one.queue) and mismatch.queues() == {one.queue}
+               and now.lead(one.queue) > 0 and now.gain(one.queue) == 0
+               and any(other.queue == one.queue and other.priority < one.priority
+                       for other in now.ours.subscribed.values())
+               for one in left)
+
+
+def is_other_reason(now: Situation, mismatch: Mismatch) -> bool:
+    """The same letters come, and only their reasons differ."""
+    fields = {name for source in mismatch.sources() for name in mismatch.fields(source)}
+    return fields <= {"x-death", "x-first-death-reason", "x-last-death-reason"} and any(
+        now.overflow(queue) == "drop-head" and "x-message-ttl" in now.arguments(queue) for queue in QUEUES)
 
 
 def is_unlimited_without_acks(now: Situation, mismatch: Mismatch) -> bool:

@@ -1,4 +1,4 @@
-"""Checks retries, dead letters and requests while the disk refuses writes or reads (docs/guarantees.md).
+"""Checks retries, dead letters and requests while the disk refuses writes or reads (docs/reference/guarantees.md).
 
     tools/test tests/fault/full_disk_retries.py [-k NAME]
 

@@ -1,4 +1,4 @@
-"""Large messages and long transactions in 128 MiB of memory, with default settings (docs/sizing.md).
+"""Large messages and long transactions in 128 MiB of memory, with default settings (docs/reference/operations.md).
 
     tools/test tests/fault/large_messages.py [-k NAME]
 

@@ -4,7 +4,7 @@
 #include <memory>
 #include <vector>
 
-#include "fault/storage_world.h"
+#include "fault/storage/storage_world.h"
 #include "fuzz/storage_fuzz.h"
 #include "storage/offline/journal_snapshot.h"
 #include "support/test_follower.h"

@@ -38,7 +38,7 @@ POST /api/drain | | {"timeout_ms": 0}
 """
 CTL_FINAL = "drain --timeout 0"
 # These responses were wrong in a release, so their fields are not compared. RabbitMQ's clients expect the version as a
-# plain string, which conformance/http_paths.py checks.
+# plain string, which conformance/api/http_paths.py checks.
 CORRECTED = {"GET /api/version"}
 # Positional arguments whose label in the help has changed. Programs pass them by their place.
 RELABELLED = {("redrive", "queue"): "source"}

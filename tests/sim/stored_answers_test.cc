@@ -1,5 +1,5 @@
 // A management request is answered only when its effect is stored and in force
-// (docs/guarantees.md).
+// (docs/reference/guarantees.md).
 #include <gtest/gtest.h>
 
 #include "sim/sim_machine.h"

@@ -145,11 +145,14 @@ void add_flow_commands(CLI::App& app, Session& session) {
             if (!length.empty() && !tarry::parse_duration_ms(length))
               throw Failure{kExitRefused, "--for must be " + tarry::duration_form()};
             s.client().send("PUT", call.at("/pause"), call.body);
+            s.say("paused; workers keep the jobs that they already have");
           });
   add_field(*pause, "--note", o->body, "note", "Tell other operators why the queue is paused");
   add_field(*pause, "--for", o->body, "duration", "End the pause after this time, such as 30m");
-  add("resume_queue", "Ends the pause of a queue",
-      [](Session& s, const FlowCall& call) { s.client().call("PUT", call.at("/resume")); });
+  add("resume_queue", "Ends the pause of a queue", [](Session& s, const FlowCall& call) {
+    s.client().call("PUT", call.at("/resume"));
+    s.say("resumed");
+  });
   add("breaker_close", "Closes the breakers of a queue and of all its groups",
       [](Session& s, const FlowCall& call) { s.client().remove(call.at("/breaker")); });
 
@@ -164,9 +167,10 @@ void add_flow_commands(CLI::App& app, Session& session) {
     print_object(s.client().get(call.group_at()), s.format());
   });
   CLI::App* group = add_for_group(
-      "group_set", "Replaces the exception of one group: its own limit, rate or pause", set_group);
+      "group_set", "Gives one group its own limit, rate or pause, and replaces those it had",
+      set_group);
   add_setting_options(*group, tarry::kExceptionRows, o->body);
-  add_for_group("group_clear", "Removes the exception of one group, which also ends its pause",
+  add_for_group("group_clear", "Removes one group's own limit, rate and pause",
                 [](Session& s, const FlowCall& call) { s.client().remove(call.group_at()); });
   add_for_group("purge_group", "Removes the ready, waiting and planned messages of one group",
                 purge_group);

@@ -164,7 +164,7 @@ void add_link_commands(CLI::App& app, Session& session) {
   add_action("resume_shovel", "Starts a paused shovel", "PUT shovels/{vhost}/{name}/resume");
   add_command_across_vhosts(
       app, session, kLinkGroup, "resume_links",
-      "Starts the links and schedules that are paused because the data is a copy",
+      "Starts the links and cron jobs that are paused after a restore",
       [&session](const VhostFilter& vhosts) { resume_links(session, vhosts); });
 
   const auto upstream = std::make_shared<Json>(Json::object());

@@ -91,7 +91,7 @@ const List kLists[] = {
      "without_dead_letter_exchange delays flow dead_letter_queue type",
      "apply-to asking_for_no_limit dead_lettering_to_themselves except skipped vhost "
      "with_own_dead_letter_exchange"},
-    {"list_schedules", "Lists schedules and their next turns", "schedules", ListScope::all_vhosts,
+    {"list_schedules", "Lists cron jobs and their next runs", "schedules", ListScope::all_vhosts,
      "vhost name cron time_zone next_at last_result problem paused",
      "changed_at exchange id_header last_at late_max owner paused_as_copy payload_bytes "
      "routing_key"},

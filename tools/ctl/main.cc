@@ -6,9 +6,11 @@
 
 #include "ctl/command.h"
 #include "ctl/display_text.h"
+#include "ctl/help/tasks.h"
 #include "ctl/spelling.h"
 #include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/shell_word.h"
 #include "tarrymq/runtime/version.h"
 
 namespace {
@@ -217,6 +219,10 @@ std::string unknown_command(const CLI::App& app, const std::string& word) {
     names.insert(names.end(), command->get_aliases().begin(), command->get_aliases().end());
   }
   const std::string nearest = ctl::nearest_name(word, names);
+  if (nearest.empty() && app.get_parent() == nullptr && !word.empty() &&
+      !ctl::describe_tasks(word).empty())
+    return "unknown command '" + word + "'; to see how to do that, run: tarrymqctl help " +
+           tarry::shell_argument(word);
   return "unknown command '" + word + "'; " +
          (nearest.empty()
               ? (app.get_parent() == nullptr ? "tarrymqctl help"

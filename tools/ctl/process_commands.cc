@@ -16,6 +16,21 @@ struct ProcessOptions {
   bool no_wait = false;
 };
 
+/// Nobody expects a backup of a queue that is not durable. The broker's figure is an estimate.
+void warn_of_transient_messages(Session& session) {
+  std::vector<std::string> names;
+  const Query columns{{"columns", "name,durable,messages,messages_persistent"}};
+  for (const Json& queue : session.client().try_get("/api/queues", columns)) {
+    if (at_path(queue, "durable") == true && queue.contains("messages_persistent") &&
+        number_at(queue, "messages") > number_at(queue, "messages_persistent"))
+      names.push_back(text_at(queue, "name"));
+  }
+  if (names.empty()) return;
+  session.warn("a backup leaves out transient messages, which were published to '" + names.front() +
+               "'" + (names.size() > 1 ? " and " + counted(names.size() - 1, "other queue") : "") +
+               "; publish with delivery_mode 2, or protect the queue");
+}
+
 void backup(Session& session, const ProcessOptions& o) {
   Json now = session.client().send("POST", "/api/backup", Json{{"directory", o.directory}});
   if (!o.no_wait) {
@@ -38,6 +53,8 @@ void backup(Session& session, const ProcessOptions& o) {
   if (now.value("state", "") == "failed")
     throw Failure{kExitRefused, "the backup failed: " + now.value("reason", "")};
   print_object(now, session.format());
+  // The backup stands even if the broker has gone meanwhile.
+  (void)try_look([&] { warn_of_transient_messages(session); });
 }
 
 void drain(Session& session, const ProcessOptions& o) {
@@ -88,7 +105,7 @@ void add_process_commands(CLI::App& app, Session& session) {
   const auto& o = commands.options;
   CLI::App* save = commands.add("backup",
                                 "Copies the data of the running broker, with every confirmed "
-                                "message, to a new data directory",
+                                "persistent message, to a new data directory",
                                 backup);
   add_required(*save, "directory", o->directory,
                "Absolute path on the machine of the broker; it must not exist yet");

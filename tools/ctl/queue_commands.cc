@@ -259,12 +259,14 @@ void add_binding_management(const QueueCommands& commands, QueueOptions& o) {
 }
 
 void publish(Session& session, const std::string& vhost, const QueueOptions& o) {
+  Json properties = json_object("--properties", o.properties);
+  properties.emplace("delivery_mode", 2);  // persistent, unless the user has chosen
   const Json answer = session.client().send(
       "POST", path("exchanges", vhost, exchange_part(o.exchange)) + "/publish",
       {{"routing_key", o.key},
        {"payload", o.payload == "-" ? read_file("-") : o.payload},
        {"payload_encoding", "string"},
-       {"properties", json_object("--properties", o.properties)}});
+       {"properties", std::move(properties)}});
   const bool cancels = o.exchange == "amq.retry";
   if (!answer.value("routed", false)) {
     throw Failure{kExitRefused,
@@ -290,13 +292,14 @@ void get(Session& session, const std::string& vhost, const QueueOptions& o) {
 }
 
 void add_messages(const QueueCommands& commands, QueueOptions& o) {
-  CLI::App* send = commands.add("publish", "Publishes one message", publish);
+  CLI::App* send =
+      commands.add("publish", "Publishes one message, which is persistent by default", publish);
   add_required(*send, "key", o.key, "Routing key; for the default exchange, the name of a queue");
   add_required(*send, "payload", o.payload, "Message body, or - to read it from standard input");
   send->add_option("--exchange", o.exchange,
                    "Exchange to publish to instead of the default exchange");
   send->add_option("--properties", o.properties,
-                   "JSON object, such as '{\"delivery_mode\": 2, \"headers\": {\"k\": 1}}'");
+                   "JSON object, such as '{\"message_id\": \"a1\", \"headers\": {\"k\": 1}}'");
   CLI::App* take =
       commands.add("get", "Shows messages of a queue; by default they stay in the queue", get);
   add_required(*take, "queue", o.name);

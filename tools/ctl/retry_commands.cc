@@ -48,7 +48,7 @@ std::string retry_state(const Json& retry) {
   if (at_path(retry, "override.type") == "disabled") return "off by the override's type";
   if (at_path(retry, "declared.type") == "disabled")
     return "off, and retry rules skip the queue; only retry_set --min or --delays turns them on";
-  return "off; turn them on with retry_set --min or with retry_rule_set";
+  return "off; turn them on with protect, retry_set --min or retry_rule_set";
 }
 
 /// Explains why the queue would drop a message at its limit, or returns "" if it would not.
@@ -164,7 +164,7 @@ void add_schedules(CLI::App& app, Session& session) {
   const auto& o = commands.options;
   CLI::App* show = commands.add(
       "retry",
-      "Shows the retry settings of a queue with their sources, its schedule and its statistics",
+      "Shows the retry settings of a queue with their sources, its delays and its statistics",
       show_retry);
   CLI::App* set = commands.add("retry_set",
                                "Overrides the retry settings of a queue for future rejections; "
@@ -178,8 +178,8 @@ void add_schedules(CLI::App& app, Session& session) {
   add_setting_options(*set, tarry::kRetryRows, o->settings);
   o->dead_letters.add_to(*set);
   CLI::App* preview =
-      commands.add("retry_preview",
-                   "Shows the schedule that the given retry settings would produce", show_preview);
+      commands.add("retry_preview", "Shows the delays that the given retry settings would produce",
+                   show_preview);
   add_setting_options(*preview, tarry::kRetryRows, o->settings);
 }
 

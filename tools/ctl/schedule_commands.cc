@@ -44,7 +44,7 @@ void set_schedule(Session& session, const std::string& vhost, const CronOptions&
   }
   if (session.format() == Format::json) return print_object(shown, Format::json);
   if (const auto next = static_cast<int64_t>(number_at(shown, "next_at")))
-    session.say("The next turn is at " + tarry::instant_text(next) + ", in " +
+    session.say("The next run is at " + tarry::instant_text(next) + ", in " +
                 time_until_turn(next) + ".");
   if (at_path(shown, "paused") == true) session.say("It stays paused until schedule_resume.");
   if (const std::string problem = text_at(shown, "problem"); !problem.empty())
@@ -79,23 +79,23 @@ void preview_turns(Session& session, const CronOptions& options) {
 }  // namespace
 
 void add_schedule_commands(CLI::App& app, Session& session) {
-  const Commands<CronOptions> commands{app, session, "Schedules, which repeat jobs"};
+  const Commands<CronOptions> commands{app, session, "Cron jobs (schedules)"};
   CronOptions& options = *commands.options;
   Json& fields = options.fields;
-  CLI::App* show = commands.add("schedule", "Shows a schedule and its next turn", show_schedule);
-  CLI::App* set = commands.add(
-      "schedule_set", "Adds or replaces a schedule, which publishes a message at each turn",
-      set_schedule);
-  add_request(app, session, commands.group, "schedule_clear", "Deletes a schedule",
+  CLI::App* show = commands.add("schedule", "Shows a cron job and its next run", show_schedule);
+  CLI::App* set = commands.add("schedule_set",
+                               "Adds or replaces a cron job, which publishes a message at each run",
+                               set_schedule);
+  add_request(app, session, commands.group, "schedule_clear", "Deletes a cron job",
               "DELETE schedules/{vhost}/{name}", {{"name"}});
-  add_request(app, session, commands.group, "schedule_pause", "Pauses a schedule",
+  add_request(app, session, commands.group, "schedule_pause", "Pauses a cron job",
               "PUT schedules/{vhost}/{name}/pause", {{"name"}});
   add_request(app, session, commands.group, "schedule_resume",
-              "Lets a paused schedule go on with its next turn",
+              "Lets a paused cron job go on with its next run",
               "PUT schedules/{vhost}/{name}/resume", {{"name"}});
-  CLI::App* run = commands.add("schedule_run", "Publishes a schedule's message now", run_schedule);
+  CLI::App* run = commands.add("schedule_run", "Publishes a cron job's message now", run_schedule);
   CLI::App* preview =
-      commands.add("schedule_preview", "Lists the next turns of a cron line", preview_turns);
+      commands.add("schedule_preview", "Lists the next runs of a cron line", preview_turns);
   for (CLI::App* command : {show, set, run})
     add_required(*command, "name", options.name)->check(not_empty());
   for (CLI::App* command : {set, preview}) {
@@ -112,7 +112,7 @@ void add_schedule_commands(CLI::App& app, Session& session) {
       ->check(not_empty())
       ->excludes(payload);
   set->add_option("--properties", options.properties, "The message's properties, as a JSON object");
-  add_field(*set, "--late-max", fields, "late_max", "Leave out a turn that is later, such as 10m");
+  add_field(*set, "--late-max", fields, "late_max", "Leave out a run that is later, such as 10m");
   add_field(*set, "--id-header", fields, "id_header",
             "A header that gets the id of each run, such as id for Celery");
   add_owner_option(*set, session);
@@ -120,7 +120,7 @@ void add_schedule_commands(CLI::App& app, Session& session) {
       *set,
       "tarrymqctl schedule_set nightly '30 2 * * *' --time-zone Europe/Berlin --queue reports");
   add_field(*preview, "--after", fields, "after", "Begin after this time (default now)");
-  add_field(*preview, "--count", fields, "count", "Number of turns (default 5)");
+  add_field(*preview, "--count", fields, "count", "Number of runs (default 5)");
 }
 
 }  // namespace ctl

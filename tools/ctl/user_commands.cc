@@ -32,7 +32,8 @@ void add_user(Session& session, const UserOptions& options) {
       "PUT", path("users", options.name),
       {{"password", password_or_stdin(options.password)}, {"tags", options.tags}});
   session.say("user '" + options.name +
-              "' added. To grant access to a vhost, run: tarrymqctl set_permissions " +
+              "' added. docs/security.md shows how to grant only what a service needs. To grant "
+              "access to a whole vhost, run: tarrymqctl set_permissions " +
               tarry::shell_argument(options.name) + " '.*' '.*' '.*'");
 }
 

@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import ts from 'typescript';
 
 const files = process.argv.slice(2);
+const packages = path.join(path.dirname(fileURLToPath(import.meta.url)), 'node_modules');
 const program = ts.createProgram(files, {
   allowJs: true,
   checkJs: true,
@@ -13,7 +14,8 @@ const program = ts.createProgram(files, {
   target: ts.ScriptTarget.ES2022,
   module: ts.ModuleKind.ES2022,
   moduleResolution: ts.ModuleResolutionKind.Bundler,
-  typeRoots: [path.join(path.dirname(fileURLToPath(import.meta.url)), 'node_modules/@types')],
+  typeRoots: [path.join(packages, '@types')],
+  paths: { amqplib: [path.join(packages, 'amqplib')] },  // for docs/examples
 });
 const findings = files.flatMap((file) => ts.getPreEmitDiagnostics(program, program.getSourceFile(file)));
 process.stdout.write(ts.formatDiagnostics(findings, ts.createCompilerHost({})));

@@ -53,8 +53,9 @@ struct LinkOptions {
   uint64_t memory_bytes = 0;  // for the messages that links hold
   /// Serves a socket as a client with the rights of a LinkRecord::owner.
   std::function<void(Descriptor, std::string owner)> adopt;
-  /// Asks to hold `count` sockets from now on. Holding fewer is always allowed.
-  std::function<bool(size_t count)> hold_sockets;
+  /// Asks to hold `count` sockets from now on, of which `local` have an adopted socket as their
+  /// other end. Holding fewer is always allowed.
+  std::function<bool(size_t count, size_t local)> hold_sockets;
   LeadCheck* lead_check = nullptr;  // It is null on a single node.
 };
 

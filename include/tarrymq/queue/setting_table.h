@@ -77,7 +77,7 @@ inline constexpr SettingKey kRetry[] = {
     {"delays", "x-delayed-retry-delays", {delays}, &RetryOverride::delays,
      "The delay of each retry, such as 1s,10s,1m,1h, instead of a first delay and a multiplier"},
     {"type", "x-delayed-retry-type", one_of(kTypes), &RetryOverride::type,
-     "Which returns are delayed: failed, returned or all; disabled gives no retries, and without "
+     "Which requeues are delayed: failed, returned or all; disabled gives no retries, and without "
      "a type rejections are delayed"},
     {"dead_letter_queue", "", {queue_name}, &RetryOverride::dead_letter_queue,
      "Keep dead letters in this durable queue, which is declared if it is missing"},
@@ -98,7 +98,7 @@ inline constexpr SettingKey kFlow[] = {
     {"rate", "x-rate-limit", {rate}, &FlowSettings::rate,
      "Rate of the whole queue, such as 10/s, 300/15m or '1000/h burst 50'"},
     {"breaker_failures", "x-breaker-failures", {integer, 1, 100}, &FlowSettings::breaker_failures,
-     "Open the breaker when this many different messages fail in a row"},
+     "Open the circuit breaker when this many different messages fail in a row"},
     {"breaker_probe_max", "x-breaker-probe-max", {duration}, &FlowSettings::breaker_probe_max_ms,
      "Longest pause between probes, in ms or such as 10s", "breaker_failures"},
     {"breaker_hold_max", "x-breaker-hold-max", {duration}, &FlowSettings::breaker_hold_max_ms,
@@ -108,14 +108,14 @@ inline constexpr SettingKey kFlow[] = {
     {"job_due_by", "x-job-due-by", one_of(kHeaderOnly), &FlowSettings::job_due_by,
      "Hold a message until the time in this header, such as header:eta"},
     {"job_deadline", "x-job-deadline", {duration, 1000, UINT32_MAX}, &FlowSettings::job_deadline_ms,
-     "Retry a delivery that is not settled within this time, in ms or such as 10m"},
+     "Retry a job that is not finished within this time, in ms or such as 10m"},
     {"retry_rejected", "", {boolean}, &FlowSettings::retry_rejected,
      "Also retry a message that is rejected without requeue"},
     {"job_id_by", "x-job-id-by", one_of(kIdSources), &FlowSettings::job_id_by,
      "Where the id of a job comes from: message-id, correlation-id or header:NAME"},
     {"job_keep", "x-job-keep", one_of(kKeeps), &FlowSettings::job_keep,
-     "last (a publish replaces the job with its id) or first (it is dropped, even if a worker "
-     "sends it as a retry)", "job_id_by"},
+     "last (a publish replaces the job with its id) or first (a publish with the id of a "
+     "job is dropped as a duplicate)", "job_id_by"},
     {"job_window", "x-job-window", {duration, 1, 86'400'000}, &FlowSettings::job_window_ms,
      "With first, drop duplicates for this long even if the job has ended, in ms or such as 10m",
      "job_id_by"},

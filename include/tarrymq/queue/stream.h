@@ -13,7 +13,8 @@
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/result.h"
 
-// What readers and the broker say to a stream (docs/streams.md). stream_page.h has the rest.
+// What readers and the broker say to a stream (docs/reference/streams.md).
+// stream_page.h has the rest.
 namespace tarry {
 
 class QueueHandle;

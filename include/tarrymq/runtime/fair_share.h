@@ -11,8 +11,9 @@
 #include <utility>
 #include <vector>
 
-// How vhosts share a bound (docs/sizing.md). One vhost may use all of it. When it is full, the
-// vhost that holds the most gives way, so one that is within an equal share loses nothing.
+// How vhosts share a bound (docs/reference/operations.md). One vhost may use all of it. When it is
+// full, the vhost that holds the most gives way, so one that is within an equal share loses
+// nothing.
 namespace tarry {
 
 /// What deleted vhosts have left behind counts under this one name. Otherwise vhosts that come and

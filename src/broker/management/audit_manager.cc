@@ -1,4 +1,4 @@
-// The record of who changed what (docs/security.md).
+// The record of who changed what (docs/reference/security.md).
 #include <algorithm>
 #include <array>
 #include <map>

@@ -194,8 +194,11 @@ void survey_protection(const Core& core, const RetryRule& rule, Protection& out)
   if (const auto schedule = retry_schedule(with_override({}, settings), *settings.limit);
       settings.delays && !schedule.delays_ms.empty())
     settings.delays = RetryDelays(schedule.delays_ms);
-  RuleChange change;
-  change.put.put(std::make_shared<const RetryRule>(std::move(spelt)));
+  RuleChange change, beside_own_delays;
+  change.put.put(std::make_shared<const RetryRule>(spelt));
+  // Unless the rule names a limit, that of a queue with its own delays follows from those.
+  settings.limit = rule.info.settings.limit;
+  beside_own_delays.put.put(std::make_shared<const RetryRule>(std::move(spelt)));
   RegistryReader reader(core);
   const auto vhost = core.registry.find_vhost(rule.info.vhost);
   if (!vhost) return;
@@ -203,7 +206,8 @@ void survey_protection(const Core& core, const RetryRule& rule, Protection& out)
     const QueueIdentity& queue = entry.identity();
     if (queue.type == QueueType::holding || !rule.pattern.matches(queue.name)) return;
     if (queue.type == QueueType::stream) return out.left_out[Protection::kStream].add(queue.name);
-    ProtectionTrial(*vhost, entry, change, out).run(core.registry);
+    const bool has_own = has_own_retries(queue, entry, *entry.retry_override);
+    ProtectionTrial(*vhost, entry, has_own ? beside_own_delays : change, out).run(core.registry);
   });
 }
 

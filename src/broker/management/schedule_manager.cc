@@ -203,7 +203,7 @@ std::string ScheduleManager::problem_of(const ScheduleInfo& info, bool tries_rou
     return "its message reaches no queue with the routing key '" + info.spec->routing_key + "'";
   if (info.next_ms.value_or(now) + kOverdueTurnMs < now &&
       (open_->count >= kOpenTurnsMax || publish_alarm(core_)))
-    return "its turn waits, because publishers are blocked or earlier turns are not stored yet";
+    return "its run waits, because publishers are blocked or earlier runs are not stored yet";
   if (!info.state.refused_by_target) return "";
   return "its last message was refused by a full queue or a deduplicating exchange";
 }
@@ -296,7 +296,7 @@ void ScheduleManager::follow_clock_back(const std::shared_ptr<Schedule>& schedul
   thread_local ThrottledLog log("broker");
   log.warn(printable(named("schedule", spec.name, spec.vhost)) + " had reached " +
                instant_text(static_cast<int64_t>(state.done_ms)) +
-               " by a clock that was ahead; it goes on from now, and may repeat turns",
+               " by a clock that was ahead; it goes on from now, and may repeat runs",
            spec.vhost);
   state.done_ms = now;
   state.missed = 0;
@@ -345,7 +345,7 @@ void ScheduleManager::store_turn(const Turn& turn, std::string_view result,
     return open_->end_one();
   if (result != "routed" && schedule.state.last_result != result) {
     log_for("broker")->warn(
-        "{} has lost its turn of {} as {}; further such turns in a row are only counted",
+        "{} has lost its run of {} as {}; further such runs in a row are only counted",
         printable(named("schedule", schedule.spec->name, schedule.spec->vhost)),
         instant_text(static_cast<int64_t>(turn.time_ms)), result);
   }

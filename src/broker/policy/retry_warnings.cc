@@ -44,6 +44,8 @@ class RetryWarnings {
         cap_ms == asked_ms && !retry_.delays && info_.changes.multiplier > 1u;
     if (cap_ms >= asked_ms && !stops_all_growth) return;
     if (source == "override" && delay_source_ != "override") return;  // That is its purpose.
+    // So is that of `protect --max`, whose user has not spelt the delays out.
+    if (source == "rule" && delay_source_ == "rule" && info_.protection == info_.rule) return;
     if (!is_operators(delay_source_) && !is_operators(source) && !stops_all_growth) return;
     std::string text = cap_ms == kDelayMsMax
                            ? "The longest possible delay of 49d"

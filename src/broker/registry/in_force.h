@@ -1,6 +1,7 @@
 #pragma once
 
-// Orders management requests relative to what clients do on other shards (docs/guarantees.md).
+// Orders management requests relative to what clients do on other shards
+// (docs/reference/guarantees.md).
 
 #include <functional>
 #include <string_view>

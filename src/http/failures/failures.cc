@@ -177,6 +177,8 @@ std::string why_no_match(const FailureOrder& order, uint64_t unreadable) {
   if (filter.names(MessageState::dropped) && !filter.names(MessageState::discarded))
     text += " What a user has purged, deleted or let expire needs the state discarded.";
   if (!filter.cause_ids.empty()) text += " A cause needs its whole id or name.";
+  if (filter.error)
+    text += " An error is a text that a consumer has sent; a crash has only a cause.";
   if (filter.error || filter.body || filter.text) text += " Upper and lower case differ.";
   return text;
 }

@@ -22,6 +22,10 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
             : target
                 ? " Then it goes to the queue '" + *target + "'."
                 : " Then it is dropped, unless a dead-letter exchange or another rule keeps it.";
+  if (retry.max_age_ms) {
+    out.push_back("It gets no further retry if it fails when it is older than " +
+                  duration_text(*retry.max_age_ms) + ".");
+  }
   if (flow.breaker_failures > 0) {
     out.push_back("After failures of " + counted(flow.breaker_failures, "message", "messages") +
                   " in a row, a breaker waits out the outage for up to " +
@@ -35,10 +39,19 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
   const FieldValue *group = rule.flow.find("group_by"), *kind = rule.flow.find("breaker_by");
   if (group || (kind && asks_for_groups(rule.flow)))
     out.push_back("Messages are grouped by " + (group ? group : kind)->to_text() +
-                  ", and the groups take turns.");
+                  (flow.group_order == GroupOrder::none
+                       ? ", and the groups take turns."
+                       : ". Each group keeps its order, even across retries."));
   else if (kind)
     out.push_back("Each kind of job, by " + kind->to_text() +
                   ", has a breaker of its own. Kinds change no order and take no turns.");
+  if (flow.group_limit) {
+    out.push_back("Each group has at most " + counted(*flow.group_limit, "job", "jobs") +
+                  " with the workers at a time.");
+  }
+  if (flow.rate) out.push_back("Deliveries are limited to " + rate_text(*flow.rate) + ".");
+  if (flow.group_rate)
+    out.push_back("Each group's deliveries are limited to " + rate_text(*flow.group_rate) + ".");
   if (const FieldValue* key = rule.flow.find("job_due_by"))
     out.push_back("A message waits in the broker until the time in " + key->to_text() + ".");
   if (const FieldValue* key = rule.flow.find("job_id_by"))
@@ -49,7 +62,7 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
                   ", even if its job is done.");
   if (flow.job_deadline_ms > 0)
     out.push_back("A job that exceeds the deadline of " + duration_text(flow.job_deadline_ms) +
-                  " is retried, even if it still runs or only waits in the worker, but a late "
+                  " is retried, even if it still runs or the worker has put it aside, but a late "
                   "acknowledgement ends it. The "
                   "broker cannot stop it, so workers also need a time limit or a liveness probe.");
   if (rule.protects && target)

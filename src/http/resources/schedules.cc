@@ -148,12 +148,12 @@ void add_schedule_routes(Router& router, Context& context) {
   changes(kPut, at + "/pause", in_vhost(set_schedule_paused<true>), "Pauses a schedule")
       .audit({"schedule", "pause", "paused the schedule"});
   changes(kPut, at + "/resume", in_vhost(set_schedule_paused<false>),
-          "Lets a paused schedule go on with its next turn")
+          "Lets a paused schedule go on with its next run")
       .audit({"schedule", "resume", "resumed the schedule"});
   changes(kPost, at + "/run", in_vhost(run_schedule),
           "Publishes a schedule's message now, for its owner or an administrator", "200 503")
       .audit({"schedule", "run", "ran the schedule"});
-  sees(kGet, "/api/schedule-preview", preview_schedule, "Lists the next turns of a cron line")
+  sees(kGet, "/api/schedule-preview", preview_schedule, "Lists the next runs of a cron line")
       .needs(Access::management)
       .query({{"cron", Field::text, kRequired},
               "time_zone",

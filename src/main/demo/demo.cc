@@ -160,7 +160,7 @@ int show_scenes(const Settings& settings) {
   client.close();
   client.say(
       "\nTo start a broker that keeps running, repeat the command without --demo.\n"
-      "The README has a worker to try on it, and docs/retries.md explains the queue arguments.");
+      "The README has a worker to try on it, and docs/tutorial.md goes on from there.");
   if (client.failure().empty()) return kExitWell;
   return fail(kExitFailed, "the demo stopped: " + client.failure());
 }

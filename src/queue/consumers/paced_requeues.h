@@ -7,8 +7,8 @@
 namespace tarry {
 
 /// Handles the messages that come back while the disk refuses writes (retry-spec 28,
-/// docs/guarantees.md). Their attempt cannot be counted, so no delivery limit would end a loop of
-/// rejections. They are therefore delivered again at a limited rate.
+/// docs/reference/guarantees.md). Their attempt cannot be counted, so no delivery limit would end a
+/// loop of rejections. They are therefore delivered again at a limited rate.
 class PacedRequeues {
  public:
   PacedRequeues(QueueContext& queue, Lanes& lanes) : queue_(queue), lanes_(lanes) {}

@@ -9,7 +9,7 @@
 
 namespace tarry {
 
-/// Why a message leaves its queue. docs/dead-letters.md describes each of these.
+/// Why a message leaves its queue. docs/reference/dead-letters.md describes each of these.
 enum class EndCause : uint8_t {
   rejected,
   expired,

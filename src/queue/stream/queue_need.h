@@ -8,7 +8,7 @@
 
 namespace tarry {
 
-/// How many ready messages a fed queue collects (docs/streams.md).
+/// How many ready messages a fed queue collects (docs/reference/streams.md).
 struct FeedSizes {
   struct Size {
     uint64_t messages, bytes;

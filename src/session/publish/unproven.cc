@@ -1,5 +1,5 @@
 // Holds confirms back until the node has proved that it still leads its cluster
-// (docs/guarantees.md).
+// (docs/reference/guarantees.md).
 #include <utility>
 
 #include "session/channel.h"

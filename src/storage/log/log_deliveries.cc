@@ -1,5 +1,5 @@
 // Stores the facts about deliveries that the delivered mark and the counters cannot express
-// (docs/guarantees.md). An ordinary first delivery does not come here.
+// (docs/reference/guarantees.md). An ordinary first delivery does not come here.
 #include "storage/log/log_state.h"
 
 namespace tarry {

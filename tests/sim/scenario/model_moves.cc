@@ -108,7 +108,7 @@ bool Model::has_lost_its_way(const Copy& copy) const {
   return copy.trip == Trip::release && targets_of(copy) == 0;
 }
 
-/// A queue that does not count keeps no record of its deliveries (docs/dead-letters.md).
+/// A queue that does not count keeps no record of its deliveries (docs/reference/dead-letters.md).
 bool Model::forget_last_count(int index, int) {
   --copies_[index].last_shown;
   return true;
@@ -216,7 +216,7 @@ bool Model::refuse(int index, int queue) {
     return true;
   if (has_source) from.reached |= 1 << queue;
   Copy& letter = copies_.emplace_back(arrival(from, queue));
-  if (has_source) allow_version(letter.lineage);  // docs/dead-letters.md lists this limit
+  if (has_source) allow_version(letter.lineage);  // docs/reference/dead-letters.md lists this limit
   kill(
       letter, kMaxLength,
       has_source || declared(queue).has(Option::at_least_once) ? Trip::dead_letter : Trip::refused);

@@ -1,4 +1,4 @@
-// Tests the expiry times, flags and counts that docs/guarantees.md promises.
+// Tests the expiry times, flags and counts that docs/reference/guarantees.md promises.
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"

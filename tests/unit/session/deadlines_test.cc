@@ -1,5 +1,5 @@
 // The session's part in snoozes and deadlines. tests/unit/queue/late_acks_test.cc and
-// conformance/deadlines.py have that of the queue.
+// conformance/jobs/deadlines.py have that of the queue.
 #include "unit/session/harness.h"
 
 namespace tarry::testing {

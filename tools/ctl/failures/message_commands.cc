@@ -155,6 +155,8 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
       name_unknown_queues(one, vhosts, o.filter);
       if (o.filter.contains("state"))
         point_to_trash(one, vhosts, list_filter(one, vhosts, o.filter));
+      else
+        one.say("a job whose delay is over is ready again; list_messages --state ready shows it");
     });
   } else {
     print_causes(session, vhosts, o, std::move(rows));

@@ -26,9 +26,9 @@ constexpr FilterOption kFilterOptions[] = {
      "dead"},
     {"cause", FilterValue::texts,
      "An id or a whole name from list_failures; repeat it for several"},
-    {"error", FilterValue::text, "Part of the last error"},
+    {"error", FilterValue::text, "Part of the last error; upper and lower case differ"},
     {"reason", FilterValue::text,
-     "Why it is dead or dropped, such as rejected, delivery_limit, purged or error_queue"},
+     "Why it is dead or dropped, such as rejected, delivery_limit, max_age, purged or error_queue"},
     {"attempt_min", FilterValue::number, "At least this many attempts have failed"},
     {"attempt_max", FilterValue::number, "At most this many attempts have failed"},
     {"age_min", FilterValue::duration, "It last failed at least this long ago, such as 30m"},
@@ -247,6 +247,9 @@ uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& 
 
 std::string error_line(const Json& message) {
   const std::string error = text_at(message, "last_error");
+  // A list has no column for the reason, and nothing else would tell why the retries ended early.
+  if (error.empty() && text_at(message, "reason") == "max_age")
+    return text_at(message, "cause") + " (given up at its maximum age)";
   return error.empty() || error.find('\n') != std::string::npos ? text_at(message, "cause") : error;
 }
 

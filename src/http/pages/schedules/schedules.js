@@ -1,4 +1,4 @@
-// Schedules: what each publishes and when, how its last turn went, and the form that sets one.
+// Schedules: what each publishes and when, how its last run went, and the form that sets one.
 import { del, get, is_me, may, path, post, put, query } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Choice, Text, useForm } from '../js/form.js';
@@ -32,7 +32,7 @@ function in_zone(at, zone) {
 function Turns({ cron, time_zone }) {
   const asked = useSettled(cron.trim() ? query('schedule-preview', { cron, time_zone }) : null, 300);
   const live = useLive(asked);
-  if (!asked) return html`<p class="quiet">Enter a cron line to see its turns.</p>`;
+  if (!asked) return html`<p class="quiet">Enter a cron line to see its runs.</p>`;
   if (live.error?.status === 400) return html`<p class="problem">${visible(live.error.message)}</p>`;
   const answered_zone = new URLSearchParams(live.path ?? '').get('time_zone') ?? 'UTC';
   return html`<${Loaded} live=${live}>${({ turns }) => turns.map((at) => html`
@@ -64,10 +64,10 @@ function Edit({ close, vhost, old }) {
       <div class="row three">
         <${Text} label="Cron line" ...${field('cron')} required placeholder="30 2 * * MON-FRI" hint="minute, hour, day, month and weekday; or @daily" />
         <${Text} label="Time zone" ...${field('time_zone')} placeholder="UTC" list="zones" />
-        <${Text} label="Max lateness" ...${field('late_max')} hint="such as 10m; a later turn is left out; empty: no limit" />
+        <${Text} label="Max lateness" ...${field('late_max')} hint="such as 10m; a later run is left out; empty: no limit" />
       </div>
       <datalist id="zones">${ZONES.map((zone) => html`<option key=${zone} value=${zone} />`)}</datalist>
-      <fieldset class="inset"><legend>Next turns</legend><${Turns} cron=${v.cron} time_zone=${v.time_zone} /></fieldset>
+      <fieldset class="inset"><legend>Next runs</legend><${Turns} cron=${v.cron} time_zone=${v.time_zone} /></fieldset>
       <div class="row three">
         <${Text} label="Exchange" ...${field('exchange')} hint="empty: the routing key names a queue" />
         <${Text} label="Routing key" ...${field('routing_key')} required=${!v.exchange} />
@@ -78,18 +78,18 @@ function Edit({ close, vhost, old }) {
 }
 
 /** result -> [kind of badge, meaning] */
-const RESULTS = { routed: ['good'], unroutable: ['bad', 'No queue matched'], refused: ['bad', 'The message was not accepted'], late: ['warn', 'The turn was left out'] };
+const RESULTS = { routed: ['good'], unroutable: ['bad', 'No queue matched'], refused: ['bad', 'The message was not accepted'], late: ['warn', 'The run was left out'] };
 
 const COLUMNS = [
   { key: 'name', label: 'Schedule', sort: 'name', cell: (s) => html`${name_of(s)}
     <${Below}>to ${s.exchange === '' ? html`<${QueueLink} vhost=${s.vhost} name=${s.routing_key} />`
       : html`exchange <${ExchangeLink} vhost=${s.vhost} name=${s.exchange} />${s.routing_key && html` with key <${Name}>${s.routing_key}<//>`}`}<//>${owner_of(s)}` },
   { key: 'cron', label: 'Cron line', sort: 'cron', cell: (s) => html`<span class="mono name">${visible(s.cron)}</span><${Below}>${s.time_zone}<//>` },
-  { key: 'next', label: 'Next turn', sort: 'next_at', cell: (s) => (s.paused || s.paused_as_copy ? html`
+  { key: 'next', label: 'Next run', sort: 'next_at', cell: (s) => (s.paused || s.paused_as_copy ? html`
     <${Badge} kind="strong">paused<//>${s.paused_as_copy && html`<${Below}>The data is a copy<//>`}` : html`
     <${Countdown} at=${s.next_at} />${s.next_at && html`<${Below}>${in_zone(s.next_at, s.time_zone)}<//>`}
     ${s.problem && html`<div><${Badge} kind="bad">cannot publish<//> <${Name}>${s.problem}<//></div>`}`) },
-  { key: 'last', label: 'Last turn', sort: 'last_at', cell: (s) => (!s.last_result ? html`<span class="quiet">none yet</span>` : html`
+  { key: 'last', label: 'Last run', sort: 'last_at', cell: (s) => (!s.last_result ? html`<span class="quiet">none yet</span>` : html`
     <${Badge} kind=${RESULTS[s.last_result][0]} title=${RESULTS[s.last_result][1]}>${s.last_result}<//><${Below}><${Ago} at=${s.last_at} /><//>`) },
 ];
 
@@ -112,7 +112,7 @@ export function Schedules() {
   const toggle = async (s) => {
     if (await attempt(() => put(`${path_of(s)}/${s.paused ? 'resume' : 'pause'}`), `The schedule ${s.name} was ${s.paused ? 'resumed' : 'paused'}.`)) list.again?.();
   };
-  const run = (s) => act({ title: `Run the schedule ${s.name} now?`, action: 'Run now', text: 'This publishes its message once. Its turns stay as they are.' },
+  const run = (s) => act({ title: `Run the schedule ${s.name} now?`, action: 'Run now', text: 'This publishes its message once. Its runs stay as they are.' },
     async () => {
       if (!(await post(`${path_of(s)}/run`)).routed) throw new Error('No queue took the message.');
     }, `The message of ${s.name} was published.`);

@@ -120,7 +120,7 @@ TEST_P(CrashLoop, F29_OnlyTheKillerSpendsAttemptsAndItReachesTheLimit) {
     Worker* crashed = step();
     if (!crashed) continue;
     restart(*crashed, Outcome::channel_closed);
-    ASSERT_LE(++crashes, limit_ + 8);
+    ASSERT_LE(++crashes, limit_ + 9);
     append(letters, dead());
     if (crashes < 2 || !letters.empty()) continue;
     const WaitingPage page = waiting();

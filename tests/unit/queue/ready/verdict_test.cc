@@ -75,7 +75,7 @@ TEST(Judge, HaltsAMessageWithAKeyWhereAStrictQueueWouldKillIt) {
 
 /// The manual has the causes in the order of EndCause.
 TEST(EndCauses, LeadWhereTheManualSays) {
-  std::ifstream manual(test::source_path("docs/dead-letters.md"));
+  std::ifstream manual(test::source_path("docs/reference/dead-letters.md"));
   std::string line;
   while (std::getline(manual, line) && !line.starts_with("| Cause |")) {
   }

@@ -1,0 +1,67 @@
+"""Puts real workers under `tarrymqctl protect` through outages, deployments, bad messages and dependent jobs.
+
+In every cell, no healthy job is lost or dead-lettered, healthy work goes on, and a bad job ends as one dead letter.
+The workers run the very lines that `protect` prints. Each cell also runs as a control, without `protect` and with the
+framework's own retries, and no count of harm may be higher than there. The rows are in support/row_*.py.
+
+    tools/test conformance/frameworks/framework_matrix.py                               # the cells that CI runs
+    TARRY_TEST_FULL_SIZE=1 tools/test conformance/frameworks/framework_matrix.py -rP    # all cells, with their counts
+"""
+from typing import Any, Callable
+
+import pytest
+
+import framework_columns as columns
+from framework_columns import FULL_SIZE
+from framework_rig import Rig, compare, ctl
+from frameworks import Framework
+from harness import Broker, Fail
+from row_celery import Celery
+from row_clients import Amqplib, Java, Pika
+from row_dramatiq import Dramatiq
+from row_laravel import Laravel, LaravelConsumer
+from row_nestjs import Golevelup, Nestjs
+from row_others import AioPika, Faststream, Kicks, Rascal
+from row_spring import Spring
+from row_symfony import Symfony
+
+pytestmark = pytest.mark.clients
+
+Column = Callable[[Rig], None]
+ROWS: list[type[Framework]] = [
+    Pika, Java, Amqplib,
+    Celery, Dramatiq,
+    Symfony, Laravel, LaravelConsumer,
+    Spring,
+    Nestjs, Golevelup,
+    Faststream, AioPika, Kicks, Rascal,
+]
+
+
+def cells(chosen: list[tuple[type[Framework], Column]]) -> Any:
+    names = [f"{row.__name__.lower()}-{column.__name__}" for row, column in chosen]
+    return pytest.mark.parametrize("row, column", chosen, ids=names)
+
+
+@pytest.mark.timeout(1800)
+@cells([(row, column) for row in ROWS for column in (row.columns if FULL_SIZE else row.in_ci)])
+def test_protected(row: type[Framework], column: Column) -> None:
+    compare(row, column)
+
+
+class OnlyRetries(Rig):
+    def protect(self, *options: str, limit: int | None = None) -> None:
+        super().protect(limit=limit)
+        self.broker.api(f"retry-rules/%2F/{self.broker.api('retry-rules')[0]['name']}", method="DELETE")
+        ctl(self.broker, "retry_rule_set", "plain", f"^{self.framework.queue}$", *self.short_schedule(),
+            "--limit", str(self.limit), "--dead-letter-queue", "failed-messages")
+
+
+HARMFUL: list[Column] = [columns.flood, columns.total_outage, columns.partial_outage, columns.kills_its_worker,
+                         columns.broker_killed, columns.exits_in_outage]
+
+
+@cells([(Pika, column) for column in HARMFUL[:None if FULL_SIZE else 1]])
+def test_the_same_delays_alone_do_harm(row: type[Framework], column: Column, broker: Broker) -> None:
+    with OnlyRetries(broker.start(), row) as rig, pytest.raises(Fail, match="healthy jobs"):
+        column(rig)

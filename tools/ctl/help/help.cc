@@ -1,0 +1,118 @@
+// The first screen of help, and the command `help`, which lists everything else.
+#include <algorithm>
+#include <iostream>
+
+#include "ctl/command.h"
+#include "ctl/help/tasks.h"
+#include "tarrymq/runtime/lower_case.h"
+
+namespace ctl {
+
+const char* const kFirstHelp =
+    R"(Manages a TarryMQ broker, or another broker that has RabbitMQ's HTTP API.
+Usage: tarrymqctl [--uri http://USER:PASSWORD@HOST:15672] [-p VHOST] COMMAND ...
+
+  status          Shows the broker's version, counts, memory and disk space
+  top             Shows what is wrong, and the failing and busiest queues
+  list_queues     Lists the queues
+  list_failures   Counts waiting retries and dead letters by cause
+  list_messages   Lists those messages
+  find            Searches all stored messages for a text
+  show_message    Shows a message with its attempts, its error and its body
+  retry_messages  Retries waiting or dead messages now
+  drop_messages   Deletes waiting or dead messages for good
+  pause_queue     Stops the deliveries of a queue
+  resume_queue    Starts them again
+  protect         Gives queues retries, a circuit breaker and dead-lettering
+  timeline        Shows what has happened, and who changed what
+
+tarrymqctl COMMAND --help  shows the arguments of a command.
+tarrymqctl help WORD       finds tasks and commands, such as backoff, dlq,
+                           poison, restore or user; "tasks" lists all tasks.
+tarrymqctl help            lists all commands, options and exit statuses.
+)";
+
+namespace {
+
+/// Returns the command that two words such as "cluster recover" name, or null.
+const CLI::App* inner_command(const CLI::App& app, const std::vector<std::string>& words) {
+  if (words.size() != 2) return nullptr;
+  const CLI::App* found = &app;
+  for (const std::string& word : words) {
+    const auto named = found->get_subcommands(
+        [&word](const CLI::App* command) { return command->check_name(word); });
+    if (named.empty()) return nullptr;
+    found = named.front();
+  }
+  return found;
+}
+
+bool mentions(const CLI::App& command, const std::string& stem, bool with_options) {
+  std::string text = command.get_group();
+  std::vector<const CLI::App*> parts =
+      command.get_subcommands([](const CLI::App*) { return true; });
+  parts.push_back(&command);
+  for (const CLI::App* part : parts) {
+    text += part->get_display_name(true) + part->get_description();
+    if (!with_options) continue;
+    for (const CLI::Option* option : part->get_options())
+      text += option->get_name(false, true) + " ";
+  }
+  return tarry::in_lower_case(text).find(stem) != std::string::npos;
+}
+
+void print_help(CLI::App& app, const std::vector<std::string>& words) {
+  std::string word;
+  for (const std::string& one : words)
+    word += (word.empty() ? "" : " ") + tarry::in_lower_case(one);
+  if (word.empty() || word == "all" || word == "options") {
+    std::cout << app.get_formatter()->make_help(&app, app.get_name(), CLI::AppFormatMode::Normal);
+    return;
+  }
+  if (word == "tasks") {
+    std::cout << describe_tasks("");
+    return;
+  }
+  if (const CLI::App* inner = inner_command(app, words)) {
+    std::cout << inner->help(app.get_name() + " " + inner->get_parent()->get_name());
+    return;
+  }
+  // Plurals find the same commands as their singulars.
+  std::string stem = word;
+  for (const std::string_view ending : {"ies", "y", "s"}) {
+    if (stem.size() >= ending.size() + 3 && stem.ends_with(ending))
+      stem.resize(stem.size() - ending.size());
+  }
+  const CLI::App* named = nullptr;
+  const std::vector<CLI::App*> commands = app.get_subcommands([](CLI::App*) { return true; });
+  // Many commands share their options, so those count only if nothing else has the word.
+  const bool with_options = std::ranges::none_of(
+      commands, [&](const CLI::App* command) { return mentions(*command, stem, false); });
+  for (CLI::App* command : commands) {
+    if (command->check_name(word)) named = command;
+    if (!mentions(*command, stem, with_options)) command->group("");  // Hides it.
+  }
+  const auto formatter = std::static_pointer_cast<CLI::Formatter>(app.get_formatter());
+  const std::string list = formatter->make_subcommands(&app, CLI::AppFormatMode::Normal);
+  const std::string tasks = describe_tasks(word);
+  if (list.empty() && tasks.empty())
+    throw Failure{kExitUsage, "no command concerns '" + word +
+                                  "'; tarrymqctl help lists them all, and tarrymqctl help tasks "
+                                  "says which one to use"};
+  // A word such as "retry" is both a command and a subject.
+  if (named != nullptr) std::cout << named->help(app.get_name());
+  if (named != nullptr && word.find('_') != std::string::npos) return;
+  if (named != nullptr && !tasks.empty()) std::cout << '\n';
+  std::cout << tasks << list;
+}
+
+}  // namespace
+
+void add_help_command(CLI::App& app) {
+  auto words = std::make_shared<std::vector<std::string>>();
+  add_command(app, "Help", "help", "Lists all commands, or the tasks and commands for a subject",
+              [&app, words] { print_help(app, *words); })
+      ->add_option("word", *words, "A command, or a subject such as user or circuit breaker");
+}
+
+}  // namespace ctl
