@@ -7,14 +7,15 @@ it is blocked), consumers go on, a rejection is requeued at once with a warning 
 the log says what is wrong. Afterwards everything goes on by itself: publishes are confirmed, declarations answered. Then
 kill -9: what was confirmed is there, what was acknowledged is not back.
 Cases that name a place run once with the messages in the journal and once with them in segment files.
-The faults come from tests/fault/disk_shim.c (preloaded into the daemon); "full" is also a real file system in memory of
-8 MiB, where mounting is allowed.
+The faults come from tests/fault/disk_shim.c (preloaded into the daemon); "full" is also a real file system in memory,
+where mounting is allowed.
 """
 import contextlib
 import tempfile
 import threading
 import time
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -370,9 +371,11 @@ def flood(folder):
 
 
 def full_for_real(place, folder):
-    """A file system of 8 MiB in memory is filled by a publisher until it is refused; consumers make room again."""
-    mount = ["-t", "tmpfs", "-o", "size=8m", "tarrymq-test"]
+    """A publisher fills the free 8 MiB of a file system in memory until it is refused; consumers make room again."""
+    mount = ["-t", "tmpfs", "-o", "size=12m", "tarrymq-test"]
     with broker_on(folder, mount, ("--disk-free-min-bytes", "1000000")) as (broker, _):
+        ballast = Path(broker.dir, "disk", "ballast")
+        ballast.write_bytes(b"x" * (4 << 20))
         publisher = prepare(broker)
         n = 100
 
@@ -396,6 +399,9 @@ def full_for_real(place, folder):
             return "disk alarm is over" in broker.log() and not publisher.waiting()
 
         until(recovered, "room came back and nobody noticed, or no word on what was published before", pause_s=0)
+        # The consumer stops here, so the room that it has made may be too little for the next writes.
+        ballast.unlink()
+        until(lambda: broker.api("nodes")[0]["disk_free"] >= 3 << 20, "the removal of a file was not noticed")
         publisher.settle_one("plain", 1000000)
         after_kill(broker, publisher, (plain,))
 

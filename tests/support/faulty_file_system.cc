@@ -365,6 +365,10 @@ void FaultyFileSystem::set_free_bytes(uint64_t bytes) {
   std::lock_guard lock(mutex_);
   free_bytes_ = bytes;
 }
+void FaultyFileSystem::charge_writes_to_free_bytes() {
+  std::lock_guard lock(mutex_);
+  uncharged_bytes_ = bytes_written_;
+}
 void FaultyFileSystem::set_cold(bool cold) {
   std::lock_guard lock(mutex_);
   cold_ = cold;
@@ -537,7 +541,8 @@ FileError FaultyFileSystem::sync_directory(const std::string& path) {
 
 Result<uint64_t> FaultyFileSystem::free_bytes(const std::string&) {
   std::lock_guard lock(mutex_);
-  return free_bytes_;
+  const uint64_t charged = bytes_written_ - std::min(bytes_written_, uncharged_bytes_);
+  return free_bytes_ - std::min(free_bytes_, charged);
 }
 
 Result<std::unique_ptr<FileLock>> FaultyFileSystem::lock(const std::string& path) {

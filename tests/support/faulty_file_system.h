@@ -77,6 +77,8 @@ class FaultyFileSystem final : public FileSystem {
   void set_syncfs(Syncfs syncfs) { syncfs_ = syncfs; }
   void set_block_bytes(uint64_t bytes) { block_bytes_ = bytes; }
   void set_free_bytes(uint64_t bytes);
+  /// From now on, each byte that is written lowers the free space.
+  void charge_writes_to_free_bytes();
   /// Reads come with EAGAIN from pread_nowait (a cold page cache).
   void set_cold(bool cold);
   /// Changes a byte of a file, synced or not.
@@ -147,6 +149,7 @@ class FaultyFileSystem final : public FileSystem {
   uint64_t calls_ = 0, crash_at_ = 0, generation_ = 0, bytes_written_ = 0, bytes_punched_ = 0;
   bool crashed_ = false, cold_ = false;
   uint64_t free_bytes_ = 1ull << 40;
+  uint64_t uncharged_bytes_ = UINT64_MAX;  // the part of bytes_written_ that takes no space
   std::function<FileError(const std::string&, const std::string&)> fault_, read_fault_;
   Syncfs syncfs_ = Syncfs::reliable;
   uint64_t block_bytes_ = 4096;

@@ -40,7 +40,8 @@ void Barrier::check_free_space() {
   if (free) causes_.free_bytes = *free;  // after an error the last answer stands
   if (cleans_) {
     cleaner_.set_space(causes_.free_bytes, scarce);
-    if (!any_failing_ && !alarm_.leaves_no_space(causes_.free_bytes)) journal_.keep_reserve();
+    if (!any_failing_ && !alarm_.leaves_no_space(causes_.free_bytes) && journal_.keep_reserve())
+      return check_free_space();  // The reserve has taken some of that space.
   }
   alarm_.update(causes_);
 }

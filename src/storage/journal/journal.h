@@ -107,7 +107,8 @@ class Journal {
   /// Returns true if there is room for them afterwards.
   bool take_reserve_for_copies(uint64_t bytes);
   /// Sets a file aside for a full disk, once the journal is large enough for that to pay.
-  void keep_reserve();
+  /// Returns true if it has made that file now.
+  bool keep_reserve();
   /// Returns how many bytes can be appended without new blocks.
   uint64_t room_bytes() const;
   /// Returns how many bytes were ever appended, apart from copies.

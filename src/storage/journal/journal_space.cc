@@ -94,14 +94,15 @@ bool Journal::take_reserve_for_copies(uint64_t bytes) {
   return !begin_file() && room_bytes() >= bytes;
 }
 
-void Journal::keep_reserve() {
-  if (has_reserve_ || !enabled_) return;
+bool Journal::keep_reserve() {
+  if (has_reserve_ || !enabled_) return false;
   uint64_t total = 0;
   for (const auto& file : index_.files()) total += file->size_bytes;
-  if (total < sizes_.file_bytes / 2) return;
+  if (total < sizes_.file_bytes / 2) return false;
   const auto file = files_.open(reserve_path(), FileSystem::Open::create);
   has_reserve_ = file && !write_zeros(**file, 0, reserve_bytes());
   if (file && !has_reserve_) (void)files_.unlink(reserve_path());  // the next call tries again
+  return has_reserve_;
 }
 
 uint64_t Journal::room_bytes() const {

@@ -173,6 +173,23 @@ TEST_F(JournalFaults, TheReserveFreesAFullDiskBehindAnIdleMessage) {
   check_after_power_cut();
 }
 
+TEST_F(JournalFaults, SpaceThatTheReserveTakesDoesNotEndTheAlarm) {
+  world.journal = {.write_bytes = 4000, .file_bytes = 16'000, .kept_bytes = 48'000};
+  world.body_bytes = 300;
+  ASSERT_TRUE(world.start());
+  for (uint32_t id = 1; id <= 50; ++id) ASSERT_TRUE(world.append(id) && world.commit());
+  Barrier& barrier = *world.store().impl().barrier;
+  fs.set_free_bytes(0);
+  barrier.check_free_space();
+  ASSERT_FALSE(fs.exists("/d/journal/reserve"));
+
+  fs.set_free_bytes(StoreOptions().disk_free_min_bytes);
+  fs.charge_writes_to_free_bytes();
+  barrier.check_free_space();
+  EXPECT_TRUE(fs.exists("/d/journal/reserve"));
+  EXPECT_TRUE(world.store().disk_alarm());
+}
+
 /// No write fails here, so nothing but the cleaner can decide to use the reserve.
 TEST_F(JournalFaults, TheCleanerTakesTheReserveAndSurvivesACrashAtEveryCall) {
   constexpr uint64_t kIdleBytes = 700;
