@@ -433,7 +433,7 @@ void Daemon::start_links() {
                              count + listener_->open_links() > most))
           return false;
         held = count;
-        listener_->set_connections_max(most - held);
+        listener_->set_outgoing(held);
         return true;
       }};
   options.lead_check = lead_check_of(*store_);

@@ -47,6 +47,7 @@ struct AmqpListener::Impl {
   std::vector<uint16_t> ports;
   size_t next_shard = 0;  // the accepting shard's
   std::atomic<size_t> connections_max{SIZE_MAX};
+  std::atomic<size_t> outgoing{0};       // the places of connections_max that links hold
   std::atomic<uint16_t> link_number{0};  // It stands for a port, so that names differ.
   SteadyTime said_full{};  // the accepting shard's: when a refusal was last logged
 
@@ -71,13 +72,16 @@ struct AmqpListener::Impl {
     const SteadyTime now = first().steady_now();
     if (said_full.ns != 0 && now < said_full.plus_ms(kSayAgainMs)) return;
     said_full = now;
+    const size_t held = outgoing;
     log_for("net")->warn(
-        "closed a new connection: {} connections are already open and connections_max is {}",
-        links.open_links.load(), connections_max.load());
+        "closed a new connection: {} connections are already open and connections_max is {}{}",
+        links.open_links.load(), connections_max.load(),
+        held == 0 ? "" : ", of which links hold another " + std::to_string(held));
   }
 
   bool full() const {
-    return links.open_links.load(std::memory_order_relaxed) >=
+    return links.open_links.load(std::memory_order_relaxed) +
+               outgoing.load(std::memory_order_relaxed) >=
            connections_max.load(std::memory_order_relaxed);
   }
 
@@ -219,6 +223,8 @@ void AmqpListener::abort_all(std::function<void()> done) {
 }
 
 void AmqpListener::set_connections_max(size_t count) { impl_->connections_max = count; }
+
+void AmqpListener::set_outgoing(size_t count) { impl_->outgoing = count; }
 
 size_t AmqpListener::open_links() const {
   return impl_->links.open_links.load(std::memory_order_relaxed);

@@ -45,6 +45,8 @@ class AmqpListener {
   /// Beyond so many open sockets a new one is closed at once, counted (runtime/limit_hits.h) and
   /// logged now and then, unless a publisher that an alarm has stopped can make room. Any thread.
   void set_connections_max(size_t count);
+  /// Counts so many sockets that the broker has opened itself against that limit. Any thread.
+  void set_outgoing(size_t count);
   /// Takes connections from here on; those who knocked since open() have waited. Any thread, once.
   void start();
   /// Treats a client of another node as if it had connected to the same port here. It closes the
