@@ -17,9 +17,10 @@ constexpr size_t kStatesPerAttempt = 300, kStatesPerRound = 10, kStartsMax = 20'
 /// the attempts add up to a complete search.
 class Search {
  public:
-  Search(Catalog& catalog, size_t states_max)
+  Search(Catalog& catalog, size_t states_max, uint64_t seed = 1)
       : catalog_(catalog),
-        states_max_(states_max + kStatesPerRound * catalog.history.rounds.size()) {}
+        states_max_(states_max + kStatesPerRound * catalog.history.rounds.size()),
+        random_(seed) {}
 
   Judgement run() {
     add_start(Model(catalog_));
@@ -97,7 +98,7 @@ class Search {
   Catalog& catalog_;
   const size_t states_max_;
   Judgement judgement_{Judgement::failed};
-  sim::Random random_{1};
+  sim::Random random_;
   std::unordered_set<size_t> tried_;
   std::map<size_t, std::deque<Model>> starts_;  // those that are not exhausted, by round
   std::vector<size_t> spent_ = std::vector<size_t>(catalog_.history.rounds.size());
@@ -106,11 +107,11 @@ class Search {
 
 }  // namespace
 
-Judgement check(const History& history, size_t states_max, bool in_order_first) {
+Judgement check(const History& history, size_t states_max, bool in_order_first, uint64_t seed) {
   if (!history.fault.empty()) return {Judgement::failed, history.rounds.size() - 1};
   Catalog catalog{history};
   catalog.tries_in_order = in_order_first;
-  return Search(catalog, states_max).run();
+  return Search(catalog, states_max, seed).run();
 }
 
 std::string explain(const History& history, const Judgement& judgement) {

@@ -14,8 +14,8 @@ struct Judgement {
   size_t round = 0;  // the first round that the model could not follow
 };
 
-Judgement check(const History& history, size_t states_max = kStatesMax,
-                bool in_order_first = false);
+Judgement check(const History& history, size_t states_max = kStatesMax, bool in_order_first = false,
+                uint64_t seed = 1);
 
 /// Shows the history up to the round that failed, and what the model expected there.
 std::string explain(const History& history, const Judgement& judgement);

@@ -105,6 +105,7 @@ class Model {
   bool apply_before_sorting(int request, int queue);
   void note_delivery(Copy& copy) const;
   void settle(Copy& copy);
+  bool is_too_old(const Copy& copy) const;
   void park(Copy& copy);
   int retry_delay(const Copy& copy, int attempt) const;
   bool come_due(int copy, int);
@@ -155,6 +156,7 @@ class Model {
   bool adopt_rule(int queue, int);
   bool change_rule(int number);
   bool change_override(int number);
+  bool is_retry_change_under_way() const;
   bool change_policy(int number);
   void store_counters();
 

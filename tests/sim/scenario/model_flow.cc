@@ -429,8 +429,11 @@ void Model::update_gates(int queue, bool round_ends) {
       continue;
     }
     const Offers next = group_offers(queue, group, now(), Asked::line);
+    // Messages that came in one round may be in any order, which leaves the line open too.
+    const auto news = std::ranges::count_if(next, [&](Offer o) { return is_new(copies_[o.copy]); });
     int line = kUnset;
-    if (!next.empty()) line = is_new(copies_[next[0].copy]) ? kNewLine : kRetryLine;
+    if (!next.empty() && (news == 0 || news == std::ssize(next)))
+      line = news == 0 ? kRetryLine : kNewLine;
     const auto may_probe = [&](const Copy& c) {  // flow-spec 23
       return is_member(c, queue, group) && c.place == Place::ready && is_new(c);
     };
@@ -442,7 +445,7 @@ void Model::update_gates(int queue, bool round_ends) {
     // A raised counter may be known to be durable only when the queue asks, at the group's turn.
     const bool syncs = now() < own.syncs_until ||
                        (line == kRetryLine && counts(queue) && copies_[next[0].copy].due == 0);
-    const bool certain = strongest(next) == Leave::owed && !syncs && !aside;
+    const bool certain = line != kUnset && strongest(next) == Leave::owed && !syncs && !aside;
     if (own.line != kUnset && line != own.line) own.firm = 0;
     if (line != own.line) stand_in(queue, group, line);
     if ((!certain && own.firm) || syncs || aside) doubt_place(queue, group);

@@ -46,10 +46,14 @@ void Model::offer_queue(int queue, Events& events) const {
     }
     if (copy.place == Place::waiting && copy.request != kUnset)
       events.push_back({&Model::act_on, i});
-    if (copy.place == Place::waiting && copy.due == kNever)
+    if (copy.place == Place::waiting && copy.due == kNever) {
       events.push_back({&Model::die, i, copy.reason});
-    else if ((copy.place == Place::ready || copy.place == Place::waiting) && expiry(copy) <= now())
+      if (copy.reason == kExpired && is_too_old(copy) && !round().starts_broker)
+        events.push_back({&Model::die, i, kMaxAge});  // It was set while the record was read.
+    } else if ((copy.place == Place::ready || copy.place == Place::waiting) &&
+               expiry(copy) <= now()) {
       events.push_back({&Model::die, i, kExpired});
+    }
   }
   // A message that has to wait for the sorting or for a sync counts as ready (flow-spec 39).
   const bool delivers =
@@ -318,14 +322,18 @@ void Model::settle(Copy& copy) {
   copy.stored_counter = copy.counter;
   copy.place = Place::waiting;
   copy.period = delay;
-  if (const bool too_old = now() - copy.since > setting(queue, Option::max_age);
-      too_old || expiry(copy) <= now()) {
+  if (const bool expired = expiry(copy) <= now();
+      is_too_old(copy) || expired || is_retry_change_under_way()) {
     // It counts as waiting for the moment in which the broker reads its age from the disk.
     copy.due = kNever;
-    copy.reason = too_old ? kMaxAge : kExpired;
+    copy.reason = expired && !is_too_old(copy) ? kExpired : kMaxAge;
     return;
   }
   park(copy);
+}
+
+bool Model::is_too_old(const Copy& copy) const {
+  return now() - copy.since > setting(copy.queue, Option::max_age);
 }
 
 void Model::park(Copy& copy) {
@@ -376,9 +384,8 @@ bool Model::come_due(int index, int) {
 
 bool Model::die(int copy, int reason) {
   copies_[copy].request = kUnset;
-  // The maximum age may have been lifted while the record was read.
-  if (reason == kMaxAge && !round().starts_broker &&
-      now() - copies_[copy].since <= setting(copies_[copy].queue, Option::max_age)) {
+  // The maximum age may have changed while the record was read.
+  if (reason == kMaxAge && !round().starts_broker && !is_too_old(copies_[copy])) {
     if (expiry(copies_[copy]) <= now()) return die(copy, kExpired);
     park(copies_[copy]);
     return true;

@@ -98,6 +98,16 @@ bool Model::change_override(int number) {
   return answer(number, "ok");
 }
 
+bool Model::is_retry_change_under_way() const {
+  for (int number = 0; number < std::ssize(progress_); ++number) {
+    const Action action = request(number).step.action;
+    if (action >= Action::set_override && action <= Action::remove_rule &&
+        progress_[number].phase != Progress::kDone)
+      return true;
+  }
+  return false;
+}
+
 bool Model::change_policy(int number) {
   const Step& step = request(number).step;
   int& policy = queues_[step.queue].definition.policy;

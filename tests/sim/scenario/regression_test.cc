@@ -163,6 +163,16 @@ TEST_F(Regression, ARejectedMessageStillExpiresIfItsMaximumAgeIsLifted) {
   }
 }
 
+TEST_F(Regression, ANewMaximumAgeMayMeetOnlyOneRejectionOfACommit) {
+  const Step take = step(get, 0, {}, kTransactingClient), reject = step(settle, 0, {uncommitted});
+  for (int turns = 0; turns < 6; ++turns) {
+    expect_agreement({step(declare), step(publish, 0, {{ttl, 2500}, {count, 2}}), take,
+                      step(set_rule, 2, {{min, 700}}), reject, step(wait, 0, {{ms, 400}}), take,
+                      reject, step(set_override, 0, {{max_age, 300}}),
+                      step(commit, 0, {{after_turns, turns}}, kTransactingClient)});
+  }
+}
+
 TEST_F(Regression, ARequeuedRetryGoesBehindOlderRequeuesFromBeforeARestart) {
   expect_agreement({step(declare, 0, {{min, 1000}}), step(publish, 0, {{count, 2}, {padding, 700}}),
                     step(consume), step(settle, 0, {{pick, 1}}), step(stop, 0, {{ms, 2000}}),
@@ -360,6 +370,15 @@ TEST_F(Regression, ARedeliveredMessageThatARedriveHasReadYieldsToANewOneInAStrea
                     step(consume, 0, {{prefetch, 2}}), step(wait, 0, {{ms, 1000}}), step(kill),
                     step(get), step(redrive, 0, {{target, 1}}, kOperator), step(settle),
                     step(get)});
+}
+
+TEST_F(Regression, RedrivenMessagesOfOneGroupKeepTheirOrderAcrossACrash) {
+  expect_agreement(
+      {step(declare, 0, {{dead_letter, 1}, {group_by, kByHeader}, {group_order, kKeep}}),
+       step(declare, 1, {{priorities, 2}}), step(publish, 0, {{ttl, 0}, {key, 1}}),
+       step(publish, 0, {{ttl, 1000}, {priority, 3}, {key, 1}}), step(publish),
+       step(publish, 0, {{key, 3}}), step(wait, 0, {{ms, 4000}}), step(get), step(redrive, 1),
+       step(get), step(get), step(wait, 0, {{ms, 300}}), step(power_cut), step(get), step(get)});
 }
 
 TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {

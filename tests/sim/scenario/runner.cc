@@ -16,16 +16,19 @@ using sim::in_child;
 using sim::SeedResult;
 
 constexpr size_t kQuickStates = 5'000;
+constexpr std::pair<uint64_t, size_t> kEfforts[] = {
+    {6, kStatesMax / 30}, {24, kStatesMax / 3}, {2, kStatesMax}};
 
 Judgement judge(const Scenario& scenario, History& history) {
   history = play(scenario);
   Judgement judgement = check(history, kQuickStates);
   if (judgement.kind != Judgement::undecided) return judgement;
   add_contents(scenario, history);
-  // Each way is a complete search, but they find different orders quickly.
-  for (const size_t states : {kStatesMax / 30, kStatesMax}) {
-    for (const bool in_order_first : {true, false}) {
-      judgement = check(history, states, in_order_first);
+  // Each search is complete, but an early unlucky choice can keep it busy. Another one with other
+  // choices then tends to find an order sooner than a longer one.
+  for (const auto& [searches, states] : kEfforts) {
+    for (uint64_t seed = 1; seed <= searches; ++seed) {
+      judgement = check(history, states, seed % 2 == 0, seed);
       if (judgement.kind != Judgement::undecided) return judgement;
     }
   }
