@@ -3,14 +3,13 @@ import contextlib
 import fcntl
 import json
 import os
-import select
 import struct
 import subprocess
 import termios
 from typing import Any
 
 import pika
-from harness import CTL, DEADLINE_S, Broker, check, until
+from harness import CTL, DEADLINE_S, Broker, check, is_readable, until
 
 WELL, REFUSED, USAGE, UNREACHABLE, FORBIDDEN, NOT_FOUND = range(6)
 
@@ -85,7 +84,7 @@ class Terminal:
         os.close(self.slave)
 
     def screen(self) -> str:
-        while select.select([self.master], [], [], 0)[0]:
+        while is_readable(self.master):
             self.shown += os.read(self.master, 65536)
         return self.shown.decode(errors="replace").replace("\r\n", "\n")
 

@@ -11,7 +11,6 @@ import contextlib
 import dataclasses
 import json
 import re
-import select
 import shlex
 import shutil
 import signal
@@ -22,7 +21,7 @@ from typing import Any, Callable, Iterable
 
 from examples import shell
 from frameworks import Framework
-from harness import DEADLINE_S, ROOT, Broker, Fail, Process, check, until
+from harness import DEADLINE_S, ROOT, Broker, Fail, Process, check, is_readable, until
 
 WORKERS = Path(ROOT, "conformance", "frameworks", "workers")
 SPEED = 100_000  # A schedule of four days takes three seconds.
@@ -152,7 +151,7 @@ class Rig:
 
     def take_calls(self) -> None:
         patience_s = 0.02
-        while select.select([self.bank], [], [], patience_s)[0]:
+        while is_readable(self.bank, patience_s):
             patience_s = 0
             line, _ = self.bank.accept()
             line.settimeout(DEADLINE_S)

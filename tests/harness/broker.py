@@ -1,14 +1,13 @@
 """A broker of a test's own, on free ports, with a data directory that outlives its restarts."""
 import contextlib
 import os
-import select
 import shutil
 import subprocess
 import tempfile
 from pathlib import Path
 from typing import Any, Mapping
 
-from .checks import DEADLINE_S, Fail
+from .checks import DEADLINE_S, Fail, is_readable
 from .http_client import Http, Response
 from .ports import free_ports
 from .process import Process
@@ -47,11 +46,9 @@ class Broker(Process):
     def start(self, seconds: float = DEADLINE_S, **popen: Any) -> "Broker":
         """Returns once clients may connect. `broker.spawn(broker.command())` starts it without waiting."""
         self.spawn(self.command(), stdout=subprocess.PIPE, **popen)
-        output = select.poll()   # select() stops at descriptor 1024
-        output.register(self.process.stdout, select.POLLIN)
-        self.ready_line = self.process.stdout.readline().decode() if output.poll(seconds * 1000) else ""
+        self.ready_line = self.process.stdout.readline().decode() if is_readable(self.process.stdout, seconds) else ""
         if " ready: " not in self.ready_line:
-            if output.poll(0):   # It has closed its output, so it is about to exit.
+            if is_readable(self.process.stdout):   # It has closed its output, so it is about to exit.
                 self.wait()
             self.kill()
             raise DidNotStart(f"the broker did not start (status {self.process.returncode}): {self.log_end()}")

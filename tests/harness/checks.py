@@ -1,5 +1,6 @@
 """How a case checks, waits and is skipped."""
 import os
+import select
 import shutil
 import time
 from typing import Any, Callable, NoReturn, TypeVar
@@ -38,6 +39,13 @@ def until(condition: Callable[[], Any], what: str | Callable[[], str], seconds: 
     if result := holds_within(condition, seconds, pause_s):
         return result
     raise Fail(f"timed out after {seconds:g} s: {what() if callable(what) else what}")
+
+
+def is_readable(source: Any, seconds: float = 0) -> bool:
+    """Waits for input on a descriptor or a socket. select() cannot, once a process has kept a thousand ports."""
+    waiter = select.poll()
+    waiter.register(source, select.POLLIN)
+    return bool(waiter.poll(seconds * 1000))
 
 
 def skip(reason: str) -> NoReturn:
