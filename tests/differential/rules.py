@@ -243,9 +243,18 @@ def is_requeued_though_full(now: Situation, mismatch: Mismatch) -> bool:
                for queue in now.requeued_to() & mismatch.queues())
 
 
+def is_expired_before_requeue(now: Situation, queue: str) -> bool:
+    """RabbitMQ's quorum queue may keep a message with a TTL of 0 until a requeue of its commit has made room."""
+    requeued = sum(one.queue == queue for one in now.ours.effects.requeued)
+    return now.is_quorum(queue) and now.may_expire(queue) and queue in now.publish_targets() and (
+        -requeued <= now.lead(queue) < 0)
+
+
 def is_served_between_settlements(now: Situation, mismatch: Mismatch) -> bool:
     settled = now.ours.effects.settled()
     if isinstance(now.step, steps.Commit):
+        if any(is_expired_before_requeue(now, queue) for queue in mismatch.queues()):
+            return True
         is_several = bool(settled) and len(settled) + len(now.ours.effects.published) > 1
     else:
         is_several = isinstance(now.step, (steps.Settle, steps.Recover)) and len({one.consumer for one in settled}) > 1

@@ -27,8 +27,16 @@ bool Model::operate(int number) {
   if (step.action != Action::redrive) return act_on_waiting(number);
 
   const int order = catalog_->steps.add(step);
-  if (step.has(Option::dry_run))
-    return answer(number, ok(find_for_redrive(step.queue, order).matched));
+  if (step.has(Option::dry_run)) {
+    // The scan counts neither a message that comes meanwhile nor the one that it pushes out.
+    const Counters& all = round().counters[step.queue];
+    const int pushed_out = all.dropped[kMaxLength] + all.dead_lettered[kMaxLength];
+    int matched = find_for_redrive(step.queue, order).matched;
+    for (int fewer = std::max(matched - pushed_out, 0); fewer < matched; ++fewer) {
+      if (request(number).answer == ok(fewer)) matched = fewer;
+    }
+    return answer(number, ok(matched));
+  }
   if (changed.redrive.step != 0) return answer(number, "409");
   changed.redrive.step = order;
   promise(number, step.queue);

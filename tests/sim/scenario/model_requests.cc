@@ -344,7 +344,8 @@ bool Model::purge_or_remove(int number) {
   const Step& step = request(number).step;
   const int queue = step.queue;
   const bool remove = step.action == Action::remove;
-  const bool raced = round().requests.size() > 1 && request(number).answer == ok(0);
+  const bool existed = round_ > 0 && catalog_->history.rounds[round_ - 1].gauges[queue].exists;
+  const bool raced = (existed || round().requests.size() > 1) && request(number).answer == ok(0);
   if (remove && !exists(queue) && (step.actor != kOperator || raced)) return answer(number, ok(0));
   if (const std::string code = refusal(step); !code.empty()) return answer(number, code);
   const int taken = count(queue, Place::ready) + count(queue, Place::waiting);

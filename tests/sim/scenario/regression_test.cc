@@ -381,6 +381,20 @@ TEST_F(Regression, RedrivenMessagesOfOneGroupKeepTheirOrderAcrossACrash) {
        step(get), step(get), step(wait, 0, {{ms, 300}}), step(power_cut), step(get), step(get)});
 }
 
+TEST_F(Regression, ADryRunMayMissAMessageThatANewOnePushesOut) {
+  for (int turns = 0; turns < 4; ++turns) {
+    expect_agreement({step(declare, 1, {{max_length, 2}, {dead_letter, 2}}),
+                      step(declare, 2, {{max_length, 2}}), step(publish, 1, {{count, 5}}),
+                      step(publish, 1, {}, 3),
+                      step(redrive, 2, {dry_run, {after_turns, turns}}, kOperator)});
+  }
+}
+
+TEST_F(Regression, ADeletionThatMeetsTheExpiryOfItsQueueMayRemoveNothing) {
+  expect_agreement({step(declare, 0, {{expires, 2500}}), step(publish), step(power_cut),
+                    step(wait, 0, {{ms, 2500}}), step(remove, 0, {after_answer}, kOperator)});
+}
+
 TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {
   expect_agreement({step(declare, 0, {{min, 6000}}), step(publish), step(get), step(settle),
                     step(remove_companion, 0, {if_empty})});
