@@ -6,10 +6,12 @@
 In each round the clock jumps, and every message of `work` fails with an error text of its own. A tenth of them die in
 the course of the day, and are held because `dead` is full. The retries of `full` find their queue full all day. Stops
 and kills interrupt some rounds. Disk, memory and start time must level off, and in the end each message must arrive
-once. TARRY_TEST_MESSAGES, TARRY_TEST_ROUNDS (at least 8) and TARRY_TEST_ERROR_BYTES change the size.
+once. TARRY_TEST_MESSAGES, TARRY_TEST_ROUNDS (at least 8) and TARRY_TEST_ERROR_BYTES change the size. The disk needs
+about 200,000 failures to level off, and those must fit into the first quarter of the day.
 """
 import itertools
 import signal
+import statistics
 import struct
 import time
 from array import array
@@ -229,10 +231,14 @@ class Outage:
         self.drain("full", bytearray([1]) * 2 * BLOCKED, BLOCKED, lambda number: 0 if number < BLOCKED else None)
 
     def check_level(self, name: str, slack: float) -> None:
-        """What grows with the failures is twice as large in the second half of the day as in the first."""
-        first, second = (max(value for round_, value in self.samples[name] if (round_ > ROUNDS // 2) == late)
-                         for late in (False, True))
-        print(f"{name}: at most {first:.2f} in the first half of the day, and {second:.2f} in the second")
+        """What grows with the failures is twice as large in the second half of the day as in its second quarter.
+
+        It compares medians, because a peak depends on how far the background work lags behind.
+        """
+        first, second = (statistics.median(value for round_, value in self.samples[name] if end // 2 < round_ <= end)
+                         for end in (ROUNDS // 2, ROUNDS))
+        peak = max(value for _, value in self.samples[name])
+        print(f"{name}: {first:.2f} in the day's second quarter, {second:.2f} in its second half, at most {peak:.2f}")
         check(second <= 1.3 * first + slack, f"{name} has grown from {first:.2f} to {second:.2f}")
 
 
