@@ -3,7 +3,9 @@ import fcntl
 import os
 import re
 import resource
+import signal
 import tempfile
+import threading
 from pathlib import Path
 
 import pytest
@@ -47,6 +49,9 @@ def pytest_configure(config):
         config.pluginmanager.register(Summary(GROUPS, config.option.verdicts, in_ci=bool(os.environ.get("CI"))))
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    # A shell starts a background job with SIGINT ignored, and the programs under test would inherit that.
+    if signal.getsignal(signal.SIGINT) == signal.SIG_IGN and threading.current_thread() is threading.main_thread():
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.hookimpl(optionalhook=True)
