@@ -288,4 +288,4 @@ def test_links_within_the_broker_leave_connections_for_clients():
             for _ in range(4):
                 clients.callback(Client(broker.amqp).close)
             with socket.create_connection((broker.host, broker.amqp)):
-                broker.logged("connections_max is 40, of which links hold another 18")
+                broker.logged("connections_max is 40; links hold the other 18")

@@ -76,7 +76,10 @@ struct AmqpListener::Impl {
     log_for("net")->warn(
         "closed a new connection: {} connections are already open and connections_max is {}{}",
         links.open_links.load(), connections_max.load(),
-        held == 0 ? "" : ", of which links hold another " + std::to_string(held));
+        held == 0
+            ? ""
+            : "; links hold the other " + std::to_string(held) +
+                  ", and each of their ends on this broker is among the open connections too");
   }
 
   bool full() const {
