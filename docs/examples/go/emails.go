@@ -27,9 +27,10 @@ type email struct {
 
 // A publisher waits for the confirm of each message. Only one goroutine may use it at a time.
 type publisher struct {
-	channel *amqp.Channel
-	returns chan amqp.Return
-	closed  chan *amqp.Error
+	channel  *amqp.Channel
+	confirms chan amqp.Confirmation
+	returns  chan amqp.Return
+	closed   chan *amqp.Error
 }
 
 func newPublisher(connection *amqp.Connection) (*publisher, error) {
@@ -40,23 +41,24 @@ func newPublisher(connection *amqp.Connection) (*publisher, error) {
 	if _, err := channel.QueueDeclare(queue, true /* durable */, false, false, false, nil); err != nil {
 		return nil, err
 	}
+	confirms := channel.NotifyPublish(make(chan amqp.Confirmation, 1))
 	returns := channel.NotifyReturn(make(chan amqp.Return, 1))
 	closed := channel.NotifyClose(make(chan *amqp.Error, 1))
-	return &publisher{channel, returns, closed}, channel.Confirm(false)
+	return &publisher{channel, confirms, returns, closed}, channel.Confirm(false)
 }
 
 var errUnroutable = errors.New("no queue took the message")
 
 // send publishes a message, and waits until the broker has stored it.
 func (p *publisher) send(ctx context.Context, exchange string, message amqp.Publishing) error {
-	confirm, err := p.channel.PublishWithDeferredConfirmWithContext(ctx, exchange, queue, true /* mandatory */, false, message)
-	if err != nil {
+	if err := p.channel.PublishWithContext(ctx, exchange, queue, true /* mandatory */, false, message); err != nil {
 		return err
 	}
-	if !confirm.Wait() {
-		if p.channel.IsClosed() {
-			return fmt.Errorf("the channel was closed: %v", <-p.closed)
-		}
+	confirm, open := <-p.confirms
+	if !open {
+		return fmt.Errorf("the channel was closed: %v", <-p.closed)
+	}
+	if !confirm.Ack {
 		return errors.New("the broker refused the message (nack)")
 	}
 	select {
