@@ -86,10 +86,13 @@ Result<DescriptorBudget, std::string> split_descriptors(const DescriptorDemand& 
 void log_descriptor_budget(const DescriptorDemand& demand, const DescriptorBudget& budget) {
   const auto log = log_for("main");
   log->info(
-      "the limit of {} open files allows {} AMQP connections, {} HTTP connections, {} metrics "
+      "the limit of {} open files allows {} AMQP connections{}, {} HTTP connections, {} metrics "
       "connections, {} segment files and {} database files; {} are reserved",
-      demand.limit, budget.amqp_connections, budget.http_connections, budget.metrics_connections,
-      budget.segment_files, budget.database_files, budget.reserve);
+      demand.limit, budget.amqp_connections,
+      budget.amqp_connections == demand.connections_max ? " (all that connections_max asks for)"
+                                                        : "",
+      budget.http_connections, budget.metrics_connections, budget.segment_files,
+      budget.database_files, budget.reserve);
   if (budget.amqp_connections < demand.connections_max) {
     log->warn("connections_max is lowered from {} to {} because the limit of open files is {}",
               demand.connections_max, budget.amqp_connections, demand.limit);

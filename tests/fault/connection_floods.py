@@ -74,6 +74,11 @@ def flood_beside_queues(broker: Broker) -> None:
         check_restart(broker, queues)
 
 
+def the_log_names_the_setting(broker: Broker) -> None:
+    start(broker, 256, "--connections-max", "20")
+    broker.logged(r"allows 20 AMQP connections \(all that connections_max asks for\)")
+
+
 def handshakes_count(broker: Broker) -> None:
     metrics = free_port()
     start(broker, 256, "--metrics-port", str(metrics), "--proxy-protocol-trusted-sources", "127.0.0.2",
@@ -121,6 +126,7 @@ def small_limit(broker: Broker) -> None:
 
 CASES = (
     ("storage, HTTP and SIGTERM work while clients use up their share", flood_beside_queues),
+    ("the log names connections_max if that is the limit", the_log_names_the_setting),
     ("sockets in a handshake count, and connections_max is capped", handshakes_count),
     ("accepting resumes after EMFILE", accept_fails),
     ("a limit that is too small is refused", small_limit),
