@@ -15,7 +15,7 @@ SEARCHES = {
     "dead letters": "dead-letters", "redrive": "dead-letters", "alert": "alerts", "restore": "backup",
     "throttle": "rate-limits", "timeouts": "timeouts", "cron": "cron-jobs", "fifo": "ordering", "HA": "clustering",
     "signature": "webhooks", "concurrency": "ordering", "except": "protect", "max-age": "retries",
-    "history": "on-call",
+    "history": "on-call", "disk": "troubleshooting", "blocked": "troubleshooting",
 }
 
 
@@ -38,6 +38,14 @@ def test_help_finds_the_commands_that_have_an_option(broker):
 
 def test_help_takes_a_command_of_two_words(broker):
     contains(Rig(broker).run("help", "cluster", "hand-over")[0], "Usage: tarrymqctl cluster hand-over")
+
+
+@pytest.mark.parametrize("command, expected", [
+    ("check", "the argument what is required: one of alive,ready,alarms,port,retries,quorum"),
+    ("cluster forget", "the argument node is required: Name of the node"),
+])
+def test_a_missing_argument_is_described(broker, command, expected):
+    contains(Rig(broker).run(*command.split(), status=USAGE)[1], expected)
 
 
 def test_a_task_that_is_no_command_is_explained(broker):

@@ -63,6 +63,16 @@ std::string to_units(std::string& value, const tarry::DurationRule& rule) {
   return "";
 }
 
+/// Says which argument is missing and what it takes. A name such as "what" is not enough.
+std::string missing_argument(const CLI::Option& option) {
+  const std::string type = option.get_type_name();
+  const size_t choices = type.find('{');
+  std::string takes = option.get_description();
+  if (choices != std::string::npos)
+    takes = "one of " + type.substr(choices + 1, type.find('}') - choices - 1);
+  return "the argument " + option.get_name() + " is required" + (takes.empty() ? "" : ": " + takes);
+}
+
 }  // namespace
 
 Client& Session::client() {
@@ -276,6 +286,7 @@ std::string refusal_as_typed(const CLI::App& app, std::string text,
              refusal(text.substr(start.size()),
                      is_flag ? "true or false" : "a whole number such as 10");
     }
+    if (text == name + " is required") return missing_argument(*option);
     if (!text.starts_with(name + ": ")) continue;
     for (const std::string& word : words) {
       const std::string typed = word.substr(0, word.find('='));

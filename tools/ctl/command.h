@@ -147,7 +147,7 @@ CLI::Validator instant();
 /// Converts a rate such as 100/m to a number per second. Pass it to Option::transform.
 CLI::Validator per_second();
 /// Rewords CLI11's refusal of a value. CLI11 calls an option by its first name, whichever of the
-/// `words` was typed, and does not say what it expected of a number.
+/// `words` was typed, and does not say what it expected of a number or of a missing argument.
 std::string refusal_as_typed(const CLI::App& app, std::string text,
                              const std::vector<std::string>& words);
 /// Accepts only these words, and suggests the nearest one for any other.
