@@ -7,11 +7,11 @@ durable: those that were followed by a confirmed publish to the same queue on th
 import collections
 import hashlib
 import random
-import shutil
 import threading
 from typing import Any, Callable
 
 from harness import Broker
+from harness.shims import preload
 from harness.stored_files import APPLIED_KIND, COPY_FLAG, JOURNAL, journal_records
 from harness.wire import Closed, Confirm, Delivery, Gone, Wire
 
@@ -148,14 +148,19 @@ class Cleaning:
     TRACES = ("retired", "copied forward", "written back")
 
     def __init__(self, broker: Broker) -> None:
-        self.broker, self.usual_flags = broker, broker.flags
+        self.broker, self.usual_flags, self.usual_environment = broker, broker.flags, broker.environment
+        self.little_space = {**preload(broker, "crash/space_shim.c"), "SPACE_SHIM_FREE_BYTES": str(300 << 20)}
         self.runs: collections.Counter[str] = collections.Counter()
         self.oldest, self.newest = "", ""
 
     def prepare_start(self, run: int) -> None:
-        """Some runs find the disk nearly full, so that the journal is cleaned from 2 MiB on instead of 40 MiB."""
-        margin = max(shutil.disk_usage(self.broker.dir).free - (150 << 20), 0)
-        self.broker.flags = self.usual_flags + (["--disk-free-min-bytes", str(margin)] if 3 <= run % 25 <= 9 else [])
+        """Some runs find the disk nearly full, so that the journal is cleaned from 2 MiB on instead of 40 MiB.
+
+        The real free space will not do. Other programs change it, and the trash gives way when it runs out.
+        """
+        nearly_full = 3 <= run % 25 <= 9
+        self.broker.flags = self.usual_flags + (["--disk-free-min-bytes", str(150 << 20)] if nearly_full else [])
+        self.broker.environment = {**self.usual_environment, **(self.little_space if nearly_full else {})}
 
     def look_after_kill(self) -> None:
         files = JOURNAL.files(self.broker)

@@ -373,7 +373,7 @@ def kill_loop(broker, kills, *flags):
         ledger.settled.clear()
         cleaning.look_after_kill()
         ids.note_early_ends(broker.log())
-        cleaning.prepare_start(kill + 1 if goes_on() else 0)   # A disk alarm would block the last repeats.
+        cleaning.prepare_start(kill + 1 if goes_on() else 0)
         began = time.monotonic()
         broker.start()
         print("kill %d: %d published, %d confirmed, %d deliveries, up again in %.0f ms, %d faults"
