@@ -37,6 +37,7 @@ RETRIES: dict[str, Any] = {"x-delayed-retry-min": ROUND_S * 900, "x-delayed-retr
                            "x-delivery-limit": 10 * ROUNDS}
 COUNT_FIELD = b"x-delivery-countl"
 FRAME, DELIVER = struct.Struct(">BHI"), struct.Struct(">BHII2xQ")   # The consumer's tag has one letter.
+CONFIRM = struct.Struct(">11xQ?x")   # The whole frame is as long as DELIVER.
 
 
 def error_text(number: int, round_: int) -> bytes:
@@ -71,6 +72,8 @@ class Worker:
         """`answer` gets a delivery's tag, number and content header, and returns the frames that settle it."""
         self.queue, self.answer, self.wire = queue, answer, connect(broker)
         self.wire.qos(1, 2000)
+        self.wire.confirm(1)
+        self.unconfirmed = Unconfirmed()   # the failures that are not durable yet
         self.wire.method(1, 60, 20, b"\0\0%c%b\x01c\x08" % (len(queue), queue.encode()) + table(None))
         self.unread = b""
 
@@ -87,6 +90,11 @@ class Worker:
         try:
             while True:
                 _, _, size, method, tag = DELIVER.unpack_from(data, at)
+                if method == 60 << 16 | 80:
+                    tag, multiple = CONFIRM.unpack_from(data, at)
+                    self.unconfirmed.settle(Confirm(tag, multiple, True))
+                    at += CONFIRM.size
+                    continue
                 if method != 60 << 16 | 60:
                     raise Fail(f"not a delivery: {data[at:at + 200]!r}")
                 header = at + size + 8
@@ -99,6 +107,7 @@ class Worker:
         except struct.error:   # The rest has yet to come.
             pass
         self.unread = data[at:]
+        self.unconfirmed.sent += sum(b"amq.retry" in answer for answer in answers)
         self.wire.out += b"".join(answers)
         self.wire.offer()
         return True
@@ -195,6 +204,7 @@ class Outage:
         expected = {"messages_delayed": self.alive, "messages_ready": 0, "messages_unacknowledged": 0,
                     "messages_dead_lettering": max(MESSAGES - self.alive - DEAD_MAX, 0)}
         self.worker.run_until(lambda: expected.items() <= self.figures("work").items())
+        self.worker.run_until(lambda: not self.worker.unconfirmed)   # Or the next round's kill could undo failures.
         self.sample("disk MiB", self.broker.disk_mib())
         print(f"round {self.round}: {self.failures} failures, {self.broker.disk_mib():.0f} MiB on disk, "
               f"{self.broker.rss_mib():.0f} MiB resident, {time.process_time():.0f} s of the client's CPU", flush=True)
