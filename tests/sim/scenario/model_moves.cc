@@ -68,12 +68,13 @@ int Model::targets_of(const Copy& copy) const {
 }
 
 /// A full queue takes a message if the next consumer has room for it and for all before it, unless
-/// the queue holds messages back (flow-spec 39).
+/// flow settings may hold it back (retry-spec 53).
 bool Model::may_accept(int queue, const Copy& copy) const {
   if (!rejects_when_full(queue, copy) || !exceeds_limit(queue, &copy)) return true;
   // A start finishes an operator's dead letter like any other.
   if (!rejects_when_full(queue) && copy.trip == Trip::forced && round().starts_broker) return true;
   if (grouped(queue) || now() < definition(queue).paused_until) return false;
+  if (flow_setting(queue, Option::rate) != kUnset) return false;
   const int ready = count(queue, Place::ready);
   const auto gets_room = [&](const Consumer& consumer) {  // from a commit (retry-spec 53)
     const int freed =

@@ -400,5 +400,12 @@ TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {
                     step(remove_companion, 0, {if_empty})});
 }
 
+TEST_F(Regression, AFullQueueWithARateRefusesAHeldLetterBesideAnIdleConsumer) {
+  expect_agreement({step(declare, 0, {{dead_letter, 1}, at_least_once}),
+                    step(declare, 1, {{max_length, 0}, {overflow, kRejectPublish}, rate}),
+                    step(consume, 1), step(publish), step(get, 0, {Verdict::discard}, kOperator),
+                    step(wait, 0, {{ms, 11000}})});
+}
+
 }  // namespace
 }  // namespace tarry::scenario
