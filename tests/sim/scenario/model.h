@@ -176,6 +176,8 @@ class Model {
   Offers offers_in_turn(int queue, int at) const;
   Offers offers(int queue, int actor, int at) const;
   void note_flow_delivery(Copy& copy, bool seen);
+  bool has_new_probe(int queue) const;
+  void note_probe(Copy& copy, int slot);
   void stand_in(int queue, int group, int line);
   void doubt_place(int queue, int group);
   void note_sync(const Copy& copy, bool ends);

@@ -44,6 +44,43 @@ void Model::offer_flow(int queue, Events& events) const {
   }
 }
 
+/// Returns true if it is certain that a new message could be the queue's probe now.
+bool Model::has_new_probe(int queue) const {
+  const Gate& whole = gate(queue, kWhole);
+  if (grouped(queue) && (whole.sorting || now() < whole.syncs_until)) return false;
+  for (int group = 0; group < kWhole; ++group) {
+    for (const auto& [copy, leave] : group_offers(queue, group, now(), Asked::next)) {
+      if (leave == Leave::owed && !copies_[copy].redelivered) return true;
+    }
+  }
+  return false;
+}
+
+/// See flow-spec 22.
+void Model::note_probe(Copy& copy, int slot) {
+  const int queue = copy.queue;
+  Gate& own = gate(queue, slot);
+  int& turns = copy.turns[slot == kWhole];
+  // After a start, a message may be both new and redelivered.
+  const bool other_is_new = std::ranges::any_of(copies_, [&](const Copy& c) {
+    return &c != &copy && is_member(c, queue, slot) && c.place == Place::ready && is_new(c);
+  });
+  if (turns == 0) own.probe_was_old = !is_new(copy) || (copy.redelivered && !other_is_new);
+  if (turns == 0 && own.probe_was_old && other_is_new && slot == kWhole)
+    own.probe_was_old = has_new_probe(queue) ? 0 : kPerhaps;
+  for (Copy& other : copies_) {
+    if (!is_member(other, queue, slot)) continue;
+    other.probe &= ~breaker_bit(slot);
+    if (!copy.redelivered) other.turns[slot == kWhole] = 0;
+  }
+  turns = copy.redelivered ? std::max(turns - 1, 0) : kNewcomerTurns;
+  copy.probe |= breaker_bit(slot);
+  own.probed = now();
+  own.probe_out = 1;
+  own.pause = std::min(2 * own.pause, kNever / 4);
+  ++own.probes;
+}
+
 bool Model::has_members(int queue, int slot) const {
   return std::any_of(copies_.begin(), copies_.end(),
                      [&](const Copy& copy) { return is_member(copy, queue, slot); });

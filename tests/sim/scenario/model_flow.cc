@@ -147,6 +147,7 @@ Leave Model::gate_leave(int queue, int slot, int at) const {
           (has_new && own.probe_was_old) || (has_newcomer && (!has_new || grouped(queue)));
       if (own.probe_out || !soon || at < own.probed + kFirstProbeMs) return Leave::held;
       if (grouped(queue)) most_leave = Leave::allowed;  // Its group may be held.
+      if (has_new && own.probe_was_old == kPerhaps) most_leave = Leave::allowed;
     }
   }
   if (own.rate == kUnset) return most_leave;
@@ -316,24 +317,7 @@ void Model::note_flow_delivery(Copy& copy, bool seen) {
       own.latest = std::max(own.latest, now()) + kRates[own.rate].ms;
       own.sent = now();
     }
-    if (own.opened == 0) continue;
-    int& turns = copy.turns[slot == kWhole];
-    // After a start, a message may be both new and redelivered.
-    const bool other_is_new = std::ranges::any_of(copies_, [&](const Copy& c) {
-      return &c != &copy && is_member(c, queue, slot) && c.place == Place::ready && is_new(c);
-    });
-    if (turns == 0) own.probe_was_old = !is_new(copy) || (copy.redelivered && !other_is_new);
-    for (Copy& other : copies_) {
-      if (!is_member(other, queue, slot)) continue;
-      other.probe &= ~breaker_bit(slot);
-      if (!copy.redelivered) other.turns[slot == kWhole] = 0;
-    }
-    turns = copy.redelivered ? std::max(turns - 1, 0) : kNewcomerTurns;
-    copy.probe |= breaker_bit(slot);
-    own.probed = now();
-    own.probe_out = 1;
-    own.pause = std::min(2 * own.pause, kNever / 4);
-    ++own.probes;
+    if (own.opened != 0) note_probe(copy, slot);
   }
   if (!grouped(queue)) return;
   // The other line is next, if it has to wait now.

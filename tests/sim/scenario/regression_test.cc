@@ -407,5 +407,13 @@ TEST_F(Regression, AFullQueueWithARateRefusesAHeldLetterBesideAnIdleConsumer) {
                     step(wait, 0, {{ms, 11000}})});
 }
 
+TEST_F(Regression, ARetryThatProbesBesideANewMessageDoesNotShortenThePause) {
+  expect_agreement({step(declare, 0, {{min, 1000}, breaker}), step(publish), step(get),
+                    step(settle), step(set_flow, 0, {{group_by, kByHeader}}),
+                    step(publish, 0, {{count, 3}, key}), step(wait, 0, {{ms, 1200}}), step(get),
+                    step(settle), step(wait, 0, {{ms, 400}}), step(get), step(settle),
+                    step(set_flow), step(wait, 0, {{ms, 200}}), step(get)});
+}
+
 }  // namespace
 }  // namespace tarry::scenario

@@ -116,6 +116,8 @@ enum Line { kNewLine, kRetryLine };
 /// A queue with flow settings has a gate for each key, and this one for itself.
 constexpr int kWhole = kKeys;
 constexpr int kFirstProbeMs = 100, kIsolationMs = 5000, kPrimePoints = 19, kNewcomerTurns = 2;
+/// `probe_was_old` has this value if there were new messages, but their groups may have been held.
+constexpr int kPerhaps = 2;
 
 struct Gate {
   int rate = kUnset, sent = 0;
