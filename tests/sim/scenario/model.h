@@ -83,6 +83,7 @@ class Model {
   bool cancel(int number);
   bool declare(int number);
   bool unbind(int number);
+  bool is_removal_under_way(int queue) const;
   bool purge_or_remove(int number);
 
   // model_queue.cc: what happens within a queue

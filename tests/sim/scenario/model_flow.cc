@@ -452,9 +452,15 @@ void Model::forget_groups(int queue) {
 
 /// Ends a message that a consumer has given up, or halts it (flow-spec 13).
 void Model::give_up(Copy& copy, int reason) {
-  if (!ordered(copy.queue, key_of(copy)) || gate(copy.queue, kWhole).order != kStrict)
-    return kill(copy, reason);
+  if (!grouped(copy.queue) || gate(copy.queue, kWhole).order != kStrict) return kill(copy, reason);
   copy.place = Place::waiting;
+  if (key_of(copy) == 0) {
+    if (reason == kMaxAge || !is_removal_under_way(copy.queue)) return kill(copy, reason);
+    // It counts as waiting for the moment in which the broker reads its key from the disk.
+    copy.due = kNever;
+    copy.reason = reason;
+    return;
+  }
   copy.due = kHalted;
   copy.reason = copy.period = 0;  // A halt has no delay.
   copy.counter = copy.stored_counter = copy.last_shown + 1;  // even after a free return

@@ -415,5 +415,15 @@ TEST_F(Regression, ARetryThatProbesBesideANewMessageDoesNotShortenThePause) {
                     step(set_flow), step(wait, 0, {{ms, 200}}), step(get)});
 }
 
+TEST_F(Regression, ADiscardInAStrictQueueCountsAsWaitingWhileItsKeyIsRead) {
+  for (Action removal : {remove, purge}) {
+    expect_agreement(
+        {step(declare, 0, {{min, 1000}, {group_by, kByHeader}, {group_order, kStrict}}),
+         step(publish), step(wait, 0, {{ms, 400}}), step(get, 0, {}, kPlainClient),
+         step(wait, 0, {{ms, 400}}), step(settle, 0, {Verdict::discard}, kPlainClient),
+         step(removal, 0, {after_answer}, kPlainClient)});
+  }
+}
+
 }  // namespace
 }  // namespace tarry::scenario
