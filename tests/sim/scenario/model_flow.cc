@@ -192,12 +192,18 @@ Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) con
     offer_first(member, [](const Copy& c) { return std::tuple(c.order, c.rank, !c.leads); });
     return offers;
   }
+  if (grouped(queue) && whole.sorting && whole.opened != 0 && asked == Asked::next) {
+    // A probe comes from the sorted part, which may end before the first new one (flow-spec 42).
+    offer_first(ready, [](const Copy& c) { return std::tuple(-c.priority, c.order); });
+    std::erase_if(offers, [&](Offer offer) { return is_new(copies_[offer.copy]); });
+  }
+  const size_t early = offers.size();
   if (const Gate& probing = group == 0 && asked == Asked::next ? whole : own;
       probing.opened != 0 && !suspects) {
     const int sign = probing.probes % 2 == 0 ? -1 : 1;  // flow-spec 23
     offer_first([&](const Copy& c) { return ready(c) && is_new(c); },
                 [&](const Copy& c) { return std::tuple(-c.priority, sign * c.order); });
-    if (!offers.empty()) return offers;
+    if (offers.size() > early) return offers;
   }
   const bool streak =
       own.streak > 0 || (whole.streak > 0 && asked == Asked::next);  // flow-spec 8 and 20

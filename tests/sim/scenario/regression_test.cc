@@ -425,5 +425,13 @@ TEST_F(Regression, ADiscardInAStrictQueueCountsAsWaitingWhileItsKeyIsRead) {
   }
 }
 
+TEST_F(Regression, AProbeMayBeARetryWhileTheNewMessagesAreUnsorted) {
+  expect_agreement({step(declare, 0, {{min, 300}, {max_age, 300}, {dead_letter, 0}, {breaker, 3}}),
+                    step(publish, 0, {{count, 3}}), step(get, 0, {{count, 3}}, kOperator),
+                    step(consume), step(wait, 0, {{ms, 800}}), step(settle),
+                    step(wait, 0, {{ms, 50}}),
+                    step(set_flow, 0, {{group_by, kByQueue}, {probe_max, 50}})});
+}
+
 }  // namespace
 }  // namespace tarry::scenario
