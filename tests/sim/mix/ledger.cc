@@ -235,7 +235,7 @@ void Ledger::lost_power() {
 }
 
 void Ledger::stored() {
-  end_requests();
+  rounds_ += kRoundsUnderWay + 1;
   for (auto& [id, copy] : copies_) {
     copy.durable |= copy.changed_ms + kStoredAfterMs <= now_ms();
     copy.stored_in_queue |= copy.arrived && copy.delivered_ms + kStoredAfterMs <= now_ms();

@@ -109,6 +109,9 @@ class Ledger {
 
   uint64_t round() const { return rounds_; }
   void round_ended() { ++rounds_; }
+  /// No request of a client is under way. A rest does not prove that, because a publish can wait
+  /// for the workers (retry-spec 53).
+  void end_requests();
   /// The alarm may end windows early (job-spec 20).
   void disk_alarm() { alarms_.insert(moment()); }
   /// The operator asks for the id settings in the plan, and later has the answer.
@@ -189,7 +192,6 @@ class Ledger {
 
   Moment moment();
   void end(Period& period) { period.until = std::min(period.until, moment()); }
-  void end_requests();
   template <class Test>
   bool any_setting(size_t queue, const Period& period, Test test) const;
   IdPlan sure_setting(size_t queue, const Period& period) const;

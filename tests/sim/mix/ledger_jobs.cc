@@ -339,7 +339,6 @@ void Ledger::check_counts(size_t queue, const std::vector<FoundMessage>& listed,
       least, most);
 }
 
-/// The broker is at rest or has ended, so no request of a client is under way.
 void Ledger::end_requests() {
   for (Request& cancel : cancels_) end(cancel.period);
   for (auto& [id, copy] : copies_) {

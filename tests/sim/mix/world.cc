@@ -268,6 +268,7 @@ void World::at_rest() {
     if (client(i).awaits_answer())
       report_.fault("the client " + std::to_string(client(i).serial()) + " gets no answer");
   }
+  ledger_.end_requests();
   take_census();
   if (plan_.is_careless && !is_draining_ && goes_on()) delete_a_queue();
 }
