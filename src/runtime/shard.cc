@@ -30,6 +30,7 @@ constexpr int kStageRounds = 4;
 constexpr int kPostponedPerTurn = 1024;
 // The timers of a crowd come due together, and each may send something.
 constexpr size_t kTimersPerTurn = 256;
+constexpr int64_t kPossibleSuspendNs = 1'000'000'000;
 
 // A borrowed turn that takes longer than this would have been worth a second thread. The borrower
 // then wakes other shards for a multiple of that time.
@@ -325,8 +326,13 @@ void Shard::drop_hook(TurnHook& hook) {
 }
 
 void Shard::refresh_now() {
-  now_ = clock_.wall_now();
-  steady_now_ = clock_.steady_now();
+  // If the machine was suspended between the two readings, a timer for a due time would be late by
+  // the length of the suspend.
+  SteadyTime before;
+  do {
+    now_ = clock_.wall_now();
+    before = std::exchange(steady_now_, clock_.steady_now());
+  } while (steady_now_.ns - before.ns > kPossibleSuspendNs);
   time_is_stale_ = false;
 }
 

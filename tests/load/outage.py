@@ -70,7 +70,7 @@ class Worker:
 
     def __init__(self, broker: Broker, queue: str, answer: Callable[[int, int, bytes], bytes]) -> None:
         """`answer` gets a delivery's tag, number and content header, and returns the frames that settle it."""
-        self.queue, self.answer, self.wire = queue, answer, connect(broker)
+        self.broker, self.queue, self.answer, self.wire = broker, queue, answer, connect(broker)
         self.wire.qos(1, 2000)
         self.wire.confirm(1)
         self.unconfirmed = Unconfirmed()   # the failures that are not durable yet
@@ -79,7 +79,11 @@ class Worker:
 
     def run_until(self, done: Callable[[], object]) -> None:
         while not done():
-            until(lambda: self.step() or done(), f"the deliveries of {self.queue} have stopped", pause_s=0)
+            until(lambda: self.step() or done(), self.describe_stall, pause_s=0)
+
+    def describe_stall(self) -> str:
+        return (f"the deliveries of {self.queue} have stopped with {len(self.wire.out)} bytes unsent and "
+                f"{len(self.unconfirmed)} failures unconfirmed: {self.broker.api('queues/%2F/' + self.queue)}")
 
     def step(self) -> bool:
         if not self.wire.readable.poll(20 if self.wire.offer() else 1):

@@ -454,16 +454,26 @@ class TickingClock final : public Clock {
   SteadyTime steady_now() const override { return {tick()}; }
   WallTime wall_now() const override { return {tick()}; }
   WallTime system_now() const override { return {tick()}; }
+  void suspend_ms(int64_t ms) { ns_ += ms * 1'000'000; }
   std::function<void()> after_reading;
 
  private:
   int64_t tick() const {
-    ns_ += 1'000'000;
+    const int64_t read_ns = ns_ += 1'000'000;
     if (after_reading) after_reading();
-    return ns_;
+    return read_ns;
   }
   mutable int64_t ns_ = 1'000'000'000;
 };
+
+TEST(Shard, ASuspendBetweenTwoReadingsDoesNotPartItsClocks) {
+  TickingClock clock;
+  Shard shard(ShardId(0), clock);
+  int readings = 0;
+  clock.after_reading = [&] { clock.suspend_ms(++readings == 1 ? 3'600'000 : 0); };
+  shard.refresh_now();
+  EXPECT_EQ(shard.steady_now().ns - shard.now().ns, 1'000'000);
+}
 
 TEST(Shard, MailIsNeverHandledWithATimeFromBeforeItWasPosted) {
   TickingClock clock;
