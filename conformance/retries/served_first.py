@@ -125,7 +125,8 @@ def test_the_limit_acts_when_the_client_does_not_read(port):
     client = declared(port, {"x-max-length": 2})
     reader = consumer(port, QUEUES[:1], 1000, no_ack=True)
     assert burst(port, QUEUES[0], numbered(400, 100_000)) == []
-    until(lambda: client.depth(1, QUEUES[0]) == 2, "the limit has not acted")
+    # The kernel may still take more for the reader after the limit has acted, but never all 40 MB.
+    until(lambda: client.depth(1, QUEUES[0]) <= 2, lambda: f"the queue keeps {client.depth(1, QUEUES[0])} messages")
     reader.close()
 
 
