@@ -76,8 +76,11 @@ Applied ReplicaSegments::apply(const Change& change, ByteSpan payload, const Hel
 }
 
 Applied ReplicaSegments::create(const Change& change, Segment*& created) {
-  if (change.offset != kFileHeaderBytes || change.incarnation == 0)
+  if (change.offset != kFileHeaderBytes)
     return malformed_change("the middle of an unknown segment");
+  // No leader chooses such an incarnation, and a start refuses a journal that has a write with it.
+  if (checksum_seed(change.incarnation) == 0)
+    return malformed_change("a segment whose checksum seed is 0");
   const auto other = segments_.find(change.segment);
   if (other != segments_.end()) {
     if (Applied problem = remove(other->second, change)) return problem;

@@ -77,6 +77,26 @@ TEST(ReplicationGate, TheTimeOfALeadersStartIsNotTheLagOfItsFollowers) {
   EXPECT_EQ(gate.stalled_ms(), 40);
 }
 
+TEST_P(Replication, AFollowerRefusesASegmentWhoseChecksumSeedIsZero) {
+  const std::vector<std::byte> bytes(40, std::byte{1});
+  for (const uint64_t incarnation : {uint64_t{0}, uint64_t{0x7'0000'0007}, UINT64_MAX}) {
+    for (const ChangeKind kind : {ChangeKind::write, ChangeKind::footer, ChangeKind::stage_acks}) {
+      FaultyFileSystem files;
+      TestFollower follower(files, "follower");
+      ASSERT_TRUE(follower.open(GetParam()));
+      follower.replica->follow(std::make_shared<MemoryChannel>(), 1, false);
+      MemoryChannel channel;
+      ChangeFrameWriter writer(channel);
+      writer.begin(ChangeFrameType::changes, 1);
+      writer.add({kind, 0, {1, 0, 5}, incarnation, kFileHeaderBytes}, bytes);
+      writer.send();
+      EXPECT_THAT(follower.replica->receive(channel.take()), HasSubstr("checksum seed is 0"));
+      follower.close();
+      EXPECT_TRUE(follower.open(GetParam()));
+    }
+  }
+}
+
 TEST_P(Replication, NoConfirmWaitsForTheFootersOfManyQueues) {
   ClusterWorld world(GetParam());
   world.publish(1500);
