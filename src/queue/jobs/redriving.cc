@@ -434,6 +434,7 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
   letter.origin = {queue_.id, flight.lane, position.segment, position.ordinal, true};
   letter.origin.birthmark = birthmark_of(record, queue_.id, flight.lane, position);
   flying_bytes_ += flight.taken.body_bytes;
+  ++lanes_.at(flight.lane).borrowed;
   const uint64_t token = parts_.jobs.begin_move(shared_from_this(), flight.lane, position);
   flights_[token] = std::move(flight);
   out.send(queue_, token);
@@ -445,6 +446,7 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
   const Flight flight = std::move(it->second);
   flights_.erase(it);
   flying_bytes_ -= flight.taken.body_bytes;
+  --lanes_.at(flight.lane).borrowed;
   if (result == DeadLetterResult::stored) {
     ++moved_;
     if (flight.stays_dead) ++dead_again_;

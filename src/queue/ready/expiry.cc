@@ -42,7 +42,7 @@ void Expiry::note_published_with_ttl(Lane& lane, const Position& position,
   const uint64_t expires_ms = queue_.now_ceil_ms() + request.ttl_ms;
   lane.own_ttl_seen = true;
   note_ttl(std::min<uint64_t>(request.ttl_ms, queue_.ttl_ms()));
-  if (first || expires_ms >= lane.greatest_own_expiry) {
+  if ((first && lane.borrowed == 0) || expires_ms >= lane.greatest_own_expiry) {
     lane.greatest_own_expiry = expires_ms;
     return;
   }

@@ -198,6 +198,8 @@ class Lane {
 
   /// A message with its own expiration has come since the queue was last empty.
   bool own_ttl_seen = false;
+  /// A redrive has this many messages on their way. One that is refused may be fresh again.
+  uint32_t borrowed = 0;
   /// No fresh message expires later by its own TTL. UINT64_MAX means that one of them has none.
   uint64_t greatest_own_expiry = 0;
   std::optional<TtlSearch> ttl_search;  // set until the recovered messages have been searched

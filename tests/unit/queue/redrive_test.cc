@@ -261,6 +261,27 @@ TEST_F(Redrive, Rule38_ARefusalAfterAllWereSentStopsItToo) {
   EXPECT_EQ(ready(), 2u);
 }
 
+TEST_F(Redrive, AMessageExpiresOnTimeBehindOneThatWasRefused) {
+  letters_->answer.reset();
+  declare();
+  publish(dead("refused"));
+  start({});
+  go();
+  ASSERT_EQ(letters_->letters.size(), 1u);
+  const uint64_t token = letters_->letters[0].token;
+  on_shard([&] {
+    publish_here({.body = "meanwhile", .expiration = "100"});
+    queue_->dead_letter_done(token, DeadLetterResult::refused);
+  });
+  publish({.body = "later", .expiration = "200"});
+  EXPECT_EQ(ready(), 3u);
+  advance(100);
+  EXPECT_EQ(ready(), 2u);
+  advance(100);
+  EXPECT_EQ(ready(), 1u);
+  EXPECT_EQ(get_body(), "refused");
+}
+
 TEST_F(Redrive, Rule38_ACancelledOneStopsBetweenMessages) {
   declare();
   for (int i = 0; i < 5; ++i) publish(dead("m" + std::to_string(i)));
