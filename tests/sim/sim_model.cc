@@ -49,8 +49,7 @@ bool QueueSpec::waits(Return how) const {
 void Model::published(const Publish& publish, uint64_t now_ms, bool open) {
   for (const CopyKey& key : publish.copies) {
     const Binding is = publish.fanned_out ? bindings_[key.queue] : Binding::bound;
-    if (is == Binding::unbound) continue;
-    Copy& copy = copies_[key];
+    Copy copy;
     copy.persistent = publish.persistent || queues_[key.queue].stores_every_message();
     copy.maybe_unrouted = absent_[key.queue] || is == Binding::changing;
     copy.certain = !open && !trouble_ && !queues_[key.queue].reject_publish && !copy.maybe_unrouted;
@@ -60,11 +59,25 @@ void Model::published(const Publish& publish, uint64_t now_ms, bool open) {
     copy.unseen_base = unseen_[key.queue];
     copy.met_departure = departure_rounds_[key.queue] > 0;
     copy.touched = ++events_;
+    if (open && publish.fanned_out) being_routed_[key] = copy;
+    if (is != Binding::unbound) copies_[key] = copy;
   }
+}
+
+/// A commit may take several turns, and routes each message by the bindings of its turn.
+void Model::binding(size_t queue, Binding is) {
+  bindings_[queue] = is;
+  if (is != Binding::changing) return;
+  std::erase_if(being_routed_, [&](const auto& entry) {
+    if (entry.first.queue != queue) return false;
+    copies_.insert(entry).first->second.maybe_unrouted = true;
+    return true;
+  });
 }
 
 void Model::confirmed(const Publish& publish) {
   for (const CopyKey& key : publish.copies) {
+    being_routed_.erase(key);
     auto it = copies_.find(key);
     if (it == copies_.end() && publish.fanned_out) continue;  // its queue was not bound
     if (it == copies_.end()) return fault(name(key) + " confirmed before it was sent");
@@ -425,6 +438,7 @@ void Model::disk_trouble(bool on) {
 
 void Model::crashed() {
   trouble_ = false;
+  being_routed_.clear();
   // An action without an answer may be undone, unless a later settlement is durable.
   for (auto& [key, copy] : copies_) {
     if (copy.places.front().kind == Place::Kind::ready && !copy.places.front().counter_before)
@@ -470,6 +484,7 @@ void Model::checkpoint(uint64_t now_ms) {
 }
 
 void Model::restarted() {
+  being_routed_.clear();
   lose_transient();
   ++boot_;
   for (auto& [key, copy] : copies_) {

@@ -139,7 +139,7 @@ class Model {
 
   /// The binding of a queue to the fanout exchange. Changing: asked for, or left so by a crash.
   enum class Binding : uint8_t { bound, unbound, changing };
-  void binding(size_t queue, Binding is) { bindings_[queue] = is; }
+  void binding(size_t queue, Binding is);
   Binding binding(size_t queue) { return bindings_[queue]; }
   void purge_sent(size_t queue);
   void purge_done(size_t queue);
@@ -284,6 +284,7 @@ class Model {
   std::map<size_t, bool> was_deleted_;                                  // once
   std::map<size_t, std::vector<std::pair<CopyKey, uint64_t>>> purged_;  // with `touched`
   std::map<size_t, Binding> bindings_;
+  std::map<CopyKey, Copy> being_routed_;  // These belong to commits that have no answer yet.
   std::map<size_t, Act> acting_;  // not answered yet
   bool trouble_ = false, trouble_ending_ = false, ever_trouble_ = false;
   std::set<size_t> redriving_, ever_redriven_;

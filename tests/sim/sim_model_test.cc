@@ -75,5 +75,23 @@ TEST(SimulationModel, APurgeSparesADeliveryOnlyWhileItMayBeOnItsWay) {
   }
 }
 
+TEST(SimulationModel, OnlyABindingThatChangesDuringACommitLeavesItsRouteOpen) {
+  using enum Model::Binding;
+  for (const bool during : {false, true}) {
+    for (const Model::Binding before : {bound, unbound}) {
+      Model model(std::vector<QueueSpec>(1));
+      const CopyKey copy{0, 1};
+      const Model::Publish publish{{copy}, true, {}, true};
+      model.binding(0, before);
+      model.published(publish, 0, true);
+      if (during) model.binding(0, changing);
+      model.confirmed(publish);
+      model.binding(0, changing);
+      before == bound ? model.check_end(0, true) : model.delivered(copy, {}, 1);
+      EXPECT_EQ(model.faults().size(), during ? 0u : 1u);
+    }
+  }
+}
+
 }  // namespace
 }  // namespace tarry::sim
