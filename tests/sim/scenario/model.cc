@@ -20,13 +20,19 @@ void add_to_hash(size_t& hash, const Range& values) {
 }
 
 /// The broker tends to finish one kind of work before the next, so most orders prefer some kinds.
+/// In some, each target of a move is a kind of its own, because it may be on another shard. Some
+/// take each optional event either at once or last, as chance would rarely skip it many times.
 void shuffle(std::vector<Model::Event>& events, uint64_t attempt, uint64_t state) {
   sim::Random random(attempt ^ state);
   for (size_t i = 1; i < events.size() && attempt % 2 == 0; ++i)
     std::swap(events[i], events[random.below(i + 1)]);
-  if (attempt % 3 == 0) return;
-  std::stable_sort(events.begin(), events.end(), [&](const auto& a, const auto& b) {
-    return sim::Random(attempt << 8 | a.group).next() < sim::Random(attempt << 8 | b.group).next();
+  const auto draw = [&](const Model::Event& event, bool by_object) {
+    const auto object = static_cast<uint64_t>(by_object ? event.second + 2 : 0);
+    return sim::Random((attempt << 8 | event.group) ^ object << 48).next();
+  };
+  std::ranges::stable_sort(events, {}, [&](const Model::Event& event) {
+    const int turn = event.required || attempt % 5 >= 2 ? 0 : draw(event, true) % 2 == 0 ? -1 : 1;
+    return std::pair(turn, attempt % 3 == 0 ? 0 : draw(event, attempt % 11 < 4));
   });
 }
 
