@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <stdexcept>
 
+#include "queue/shard/queue_shard_impl.h"
 #include "sim/scenario/client.h"
 #include "sim/scenario/encoding.h"
 #include "sim/scenario/operator.h"
@@ -129,6 +130,12 @@ class Player {
     run_until([] { return false; });
   }
   void await(const std::function<bool()>& answered) {
+    if (run_until(answered)) return;
+    // A timer wakes a publisher that has waited for the disk, but no time passes in a round.
+    for (size_t i = 0; i < scenario_.shards; ++i) {
+      machine_->shard(i).post(
+          [&gate = machine_->broker().queue_shard(i).impl().gate] { gate.taken(0); });
+    }
     if (!run_until(answered)) throw std::runtime_error("a request is never answered");
   }
 
