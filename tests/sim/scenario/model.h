@@ -83,7 +83,10 @@ class Model {
   bool cancel(int number);
   bool declare(int number);
   bool unbind(int number);
-  bool is_removal_under_way(int queue) const;
+  bool is_under_way(Action action, int queue) const;
+  bool is_removal_under_way(int queue) const {
+    return is_under_way(Action::purge, queue) || is_under_way(Action::remove, queue);
+  }
   bool purge_or_remove(int number);
 
   // model_queue.cc: what happens within a queue

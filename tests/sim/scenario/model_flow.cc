@@ -29,6 +29,9 @@ void change_rate(Gate& gate, int rate, int now) {
   gate.rate = rate;
 }
 
+/// A redrive that reads a message finds out that it was delivered before the restart.
+bool is_found_old(const Copy& copy) { return copy.redelivered && copy.passed; }
+
 }  // namespace
 
 // -- Settings
@@ -203,15 +206,18 @@ Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) con
     const int sign = probing.probes % 2 == 0 ? -1 : 1;  // flow-spec 23
     offer_first([&](const Copy& c) { return ready(c) && is_new(c); },
                 [&](const Copy& c) { return std::tuple(-c.priority, sign * c.order); });
-    if (offers.size() > early) return offers;
+    const auto stays_new = [&](Offer o) { return !is_found_old(copies_[o.copy]); };
+    if (std::any_of(offers.begin() + static_cast<ptrdiff_t>(early), offers.end(), stays_new))
+      return offers;
+    offer_first([&](const Copy& c) { return ready(c) && is_new(c) && !is_found_old(c); },
+                [&](const Copy& c) { return std::tuple(-c.priority, sign * c.order); });
   }
   const bool streak =
       own.streak > 0 || (whole.streak > 0 && asked == Asked::next);  // flow-spec 8 and 20
   for (int reading = 0; reading < (grouped(queue) ? 1 : kReadings); ++reading) {
     offer_first(ready, [&](const Copy& c) {
       const bool requeued = grouped(queue) ? c.redelivered : is_requeued(c, reading);
-      // A redrive that reads a message finds out that it was delivered before the restart.
-      const bool found_old = requeued && c.redelivered && c.passed;
+      const bool found_old = requeued && is_found_old(c);
       return suspects ? Position() : position(c, requeued, streak && is_new(c) && !found_old);
     });
   }
@@ -441,7 +447,7 @@ void Model::update_gates(int queue, bool round_ends) {
     if ((!certain && own.firm) || syncs || aside) doubt_place(queue, group);
     own.firm = certain && (own.firm || round_ends);
   }
-  if (round_ends) whole.sorting = whole.syncs_again = 0;
+  if (round_ends) whole.sorting = whole.syncs_again = whole.trimmed = 0;
 }
 
 /// After a purge, a start or a change of the grouping, the groups begin anew.
@@ -460,13 +466,15 @@ void Model::forget_groups(int queue) {
 void Model::give_up(Copy& copy, int reason) {
   if (!grouped(copy.queue) || gate(copy.queue, kWhole).order != kStrict) return kill(copy, reason);
   copy.place = Place::waiting;
-  if (key_of(copy) == 0) {
-    if (reason == kMaxAge || !is_removal_under_way(copy.queue)) return kill(copy, reason);
+  if (copy.due != kNever && reason != kMaxAge &&
+      (is_under_way(Action::set_flow, copy.queue) ||
+       (key_of(copy) == 0 && is_removal_under_way(copy.queue)))) {
     // It counts as waiting for the moment in which the broker reads its key from the disk.
     copy.due = kNever;
     copy.reason = reason;
     return;
   }
+  if (key_of(copy) == 0) return kill(copy, reason);
   copy.due = kHalted;
   copy.reason = copy.period = 0;  // A halt has no delay.
   copy.counter = copy.stored_counter = copy.last_shown + 1;  // even after a free return

@@ -59,7 +59,9 @@ void Model::offer_queue(int queue, Events& events) const {
   const bool delivers =
       offer_deliveries(queue, now(), events) &&
       !(grouped(queue) && (gate(queue, kWhole).sorting || now() < gate(queue, kWhole).syncs_until));
-  if (!delivers && !rejects_when_full(queue) && exceeds_limit(queue)) {
+  // The limit ends all messages at once, even if the first that ends lets another be a probe.
+  const bool trims = had_flow(queue) && gate(queue, kWhole).trimmed;
+  if ((!delivers || trims) && !rejects_when_full(queue) && exceeds_limit(queue)) {
     for (int copy : victims(queue)) events.push_back({&Model::die, copy, kMaxLength});
   }
   offer_flow(queue, events);
@@ -390,12 +392,17 @@ bool Model::die(int copy, int reason) {
     park(copies_[copy]);
     return true;
   }
+  if (const int queue = copies_[copy].queue; reason == kMaxLength && had_flow(queue)) {
+    const FlowGauges flow = flow_gauges(queue);
+    gate(queue, kWhole).trimmed |= flow.breaker || flow.group_breakers > 0;
+  }
   // If a crash undoes the death, the broker cannot tell it from a delivery.
   const int redelivered = std::exchange(copies_[copy].redelivered, 1);
   if (reason != kExpired || definition(copies_[copy].queue).policy != 0)
     allow_version(copies_[copy].lineage);
   copies_[copy].redelivered = redelivered;
-  reason == kMaxAge ? give_up(copies_[copy], reason) : kill(copies_[copy], reason);
+  const bool may_halt = reason != kExpired && reason != kMaxLength;
+  may_halt ? give_up(copies_[copy], reason) : kill(copies_[copy], reason);
   return true;
 }
 
@@ -419,7 +426,10 @@ bool Model::remove_queue(int queue, int) {
       allow_version(copy.lineage);
       copy.queue = queue;
     }
-    if (is_in(copy, queue, Place::waiting) && copy.due == kNever) kill(copy, copy.reason);
+    if (is_in(copy, queue, Place::waiting) && copy.due == kNever) {
+      copy.reason == kExpired ? kill(copy, kExpired) : give_up(copy, copy.reason);
+      if (copy.place == Place::waiting && expiry(copy) <= now()) kill(copy, kExpired);
+    }
     if (copy.trip == Trip::refused) copy.reached &= ~(1 << queue);
     // A queue that is being deleted refuses what is on its way to it.
     copy.found_full |= copy.trip == Trip::release && (copy.targets >> queue & 1) != 0;

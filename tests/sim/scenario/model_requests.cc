@@ -340,11 +340,10 @@ bool Model::unbind(int number) {
 }
 
 /// See retry-spec 22.
-bool Model::is_removal_under_way(int queue) const {
+bool Model::is_under_way(Action action, int queue) const {
   for (int number = 0; number < std::ssize(progress_); ++number) {
     const Step& step = request(number).step;
-    if ((step.action == Action::purge || step.action == Action::remove) && step.queue == queue &&
-        progress_[number].phase != Progress::kDone)
+    if (step.action == action && step.queue == queue && progress_[number].phase != Progress::kDone)
       return true;
   }
   return false;

@@ -433,5 +433,22 @@ TEST_F(Regression, AProbeMayBeARetryWhileTheNewMessagesAreUnsorted) {
                     step(set_flow, 0, {{group_by, kByQueue}, {probe_max, 50}})});
 }
 
+TEST_F(Regression, ALengthLimitAlsoEndsTheMessageThatWouldBeTheNextProbe) {
+  expect_agreement({step(declare, 0, {{min, 100}, breaker}), step(consume), step(publish),
+                    step(settle), step(wait, 0, {{ms, 300}}), step(settle),
+                    step(wait, 0, {{ms, 300}}), step(publish, 0, {{count, 2}}), step(settle),
+                    step(wait, 0, {{ms, 150}}), step(settle), step(wait, 0, {{ms, 400}}),
+                    step(set_policy, 0, {{max_length, 0}})});
+}
+
+TEST_F(Regression, ADeletionLetsAnExpiredMessageExpireThatWouldHaveHalted) {
+  const Step strict =
+      step(declare, 0,
+           {{min, 6000}, max_age, {dead_letter, 1}, {group_by, kByHeader}, {group_order, kStrict}});
+  expect_agreement({strict, step(declare, 1), step(consume), step(publish, 0, {ttl, key}),
+                    step(wait, 0, {{ms, 4000}}), step(remove, 0, {}, kPlainClient),
+                    step(settle, 0, {{after_turns, 0}})});
+}
+
 }  // namespace
 }  // namespace tarry::scenario

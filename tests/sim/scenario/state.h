@@ -139,6 +139,7 @@ struct Gate {
   int counted = 0;      // the queue counts deliveries
   int reorders = 0;     // it has had groups or suspects, so its due retries may be in any order
   int syncs_again = 0;  // a group may need a second sync in this round, and a get waits for one
+  int trimmed = 0;      // its length limit has ended a message in this round
   int sorting = 0;      // deliveries may have had to wait in this round
 };
 
