@@ -171,6 +171,7 @@ Model::Events Model::first_in_line(const Events& events) const {
     const Copy &x = copies_[a.first], &y = copies_[b.first];
     if (x.queue != y.queue || x.trip != y.trip) return false;
     if (arrivals) return x.departure < y.departure;
+    if (a.run == &Model::redrive && x.priority != y.priority) return x.priority > y.priority;
     return x.order < y.order &&
            std::tie(x.priority, x.due, x.taken) == std::tie(y.priority, y.due, y.taken) &&
            message(x).ttl == message(y).ttl;
