@@ -98,7 +98,7 @@ KNOWN = [
     Known("letter-merge",
           [Queue("q0", {"x-max-length": 0, **letters_to("q1")}), Queue("q1"),
            Publish("q0", "a", count=2, headers={"CC": ["q1"]}), Consume("q1", "c")],
-          reorders=rules.merged_queues, is_race=True),
+          reorders=rules.merged_queues, explains=rules.is_last_place_taken_by_letter, is_race=True),
     Known("letter-or-room",
           [Queue("q0", {"x-max-length": 1, **letters_to("q0")}), A, Prefetch(1, shared=True), CONSUME, B, REJECT],
           explains=rules.is_served_before_letter, is_race=True),

@@ -238,6 +238,13 @@ def is_race_for_last_place(now: Situation, mismatch: Mismatch) -> bool:
                for queue in served & now.receivers() & mismatch.queues())
 
 
+def is_last_place_taken_by_letter(now: Situation, mismatch: Mismatch) -> bool:
+    """A dead letter and a publish race for the last place of a queue, which ends up equally full in both brokers."""
+    return all(source.kind == "confirm" for source in mismatch.sources()) and any(
+        now.overflow(queue).startswith("reject-publish") and now.may_be_full(queue) and now.gain(queue) == 0
+        for queue in now.publish_targets().intersection(merged_queues(now)))
+
+
 def is_requeued_though_full(now: Situation, mismatch: Mismatch) -> bool:
     return any(now.overflow(queue) == "drop-head" and now.ours.delivered(queue) and now.gain(queue) >= 0
                for queue in now.requeued_to() & mismatch.queues())
