@@ -268,7 +268,18 @@ def is_served_between_settlements(now: Situation, mismatch: Mismatch) -> bool:
     return is_several and any(now.ours.delivered(queue) and now.gain(queue) >= 0 for queue in mismatch.queues())
 
 
+def is_burst_overtaken(now: Situation, mismatch: Mismatch, queue: str) -> bool:
+    """RabbitMQ's queue answers questions and settlements before publishes. While it expires a burst, it seems idle."""
+    first, second = mismatch.delivered(queue)
+    more, effects = set(first) ^ set(second), now.ours.effects
+    return (now.theirs.observer.is_rabbitmq and 0 < len(more) == -now.lead(queue)
+            and not (effects.requeued or effects.ready_before.get(queue))
+            and (more <= now.expiring or now.arguments(queue).get("x-message-ttl") == 0))
+
+
 def is_expired_early(now: Situation, mismatch: Mismatch) -> bool:
+    if any(is_burst_overtaken(now, mismatch, queue) for queue in mismatch.queues() - now.receivers()):
+        return True
     return any(queue in mismatch.queues() and now.gain(queue) >= -count and now.lead(queue) >= 0
                and (now.ours.ready.get(queue) or now.ours.effects.ready_before.get(queue))
                for queue, count in now.expired().items())
