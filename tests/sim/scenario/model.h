@@ -195,6 +195,7 @@ class Model {
   bool forget_streak(int queue, int slot);
   int held_by(int queue, int actor) const;
   bool note_flow_settlement(Copy& copy, const Settlement& settlement, bool& delayed);
+  bool halts(int queue) const;
   void give_up(Copy& copy, int reason);
   FlowGauges flow_gauges(int queue) const;
 

@@ -99,7 +99,10 @@ bool Model::may_refuse(int queue, const Copy& copy) const {
 bool Model::some_target_takes(const Copy& copy) const {
   const int targets = targets_of(copy);
   for (int queue = 0; queue < kQueues; ++queue) {
-    if ((targets >> queue & 1) != 0 && (may_accept(queue, copy) || passes_on(queue))) return true;
+    if ((targets >> queue & 1) == 0) continue;
+    // Behind an open breaker, a consumer's room need not help a full queue.
+    const bool is_held_back = may_refuse(queue, copy) && flow_gauges(queue).breaker != 0;
+    if ((may_accept(queue, copy) && !is_held_back) || passes_on(queue)) return true;
   }
   return has_lost_its_way(copy);
 }

@@ -318,7 +318,10 @@ void Model::settle(Copy& copy) {
   if (settlement.error != 0) copy.error = settlement.error;
   if (verdict == Verdict::discard || verdict == Verdict::permanent) return give_up(copy, kRejected);
   queues_[queue].counters.free_returns += free;
-  if (!free && ++copy.counter > setting(queue, Option::limit)) return give_up(copy, kDeliveryLimit);
+  if (!free && ++copy.counter > setting(queue, Option::limit)) {
+    if (fails && halts(queue) && is_retry_change_under_way()) copy.period = delay;
+    return give_up(copy, kDeliveryLimit);
+  }
   if (counts(queue) || was_retry) copy.stored_counter = copy.counter;
   if (!fails) return note_sync(copy, false);
   copy.stored_counter = copy.counter;
@@ -386,7 +389,13 @@ bool Model::come_due(int index, int) {
 
 bool Model::die(int copy, int reason) {
   copies_[copy].request = kUnset;
-  // The maximum age may have changed while the record was read.
+  // The limit or the maximum age may have changed while the record was read.
+  if (Copy& read = copies_[copy]; reason == kDeliveryLimit && read.due == kNever &&
+                                  read.period != 0 &&
+                                  read.counter <= setting(read.queue, Option::limit)) {
+    read.stored_counter = read.counter;
+    reason = kMaxAge;
+  }
   if (reason == kMaxAge && !round().starts_broker && !is_too_old(copies_[copy])) {
     if (expiry(copies_[copy]) <= now()) return die(copy, kExpired);
     park(copies_[copy]);

@@ -450,5 +450,13 @@ TEST_F(Regression, ADeletionLetsAnExpiredMessageExpireThatWouldHaveHalted) {
                     step(settle, 0, {{after_turns, 0}})});
 }
 
+TEST_F(Regression, AFullQueueBehindAnOpenBreakerKeepsRefusingALetter) {
+  expect_agreement(
+      {step(declare, 0, {{min, 2500}, {max_length, 0}, {overflow, kRejectPublish}, breaker}),
+       step(declare, 1, {{dead_letter, 0}, at_least_once}), step(consume), step(publish),
+       step(publish), step(settle), step(settle), step(consume), step(wait, 0, {{ms, 400}}),
+       step(publish, 1, {ttl}), step(wait, 0, {{ms, 6000}}), step(wait, 0, {{ms, 11000}})});
+}
+
 }  // namespace
 }  // namespace tarry::scenario
