@@ -462,7 +462,9 @@ void Model::forget_groups(int queue) {
   gate(queue, kWhole).sorting = 1;
 }
 
-bool Model::halts(int queue) const { return grouped(queue) && gate(queue, kWhole).order == kStrict; }
+bool Model::halts(int queue) const {
+  return grouped(queue) && gate(queue, kWhole).order == kStrict;
+}
 
 /// Ends a message that a consumer has given up, or halts it (flow-spec 13). One that has a period
 /// keeps it in case its limit is raised meanwhile.
@@ -470,7 +472,8 @@ void Model::give_up(Copy& copy, int reason) {
   if (!halts(copy.queue)) return kill(copy, reason);
   copy.place = Place::waiting;
   if (copy.due != kNever && reason != kMaxAge &&
-      (is_under_way(Action::set_flow, copy.queue) || (reason == kDeliveryLimit && copy.period != 0) ||
+      (is_under_way(Action::set_flow, copy.queue) ||
+       (reason == kDeliveryLimit && copy.period != 0) ||
        (key_of(copy) == 0 && is_removal_under_way(copy.queue)))) {
     // It counts as waiting for the moment in which the broker reads its key from the disk.
     copy.due = kNever;
