@@ -286,7 +286,8 @@ def is_expired_early(now: Situation, mismatch: Mismatch) -> bool:
 
 
 def is_kept_in_cycle(now: Situation, _: Mismatch) -> bool:
-    return any(now.gain(target) > 0 for queue in now.letter_sources() for target in now.letter_reach([queue])
+    """Nothing waits for a letter that RabbitMQ drops, so on a busy machine it may show only in the next step."""
+    return any(now.gain(target) > 0 for target in now.letter_reach(now.letter_sources() | now.letter_sources_before)
                if "x-delivery-limit" in now.arguments(target) and target in now.letter_reach([target]))
 
 

@@ -25,6 +25,7 @@ class Situation:
         self.reordered: dict[str, str] = {}
         self.expiring: set[str] = set()   # the bodies of the messages with an expiration of 0
         self.expired_before: collections.Counter[str] = collections.Counter()
+        self.letter_sources_before: set[str] = set()   # those of the last step
         self.longest_body = self.highest_priority = 0
 
     def turn_to(self, step: Step) -> None:
@@ -139,7 +140,8 @@ class Situation:
 
     def finish_step(self, reordered: dict[str, str]) -> None:
         """A queue that drops from another order passes other messages on. An empty queue has no order."""
-        for queue in self.letter_sources() & reordered.keys():
+        self.letter_sources_before = self.letter_sources()
+        for queue in self.letter_sources_before & reordered.keys():
             if self.may_drop_requeued(queue):
                 reordered = dict.fromkeys(self.letter_reach([queue]), reordered[queue]) | reordered
         self.reordered = {queue: name for queue, name in reordered.items() if self.ours.ready.get(queue)}
