@@ -326,7 +326,8 @@ def is_other_reason(now: Situation, mismatch: Mismatch) -> bool:
     """The same letters come, and only their reasons differ."""
     fields = {name for source in mismatch.sources() for name in mismatch.fields(source)}
     return fields <= {"x-death", "x-first-death-reason", "x-last-death-reason"} and any(
-        now.overflow(queue) == "drop-head" and "x-message-ttl" in now.arguments(queue) for queue in QUEUES)
+        now.overflow(queue) == "drop-head" and ("x-message-ttl" in now.arguments(queue) or now.expiring)
+        for queue in QUEUES)
 
 
 def is_unlimited_without_acks(now: Situation, mismatch: Mismatch) -> bool:
