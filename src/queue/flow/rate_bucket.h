@@ -17,19 +17,23 @@ class RateBucket {
   uint64_t wait_until_ms(const Rate& rate, WallTime now) const {
     return falls_to_ms(rate, rate.burst - 1.0, now);
   }
-  /// Returns 0 if the bucket may be forgotten, and otherwise the time at which it may.
+  /// Returns 0 if the bucket may be forgotten, and otherwise the time at which it may. By then it
+  /// has saved up as much as a new one.
   uint64_t needed_until_ms(const Rate& rate, WallTime now) const {
-    return falls_to_ms(rate, 0, now);
+    return falls_to_ms(rate, lowest(rate), now);
   }
   void spend(const Rate& rate, WallTime now) {
-    constexpr double kLateTimerNs = 10e6;  // So much idle time is made up for.
     const double idle_ns = static_cast<double>(now.ns - at_ns_);
-    ahead_ = std::max(ahead_ - idle_ns / gap_ns(rate), -kLateTimerNs / gap_ns(rate)) + 1;
+    ahead_ = std::max(ahead_ - idle_ns / gap_ns(rate), lowest(rate)) + 1;
     at_ns_ = now.ns;
   }
 
  private:
   static double gap_ns(const Rate& rate) { return rate.period_ms * 1e6 / rate.count; }
+  static double lowest(const Rate& rate) {
+    constexpr double kLateTimerNs = 10e6;  // So much idle time is made up for.
+    return -kLateTimerNs / gap_ns(rate);
+  }
   uint64_t falls_to_ms(const Rate& rate, double level, WallTime now) const {
     constexpr double kLongestNs = 4e18;
     if (ahead_ <= level) return 0;

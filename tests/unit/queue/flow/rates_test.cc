@@ -87,6 +87,19 @@ TEST_P(EitherRate, F17_ARateHoldsWhileNothingIsThere) {
   EXPECT_EQ(after(11), "a2");
 }
 
+TEST_P(EitherRate, F17_AHighRateHoldsIfEachMessageEndsBeforeTheNextComes) {
+  set(Rate{400, 1000});
+  work(1);
+  int delivered = 0;
+  for (int i = 1; i <= 20; ++i) {
+    send("a" + std::to_string(i));
+    const std::string got = seen();
+    delivered += !got.empty();
+    ack(got);
+  }
+  EXPECT_EQ(delivered, 5);  // These are the burst, and four for 10 ms.
+}
+
 TEST_F(Rates, F17_ThePurgeOfAGroupLeavesItsRate) {
   use_groups();
   flow_.group_rate = Rate{1, 1000};
