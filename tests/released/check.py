@@ -338,8 +338,12 @@ def releases() -> list[str]:
     return found
 
 
+def parts_of(release: str) -> list[str]:
+    return [part for part in PARTS if part != "interfaces" or os.path.exists(f"{release}/api.json.xz")]
+
+
 @cases([(f"{os.path.basename(release)}, {part}", functools.partial(check_part, release, part))
-        for release in releases() for part in PARTS],
+        for release in releases() for part in parts_of(release)],
        marks={f"{os.path.basename(release)}, {part}": group for release in releases() for part, group in PARTS.items()})
 def test(case, folder):
     report = Report()
