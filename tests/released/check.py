@@ -344,7 +344,8 @@ def parts_of(release: str) -> list[str]:
 
 @cases([(f"{os.path.basename(release)}, {part}", functools.partial(check_part, release, part))
         for release in releases() for part in parts_of(release)],
-       marks={f"{os.path.basename(release)}, {part}": group for release in releases() for part, group in PARTS.items()})
+       marks={f"{os.path.basename(release)}, {part}": group for release in releases() for part, group in PARTS.items()
+              if part in parts_of(release)})
 def test(case, folder):
     report = Report()
     try:
