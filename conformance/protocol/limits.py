@@ -89,8 +89,8 @@ def memory(folder):
         def states():
             return sorted(c["state"] for c in broker.api("connections"))
 
-        # The scout's connection may be listed a little longer than it is there.
-        until(lambda: states() == ["blocked", "blocked", "running"], lambda: "states %s" % states())
+        # The scout's connection stays for its unread publish.
+        until(lambda: states() == ["blocked", "blocked", "blocked", "running"], lambda: "states %s" % states())
         check(broker.stop() == 0, "no clean stop")
 
 

@@ -483,6 +483,7 @@ Operations::Daemon Daemon::hooks() {
   };
   daemon.open_links = [this] { return listener_ ? listener_->open_links() : 0; };
   daemon.say_goodbye = [this] {
+    take_last_input();
     const uint64_t there = broker_->connections().size();
     broker_->connections().close_all(320,
                                      "broker forced connection closure with reason 'shutdown'");
@@ -511,6 +512,26 @@ void Daemon::watch_memory() {
   memory_watch_->start();
 }
 
+/// A connection discards its input once it has sent connection.close, so this comes first.
+void Daemon::take_last_input() {
+  constexpr int64_t kStallMs = 5'000;
+  const auto can_store = [this] {
+    return !store_->refuses_appends() && (!lead_ || lead_->control->status().confirming);
+  };
+  if (!listener_ || !can_store()) return;
+  const auto progress = listener_->catch_up();
+  SteadyTime read_at = clock_->steady_now();
+  const SteadyTime deadline = read_at.plus_ms(static_cast<int64_t>(settings_.shutdown_timeout_ms));
+  for (uint64_t reads = 0; !progress->done.try_acquire_for(std::chrono::milliseconds(50));) {
+    const SteadyTime now = clock_->steady_now();
+    if (const uint64_t count = progress->reads; std::exchange(reads, count) != count) read_at = now;
+    if (now >= std::min(deadline, read_at.plus_ms(kStallMs)) || !can_store()) {
+      return log_for("main")->warn("{} connections are closed with input that could not be handled",
+                                   progress->left.load());
+    }
+  }
+}
+
 void Daemon::end_sockets() {
   // Shared, since the last one to count down may still be at it when the wait has ended.
   auto aborted = std::make_shared<std::latch>(1);
@@ -533,6 +554,7 @@ void Daemon::close_clients() {
     // The next leader waits for this one, and a node that has lost the lead gets no confirms.
     broker_->stop_links(lead_ ? kLeaderLinkPatienceMs : kLinkPatienceMs);
     broker_->await_links();
+    take_last_input();
     broker_->close_connections();
   }
   if (started_ && lead_) await_commits();

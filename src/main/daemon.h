@@ -114,6 +114,7 @@ class Daemon {
   std::string listen_amqp(std::vector<ListenerInfo>& listeners);
   void start_links();
   size_t connections_max() const;
+  void take_last_input();
   void end_sockets();  // and all shards have taken what these gave back
   void watch_memory();
   void announce_listeners();   // tells the broker those that are open

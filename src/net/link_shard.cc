@@ -75,6 +75,10 @@ void LinkShard::begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer
   link->start(std::move(peer));
 }
 
+void LinkShard::catch_up(const std::shared_ptr<CatchUp>& progress) {
+  for (const auto& [address, link] : links_) link->catch_up(progress);
+}
+
 void LinkShard::abort_all() {
   if (handshakes_) handshakes_->clear();
   while (!greetings_.empty()) {
@@ -89,7 +93,7 @@ void LinkShard::abort_all() {
 
 void LinkShard::abort_clients_of(const std::string& node) {
   for (const auto& [address, link] : links_) {
-    if (link->via_node() == node) link->abort();
+    if (link->via_node() == node) link->hang_up();
   }
 }
 

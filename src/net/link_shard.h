@@ -12,6 +12,7 @@
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/tls.h"
 #include "tarrymq/io/tls_stream.h"
+#include "tarrymq/net/listener.h"
 #include "tarrymq/queue/connection_home.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection.h"
@@ -71,6 +72,7 @@ class LinkShard {
   /// AMQP begins.
   void begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,
              std::unique_ptr<TlsStream> tls);
+  void catch_up(const std::shared_ptr<CatchUp>& progress);
   void abort_all();
   /// Clients that are still in their greeting hold nothing, and are left to its timeout.
   void abort_clients_of(const std::string& node);

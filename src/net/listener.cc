@@ -221,6 +221,13 @@ void AmqpListener::stop() {
   for (auto& acceptor : impl_->acceptors) impl_->first().post([acceptor] { acceptor->stop(); });
 }
 
+std::shared_ptr<CatchUp> AmqpListener::catch_up() {
+  auto progress = std::make_shared<CatchUp>();
+  impl_->on_each_shard([progress](LinkShard& links) { links.catch_up(progress); },
+                       [progress] { progress->end_one(); });
+  return progress;
+}
+
 void AmqpListener::abort_all(std::function<void()> done) {
   impl_->on_each_shard([](LinkShard& links) { links.abort_all(); }, done);
 }

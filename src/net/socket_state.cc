@@ -3,6 +3,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 namespace tarry {
@@ -10,6 +11,11 @@ namespace tarry {
 bool socket_closed_by_peer(int fd) {
   pollfd watched{fd, POLLRDHUP, 0};
   return ::poll(&watched, 1, 0) > 0;
+}
+
+size_t socket_unread_bytes(int fd) {
+  int bytes = 0;
+  return ::ioctl(fd, FIONREAD, &bytes) == 0 ? static_cast<size_t>(bytes) : 0;
 }
 
 int64_t socket_unanswered_ms(int fd) {

@@ -14,8 +14,6 @@ namespace {
 // How long a peer may take to read our last bytes, and to close its side afterwards.
 constexpr int64_t kFlushMs = 5'000;
 constexpr int64_t kDrainMs = 2'000;
-// How long input that has been read may wait for its turn after the peer has gone.
-constexpr int64_t kLastInputMs = 500;
 constexpr int64_t kSocketCloseSteps = 32;
 
 bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || error == EINTR; }
@@ -109,8 +107,13 @@ bool TcpLink::receive() {
     const int error = errno;
     pending_.resize(kept);
     if (n < 0 && would_block(error)) return false;
-    finish();
+    // The end can be read again, after the input that has waited has had its turn.
+    if (!offer_wanted_ || kept == 0) finish();
     return false;
+  }
+  if (catch_up_) [[unlikely]] {
+    catch_up_bytes_ -= std::min(catch_up_bytes_, static_cast<size_t>(n));
+    ++catch_up_->reads;
   }
   links_->shard().refresh_now();
   if (in_place) {
@@ -193,12 +196,41 @@ void TcpLink::send_and_abort() {
   abort();
 }
 
+/// The kernel keeps what has arrived, also after a reset, and reports the end behind it. The
+/// shutdown lets a node that has passed the client on free its place.
+void TcpLink::hang_up() {
+  if (state_ != State::open || failed_) return abort();
+  if (std::exchange(hung_up_, true)) return;
+  links_->shard().refresh_now();
+  if (!connection_->outlive_peer()) return abort();
+  (void)::shutdown(socket_.get(), SHUT_RDWR);  // It may have been reset already.
+  request_flush();
+}
+
+void TcpLink::catch_up(const std::shared_ptr<CatchUp>& progress) {
+  if (catch_up_ || state_ != State::open || failed_) return;
+  const size_t unread = socket_unread_bytes(socket_.get());
+  if (unread == 0 && reading_ && !offer_wanted_ && !more_there_) return;
+  if (!connection_->ignore_alarms(true)) return;
+  catch_up_ = progress;
+  ++progress->left;
+  catch_up_bytes_ = unread + (tls_ ? LinkShard::kReceiveBytes : 0);  // TLS reads ahead.
+  more_there_ = read_wanted_ = true;
+  request_flush();
+}
+
+void TcpLink::end_catch_up() {
+  if (!catch_up_) return;
+  if (connection_) connection_->ignore_alarms(false);
+  std::exchange(catch_up_, nullptr)->end_one();
+}
+
 bool TcpLink::closed_by_peer() { return socket_closed_by_peer(socket_.get()); }
 
 int64_t TcpLink::unanswered_ms() { return socket_unanswered_ms(socket_.get()); }
 
 bool TcpLink::leave_shard() {
-  if (state_ != State::open || failed_ || read_posted_ || close_timer_.scheduled()) return false;
+  if (state_ != State::open || failed_ || read_posted_ || hung_up_) return false;
   watch(0);
   leave_turn();
   travelling_ = links_->see_off(*this);
@@ -219,10 +251,13 @@ void TcpLink::on_turn_end() {
   offer_input();
   if (state_ == State::open || state_ == State::flushing) send();
   trim_pending();
+  if (catch_up_ && reading_ && !offer_wanted_ && (!more_there_ || catch_up_bytes_ == 0))
+    end_catch_up();
   if (read_wanted_) read_on();
 }
 
 ssize_t TcpLink::write(ByteSpan bytes) {
+  if (hung_up_) return std::ssize(bytes);
   if (tls_) return tls_->write(bytes);
   return ::send(socket_.get(), bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
 }
@@ -231,14 +266,7 @@ void TcpLink::send() {
   ByteSpan bytes = outbound_.unsent();
   if (!bytes.empty() && (watched_ & EPOLLOUT) == 0) {
     ssize_t n = write(bytes);
-    if (n < 0 && !would_block(errno)) {
-      if (state_ != State::open || reading_ || pending_.empty()) return finish();
-      // The peer's last input is waiting for its turn, and it may hold acknowledgements.
-      if (!close_timer_.scheduled())
-        links_->shard().timers().schedule(close_timer_,
-                                          links_->shard().steady_now().plus_ms(kLastInputMs));
-      return;
-    }
+    if (n < 0 && !would_block(errno)) return state_ == State::open ? hang_up() : finish();
     if (n > 0) {
       outbound_.consume(static_cast<size_t>(n));
       connection_->on_sent();
@@ -267,6 +295,7 @@ void TcpLink::drain() {
 }
 
 void TcpLink::end_connection() {
+  end_catch_up();
   if (!connection_) return;
   // The peer may have left after the clock was read, and retry delays and x-expires start here.
   links_->shard().refresh_now();

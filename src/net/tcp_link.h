@@ -32,6 +32,7 @@ class TcpLink final : public OutboundPort,
   void close_after_flush() override;
   void close_after_peer() override;
   void send_and_abort() override;
+  void hang_up() override;
   bool closed_by_peer() override;
   int64_t unanswered_ms() override;
   /// At the end of the turn: whoever calls may be in the middle of the connection's work.
@@ -41,6 +42,8 @@ class TcpLink final : public OutboundPort,
   void on_turn_end() override;
   /// Takes the socket's epoll events from the LinkPoller.
   void on_ready(uint32_t events);
+  /// Counts in `progress` until the connection has handled what has arrived by now.
+  void catch_up(const std::shared_ptr<CatchUp>& progress);
   /// Ends it at once: the connection is told, and the link leaves its shard.
   void finish_now();
   /// Ends it as soon as the connection is ready for that.
@@ -65,6 +68,7 @@ class TcpLink final : public OutboundPort,
   void trim_pending();
   ssize_t write(ByteSpan bytes);
   void send();
+  void end_catch_up();
   void begin_drain();
   void drain();
   void end_connection();
@@ -80,6 +84,8 @@ class TcpLink final : public OutboundPort,
   MemoryClaim input_charge_{
       connection_memory.input};  // pending_, and what was received in this turn
   Timer close_timer_;
+  std::shared_ptr<CatchUp> catch_up_;
+  size_t catch_up_bytes_ = 0;  // that are still to be read for it, at most
   uint32_t watched_ = 0;  // EPOLLIN may stay on while nothing is read, until it is reported
   uint64_t read_in_turn_ = 0;
   State state_ = State::open;
@@ -89,6 +95,7 @@ class TcpLink final : public OutboundPort,
   bool more_there_ = false;    // the last bite was a full one
   bool read_posted_ = false;
   bool failed_ = false;             // finish at the turn's end
+  bool hung_up_ = false;            // output is discarded, and input is read to its end
   bool peer_closes_first_ = false;  // no half-close from our side
 };
 

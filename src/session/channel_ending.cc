@@ -40,7 +40,14 @@ bool ChannelEnding::operator()(Slice& slice) {
 }
 
 bool ChannelEnding::end_consumers(Channel& channel, Slice& slice) {
-  channel.stop();
+  // A commit must not store its publishes without the acknowledgements that belong to them.
+  const bool settles_in_transaction =
+      channel.tx_ && (channel.unacked_.count() > 0 || !channel.tx_->settlements.empty());
+  if (!leaves_open_ || settles_in_transaction) {
+    channel.stop();
+  } else if (channel.rejections_) {
+    channel.rejections_->release();
+  }
   for (; !channel.consumers_.empty(); slice.spend(kCancelSteps)) {
     if (!slice.has_room()) return false;
     ChannelConsumer& consumer = *channel.consumers_.begin()->second;
@@ -69,7 +76,7 @@ void ChannelEnding::cancel(ChannelConsumer& consumer) {
 
 bool ChannelEnding::give_back(Channel& channel, Slice& slice) {
   connection_.touch(channel);
-  if (channel.tx_) {
+  if (channel.tx_ && !channel.open()) {
     for (auto& held = channel.tx_->settlements; !held.empty();
          held.pop_back(), slice.spend(Slice::kStepsOfCommand)) {
       if (!slice.has_room()) return false;

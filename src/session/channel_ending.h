@@ -19,6 +19,14 @@ class ChannelEnding {
                 std::shared_ptr<Farewell> farewell)
       : connection_(connection), channels_(std::move(channels)), farewell_(std::move(farewell)) {}
 
+  /// This one leaves the channels open for the publishes that are still unread.
+  static ChannelEnding of_departed_client(ConnectionImpl& connection,
+                                          std::vector<Channel*> channels) {
+    ChannelEnding ending(connection, std::move(channels), nullptr);
+    ending.leaves_open_ = true;
+    return ending;
+  }
+
   /// Returns true when it has finished.
   bool operator()(Slice& slice);
 
@@ -31,6 +39,7 @@ class ChannelEnding {
   ConnectionImpl& connection_;
   std::vector<Channel*> channels_;
   std::shared_ptr<Farewell> farewell_;
+  bool leaves_open_ = false;
   size_t without_consumers_ = 0, without_deliveries_ = 0;  // of the channels, from the front
   /// Consumers of auto-delete queues. Such a queue must have its deliveries back before it ends,
   /// because it may have to dead-letter them.

@@ -60,6 +60,17 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   size_t on_bytes(ByteSpan bytes) override;
   size_t publish_width() const override { return publish_width_; }
   void on_sent() override;
+  bool outlive_peer() override {
+    if (!running() || login_->of_link) return false;  // A link sends again what was not confirmed.
+    heartbeat_.stop();
+    blocked_.note_departure();
+    settle_auto_acks(UINT64_MAX, Outcome::not_delivered);
+    return true;
+  }
+  bool ignore_alarms(bool on) override {
+    if (running()) blocked_.ignore_alarms(on);
+    return running();
+  }
   bool ready_to_end() override;
   void on_closed() override;
   void close(uint16_t code, std::string text) override;

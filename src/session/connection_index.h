@@ -18,6 +18,7 @@ struct ListedConnection {
   std::shared_ptr<ConnectionFigures> figures;
   ConnectionHome* home = nullptr;
   size_t in_all = 0, in_user = 0, in_vhost = 0, in_name = 0;  // its places in the groups
+  size_t in_departed_of_user = 0, in_departed_of_vhost = 0;
 };
 
 /// A set of connections that is quick to copy, because it has no gaps.

@@ -42,6 +42,8 @@ struct ConnectionList::State {
   ConnectionGroup all;
   ConnectionIndex by_user{&ListedConnection::in_user}, by_vhost{&ListedConnection::in_vhost},
       by_name{&ListedConnection::in_name};
+  ConnectionIndex departed_by_user{&ListedConnection::in_departed_of_user},
+      departed_by_vhost{&ListedConnection::in_departed_of_vhost};
   std::vector<std::string> alarms;
   std::map<ConnectionId, ConnectionHome*> stopped;  // by an alarm, on these shards
   ConnectionTotals past;  // of connections that are gone
@@ -93,7 +95,7 @@ void ConnectionFigures::add_channel(std::shared_ptr<const ChannelFigures> channe
   std::lock_guard lock(mutex_);
   const uint16_t number = channel->number;
   const bool is_new = channels_.insert_or_assign(number, std::move(channel)).second;
-  if (is_new && channels_of_user_) ++*channels_of_user_;
+  if (is_new && channels_of_user_ && !departed_) ++*channels_of_user_;
   ++channels_opened_;
   channel_count.store(static_cast<uint32_t>(channels_.size()), std::memory_order_relaxed);
 }
@@ -109,7 +111,7 @@ void ConnectionFigures::remove_channel(uint16_t number) {
   past_returned_ += c.returned.load(std::memory_order_relaxed);
   past_unroutable_ += c.unroutable.load(std::memory_order_relaxed);
   channels_.erase(it);
-  if (channels_of_user_) --*channels_of_user_;
+  if (channels_of_user_ && !departed_) --*channels_of_user_;
   channel_count.store(static_cast<uint32_t>(channels_.size()), std::memory_order_relaxed);
 }
 
@@ -149,12 +151,12 @@ size_t ConnectionList::size() const {
 
 size_t ConnectionList::count_of_user(std::string_view user) const {
   std::lock_guard lock(state_->mutex);
-  return state_->by_user.find(user).size();
+  return state_->by_user.find(user).size() - state_->departed_by_user.find(user).size();
 }
 
 size_t ConnectionList::count_of_vhost(std::string_view vhost) const {
   std::lock_guard lock(state_->mutex);
-  return state_->by_vhost.find(vhost).size();
+  return state_->by_vhost.find(vhost).size() - state_->departed_by_vhost.find(vhost).size();
 }
 
 size_t ConnectionList::channel_count_of_user(std::string_view user) const {
@@ -336,6 +338,17 @@ void ConnectionList::note_stopped(ConnectionId id, ConnectionHome* home) {
   if (home) state_->stopped.emplace(id, home);
 }
 
+void ConnectionList::note_departed(ConnectionId id) {
+  std::lock_guard lock(state_->mutex);
+  ListedConnection& entry = state_->entries.at(id);
+  ConnectionFigures& figures = *entry.figures;
+  state_->departed_by_user.add(figures.info.user, entry);
+  state_->departed_by_vhost.add(figures.info.vhost, entry);
+  std::lock_guard figures_lock(figures.mutex_);
+  figures.departed_ = true;
+  *figures.channels_of_user_ -= figures.channels_.size();
+}
+
 void ConnectionList::add(std::shared_ptr<ConnectionFigures> figures, ConnectionHome& home) {
   std::lock_guard lock(state_->mutex);
   const ConnectionInfo& info = figures->info;
@@ -366,7 +379,13 @@ void ConnectionList::remove(ConnectionId id) {
   add_up(state_->past, figures);
   {
     std::lock_guard figures_lock(figures.mutex_);
-    *std::exchange(figures.channels_of_user_, nullptr) -= figures.channels_.size();
+    if (figures.departed_) {
+      state_->departed_by_user.remove(figures.info.user, entry);
+      state_->departed_by_vhost.remove(figures.info.vhost, entry);
+    } else {
+      *figures.channels_of_user_ -= figures.channels_.size();
+    }
+    figures.channels_of_user_ = nullptr;
   }
   state_->all.remove(entry, &ListedConnection::in_all);
   state_->by_user.remove(figures.info.user, entry);

@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import socket
+import struct
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ from cluster_rig import Cluster
 from harness import Http, check, until
 from harness.certificates import Authority
 from harness.client import connect, receive
+from harness.shims import disk_with_alarm, set_disk_alarm
 from harness.wire import Confirm, short, table
 from servers import DEADLINE_S, Node
 from steps import LONG_LEASE_S, LONG_TIMEOUT_MS, end_level
@@ -202,3 +204,36 @@ def a_committed_late_acknowledgement_holds_after_a_failover(cluster: Cluster) ->
     check(wire.depth(1, "q") == 1, "the new leader has not one job")
     wire.consume(1, "q")
     check(receive(wire, 1)[0].body == b"left", "the acknowledged job is back")
+
+
+def keep_the_publishes_of_departed_clients(cluster: Cluster, **settings: object) -> None:
+    for node in cluster.prepare(size=2, cluster_follower_timeout_ms=LONG_TIMEOUT_MS, **settings):
+        node.variables.update(disk_with_alarm(node))
+    leader, follower = cluster.start()
+    watcher = connect(leader)
+    watcher.declare(1, "q")
+    set_disk_alarm(leader, True)
+    for resets in False, True:
+        wire = connect(follower)
+        wire.s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+        for _ in range(5):
+            wire.publish(1, "", "q", b"order", flush=True)
+        wire.close()
+    leader.logged("closed the connection during an alarm", 2)
+    set_disk_alarm(leader, False)
+    cluster.wait_for(lambda: watcher.depth(1, "q") == 10, "all publishes have arrived")
+    set_disk_alarm(leader, True)
+    wire = connect(follower)
+    wire.publish(1, "", "q", b"order", flush=True)
+    cluster.wait_for(lambda: "blocked" in [one["state"] for one in leader.get("connections")], "the client is blocked")
+    check(leader.stop() == 0, "the leader did not stop cleanly")
+    check(connect(cluster.start()[0]).depth(1, "q") == 11, "the leader's stop has lost a publish")
+
+
+def publishes_through_a_follower_outlast_an_alarm_and_a_stop(cluster: Cluster) -> None:
+    keep_the_publishes_of_departed_clients(cluster)
+
+
+def publishes_through_a_follower_outlast_an_alarm_and_a_stop_with_tls(cluster: Cluster) -> None:
+    cert, key = Authority(str(cluster.dir)).sign("node", "node")
+    keep_the_publishes_of_departed_clients(cluster, cluster_tls="true", tls_cert=cert, tls_key=key)

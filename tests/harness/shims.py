@@ -3,7 +3,7 @@ import os
 import subprocess
 
 from .broker import ROOT, Broker
-from .checks import need
+from .checks import need, until
 
 
 def preload(broker: Broker, source: str) -> dict[str, str]:
@@ -21,6 +21,20 @@ def faulty_disk(broker: Broker, fault: str) -> dict[str, str]:
     with open(word, "w") as file:
         file.write(fault)
     return {**preload(broker, "fault/disk_shim.c"), "DISK_SHIM_WORD": word, "DISK_SHIM_DIR": broker.data}
+
+
+def disk_with_alarm(broker: Broker) -> dict[str, str]:
+    """Returns the environment in which set_disk_alarm() works."""
+    with open(os.path.join(broker.dir, "space"), "w") as file:
+        file.truncate(1 << 30)
+    return {**preload(broker, "crash/space_shim.c"), "SPACE_SHIM_FILE": file.name,
+            "TARRYMQ_DISK_FREE_MIN_BYTES": str(64 << 20)}
+
+
+def set_disk_alarm(broker: Broker, on: bool) -> None:
+    """Waits until the broker has noticed. The disk still takes writes during this alarm."""
+    os.truncate(os.path.join(broker.dir, "space"), 48 << 20 if on else 1 << 30)
+    until(lambda: any(node["disk_free_alarm"] for node in broker.api("nodes")) == on, "the alarm does not change")
 
 
 def set_fault(broker: Broker, fault: str) -> None:

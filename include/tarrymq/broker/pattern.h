@@ -17,19 +17,24 @@ namespace tarry {
 /// docs/reference/patterns.md describes the details. Copies share the compiled expression, and any
 /// thread may use them.
 ///
-/// RE2 matches every expression that it supports, in linear time. PCRE2 matches the others, such
-/// as lookaheads, and may take only a limited number of steps.
+/// RE2 matches in linear time. PCRE2 matches the expressions that RE2 does not support, such as
+/// lookaheads, or that it would expand too far. It may take only a limited number of steps.
 class Pattern {
  public:
   enum class Case : uint8_t { sensitive, ignored };
+  /// A stored expression may be beyond the limits for new ones.
+  enum class Source : uint8_t { request, stored };
+  static constexpr size_t kBytesMax = 32'768;
 
   /// Matches nothing.
   Pattern() = default;
   /// The empty text matches every name. The error is a sentence that quotes `text`.
   static Result<Pattern, std::string> compile(const std::string& text,
+                                              Source source = Source::request,
                                               Case letters = Case::sensitive);
   /// The same for a permission, where the empty text matches nothing.
-  static Result<Pattern, std::string> compile_permission(const std::string& text);
+  static Result<Pattern, std::string> compile_permission(const std::string& text,
+                                                         Source source = Source::request);
   /// Returns an expression that matches this text literally.
   static std::string literal(const std::string& text);
 
@@ -37,12 +42,14 @@ class Pattern {
   bool matches(std::string_view name) const;
   /// Returns true if a match may take more than linear time.
   bool backtracks() const;
+  /// Returns true if it may need much more memory, and time for a match, than a usual one.
+  bool is_large() const;
 
   /// Returns a text with which every matching name begins. It may be empty.
   std::string_view prefix() const;
   /// Every matching name contains at least one text of a clue, once in_lower_case() has lowered it.
   using Clue = std::vector<std::string>;
-  /// There may be none. This costs as much as compiling the pattern.
+  /// There may be none. This costs as much as compiling the pattern, and a large one has few.
   std::vector<Clue> clues() const;
 
  private:

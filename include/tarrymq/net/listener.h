@@ -1,8 +1,10 @@
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <semaphore>
 #include <string>
 #include <vector>
 
@@ -23,6 +25,17 @@ struct ListenAddress {
   const TlsContext* tls = nullptr;  // AMQPS; null: without TLS. Outlives the listener
   const Networks* proxy_sources =
       nullptr;  // who begins with a PROXY header; null: nobody. Outlives the listener
+};
+
+/// The progress of AmqpListener::catch_up(). Any thread may use it.
+struct CatchUp {
+  std::atomic<size_t> left{1};
+  std::atomic<uint64_t> reads{0};
+  std::binary_semaphore done{0};  // It is released when all connections have caught up.
+
+  void end_one() {
+    if (--left == 0) done.release();
+  }
 };
 
 /// AMQP over TCP: accepts on the first shard and hands the sockets to all shards in turn. Each
@@ -59,6 +72,9 @@ class AmqpListener {
   /// No new connections from here on, nor after a start() to come; those that are open stay. Any
   /// thread.
   void stop();
+  /// Lets every connection handle what has reached its socket, even during an alarm. Any thread may
+  /// call it.
+  std::shared_ptr<CatchUp> catch_up();
   /// Closes every socket at once, those in the handshake included; the connections give back what
   /// is unacknowledged. Any thread; `done` runs on the first shard when all shards have done so.
   void abort_all(std::function<void()> done);

@@ -63,6 +63,12 @@ class Connection {
   virtual size_t publish_width() const = 0;
   /// The socket took some of outbound().
   virtual void on_sent() = 0;
+  /// The peer is gone, but some of its input may be unread, and the port discards all output from
+  /// now on. Returns false if the connection has no use for that input.
+  virtual bool outlive_peer() = 0;
+  /// While this is on, an alarm does not stop the input. Returns false unless the connection is
+  /// open.
+  virtual bool ignore_alarms(bool on) = 0;
   /// The port has lost its peer. If this returns false, the connection still has work to do in
   /// slices, such as a commit or giving much back to the queues. It calls OutboundPort::abort()
   /// when the port should ask again.

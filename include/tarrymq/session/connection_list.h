@@ -76,6 +76,7 @@ class ConnectionFigures {
   std::shared_ptr<std::atomic<size_t>> channels_of_user_;  // null while it is not listed
   std::map<uint16_t, std::shared_ptr<const ChannelFigures>>
       channels_;  // by number: 65,535 are closed one by one
+  bool departed_ = false;  // Its channels are no longer among channels_of_user_.
   uint64_t channels_opened_ = 0;
   uint64_t past_published_with_confirm_ = 0;
   uint64_t past_published_ = 0, past_confirmed_ = 0, past_returned_ = 0,
@@ -106,6 +107,7 @@ class ConnectionList {
   std::vector<std::shared_ptr<const ConnectionFigures>> named(std::string_view name) const;
   std::shared_ptr<const ConnectionFigures> find(ConnectionId id) const;
   size_t size() const;
+  /// These three leave out the connections whose clients are gone, so that those lock nobody out.
   size_t count_of_user(std::string_view user) const;
   size_t count_of_vhost(std::string_view vhost) const;
   size_t channel_count_of_user(std::string_view user) const;
@@ -146,6 +148,7 @@ class ConnectionList {
   void add(std::shared_ptr<ConnectionFigures> figures, ConnectionHome& home);
   void remove(ConnectionId id);
   void note_stopped(ConnectionId id, ConnectionHome* home);  // null: it is read again
+  void note_departed(ConnectionId id);
   /// Who hears replies (direct reply-to), by the secret of the address. Any thread.
   void add_reply_consumer(uint64_t secret);
   void remove_reply_consumer(uint64_t secret);

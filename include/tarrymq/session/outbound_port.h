@@ -95,6 +95,8 @@ class OutboundPort {
   virtual void abort() = 0;
   /// Sends what the socket takes without waiting, and closes.
   virtual void send_and_abort() { abort(); }
+  /// The peer is gone. Nothing more is sent, and what has arrived is still offered to the session.
+  virtual void hang_up() { abort(); }
   /// True if the peer has closed or reset the connection, even behind unread data.
   virtual bool closed_by_peer() { return false; }
   /// For how long the peer's host has not acknowledged what was sent; 0 if it answers.

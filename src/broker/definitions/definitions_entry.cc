@@ -173,9 +173,16 @@ const json& EntryReader::object(const char* key) {
 }
 
 FieldTable EntryReader::to_table(const char* key, const json& values) {
+  constexpr size_t kBytesMax = 128 << 10;  // as in a request for one object
   auto converted = table_from_json(values);
-  if (converted) return std::move(*converted);
-  fail("in '" + std::string(key) + "', " + converted.error());
+  if (!converted) {
+    fail("in '" + std::string(key) + "', " + converted.error());
+  } else if (converted->encode().size() > kBytesMax) {
+    fail("'" + std::string(key) + "' must have at most " + std::to_string(kBytesMax) +
+         " bytes when encoded as an AMQP table");
+  } else {
+    return std::move(*converted);
+  }
   return {};
 }
 

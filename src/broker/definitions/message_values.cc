@@ -81,7 +81,6 @@ Result<void, std::string> decode_payload(std::string& payload, const std::string
 }
 
 Result<PropertiesBuilder, std::string> read_properties(const json& properties) {
-  constexpr size_t kHeadersBytesMax = 128 << 10;
   if (!properties.is_object() && properties != json::array())
     return {kAsError, "'properties' must be an object"};
   EntryReader in(properties);
@@ -100,10 +99,6 @@ Result<PropertiesBuilder, std::string> read_properties(const json& properties) {
   builder.priority = number_property<uint8_t>(in, "priority");
   builder.timestamp = number_property<uint64_t>(in, "timestamp");
   if (in.find("headers")) builder.headers = in.table("headers");
-  if (builder.headers && builder.headers->encode().size() > kHeadersBytesMax) {
-    in.fail("'headers' must have at most " + std::to_string(kHeadersBytesMax) +
-            " bytes when encoded as an AMQP table");
-  }
   if (in.error()) return {kAsError, "properties: " + *in.error()};
   return builder;
 }

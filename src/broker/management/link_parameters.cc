@@ -175,7 +175,8 @@ std::vector<WantedLink> upstreams_of(const Core& core, const std::vector<Paramet
   });
   const FieldValue members =
       set == parameters.end() ? FieldValue::array({}) : parameter_fields(*set);
-  const auto pattern = Pattern::compile(key.ends_with("pattern") ? text : "");
+  const auto pattern =
+      Pattern::compile(key.ends_with("pattern") ? text : "", Pattern::Source::stored);
   std::vector<WantedLink> links;
   for (const ParameterInfo& upstream : parameters) {
     if (upstream.component != kUpstream) continue;

@@ -1,6 +1,7 @@
 #include "broker/auth/access.h"
 #include "broker/management/link_manager.h"
 #include "broker/management/managers.h"
+#include "broker/registry/definition_memory.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
@@ -14,6 +15,10 @@ namespace {
 /// Keeps the first error in `error`.
 Pattern compile_right(const char* right, const std::string& text, std::optional<PeerError>& error) {
   auto compiled = Pattern::compile_permission(text);
+  if (compiled && compiled->is_large() && !definitions_may_grow()) {
+    if (!error) error = no_memory_for("permission with a large pattern");
+    return {};
+  }
   if (compiled) return std::move(*compiled);
   if (!error) error = bad_request(std::string(right) + ": " + compiled.error());
   return {};
@@ -106,8 +111,11 @@ class PermissionManager final : public PermissionOperations {
     if (info.exchange.size() > kNameBytesMax)
       return answer(name_too_long("exchange name", info.exchange));
     std::optional<PeerError> error;
-    TopicRights rights{info, compile_right("write", topic_expression(info.write, info), error),
-                       compile_right("read", topic_expression(info.read, info), error)};
+    const auto compile = [&](const char* right, const std::string& text) {
+      const bool too_large = text.size() > Pattern::kBytesMax;  // Expanding it could take long.
+      return compile_right(right, too_large ? text : topic_expression(text, info), error);
+    };
+    TopicRights rights{info, compile("write", info.write), compile("read", info.read)};
     if (error) return answer(*error);
     RegistryChange change(core_, answer);
     auto vhost = core_.registry.find_vhost(info.vhost);

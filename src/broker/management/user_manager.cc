@@ -145,6 +145,8 @@ void store_user(Core& core, UserInfo info, const std::optional<std::string>& pas
     if (known->second.has_tag(kProtectedTag) && !even_if_protected)
       return change.refuse(protected_user(info.name));
     info.limits = known->second.limits;
+  } else if (info.name.size() > kNameBytesMax) {
+    return change.refuse(name_too_long("user name", info.name));
   }
   change.put(definition::user_key(info.name), definition::value_of(info));
   core.slow_hashes.note_user(info.hashing_algorithm, info.password_hash);

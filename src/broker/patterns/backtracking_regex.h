@@ -1,5 +1,6 @@
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -15,12 +16,17 @@ namespace tarry {
 /// mentions such characters matches characters.
 bool mentions_unicode(const std::string& text);
 
-/// An expression compiled by PCRE2, whose matches have a limit on their steps. Any thread may use
-/// it.
+/// Unlike the time on a clock, this does not depend on the machine's load.
+std::chrono::nanoseconds cpu_time_of_thread();
+
+/// An expression compiled by PCRE2, whose matches have a limit on their steps and on their CPU
+/// time. Any thread may use it.
 class BacktrackingRegex {
  public:
   struct Options {
     bool utf8 = false, ignore_case = false;
+    /// Without a limit on their time, the matches of a longer expression fit into PCRE2's code.
+    bool timed = true;
   };
   enum class Match : uint8_t { no, yes, out_of_steps };
 

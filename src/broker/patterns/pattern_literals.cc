@@ -4,6 +4,7 @@
 #include <re2/re2.h>
 
 #include <algorithm>
+#include <charconv>
 #include <utility>
 
 namespace tarry {
@@ -73,7 +74,54 @@ size_t token_bytes(std::string_view rest) {
   return std::min(at + 1, rest.size());
 }
 
+/// The bounds of the {n}, {n,} or {n,m} at the start of `rest`, or 1 and 1.
+std::pair<uint64_t, uint64_t> repetition_at(std::string_view rest) {
+  const char* const end = rest.data() + rest.size();
+  uint16_t least = 0;
+  const auto first = std::from_chars(rest.data() + 1, end, least);
+  if (first.ec != std::errc{} || first.ptr == end) return {1, 1};
+  uint16_t most = least;
+  if (*first.ptr == ',') (void)std::from_chars(first.ptr + 1, end, most);  // It may be missing.
+  return {least, std::max({least, most, uint16_t{1}})};
+}
+
 }  // namespace
+
+Expansion expansion_of(std::string_view expression) {
+  constexpr uint64_t kUnicodeClassBytes = 1'000, kEnough = uint64_t{1} << 32;
+  // Without knowing where a group or class begins, a repetition counts for all that precedes it.
+  const bool unusual = expression.find("\\Q") != std::string_view::npos ||
+                       expression.find("[:") != std::string_view::npos;
+  Expansion sum, before_last;  // `before_last` is the sum before what a repetition would repeat.
+  std::vector<Expansion> before_groups;
+  std::string_view previous;
+  for (std::string_view rest = expression; !rest.empty() && sum.bytes < kEnough;) {
+    const std::string_view token = rest.substr(0, unusual ? 1 : token_bytes(rest));
+    if (token == "{") {
+      const auto [least, most] = repetition_at(rest);
+      sum.bytes += (sum.bytes - before_last.bytes) * (most - 1);
+      sum.optional_parts +=
+          (sum.optional_parts - before_last.optional_parts) * (most - 1) + most - least;
+    } else if (token == ")" && !before_groups.empty()) {
+      // A repetition behind flags such as (?i) applies to what precedes them.
+      const bool may_be_flags = previous.find_first_of("imsU?") != std::string_view::npos;
+      before_last = may_be_flags ? Expansion{} : before_groups.back();
+      before_groups.pop_back();
+    } else if (!unusual) {
+      if (token == "(") before_groups.push_back(sum);
+      before_last = sum;
+    }
+    if (token == "?" && (unusual || previous != "(")) ++sum.optional_parts;
+    sum.bytes += token.size();
+    for (size_t at = 0; at < token.size(); ++at) {
+      const std::string_view two = rest.substr(at, 2);
+      if (two == "\\p" || two == "\\P") sum.bytes += kUnicodeClassBytes;
+    }
+    previous = token;
+    rest.remove_prefix(token.size());
+  }
+  return sum;
+}
 
 std::string without_lookarounds(std::string_view expression) {
   for (const std::string_view unusual :

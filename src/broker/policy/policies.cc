@@ -58,7 +58,8 @@ constexpr char kNoExchangeFederation[] =
     "exchange federation is not supported; apply the policy to queues, or use a shovel with "
     "src-exchange";
 
-std::optional<std::string> complaint_about_federation(const PolicyInfo& info) {
+std::optional<std::string> complaint_about_federation(const PolicyInfo& info,
+                                                      Pattern::Source source) {
   const auto keys = std::ranges::count_if(info.definition.entries, is_federation_key);
   if (keys > 0 && info.apply_to == "exchanges") return kNoExchangeFederation;
   if (keys > 1)
@@ -66,7 +67,7 @@ std::optional<std::string> complaint_about_federation(const PolicyInfo& info) {
            "federation-upstream-pattern";
   const FieldValue* text = info.definition.find("federation-upstream-pattern");
   if (!text) return std::nullopt;
-  const auto pattern = Pattern::compile(*text->text());
+  const auto pattern = Pattern::compile(*text->text(), source);
   if (!pattern) return "federation-upstream-pattern: " + pattern.error();
   return std::nullopt;
 }
@@ -102,7 +103,8 @@ bool same_policy(const PolicyInfo& a, const PolicyInfo& b) {
 
 Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy,
                                              bool was_stored) {
-  auto pattern = Pattern::compile(info.pattern);
+  const auto source = was_stored ? Pattern::Source::stored : Pattern::Source::request;
+  auto pattern = Pattern::compile(info.pattern, source);
   if (!pattern) return bad_request("pattern: " + pattern.error());
   bool known = false;
   for (std::string_view to : kApplyTo) known = known || to == info.apply_to;
@@ -126,7 +128,7 @@ Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_poli
     log_for("broker")->warn("a key of {} has no effect: {}", named("policy", info.name, info.vhost),
                             *complaint);
   }
-  if (auto complaint = complaint_about_federation(info)) return bad_request(*complaint);
+  if (auto complaint = complaint_about_federation(info, source)) return bad_request(*complaint);
   return std::make_shared<const Policy>(Policy{std::move(info), *pattern, pattern->clues()});
 }
 

@@ -44,7 +44,7 @@ bool is_older_protection(const RetryRuleInfo& rule) {
          (rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
 }
 
-Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
+Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info, Pattern::Source source) {
   if (info.name.empty() || info.name.size() > kNameBytesMax)
     return bad_request("the name of a retry rule must be 1 to 255 bytes long");
   const RetryOverride& settings = info.settings;
@@ -63,7 +63,7 @@ Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
     return bad_request(kFirstDelayMissing);
   if (info.protects && (!settings.has_first_delay() || settings.disables()))
     return bad_request("protects: such a rule must give retries, so it needs min or delays");
-  auto pattern = Pattern::compile(info.pattern);
+  auto pattern = Pattern::compile(info.pattern, source);
   if (!pattern) return bad_request("pattern: " + pattern.error());
   return std::make_shared<const RetryRule>(RetryRule{std::move(info), *pattern, pattern->clues()});
 }

@@ -72,6 +72,7 @@ struct RuleTarget {
 };
 
 /// The error is a 400.
-Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info);
+Result<SharedRetryRule, PeerError> check_retry_rule(
+    RetryRuleInfo info, Pattern::Source source = Pattern::Source::request);
 
 }  // namespace tarry

@@ -115,7 +115,7 @@ void scan_names(const Registry& registry, const Names& names, std::string_view p
 
 bool too_slow_on_names(const Registry& registry, std::string_view vhost_name,
                        const Pattern& pattern) {
-  if (!pattern.backtracks()) return false;
+  if (!pattern.backtracks() && !pattern.is_large()) return false;
   std::shared_lock lock(registry.mutex);
   const auto vhost = registry.find_vhost(vhost_name);
   lock.unlock();
@@ -132,7 +132,11 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
   const auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
   if (auto allowed = check_format(core, policy_features(info)); !allowed) return allowed.error();
-  return refuse_if_slow(core, check_policy(std::move(info), for_operators));
+  auto policy = refuse_if_slow(core, check_policy(std::move(info), for_operators));
+  // A usual policy is still taken, because it may be what an operator needs to free memory.
+  if (policy && (*policy)->pattern.is_large() && !definitions_may_grow())
+    return no_memory_for(named("policy", (*policy)->info.name, (*policy)->info.vhost));
+  return policy;
 }
 
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {

@@ -207,7 +207,7 @@ Result<void, std::string> Recovery::make_names() {
     if (!vhost) continue;
     auto info = object_from<PermissionInfo>(s.parts, s.table);
     const auto compile = [&](const std::string& right, const std::string& text) {
-      return or_nothing(Pattern::compile_permission(text),
+      return or_nothing(Pattern::compile_permission(text, Pattern::Source::stored),
                         named("the " + right + " permission of user", info.user, info.vhost));
     };
     vhost->rights[info.user] = Rights{info, compile("configure", info.configure),
@@ -219,9 +219,10 @@ Result<void, std::string> Recovery::make_names() {
     if (!vhost) continue;
     const auto info = object_from<TopicPermissionInfo>(s.parts, s.table);
     const auto compile = [&](const std::string& right, const std::string& text) {
-      return or_nothing(Pattern::compile_permission(topic_expression(text, info)),
-                        "the topic " + right + " permission of user '" + info.user + "' for " +
-                            named("exchange", info.exchange, info.vhost));
+      return or_nothing(
+          Pattern::compile_permission(topic_expression(text, info), Pattern::Source::stored),
+          "the topic " + right + " permission of user '" + info.user + "' for " +
+              named("exchange", info.exchange, info.vhost));
     };
     vhost->topic_rights[s.parts[1]].insert_or_assign(
         s.parts[2], TopicRights{.info = info,
@@ -278,7 +279,7 @@ Result<void, std::string> Recovery::make_retry_rules() {
     auto vhost = core_.registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     const auto info = object_from<RetryRuleInfo>(s.parts, s.table);
-    auto rule = check_retry_rule(info);
+    auto rule = check_retry_rule(info, Pattern::Source::stored);
     keep_if_invalid_pattern(rule, info, "retry rule");
     if (!rule) return named("retry rule", s.parts[1], s.parts[0]) + ": " + rule.error().text;
     vhost->retry_rules.put(*rule);

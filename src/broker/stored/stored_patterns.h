@@ -24,7 +24,7 @@ template <class Rule, class Info>
 void keep_if_invalid_pattern(Result<std::shared_ptr<const Rule>, PeerError>& rule, const Info& info,
                              std::string_view kind) {
   if (rule) return;
-  const auto compiled = Pattern::compile(info.pattern);
+  const auto compiled = Pattern::compile(info.pattern, Pattern::Source::stored);
   if (compiled) return;
   rule = std::make_shared<const Rule>(
       Rule{info, or_nothing(compiled, named(kind, info.name, info.vhost)), {}});

@@ -241,13 +241,12 @@ void send_list(std::shared_ptr<const Request> request, Responder responder, List
   task->go_on(responder);
 }
 
-Response list_response(const Request& request, const std::vector<Json>& objects,
-                       const char* name_key) {
+Response list_response(const Request& request, const std::vector<Json>& objects) {
   static const std::string kNone;
   Listing listing;
   listing.count = objects.size();
   listing.name = [&](size_t i) -> std::string_view {
-    const auto found = objects[i].find(name_key);
+    const auto found = objects[i].find("name");
     return found != objects[i].end() && found->is_string() ? found->get_ref<const std::string&>()
                                                            : kNone;
   };
@@ -260,6 +259,35 @@ Response object_response(const Request& request, const std::function<Json(const 
   if (!query) return Response::bad_request(query.error());
   const Fields fields(query->columns);
   return Response::json(fields.cut(render(fields)));
+}
+
+void send_object(const Request& request, const Responder& responder,
+                 const std::function<Json(const Fields&)>& render,
+                 std::vector<std::pair<std::string, Listing>> lists) {
+  Response start = object_response(request, render);
+  if (start.status != 200) return responder.send(std::move(start));
+  const std::string columns = request.query_text("columns");
+  std::erase_if(lists, [&columns](const auto& list) {
+    return columns.find_first_not_of(',') != std::string::npos &&
+           ("," + columns + ",").find("," + list.first + ",") == std::string::npos;
+  });
+  if (lists.empty()) return responder.send(std::move(start));
+  start.body.pop_back();  // the closing brace
+  if (start.body.size() > 1) start.body += ',';
+  const auto write = [lists = std::move(lists), done = size_t{0},
+                      row = size_t{0}](std::string& text) mutable {
+    const auto& [name, listing] = lists[done];
+    if (row == 0) text += '"' + name + "\":[";
+    for (const size_t until = std::min(listing.count, row + kRowsPerSlice); row < until; ++row) {
+      if (row > 0) text += ',';
+      text += json_text(listing.render(row, Fields()));
+    }
+    if (row < listing.count) return true;
+    row = 0;
+    text += ++done < lists.size() ? "]," : "]}";
+    return done < lists.size();
+  };
+  send_in_pieces(responder, std::move(start), write);
 }
 
 }  // namespace tarry::http

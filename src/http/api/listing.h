@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "http/api/name_filter.h"
@@ -109,10 +110,13 @@ Response list_response(const Request& request, const Listing& listing);
 /// The same for what may be long: worked on and written in slices of some milliseconds, so that
 /// other requests are served in between.
 void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing);
-/// The same over objects that are there already. `name_key`: what the name filter looks at.
-Response list_response(const Request& request, const std::vector<Json>& objects,
-                       const char* name_key = "name");
+/// The same over a few objects that are there already.
+Response list_response(const Request& request, const std::vector<Json>& objects);
 /// One object, with `columns` applied.
 Response object_response(const Request& request, const std::function<Json(const Fields&)>& render);
+/// The same for an object with fields that are long lists, which are written in slices.
+void send_object(const Request& request, const Responder& responder,
+                 const std::function<Json(const Fields&)>& render,
+                 std::vector<std::pair<std::string, Listing>> lists);
 
 }  // namespace tarry::http

@@ -8,7 +8,7 @@ Result<NameFilter, std::string> NameFilter::parse(const std::string& text, bool 
   NameFilter filter;
   filter.text_ = text;
   if (!is_regex) return filter;
-  auto pattern = Pattern::compile(text, Pattern::Case::ignored);
+  auto pattern = Pattern::compile(text, Pattern::Source::request, Pattern::Case::ignored);
   if (!pattern) return pattern.error();
   filter.scan_.emplace(std::move(*pattern));
   return filter;

@@ -113,13 +113,15 @@ Json redrive_json(Context& context, const Request& asking, const RedriveInfo& in
   return out;
 }
 
-Response list_redrives(Context& context, const Request& request) {
-  VhostFilter visible(context, request.caller);
-  Json::array_t list;
-  for (const RedriveInfo& info : context.broker.retries->redrives()) {
-    if (visible(info.vhost)) list.push_back(redrive_json(context, request, info));
-  }
-  return list_response(request, list, "queue");
+void list_redrives(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  VhostFilter visible(context, request->caller);
+  std::vector<RedriveInfo> redrives = context.broker.retries->redrives();
+  std::erase_if(redrives, [&](const RedriveInfo& info) { return !visible(info.vhost); });
+  const auto render = [&context, request](const RedriveInfo& info, const Fields&) {
+    return redrive_json(context, *request, info);
+  };
+  send_list(request, std::move(responder),
+            listing_of(std::move(redrives), &RedriveInfo::queue, render));
 }
 
 /// The one that the path names, if the caller may see it. The error is the 404.

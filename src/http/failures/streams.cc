@@ -16,8 +16,8 @@ void list_readers(Context& context, std::shared_ptr<Request> request, Responder 
   if (queue->type != QueueType::stream)
     return responder.send(Response::bad_request("queue '" + queue->name + "' is not a stream"));
   context.broker.queues->look_at(vhost, queue->name, [request, responder](QueueLook look) {
-    responder.send_later([request, readers = std::move(look.readers)] {
-      return list_response(*request, readers_json(readers));
+    responder.go_on_later([request, responder, readers = std::move(look.readers)]() mutable {
+      send_list(request, responder, reader_listing(std::move(readers)));
     });
   });
 }

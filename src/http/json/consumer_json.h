@@ -3,11 +3,15 @@
 #include <vector>
 
 #include "http/api/api.h"
+#include "http/api/listing.h"
 #include "tarrymq/broker/management/connections.h"
 
 namespace tarry::http {
 
 /// Consumers as RabbitMQ shows them, with the connection they are on.
-Json consumers_json(Context& context, const std::vector<ConsumerView>& consumers);
+Listing consumer_listing(Context& context, std::vector<ConsumerView> views);
+/// The same for the consumers of one queue.
+Listing consumer_listing(Context& context, std::string vhost, std::string queue,
+                         std::vector<ConsumerInfo> consumers);
 
 }  // namespace tarry::http

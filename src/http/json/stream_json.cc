@@ -27,17 +27,16 @@ Json point_json(const StreamPoint& point) {
   return utc_text(static_cast<int64_t>(point.value)) + "Z";
 }
 
-Json::array_t readers_json(std::span<const StreamReaderInfo> readers) {
-  Json::array_t list;
-  for (const StreamReaderInfo& reader : readers) {
-    list.push_back({{"name", reader.name},
-                    {"kind", reader_kind(reader)},
-                    {"connected", reader.connected},
-                    {"offset", reader.offset},
-                    {"lag", reader.lag},
-                    {"overtaken", reader.overtaken}});
-  }
-  return list;
+Listing reader_listing(std::vector<StreamReaderInfo> readers) {
+  return listing_of(std::move(readers), &StreamReaderInfo::name,
+                    [](const StreamReaderInfo& reader, const Fields&) {
+                      return Json{{"name", reader.name},
+                                  {"kind", reader_kind(reader)},
+                                  {"connected", reader.connected},
+                                  {"offset", reader.offset},
+                                  {"lag", reader.lag},
+                                  {"overtaken", reader.overtaken}};
+                    });
 }
 
 }  // namespace tarry::http

@@ -1,6 +1,6 @@
 #pragma once
 
-#include <span>
+#include <vector>
 
 #include "http/api/common.h"
 #include "tarrymq/queue/stream.h"
@@ -14,7 +14,7 @@ StreamPoint read_point(Context& context, BodyReader& reader, const char* key,
 /// Returns what read_point() reads as the same point.
 Json point_json(const StreamPoint& point);
 /// Returns the named readers and fed queues of a stream.
-Json::array_t readers_json(std::span<const StreamReaderInfo> readers);
+Listing reader_listing(std::vector<StreamReaderInfo> readers);
 inline const char* reader_kind(const StreamReaderInfo& reader) {
   return reader.is_queue ? "queue" : "reader";
 }

@@ -197,17 +197,17 @@ void get_channel(Context& context, std::shared_ptr<Request> request, Responder r
   if (!channel) return responder.send(Response::not_found());
   if (!may_see(request->caller, connection->info)) return responder.send(not_their_connection());
   const Json object = channel_json(context, *connection, *channel, Fields(), range->msg_rates);
-  const auto render = [&context, request, object](const std::vector<ConsumerView>& consumers) {
-    return object_response(*request, [&](const Fields& fields) {
-      Json out = object;
-      if (fields.wants("consumer_details"))
-        out["consumer_details"] = consumers_json(context, consumers);
-      return out;
-    });
+  const auto send = [&context, request, responder, object](std::vector<ConsumerView> views) {
+    std::vector<std::pair<std::string, Listing>> lists;
+    lists.emplace_back("consumer_details", consumer_listing(context, std::move(views)));
+    send_object(
+        *request, responder, [&](const Fields&) -> const Json& { return object; },
+        std::move(lists));
   };
   context.broker.connections->channel_consumers(
-      connection->info.id, channel->number, [responder, render](std::vector<ConsumerView> views) {
-        responder.send_later([render, consumers = std::move(views)] { return render(consumers); });
+      connection->info.id, channel->number, [responder, send](std::vector<ConsumerView> found) {
+        responder.go_on_later(
+            [send, views = std::move(found)]() mutable { send(std::move(views)); });
       });
 }
 

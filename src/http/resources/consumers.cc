@@ -86,7 +86,7 @@ Json consumer_json(Context& context, const ConsumerView& view, Timeouts& timeout
 }
 
 /// As with connections and channels, users without the tag monitoring see only their own.
-Listing consumer_listing(Context& context, const Scope& scope, std::vector<ConsumerView> views) {
+Listing visible_consumers(Context& context, const Scope& scope, std::vector<ConsumerView> views) {
   if (scope.user) {
     std::unordered_set<ConnectionId> own;
     for (const auto& connection : context.broker.connections->list(scope))
@@ -94,6 +94,22 @@ Listing consumer_listing(Context& context, const Scope& scope, std::vector<Consu
     std::erase_if(
         views, [&](const ConsumerView& view) { return !own.contains(view.consumer.connection); });
   }
+  return consumer_listing(context, std::move(views));
+}
+
+void list_consumers(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  Scope scope{request->scope_vhost};
+  if (!request->caller.monitoring()) scope = scope_of(login_of(request->caller), scope.vhost);
+  context.broker.connections->consumers(scope, [=, &context](std::vector<ConsumerView> found) {
+    responder.go_on_later([=, &context, views = std::move(found)]() mutable {
+      send_list(request, responder, visible_consumers(context, scope, std::move(views)));
+    });
+  });
+}
+
+}  // namespace
+
+Listing consumer_listing(Context& context, std::vector<ConsumerView> views) {
   return listing_of(
       std::move(views),
       [](const ConsumerView& view) -> std::string_view { return view.consumer.tag; },
@@ -103,24 +119,14 @@ Listing consumer_listing(Context& context, const Scope& scope, std::vector<Consu
       });
 }
 
-void list_consumers(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  Scope scope{request->scope_vhost};
-  if (!request->caller.monitoring()) scope = scope_of(login_of(request->caller), scope.vhost);
-  context.broker.connections->consumers(scope, [=, &context](std::vector<ConsumerView> found) {
-    responder.go_on_later([=, &context, views = std::move(found)]() mutable {
-      send_list(request, responder, consumer_listing(context, scope, std::move(views)));
-    });
-  });
-}
-
-}  // namespace
-
-Json consumers_json(Context& context, const std::vector<ConsumerView>& consumers) {
-  Timeouts timeouts(context);
-  Json out = Json::array();
-  for (const ConsumerView& view : consumers)
-    out.push_back(consumer_json(context, view, timeouts, Fields()));
-  return out;
+Listing consumer_listing(Context& context, std::string vhost, std::string queue,
+                         std::vector<ConsumerInfo> consumers) {
+  return listing_of(std::move(consumers), &ConsumerInfo::tag,
+                    [&context, vhost = std::move(vhost), queue = std::move(queue),
+                     timeouts = std::make_shared<Timeouts>(context)](const ConsumerInfo& consumer,
+                                                                     const Fields& fields) {
+                      return consumer_json(context, {vhost, queue, consumer}, *timeouts, fields);
+                    });
 }
 
 void add_consumer_routes(Router& router, Context& context) {

@@ -67,39 +67,36 @@ void list_queues(Context& context, std::shared_ptr<Request> request, Responder r
 /// The consumer that has the queue to itself, in RabbitMQ's fields. In lists they stay null: each
 /// queue would have to be asked.
 void put_chosen_consumer(Json& object, const QueueInfo& queue,
-                         const std::vector<ConsumerView>& consumers, const Fields& fields) {
+                         const std::vector<ConsumerInfo>& consumers) {
   const FieldValue* single = queue.arguments.find("x-single-active-consumer");
   const bool has_single = single && single->boolean().value_or(false);
-  for (const ConsumerView& view : consumers) {
-    const ConsumerInfo& consumer = view.consumer;
-    if (consumer.exclusive && fields.wants("exclusive_consumer_tag"))
-      object["exclusive_consumer_tag"] = consumer.tag;
-    if (has_single && consumer.active && fields.wants("single_active_consumer_tag")) {
-      object["single_active_consumer_tag"] = consumer.tag;
-    }
+  for (const ConsumerInfo& consumer : consumers) {
+    if (consumer.exclusive) object["exclusive_consumer_tag"] = consumer.tag;
+    if (has_single && consumer.active) object["single_active_consumer_tag"] = consumer.tag;
   }
 }
 
-/// A queue with what only itself can tell.
-Json looked_at_json(Context& context, const QueueInfo& info, const QueueLook& look,
-                    const Fields& fields, const StatsRange& range, size_t consumers_max) {
-  Json object = queue_json(context, info, fields, range);
-  if (fields.wants("argument_hints")) object["argument_hints"] = info.argument_hints;
-  if (fields.wants("head_message_timestamp")) {
-    object["head_message_timestamp"] =
-        look.head_timestamp_s ? Json(*look.head_timestamp_s) : Json();
-  }
-  std::vector<ConsumerView> views;
-  for (const ConsumerInfo& consumer : look.consumers)
-    views.push_back({info.vhost, info.name, consumer});
-  put_chosen_consumer(object, info, views, fields);
-  views.resize(std::min(views.size(), consumers_max));
-  if (fields.wants("consumer_details")) object["consumer_details"] = consumers_json(context, views);
-  if (info.type == QueueType::stream && fields.wants("reader_details")) {
-    object["reader_details"] =
-        readers_json(std::span(look.readers).first(std::min(look.readers.size(), consumers_max)));
-  }
-  return object;
+/// Sends a queue with what only itself can tell.
+void send_looked_at(Context& context, const Request& request, const Responder& responder,
+                    const QueueInfo& info, QueueLook look, const StatsRange& range,
+                    size_t consumers_max) {
+  Json own{
+      {"argument_hints", info.argument_hints},
+      {"head_message_timestamp", look.head_timestamp_s ? Json(*look.head_timestamp_s) : Json()}};
+  put_chosen_consumer(own, info, look.consumers);
+  look.consumers.resize(std::min(look.consumers.size(), consumers_max));
+  look.readers.resize(std::min(look.readers.size(), consumers_max));
+  std::vector<std::pair<std::string, Listing>> lists;
+  lists.emplace_back("consumer_details",
+                     consumer_listing(context, info.vhost, info.name, std::move(look.consumers)));
+  if (info.type == QueueType::stream)
+    lists.emplace_back("reader_details", reader_listing(std::move(look.readers)));
+  const auto render = [&](const Fields& fields) {
+    Json object = queue_json(context, info, fields, range);
+    object.update(own);
+    return object;
+  };
+  send_object(request, responder, render, std::move(lists));
 }
 
 /// Only the queue's shard knows these fields, and it has to copy every consumer for them.
@@ -128,15 +125,13 @@ void get_queue(Context& context, std::shared_ptr<Request> request, Responder res
   if (!range) return responder.send(Response::bad_request(range.error()));
   const auto most = consumer_details_max(*request);
   if (!most) return responder.send(Response::bad_request(most.error()));
-  const auto render = [&context, range = *range, most = *most, request](const QueueInfo& info,
-                                                                        const QueueLook& look) {
-    return object_response(*request, [&](const Fields& fields) {
-      return looked_at_json(context, info, look, fields, range, most);
-    });
+  const auto send = [&context, request, responder, info = *queue, range = *range,
+                     most = *most](QueueLook look) {
+    send_looked_at(context, *request, responder, info, std::move(look), range, most);
   };
-  if (queue->internal || !needs_a_look(*request)) return responder.send(render(*queue, {}));
-  context.broker.queues->look_at(vhost, queue->name, [=, info = *queue](QueueLook look) {
-    responder.send_later([=, look = std::move(look)] { return render(info, look); });
+  if (queue->internal || !needs_a_look(*request)) return send({});
+  context.broker.queues->look_at(vhost, queue->name, [responder, send](QueueLook found) {
+    responder.go_on_later([send, look = std::move(found)]() mutable { send(std::move(look)); });
   });
 }
 

@@ -214,9 +214,23 @@ void HttpConnection::read_head() {
   parser_->header_limit(core_->settings.header_bytes_max);
   parser_->body_limit(core_->settings.body_bytes_max);
   stream_.expires_after(Milliseconds(core_->settings.header_timeout_ms));
-  bhttp::async_read_header(
-      stream_, buffer_, *parser_,
-      [self = shared_from_this()](error_code ec, size_t) { self->on_head(ec); });
+  parse_head(0);
+}
+
+/// Beast applies its limit to each piece of the header that arrives, so this adds them up.
+void HttpConnection::parse_head(size_t parsed_bytes) {
+  error_code ec;
+  const size_t used = parser_->put(buffer_.data(), ec);
+  buffer_.consume(used);
+  parsed_bytes += used;
+  if (parsed_bytes > core_->settings.header_bytes_max) ec = bhttp::error::header_limit;
+  if (ec != bhttp::error::need_more) return on_head(ec);
+  stream_.async_read_some(buffer_.prepare(4096),
+                          [self = shared_from_this(), parsed_bytes](error_code failure, size_t n) {
+                            if (failure) return self->on_head(failure);
+                            self->buffer_.commit(n);
+                            self->parse_head(parsed_bytes);
+                          });
 }
 
 void HttpConnection::refuse_malformed(error_code ec) {

@@ -44,6 +44,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   void shake_hands();
   void wait_for_request();
   void read_head();
+  void parse_head(size_t parsed_bytes);
   void on_head(boost::system::error_code ec);
   void on_admitted(std::optional<Response> refusal, Caller caller);
   void read_body();

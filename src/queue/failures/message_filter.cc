@@ -166,7 +166,8 @@ bool MessageFilter::names(MessageState state) const {
 
 Result<MessageFilter, std::string> MessageFilter::parse(const FilterTerms& terms, TimeOfDay day,
                                                         uint64_t now_ms) {
-  if (terms.size() > kTermsMax) return std::string("it has too many values");
+  if (terms.size() > kTermsMax)
+    return "it has too many values; at most " + std::to_string(kFilterIdsMax) + " ids are allowed";
   MessageFilter filter;
   for (const auto& [name, value] : terms) {
     if (const std::string wrong = set_term(filter, name, value, day, now_ms); !wrong.empty())

@@ -55,6 +55,7 @@ void Channel::on(const method::BasicConsume& m) {
         PeerError::connection(reply::not_allowed, "attempt to reuse consumer tag '" + tag + "'"));
   }
   if (is_reply_name(name)) return consume_replies(m, name, std::move(tag));
+  if (connection_.blocked().departed()) return;
   auto queue = connection_.vhost().open_queue(connection_.actor(), name);
   if (!queue) return connection_.fail(this, queue.error());
 
@@ -159,6 +160,7 @@ void Channel::on_cancelled(Consumer& consumer) {
 }
 
 void Channel::on(const method::BasicGet& m) {
+  if (connection_.blocked().departed()) return;
   std::string name;
   if (!resolve_queue(m.queue, name)) return;
   auto queue = connection_.vhost().open_queue(connection_.actor(), name);
@@ -168,9 +170,11 @@ void Channel::on(const method::BasicGet& m) {
       connection_.expect_reply(*this, true,
                                [queue = *queue, no_ack = m.no_ack, connection = &connection_](
                                    Channel* channel, const QueueReply& reply) {
-                                 if (channel) return channel->get_answered(queue, reply, no_ack);
+                                 if (channel && !connection->blocked().departed())
+                                   return channel->get_answered(queue, reply, no_ack);
                                  if (!reply.got) return;
-                                 // The channel is gone: the message never reached anyone.
+                                 // The channel or the client is gone: the message never reached
+                                 // anyone.
                                  QueueRef& ref = connection->queues().hold(queue);
                                  connection->queues().settle(ref, Outcome::not_delivered,
                                                              {Run{reply.got->position, 1},

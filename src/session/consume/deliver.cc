@@ -116,7 +116,7 @@ void ConnectionImpl::on_deliver(ConsumerId id, std::span<const Delivery> batch) 
   flush_later();
   consumer->queue.read_limits();
   if (!consumer->channel || !consumer->channel->open() || released_ || peer_lost_ ||
-      figures_->close_ordered.load(std::memory_order_relaxed)) [[unlikely]]
+      blocked_.departed() || figures_->close_ordered.load(std::memory_order_relaxed)) [[unlikely]]
     return refuse_deliveries(*consumer, batch);
   consumer->channel->deliver(*consumer, batch);
   delivered_up_to_ = port_.outbound().appended();

@@ -106,6 +106,7 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
   word.only_lengthens = connection_.login().of_link;
   const UnackedRun* run = unacked_.find_run(tag);
   if (!run) {
+    if (connection_.blocked().departed()) return;
     return connection_.fail(
         this, PeerError::precondition_failed("unknown delivery tag " + std::string(key)));
   }

@@ -66,7 +66,7 @@ void Channel::settle_tag(uint64_t tag, bool multiple, Outcome outcome) {
         if (entries > 0) ++run.queue->uses;
         settle_run(run, entries < 0, outcome);
       });
-  if (!known) {
+  if (!known && !connection_.blocked().departed()) {
     connection_.fail(this,
                      PeerError::precondition_failed("unknown delivery tag " + std::to_string(tag)));
   }

@@ -74,11 +74,34 @@ TEST(Patterns, MatchBytesUnlessTheyMentionUnicode) {
 }
 
 TEST(Patterns, ThoseOfEarlierReleasesWorkAlthoughPcreRefusesThem) {
-  std::string many = "^(first";
-  for (int i = 0; i < 4'000; ++i) many += "|some-service-queue-" + std::to_string(i);
-  expect_matches({{"^*", "q", true},
-                  {R"(^\x{100}$)", "Ā", true},
-                  {many + ")$", "some-service-queue-3999", true}});
+  expect_matches({{"^*", "q", true}, {R"(^\x{100}$)", "Ā", true}});
+}
+
+TEST(Patterns, StoredOnesWorkBeyondTheLimitsForNewOnes) {
+  for (const auto& [start, count] : {std::pair{"^(first", 4'000}, {"^(?!amq)(first", 1'000}}) {
+    std::string many = start;
+    for (int i = 0; i < count; ++i) many += "|some-service-queue-" + std::to_string(i);
+    many += ")$";
+    EXPECT_THAT(Pattern::compile(many).error(), HasSubstr("too large"));
+    const auto stored = Pattern::compile(many, Pattern::Source::stored);
+    ASSERT_TRUE(stored) << stored.error();
+    EXPECT_TRUE(stored->matches("some-service-queue-999"));
+    EXPECT_FALSE(stored->matches("some-service-queue-"));
+  }
+}
+
+TEST(Patterns, Re2GetsNoneThatItWouldExpandTooFar) {
+  for (const char* text : {R"(^\w{1,255}\.\d{1,10}$)", R"(^(\d{1,3}\.){3}[[:alpha:]]{2}$)"})
+    EXPECT_FALSE(Pattern::compile(text)->backtracks()) << text;
+  for (const std::string part : {"a{1,999}", "(a{1,31}){1,32}", "[[:alpha:](](a{1,31}){1,32}",
+                                 R"(\Q[\Ea{1,999})", R"(\pL\pL\pL\pL\pL\pL\pL)"}) {
+    std::string text;
+    for (int i = 0; i < 10; ++i) text += part;
+    const auto pattern = Pattern::compile(text);
+    ASSERT_TRUE(pattern) << pattern.error();
+    EXPECT_TRUE(pattern->backtracks()) << part;
+  }
+  expect_matches({{"^a{1,999}b{1,999}c{1,999}d{1,999}e{1,999}$", "abbcde", true}});
 }
 
 TEST(Patterns, OrdinaryOnesStayWithinTheLimitOnTheLongestNames) {

@@ -36,7 +36,8 @@ TEST(RuleSet, APatternNamesItsPrefix) {
       {"^a\u00e9*", "a"},          {R"(^a\d+)", "a"},       {R"(^a\(|b)", ""}};
   for (const auto& [pattern, prefix] : cases)
     EXPECT_EQ(Pattern::compile(pattern)->prefix(), prefix) << pattern;
-  EXPECT_EQ(Pattern::compile("^ab", Pattern::Case::ignored)->prefix(), "");
+  EXPECT_EQ(Pattern::compile("^ab", Pattern::Source::request, Pattern::Case::ignored)->prefix(),
+            "");
 }
 
 TEST(RuleSet, ChoosesTheSameRuleAsTryingEveryPattern) {
