@@ -17,8 +17,8 @@ USER 999:999
 VOLUME /var/lib/tarrymq /var/lib/tarrymq-backups
 EXPOSE 5672 5671 15672 15692 25672
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-# Clients reach a container from other addresses, so the default user may log in from anywhere.
-# Always set TARRYMQ_DEFAULT_PASSWORD or TARRYMQ_DEFAULT_PASSWORD_FILE.
+# Clients reach a container from other addresses, so the default user may log in from anywhere once
+# TARRYMQ_DEFAULT_PASSWORD or TARRYMQ_DEFAULT_PASSWORD_FILE gives a password.
 ENV TARRYMQ_DATA_DIR=/var/lib/tarrymq TARRYMQ_BIND=:: TARRYMQ_METRICS_PORT=15692 TARRYMQ_DEFAULT_USER_LOOPBACK_ONLY=false
 # The broker is healthy if it responds, even with HTTP 401. The check ignores alarms, because a restart does not fix them.
 # A node of a cluster is unhealthy while there is no leader, so do not let this check restart it.

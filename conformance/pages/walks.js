@@ -300,7 +300,7 @@ check('an alarm is told on every page, and on the overview with what it means', 
 });
 
 check('a default login that works from other machines is told on every page', async (world) => {
-  const broker = await Broker.make(['--default-user-loopback-only', 'false']);
+  const broker = await Broker.make(['--default-user-loopback-only', 'false', '--default-password', 'guest']);
   try {
     const { page, troubles } = await open(world.browser, broker.base);
     await log_in(page, broker.base);

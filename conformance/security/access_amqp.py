@@ -12,7 +12,7 @@ import pytest
 from harness import cases, check
 from harness.client import Client, exchange_declare, publish_args, queue_declare
 from harness.identity_provider import IdentityProvider, scopes
-from harness.wire import Delivery, Gone, short, table
+from harness.wire import Delivery, Gone, Method, short, table
 
 pytestmark = pytest.mark.core
 
@@ -346,17 +346,40 @@ def who_is_deleted_is_thrown_out(world):
     client.refused(320, "vhost 'doomed' (is|was) deleted", connection=True)
 
 
-def a_consumer_of_who_may_not_read_any_more_gets_no_more_queues(world):
-    """What it consumes it goes on to consume, as with RabbitMQ: rights are looked at when something is asked for."""
+def a_consumer_ends_with_the_right_to_read(world):
     world.user("reader", ALL, ALL, ALL)
-    client = world.client("reader")
-    queue = client.temp()
-    client.consume(1, queue, "t", no_ack=True)
-    world.rights("reader", ALL, ALL, NONE)
-    world.owner.sync()
-    client.send("", queue)
-    check(client.next(Delivery).body == b"m", "no delivery")
+    client = world.client("reader", capabilities=["consumer_cancel_notify"])
+    client.consume(1, "q", "revoked")
+    client.consume(1, "q-doomed", "kept", no_ack=True)
+    world.owner.send("", "q", b"earlier")
+    held = client.next(Delivery)
+    world.rights("reader", ALL, ALL, "doomed")
+    for _ in range(10):
+        world.owner.send("", "q")
+    world.owner.send("", "q-doomed")
+    cancel = client.next(Method)
+    check((cancel.cls, cancel.mid) == (60, 30) and b"revoked" in cancel.args, "%s" % (cancel,))
+    check(client.next(Delivery).consumer == "kept", "a later message was delivered")
+    client.ack(1, held.tag)
     client.close()
+    check(world.owner.depth(1, "q") == 10, "the later messages are not all there")
+
+
+def a_connection_ends_with_its_vhost_or_its_subscription(world):
+    topic = {"exchange": "amq.topic", "write": ALL}
+    for change, text in (
+            (lambda: world.rights("reader", ALL, ALL, "gen"), "read access to exchange 'amq.topic'"),
+            (lambda: world.http("PUT", "topic-permissions/%2F/reader", {**topic, "read": "^other"}), "topic 'news.#'"),
+            (lambda: world.http("DELETE", "permissions/%2F/reader"), "no longer has permissions")):
+        world.user("reader", ALL, ALL, ALL)
+        world.http("PUT", "topic-permissions/%2F/reader", {**topic, "read": ALL})
+        client = world.client("reader")
+        client.bind(client.temp(), "amq.topic", "news.#")
+        world.http("PUT", "topic-permissions/%2F/reader", {**topic, "read": "^news"})
+        client.sync()
+        change()
+        client.refused(320, text, connection=True)
+    world.owner.sync()
 
 
 def passwords_change(world):
@@ -372,7 +395,7 @@ def passwords_change(world):
 
 CASES = [matrix, nothing_was_done_that_was_refused, topics, log_ins, names_write_no_log_lines, vhosts,
          rights_change_while_connected, a_tag_counts_while_connected, who_is_deleted_is_thrown_out,
-         a_consumer_of_who_may_not_read_any_more_gets_no_more_queues, passwords_change]
+         a_consumer_ends_with_the_right_to_read, a_connection_ends_with_its_vhost_or_its_subscription, passwords_change]
 
 
 @cases(CASES)

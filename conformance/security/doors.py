@@ -6,20 +6,22 @@ import base64
 import json
 import re
 import socket
+import struct
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from harness import DEADLINE_S, until
+from harness import DEADLINE_S, ROOT, Broker, until
 from harness.broker import CTL
 from harness.client import Client
-from harness.wire import Gone
+from harness.wire import Gone, long, short, table
 
 pytestmark = pytest.mark.details
 
 BEHIND_PROXY = ["--http-proxy-protocol-trusted-sources", "127.0.0.0/8", "--login-failure-delay-ms", "0"]
 OPEN = "can log in from other machines with the well-known password"
+OPENED = ["--default-user-loopback-only", "false", "--default-password", "guest"]
 EVERYTHING = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
@@ -37,6 +39,55 @@ def definitions_file(broker, *users):
     path.write_text(json.dumps({"users": [{"name": name, "password": password, "tags": tags}
                                           for name, password, tags in users]}))
     return ["--load-definitions", str(path)]
+
+
+def amqp_login_from_afar(broker, password):
+    """Returns the broker's answer to the login of guest, which a proxy has passed on."""
+    properties = table({"capabilities": {"authentication_failure_close": True}})
+    login = b"\0\x0a\0\x0b" + properties + short("PLAIN") + long(b"\0guest\0" + password.encode()) + short("en_US")
+    with socket.create_connection((broker.host, broker.amqp), DEADLINE_S) as connection:
+        connection.sendall(b"PROXY TCP4 192.0.2.1 127.0.0.1 1 2\r\nAMQP\0\0\x09\x01")
+        frames = connection.makefile("rb")
+
+        def frame():
+            return frames.read(struct.unpack(">BHI", frames.read(7))[2] + 1)
+        frame()
+        connection.sendall(struct.pack(">BHI", 1, 0, len(login)) + login + b"\xce")
+        return frame()
+
+
+def test_the_default_password_works_from_afar_only_while_the_settings_give_it(broker):
+    """Each start has the data of the one before it, and the variable of the image."""
+    Path(broker.dir, "password").write_text("guest\n")
+    broker.flags += [*BEHIND_PROXY, "--proxy-protocol-trusted-sources", "127.0.0.1"]
+    for variables, working in (
+            ({}, None), ({"RABBITMQ_DEFAULT_PASS": "guest"}, "guest"), ({"TARRYMQ_DEFAULT_PASSWORD": "guest"}, "guest"),
+            ({"TARRYMQ_DEFAULT_PASSWORD_FILE": broker.dir + "/password"}, "guest"), ({"RABBITMQ_DEFAULT_PASS": ""}, None),
+            ({"TARRYMQ_CONFIG": ROOT + "/config/tarrymq.toml"}, None), ({"TARRYMQ_DEFAULT_PASSWORD": ""}, None),
+            ({"TARRYMQ_DEFAULT_PASSWORD": "first"}, "first"), ({"TARRYMQ_DEFAULT_PASSWORD": "second"}, "first")):
+        with Broker(broker.dir, *broker.flags, environment={"TARRYMQ_DEFAULT_USER_LOOPBACK_ONLY": "false", **variables}) as one:
+            for password in "guest", "", "first", "second":
+                answer = amqp_login_from_afar(one, password)
+                assert answer.startswith(b"\0\x0a\0\x1e") == (password == working), (variables, password)
+                assert (b"TARRYMQ_DEFAULT_PASSWORD" in answer) == (password == "guest" != working)
+                assert (login_from(one, "192.0.2.1", "guest:" + password) == 200) == (password == working)
+            assert (login_from(one, "127.0.0.1") == 200) == (working != "first")
+            assert one.stop() == 0
+    assert re.search("from 192.0.2.1 refused: the default password .* set TARRYMQ_DEFAULT_PASSWORD", one.log())
+
+
+def test_an_empty_default_password_stays_local(broker):
+    broker.flags += [*BEHIND_PROXY, "--default-user-loopback-only", "false", "--default-password", ""]
+    broker.start()
+    assert [login_from(broker, address, "guest:") for address in ("192.0.2.1", "127.0.0.1")] == [401, 200]
+
+
+def test_a_forwarded_request_is_not_local(broker):
+    broker.flags += ["--login-failure-delay-ms", "0"]
+    broker.start().api("users/ops", {"password": "p", "tags": "management"}, "PUT")
+    for name in "Forwarded", "via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip":
+        assert broker.request("GET", "/api/whoami", headers={name: "127.0.0.1"}).status == 401, name
+        assert broker.request("GET", "/api/whoami", headers={name: "127.0.0.1"}, login="ops:p").status == 200
 
 
 def test_guest_stays_local_when_the_default_user_changes(broker):
@@ -59,7 +110,7 @@ def test_loopback_users_stay_local_when_the_default_user_does_not(broker):
 
 
 def test_an_open_default_login_is_warned_of_while_it_lasts(broker):
-    broker.flags += ["--default-user-loopback-only", "false"]
+    broker.flags += OPENED
     broker.start()
     assert f"user 'guest' {OPEN}" in broker.log()
     for name, tags in (("ops", "administrator"), ("watcher", "monitoring")):
@@ -78,7 +129,7 @@ def test_an_open_default_login_is_warned_of_while_it_lasts(broker):
 
 
 def test_an_open_login_is_found_behind_a_slow_hash(broker):
-    broker.flags += ["--default-user-loopback-only", "false"]
+    broker.flags += OPENED
     user = {"password_hash": "$2b$04$QdaHDvh0bA62/KaeKc/tD.xqo0QTFRm.mqKnJcXFEehUc80wuIi2u",
             "hashing_algorithm": "bcrypt", "tags": "administrator"}
     broker.start().api("users/guest", user, "PUT")
@@ -87,7 +138,7 @@ def test_an_open_login_is_found_behind_a_slow_hash(broker):
 
 
 def test_a_password_from_the_definitions_of_the_start_needs_no_warning(broker):
-    broker.flags += ["--default-user-loopback-only", "false", *definitions_file(broker, ("guest", "x", "management"))]
+    broker.flags += [*OPENED, *definitions_file(broker, ("guest", "x", "management"))]
     assert OPEN not in broker.start().log()
 
 

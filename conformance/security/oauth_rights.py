@@ -2,10 +2,15 @@
 
 Run it with `tools/test conformance/security/oauth_rights.py`.
 """
+import itertools
+import subprocess
+import tomllib
+
 import pytest
 
 from examples import example
 from harness import until
+from harness.broker import CTL
 from harness.identity_provider import scopes
 from token_rig import FIXTURES, connect, new_site, publish, refusal, renew
 
@@ -19,7 +24,7 @@ PAGES = "tarrymq-pages"
 
 
 def with_role(*roles):
-    return {"realm_access": {"roles": roles}}
+    return {"realm_access": {"roles": roles}, "azp": None}
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +42,7 @@ def test_a_person_on_the_pages_gets_only_the_rights_of_roles(manual):
         manual.provider.person = {}
         browser = manual.log_in(asking=wish)
         assert manual.tags_in(browser) is None
-        assert "'scope' to oauth_additional_scopes_keys" in manual.problem_in(browser)
+        assert "give people roles" in manual.problem_in(browser)
         manual.provider.person = with_role("mq-developers") | {"sub": "worker", "client_id": "worker"}
         assert manual.tags_in(manual.log_in(asking=wish)) == ["management"]
     manual.provider.person = with_role("mq-operators")
@@ -46,12 +51,12 @@ def test_a_person_on_the_pages_gets_only_the_rights_of_roles(manual):
 
 
 @pytest.mark.parametrize("claims", [
-    {}, {"azp": PAGES}, {"client_id": "cli"}, {"sub": PAGES, "client_id": PAGES}, {"sub": None, "client_id": PAGES},
+    {"azp": None}, {"azp": PAGES}, {"client_id": "cli"}, {"sub": PAGES, "client_id": PAGES}, {"sub": None, "client_id": PAGES},
     {"sub": "cli", "client_id": "cli", "auth_time": 1}, {"sub": "cli@clients", "azp": "other"},
     {"azp": "cli", "client_id": "cli", "preferred_username": "service-account-cli"}], ids=str)
 def test_the_scopes_in_a_persons_token_count_nowhere(manual, claims):
     assert not any(manual.scopes_of(scope=wish, **claims) for wish in WISHES)
-    token, count = manual.token(**claims), manual.log_count(hint := "refused.*oauth_service_subjects.*put 'scope'")
+    token, count = manual.token(**claims), manual.log_count(hint := "refused.*oauth_service_subjects.*people need roles")
     assert refusal(connect, manual, token).startswith("closed: 530") and manual.call(token, "whoami").status == 401
     manual.logged(hint, count + 2)
     client = connect(manual, manual.token(**claims, **with_role("mq-developers")))
@@ -75,17 +80,32 @@ def test_a_token_without_a_subject_is_a_persons_if_it_names_one(manual):
     assert manual.scopes_of(scope=ADMINISTRATOR, sub=None, client_id="cli")
 
 
-def test_the_settings_say_whose_scopes_count(site):
+def converted_claims(text):
+    toml = subprocess.run([CTL, "convert_config", "-"], input=text, capture_output=True, text=True, check=True).stdout
+    return tomllib.loads(toml).get("oauth_additional_scopes_keys", "")
+
+
+def test_no_person_gets_a_right_by_asking_unless_the_settings_name_scope(site):
+    rabbitmq = "auth_backends.1 = oauth2\nauth_oauth2.issuer = https://p\nauth_oauth2.resource_server_id = tarrymq\n"
+    lavinmq = "[main]\nauth_backends = oauth\n[oauth]\nissuer = https://p\naudience = tarrymq\n"
+    files = [rabbitmq + pages + claims for pages in ("", "management.oauth_enabled = true\nmanagement.oauth_client_id = p\n")
+             for claims in ("", *(f"auth_oauth2.additional_scopes_key = {one}" for one in ("roles", "scope", "scp scope")))]
+    files += [lavinmq + more for more in ("", "client_id = p", "additional_scopes_keys = scope, groups")]
+    people = [{"azp": None, name: client, **mark} for name in ("azp", "client_id", "cid", "appid")
+              for client in (PAGES, "wiki") for mark in ({}, {"auth_time": 1})] + [{"azp": None}]
+    wish = ["mq-operators", ADMINISTRATOR, scopes("read:*/*")]
+    asked = {"scope": " ".join(wish), "scp": wish, "scopes": wish}
     site.start()
-    for claims, pages, other_client in (("", False, True), ("roles", False, False), ("roles,scope", True, True)):
-        site.reload(oauth_additional_scopes_keys=claims, oauth_client_id=PAGES, oauth_pages_url=site.pages)
-        assert (site.tags_in(site.log_in(asking=ADMINISTRATOR)) == ["administrator"]) == pages
-        for name in "azp", "client_id", "cid", "appid":
-            assert bool(site.scopes_of(scope=ADMINISTRATOR, **{name: PAGES})) == pages
-        assert bool(site.scopes_of(scope=ADMINISTRATOR, azp="cli")) == other_client
-        step = rights_step(site)
-        assert step["ok"] and step.get("warning", False) == other_client
-        assert "oauth_additional_scopes_keys" in step["text"]
+    for claims, has_pages in itertools.product({"", "roles", "scp,scopes", *map(converted_claims, files)}, (False, True)):
+        pages = {"oauth_client_id": PAGES, "oauth_pages_url": site.pages} if has_pages else {}
+        site.reload(oauth_additional_scopes_keys=claims, oauth_aliases=OPERATORS, **pages)
+        assert [person for person in people if site.scopes_of(**asked, **person)] == [], claims
+        assert not has_pages or site.tags_in(site.log_in(asking=asked["scope"])) is None, claims
+        assert site.scopes_of(**asked, client_id="operator") == {"tag:administrator", "read:*/*"}, claims
+        assert "warning" not in rights_step(site)
+    site.reload(oauth_additional_scopes_keys="scope", oauth_client_id=PAGES, oauth_pages_url=site.pages)
+    assert all(site.scopes_of(**asked, **person) for person in people) and rights_step(site)["warning"]
+    assert site.tags_in(site.log_in(asking=ADMINISTRATOR)) == ["administrator"]
 
 
 def test_every_claim_that_repeats_the_request_counts_only_for_services(site):
@@ -93,10 +113,10 @@ def test_every_claim_that_repeats_the_request_counts_only_for_services(site):
                oauth_aliases=OPERATORS + "; own = read:*/{scope}")
     for claims in ({"scp": [ADMINISTRATOR]}, {"scp": "openid mq-operators"}, {"scopes": ["mq-operators"]},
                    {"scope": {"tarrymq": "tag:administrator"}}, {"authorization_details": [{"actions": WISHES}]}):
-        assert not site.scopes_of(**claims)
+        assert not site.scopes_of(**claims, azp=None)
         assert site.scopes_of(**claims, client_id="operator") == {"tag:administrator"}
     assert not site.scopes_of(roles=dict.fromkeys(WISHES, ADMINISTRATOR))
-    assert site.scopes_of(roles=["own"], scope="secrets") == {"read:*/{scope}"}
+    assert site.scopes_of(roles=["own"], scope="secrets", azp=None) == {"read:*/{scope}"}
 
 
 def test_groups_roles_and_assigned_scopes_are_kept_apart(site):

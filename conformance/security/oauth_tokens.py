@@ -147,7 +147,7 @@ def test_only_a_plain_access_token_logs_in(shared):
 
 
 def test_a9_the_name_is_the_first_text_among_the_claims(site):
-    site.ready(oauth_username_claims=["upn", "email"])
+    site.ready(oauth_username_claims=["upn", "email"], oauth_additional_scopes_keys="scope")
     claims = {"upn": "Größe <b>", "email": "e", "sub": "s", "client_id": "c"}
     for (claim, name), no_name in zip(list(claims.items()), (["u"], "", 7, None)):
         assert site.admits(site.token(**claims)) == name

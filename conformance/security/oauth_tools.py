@@ -48,7 +48,7 @@ def report(broker, token, login=None):
 
 def test_check_oauth_says_what_a_token_allows(site, provider):
     assert re.findall(r"(?m)^(\w+) +(\w+)", ctl(site, "check_oauth")[0]) == [
-        ("ok", "settings"), ("WARNING", "rights"), ("ok", "discovery"), ("ok", "keys"), ("ok", "pages")]
+        ("ok", "settings"), ("ok", "rights"), ("ok", "discovery"), ("ok", "keys"), ("ok", "pages")]
     token = provider.token(sub="a\x1b[2J", scope=scopes("read:%2F/a*") + " rabbitmq.write:*/*", exp=4102444800)
     out, _ = ctl(site, "check_oauth", "--token", "-", given=token.encode())
     for line in "user +a", "expires +2100-01-01", r"allows +read:%2F/a\*", "vhost +/", "ignored .*rabbitmq.write":
@@ -192,7 +192,7 @@ def test_the_keys_of_rabbitmq_give_the_same_rights(provider, tmp_path):
         management.oauth_client_secret = hidden""")
     for cause in "HS256 is not", "always verified", "'tag:administrator' is left", "one resource", "oauth_pages_url":
         assert cause in remarks
-    assert "added 'scope'" in remarks and settings["oauth_additional_scopes_keys"] == "roles,realm_access.roles,scope"
+    assert "only for services" in remarks and settings["oauth_additional_scopes_keys"] == "roles,realm_access.roles"
     assert "hidden" not in remarks and settings["oauth_client_secret"] == "hidden"
     token = provider.token(aud="mq", name="n", email="e", roles=["dev"], realm_access={"roles": ["api://cn=a;b.c"]})
     with broker:
@@ -210,7 +210,7 @@ def test_without_an_issuer_the_log_names_it(provider, tmp_path):
         auth_oauth2.resource_server_id = tarrymq
         auth_oauth2.default_key = first
         auth_oauth2.signing_keys.first = {tmp_path}/key.pem""")
-    assert re.fullmatch("auth_oauth2.issuer: no token works until you set oauth_issuer.*\n", remarks)
+    assert re.fullmatch("auth_oauth2.issuer: no token works until you set oauth_issuer.*\n.*only for services.*\n", remarks)
     with broker:
         assert broker.request("GET", "/api/whoami", headers=bearer(provider.token())).status == 401
         broker.logged(f"its issuer .*{provider.issuer}")
@@ -232,5 +232,5 @@ def test_the_keys_of_lavinmq_give_the_same_rights(provider, tmp_path):
     with broker:
         shown = report(broker, provider.token(aud="mq", email="e", scope="read:*/*"))
         assert (shown["user"], shown["scopes"]) == ("e", ["read:*/*"])
-        assert re.fullmatch("oauth: added 'scope' to oauth_additional_scopes_keys.*\n", remarks)
+        assert re.fullmatch("oauth: here, the claim scope counts only for services.*\n", remarks)
         assert "http://localhost:1/mq/oauth/callback" in ctl(broker, "check_oauth")[0]

@@ -18,7 +18,8 @@ from proxy_headers import BAD, GOOD, START, tcp4, tcp6, v2
 
 pytestmark = pytest.mark.clients
 
-TRUSTED = ("--proxy-protocol-trusted-sources", "10.0.0.0/8, 127.0.0.0/8", "--default-user-loopback-only", "false")
+TRUSTED = ("--proxy-protocol-trusted-sources", "10.0.0.0/8, 127.0.0.0/8", "--default-user-loopback-only", "false",
+           "--default-password", "guest")
 
 
 def ended(s):

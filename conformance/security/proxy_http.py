@@ -20,7 +20,7 @@ from proxy_headers import BAD, GOOD, tcp4, tcp6, v2
 pytestmark = pytest.mark.clients
 
 TRUSTED = ("--http-proxy-protocol-trusted-sources", "10.0.0.0/8, 127.0.0.0/8", "--login-failure-delay-ms", "0")
-FROM_AFAR = ("--default-user-loopback-only", "false")
+FROM_AFAR = ("--default-user-loopback-only", "false", "--default-password", "guest")
 
 
 def request(path="/api/whoami", password="guest"):

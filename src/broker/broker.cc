@@ -47,6 +47,7 @@ class BrokerImpl final : public Broker {
     auto recovered = recover_broker(core_);
     if (!recovered) return recovered;
     core_.registry.mutex.set_required(true);
+    replace_unchosen_password(core_);
     {
       std::shared_lock lock(core_.registry.mutex);
       for (const auto& [name, user] : *core_.registry.users) core_.open_logins.note(core_, user);

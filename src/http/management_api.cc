@@ -25,8 +25,9 @@ namespace {
 
 /// With the challenge that clients wait for, but not for a script of our own pages: a browser would
 /// open its own dialog and remember what is typed there.
-Response unauthorised(const Request& head) {
-  Response response = Response::error(401, "not_authorised", "Login failed");
+Response unauthorised(const Request& head, std::string_view hint = {}) {
+  Response response = Response::error(
+      401, "not_authorised", hint.empty() ? "Login failed" : "Login failed." + std::string(hint));
   if (head.fetch_site == "same-origin") return response;
   // RabbitMQ's realm: libraries (Perl's LWP) keep a password for that name.
   response.headers.emplace_back("WWW-Authenticate",
@@ -217,8 +218,8 @@ void ManagementApi::admit(Request& head, Admitted done) {
   if (match.route->vhost_capture) vhost = head.captures.at(*match.route->vhost_capture);
   const auto let_in = [this, done, route = match.route, vhost,
                        address = head.peer_host](Caller caller) {
-    auto refusal = route_refusal(context_, *route, vhost, caller, address);
-    done(std::move(refusal), std::move(caller));
+    auto forbidden = route_refusal(context_, *route, vhost, caller, address);
+    done(std::move(forbidden), std::move(caller));
   };
   // The cookie comes first, because a proxy may add a password.
   if (const std::string id = page_session_of(context_, head); !id.empty()) {
@@ -243,9 +244,10 @@ void ManagementApi::admit(Request& head, Admitted done) {
   }
   const LoginOrigin from{head.peer_host, head.peer_loopback,
                          local_names_.contains(head.host, head.via_node) ? "" : head.host};
+  const Response refusal = unauthorised(head, refusal_hint(credentials->second, from));
   context_.broker.users->log_in(
       std::move(credentials->first), std::move(credentials->second), from,
-      [done, let_in, refusal = unauthorised(head)](std::optional<UserInfo> user) {
+      [done, let_in, refusal](std::optional<UserInfo> user) {
         user ? let_in({user->name, user->tags, user->token}) : done(refusal, {});
       });
 }

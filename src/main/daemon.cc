@@ -223,6 +223,7 @@ std::string Daemon::open() {
   broker_options.loopback_users = setting_items(settings_.loopback_users);
   broker_options.default_user = settings_.default_user;
   broker_options.default_password = settings_.default_password;
+  broker_options.gives_default_password = settings_.gives_default_password;
   broker_options.default_user_loopback_only = settings_.default_user_loopback_only;
   broker_options.login_failure_delay_ms = static_cast<uint32_t>(settings_.login_failure_delay_ms);
   broker_options.login_failures_per_minute =

@@ -35,7 +35,7 @@ void close_descriptors_except(const std::vector<int>& kept) {
 
 }  // namespace
 
-SelfRestart::SelfRestart(char** argv) : argv_(argv) {
+SelfRestart::SelfRestart(int argc, char** argv) : arguments_(argv, argv + argc) {
   const char* left = ::getenv(kRestartVariable);
   std::istringstream in(left != nullptr ? left : "");
   pid_t pid = 0;
@@ -85,8 +85,11 @@ std::string SelfRestart::execute(const cluster::RestartNote& note) const {
   std::vector<char*> environment{variable.data()};
   for (char** at = environ; *at != nullptr; ++at) environment.push_back(*at);
   environment.push_back(nullptr);
-  ::execve("/proc/self/exe", argv_, environment.data());
-  ::execvpe(argv_[0], argv_, environment.data());  // for a system without /proc
+  std::vector<std::string> words = arguments_;
+  std::vector<char*> argv(words.size() + 1);
+  std::ranges::transform(words, argv.begin(), [](std::string& word) { return word.data(); });
+  ::execve("/proc/self/exe", argv.data(), environment.data());
+  ::execvpe(argv[0], argv.data(), environment.data());  // for a system without /proc
   return "cannot start the program anew: " + std::generic_category().message(errno);
 }
 

@@ -13,7 +13,7 @@ class SelfRestart {
  public:
   /// Call it first in main(). After a restart, it closes the descriptors that the old process has
   /// opened. Those that the process has inherited from its parent stay open.
-  explicit SelfRestart(char** argv);
+  SelfRestart(int argc, char** argv);
 
   /// Reports whether this process has come from execute(), and not from an operator's start.
   bool has_restarted() const { return restarted_; }
@@ -27,7 +27,7 @@ class SelfRestart {
   void cut_connections() const;
 
  private:
-  char** const argv_;
+  const std::vector<std::string> arguments_;  // main() hides the secrets in its own.
   std::string name_;  // of the process, as `ps` shows it
   std::vector<int> inherited_;
   cluster::RestartNote note_;

@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <optional>
+#include <span>
 #include <utility>
 
 #include "main/cluster_process.h"
@@ -20,6 +21,7 @@
 #include "tarrymq/broker/going_back.h"
 #include "tarrymq/cluster/membership.h"
 #include "tarrymq/io/listening.h"
+#include "tarrymq/io/privacy.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/settings/cluster_settings.h"
 
@@ -64,6 +66,40 @@ std::string check_nested_data(const std::string& data_dir) {
   return "";
 }
 
+/// The definitions of older releases, and data that was copied without its modes, are open to
+/// everybody. The data directory itself may serve other purposes, so it keeps its mode.
+void close_data_to_others(const std::string& data_dir) {
+  namespace fs = std::filesystem;
+  const auto close = [](const fs::path& path) {
+    std::error_code error;
+    const fs::file_status status = fs::status(path, error);
+    if (error || (status.permissions() & fs::perms::others_all) == fs::perms::none) return;
+    fs::permissions(path, fs::perms::others_all, fs::perm_options::remove, error);
+    if (error)
+      log_for("main")->warn("cannot close {} to other users: {}", path.string(), error.message());
+  };
+  const fs::path top(data_dir);
+  for (const char* name : {"definitions-and-index", "queues", "journal", "bodies", "transient",
+                           "spare", "originals", "set-aside", "backup-links"})
+    close(top / name);
+  std::error_code error;
+  for (fs::recursive_directory_iterator it(top / "definitions-and-index", error), end; it != end;
+       it.increment(error))
+    close(it->path());
+}
+
+/// The other flags stay, because the image's health check reads them.
+void hide_secret_flags(std::span<char*> words) {
+  for (size_t i = 1; i < words.size(); ++i) {
+    const std::string_view word = words[i], flag = word.substr(0, word.find('='));
+    if (flag != "--default-password" && flag != "--oauth-client-secret") continue;
+    if (flag != word)
+      hide_argument(words[i] + flag.size() + 1);
+    else if (i + 1 < words.size())
+      hide_argument(words[++i]);
+  }
+}
+
 int run(const CommandLine& command_line, const SelfRestart& self) {
   block_signals();
   std::optional<StartWatch> watch(std::in_place);
@@ -75,6 +111,7 @@ int run(const CommandLine& command_line, const SelfRestart& self) {
     return fail(kExitRefused, error);
   if (const std::string error = check_nested_data(settings->data_dir); !error.empty())
     return fail(kExitRefused, error);
+  close_data_to_others(settings->data_dir);
   raise_descriptor_limit();
   grow_descriptor_table();
   const SystemClock clock;
@@ -164,8 +201,10 @@ int print_login(const CommandLine& command_line) {
 }  // namespace tarry
 
 int main(int argc, char** argv) {
-  const tarry::SelfRestart self(argv);
+  const tarry::SelfRestart self(argc, argv);
+  tarry::keep_new_files_private();
   auto command_line = tarry::read_command_line(argc, argv);
+  tarry::hide_secret_flags({argv, argv + argc});
   using Action = tarry::CommandLine::Action;
   if (command_line.action == Action::run) return tarry::run(command_line, self);
   if (command_line.action == Action::demo) return tarry::run_demo(command_line.flags);

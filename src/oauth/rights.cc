@@ -65,12 +65,7 @@ bool trusts_all_scopes(const Config& config) {
 }
 
 bool asked_scopes_count(const Json& claims, const Config& config, Bearer bearer) {
-  if (trusts_all_scopes(config)) return true;
-  if (bearer == Bearer::pages) return false;
-  if (is_of_a_service(claims, config)) return true;
-  // Such settings leave most tokens nothing but scopes, and not every service has a mark.
-  return config.additional_scopes_keys.empty() &&
-         (config.client_id.empty() || client_of(claims) != config.client_id);
+  return trusts_all_scopes(config) || (bearer != Bearer::pages && is_of_a_service(claims, config));
 }
 
 /// Why a word grants nothing although it has the form. The hint must fit into a reply of AMQP.
@@ -78,10 +73,10 @@ struct Withholding {
   const char *why, *hint;
 };
 constexpr Withholding kAskedWord{
-    "a person could have asked for it; list the sub of a service in oauth_service_subjects, or add "
-    "'scope' to oauth_additional_scopes_keys if the provider checks each person's scopes",
-    "; scopes count for services (oauth_service_subjects); put 'scope' in "
-    "oauth_additional_scopes_keys only if the provider checks them"};
+    "a person could have asked for it; give people roles, and list the sub of a service in "
+    "oauth_service_subjects",
+    "; scopes count only for services (oauth_service_subjects), and people need roles "
+    "(oauth_additional_scopes_keys)"};
 constexpr Withholding kNamedLikeScope{
     "a group or a name counts only as an alias in oauth_aliases",
     "; a group or a name counts only as an alias in oauth_aliases"};
@@ -242,27 +237,16 @@ Rights read_rights(const Json& claims, const Config& config, Bearer bearer) {
 }
 
 OAuthStep describe_rights(const Config& config) {
-  const std::string risk =
-      ", so a person can get any right by asking for it, unless the provider checks each person's "
-      "scopes; ";
   if (trusts_all_scopes(config)) {
     return {"rights", true,
-            "oauth_additional_scopes_keys has 'scope'" + risk +
-                "without that word, the scopes of services still count",
+            "oauth_additional_scopes_keys has 'scope', so a person can get any right by asking for "
+            "it, unless the provider checks each person's scopes; without that word, the scopes of "
+            "services still count",
             true};
   }
-  if (config.additional_scopes_keys.empty()) {
-    return {"rights", true,
-            "the scopes of every client but the pages count" + risk +
-                "once oauth_additional_scopes_keys names a claim, such as roles, only those of "
-                "services do",
-            true};
-  }
-  return {
-      "rights", true,
-      "people get rights only from roles and groups; scopes count for services, which the token "
-      "or oauth_service_subjects marks as such, and for people only with 'scope' in "
-      "oauth_additional_scopes_keys"};
+  return {"rights", true,
+          "people get rights only from roles and groups (oauth_additional_scopes_keys); scopes "
+          "count for services, which the token or oauth_service_subjects marks as such"};
 }
 
 std::string_view client_of(const Json& claims) {

@@ -95,7 +95,7 @@ class Channel {
   friend class ChannelEnding;
   friend class IdTraffic;
   friend class Rejections;
-  friend class TokenWatch;
+  friend class RightsSweep;
 
   struct Content {
     enum class State : uint8_t { none, header, body } state = State::none;

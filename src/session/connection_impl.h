@@ -337,8 +337,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // handshake.cc
   size_t on_protocol_header(ByteSpan bytes);
   void on(const method::ConnectionStartOk& m);
-  void log_in_answered(std::unique_ptr<Login> login);
-  void refuse_log_in();
+  void log_in_answered(std::unique_ptr<Login> login, std::string_view hint);
+  void refuse_log_in(std::string_view hint = {});
   /// Returns the limit for a frame that is above frame_max. Clients cannot split a token, which is
   /// often longer than the frames before connection.tune.
   uint32_t limit_of_large(ByteSpan frame) const {

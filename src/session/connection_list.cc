@@ -6,6 +6,7 @@
 
 #include "session/connection_impl.h"
 #include "session/connection_index.h"
+#include "session/rights_sweep.h"
 #include "tarrymq/runtime/slices.h"
 
 namespace tarry {
@@ -261,6 +262,28 @@ void ConnectionList::close_of_user(std::string_view user, uint16_t code, const s
 void ConnectionList::close_of_vhost(std::string_view vhost, uint16_t code,
                                     const std::string& text) {
   close_each(of_vhost(vhost), {code, text});
+}
+
+bool ConnectionList::follow_rights(std::string_view user, std::string_view vhost) {
+  const auto sweep = [state = state_](ConnectionImpl* connection) {
+    if (!connection) return state->end_close();
+    RightsSweep::start(*connection);
+    connection->after_jobs([state] { state->end_close(); });
+  };
+  const auto in_slice = [sweep](ConnectionImpl* connection) {
+    if (!connection) return sweep(nullptr);
+    connection->shard().post_slice([sweep, pin = connection->pin()] { sweep(*pin); });
+  };
+  bool any = false;
+  std::lock_guard lock(state_->mutex);
+  for (const auto& figures : state_->by_user.find(user)) {
+    const ConnectionInfo& info = figures->info;
+    if (info.by_token() || info.vhost != vhost) continue;
+    any = true;
+    ++state_->closes_under_way;
+    post_to_connection(*state_->entries.at(info.id).home, info.id, in_slice);
+  }
+  return any;
 }
 
 void ConnectionList::State::end_close() {

@@ -107,16 +107,19 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
     capability_blocked_ = announced("connection.blocked");
     capability_auth_close_ = announced("authentication_failure_close");
   }
-  auto answered =
-      while_alive([this](std::unique_ptr<Login> login) { log_in_answered(std::move(login)); });
+  const auto answered = [this](std::string_view hint = {}) {
+    return while_alive(
+        [this, hint](std::unique_ptr<Login> login) { log_in_answered(std::move(login), hint); });
+  };
   LoginOrigin from{peer_.host, peer_.loopback, "", peer_.link_owner.has_value()};
   if (peer_.link_owner || (m.mechanism == "EXTERNAL" && peer_.tls && peer_.tls->user)) {
     state_ = State::logging_in;
     begin_wait();
     if (peer_.link_owner == "")
-      return answered(std::make_unique<Login>(Login{.user = "tarry-import", .unrestricted = true}));
+      return answered()(
+          std::make_unique<Login>(Login{.user = "tarry-import", .unrestricted = true}));
     return access_.log_in_verified(peer_.link_owner ? *peer_.link_owner : *peer_.tls->user,
-                                   std::move(from), std::move(answered));
+                                   std::move(from), answered());
   }
   Credentials credentials;
   bool parsed = false;
@@ -135,11 +138,12 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
   }
   state_ = State::logging_in;
   begin_wait();
+  const std::string_view hint = refusal_hint(credentials.password, from);
   access_.log_in(std::move(credentials.user), std::move(credentials.password), std::move(from),
-                 std::move(answered));
+                 answered(hint));
 }
 
-void ConnectionImpl::log_in_answered(std::unique_ptr<Login> login) {
+void ConnectionImpl::log_in_answered(std::unique_ptr<Login> login, std::string_view hint) {
   if (state_ == State::logging_in) {
     if (login) {
       login_ = std::move(login);
@@ -151,16 +155,17 @@ void ConnectionImpl::log_in_answered(std::unique_ptr<Login> login) {
                                      settings_.heartbeat_s});
     } else {
       method_ = method_id::connection_start_ok;
-      refuse_log_in();
+      refuse_log_in(hint);
     }
   }
   end_wait();
 }
 
-void ConnectionImpl::refuse_log_in() {
+void ConnectionImpl::refuse_log_in(std::string_view hint) {
   if (!capability_auth_close_) return end();
   fail_with(reply::access_refused, "Login was refused using authentication mechanism " +
-                                       mechanism_ + ". For details see the broker logfile.");
+                                       mechanism_ + ". For details see the broker logfile." +
+                                       std::string(hint));
 }
 
 void ConnectionImpl::on(const method::ConnectionTuneOk& m) {

@@ -1,6 +1,7 @@
 #include "session/token_watch.h"
 
 #include "session/connection_impl.h"
+#include "session/rights_sweep.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/printable.h"
 
@@ -47,55 +48,16 @@ void TokenWatch::renew(std::string_view token) {
       login_.token_ends_ms = renewed->token_ends_ms;
       has_warned_ = false;
       timer_.schedule_in(0);
-      apply_rights();
+      RightsSweep::start(connection_);
+      connection_.after_jobs([this] {
+        if (connection_.running()) connection_.send(0, method::ConnectionUpdateSecretOk{});
+      });
     }
     connection_.end_wait();
   };
   connection_.begin_wait();
   access_.renew(login_, connection_.vhost().name(), std::string(token),
                 connection_.while_alive(answered));
-}
-
-void TokenWatch::apply_rights() {
-  connection_.start_job([this, numbers = connection_.channel_numbers(),
-                         ids = std::vector<ConsumerId>()](Slice& slice) mutable {
-    for (; connection_.running(); slice.spend(Slice::kStepsOfCommand)) {
-      if (!slice.has_room()) return false;
-      if (!ids.empty()) {
-        if (ChannelConsumer* consumer = connection_.find_consumer(ids.back()))
-          cancel_unless_allowed(*consumer);
-        ids.pop_back();
-      } else if (!numbers.empty()) {
-        if (Channel* channel = connection_.channel(numbers.back())) {
-          channel->routes_.clear(0);
-          for (const auto& [tag, consumer] : channel->consumers()) ids.push_back(consumer->id);
-        }
-        numbers.pop_back();
-      } else {
-        connection_.send(0, method::ConnectionUpdateSecretOk{});
-        break;
-      }
-    }
-    return true;
-  });
-}
-
-/// The client may still settle what the consumer has received.
-void TokenWatch::cancel_unless_allowed(ChannelConsumer& consumer) {
-  Channel* channel = consumer.channel;
-  if (channel == nullptr || !channel->open()) return;
-  const auto queue = consumer.queue.handle;
-  const PeerError error =
-      connection_.vhost().open_queue(connection_.actor(), queue->identity.name).error();
-  if (error.code != reply::access_refused) return;
-  log_for("session")->warn("{}: a consumer was cancelled because of its new token: {}",
-                           connection_.name(), error.text);
-  if (connection_.client_takes_cancel())
-    connection_.send(channel->number, method::BasicCancel{consumer.tag, true});
-  channel->end_consumer(consumer);
-  connection_.queues().flush();
-  const auto drop = [this, id = consumer.id](const QueueReply&) { connection_.drop_consumer(id); };
-  queue->cancel(consumer.id, connection_.requester(), connection_.expect_reply(drop));
 }
 
 }  // namespace tarry

@@ -3,7 +3,6 @@
 #include <string_view>
 
 #include "session/connection_timers.h"
-#include "session/consume/consumer.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -21,9 +20,6 @@ class TokenWatch {
 
  private:
   void check_time();
-  /// Makes the channels and consumers follow the new rights.
-  void apply_rights();
-  void cancel_unless_allowed(ChannelConsumer& consumer);
 
   ConnectionImpl& connection_;
   AccessPort& access_;

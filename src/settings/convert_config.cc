@@ -267,7 +267,7 @@ class Conversion : ConversionState {
     if (is_set("default_password")) return;
     if (!lost) {
       return remark(open->second.key,
-                    "the default user can log in from anywhere with the password guest; set "
+                    "the default user can log in from other machines once you set "
                     "default_password");
     }
     remark(open->second.key, "set default_user_loopback_only = false once default_password is set");

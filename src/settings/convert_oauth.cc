@@ -51,7 +51,7 @@ class OAuthConversion : public ConversionState {
     }
     is_rabbitmq_ ? convert_rabbitmq() : convert_lavinmq();
     convert_issuer();
-    keep_scopes_of_people();
+    keep_scopes_for_services();
     if (backends.contains("local")) return;
     if (is_set("oauth_issuer")) return require("auth_backends", "oauth", key);
     settings_.erase("default_user_loopback_only");
@@ -212,7 +212,6 @@ class OAuthConversion : public ConversionState {
   void convert_client(const std::string& key) {
     const std::string client = take(key).value_or("");
     if (client.empty()) return;
-    has_pages_ = true;
     if (!is_rabbitmq_) rename_url("oauth.mgmt_base_url", "oauth_pages_url");
     if (is_set("oauth_pages_url")) set("oauth_client_id", client, key);
     if (is_set("oauth_client_id")) return;
@@ -222,21 +221,23 @@ class OAuthConversion : public ConversionState {
                     "/oauth/callback below that URL");
   }
 
-  /// The other brokers believe everybody's scopes, which here needs a word of its own.
-  void keep_scopes_of_people() {
+  /// The other brokers believe everybody's scopes. Here the word `scope` would let people choose
+  /// their rights, so it is never converted.
+  void keep_scopes_for_services() {
     constexpr std::string_view kName = "oauth_additional_scopes_keys";
-    std::string claims = text_of(kName);
-    if ((claims.empty() && !has_pages_) || std::ranges::count(setting_items(claims), "scope") > 0)
-      return;
     const std::string key = is_set(kName) ? settings_.at(kName).key : top_;
+    std::string claims;
+    for (const std::string& claim : setting_items(text_of(kName))) {
+      if (claim != "scope") add_to_list(claims, claim);
+    }
+    settings_.erase(kName);
+    if (!claims.empty()) set(kName, claims, key);
     if (in_lower_case(claims).find("group") != std::string::npos)
       remark(key, "here, a group counts only as an alias in oauth_aliases, not as a scope");
-    add_to_list(claims, "scope");
-    settings_.erase(kName);
-    set(kName, claims, key);
-    remark(key,
-           "added 'scope' to oauth_additional_scopes_keys, so that people keep their scopes; "
-           "remove it unless the provider checks who may ask for which scope");
+    if (!is_set("oauth_issuer")) return;
+    remark(top_,
+           "here, the claim scope counts only for services; give people roles, and name their "
+           "claim in oauth_additional_scopes_keys");
   }
 
   void convert_issuer() {
@@ -259,7 +260,6 @@ class OAuthConversion : public ConversionState {
 
   const bool is_rabbitmq_ = file_.format == ForeignFile::Format::rabbitmq;
   const std::string top_ = is_rabbitmq_ ? "auth_oauth2" : "oauth";
-  bool has_pages_ = false;
   std::string lacking_;  // a setting without which no token may work
 };
 

@@ -39,9 +39,9 @@ std::vector<SettingRow> oauth_setting_rows() {
       "Text with which the scopes for this broker begin. It may be empty, and {id} stands for "
       "oauth_resource_server_id.");
   add_list("oauth_additional_scopes_keys", &Settings::oauth_additional_scopes_keys, "",
-           "Claims with roles or groups, such as realm_access.roles, separated by commas. Once it "
-           "names one, the claims scope and scp count only for services. Add scope only if the "
-           "provider checks which scopes each person may have.");
+           "Claims with roles or groups, such as realm_access.roles, separated by commas. "
+           "The claims scope and scp count only for services. Add scope only if the provider "
+           "checks which scopes each person may have.");
   add_list("oauth_service_subjects", &Settings::oauth_service_subjects, "",
            "Subjects (sub) of services whose scopes count although their tokens do not show that "
            "they are services, separated by commas.");

@@ -148,6 +148,14 @@ bool layer_sets(const SettingLayer& layer, std::string_view name) {
   return std::ranges::count(layer.values, name, &std::pair<std::string, std::string>::first) > 0;
 }
 
+/// A copy of config/tarrymq.toml has the password guest, but only for this machine.
+bool repeats_default_login(const SettingLayer& layer) {
+  const auto has = [&](const char* name, const char* value) {
+    return std::ranges::count(layer.values, std::pair<std::string, std::string>(name, value)) > 0;
+  };
+  return has("default_password", "guest") && has("default_user_loopback_only", "true");
+}
+
 /// Kubernetes and Docker's links make up variables after the name of a service, which may be
 /// tarrymq or tarrymq-metrics. `name` is in lower case.
 bool is_link_variable(std::string name, std::string_view value) {
@@ -229,7 +237,10 @@ Result<Settings, SettingError> resolve_settings(std::span<const SettingLayer> la
     }
   }
   for (const auto& layer : layers) {
-    if (layer_sets(layer, "default_password")) settings.default_password_file.clear();
+    if (layer_sets(layer, "default_password")) {
+      settings.default_password_file.clear();
+      settings.gives_default_password = !repeats_default_login(layer);
+    }
     for (const auto& [name, value] : layer.values) {
       const SettingRow* row = find_setting_row(name);
       if (!row) return SettingError{unknown_name(name, layer.source)};
@@ -246,6 +257,7 @@ Result<Settings, SettingError> read_default_password(Settings settings) {
   const auto lines = read_secret_file(path, SecretLines::one);
   if (!lines) return setting_error("default_password_file", path, lines.error().cause);
   settings.default_password = lines->front();
+  settings.gives_default_password = true;
   return settings;
 }
 

@@ -412,7 +412,8 @@ const SettingRow kRows[] = {
      .may_be_empty = true},
     {.name = "default_password",
      .unit = "",
-     .text = "Password that default_user is created with.",
+     .text = "Password that default_user is created with. The password guest works from other "
+             "machines only while a setting gives it.",
      .field = &S::default_password,
      .default_text = "guest",
      .may_be_empty = true},

@@ -30,9 +30,8 @@ from steps import LONG_LEASE_S, LONG_TIMEOUT_MS
 pytestmark = pytest.mark.cluster
 
 ODD_TEXT = "a \"b\" \\n 'c' #d: {{ .e }} $(POD) <no value> \u00e9\U0001f600\x7f\t\n---\nbind = 'f'"
-# The tests' clients log in as guest.
-GUEST = {"users": [{"name": "guest", "password": "guest", "tags": ["administrator"]}],
-         "permissions": [{"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}]}
+USERS = {"users": [{"name": "app", "password": "secret", "tags": ["administrator"]}],
+         "permissions": [{"user": "app", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}]}
 SERVICE_MONITORS = {
     "metadata": {"name": "servicemonitors.monitoring.coreos.com"},
     "spec": {"group": "monitoring.coreos.com", "scope": "Namespaced",
@@ -208,10 +207,10 @@ def one_node_with_tls_and_definitions(cluster: Cluster) -> None:
     with Kubernetes(cluster) as kube, Kubelet(kube) as kubelet:
         name, user, pipes = "one-tarrymq", "ad min+@$(POD)/\u00e9", []
         kube.add_certificate("certificate", "broker", "DNS:broker")
-        kube.add_secret("guest", {"guest.json": json.dumps(GUEST)})
+        kube.add_secret("users", {"users.json": json.dumps(USERS)})
         queue = {"vhost": "/", "name": "<a> \"b\"", "arguments": {"x-max-length-bytes": 10_000_000_000}}
         values = {"auth": {"username": user}, "tls": {"existingSecret": "certificate", "only": True},
-                  "definitions": {"queues": [queue]}, "existingDefinitionsSecret": "guest",
+                  "definitions": {"queues": [queue]}, "existingDefinitionsSecret": "users",
                   "settings": {"memory_limit_bytes": 2**32, "tls_min_version": 1.3}}
         kubelet.before_start = lambda pod: pipes.append(hold_recovery(pod))
         kube.deploy("one", values)
@@ -231,9 +230,10 @@ def one_node_with_tls_and_definitions(cluster: Cluster) -> None:
 
         check(api("queues/%2F/" + quote(queue["name"]))["arguments"] == queue["arguments"], "the queue differs")
         check(api("nodes")[0]["mem_limit"] == 2**32, "the memory limit differs")
-        messages = Messages().add(pod, port=ports["amqps"], tls=trust)
+        way_in = {"port": ports["amqps"], "tls": trust, "user": "app", "password": "secret"}
+        messages = Messages().add(pod, **way_in)
         pod.execute("tarrymqctl", "--insecure", "backup", "/var/lib/tarrymq-backups/today")
-        messages.add(pod, port=ports["amqps"], tls=trust)
+        messages.add(pod, **way_in)
 
         values["definitions"] = json.dumps({"queues": [{"vhost": "/", "name": "second"}]})
         kube.deploy("one", values)

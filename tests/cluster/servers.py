@@ -169,7 +169,8 @@ class Node(Server, Broker):
         self.settle(network)
         self.metrics_port, self.cluster_port = free_ports(2)
         self.settings: dict[str, object] = {
-            "bind": self.host, "metrics_port": self.metrics_port, "default_user_loopback_only": "false"}
+            "bind": self.host, "metrics_port": self.metrics_port, "default_user_loopback_only": "false",
+            "default_password": "guest"}
         self.cluster_settings: dict[str, object] = {}
         self.variables: dict[str, object] = {}   # Unlike `environment`, they do not reach nsenter and mount.
         self.unsynced: Optional[UnsyncedWrites] = None

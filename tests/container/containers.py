@@ -127,8 +127,10 @@ class Container(Process):
         assert done.returncode == status, f"{line}: {done.stdout}"
         return done.stdout
 
-    def ctl(self, arguments, login="guest:guest", status=0):
-        return self.shell(f"tarrymqctl --uri http://{login}@{OUTSIDE}:15672 {arguments}", status)
+    def ctl(self, arguments, login=None, status=0):
+        """Comes from outside with a login, and otherwise from inside as guest."""
+        server = f"{login}@{OUTSIDE}" if login else "guest:guest@127.0.0.1"
+        return self.shell(f"tarrymqctl --uri http://{server}:15672 {arguments}", status)
 
     def awaited(self, words=AWAITED):
         """Waits as Testcontainers does. Its waits count the lines, also after a restart."""
@@ -322,6 +324,23 @@ def test_the_tools_find_a_login_in_flags_and_files(container):
     mounts = {"/run": container.files({"own.toml": 'default_password = "secret"'})}
     container.start("--config=/run/own.toml", "--default-user", "ops", mounts=mounts)
     assert container.shell("tarrymqctl -q list_users name") == "ops\n"
+    container.start("--default-password", "secret", "--default-user=ops")
+    assert container.shell("tarrymqctl -q list_users name") == "ops\n"
+    container.ctl("list_users", "ops:secret")
+
+
+@pytest.mark.parametrize("conf", [{}, {"rabbitmq.conf": "loopback_users = none"}], ids=["plain", "rabbitmq.conf"])
+def test_guest_comes_from_outside_only_with_a_password_of_the_settings(container, conf):
+    mounts = {OWN: container.volume(OWN), "/etc/rabbitmq": container.files(conf)}
+    container.start(mounts=mounts, **GUEST)
+    container.ctl("list_queues", "guest:guest")
+    container.start(mounts=mounts)
+    assert "TARRYMQ_DEFAULT_PASSWORD" in container.ctl("list_queues", "guest:guest", 4)
+    container.shell("tarrymqctl list_queues")
+    container.start(mounts=mounts, TARRYMQ_DEFAULT_PASSWORD="secret")
+    container.ctl("list_queues", "guest:guest", 4)
+    container.ctl("list_queues", "guest:secret")
+    container.shell("tarrymqctl list_queues")
 
 
 @pytest.mark.parametrize("driver, warning", [("9p", "a network file system"), ("shiftfs", "the supported file")])
@@ -508,16 +527,17 @@ def test_the_oauth_keys_of_rabbitmq_apply_once_the_issuer_is_named(container):
     container.end()
     container.start(mounts=mounts, TARRYMQ_OAUTH_ISSUER="https://localhost")
     container.shell("healthcheck && rabbitmqctl status && rabbitmq-plugins enable rabbitmq_auth_backend_oauth2")
-    token = key.sign({"iss": "https://localhost", "aud": "mq", "sub": "app", "exp": 2**32, "scope": "dev read:*/*"})
+    token = key.sign({"iss": "https://localhost", "aud": "mq", "sub": "app", "azp": "app", "exp": 2**32,
+                      "scope": "dev read:*/*"})
     container.ctl("list_queues", ":" + token)
     container.ctl("list_queues", status=4)
 
 
 @pytest.mark.parametrize("line", ["loopback_users.guest = true", "default_pass = $(MISSING)"])
 def test_the_image_does_not_open_what_rabbitmq_kept_closed(container, line):
-    container.start(mounts={"/etc/rabbitmq": container.files({"rabbitmq.conf": line})})
+    container.start(mounts={"/etc/rabbitmq": container.files({"rabbitmq.conf": line})}, **GUEST)
     container.shell("tarrymqctl list_queues")
-    container.ctl("list_queues", status=4)
+    container.ctl("list_queues", "guest:guest", 4)
 
 
 @pytest.mark.parametrize("files, variables", [

@@ -105,7 +105,9 @@ class IdentityProvider:
         self.server = None
 
     def token(self, key=None, header=None, seconds=3600, **claims):
-        """By default it allows everything. A claim that is None is left out."""
+        """By default it is a service's, and allows everything. A claim that is None is left out."""
+        if not claims.keys() & {"client_id", "cid", "appid"}:
+            claims.setdefault("azp", claims.get("sub", "operator"))
         claims = {"iss": self.issuer, "aud": "tarrymq", "sub": "operator", "exp": int(time.time()) + seconds,
                   "scope": EVERYTHING, **claims}
         return (key or self.key).sign(claims, **(header or {}))

@@ -232,6 +232,12 @@ void Client::fail(const std::string& method, const std::string& path, const Answ
   }
   if (answer.status == 403 && by_token)
     throw Failure{kExitForbidden, "permission denied for the token: " + reason};
+  // The broker says more only if it can name the remedy.
+  if (constexpr std::string_view kUsual = "Login failed";
+      answer.status == 401 && reason.starts_with(std::string(kUsual) + ". ")) {
+    throw Failure{kExitForbidden,
+                  "login failed for user '" + target_.user + "'" + reason.substr(kUsual.size())};
+  }
   if (answer.status == 401) {
     const char* others =
         target_.option == "--uri" ? "--user, --password and " : "its password, its tags and ";

@@ -12,6 +12,7 @@
 #include "ctl/command.h"
 #include "ctl/display_text.h"
 #include "tarrymq/broker/json_syntax.h"
+#include "tarrymq/io/privacy.h"
 #include "tarrymq/runtime/utf16.h"
 
 namespace ctl {
@@ -77,6 +78,7 @@ void export_definitions(Session& session, const VhostFilter& vhosts, const Defin
   const std::string text =
       with_bar(session, "export", "GET", path_in({vhost}, "definitions")).body + "\n";
   if (o.file == "-") {
+    tarry::keep_output_private();
     std::cout << printable_json(text);
     return;
   }

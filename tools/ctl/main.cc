@@ -8,6 +8,7 @@
 #include "ctl/display_text.h"
 #include "ctl/help/tasks.h"
 #include "ctl/spelling.h"
+#include "tarrymq/io/privacy.h"
 #include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/shell_word.h"
@@ -24,8 +25,7 @@ constexpr const char* kFooter =
     "  $ tarrymqctl --uri https://ops:secret@mq.example:15671 list_connections\n\n"
     "By default, tarrymqctl connects to 127.0.0.1:15672 as guest. You can set TARRYMQCTL_URI "
     "instead of\n"
-    "--uri, and TARRYMQCTL_PASSWORD instead of --password to keep the password out of the process "
-    "list.\n\n"
+    "--uri, and TARRYMQCTL_PASSWORD instead of --password.\n\n"
     "Exit status: 0 success, 1 the broker refused the request or you answered no, 2 usage error,\n"
     "3 the broker is unreachable or timed out, 4 login failed or permission denied, 5 not found.";
 
@@ -195,11 +195,12 @@ void refuse_options_as_values(const CLI::App& app, const std::vector<std::string
 
 /// Returns the arguments in the reverse order that CLI11 wants. CLI11 would take the word after
 /// `--vhost=` as the value, so such an option is split into its name and an empty value.
-std::vector<std::string> arguments_to_parse(const CLI::App& app, int argc, char** argv) {
+std::vector<std::string> arguments_to_parse(const CLI::App& app,
+                                            const std::vector<std::string>& given) {
   std::vector<std::string> words;
   bool options_ended = false;
-  for (int i = 1; i < argc; ++i) {
-    const std::string word = argv[i];
+  for (size_t i = 1; i < given.size(); ++i) {
+    const std::string& word = given[i];
     const std::string name = word.substr(0, word.find('='));
     options_ended = options_ended || word == "--";
     if (!options_ended && word.starts_with("--") && word == name + "=" && takes_value(app, name))
@@ -267,6 +268,7 @@ int report_failure(const ctl::Failure& failure) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  const std::vector<std::string> words = tarry::take_arguments(argc, argv);
   CLI::App app("Manages a TarryMQ broker, or another broker that has RabbitMQ's HTTP API.",
                "tarrymqctl");
   app.set_version_flag("--version", std::string("tarrymqctl ") + tarry::kBuild);
@@ -309,10 +311,9 @@ int main(int argc, char** argv) {
   ctl::add_help_command(app);
   refuse_empty_numbers(app);
   try {
-    app.parse(arguments_to_parse(app, argc, argv));
+    app.parse(arguments_to_parse(app, words));
   } catch (const CLI::ParseError& error) {
     const bool asked = error.get_exit_code() == static_cast<int>(CLI::ExitCodes::Success);
-    const std::vector<std::string> words(argv, argv + argc);
     const std::string misspelt = asked ? "" : without_passwords(misspelling(app), words);
     if (!misspelt.empty()) return report_failure({ctl::kExitUsage, misspelt});
     const bool lacks_command = app.get_subcommands().empty();
@@ -326,7 +327,7 @@ int main(int argc, char** argv) {
                                            app, without_passwords(error.what(), words), words))));
     return asked ? ctl::kExitWell : ctl::kExitUsage;
   } catch (ctl::Failure& failure) {
-    ctl::name_option_in(failure.line, {argv, argv + argc});
+    ctl::name_option_in(failure.line, words);
     if (failure.line.ends_with("no vhost '/'") && app.count("--vhost") == 0)
       failure.line += "; choose one of list_vhosts with --vhost";
     return report_failure(failure);

@@ -17,6 +17,7 @@
 #include "storage/rocksdb/rocks_stores.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/io/privacy.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/version.h"
 
@@ -295,6 +296,7 @@ int recover(const std::string& data_dir) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  tarry::keep_new_files_private();
   Wanted wanted;
   CLI::App app(
       "Shows the contents of a TarryMQ data directory, including its journal, and reports any "
@@ -327,6 +329,7 @@ int main(int argc, char** argv) {
                "Print checksums of the content, to compare the stopped nodes of a cluster")
       ->excludes("--queue", "--records", "--gone", "--definitions", "--body", "--recover");
   CLI11_PARSE(app, argc, argv);
+  tarry::keep_output_private();
   if (digesting) return print_digest(wanted.data_dir);
   return recovering ? recover(wanted.data_dir) : run(wanted);
 }

@@ -5,6 +5,7 @@
 
 #include "perf/link.h"
 #include "perf/options.h"
+#include "tarrymq/io/privacy.h"
 #include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/version.h"
@@ -227,6 +228,7 @@ int run(const std::string& scenario, Options& options) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  const std::vector<std::string> words = tarry::take_arguments(argc, argv);
   Options options;
   std::string uri;
   std::vector<std::string> queue_arguments;
@@ -294,7 +296,11 @@ int main(int argc, char** argv) {
   app.add_flag("--json-only", options.json_only,
                "Print only the JSON result, without a progress line every second");
   add_scenarios(app, options);
-  CLI11_PARSE(app, argc, argv);
+  try {
+    app.parse(std::vector<std::string>(words.rbegin(), words.rend() - 1));
+  } catch (const CLI::ParseError& error) {
+    return app.exit(error);
+  }
 
   if (!uri.empty()) read_uri(uri, options);
   for (const auto& entry : queue_arguments) {

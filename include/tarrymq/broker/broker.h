@@ -26,6 +26,7 @@ struct Management;
 struct BrokerOptions {
   // A new store gets this vhost, and this user as an administrator with all rights in it.
   std::string default_vhost = "/", default_user = "guest", default_password = "guest";
+  bool gives_default_password = false;      // The operator has chosen it, even if it is guest.
   bool default_user_loopback_only = true;   // It applies to guest as well.
   std::vector<std::string> loopback_users;  // These too may log in only from this machine.
   uint32_t login_failure_delay_ms = 200;   // a refused log-in is answered this much later

@@ -1,7 +1,10 @@
 #pragma once
 
+#include <atomic>
 #include <compare>
 #include <cstdint>
+#include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -43,6 +46,14 @@ struct MessageId {
 /// A filter as keys and values, which is how requests and definitions have it.
 using FilterTerms = std::vector<std::pair<std::string, std::string>>;
 
+/// Somebody who may have only some messages of a dead-letter queue. Any thread may use it.
+struct LetterReader {
+  std::string user, subject;
+  /// It gets the queue in which a message has failed, or else the one that holds it.
+  std::function<bool(std::string_view queue)> may_read;
+  mutable std::atomic<bool> was_refused{false};  // for a message that met all other conditions
+};
+
 /// A message matches if it meets every condition that is set, and any one value of a list.
 /// Instants are in broker time.
 struct MessageFilter {
@@ -60,6 +71,7 @@ struct MessageFilter {
   std::optional<uint64_t> failed_before_ms{}, failed_after_ms{}, due_before_ms{}, due_after_ms{};
   std::optional<bool> halted{};
   bool any_state = false;  // It allows the last three states, which `states` has only by name.
+  std::shared_ptr<const LetterReader> reader{};  // It has no term, so it is not stored.
 
   bool allows(MessageState state) const;
   /// Returns true if it asks for such messages by their state, or may do so by an id.

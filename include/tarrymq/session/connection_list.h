@@ -126,6 +126,9 @@ class ConnectionList {
   void close_all(uint16_t code, const std::string& text);
   void close_of_user(std::string_view user, uint16_t code, const std::string& text);
   void close_of_vhost(std::string_view vhost, uint16_t code, const std::string& text);
+  /// Makes the connections of a local user in a vhost give up what the user may no longer do. That
+  /// counts as a close for the next function. Returns false if there are none.
+  bool follow_rights(std::string_view user, std::string_view vhost);
   /// Runs `then`, at once or on some shard, when all connections that were told to close have sent
   /// their deliveries back. It does not wait for those that are in the middle of a commit.
   void when_closes_are_done(Task then);

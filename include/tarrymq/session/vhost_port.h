@@ -46,6 +46,14 @@ struct LoginOrigin {
   bool of_link = false;
 };
 
+/// Returns a sentence for a client whose login is refused, or "". It depends only on what the
+/// client has sent, so it tells nothing of the users.
+inline std::string_view refusal_hint(std::string_view password, const LoginOrigin& from) {
+  if (from.loopback || password != "guest") return {};
+  return " The default password works only on the broker's machine; TARRYMQ_DEFAULT_PASSWORD sets "
+         "another.";
+}
+
 /// Who declares: for exclusive queues and messages.
 struct Actor {
   const Login* login = nullptr;
@@ -190,6 +198,10 @@ class VhostPort {
 
   /// Errors: the user has as many channels as he may (530).
   virtual Result<void, PeerError> may_open_channel(const Login&) { return {}; }
+
+  /// Fails if the user may no longer use the vhost, or subscribe to what feeds one of the
+  /// connection's exclusive queues.
+  virtual Result<void, PeerError> may_stay(const Actor&) { return {}; }
 
   /// Whether the user may publish with somebody else's name as user_id.
   virtual bool may_impersonate(const Login&) { return false; }

@@ -48,6 +48,7 @@ struct Settings {
       cluster_copy_rate;
   bool cluster_tls, cluster_preferred_leader;
   bool accept_journal_loss = false;  // It is only a flag, so that no file makes it permanent.
+  bool gives_default_password = false;      // It does not merely have its default.
   std::vector<std::string> bind_addresses;  // numeric; look_up_bind() sets them
 };
 

@@ -56,24 +56,32 @@ const TopicRights* local_topic_rights(const Vhost& vhost, const Login& login,
   return rights == user->second.end() ? nullptr : &rights->second;
 }
 
-bool may_come_from(const Core& core, const std::string& user, const LoginOrigin& from) {
+/// `is_unchosen` is the result of is_unchosen_login().
+bool may_come_from(const Core& core, const std::string& user, const LoginOrigin& from,
+                   bool is_unchosen = false) {
   if (!from.of_link && !takes_local_users(core)) return false;
-  return (from.loopback && from.foreign_host.empty()) || !is_loopback_user(core.options, user);
+  return (from.loopback && from.foreign_host.empty()) ||
+         (!is_loopback_user(core.options, user) && !is_unchosen);
 }
 
 /// For the log alone: a client gets the same words in all cases.
-std::string why_refused(const Core& core, const std::string& user, const LoginOrigin& from) {
+std::string why_refused(const Core& core, const std::string& user, const LoginOrigin& from,
+                        bool is_unchosen = false) {
   std::shared_lock lock(core.registry.mutex);
   const auto found = core.registry.users->find(user);
   if (found == core.registry.users->end()) return "there is no such user";
   if (!from.of_link && !takes_local_users(core)) return "auth_backends does not have local";
-  if (may_come_from(core, user, from))
+  if (may_come_from(core, user, from, is_unchosen))
     return found->second.password_hash.empty() ? "the user has no password" : "wrong password";
-  const std::string rule = "the user may log in only from this machine";
+  const std::string rule = is_loopback_user(core.options, user)
+                               ? "the user may log in only from this machine"
+                               : "the default password works only on this machine, so set "
+                                 "TARRYMQ_DEFAULT_PASSWORD (default_password)";
   if (from.loopback) {
     return rule + ", and the Host '" + printable(from.foreign_host, kNameBytesMax) +
            "' is not one of its names (http_allowed_hosts)";
   }
+  if (!is_loopback_user(core.options, user)) return rule;
   const bool listed = std::ranges::count(core.options.loopback_users, user) > 0;
   return rule + (listed ? " (loopback_users)" : " (default_user_loopback_only)");
 }
@@ -86,22 +94,20 @@ int64_t refusal_ms(const Core& core) {
                            std::min<int64_t>(2 * int64_t{core.slow_hashes.longest_ms()}, kMost));
 }
 
-/// A login is the only time when the broker knows the password. It need not wait for the disk,
-/// because the old hash accepts the same password if the new one is lost in a crash.
-void replace_weak_hash(Core& core, const UserInfo& checked, const std::string& password) {
+/// It does not wait for the disk, because the next login or start repeats what a crash has lost.
+bool replace_hash(Core& core, const UserInfo& checked, const std::string& password) {
   std::unique_lock lock(core.registry.mutex);
   const auto found = core.registry.users.changed().find(checked.name);
   // Another login or an administrator may have changed the hash since the check.
   if (found == core.registry.users->end() || found->second.password_hash != checked.password_hash)
-    return;
+    return false;
   UserInfo& user = found->second;
   user.hashing_algorithm = UserInfo{}.hashing_algorithm;
   user.password_hash = hash_password(password, user.hashing_algorithm);
   DefinitionBatch batch;
   batch.puts.emplace_back(definition::user_key(user.name), definition::value_of(user));
   core.commit(lock, std::move(batch));
-  log_for("broker")->info("replaced the MD5 password hash of user '{}' with a SHA-256 hash",
-                          checked.name);
+  return true;
 }
 
 }  // namespace
@@ -109,6 +115,32 @@ void replace_weak_hash(Core& core, const UserInfo& checked, const std::string& p
 bool is_loopback_user(const BrokerOptions& options, const std::string& user) {
   return (options.default_user_loopback_only && (user == kGuest || user == options.default_user)) ||
          std::ranges::count(options.loopback_users, user) > 0;
+}
+
+bool is_unchosen_login(const BrokerOptions& options, const std::string& user,
+                       const std::string& password) {
+  if (user != kGuest && user != options.default_user) return false;
+  // An empty password comes from a variable that was not set.
+  return password.empty() || (password == kGuest && !(options.gives_default_password &&
+                                                      options.default_password == kGuest));
+}
+
+void replace_unchosen_password(Core& core) {
+  const BrokerOptions& options = core.options;
+  const std::string& name = options.default_user;
+  if (is_loopback_user(options, name) || is_unchosen_login(options, name, options.default_password))
+    return;
+  std::shared_lock lock(core.registry.mutex);
+  const auto found = core.registry.users->find(name);
+  if (found == core.registry.users->end()) return;
+  const UserInfo user = found->second;
+  lock.unlock();
+  for (const char* old : {"", kGuest}) {
+    if (is_unchosen_login(options, name, old) &&
+        password_matches(user.password_hash, user.hashing_algorithm, old) &&
+        replace_hash(core, user, options.default_password))
+      log_for("broker")->info("user '{}' now has the password that default_password gives", name);
+  }
 }
 
 bool has_provider(const BrokerOptions& options) {
@@ -207,7 +239,8 @@ void Access::check_password(Core& core, const std::string& user, const std::stri
     known = it != core.registry.users->end();
     if (known) found = it->second;
   }
-  const bool may_come = known && may_come_from(core, user, from);
+  const bool may_come =
+      known && may_come_from(core, user, from, is_unchosen_login(core.options, user, password));
   if (known && is_slow_algorithm(found.hashing_algorithm)) {
     const std::string hash = found.password_hash;
     core.slow_hashes.check(
@@ -220,7 +253,10 @@ void Access::check_password(Core& core, const std::string& user, const std::stri
   const bool right = password_matches(known ? found.password_hash : nobody,
                                       known ? found.hashing_algorithm : "", password);
   if (right && may_come) {
-    if (is_weak_algorithm(found.hashing_algorithm)) replace_weak_hash(core, found, password);
+    // A login is the only time when the broker knows the password.
+    if (is_weak_algorithm(found.hashing_algorithm) && replace_hash(core, found, password))
+      log_for("broker")->info("replaced the MD5 password hash of user '{}' with a SHA-256 hash",
+                              user);
     return answer(std::move(found));
   }
   if (core.slow_hashes.longest_ms() == 0) {
@@ -244,12 +280,13 @@ void Access::check_login(Core& core, const char* protocol, const std::string& us
   };
   const bool is_token = has_provider(core.options) && (user.empty() || !token_in(password).empty());
   const auto after_password = [&core, user, from, is_token, token = is_token ? password : "",
+                               is_unchosen = is_unchosen_login(core.options, user, password),
                                decide](std::optional<UserInfo> local) {
     if (local) return decide(std::move(local), "", true);
     if (!is_token || !core.login_guard.may_try(from, core.clock.steady_now())) {
       const char* more =
           has_provider(core.options) ? ", and the password is not a token (JWT)" : "";
-      return decide(std::nullopt, why_refused(core, user, from) + more, true);
+      return decide(std::nullopt, why_refused(core, user, from, is_unchosen) + more, true);
     }
     core.options.oauth->verify(token, [decide](const TokenCheck& check) {
       std::optional<UserInfo> found;

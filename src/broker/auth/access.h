@@ -16,6 +16,13 @@ inline constexpr const char* kProtectedTag = "protected";
 
 /// Whether the user may log in only from this machine.
 bool is_loopback_user(const BrokerOptions& options, const std::string& user);
+/// Whether this is `guest` or the default user with a password that nobody has chosen, which never
+/// works from other machines.
+bool is_unchosen_login(const BrokerOptions& options, const std::string& user,
+                       const std::string& password);
+/// Gives the default user the password of the settings, if that user is meant for other machines
+/// and still has an unchosen one. Call it at the start.
+void replace_unchosen_password(Core& core);
 /// Whether tokens can log in.
 bool has_provider(const BrokerOptions& options);
 

@@ -17,7 +17,9 @@ std::string open_login_text(const std::string& user) {
 
 void OpenLogins::note(Core& core, const UserInfo& user) {
   const bool is_default = user.name == kGuest || user.name == core.options.default_user;
-  if (!is_default || is_loopback_user(core.options, user.name)) return;
+  if (!is_default || is_loopback_user(core.options, user.name) ||
+      is_unchosen_login(core.options, user.name, kGuest))
+    return;
   {
     std::lock_guard lock(mutex_);
     Watched& watched = users_[user.name];

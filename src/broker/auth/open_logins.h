@@ -11,7 +11,7 @@ namespace tarry {
 struct Core;
 
 /// Knows whether `guest` or the default user can log in from other machines with the password
-/// `guest`, which everybody knows. Any thread may use it.
+/// `guest`, which needs settings that give it. Any thread may use it.
 class OpenLogins {
  public:
   /// Call it under the registry's lock for each user that is loaded, stored or deleted. A deleted

@@ -3,7 +3,9 @@
 #include <tuple>
 
 #include "broker/auth/access.h"
+#include "broker/failures/cause_rows.h"
 #include "broker/failures/deleted_queues.h"
+#include "broker/management/dead_letter_queues.h"
 #include "broker/management/managers.h"
 #include "broker/moves/redrives.h"
 #include "broker/moves/trashes.h"
@@ -15,6 +17,8 @@ namespace tarry {
 namespace {
 
 using Handle = std::shared_ptr<QueueHandle>;
+/// Has an entry for each queue or trash whose messages are judged one by one.
+using LetterReaders = std::map<QueueId, std::shared_ptr<const LetterReader>>;
 
 /// Asks queues, a few at a time, and gives each answer to `take` on the first shard. `ask` gets a
 /// queue and the function that takes its answer.
@@ -80,7 +84,10 @@ bool wants_trash_of(const std::string& name, const MessageFilter& filter) {
 }
 
 /// Returns the filter for one queue or trash. See SearchQuery for `or_held`.
-MessageFilter filter_in(const QueueHandle& holder, MessageFilter filter, bool or_held) {
+MessageFilter filter_in(const QueueHandle& holder, MessageFilter filter, bool or_held,
+                        const LetterReaders& readers) {
+  if (const auto found = readers.find(holder.id); found != readers.end())
+    filter.reader = found->second;
   if (or_held && filter.queue == holder.identity.name)
     filter.stored_in = std::exchange(filter.queue, std::nullopt);
   return filter;
@@ -119,36 +126,6 @@ void add_counts(MatchCounts& sum, const MatchCounts& more) {
          sum.discarded + more.discarded};
 }
 
-/// While memory is short, a count may lack its queue.
-const std::string& failed_in(const QueueIdentity& holder, const CauseCount& count) {
-  return holder.type == QueueType::trash ? holder.name : count.queue;
-}
-
-void add_to_row(CauseRow& row, const QueueIdentity& holder, const CauseCount& count) {
-  if (row.cause.empty())
-    row = {holder.vhost, failed_in(holder, count), count.cause, count.example, count.id};
-  if (count.first_ms > 0 && (row.first_ms == 0 || count.first_ms < row.first_ms))
-    row.first_ms = count.first_ms;
-  row.last_ms = std::max(row.last_ms, count.last_ms);
-  if (holder.type == QueueType::trash) {
-    row.dropped += count.count;
-    return;
-  }
-  (count.reason.empty() ? row.waiting : row.dead) += count.count;
-  row.due += count.due;
-  if (count.snoozed) {
-    row.snoozed += count.count;
-  } else if (count.reason.empty()) {
-    row.failed_waiting += count.count - count.due;
-    row.failed_due += count.due;
-  }
-  row.breaker_since_ms = std::max(row.breaker_since_ms, count.breaker_since_ms);
-  if (count.reason.empty()) return;
-  row.reasons[count.reason] += count.count;
-  row.stored_in[holder.name] += count.count;
-  row.last_dead_ms = std::max(row.last_dead_ms, count.last_ms);
-}
-
 /// Keeps the first messages of both. Nothing may follow the point up to which either is complete.
 void merge_into(MessagePage& page, SearchResult more, size_t limit) {
   if (more.next && (!page.next || *more.next < *page.next)) page.next = more.next;
@@ -167,6 +144,7 @@ void merge_into(MessagePage& page, SearchResult more, size_t limit) {
 }
 
 struct ChosenQueues {
+  LetterReaders readers;
   std::vector<Handle> queues;
   std::vector<Handle> filling;  // They have messages on the way to a trash that may match.
   uint64_t unreadable = 0;
@@ -185,6 +163,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
         answer_(std::move(answer)) {}
 
   void count(ChosenQueues chosen) {
+    readers_ = std::move(chosen.readers);
     outcome_.unreadable = chosen.unreadable;
     outcome_.problems = std::move(chosen.problems);
     const auto round = std::make_shared<QueueRound<SearchResult>>();
@@ -212,13 +191,13 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   };
 
   MessageFilter filter_for(const QueueHandle& queue) const {
-    return filter_in(queue, order_.filter, order_.or_held);
+    return filter_in(queue, order_.filter, order_.or_held, readers_);
   }
 
   /// Whoever names a dead-letter queue as `queue` has to learn why its letters stay.
   void count_left_held() {
     if (!named_ || order_.or_held || !order_.filter.allows(MessageState::dead)) return next_step();
-    SearchQuery query{.filter = filter_in(*named_, order_.filter, true)};
+    SearchQuery query{.filter = filter_in(*named_, order_.filter, true, readers_)};
     query.filter.states = {MessageState::dead};
     named_->search(query, [self = shared_from_this()](const SearchResult& found) {
       const uint64_t held = found.error ? 0 : found.counts.dead;
@@ -264,7 +243,8 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
       add_problem(outcome_.problems, queue_named(queue->identity.name, vhost->name) +
                                          " has no dead-letter exchange, so its messages stay");
     }
-    if (order_.act == WaitingAct::redeliver && found.counts.dead > 0) {
+    if (order_.act == WaitingAct::redeliver && found.counts.dead > 0 &&
+        !is_dead_letter_queue(*vhost, queue->identity.name)) {
       if (auto right = check_right(*vhost, &login_, Right::write, "exchange", ""); !right)
         add_problem(outcome_.problems, "dead letters cannot be redriven: " + right.error().text);
     }
@@ -356,6 +336,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   const Login login_;
   FailureOrder order_;
   const Answer<FailureOutcome> answer_;
+  LetterReaders readers_;
   FailureOutcome outcome_;
   std::vector<Step> steps_;
   size_t next_ = 0;
@@ -383,9 +364,12 @@ class FailureManager final : public FailureOperations {
     round->queues = std::move(chosen.queues);
     round->at_once = 16;
     round->ask = [](const Handle& queue, auto done) { queue->count_causes(std::move(done)); };
-    round->take = [sum](const Handle& queue, const CauseCensus& census) {
+    round->take = [sum, readers = std::move(chosen.readers)](const Handle& queue,
+                                                             CauseCensus census) {
       if (has_failed(census.error)) add_problem(sum->list.problems, census.error->text);
       const QueueIdentity& holder = queue->identity;
+      if (const auto found = readers.find(queue->id); found != readers.end())
+        keep_readable(census, holder, *found->second);
       if (census.snoozed > 0) sum->list.snoozed[holder.name] += census.snoozed;
       for (const CauseCount& count : census.counts)
         add_to_row(sum->rows[{holder.vhost, failed_in(holder, count), count.id}], holder, count);
@@ -423,9 +407,10 @@ class FailureManager final : public FailureOperations {
       add_counts(page->counts, found.counts);
       merge_into(*page, std::move(found), limit);
     };
-    round->ask = [query = std::move(query)](const Handle& queue, auto done) {
+    round->ask = [query = std::move(query), readers = std::move(chosen.readers)](
+                     const Handle& queue, auto done) {
       SearchQuery own = query;
-      own.filter = filter_in(*queue, query.filter, query.or_held);
+      own.filter = filter_in(*queue, query.filter, query.or_held, readers);
       queue->search(std::move(own), std::move(done));
     };
     round->done = [page, answer] { read_body_files(page, 0, answer); };
@@ -487,7 +472,8 @@ class FailureManager final : public FailureOperations {
         if (trash_may_have_match(*trash, filter, acts)) chosen->queues.push_back(std::move(trash));
       }
     };
-    round->done = [chosen, then] {
+    round->done = [=, this] {
+      add_readers(login, *chosen);
       std::set<QueueId> seen;
       std::erase_if(chosen->queues,
                     [&](const Handle& one) { return !seen.insert(one->id).second; });
@@ -502,7 +488,11 @@ class FailureManager final : public FailureOperations {
     const auto read = [&](RegistryReader& reader, std::vector<Handle>& out) {
       reader.each_vhost(scope_of(login, vhost_name), [&](const Vhost& vhost) {
         const auto may_read = [&](const std::string& name) {
-          const bool may = check_right(vhost, &login, Right::read, "queue", name).has_value();
+          const bool by_letter = is_dead_letter_queue(vhost, name);
+          // The filter's queue may be the one in which they failed, or the one that holds them.
+          const bool may =
+              (by_letter && filter.queue.value_or(name) == name) ||
+              check_right(vhost, &login, Right::read, "queue", by_letter ? *filter.queue : name);
           chosen.unreadable += may ? 0 : 1;
           return may;
         };
@@ -528,7 +518,22 @@ class FailureManager final : public FailureOperations {
       });
     };
     chosen.queues = gather<Handle>(core_, read);
+    add_readers(login, chosen);
     return chosen;
+  }
+
+  /// A queue may have ceased to be a dead-letter queue since it was chosen as one.
+  void add_readers(const Login& login, ChosenQueues& chosen) const {
+    std::erase_if(chosen.queues, [&](const Handle& queue) {
+      const QueueIdentity& its = queue->identity;
+      if (auto reader = letter_reader(core_, login, its.vhost, its.name)) {
+        chosen.readers[queue->id] = std::move(reader);
+        return false;
+      }
+      const std::shared_lock lock(core_.registry.mutex);
+      const auto vhost = core_.registry.find_vhost(its.vhost);
+      return !vhost || !check_right(*vhost, &login, Right::read, "queue", its.name);
+    });
   }
 
   std::vector<Handle> trashes_of(const QueueIndex::Item& queue, const MessageFilter& filter,

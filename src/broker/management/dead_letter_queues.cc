@@ -1,8 +1,28 @@
 #include "broker/management/dead_letter_queues.h"
 
+#include <algorithm>
+
 #include "broker/policy/dead_letter_way.h"
+#include "broker/registry/registry_reader.h"
+#include "tarrymq/oauth/grant.h"
+#include "tarrymq/queue/failures.h"
 
 namespace tarry {
+namespace {
+
+bool reads_every_queue(const Vhost& vhost, const Login& login) {
+  if (login.unrestricted) return true;
+  if (login.token) {
+    return std::ranges::any_of(login.token->permissions, [&](const TokenGrant::Permission& one) {
+      return one.right == "read" && one.name.text() == "*" &&
+             one.vhost.matches(vhost.name, vhost.name);
+    });
+  }
+  const Rights* rights = find_in(vhost.rights, login.user);
+  return rights && (rights->info.read == ".*" || rights->info.read == "^.*$");
+}
+
+}  // namespace
 
 Result<void, PeerError> check_dead_letter_queue(const Vhost& vhost, const Login* login,
                                                 const std::string& queue,
@@ -38,6 +58,58 @@ void provide_dead_letter_queue(Core& core, const Login& login, const std::string
                  };
              face.declare_queue(actor, {.name = queue, .durable = true, .arguments = {}}, declared);
            });
+}
+
+bool is_dead_letter_queue(const Vhost& vhost, const std::string& queue) {
+  // A stream's replays and pages are judged by the stream.
+  return (vhost.rule_targets.contains(queue) || vhost.override_sources.contains(queue)) &&
+         !vhost.find_stream(queue);
+}
+
+std::shared_ptr<const LetterReader> letter_reader(const Core& core, const Login& login,
+                                                  const std::string& vhost,
+                                                  const std::string& queue) {
+  const std::shared_lock lock(core.registry.mutex);
+  const auto found = core.registry.find_vhost(vhost);
+  if (!found || !is_dead_letter_queue(*found, queue) || reads_every_queue(*found, login))
+    return nullptr;
+  const auto reader = std::make_shared<LetterReader>();
+  reader->user = login.user;
+  reader->subject = subject_of(login.token.get());
+  const Rights* rights = find_in(found->rights, login.user);
+  // A queue asks for each message, so this takes no lock.
+  reader->may_read = [vhost, token = login.token,
+                      pattern = rights ? rights->read : Pattern()](std::string_view name) {
+    return token ? token->allows("read", vhost, name) : pattern.matches(name);
+  };
+  return reader;
+}
+
+void check_all_letters(Core& core, const Login& login, const std::string& vhost,
+                       const std::string& queue, Answer<void> answer) {
+  const auto reader = letter_reader(core, login, vhost, queue);
+  if (!reader) return answer({});
+  const auto others = std::make_shared<LetterReader>();
+  others->may_read = [reader, queue](std::string_view name) {
+    return name != queue && !reader->may_read(name);
+  };
+  const PeerError refusal = PeerError::access_refused(
+      queue_named(queue, vhost) + " holds dead letters of a queue that user '" + login.user +
+      "' may not read; list, retry or drop your own with a filter");
+  in_vhost(
+      core, login, vhost, std::move(answer),
+      [&core, queue, others, refusal](VhostFace& face, const Actor&, const Answer<void>& done) {
+        const auto handle = face.find_queue(queue);
+        if (!handle) return done({});
+        SearchQuery query{.counts = false, .limit = 1};
+        query.filter.reader = others;
+        handle->search(std::move(query), [&core, done, refusal](const SearchResult& found) {
+          Result<void, PeerError> allowed;
+          if (found.error) allowed = *found.error;
+          if (!found.messages.empty()) allowed = refusal;
+          core.shards[0]->post([done, allowed] { done(allowed); });
+        });
+      });
 }
 
 }  // namespace tarry

@@ -1,6 +1,7 @@
 #pragma once
 
-// Checks and declares the dead-letter queue that a retry rule or an override names.
+// Checks and declares the dead-letter queue that a retry rule or an override names, and decides who
+// may have its messages.
 
 #include <string>
 
@@ -18,5 +19,29 @@ Result<void, PeerError> check_dead_letter_queue(const Vhost& vhost, const Login*
 /// the first shard.
 void provide_dead_letter_queue(Core& core, const Login& login, const std::string& vhost,
                                const std::string& queue, Answer<void> answer);
+
+/// Returns true for such a queue. The caller holds the registry's lock.
+bool is_dead_letter_queue(const Vhost& vhost, const std::string& queue);
+
+/// Returns what the filter for this queue needs, so that each dead letter is judged by the queue in
+/// which it failed. That is null for any other queue, and for a user who may read everything.
+std::shared_ptr<const LetterReader> letter_reader(const Core& core, const Login& login,
+                                                  const std::string& vhost,
+                                                  const std::string& queue);
+
+/// Guards an operation that takes a queue's messages without a filter. It fails if the queue holds
+/// a dead letter that the user may not read. It answers at once or on the first shard.
+void check_all_letters(Core& core, const Login& login, const std::string& vhost,
+                       const std::string& queue, Answer<void> answer);
+
+/// Runs `work` if check_all_letters() passes, and otherwise gives its error to `answer`.
+template <class T, class Work>
+void with_all_letters(Core& core, const Login& login, const std::string& vhost,
+                      const std::string& queue, Answer<T> answer, Work work) {
+  check_all_letters(core, login, vhost, queue,
+                    [answer = std::move(answer), work](const Result<void, PeerError>& allowed) {
+                      allowed ? work() : answer(allowed.error());
+                    });
+}
 
 }  // namespace tarry

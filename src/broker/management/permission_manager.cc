@@ -70,7 +70,7 @@ class PermissionManager final : public PermissionOperations {
       return change.refuse(bad_request("no user '" + info.user + "'"));
     change.put(definition::permission_key(info.vhost, info.user), definition::value_of(info));
     bool is_new = vhost->rights.insert_or_assign(info.user, std::move(rights)).second;
-    rights_changed(*vhost, info.user);
+    rights_changed(*vhost, info.user, answer);
     change.commit(success(is_new));
   }
 
@@ -83,7 +83,7 @@ class PermissionManager final : public PermissionOperations {
           key, "user '" + user + "' has no permissions in vhost '" + vhost_name + "'");
     }
     change.erase(key);
-    rights_changed(*vhost, user);
+    rights_changed(*vhost, user, answer);
     change.commit();
   }
 
@@ -126,7 +126,7 @@ class PermissionManager final : public PermissionOperations {
                definition::value_of(info));
     const bool is_new =
         vhost->topic_rights[info.user].insert_or_assign(info.exchange, std::move(rights)).second;
-    rights_changed(*vhost, info.user);
+    rights_changed(*vhost, info.user, answer);
     change.commit(success(is_new));
   }
 
@@ -147,14 +147,18 @@ class PermissionManager final : public PermissionOperations {
     if (erased == 0)
       return change.refuse(PeerError::not_found(
           "user '" + user + "' has no such topic permissions in vhost '" + vhost_name + "'"));
-    rights_changed(*vhost, user);
+    rights_changed(*vhost, user, answer);
     change.commit();
   }
 
  private:
-  void rights_changed(Vhost& vhost, const std::string& user) {
+  /// It makes `answer` wait until the user's connections have followed the change.
+  template <class T>
+  void rights_changed(Vhost& vhost, const std::string& user, Answer<T>& answer) {
     core_.registry.rights_changed(vhost, user);
     links_.rights_changed();
+    if (core_.connections.follow_rights(user, vhost.name))
+      answer = once_in_force(core_, std::move(answer));
   }
 
   Core& core_;

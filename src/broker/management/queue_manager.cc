@@ -1,6 +1,7 @@
 #include <algorithm>
 #include <deque>
 
+#include "broker/management/dead_letter_queues.h"
 #include "broker/management/getting.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
@@ -294,8 +295,10 @@ class QueueManager final : public QueueOperations {
       return answer_already_deleted(core_, definition::queue_key(vhost, name), answer,
                                     no_queue(name, vhost));
     const auto how = std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase});
-    in_vhost(core_, login, vhost, with_kept(how, std::move(answer)), &VhostFace::delete_queue_as,
-             name, if_unused, if_empty, how);
+    with_all_letters(core_, login, vhost, name, answer, [=, this] {
+      in_vhost(core_, login, vhost, with_kept(how, answer), &VhostFace::delete_queue_as, name,
+               if_unused, if_empty, how);
+    });
   }
 
   void purge(const Login& login, std::string vhost, std::string name,
@@ -309,15 +312,23 @@ class QueueManager final : public QueueOperations {
                                 "POST to /api/queues/{vhost}/{stream}/trim"));
     }
     const auto how = std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase});
-    in_vhost(core_, login, vhost, with_kept(how, std::move(answer)), &VhostFace::purge_queue_as,
-             name, how);
+    with_all_letters(core_, login, vhost, name, answer, [=, this] {
+      in_vhost(core_, login, vhost, with_kept(how, answer), &VhostFace::purge_queue_as, name, how);
+    });
   }
 
   void get_messages(const Login& login, std::string vhost, std::string queue_name, uint32_t count,
                     GetMode mode, uint64_t truncate,
                     Answer<std::vector<GotMessage>> answer) override {
-    using Messages = std::vector<GotMessage>;
     const GetOrder order{count, mode, truncate, core_.options.got_bytes_max};
+    with_all_letters(core_, login, vhost, meant_queue(core_.registry, vhost, queue_name), answer,
+                     [=, this] { get(login, vhost, queue_name, order, answer); });
+  }
+
+ private:
+  void get(const Login& login, const std::string& vhost, const std::string& queue_name,
+           const GetOrder& order, Answer<std::vector<GotMessage>> answer) {
+    using Messages = std::vector<GotMessage>;
     in_vhost<Messages>(
         core_, login, vhost, std::move(answer),
         [this, queue_name, order](VhostFace& face, const Actor& actor, Answer<Messages> done) {
@@ -343,7 +354,6 @@ class QueueManager final : public QueueOperations {
         });
   }
 
- private:
   /// retry-spec 21: an operator may empty or delete a companion; those that wait are gone, and it
   /// comes back by itself.
   void drop_companion(const Login& login, std::string vhost, std::string name, bool if_empty,

@@ -16,6 +16,7 @@
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/runtime/shard.h"
@@ -208,7 +209,7 @@ class RetryManager final : public RetryOperations {
 
   void list_waiting(const Login& login, std::string vhost, std::string queue, WaitingQuery query,
                     Answer<WaitingPage> answer) override {
-    with_queue(login, std::move(vhost), std::move(queue), false,
+    with_queue(login, vhost, queue, false, nullptr,
                [query, answer = std::move(answer)](auto found) {
                  if (!found) return answer(found.error());
                  (*found)->list_waiting(query, [answer, keep = *found](WaitingPage page) {
@@ -222,8 +223,9 @@ class RetryManager final : public RetryOperations {
 
   void act_on_waiting(const Login& login, std::string vhost, std::string queue, WaitingOrder order,
                       Answer<WaitingOutcome> answer) override {
+    const auto reader = order.filter ? order.filter->reader : nullptr;
     with_queue(
-        login, std::move(vhost), std::move(queue), false,
+        login, vhost, queue, false, reader.get(),
         [order = std::move(order), answer = once_in_force(core_, std::move(answer))](auto found) {
           if (!found) return answer(found.error());
           (*found)->act_on_waiting(order, [answer, keep = *found](WaitingOutcome outcome) {
@@ -238,7 +240,7 @@ class RetryManager final : public RetryOperations {
   void park(const Login& login, std::string vhost, std::string queue,
             std::vector<GivenMessage> messages, Answer<uint64_t> answer) override {
     with_queue(
-        login, std::move(vhost), std::move(queue), true,
+        login, vhost, queue, true, nullptr,
         [core = &core_, login, messages = std::move(messages),
          answer = once_in_force(core_, std::move(answer))](auto found) mutable {
           if (!found) return answer(found.error());
@@ -274,8 +276,11 @@ class RetryManager final : public RetryOperations {
                                 "' is the source queue; name another queue or \"origin\""));
     }
     // check_replay() asks for the right to write to an exchange that is named.
-    const bool writes_to_queues = !request.replay || !request.replay->exchange;
-    with_queue(login, vhost, queue, writes_to_queues,
+    bool writes_to_queues = !request.replay || !request.replay->exchange;
+    const auto reader = request.filter.reader = letter_reader(core_, login, vhost, queue);
+    // To give a queue its own messages back, the right to read it is enough, as for a requeue.
+    if (request.target.empty() && takes_dead_letters(vhost, queue)) writes_to_queues = false;
+    with_queue(login, vhost, queue, writes_to_queues, reader.get(),
                [this, login, vhost, queue, request = std::move(request),
                 answer = once_in_force(core_, std::move(answer))](auto found) mutable {
                  // The user's rights are checked before a queue is found missing.
@@ -305,22 +310,35 @@ class RetryManager final : public RetryOperations {
   void cancel_redrive(const Login& login, uint64_t id, Answer<void> answer) override {
     auto info = core_.redrives->find(id);
     if (!info) return answer(PeerError::not_found("no redrive " + std::to_string(id)));
-    const bool restores = trash_of(info->request.filter) && info->request.target.empty();
+    const bool restores =
+        info->request.target.empty() &&
+        (trash_of(info->request.filter) || takes_dead_letters(info->vhost, info->queue));
     const std::string exchange =
         info->request.replay ? info->request.replay->exchange.value_or("") : "";
     auto found = find(login, info->vhost, info->queue, !restores, exchange);
-    if (!found && found.error().code != 404) return answer(found.error());
+    const auto& reader = info->request.filter.reader;
+    const bool is_own =
+        reader && reader->user == login.user && reader->subject == subject_of(login.token.get());
+    if (!found && found.error().code != 404 && !is_own) return answer(found.error());
     core_.shards[0]->post([this, id, done = once_in_force(core_, std::move(answer))] {
       core_.redrives->cancel(id, [done] { done({}); });
     });
   }
 
  private:
-  /// With `publishing`, the user also needs the right to write to `exchange`.
+  bool takes_dead_letters(const std::string& vhost, const std::string& queue) const {
+    const std::shared_lock lock(core_.registry.mutex);
+    const auto found = core_.registry.find_vhost(vhost);
+    return found && is_dead_letter_queue(*found, queue);
+  }
+
+  /// With `publishing`, the user also needs the right to write to `exchange`. With a `reader`, the
+  /// messages are judged in place of the queue.
   Result<std::shared_ptr<QueueHandle>, PeerError> find(const Login& login,
                                                        const std::string& vhost_name,
                                                        const std::string& queue, bool publishing,
-                                                       std::string_view exchange = "") {
+                                                       std::string_view exchange,
+                                                       const LetterReader* reader = nullptr) {
     std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(vhost_name);
     if (!vhost) return no_vhost(vhost_name);
@@ -336,15 +354,23 @@ class RetryManager final : public RetryOperations {
       return no_queue(queue, vhost_name);
     }
     lock.unlock();
-    return core_.face(vhost)->open_queue({&login, ConnectionId{}, core_.desks[0]->me()}, queue);
+    const Actor actor{reader ? nullptr : &login, ConnectionId{}, core_.desks[0]->me()};
+    return core_.face(vhost)->open_queue(actor, queue);
   }
 
-  void with_queue(const Login& login, std::string vhost, std::string queue, bool publishing,
-                  std::function<void(Result<std::shared_ptr<QueueHandle>, PeerError>)> work) {
-    queue = meant_queue(core_.registry, vhost, queue);
-    after_what_was_sent(
-        core_, [this, login, vhost = std::move(vhost), queue = std::move(queue), publishing,
-                work = std::move(work)] { work(find(login, vhost, queue, publishing)); });
+  /// The `reader` is that of the work's filter, and lives as long as the work.
+  void with_queue(const Login& login, const std::string& vhost, const std::string& name,
+                  bool publishing, const LetterReader* reader,
+                  Answer<std::shared_ptr<QueueHandle>> work) {
+    const std::string queue = meant_queue(core_.registry, vhost, name);
+    // The work may hold many messages, so it is not copied.
+    const auto shared = std::make_shared<decltype(work)>(std::move(work));
+    const auto open = [=, this](const Result<void, PeerError>& allowed) {
+      if (!allowed) return (*shared)(allowed.error());
+      after_what_was_sent(
+          core_, [=, this] { (*shared)(find(login, vhost, queue, publishing, "", reader)); });
+    };
+    reader ? open({}) : check_all_letters(core_, login, vhost, queue, open);
   }
 
   Core& core_;

@@ -59,9 +59,17 @@ RedriveInfo Redrives::shown(const Entry& entry) {
 }
 
 void Redrives::store(const Entry& entry, Task then) {
+  RedriveInfo info = entry.info;
+  // After a restart, only the plan and the filter's terms would choose the messages.
+  const auto& reader = info.request.filter.reader;
+  if (info.state == kRunning && reader && (!entry.plan || reader->was_refused)) {
+    info.state = state_name(RedriveEnd::stopped);
+    info.reason = "the broker was restarted; repeat the redrive to move the rest";
+    info.finished_ms = info.started_ms;
+  }
   DefinitionBatch batch;
-  batch.puts.emplace_back(definition::redrive_key(entry.info.id),
-                          definition::redrive_value({entry.info, entry.queue, entry.plan}));
+  batch.puts.emplace_back(definition::redrive_key(info.id),
+                          definition::redrive_value({info, entry.queue, entry.plan}));
   std::unique_lock lock(core_.registry.mutex);
   core_.commit(lock, std::move(batch), std::move(then));
 }

@@ -53,6 +53,7 @@ class VhostFace final : public VhostPort {
       const std::vector<std::shared_ptr<QueueHandle>>& targets) override;
   bool may_lead_to(const std::vector<QueueId>& targets, const QueueHandle& queue) override;
   Result<void, PeerError> may_open_channel(const Login& login) override;
+  Result<void, PeerError> may_stay(const Actor& actor) override;
   bool may_impersonate(const Login& login) override;
   bool seen_before(std::string_view exchange, const PropertiesView& properties,
                    std::string& value) override;

@@ -311,7 +311,12 @@ void HttpConnection::on_head(error_code ec) {
   for (auto [line, end] = message.equal_range(bhttp::field::cookie); line != end; ++line)
     request_->cookies.append(std::string_view(line->value())).append(";");
   request_->peer_host = peer_host_;
-  request_->peer_loopback = peer_loopback_;
+  // A proxy on this machine does not make its clients local.
+  constexpr std::array kProxyFields{
+      "Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP"};
+  request_->peer_loopback = peer_loopback_ && std::ranges::none_of(kProxyFields, [&](auto name) {
+                              return message.count(name) > 0;
+                            });
   request_->via_node = via_node_;
   stream_.expires_never();
   core_->api.admit(

@@ -123,6 +123,25 @@ bool has_group(const MessageFilter& filter, const QueueContext& queue, const Rec
           GroupKey(*queue.settings().flow->group_by, record).text() == filter.group);
 }
 
+/// A letter that has failed again in its dead-letter queue still belongs to the queue before it.
+std::string_view owning_queue(const QueueContext& queue, const MessageFacts& facts) {
+  const std::string& holder = queue.identity.name;
+  if (facts.fault) return facts.death.queue;
+  ArrayReader deaths(facts.is_credible ? deaths_in(facts.properties.headers) : ByteSpan());
+  for (FieldView death; deaths.next(death);) {
+    const auto name = death.type == 'F' ? find_field(death.value, "queue") : std::nullopt;
+    if (name && name->type == 'S' && as_text(name->value) != holder) return as_text(name->value);
+  }
+  return holder;
+}
+
+bool is_readable(const MessageFilter& filter, const QueueContext& queue,
+                 const MessageFacts& facts) {
+  if (!filter.reader || filter.reader->may_read(owning_queue(queue, facts))) return true;
+  filter.reader->was_refused = true;
+  return false;
+}
+
 }  // namespace
 
 bool entry_matches(const MessageFilter& filter, const DueEntry& entry) {
@@ -157,6 +176,7 @@ bool facts_match(const MessageFilter& filter, const QueueContext& queue, Message
       (filter.text && !mentions(facts, *filter.text)) ||
       (!filter.cause_ids.empty() && !has_cause(filter, facts.cause_id())))
     return false;
+  if (!is_readable(filter, queue, facts)) return false;
   if (facts.state == MessageState::waiting || !has_bounds(filter)) return true;
   const uint64_t failed_ms = facts.failed_ms();
   return is_within(filter, filter.count_min || filter.count_max ? facts.failed_attempts() : 0,
@@ -175,8 +195,8 @@ MessageMatcher::MessageMatcher(const QueueParts& parts, const MessageFilter& fil
 bool MessageMatcher::entry_decides() const {
   const std::string& name = parts_.queue.identity.name;
   // The age of a planned message is in its record.
-  return parts_.waiting.planned_count() == 0 && !needs_content_ && !filter_.error &&
-         !filter_.reason && filter_.cause_ids.empty() && filter_.ids.empty() &&
+  return parts_.waiting.planned_count() == 0 && !needs_content_ && !filter_.reader &&
+         !filter_.error && !filter_.reason && filter_.cause_ids.empty() && filter_.ids.empty() &&
          filter_.allows(MessageState::waiting) && is_equal(filter_.queue, name) &&
          is_equal(filter_.stored_in, name);
 }
@@ -189,11 +209,15 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
   const bool waits = state == MessageState::waiting;
   const uint16_t label = segment.label(position.ordinal);
   if (label == CauseTable::kNoLetter && state == MessageState::dead) return Fetch::none;
+  // Only a dead letter's label has the queue by which it is judged.
+  with_record |= filter_.reader && state != MessageState::dead;
   const CauseCount* cause = label == 0 ? nullptr : parts_.jobs.causes().find(label);
   if (cause && !cause->id.empty() && state != MessageState::ready &&
       state != MessageState::planned && waits == cause->reason.empty()) {
     if (!has_cause(filter_, cause->id) || !is_equal(filter_.queue, cause->queue) ||
         !is_equal(filter_.reason, cause->reason))
+      return Fetch::none;
+    if (filter_.reader && state == MessageState::dead && !filter_.reader->may_read(cause->queue))
       return Fetch::none;
     origin_ = cause->queue;
     with_record |= act_ && cause->reason == kFaultReason;

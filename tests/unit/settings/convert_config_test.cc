@@ -42,7 +42,7 @@ TEST(ConvertConfig, TokensWorkOnlyIfTheirBackendGaveTheRights) {
   EXPECT_EQ(converted(kProvider + "auth_backends.1 = ldap\nauth_backends.2 = oauth2\n"
                                   "auth_oauth2.scope_prefix = ''\nauth_oauth2.verify_aud = $(X)"),
             "auth_backends=oauth bind=:: oauth_issuer=https://p oauth_resource_server_id=mq "
-            "oauth_scope_prefix= | auth_backends.1 auth_oauth2");
+            "oauth_scope_prefix= | auth_backends.1 auth_oauth2 auth_oauth2");
 }
 
 TEST(ConvertConfig, ARestrictionThatIsLostKeepsTokensOffAndGuestLocal) {
@@ -68,7 +68,8 @@ TEST(ConvertConfig, OnlyTheDefaultProviderIsConverted) {
                                   "auth_oauth2.oauth_providers.a.https.cacertfile = /ca\n"
                                   "auth_oauth2.oauth_providers.b.issuer = https://b"),
             "bind=:: oauth_ca=/ca oauth_issuer=https://a oauth_jwks_uri=https://a/k?x=1 "
-            "oauth_resource_server_id=mq | auth_oauth2 auth_oauth2.oauth_providers.b.issuer");
+            "oauth_resource_server_id=mq | auth_oauth2 auth_oauth2 "
+            "auth_oauth2.oauth_providers.b.issuer");
 }
 
 TEST(ConvertConfig, NoListenerBecomesMoreOpenThanItWas) {

@@ -10,6 +10,7 @@
 #include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
 #include "ctl/terminal.h"
+#include "tarrymq/io/privacy.h"
 
 namespace ctl {
 namespace {
@@ -315,6 +316,7 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
   const Json filter = list_filter(session, vhosts, o.filter);
   Query query = query_of(filter);
   query.emplace_back("format", o.format);
+  tarry::keep_output_private();
   // A file gets the exact text of a CSV. JSON can be escaped without changing its value.
   const bool is_json = o.format == "jsonl", escapes = is_json || output_columns();
   std::string line;
