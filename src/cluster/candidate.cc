@@ -8,6 +8,8 @@ namespace {
 /// An empty node waits this long for one that starts at the same time and brings data.
 constexpr int64_t kFoundingPauseMs = 200;
 constexpr int64_t kSuccessorHeadStartMs = 3000, kUnfitDelayMs = 2000, kDiskProofMs = 3000;
+/// A node that is cut off waits longer than any other.
+constexpr int64_t kCutOffDelayMs = kSuccessorHeadStartMs + kUnfitDelayMs + 1000;
 constexpr int64_t kWitnessPatienceMs = 5000;
 /// Each further setback in a row doubles this time, up to about an hour.
 constexpr int64_t kDiskForgivenMs = 30'000;
@@ -39,10 +41,9 @@ std::string Candidate::campaign() {
   const ClusterState& state = *view.state;
   lacks_witness_ = false;
   review_disk_fault();
-  if (std::exchange(lease_, session_.lease()) != session_.lease())
-    lease_since_ms_ = context_.now_ms();
-  if (lease_ != 0 && follower_.heard_ms() > lease_since_ms_ && replica_.status().live)
-    lease_when_live_ = lease_;
+  if (!is_cut_off(state.leader) || is_cut_off(context_.options.node) || !session_.reachable() ||
+      std::exchange(judged_epoch_, state.version.epoch) != state.version.epoch)
+    better_since_ms_ = context_.now_ms();
   if (!lead_is_vacant()) {
     vacant_since_ms_.reset();
     return "";
@@ -81,25 +82,29 @@ std::string Candidate::campaign() {
   if (lacks_witness_) return testimony.waiting_for();
   if (!lets_rivals_go_first(!mine.warm && !testimony.ahead.empty()) && disk_works()) {
     ClusterState next = state;
-    // Confirms would wait for the old leader, unless it is back already. If this node would be left
-    // alone, the old leader stays until the broker has started, because that may fail.
-    const ClusterView::Registered* old = view.find(state.leader);
-    const bool is_back = old != nullptr && old->instance != state.version.instance &&
-                         state.has_in_sync(state.leader, old->token);
-    const uint32_t remaining_min = std::max(2U, state.min_in_sync(context_.options.min_in_sync));
-    if (state.leader != me && !is_back && state.in_sync.size() > remaining_min)
-      next.in_sync.erase(state.leader);
+    // A leader that may only be cut off stays for now, because this node may be cut off too.
+    if (can_spare_leader() && follower_.leader_retired()) next.in_sync.erase(state.leader);
     claim_lead(std::move(next));
   }
   return "The cluster is electing a leader.";
 }
 
-/// A process that comes back with a snapshot of its machine's memory has lost its lease.
+/// Confirms would wait for the old leader, unless it is back already. If this node would be left
+/// alone, the old leader stays until the broker has started, because that may fail.
+bool Candidate::can_spare_leader() const {
+  const ClusterState& state = *session_.view().state;
+  const ClusterView::Registered* old = session_.view().find(state.leader);
+  const bool is_back = old != nullptr && old->instance != state.version.instance &&
+                       state.has_in_sync(state.leader, old->token);
+  const uint32_t remaining_min = std::max(2U, state.min_in_sync(context_.options.min_in_sync));
+  return state.leader != context_.options.node && !is_back && state.in_sync.size() > remaining_min;
+}
+
 Standing Candidate::standing() const {
   const Replica::Status status = replica_.status();
-  const bool is_enough = session_.view().state->min_in_sync(context_.options.min_in_sync) == 1 &&
-                         context_.since_ms(started_ms_) >= kWitnessPatienceMs;
-  return {status.stamp, status.damaged, lease_when_live_ == session_.lease(), is_enough,
+  const bool is_enough =
+      context_.options.min_in_sync == 1 && context_.since_ms(started_ms_) >= kWitnessPatienceMs;
+  return {status.stamp, status.damaged, witness_.vouches(status.damaged), is_enough,
           context_.options.restart.follows_hand_over()};
 }
 
@@ -112,12 +117,33 @@ void Candidate::review_disk_fault() {
     disk_fault_.clear();
 }
 
+bool Candidate::is_cut_off(const std::string& node) const {
+  const ClusterView& view = session_.view();
+  return view.is_cut_off(node, view.state->min_in_sync(context_.options.min_in_sync));
+}
+
+/// A node that has just restarted has not reported yet, so the others' own reports count too.
+int Candidate::connectedness(const std::string& node) const {
+  const ClusterState& state = *session_.view().state;
+  const ClusterView::Registered* entry = session_.view().find(node);
+  const auto is_reached = [entry](const std::string& member) {
+    return entry == nullptr || !entry->unreached.contains(member);
+  };
+  const bool reaches_enough = std::ranges::count_if(state.members, is_reached) >=
+                              state.min_in_sync(context_.options.min_in_sync);
+  return (is_cut_off(node) ? 0 : 2) + (reaches_enough ? 1 : 0);
+}
+
 bool Candidate::lead_is_vacant() const {
   const ClusterView& view = session_.view();
   const ClusterView::Registered* leader = view.find(view.state->leader);
   if (follower_.leader_gone()) return true;
-  // Each election within etcd renews all leases, so the key can outlive a lost machine by far.
   if (view.leader_revision != 0) {
+    if (is_cut_off(context_.options.node)) return false;  // It could confirm nothing either.
+    // The nodes do not all report at the same moment, so the verdict has to last.
+    if (context_.since_ms(better_since_ms_) >= context_.options.lease_seconds * 1000 / 5)
+      return true;
+    // Each election within etcd renews all leases, so the key can outlive a lost machine by far.
     const auto follows = [](const auto& one) { return one.second.role == NodeRole::follower; };
     return follower_.leader_lost() && std::ranges::none_of(view.nodes, follows);
   }
@@ -143,11 +169,19 @@ bool Candidate::lets_rivals_go_first(bool is_behind) const {
   // It is no use to wait for the node that has just failed to lead.
   const std::string& last = session_.view().state->leader;
   if (others.contains(last) && !session_.view().find(last)->trouble.empty()) others.erase(last);
-  if (successor == context_.options.node || others.empty()) return false;
-  if (context_.since_ms(started_ms_) < context_.options.restart.hold_back_ms) return true;
-  const int64_t delay_ms = (successor.empty() ? 0 : kSuccessorHeadStartMs) +
-                           (is_behind || is_less_fit_than(others) ? kUnfitDelayMs : 0);
-  return context_.since_ms(*vacant_since_ms_) < delay_ms;
+  if (successor == context_.options.node) return false;
+  const int64_t vacant_ms = context_.since_ms(*vacant_since_ms_);
+  const int mine = connectedness(context_.options.node);
+  std::erase_if(others, [&](const std::string& name) {
+    return name != successor && connectedness(name) < mine;
+  });
+  const auto is_better = [&](const std::string& name) { return connectedness(name) > mine; };
+  if (std::ranges::any_of(others, is_better)) return vacant_ms < kCutOffDelayMs;
+  if (others.empty()) return false;
+  // The others may be holding back too, so none gets more than a head start.
+  const bool holds_back = context_.since_ms(started_ms_) < context_.options.restart.hold_back_ms;
+  return vacant_ms < (holds_back || !successor.empty() ? kSuccessorHeadStartMs : 0) +
+                         (is_behind || is_less_fit_than(others) ? kUnfitDelayMs : 0);
 }
 
 bool Candidate::is_less_fit_than(const std::set<std::string>& others) const {
@@ -177,7 +211,7 @@ void Candidate::claim_lead(ClusterState state) {
   predecessor_ = {};
   if (view.state && state.leader != context_.options.node) {
     if (const auto old = view.state->in_sync.find(state.leader); old != view.state->in_sync.end())
-      predecessor_ = {old->first, old->second};
+      predecessor_ = {old->first, old->second, can_spare_leader()};
   }
   state.leader = context_.options.node;
   state.address = context_.options.address;

@@ -15,12 +15,13 @@ namespace tarry::cluster {
 class Candidate {
  public:
   Candidate(NodeContext& context, CoordinatorSession& session, MemberFile& member,
-            const LocalReplica& replica, const Follower& follower)
+            const LocalReplica& replica, const Follower& follower, const SelfWitness& witness)
       : context_(context),
         session_(session),
         member_(member),
         replica_(replica),
         follower_(follower),
+        witness_(witness),
         started_ms_(context.now_ms()),
         disk_fault_(context.options.restart.disk_fault) {}
 
@@ -43,6 +44,10 @@ class Candidate {
 
  private:
   void review_disk_fault();
+  bool is_cut_off(const std::string& node) const;
+  /// A node with a higher number is more likely to get enough followers.
+  int connectedness(const std::string& node) const;
+  bool can_spare_leader() const;
   bool lead_is_vacant() const;
   /// Returns the other running nodes that could be elected.
   std::set<std::string> rivals() const;
@@ -58,15 +63,15 @@ class Candidate {
   MemberFile& member_;
   const LocalReplica& replica_;
   const Follower& follower_;
+  const SelfWitness& witness_;
   const int64_t started_ms_;
   std::string disk_fault_;
   int64_t well_led_since_ms_ = started_ms_;
+  int64_t better_since_ms_ = started_ms_;  // The leader is cut off, and this node is not.
   RequestPace pace_;
   std::optional<int64_t> vacant_since_ms_;
-  uint64_t vacant_epoch_ = 0, claimed_epoch_ = 0;
+  uint64_t judged_epoch_ = 0, vacant_epoch_ = 0, claimed_epoch_ = 0;
   Predecessor predecessor_;
-  int64_t lease_ = 0, lease_since_ms_ = 0;
-  std::optional<int64_t> lease_when_live_;
   bool lacks_witness_ = false;
 };
 

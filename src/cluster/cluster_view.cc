@@ -26,6 +26,14 @@ const ClusterView::Registered* ClusterView::find(const std::string& node) const 
   return found == nodes.end() ? nullptr : &found->second;
 }
 
+bool ClusterView::is_cut_off(const std::string& node, uint32_t needed) const {
+  uint32_t reaching = 1;
+  for (const auto& [name, other] : nodes) {
+    if (name != node && !other.unreached.contains(node)) ++reaching;
+  }
+  return reaching < needed;
+}
+
 std::string ClusterView::node_ahead_of(const ClusterState& known_state) const {
   for (const auto& [name, node] : nodes) {
     if (node.cluster_id == known_state.cluster_id && !known_state.descends_from(node.seen))

@@ -28,6 +28,9 @@ struct ClusterView {
 
   /// Returns null if the node is not running.
   const Registered* find(const std::string& node) const;
+  /// Reports whether fewer than `needed` running nodes, including `node`, can reach it. A node that
+  /// reports nothing counts as one that can.
+  bool is_cut_off(const std::string& node, uint32_t needed) const;
   /// Names a running node of the same cluster that has seen a state from which `known_state` does
   /// not descend, or returns "".
   std::string node_ahead_of(const ClusterState& known_state) const;

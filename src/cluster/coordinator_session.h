@@ -35,6 +35,8 @@ class CoordinatorSession {
   int64_t lease() const { return lease_; }
   /// The lease lasts at least until this instant, if the coordinator keeps its word.
   int64_t lease_until_ms() const { return lease_ == 0 ? kLongAgo : renewed_ms_ + lease_ms_; }
+  /// Returns when the last renewal that has succeeded was sent.
+  int64_t renewed_ms() const { return renewed_ms_; }
   std::optional<int64_t> lease_age_ms() const;
 
   /// The view includes the transaction's effect by the time that `done` runs with Answer::done.

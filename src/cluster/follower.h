@@ -31,6 +31,8 @@ class Follower {
   bool leader_serves() const;
   /// Reports whether the leader's process is known to have ended or to have given up.
   bool leader_gone() const { return target_ && (fate_.gone || (fate_.reset && fate_.refused)); }
+  /// Reports whether the leader has handed over, or its process has ended without a word.
+  bool leader_retired() const { return !fate_.successor.empty() || (fate_.reset && fate_.refused); }
   /// Reports whether nothing speaks for a living leader.
   bool leader_silent() const;
   int64_t heard_ms() const { return fate_.heard_ms; }

@@ -7,8 +7,8 @@
 #include <set>
 #include <string>
 
-#include "cluster/address_check.h"
 #include "cluster/peer_link.h"
+#include "cluster/reach.h"
 
 namespace tarry::cluster {
 

@@ -77,6 +77,7 @@ void InSyncSet::step(ChangeSource& source, const Amendment& amend, bool commits_
     if (std::string why = complaint(source, node, member_id(node, token)); !why.empty())
       drop_reasons_[node] = laggards_[node] = std::move(why);
   }
+  if (laggards_.empty()) all_kept_up_ms_ = context_.now_ms();
   review_applicants(source);
   update_source(source);
 
@@ -128,9 +129,11 @@ std::string InSyncSet::complaint(const ChangeSource& source, const std::string& 
   }
   const ClusterView::Registered* entry = session_.view().find(node);
   const bool running = entry != nullptr && !entry->has_led();
-  if (!running && node == predecessor_.node && state_.in_sync.size() > min_in_sync())
+  if (node == predecessor_.node && (!running || predecessor_.is_spare) &&
+      state_.in_sync.size() > min_in_sync())
     return "it has stopped leading";
-  const int64_t patience_ms = running ? timeout_ms : std::min(timeout_ms, kReconnectMs);
+  const bool may_come = running && !entry->unreached.contains(context_.options.node);
+  const int64_t patience_ms = may_come ? timeout_ms : std::min(timeout_ms, kReconnectMs);
   return context_.since_ms(*serving_since_ms_) > patience_ms ? "it is not connected" : "";
 }
 
@@ -179,6 +182,14 @@ void InSyncSet::note_setback(const std::string& node) {
   times = {times.second, context_.now_ms()};
 }
 
+/// Followers that are cut off together do not all run out of time in the same step.
+bool InSyncSet::is_heard(const std::string& node, const std::string& token) const {
+  if (node == context_.options.node) return true;
+  const std::string id = member_id(node, token);
+  const int64_t since_ms = all_kept_up_ms_ - context_.options.follower_timeout_ms / 2;
+  return links_.served(id) != nullptr && links_.history(id).answered_ms >= since_ms;
+}
+
 ClusterState InSyncSet::wanted_state(const ChangeSource& source) const {
   ClusterState next = state_;
   std::set<std::string> unwanted;
@@ -195,7 +206,10 @@ ClusterState InSyncSet::wanted_state(const ChangeSource& source) const {
   const uint32_t setting = context_.options.min_in_sync;
   if (keeping_up >= setting) next.recovering = false;
   // If confirms would wait anyway, the laggards stay, because each of them can still be elected.
-  if (keeping_up >= next.min_in_sync(setting)) {
+  const auto is_working = [&](const auto& one) {
+    return !unwanted.contains(one.first) && is_heard(one.first, one.second);
+  };
+  if (std::ranges::count_if(next.in_sync, is_working) >= next.min_in_sync(setting)) {
     for (const std::string& node : unwanted) next.in_sync.erase(node);
   }
   return next;

@@ -14,6 +14,7 @@ namespace tarry::cluster {
 /// The node that led the epoch before, and its token. Both are "" if no other node did.
 struct Predecessor {
   std::string node, token;
+  bool is_spare = false;  // Confirms do not wait for it to come back.
 };
 
 /// Decides on a leader for whom confirms wait, and makes all of its changes to the key `state`.
@@ -39,6 +40,7 @@ class InSyncSet {
   bool readmit_predecessor();
 
   const ClusterState& state() const { return state_; }
+  const Predecessor& predecessor() const { return predecessor_; }
   int64_t revision() const { return revision_; }
   /// Reports whether the coordinator has the state that this leader knows.
   bool is_stored() const;
@@ -64,6 +66,8 @@ class InSyncSet {
                         const std::string& id) const;
   void review_applicants(ChangeSource& source);
   bool may_join(const std::string& node, const Applicant& applicant, int64_t lag_ms) const;
+  /// Reports whether a node has answered at about the time when the laggards fell behind, or later.
+  bool is_heard(const std::string& node, const std::string& token) const;
   ClusterState wanted_state(const ChangeSource& source) const;
   void propose(ClusterState next);
   uint64_t update_source(ChangeSource& source);
@@ -84,6 +88,7 @@ class InSyncSet {
   std::map<std::string, std::pair<int64_t, int64_t>> setbacks_ms_;  // the last two of each node
   std::map<std::string, std::string> fed_;  // the node of each member that the source knows
   std::set<std::string> awaited_, forgotten_;
+  int64_t all_kept_up_ms_ = context_.now_ms();
   bool commits_wait_ = false;
   std::optional<bool> held_;  // as the source was told last
   std::optional<int64_t> serving_since_ms_, stuck_since_ms_;

@@ -10,16 +10,19 @@ constexpr int64_t kInVainMs = 10'000;
 constexpr int64_t kHoldBackMs = 3000, kResignPatienceMs = 500, kBlockAfterMs = 500;
 constexpr int64_t kSetbacksForgivenMs = 60'000;
 constexpr int64_t kReadmitPatienceMs = 2000;
+constexpr int64_t kStartCheckMs = 500, kWitnessWaitMs = 5000;
 constexpr uint32_t kDoublingsMax = 3;
 constexpr uint64_t kFruitlessLinksMin = 3;
 
 }  // namespace
 
 Leader::Leader(NodeContext& context, CoordinatorSession& session, MemberFile& member,
-               LocalReplica& replica, Predecessor predecessor, const Standing& standing)
+               LocalReplica& replica, SelfWitness& witness, Predecessor predecessor,
+               const Standing& standing)
     : context_(context),
       session_(session),
       member_(member),
+      witness_(witness),
       standing_(standing),
       elected_ms_(context.now_ms()),
       links_(context, session.view().state->version.epoch,
@@ -46,7 +49,11 @@ void Leader::step(const InSyncSet::Amendment& amend) {
     set_.step(*started_->source, amend,
               !disk.commit_failure.empty() || disk.commit_ms >= kSlowCommitMs);
     // A leader that has passed nothing has no newer data than before, and must not seem to.
-    if (source().passed() != 0) member_.note_data(set_.state().version.epoch, time_ms());
+    if (source().passed() != 0) {
+      member_.note_data(set_.state().version.epoch, time_ms());
+      for (const FollowerLinks::Peer& peer : links_.peers())
+        witness_.note_whole(links_.history(peer.id).answered_ms);
+    }
     tell_publishers();
     relays_.step(links_, session_.view());
   }
@@ -56,11 +63,12 @@ void Leader::step(const InSyncSet::Amendment& amend) {
   }
   restore_key();
   if (!started_ && !setback_) start_broker();
+  if (!started_ && !setback_) watch_start();
   const std::string bad_disk = why_disk_is_bad(disk), cut_off = why_cut_off();
   const std::string& reason = bad_disk.empty() ? cut_off : bad_disk;
   // Without the coordinator's state no other node can be elected.
   if (!setback_ && !reason.empty() && fault_.empty())
-    setback_ = Setback{reason, "", context_.now_ms(), !bad_disk.empty()};
+    setback_ = Setback{reason, "", context_.now_ms(), bad_disk.empty() ? Blame::none : Blame::disk};
   if (setback_) give_way();
 }
 
@@ -121,7 +129,8 @@ void Leader::start_broker() {
     return;
   }
   if (const Testimony heard = testimony(); !heard.may_lead) {
-    if (!heard.ahead.empty() || context_.since_ms(elected_ms_) >= kInVainMs)
+    standstill_ms_ = 0;  // This wait is not the node's fault.
+    if (!heard.ahead.empty() || context_.since_ms(elected_ms_) >= kWitnessWaitMs)
       setback_ =
           Setback{"no second node has shown that its data is complete", "", context_.now_ms()};
     return;
@@ -140,6 +149,40 @@ void Leader::start_broker() {
       }));
 }
 
+void Leader::watch_start() {
+  if (context_.since_ms(start_checked_ms_) < kStartCheckMs) return;
+  start_checked_ms_ = context_.now_ms();
+  // It counts the checks, so a pause of the whole process is no standstill.
+  standstill_ms_ = context_.ports.host.start_has_advanced() ? 0 : standstill_ms_ + kStartCheckMs;
+  const auto allowed_ms = start_patience_ms();
+  if (allowed_ms && standstill_ms_ >= *allowed_ms && fault_.empty())
+    setback_ = Setback{"the start of its broker hangs", "", context_.now_ms(), Blame::start};
+}
+
+std::optional<int64_t> Leader::start_patience_ms() const {
+  const int64_t least_ms = std::max(kDiskSilenceMs, context_.options.lease_seconds * 1000);
+  if (!session_.reachable()) {
+    for (const FollowerLinks::Peer& peer : links_.peers()) {
+      if (!peer.lacks_etcd && set_.state().has_in_sync(peer.node, peer.token)) return least_ms;
+    }
+    return std::nullopt;
+  }
+  InSyncTokens others = set_.state().in_sync;
+  others.emplace(set_.predecessor().node, set_.predecessor().token);  // It would be put back.
+  others.erase(context_.options.node);
+  std::optional<int64_t> allowed_ms;
+  for (const auto& [node, token] : others) {
+    const ClusterView::Registered* entry = session_.view().find(node);
+    if (entry == nullptr || entry->token != token || entry->has_led() ||
+        session_.view().is_cut_off(node, set_.min_in_sync()))
+      continue;
+    if (entry->trouble.empty() || context_.options.restart.disk_fault.empty()) return least_ms;
+    // All nodes may be equally slow, so the time grows until one of them gets through.
+    allowed_ms = least_ms + patience_ms();
+  }
+  return allowed_ms;
+}
+
 Testimony Leader::testimony() const {
   return hear_witnesses(session_.view(), set_.state(), context_.options.node, standing_,
                         set_.state().version.epoch);
@@ -152,7 +195,7 @@ void Leader::broker_failed(const std::string& error) {
 void Leader::give_way() {
   const int64_t waited_ms = context_.since_ms(setback_->since_ms);
   const bool start_failed = !setback_->start_error.empty();
-  if (!set_.readmit_predecessor() && waited_ms < kReadmitPatienceMs) return;
+  if (!set_.readmit_predecessor() && session_.reachable() && waited_ms < kReadmitPatienceMs) return;
   // A broker without ports still copies its data, so a node that was dropped can come back.
   const bool has_others = set_.state().members.size() > 1 || session_.view().nodes.size() > 1;
   if (started_ && start_failed && has_others && !has_connected_successor() && waited_ms < kInVainMs)
@@ -161,8 +204,10 @@ void Leader::give_way() {
     hang_up();
     return context_.fail(setback_->start_error);
   }
-  quit(setback_->reason, {kHoldBackMs << std::min(setbacks_, kDoublingsMax), setbacks_ + 1,
-                          setback_->start_error, setback_->blames_disk ? setback_->reason : ""});
+  quit(setback_->reason,
+       {kHoldBackMs << std::min(setbacks_, kDoublingsMax), setbacks_ + 1, setback_->start_error,
+        setback_->blame != Blame::none ? setback_->reason : ""},
+       setback_->blame != Blame::disk);
 }
 
 bool Leader::has_connected_successor() const {
@@ -222,7 +267,9 @@ std::string Leader::why_cut_off() {
     another_runs = another_runs || connected || registered;
     const uint64_t links = links_.history(id).links;
     Contact& contact = contacts_.try_emplace(node, Contact{context_.now_ms(), links}).first->second;
-    if (connected || !registered || !started_) contact.apart_since_ms = context_.now_ms();
+    // To take turns with a node that is cut off itself would only disconnect the consumers.
+    const bool could_lead = registered && !session_.view().is_cut_off(node, set_.min_in_sync());
+    if (connected || !could_lead || !started_) contact.apart_since_ms = context_.now_ms();
     if (context_.since_ms(contact.apart_since_ms) >= patience_ms()) apart = node;
     if (!started_) continue;
     const int64_t lag_ms = source().progress(id).lag_ms;
@@ -313,8 +360,8 @@ void Leader::greet(std::shared_ptr<FeedLink> link, const ControlMessage& hello) 
     if (hello.epoch > state.version.epoch) quit(fmt::format("epoch {} has begun", hello.epoch), {});
   } else if (serves() && hello.stamp > Stamp{hello.epoch, source().position()}) {
     reason = "it has gone back in time";
-    quit(hello.node + " has later changes of this epoch, so this machine has gone back in time",
-         {});
+    quit(hello.node + " has later changes of this epoch, so this machine has gone back in time", {},
+         false);
   } else if (quit_) {
     reason = "it has given up the lead";
   }
@@ -328,7 +375,7 @@ void Leader::hand_over(const std::string& successor) {
   context_.log->info("this node hands the lead over to {}", successor);
   successor_ = successor;
   restarting_ = true;
-  context_.ports.host.restart({kHoldBackMs, 0, ""}, true);
+  context_.ports.host.restart({kHoldBackMs, 0, "", "", witness_.legacy()}, true);
 }
 
 void Leader::resign() {
@@ -351,8 +398,9 @@ bool Leader::followers_have_everything() {
   return true;
 }
 
-void Leader::quit(const std::string& reason, const RestartNote& note) {
+void Leader::quit(const std::string& reason, RestartNote note, bool trusts_disk) {
   if (quit_) return;
+  if (trusts_disk && disk_.fault().empty()) note.run = witness_.legacy();
   hang_up();
   if (!resigning_since_ms_ && !std::exchange(restarting_, true))
     context_.ports.host.restart(note, false);

@@ -17,7 +17,8 @@ class Leader {
  public:
   /// The session's view must have the state that this process has won.
   Leader(NodeContext& context, CoordinatorSession& session, MemberFile& member,
-         LocalReplica& replica, Predecessor predecessor, const Standing& standing);
+         LocalReplica& replica, SelfWitness& witness, Predecessor predecessor,
+         const Standing& standing);
 
   void step(const InSyncSet::Amendment& amend);
   /// Takes a link that another node has begun with `hello`.
@@ -47,11 +48,13 @@ class Leader {
   std::string waiting_for_nodes() const;
 
  private:
+  /// The next process reports a fault of either kind. After one of the disk, it needs a witness.
+  enum class Blame : uint8_t { none, start, disk };
   /// The reason for which this node is about to let another one lead.
   struct Setback {
     std::string reason, start_error;
     int64_t since_ms = 0;
-    bool blames_disk = false;
+    Blame blame = Blame::none;
   };
   /// How the links to a node in sync have fared.
   struct Contact {
@@ -65,6 +68,10 @@ class Leader {
   bool is_backed();
   void restore_key();
   void start_broker();
+  /// Gives up the lead if the start has stood still for too long, and another node could lead.
+  void watch_start();
+  /// Returns for how long the start may stand still, or nothing if no other node could lead.
+  std::optional<int64_t> start_patience_ms() const;
   /// Gives up the lead after a setback, but first sees to it that another node can be elected.
   void give_way();
   bool has_connected_successor() const;
@@ -77,12 +84,13 @@ class Leader {
   Testimony testimony() const;
   void tell_publishers();
   bool followers_have_everything();
-  void quit(const std::string& reason, const RestartNote& note);
+  void quit(const std::string& reason, RestartNote note, bool trusts_disk = true);
   void hang_up();
 
   NodeContext& context_;
   CoordinatorSession& session_;
   MemberFile& member_;
+  SelfWitness& witness_;
   const Standing standing_;
   const int64_t elected_ms_;
   FollowerLinks links_;
@@ -96,6 +104,7 @@ class Leader {
   std::string successor_, fault_;
   uint32_t setbacks_ = 0;
   int64_t backed_until_ms_ = 0, confirming_ms_ = 0, troubled_ms_ = 0;
+  int64_t start_checked_ms_ = elected_ms_, standstill_ms_ = 0;
   std::optional<int64_t> resigning_since_ms_;
   std::optional<Setback> setback_;
   std::map<std::string, Contact> contacts_;

@@ -6,6 +6,7 @@
 #include "cluster/candidate.h"
 #include "cluster/commands.h"
 #include "cluster/health/catch_up_watch.h"
+#include "cluster/reach.h"
 #include "cluster/registration.h"
 #include "cluster/status_report.h"
 
@@ -97,6 +98,7 @@ class RunningNode final : public Node {
   void step_stop();
   void greet_guests();
   void route_clients();
+  bool is_unsettled() const;
   NodeRole role() const;
   NodeRecord own_record() const;
   std::string own_trouble(const Replica::Status& replica) const;
@@ -108,7 +110,9 @@ class RunningNode final : public Node {
   Registration registration_{context_, session_};
   LocalReplica replica_{context_, member_};
   Follower follower_{context_, session_, member_, replica_};
-  Candidate candidate_{context_, session_, member_, replica_, follower_};
+  SelfWitness witness_{context_, session_};
+  Reach reach_{context_, witness_};
+  Candidate candidate_{context_, session_, member_, replica_, follower_, witness_};
   std::optional<Leader> leader_;
   Commands commands_{context_, session_, member_, leader_};
   CatchUpWatch catch_ups_;
@@ -130,6 +134,8 @@ class RunningNode final : public Node {
 void RunningNode::step() {
   if (stopping_ && !stopped_) return;  // The change source may be gone.
   session_.step();
+  witness_.step();
+  if (!stopping_) reach_.step(session_.view(), is_unsettled());
   greet_guests();
   const auto answers = commands_.step();
   std::string waiting_for = "This node is stopping.";
@@ -166,7 +172,7 @@ std::string RunningNode::step_without_lead() {
     if (!accept_state(*view.state)) return "This node cannot join the cluster.";
     if (view.state->version.instance == context_.instance) {
       follower_.hang_up();
-      leader_.emplace(context_, session_, member_, replica_,
+      leader_.emplace(context_, session_, member_, replica_, witness_,
                       candidate_.predecessor(view.state->version.epoch), candidate_.standing());
       commands_.begin_term(follower_.successor() == context_.options.node);
       context_.wake();
@@ -177,6 +183,7 @@ std::string RunningNode::step_without_lead() {
   // A follower stays with its leader while the coordinator is away or has lost its data.
   replica_.step(view);
   follower_.step();
+  if (replica_.status().live) witness_.note_whole(follower_.heard_ms());
   has_followed_ = has_followed_ || follower_.follows();
   std::string vacancy = fault.empty() ? candidate_.campaign() : fault;
   if (follower_.follows() && vacancy.empty()) return "";
@@ -268,6 +275,14 @@ void RunningNode::route_clients() {
   context_.ports.host.route_clients(route_);
 }
 
+/// Reports whether another leader may be needed soon.
+bool RunningNode::is_unsettled() const {
+  if (leader_) return !leader_->serves() || leader_->set().is_short();
+  if (!state_ || !registration_.claimed()) return false;
+  const uint32_t needed = state_->min_in_sync(context_.options.min_in_sync);
+  return !follower_.follows() || session_.view().is_cut_off(state_->leader, needed);
+}
+
 NodeRole RunningNode::role() const {
   if (leader_) return leader_->serves() ? NodeRole::leader : NodeRole::waiting;
   return follower_.follows() ? NodeRole::follower : NodeRole::waiting;
@@ -303,6 +318,7 @@ NodeRecord RunningNode::own_record() const {
     record.opening = !replica_.is_open();
     record.lacks_witness = !leader_ && candidate_.lacks_witness();
   }
+  record.unreached = reach_.unreached();
   record.trouble = own_trouble(replica);
   return record;
 }

@@ -116,6 +116,7 @@ void refuse(const NodeContext& context, PeerLink& link, uint64_t epoch, const st
   ControlMessage message = introduction(context, ControlMessage::Type::refuse);
   message.epoch = epoch;
   message.text = reason;
+  message.system_ms = context.system_ms();
   link.send(message);
   link.close();
 }

@@ -140,6 +140,7 @@ void each_field(RecordOf<NodeRecord> auto& record, auto& field) {
   field("opening", record.opening);
   field("lacks_witness", record.lacks_witness);
   field("trouble", record.trouble);
+  field("unreached", record.unreached);
 }
 
 void each_field(RecordOf<MemberRecord> auto& record, auto& field) {

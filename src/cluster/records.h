@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -72,10 +73,11 @@ struct ClusterState {
   bool descends_from(const StateVersion& seen) const;
   /// Raises the epoch for the process `instance`.
   void begin_epoch(const std::string& instance);
-  /// Returns how many nodes have to be in sync, given the setting cluster_min_in_sync.
+  /// Returns how many nodes have to be in sync, given the setting cluster_min_in_sync. The default
+  /// is the smallest number with which every majority of the members has a node in sync.
   uint32_t min_in_sync(uint32_t setting) const {
     if (recovering) return 1;
-    return setting != 0 ? setting : members.size() >= 3 ? 2 : 1;
+    return setting != 0 ? setting : std::max(1U, static_cast<uint32_t>(members.size() + 1) / 2);
   }
 };
 
@@ -103,6 +105,7 @@ struct NodeRecord {
   bool opening = false;
   bool lacks_witness = false;  // It is in sync, but may not lead without another node's word.
   std::string trouble;
+  std::set<std::string> unreached;  // the nodes that it has tried to reach, and could not
 
   bool operator==(const NodeRecord&) const = default;
 };
@@ -134,7 +137,7 @@ struct ControlMessage {
     unknown,   // It comes from a newer program and is ignored.
     hello,     // A node asks to follow the leader of `epoch`, and names its own `address`.
     probe,     // A node asks which process listens here. The answer is `refuse`.
-    refuse,    // `text` says why. The link is closed after it.
+    refuse,    // `text` says why, and it has `system_ms`. The link is closed after it.
     welcome,   // Frames of changes follow.
     ping,      // It has `stamp_ms` and the broker time. `text` says why `address` does not work.
     pong,      // The follower repeats the last `stamp_ms`, and adds `system_ms` and `lacks_etcd`.

@@ -1,8 +1,17 @@
 #include "cluster/witnesses.h"
 
+#include <cstdlib>
+
 #include "cluster/context.h"
 
 namespace tarry::cluster {
+namespace {
+
+/// A machine whose clock has caught up after a snapshot looks as if it had been paused.
+constexpr int64_t kUnnoticedPauseMs = 4000;
+constexpr int64_t kClockToleranceMs = 2000;
+
+}  // namespace
 
 Testimony hear_witnesses(const ClusterView& view, const ClusterState& state, const std::string& me,
                          const Standing& mine, uint64_t epoch) {
@@ -47,5 +56,43 @@ std::string Testimony::waiting_for() const {
          ". If no such node will come back, run tarrymqctl "
          "cluster recover with --secret-file.";
 }
+
+SelfWitness::SelfWitness(NodeContext& context, const CoordinatorSession& session)
+    : context_(context),
+      session_(session),
+      whole_(context.options.restart.run.has_value()),
+      run_(context.options.restart.run.value_or(run_from_now())),
+      next_run_(run_from_now()) {}
+
+UnbrokenRun SelfWitness::run_from_now() const {
+  const int64_t now_ms = context_.now_ms();
+  return {context_.system_ms() - now_ms, now_ms};
+}
+
+void SelfWitness::step() {
+  if (std::exchange(lease_, session_.lease()) != session_.lease())
+    lease_since_ms_ = context_.now_ms();
+  if (run_ && context_.since_ms(run_->awake_ms) > kUnnoticedPauseMs) run_.reset();
+  if (run_) run_->awake_ms = context_.now_ms();
+  if (!holds_lease() || context_.since_ms(next_run_.awake_ms) > kUnnoticedPauseMs) {
+    next_run_ = run_from_now();
+  } else if (session_.renewed_ms() > next_run_.awake_ms) {
+    run_ = UnbrokenRun{next_run_.system_ahead_ms, context_.now_ms()};
+    next_run_ = run_from_now();
+  }
+}
+
+void SelfWitness::note_whole(int64_t heard_ms) {
+  whole_ = firsthand_ = true;
+  if (lease_ != 0 && heard_ms > lease_since_ms_) vouched_lease_ = lease_;
+}
+
+void SelfWitness::compare_clock(int64_t asked_ms, int64_t system_ms) {
+  if (!whole_ || !run_ || lease_ == 0 || asked_ms < lease_since_ms_ || system_ms <= 0) return;
+  if (std::abs(system_ms - (context_.now_ms() + run_->system_ahead_ms)) <= kClockToleranceMs)
+    vouched_lease_ = lease_;
+}
+
+std::optional<UnbrokenRun> SelfWitness::legacy() const { return whole_ ? run_ : std::nullopt; }
 
 }  // namespace tarry::cluster

@@ -14,6 +14,7 @@
 #include "main/process_steps.h"
 #include "main/restart_watch.h"
 #include "main/standby_ports.h"
+#include "main/start_watch.h"
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/cluster/membership.h"
 #include "tarrymq/cluster/tcp_network.h"
@@ -28,6 +29,8 @@ namespace {
 
 /// If the main thread needs longer than this for a restart, it probably waits for the disk.
 constexpr int64_t kRestartPatienceMs = 2000;
+/// A broker that is still starting has no clients, so only the node's goodbye has to get out.
+constexpr int64_t kStartingRestartPatienceMs = 500;
 
 EtcdAccess etcd_access(const Settings& settings, const ClusterSecrets& secrets) {
   return {settings.etcd_user, secrets.etcd_password, settings.etcd_ca_file, settings.etcd_cert_file,
@@ -67,6 +70,7 @@ class ClusterProcess final : public cluster::NodeHost {
       open.after_recovery = after_recovery;
     });
   }
+  bool start_has_advanced() override { return start_progress_.has_advanced(); }
   void set_broker_time(int64_t ahead_ns) override {
     bool first = false;
     requests_->change(
@@ -126,6 +130,7 @@ class ClusterProcess final : public cluster::NodeHost {
   bool blocked_ = false;
   std::atomic<bool> promoting_{false}, serving_{false}, restarting_{false};
   std::unique_ptr<NodeRequests> requests_;
+  StartProgress start_progress_;
   cluster::ThreadExecutor rules_, disk_;
   RestartWatch restart_watch_{self_, rules_};
   std::unique_ptr<cluster::Node> node_;
@@ -237,6 +242,8 @@ bool ClusterProcess::is_secret(std::string_view text) const {
 
 int ClusterProcess::run() {
   announce_ready(manager_, settings_, where());
+  start_progress_.watch_this_thread();
+  disk_.post([this] { start_progress_.watch_this_thread(); });
   node_->start();
   for (bool announces = command_line_.announce_as_rabbitmq;;) {
     const int signal = requests_->wait();
@@ -284,6 +291,7 @@ void ClusterProcess::promote(const NodeRequests::Open& open) {
   lead.etcd_endpoints = cluster_.etcd_endpoints;
   lead.spare_tls = &spare_tls_;
   lead.interrupted = [this] { return restarting_.load(); };
+  lead.in_each_worker = [this] { start_progress_.watch_this_thread(); };
   auto daemon = Daemon::recover_to_lead(reloaded_.value_or(settings_), oauth_, std::move(lead));
   watch.reset();
   promoting_ = false;
@@ -364,7 +372,8 @@ void ClusterProcess::restart(const cluster::RestartNote& note, bool flush) {
   restarting_ = true;
   request([&](NodeRequests::Open& open) { open.restart = {note, flush}; });
   const auto flush_ms = static_cast<int64_t>(flush ? settings_.shutdown_timeout_ms : 0);
-  restart_watch_.force_after(flush_ms + kRestartPatienceMs, note);
+  restart_watch_.force_after(
+      promoting_ ? kStartingRestartPatienceMs : flush_ms + kRestartPatienceMs, note);
 }
 
 void ClusterProcess::leave(bool flush) {

@@ -40,8 +40,11 @@ bool another_node_could_lead(const ClusterStatus& status) {
 struct Daemon::Worker {
   Worker(ShardId id, const Clock& clock) : shard(id, clock) {}
   ~Worker() { stop(); }
-  void start() {
-    thread = std::thread([this] { shard.run(); });
+  void start(std::function<void()> first) {
+    thread = std::thread([this, first = std::move(first)] {
+      if (first) first();
+      shard.run();
+    });
   }
   void stop() {
     if (!thread.joinable()) return;
@@ -258,7 +261,7 @@ std::string Daemon::open() {
   auto broker = Broker::open(broker_options, *store_, *clock_, shards);
   if (!broker) return broker.error();
   broker_ = std::move(*broker);
-  for (auto& worker : workers_) worker->start();
+  for (auto& worker : workers_) worker->start(lead_ ? lead_->in_each_worker : nullptr);
   if (auto begun = broker_->start(); !begun) return begun.error();
   started_ = true;
   watch_memory();

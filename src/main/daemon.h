@@ -67,6 +67,7 @@ class Daemon {
     /// The certificates that the node has read earlier. The daemon takes them if the files are bad.
     ClientPortTls* spare_tls = nullptr;
     std::function<bool()> interrupted;  // Any thread may call it.
+    std::function<void()> in_each_worker;  // Each worker's thread calls it first.
     bool after_recovery = false;
     std::vector<std::string> etcd_endpoints;
   };

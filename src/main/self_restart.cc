@@ -40,8 +40,12 @@ SelfRestart::SelfRestart(int argc, char** argv) : arguments_(argv, argv + argc) 
   std::istringstream in(left != nullptr ? left : "");
   pid_t pid = 0;
   cluster::RestartNote note;
+  bool has_run = false;
+  cluster::UnbrokenRun run;
   in >> pid >> std::quoted(name_) >> note.hold_back_ms >> note.setbacks >>
-      std::quoted(note.start_error) >> std::quoted(note.disk_fault);
+      std::quoted(note.start_error) >> std::quoted(note.disk_fault) >> has_run >>
+      run.system_ahead_ms >> run.awake_ms;
+  if (has_run) note.run = run;
   if (in && pid == ::getpid()) {
     note_ = std::move(note);
     restarted_ = true;
@@ -80,6 +84,8 @@ std::string SelfRestart::execute(const cluster::RestartNote& note) const {
       << note.hold_back_ms << ' ' << note.setbacks;
   for (const std::string& line : {note.start_error, note.disk_fault})
     out << ' ' << std::quoted(line.substr(0, std::min<size_t>(line.find('\0'), 2000)));
+  const cluster::UnbrokenRun run = note.run.value_or(cluster::UnbrokenRun{});
+  out << ' ' << note.run.has_value() << ' ' << run.system_ahead_ms << ' ' << run.awake_ms;
   for (int fd : inherited_) out << ' ' << fd;
   std::string variable = out.str();
   std::vector<char*> environment{variable.data()};

@@ -3,8 +3,11 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include <pthread.h>
+#include <sys/resource.h>
 #include <chrono>
 #include <system_error>
+#include <utility>
 
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/log_file.h"
@@ -35,6 +38,26 @@ void StartWatch::watch() {
     flush_logs();
     ::_exit(0);
   });
+}
+
+void StartProgress::watch_this_thread() {
+  const std::lock_guard lock(mutex_);
+  if (clockid_t clock{}; ::pthread_getcpuclockid(::pthread_self(), &clock) == 0)
+    clocks_.push_back(clock);
+}
+
+bool StartProgress::has_advanced() {
+  constexpr int64_t kWorkNsMin = 5'000'000;  // A thread that only polls needs less.
+  const std::lock_guard lock(mutex_);
+  int64_t busy_ns = 0;
+  for (const clockid_t clock : clocks_) {
+    if (timespec used{}; ::clock_gettime(clock, &used) == 0)
+      busy_ns += used.tv_sec * 1'000'000'000 + used.tv_nsec;
+  }
+  rusage usage{};
+  ::getrusage(RUSAGE_SELF, &usage);
+  const bool has_read = std::exchange(blocks_read_, usage.ru_inblock) != usage.ru_inblock;
+  return busy_ns - std::exchange(busy_ns_, busy_ns) >= kWorkNsMin || has_read;
 }
 
 }  // namespace tarry

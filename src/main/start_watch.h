@@ -1,6 +1,11 @@
 #pragma once
 
+#include <time.h>
+
+#include <cstdint>
+#include <mutex>
 #include <optional>
+#include <vector>
 
 #include "tarrymq/runtime/worker_thread.h"
 
@@ -25,6 +30,22 @@ class StartWatch {
   void watch();
 
   std::optional<WorkerThread> thread_;
+};
+
+/// Tells a start that has much to do from one that hangs. It looks at the threads from outside,
+/// because RocksDB and the kernel report no progress. Any thread may call it.
+class StartProgress {
+ public:
+  /// Adds the calling thread to those that do the start's work.
+  void watch_this_thread();
+  /// Reports whether those threads have used the processor for 5 ms since the last call, or the
+  /// process has read from a disk.
+  bool has_advanced();
+
+ private:
+  std::mutex mutex_;  // guards what follows
+  std::vector<clockid_t> clocks_;
+  int64_t busy_ns_ = 0, blocks_read_ = 0;
 };
 
 }  // namespace tarry

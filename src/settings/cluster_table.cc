@@ -108,8 +108,8 @@ std::vector<SettingRow> cluster_setting_rows() {
       {.name = "cluster_min_in_sync",
        .unit = "nodes",
        .text = "Minimum number of nodes, including the leader, that must have a message on disk "
-               "before it is confirmed. With fewer nodes in sync, publishers wait. 0 means 2 once "
-               "the cluster has three or more members, and otherwise 1.",
+               "before it is confirmed. With fewer nodes in sync, publishers wait. 0 means "
+               "half of the members, rounded up.",
        .field = &Settings::cluster_min_in_sync,
        .default_text = "0",
        .max = 5},

@@ -29,7 +29,7 @@ from cluster_rig import Cluster, run_apart
 from harness import ROOT, cases, check
 
 pytestmark = pytest.mark.cluster
-ROWS = 50
+ROWS = 54
 
 
 def every_row_has_a_test(_: Cluster) -> None:

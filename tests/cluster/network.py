@@ -137,6 +137,11 @@ class Network:
         """Drops the packets between a host and the others, and tells nobody."""
         return self.between(host, others, "blackhole")
 
+    def one_way(self, sources: Iterable[Host], target: Host) -> contextlib.AbstractContextManager[None]:
+        """Drops the packets from the sources to the target, and lets those in the other direction pass."""
+        self.require()
+        return self.rules([f"iif {self.devices[source]} to {target} blackhole" for source in sources])
+
     def cut(self, host: Host, others: Iterable[Host]) -> contextlib.AbstractContextManager[None]:
         """Drops the packets and tells the sender, so that new connections fail at once."""
         return self.between(host, others, "unreachable")

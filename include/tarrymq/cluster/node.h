@@ -19,12 +19,19 @@ namespace tarry::cluster {
 /// The storage formats that this program can read and write as a member of a cluster.
 inline constexpr uint32_t kClusterFormatMin = 4, kClusterFormatMax = 15;
 
+/// Says that a machine has run without a break since its node had all confirmed data.
+struct UnbrokenRun {
+  int64_t system_ahead_ms = 0;  // the time of day minus the steady time, when that was last certain
+  int64_t awake_ms = 0;         // the steady time up to which it has run
+};
+
 /// What a process that has given up the lead tells the process that replaces it.
 struct RestartNote {
   int64_t hold_back_ms = 0;  // The new process lets the other nodes campaign first for this long.
   uint32_t setbacks = 0;     // how often in a row the node has led in vain
   std::string start_error;   // why the broker did not start, or ""
   std::string disk_fault = {};  // what was wrong with its disk while it led, or ""
+  std::optional<UnbrokenRun> run = {};
 
   bool follows_hand_over() const { return hold_back_ms > 0 && setbacks == 0; }
 };
@@ -34,7 +41,7 @@ struct NodeOptions {
   std::string address;  // "host:port" at which the other nodes reach this one
   std::string version, data_dir;
   uint32_t format_min = kClusterFormatMin, format_max = kClusterFormatMax;
-  uint32_t min_in_sync = 0;  // 0 means 2 with three or more members, and 1 otherwise.
+  uint32_t min_in_sync = 0;  // 0 means half of the members, rounded up.
   int64_t lease_seconds = 5, follower_timeout_ms = 3000;
   bool preferred = false;  // A leader that is not preferred hands over to this node.
   /// False if the node acknowledges data that a power cut can still take (durability "os").
@@ -64,6 +71,9 @@ class NodeHost {
   /// thread. With `after_recovery`, no broker has served this data since `cluster recover`.
   virtual void start_broker(bool after_recovery,
                             std::function<void(Result<Started, std::string>)> done) = 0;
+  /// Reports whether closing the replica or starting the broker has done any work since the last
+  /// call. An elected node asks twice a second.
+  virtual bool start_has_advanced() = 0;
   /// Reports the leader's broker time as a difference from the local steady time.
   virtual void set_broker_time(int64_t ahead_ns) = 0;
   /// Names the cluster port of the leader to which clients are passed, or "" if there is none.
@@ -90,7 +100,7 @@ struct NodePorts {
   Network& network;
   NodeHost& host;
   FileSystem& files;
-  const Clock& clock;  // No rule depends on its wall clock.
+  const Clock& clock;  // Only SelfWitness depends on its time of day.
   Executor& rules;     // makes all decisions, and never waits for the disk
   Executor& disk;
   std::function<uint64_t()> random;

@@ -67,7 +67,8 @@ TEST_F(ClusterChecklist, Row06_OfADropAndAnElectionOnlyOneSucceeds) {
     ASSERT_TRUE(other.run_until(2000, [&] { return sent_by("c"); }));
     if (!drop_first) other.etcd.late.reverse();
     EXPECT_EQ(other.etcd.apply_late(), 1);
-    EXPECT_EQ(other.in_sync(), drop_first ? "ab" : "bc");
+    EXPECT_EQ(other.in_sync(), drop_first ? "ab" : "abc");
+    EXPECT_EQ(other.state().leader, drop_first ? "a" : "c");
     other.etcd.delays_state_of = other.etcd.cut_off = {};
     EXPECT_TRUE(other.confirms_within(5000));
     EXPECT_EQ(other.leader(), drop_first ? "a" : "c");
@@ -518,12 +519,12 @@ TEST_F(ClusterChecklist, Row44_AWinnerThatDiesWhileItStartsIsReplaced) {
   EXPECT_TRUE(sim.confirms_within(2000));
 }
 
-TEST_F(ClusterChecklist, Row45_TheElectionDropsTheOldLeader) {
+TEST_F(ClusterChecklist, Row45_TheWinnerDropsTheOldLeaderAtOnce) {
   form();
   sim.cut_power("a");
   ASSERT_TRUE(sim.run_until(7000, [&] { return sim.state().version.epoch == 2; }));
-  EXPECT_EQ(sim.in_sync(), "bc");
   EXPECT_TRUE(sim.confirms_within(200));
+  EXPECT_EQ(sim.in_sync(), "bc");
 }
 
 TEST_F(ClusterChecklist, Row46_ABrokerWithItsOwnDataDoesNotJoin) {

@@ -25,6 +25,7 @@ TEST_F(ClusterFailedLeader, OfTwoNodesTheOldLeaderReturnsIfTheNewOneDoesNotStart
 }
 
 TEST_F(ClusterFailedLeader, OfTwoNodesTheOldLeaderReturnsIfTheNewOneDiesWhileItStarts) {
+  sim["a"].options.min_in_sync = sim["b"].options.min_in_sync = 1;  // Node a needs no witness.
   form(sim, "ab");
   sim["b"].start_ms = 1000;
   sim.kill("a");

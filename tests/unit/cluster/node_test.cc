@@ -80,14 +80,13 @@ TEST_F(ClusterNode, ALeaderThatReachesNoFollowerLetsThemLead) {
   EXPECT_EQ(sim.state().version.epoch, 2u);
 }
 
-TEST_F(ClusterNode, NodesThatCannotReachEachOtherTakeTurnsEverMoreSlowly) {
+TEST_F(ClusterNode, NodesThatCannotReachEachOtherDoNotTakeTurns) {
   form();
   sim.kill("c");
   ASSERT_TRUE(becomes("ab", 2000));
   sim.wires.cut("a", "b");
   sim.run(120'000);
-  EXPECT_GE(sim.state().version.epoch, 3u);
-  EXPECT_LE(sim.state().version.epoch, 7u);
+  EXPECT_EQ(sim.state().version.epoch, 1u);
   sim.wires.cuts = {};
   EXPECT_TRUE(sim.confirms_within(3000));
 }

@@ -90,6 +90,7 @@ TEST_F(ClusterSickLeader, ALeaderThatStillConfirmsStaysIfTheOthersWouldBeTooFew)
 }
 
 TEST_F(ClusterSickLeader, ANewLeaderThatCannotCommitKeepsItsSuccessorInSync) {
+  sim["a"].options.min_in_sync = sim["b"].options.min_in_sync = 1;  // Node a needs no witness.
   form(sim, "ab");
   sim.stop("a");
   sim["b"].start_ms = 1000;

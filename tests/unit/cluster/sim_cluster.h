@@ -53,6 +53,7 @@ struct SimMachine {
   Records set_aside;
   std::string start_error;  // The broker refuses to start with this line.
   std::string port_error;   // The broker starts, and then fails to open its ports with this line.
+  bool start_hangs = false;  // The broker's start stands still, although the member file works.
   bool speaks_first_protocol = false;
   bool spoiled = false;
   uint64_t joined_epoch = 0;  // the highest in which the node has followed or led
@@ -84,6 +85,9 @@ class SimProcess final : public NodeHost {
   }
   void start_broker(bool after_recovery,
                     std::function<void(Result<Started, std::string>)> done) override;
+  bool start_has_advanced() override {
+    return starting_ && !machine_.start_hangs && !machine_.disk.hangs;
+  }
   void set_broker_time(int64_t ahead_ns) override { time_ahead_ns = ahead_ns; }
   void route_clients(const std::string& address) override {
     if (!route.empty()) ++times_clients_cut;
@@ -110,12 +114,14 @@ class SimProcess final : public NodeHost {
 
  private:
   friend class SimCluster;
+  void finish_start(const std::function<void(Result<Started, std::string>)>& done);
+
   SimCluster& cluster_;
   SimMachine& machine_;
   SimExecutor rules_, disk_;
   SimEtcd::Client etcd_;
   SimWires::Port network_;
-  bool leaving_ = false;
+  bool starting_ = false, leaving_ = false;
 };
 
 /// Publishes to every broker that has clients, and checks the claims of the protocol after each
@@ -332,22 +338,28 @@ inline void SimProcess::start_broker(bool /*after_recovery*/,
                                      std::function<void(Result<Started, std::string>)> done) {
   if (has_replica) cluster_.violate(machine_.name + " starts its broker while it still follows");
   cluster_.check_epoch(machine_, node->status().epoch);
-  disk_.post_after(machine_.start_ms, [this, done] {
-    if (leaving_) return;
-    if (!machine_.start_error.empty()) return done(machine_.start_error);
-    machine_.disk.used = true;
-    epoch = node->status().epoch;
-    if (epoch == cluster_.state_.version.epoch &&
-        !std::ranges::includes(machine_.disk.written, cluster_.confirmed))
-      cluster_.violate(machine_.name + " leads without a record that was confirmed");
-    if (!time_ahead_ns)
-      time_ahead_ns = machine_.clock.system_now().ns - machine_.clock.steady_now().ns;
-    has_clients = machine_.port_error.empty();
-    source.emplace(cluster_.time, life, machine_.disk, epoch,
-                   [this](const Records& records) { cluster_.confirm(machine_, records); });
-    done(Started{&*source, *time_ahead_ns});
-    if (!has_clients) node->report_closed_ports(machine_.port_error);
-  });
+  starting_ = true;
+  disk_.post_after(machine_.start_ms, [this, done] { finish_start(done); });
+}
+
+inline void SimProcess::finish_start(
+    const std::function<void(Result<Started, std::string>)>& done) {
+  if (leaving_) return;
+  if (machine_.start_hangs) return disk_.post_after(100, [this, done] { finish_start(done); });
+  starting_ = false;
+  if (!machine_.start_error.empty()) return done(machine_.start_error);
+  machine_.disk.used = true;
+  epoch = node->status().epoch;
+  if (epoch == cluster_.state_.version.epoch &&
+      !std::ranges::includes(machine_.disk.written, cluster_.confirmed))
+    cluster_.violate(machine_.name + " leads without a record that was confirmed");
+  if (!time_ahead_ns)
+    time_ahead_ns = machine_.clock.system_now().ns - machine_.clock.steady_now().ns;
+  has_clients = machine_.port_error.empty();
+  source.emplace(cluster_.time, life, machine_.disk, epoch,
+                 [this](const Records& records) { cluster_.confirm(machine_, records); });
+  done(Started{&*source, *time_ahead_ns});
+  if (!has_clients) node->report_closed_ports(machine_.port_error);
 }
 
 inline void SimProcess::leave(std::function<void()> then) {
@@ -373,6 +385,11 @@ inline void SimProcess::restart(const RestartNote& note, bool) {
     cluster.start(machine.name, note);
   };
   if (leaving_) return;
+  if (starting_ &&
+      machine_.start_hangs) {  // The main thread cannot help, so the restart is forced.
+    leaving_ = true;
+    return life->after(600, start_anew);
+  }
   leave(start_anew);
   life->after(2000, start_anew);
 }

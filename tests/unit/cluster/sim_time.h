@@ -101,14 +101,15 @@ class SimClock final : public Clock {
  public:
   SimClock(const Timeline& time, int64_t origin_ms) : time_(time), origin_ms_(origin_ms) {}
   SteadyTime steady_now() const override {
-    return SteadyTime{}.plus_ms(origin_ms_ + time_.now_ms());
+    return SteadyTime{}.plus_ms(origin_ms_ + time_.now_ms() - missed_ms);
   }
   WallTime wall_now() const override { return system_now(); }
   WallTime system_now() const override {
     return WallTime::from_ms(static_cast<uint64_t>(1'800'000'000'000 + time_.now_ms() + step_ms));
   }
 
-  int64_t step_ms = 0;  // by which the wall clock is wrong
+  int64_t step_ms = 0;    // by which the wall clock is wrong
+  int64_t missed_ms = 0;  // for which the steady clock has stood still
 
  private:
   const Timeline& time_;

@@ -48,6 +48,20 @@ TEST_F(ClusterWitness, Row48_ABadDiskLosesNothingInAnyOrderOfStarts) {
   } while (std::ranges::next_permutation(order).found);
 }
 
+TEST_F(ClusterWitness, Row48_OneOfTwoNodesWaitsForTheOtherUnlessTheSettingsSayNot) {
+  for (const uint32_t setting : {0, 1}) {
+    SimCluster cluster;
+    cluster["a"].options.min_in_sync = cluster["b"].options.min_in_sync = setting;
+    form(cluster, "ab");
+    crash_and_restore(cluster, setting == 0 ? "a" : "");
+    cluster.start("a");
+    EXPECT_EQ(cluster.confirms_within(10'000), setting == 1);
+    cluster.start("b");
+    EXPECT_TRUE(cluster.confirms_within(3000));
+    EXPECT_EQ(cluster.violation, "");
+  }
+}
+
 TEST_F(ClusterWitness, ANodeWithoutAWitnessSaysSoAndCanBeRecovered) {
   form();
   crash_and_restore(sim, "");

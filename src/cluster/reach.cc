@@ -1,4 +1,4 @@
-#include "cluster/address_check.h"
+#include "cluster/reach.h"
 
 namespace tarry::cluster {
 namespace {
@@ -8,6 +8,40 @@ constexpr int kAddressFailuresMin = 3;
 constexpr int64_t kAddressRecheckMs = 10'000;
 
 }  // namespace
+
+void Reach::step(const ClusterView& view, bool unsettled) {
+  for (auto& [node, question] : questions_) collect(node, question);
+  std::erase_if(questions_, [&](const auto& one) {
+    return !one.second.link && view.find(one.first) == nullptr;
+  });
+  // A member that has only lost etcd may be back at any moment, and is as hard to reach as before.
+  std::erase_if(unreached_, [&](const std::string& node) {
+    return view.find(node) == nullptr && !(view.state && view.state->members.contains(node));
+  });
+  for (const auto& [node, entry] : view.nodes) {
+    if (node == context_.options.node || !(unsettled || unreached_.contains(node))) continue;
+    Question& question = questions_[node];
+    const bool due = question.instance != entry.instance ||
+                     context_.since_ms(question.asked_ms) >= kProbeIntervalMs;
+    if (due && !question.link && !entry.address.empty())
+      question = {entry.instance, context_.now_ms(), probe(context_, entry.address)};
+  }
+}
+
+void Reach::collect(const std::string& node, Question& question) {
+  if (!question.link) return;
+  const auto answer = question.link->take();
+  if (!answer && !question.link->end() &&
+      context_.since_ms(question.asked_ms) <= context_.options.follower_timeout_ms / 2)
+    return;
+  std::exchange(question.link, nullptr)->close();
+  if (answer && answer->message.node == node) {
+    unreached_.erase(node);
+    witness_.compare_clock(question.asked_ms, answer->message.system_ms);
+  } else {
+    unreached_.insert(node);
+  }
+}
 
 void AddressCheck::step() {
   if (stopped_ || address_.empty()) return;
