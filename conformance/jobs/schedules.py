@@ -167,7 +167,7 @@ def test_f32_payloads_cannot_fill_a_small_machine(broker: Broker) -> None:
         assert len(broker.start().api("definitions")["schedules"]) > 20
 
 
-def test_f34_a_turn_is_published_or_counted_and_not_repeated(site: Site) -> None:
+def test_f34_a_turn_is_published_or_counted(site: Site) -> None:
     site.api("PUT", "queues/%2F/full", {"arguments": {"x-max-length": 0, "x-overflow": "reject-publish"}})
     site.api("PUT", "exchanges/%2F/x", {"type": "fanout"})
     name = "n" * 239
@@ -181,13 +181,74 @@ def test_f34_a_turn_is_published_or_counted_and_not_repeated(site: Site) -> None
     for one, problem in ("full", "a full queue"), ("lost", "reaches no queue"), ("gone", "no exchange 'x'"):
         contains(site.get(one)["problem"], problem)
     contains(site.broker.request("GET", "/metrics").text, 'tarrymq_schedule_turns_total{result="unroutable"} 2')
-    until(lambda: "schedule 'full' in vhost '/' has lost its run" in site.broker.log(), "the warning")
-    site.api("PUT", "queues/%2F/later", {})
-    site.let_pass()
-    message, = site.messages() + site.messages("later")
+    until(lambda: "schedule 'full' in vhost '/' cannot publish its run" in site.broker.log(), "the warning")
+    message, = site.messages()
     assert message["payload"] == "/w==" and message["properties"] == {
         "type": "t", "delivery_mode": 2, "message_id": f"{name}@{midnight(1)}",
         "headers": {"a": 1, "x-schedule-name": name, "x-schedule-time": midnight(1), "x-schedule-missed": 0}}
+
+
+FULL = {"x-max-length": 1, "x-overflow": "reject-publish"}
+
+
+def fill(site: Site, queue: str, **more: object) -> None:
+    site.api("PUT", "queues/%2F/" + queue, {"durable": True, "arguments": FULL | more})
+    site.api("POST", "exchanges/%2F/amq.default/publish", {
+        "routing_key": queue, "payload": "m", "payload_encoding": "string", "properties": {"delivery_mode": 2}})
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_f34_a_turn_that_no_queue_takes_is_owed(site: Site, restart: bool) -> None:
+    fill(site, "full")
+    site.user("owner")
+    site.put("full", routing_key="full")
+    site.put("later", routing_key="later")
+    site.put("q", "owner")
+    site.api("PUT", "permissions/%2F/owner", ALL | {"write": ""})
+    site.go_to(1)
+    names = "full", "later", "q"
+    assert [site.result(1, name) for name in names] == ["refused", "unroutable", "refused"]
+    assert site.get("full")["next_at"] == midnight(2)
+    if restart:
+        site.broker.kill()
+        site.broker.start()
+    site.api("DELETE", "queues/%2F/full/contents")
+    site.api("PUT", "queues/%2F/later", {})
+    site.user("owner")
+    until(lambda: all(site.get(name)["last_result"] == "routed" for name in names), "the turns are made up for")
+    site.let_pass()
+    assert [site.turns(name) for name in names] == [[(1, 0)]] * 3 and site.concerns() == ""
+
+
+def test_f34_an_owed_turn_ends_with_the_next_one_or_with_late_max(site: Site) -> None:
+    site.put(routing_key="later")
+    site.put("brief", routing_key="later", late_max="13h")
+    site.go_to(1)
+    assert site.result(1) == site.result(1, "brief") == "unroutable"
+    site.go_to(1, 14)
+    until(lambda: site.get("brief")["last_result"] == "late", "the turn is too late")
+    site.api("DELETE", "schedules/%2F/brief")
+    site.go_to(2)
+    assert site.result(2) == "unroutable"
+    site.broker.logged("schedule 's' in vhost '/' has lost its run")
+    site.api("PUT", "queues/%2F/later", {})
+    assert until(lambda: site.turns("later"), "the second turn") == [(2, 1)]
+
+
+def test_f34_only_the_queue_that_has_refused_a_turn_gets_it_later(site: Site) -> None:
+    site.api("PUT", "queues/%2F/dead", {})
+    fill(site, "full")
+    fill(site, "spills", **{"x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "",
+                            "x-dead-letter-routing-key": "dead"})
+    for queue in "q", "full", "spills":
+        site.api("POST", f"bindings/%2F/e/amq.fanout/q/{queue}", {})
+    site.put(exchange="amq.fanout")
+    site.go_to(1)
+    assert site.result(1) == "refused"
+    site.let_pass()
+    site.api("DELETE", "queues/%2F/full/contents")
+    until(lambda: site.get()["last_result"] == "routed", "the turn is made up for")
+    assert [site.turns(queue) for queue in ("q", "full", "dead")] == [[(1, 0)]] * 3
 
 
 def test_f34_many_turns_in_one_second_all_arrive(site: Site) -> None:

@@ -101,6 +101,7 @@ def test_F2_a_link_fetches_only_for_consumers_of_an_empty_queue(here, there):
     here.link(waiting_for="messages")
     client.close()
     here.link(waiting_for="consumers")
+    there.holds("q", 0, consumers=0)
     there.fill("q", [b"stays"])
     here.let_pass(5)
     there.holds("q", 1)
@@ -131,8 +132,56 @@ def test_F3_a_link_fetches_no_more_than_the_consumers_have_room_for(here, there,
         here.link(waiting_for="consumers with room")
         here.let_pass(1)
         here.holds("q", 0, room)
-        there.holds("q", 500 - done - room)
+        there.shows("queues/{}/q", {"messages_ready": 500 - done - room})
         work(client, 10)
+
+
+def test_F3_the_last_consumer_of_a_backlog_stays_and_takes_nothing(here, there):
+    """The queue there may be auto-delete, and only TarryMQ would keep it for a link that has left."""
+    there.fill("q", numbered(10))
+    here.federate(there.uri("?heartbeat=0"))
+    client = here.consumer("q", 2)
+    here.link(waiting_for="consumers with room")
+    client.close()
+    here.link(waiting_for="consumers")
+    here.let_pass(5)
+    there.holds("q", 8, 2, consumers=1)
+    here.holds("q", 2)
+    other = there.consumer("q", 1)
+    there.holds("q", 7, 1, consumers=1)
+    assert other.next(Delivery).body == b"2"
+
+
+def test_F3_a_link_that_stays_acknowledges_before_a_consumer_timeout(own, there):
+    here = own()
+    there.fill("q", numbered(10))
+    here.federate(there.uri("?heartbeat=0"))
+    here.consumer("q", 2)
+    here.link(waiting_for="consumers with room")
+    there.holds("q", 8, 2)
+    here.let_pass(16 * 60)
+    there.holds("q", 7, 1, consumers=1)
+    here.holds("q", 1, 2)
+
+
+def test_F3_an_auto_delete_queue_goes_only_when_it_is_empty(here, there):
+    there.put("queues/{}/q", {"durable": True, "auto_delete": True})
+    there.fill("q", numbered(10))
+    here.federate(there.uri())
+    client = here.consumer("q", 1)
+    assert work(client, 1)[0].body == b"0"
+    here.link(waiting_for="consumers with room")
+    here.delete("policies/{}/p")
+    there.holds("q", 8, consumers=0)
+    here.policy(federation_upstream="u")
+    assert [message.body for message in work(client, 9)] == numbered(9, 1)
+    there.fill("q", [b"busy"])
+    here.link(waiting_for="consumers with room")
+    here.let_pass(5)
+    there.fill("q", [b"last"])
+    assert [message.body for message in work(client, 2)] == [b"busy", b"last"]
+    client.close()
+    until(lambda: not there.queues(), "the empty queue stays")
 
 
 ORDERED = {**RETRIES, "x-delayed-retry-min": 3_600_000, "x-group-by": "header:key", "x-group-order": "keep"}
@@ -156,7 +205,9 @@ def test_F3_a_key_that_waits_does_not_hold_up_the_others(here, there):
     assert work(client, 1)[0].body == b"other"
     here.put("queues/{}/q/pause")
     here.link(waiting_for="consumers with room")
-    there.holds("q", 0, consumers=0)
+    there.fill("q", numbered(20))
+    here.let_pass(2)
+    there.shows("queues/{}/q", {"messages_ready": lambda left: left >= 15})
 
 
 def test_F3_an_open_breaker_gets_a_new_message_to_probe_with(here, there):
@@ -180,7 +231,7 @@ def test_F3_what_is_fetched_behind_a_waiting_key_stays_below_a_length_limit(here
     behind_a_waiting_key(here, there, 50, **limit)
     here.link(waiting_for="consumers with room")
     here.let_pass(1)
-    there.shows("queues/{}/q", {"messages_ready": lambda left: left >= 50 - most, "messages_unacknowledged": 0})
+    there.shows("queues/{}/q", {"messages_ready": lambda left: left >= 50 - most})
 
 
 def test_F3_a_link_asks_for_no_more_than_its_prefetch_count(here, peer):

@@ -94,7 +94,7 @@ def test_the_keys_of_the_source_reach_the_peer(here, peer):
     here.shovel(src_uri=peer.uri(), dest_queue="out", prefetch_count=7, src_consumer_name="mine",
                 src_consumer_args={"x-priority": 3}, src_protocol="amqp091", dest_protocol="local")
     consume = peer.first(Basic.Consume)
-    assert (consume.consumer_tag, consume.arguments) == ("mine", {"x-priority": 3})
+    assert (consume.consumer_tag, consume.arguments) == ("mine", {"x-priority": 3, "tarry-keep-backlog": True})
     assert peer.first(Basic.Qos).prefetch_count == 7
 
 

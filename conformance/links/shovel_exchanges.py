@@ -17,7 +17,7 @@ def test_S19_an_exchange_is_read_through_a_queue_that_outlives_the_line(here, th
                 dest_queue="out")
     here.status("feed", state="running")
     queue, = there.get("queues/{}")
-    assert queue["durable"] and not queue["exclusive"] and queue["arguments"]["x-expires"] == 86_400_000
+    assert queue["durable"] and not queue["exclusive"] and "x-expires" not in queue["arguments"]
     assert says("feed", here.vhost)(queue["name"])
     here.put("shovels/{}/feed/pause")
     there.holds(queue["name"], 0, consumers=0)
@@ -131,3 +131,38 @@ def test_S19_a_queue_that_is_already_gone_is_not_declared_again(here, peer):
     here.delete("parameters/shovel/{}/s")
     until(lambda: len(peer.got(spec.Connection.Close)) == 2, "the link and its cleanup have closed")
     assert peer.got(spec.Channel.CloseOk) and [method.passive for method in peer.got(spec.Queue.Declare)] == [True]
+
+
+def test_S19_a_queue_with_an_expiry_is_used_as_it_is(here, there):
+    read_events(here, there, "#", src_queue_args={"x-expires": 86_400_000}, dest_predeclared=True)
+    bound(there, ("amq.topic", "#"))
+    there.fill("k", [b"m"], exchange="amq.topic")
+    read_events(here, there, "#")
+    assert here.bodies("out", 1) == [b"m"]
+    assert [queue["arguments"]["x-expires"] for queue in there.get("queues/{}")] == [86_400_000]
+    here.delete("parameters/shovel/{}/s")
+    until(lambda: not there.queues(), "the shovel's queue stays")
+
+
+def test_S19_a_deleted_shovel_removes_its_queue_when_the_source_is_back(own, there):
+    here = own()
+    read_events(here, there, "#", src_uri=there.uri("?heartbeat=0", login=there.user("away")))
+    here.status(state="running")
+    there.user("away", password="other")
+    here.delete("parameters/shovel/{}/s")
+    here.broker.logged("has not removed its queue 'tarry.shovel.* it keeps trying")
+    here.shovel(dest_queue="out")
+    here.status(state="running")
+    there.user("away")
+    until(lambda: here.let_pass(10) or not there.queues(), "the shovel's queue stays")
+
+
+@pytest.mark.parametrize("collected", [0, 1])
+def test_S19_a_shovel_that_turns_to_a_queue_leaves_only_what_it_has_collected(here, there, collected):
+    read_events(here, there, "#", dest_predeclared=True)
+    bound(there, ("amq.topic", "#"))
+    there.fill("k", [b"m"] * collected, exchange="amq.topic")
+    here.shovel(dest_queue="out")
+    here.status(state="running", src_queue="q")
+    bound(there)
+    assert [queue["messages"] for queue in there.get("queues/{}")] == [1] * collected

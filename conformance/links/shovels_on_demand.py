@@ -123,3 +123,22 @@ def test_it_refuses_keys_that_do_not_fit(broker, wrong):
     answer = broker.start().request("PUT", "/api/parameters/shovel/%2F/s",
                                     {"value": VALUE | wrong | {"dest-on-demand": True}})
     check(answer.status == 400 and "dest-on-demand" in answer.text, answer.text)
+
+
+def test_it_stays_for_a_backlog_that_has_no_other_consumer(pair):
+    pair.start(20)
+    channel, deliveries = pair.consume(1)
+    next(deliveries)
+    pair.shows(forwarded=1, pending=1)
+    channel.close()
+    pair.shows(waiting_for="readers")
+    channel, deliveries = pair.consume(0)
+    check([next(deliveries)[2] for _ in range(20)] == [b"there %d" % number for number in range(20)], "the order")
+
+
+def test_a_pause_does_not_delete_an_auto_delete_source_with_its_backlog(pair):
+    pair.start(20, auto_delete=True)
+    next(pair.consume(1)[1])
+    pair.shows(forwarded=1, pending=1)
+    pair.broker.api("shovels/%2F/s/pause", None, "PUT")
+    until(lambda: (pair.figure("there", "consumers"), pair.figure("there", "messages")) == (0, 19), "the backlog stays")

@@ -11,7 +11,7 @@ import pytest
 from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, contains
 from examples import shell
 from harness import CTL, Broker, cases, check, free_port, quote, until
-from move_site import ALL, HOUR_MS, PASSWORD, Site, policy, publish, run_case
+from move_site import ALL, HOUR_MS, PASSWORD, Site, disguised, policy, publish, run_case
 
 pytestmark = pytest.mark.clients
 
@@ -34,7 +34,7 @@ def v3_it_copies_and_drains_and_leaves_no_trace(s: Site) -> None:
     contains(out + err, "This would import", "q10", "no consumer", "dry run")
     check(s.api("GET", "definitions") == here, "the dry run has changed something")
 
-    out, err = s.move("--user", "mover", "--password", "another")
+    out, err = s.move("--user", "mover", "--password", "another", "--leave", "federation-upstream:own")
     contains(err, "'mover' exists here and stays", "federation-upstream 'own' in vhost '/' is left out")
     check(out.endswith("\ndone\n") and "skipped" not in err, out + err)
     s.run("authenticate_user", "mover", "another")
@@ -206,9 +206,9 @@ def dead_letters_stay_failures_and_the_balance_has_all(s: Site) -> None:
     s.old.api("queues/%2F/private", {"auto_delete": True}, "PUT")
     publish(s.old, "private")
     until(lambda: s.old.api("failures")["dead"] == 2, "the letters arrive")
-    out, _ = s.move()
+    out, _ = s.move("--leave", "queue:private")
     balance = " ".join(out.partition("The balance:")[2].split())
-    contains(balance, "/ dead 2 0 2 0 0 0", "/ private 1 0 0 0 1 0 it belongs to its clients",
+    contains(balance, "/ dead 2 0 2 0 0 0", "/ private 1 0 0 0 1 0 --leave lets",
              "3 messages found and 0 arrived there; 2 moved, 0 consumed there, 1 left behind and 0 unaccounted for; "
              "1 queue had no messages")
     check(s.api("GET", "failures")["dead"] == 2, s.api("GET", "failures"))
@@ -361,6 +361,99 @@ def only_an_administrators_link_keeps_routes(s: Site) -> None:
     check(s.length("work") == 0, "a client has chosen the queue")
 
 
+def what_the_export_leaves_out_comes_from_the_lists(s: Site) -> None:
+    def exports_little(path: str, status: int, body: Any) -> tuple[int, Any]:
+        if path == "/api/definitions":
+            body |= {"exchanges": [one for one in body["exchanges"] if not one["internal"]], "policies": [],
+                     "queues": body["queues"][:1], "bindings": body["bindings"][:1]}
+        return status, body
+
+    s.old.api("exchanges/%2F/events", {"type": "topic"}, "PUT")
+    policy(s.old, "alternate", "^events$", 0, {"alternate-exchange": "unrouted"})
+    for exchange, queue in ("billing", "invoices"), ("unrouted", "rest"):
+        s.old.api("exchanges/%2F/" + exchange, {"type": "fanout", "internal": True}, "PUT")
+        s.queue(queue, 1)
+        s.old.api(f"bindings/%2F/e/{exchange}/q/{queue}", {})
+    s.old.api("bindings/%2F/e/events/e/billing", {"routing_key": "order.*"})
+    with disguised(s.old, exports_little) as port:
+        s.options[1] = f"http://127.0.0.1:{port}"
+        out, err = s.move()
+    check(out.endswith("\ndone\n") and "skipped" not in err, out + err)
+    for key in "order.paid", "unknown":
+        publish(s.broker, key, "events")
+    until(lambda: (s.length("invoices"), s.length("rest")) == (2, 2), "both ways lead to their queues")
+
+
+def it_reads_each_list_to_its_end(s: Site) -> None:
+    """The old broker cuts a list that is not asked for by pages, as LavinMQ does at 10,000."""
+    def cuts(path: str, status: int, body: Any) -> tuple[int, Any]:
+        return status, [] if isinstance(body, list) else body
+
+    s.old.api("definitions/%2F", {"queues": [{"name": f"q{number:03}", "auto_delete": True} for number in range(500)]})
+    s.queue("z", 3)
+    client = s.there.connect("/")
+    client.channel().basic_consume("q499", print)
+    with disguised(s.old, cuts) as port:
+        s.options[1] = f"http://127.0.0.1:{port}"
+        s.start()
+        s.waits_for("z", "no consumer", messages=3)
+        s.waits_for("q499", "belongs to its clients", consumers=1)
+        client.close()
+        s.ends()
+    check(s.length("z") == 3, "messages are missing")
+
+
+def it_stops_at_once_for_a_way_that_is_missing_here(s: Site) -> None:
+    def has_plugins(path: str, status: int, body: Any) -> tuple[int, Any]:
+        text = json.dumps(body).replace('"x-consistent-hash"', '"x-of-a-plugin"')
+        return status, json.loads(text.replace('"alternate-exchange"', '"key-of-a-plugin"'))
+
+    s.queue("work", 1)
+    s.old.api("exchanges/%2F/odd", {"type": "x-consistent-hash"}, "PUT")
+    s.old.api("bindings/%2F/e/odd/q/work", {"routing_key": "1"})
+    policy(s.old, "strange", "^none$", 0, {"alternate-exchange": "odd"})
+    s.old.api("exchanges/%2F/both", {"type": "topic"}, "PUT")
+    s.api("PUT", "exchanges/%2F/both", {"type": "direct"})
+    with disguised(s.old, has_plugins) as port:
+        s.options[1] = f"http://127.0.0.1:{port}"
+        contains(s.move("--dry-run")[1], "skipped or changed", "x-of-a-plugin")
+        contains(s.move(status=REFUSED)[1], "has stopped, because 4 things", "binding of queue 'work'",
+                 "--leave 'exchange:odd'", "--leave 'policy:strange'", "the type direct here, and topic there")
+        check(s.api("GET", "parameters") == [] and s.length("work") == 0, "messages have begun to move")
+        s.move("--leave", "exchange:odd", "--leave", "exchange:both", "--leave", "policy:strange")
+    check(s.length("work") == 1, "the message is missing")
+
+
+def it_is_not_done_while_something_unnamed_is_left(s: Site) -> None:
+    s.queue("work", 1)
+    s.queue("events", 2, queue_type="stream")
+    s.queue("wait", 1, message_ttl=HOUR_MS, dead_letter_exchange="", dead_letter_routing_key="work")
+    s.old.api("queues/%2F/temporary", {"auto_delete": True}, "PUT")
+    publish(s.old, "temporary")
+    s.old.api("schedules/%2F/yearly", {"cron": "@yearly", "routing_key": "work"}, "PUT")
+    out, err = s.move("--leave", "queue:wait", status=REFUSED)
+    contains(err, "not done, because 3 things", "it has 2 messages (--leave 'queue:events')",
+             "--leave 'queue:temporary'", "--leave 'schedule:yearly'")
+    check("The balance" in out and "\ndone" not in out and s.api("GET", "parameters"), out)
+    s.api("PUT", "schedules/%2F/yearly", {"cron": "@yearly", "routing_key": "work"})
+    s.start(*(f"--leave=queue:{name}" for name in ("wait", "events", "temporary")))
+    s.ends()
+    check((s.length("work"), s.length("wait")) == (1, 0) and s.api("GET", "parameters") == [], "the result")
+
+
+def its_own_look_at_a_message_is_no_reader(s: Site) -> None:
+    s.queue("wait", dead_letter_exchange="amq.fanout")
+    publish(s.old, "wait", expiration=str(HOUR_MS))
+    s.api("PUT", "queues/%2F/wait", {"durable": True, "arguments": {"x-dead-letter-exchange": "amq.fanout"}})
+    publish(s.broker, "wait")
+    s.command.spawn([CTL, "move_from", s.uri, *s.options, "--format", "json"])
+    s.waits_for("wait", "wait queue:")
+    check(s.old.api("queues/%2F/wait")["message_stats"]["get"] == 1, "the look does not show")
+    publish(s.old, "wait", expiration=str(HOUR_MS))
+    s.waits_for("wait", "wait queue:", messages=2)
+    check("cannot reach" not in s.command.log(), s.command.log())
+
+
 def amqps_means_https(s: Site) -> None:
     contains(s.run("move_from", "amqps://u:p@127.0.0.1", "--management", f"127.0.0.1:{s.old.http}",
                    status=UNREACHABLE)[1], f"https://127.0.0.1:{s.old.http}")
@@ -374,6 +467,7 @@ def mistakes_change_nothing(s: Site) -> None:
         ([], USAGE, "needs the old broker"), (["http://u:s3@" + there], USAGE, "must have the form"),
         ([f"amqp://u:{PASSWORD}@127.0.0.1"], USAGE, "percent-encoded"), (["amqp://"], USAGE, "the form"),
         ([s.uri + "/a", "--vhost", "/"], USAGE, "another vhost"), ([s.uri, "--settle", "5"], USAGE, "expected"),
+        ([s.uri, "--leave", "work"], USAGE, "KIND:NAME"),
         ([s.uri + "/absent"], NOT_FOUND, "no vhost 'absent'"),
         ([s.uri, "--drain", "wrok"], NOT_FOUND, "no queue 'wrok'"),
         ([s.uri, "--management", "mover:s3@" + there], FORBIDDEN, "'mover'; check its password"),
@@ -401,6 +495,9 @@ def mistakes_change_nothing(s: Site) -> None:
     no_name_decides_whether_messages_wait, it_stops_before_a_difference_that_loses_messages,
     a_later_queue_with_such_a_difference_is_held_back, only_an_administrators_link_keeps_routes, amqps_means_https,
     it_reads_a_policys_pattern_as_the_broker_does, no_kind_of_policy_takes_messages_that_are_here,
+    what_the_export_leaves_out_comes_from_the_lists, it_reads_each_list_to_its_end,
+    it_stops_at_once_for_a_way_that_is_missing_here, it_is_not_done_while_something_unnamed_is_left,
+    its_own_look_at_a_message_is_no_reader,
 ])
 def test(case, broker):
     run_case(case, broker)

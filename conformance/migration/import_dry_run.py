@@ -3,8 +3,6 @@
 Run it with `tools/test conformance/migration/import_dry_run.py`. TARRY_TEST_SEED and TARRY_TEST_ROUNDS choose the
 random files.
 """
-import contextlib
-import http.server
 import json
 import random
 import threading
@@ -13,7 +11,8 @@ from typing import Any, Callable, Iterator
 
 import pytest
 from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, Rig, contains
-from harness import Broker, Http, parameter, until
+from harness import Broker, parameter, until
+from move_site import disguised
 
 pytestmark = pytest.mark.details
 
@@ -60,33 +59,6 @@ def publish(broker: Broker, key: str, **properties: object) -> None:
 
 def dry_run(rig: Rig, file: dict[str, Any], *options: str, **how: Any) -> tuple[str, str]:
     return rig.run("import_definitions", "--dry-run", *options, "-", stdin=json.dumps(file).encode(), **how)
-
-
-@contextlib.contextmanager
-def disguised(broker: Broker, answer: Callable[[str, int, Any], tuple[int, Any]]) -> Iterator[int]:
-    """Yields the port of a proxy, whose `answer` changes the status and the body for a path."""
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            given = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            status, body = answer(self.path.split("?")[0], *Http(broker.http).request(self.command, self.path,
-                                                                                      given or None))
-            raw = b"" if status == 204 else json.dumps(body).encode()
-            self.send_response(status)
-            self.send_header("Content-Length", str(len(raw)))
-            self.end_headers()
-            self.wfile.write(raw)
-
-        do_POST = do_GET
-
-        def log_message(self, *_: Any, **__: Any) -> None:
-            pass
-
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
-        try:
-            yield server.server_port
-        finally:
-            server.shutdown()
 
 
 def random_file(dice: random.Random, vhost: str) -> dict[str, Any]:
@@ -343,9 +315,9 @@ def test_a_move_sees_what_the_import_would_do(rig: Rig) -> None:
 def test_a_move_knows_the_habits_of_lavinmq(rig: Rig) -> None:
     """The old broker is a TarryMQ that names itself LavinMQ, and hides the fields of its own."""
     def as_lavinmq(path: str, status: int, body: Any) -> tuple[int, Any]:
-        if path == "/api/queues":
-            body = [{key: value for key, value in queue.items()
-                     if key not in ("type", "delivery_limit", "retry_enabled", "keeps_jobs")} for queue in body]
+        if path.startswith("/api/queues?"):
+            hidden = "type", "delivery_limit", "retry_enabled", "keeps_jobs"
+            body["items"] = [{key: value for key, value in one.items() if key not in hidden} for one in body["items"]]
         if path in ("/api/overview", "/api/definitions"):
             body = {**body, "product_name": "LavinMQ", "lavinmq_version": version}
         return status, body

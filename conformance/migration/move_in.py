@@ -239,13 +239,35 @@ def test_a_stream_is_declared_and_a_shovel_copies_its_history(rabbit: RabbitMQ, 
 
     bodies = fill(old, "events", "stream", 200)
     until(lambda: rabbit.api("queues/case/events").get("messages"), "RabbitMQ counts the messages")
-    contains(run(example("move") + " --settle 1s --yes"), "its messages stay there", "done")
+    with pytest.raises(subprocess.CalledProcessError) as unnamed:
+        run(example("move") + " --settle 1s --yes")
+    contains(unnamed.value.output, "its messages stay there")
+    contains(run(example("move") + " --settle 1s --yes --leave queue:events"), "done")
     check(broker.api("queues/case/events")["type"] == "stream", "the stream is not declared")
     broker.api("permissions/case/guest", ALL, "PUT")
     run(example("copy-stream").replace("\\\n", "") + " -p case")
     until(lambda: broker.api("queues/case/events")["messages"] == len(bodies), "the messages are copied")
     copies = broker.api("queues/case/events/stream", {"offset": "first", "count": len(bodies)})
     check([one["payload"].encode() for one in copies] == bodies, "the copies differ")
+
+
+def test_federation_leaves_an_auto_delete_queue_its_backlog(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
+    with channel_of(old) as channel:
+        channel.queue_declare("q", durable=True, auto_delete=True)
+        for number in range(30):
+            channel.basic_publish("", "q", b"%d" % number, pika.BasicProperties(
+                delivery_mode=2, message_id=str(number), headers={"tenant": {"id": 7}}))
+    broker.api("queues/%2F/q", {"durable": True}, "PUT")
+    broker.api("parameters/federation-upstream/%2F/u", {"value": {"uri": old, "prefetch-count": 3}}, "PUT")
+    broker.api("policies/%2F/p", {"pattern": "q", "definition": {"federation-upstream": "u"}}, "PUT")
+    with channel_of(broker.url) as channel:
+        channel.basic_qos(prefetch_count=1)
+        next(channel.consume("q", inactivity_timeout=WAIT_S))
+        for state in "consumers with room", "consumers":
+            until(lambda: broker.api("federation-links")[0]["waiting_for"] == state, f"the link waits for {state}")
+            channel.cancel()
+    check(take(broker.url, "q", 30) == [b"%d" % number for number in range(30)], "the order has changed")
+    until(lambda: not rabbit.api("queues/case"), "the empty queue goes with the last consumer here")
 
 
 def test_short_shovels_move_their_number(rabbit: RabbitMQ, broker: Broker, old: str) -> None:

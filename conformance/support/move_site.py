@@ -1,10 +1,13 @@
 """An old and a new TarryMQ, with `tarrymqctl move_from` between them."""
+import contextlib
+import http.server
 import json
 import os
-from typing import Any, Callable
+import threading
+from typing import Any, Callable, Iterator
 
 from ctl_rig import Rig
-from harness import CTL, Broker, Process, check, quote, until
+from harness import CTL, Broker, Http, Process, check, quote, until
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 PASSWORD = "s3/cr@t"
@@ -64,6 +67,32 @@ def publish(broker: Broker, key: str, exchange: str = "amq.default", **propertie
 
 def policy(broker: Broker, name: str, pattern: str, priority: int, definition: dict[str, object]) -> None:
     broker.api("policies/%2F/" + name, {"pattern": pattern, "priority": priority, "definition": definition}, "PUT")
+
+
+@contextlib.contextmanager
+def disguised(broker: Broker, answer: Callable[[str, int, Any], tuple[int, Any]]) -> Iterator[int]:
+    """Yields the port of a proxy, whose `answer` changes the status and the body for a path and its query."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            given = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            status, body = answer(self.path, *Http(broker.http).request(self.command, self.path, given or None))
+            raw = b"" if status == 204 else json.dumps(body).encode()
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(raw)))
+            self.end_headers()
+            self.wfile.write(raw)
+
+        do_POST = do_GET
+
+        def log_message(self, *_: Any, **__: Any) -> None:
+            pass
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
 
 
 def run_case(case: Callable[[Site], None], broker: Broker) -> None:

@@ -153,6 +153,7 @@ Result<LinkDefinition, std::string> parse_upstream(const FieldTable& value,
   out.source.place.queue = in.name("queue");
   if (out.source.place.queue == "") out.source.place.queue.reset();
   out.target.uris.push_back(*LinkUri::parse("amqp://"));
+  out.target.uris[0].heartbeat_s = 0;  // That end is in this process.
   out.target.uris[0].vhost = vhost;
   out.source.predeclared = out.target.predeclared = true;
   links::read_common(in, out, "prefetch-count");

@@ -6,6 +6,7 @@
 #include "links/url_target.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/random.h"
 
 namespace tarry::links {
@@ -20,6 +21,17 @@ LinkStatus::End shown_end(const LinkDefinition::End& end) {
   if (end.uris.empty()) return {"", "amqp091", end.place};
   const LinkUri& uri = end.uris.front();
   return {uri.shown, uri.scheme == LinkUri::Scheme::http ? "http" : "amqp091", end.place, uri.path};
+}
+
+bool is_remote(const LinkDefinition::End& end) {
+  return std::ranges::any_of(
+      end.uris, [](const LinkUri& uri) { return uri.scheme != LinkUri::Scheme::local; });
+}
+
+bool share_an_address(const LinkDefinition::End& one, const LinkDefinition::End& other) {
+  return std::ranges::find_first_of(one.uris, other.uris, [](const LinkUri& a, const LinkUri& b) {
+           return a.scheme == b.scheme && a.where == b.where && a.vhost == b.vhost;
+         }) != one.uris.end();
 }
 
 int64_t backoff_ms(int64_t delay_ms, int failures) {
@@ -52,7 +64,7 @@ struct Link::Ends {
   std::unique_ptr<Target> target;  // null while it cleans up, or only collects
   const int64_t since_ms;
   int64_t patience_end_ms = kNever, closing_end_ms = kNever;
-  bool announced = false;
+  bool announced = false, cleans_up = false;
   bool obsolete = false;  // The link has moved on, so a failure of this run does not count.
 };
 
@@ -154,12 +166,39 @@ void Link::leave(const WantedLink* successor) {
   retire(kPatienceMs);
   const LinkDefinition::End& source = wanted_.definition->source;
   // The queue on another broker is also that of the original, which may still read it.
-  const auto is_remote = [](const LinkUri& uri) { return uri.scheme != LinkUri::Scheme::local; };
-  if (wanted_.record.held && std::ranges::any_of(source.uris, is_remote)) return;
+  if (!source.place.exchange || (wanted_.record.held && is_remote(source))) return;
   const bool is_replaced = successor && successor->record.id == wanted_.record.id;
-  if (source.place.exchange && wanted_.fault.empty() &&
-      !(is_replaced && successor->definition->source.place.exchange))
+  if (is_replaced && successor->definition->source.place.exchange) {
+    if (!share_an_address(source, successor->definition->source))
+      warn_of_queue("the shovel has a new address, which may be that of another broker");
+  } else if (wanted_.fault.empty()) {
     cleanup_deletes_ = !is_replaced;
+  } else {
+    warn_of_queue(wanted_.fault);
+  }
+}
+
+void Link::warn_of_queue(const std::string& why) const {
+  if (!is_remote(wanted_.definition->source)) return;  // It expires.
+  shared_.log.warn(printable("shovel '" + wanted_.name + "' in vhost '" + wanted_.vhost +
+                             "' has not removed its queue '" + collecting_queue(shared_, wanted_) +
+                             "' at " + status_.source.uri + ": " + why),
+                   wanted_.vhost);
+}
+
+/// The queue does not expire, so a deleted shovel that has used it keeps trying.
+void Link::end_cleanup(Ends& ends, int64_t now_ms) {
+  constexpr int64_t kDelayMs = 5000;
+  const std::string& failure = ends.run.failure;
+  const bool answered = ends.source.cleanup_answered();
+  const bool again = !answered && *cleanup_deletes_ && is_remote(wanted_.definition->source) &&
+                     wanted_.record.started_ms != 0;
+  if (answered ? !failure.empty() : cleanup_failures_ == 0) {
+    warn_of_queue((failure.empty() ? "no answer" : failure) +
+                  (again ? "; it keeps trying until this broker stops" : ""));
+  }
+  if (!again) return cleanup_deletes_.reset();
+  next_cleanup_ms_ = now_ms + backoff_ms(kDelayMs, ++cleanup_failures_);
 }
 
 /// The record has the bookmark only as it was stored before the change.
@@ -180,13 +219,14 @@ void Link::finish(int64_t patience_ms) {
 
 bool Link::is_needed(int64_t now_ms) {
   constexpr int64_t kLingerMs = 10'000;
+  const bool stays = ends_ && ends_->source.consumes();  // Its leaving may delete the source.
   if (readers_) {
     readers_->look(now_ms);
     if (!readers_->set_the_pace) return true;
     return readers_->queue() &&
-           (eager || !readers_->have_left() || (ends_ && ends_->source.held() > 0));
+           (eager || stays || !readers_->have_left() || (ends_ && ends_->source.held() > 0));
   }
-  if (eager || wanted_.queue->figures()[Figure::consumers] > 0) consumed_ms_ = now_ms;
+  if (eager || stays || wanted_.queue->figures()[Figure::consumers] > 0) consumed_ms_ = now_ms;
   return now_ms < consumed_ms_ + kLingerMs;
 }
 
@@ -200,7 +240,8 @@ bool Link::tick(int64_t now_ms, bool may_start) {
     advance(now_ms);
     return false;
   }
-  if (!cleanup_deletes_ && (retired_ || now_ms < next_attempt_ms_)) return false;
+  if (cleanup_deletes_ ? now_ms < next_cleanup_ms_ : retired_ || now_ms < next_attempt_ms_)
+    return false;
   if (!needed && status_.waiting_for.empty()) {
     set_state(State::running);
     status_.waiting_for = readers_ ? "readers" : "consumers";
@@ -212,9 +253,9 @@ bool Link::tick(int64_t now_ms, bool may_start) {
 void Link::start(int64_t now_ms) {
   ends_ = std::make_unique<Ends>(*this, wanted_.trusted, now_ms);
   if (cleanup_deletes_) {
-    ends_->obsolete = true;
+    ends_->cleans_up = true;
     ends_->patience_end_ms = now_ms + kPatienceMs;
-    return ends_->source.clean_up(*std::exchange(cleanup_deletes_, std::nullopt));
+    return ends_->source.clean_up(*cleanup_deletes_);
   }
   if (status_.paused) return ends_->source.collect();
   has_run_ = true;
@@ -266,6 +307,7 @@ void Link::end_run(int64_t now_ms) {
   constexpr int64_t kSettledMs = 60'000, kHurryMs = 500, kUrgentMs = 2000;
   constexpr int kVainRunsMax = 3, kHurriedAttemptsMax = 10;
   const std::unique_ptr<Ends> ends = std::move(ends_);
+  if (ends->cleans_up) return end_cleanup(*ends, now_ms);
   Run& run = ends->run;
   save_progress();
   if (run.done) {

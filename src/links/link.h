@@ -22,12 +22,15 @@ class Link {
   /// Ends its run in good order, to free the sockets for another vhost.
   void give_way();
   bool is_connected() const;
+  bool is_running() const { return ends_ != nullptr; }
   /// Ends it for good, and waits up to `patience_ms` for what is in flight.
   void retire(int64_t patience_ms);
   /// Its parameter has been deleted, or replaced by `successor`.
   void leave(const WantedLink* successor);
   /// Goes on in a stream where the link that it has replaced has ended.
   void take_over(const Link& old);
+  /// Reports whether all that is left is to delete its queue on a broker that has not answered.
+  bool lingers() const { return cleanup_deletes_ && cleanup_failures_ > 0; }
   bool gone() const { return retired_ && !ends_ && !cleanup_deletes_; }
   const LinkStatus& status();
 
@@ -49,6 +52,8 @@ class Link {
   void finish(int64_t patience_ms);
   void advance(int64_t now_ms);
   void end_run(int64_t now_ms);
+  void end_cleanup(Ends& ends, int64_t now_ms);
+  void warn_of_queue(const std::string& why) const;
   void measure(int64_t now_ms);
   void save_progress();
   void save();
@@ -61,6 +66,8 @@ class Link {
   std::unique_ptr<Ends> ends_;  // null between two runs
   bool has_run_ = false, retired_ = false;
   std::optional<bool> cleanup_deletes_;  // as in Source::clean_up(), while that is to be done
+  int cleanup_failures_ = 0;
+  int64_t next_cleanup_ms_ = 0;
   int64_t next_attempt_ms_ = 0, consumed_ms_ = INT64_MIN / 2, measured_ms_ = 0;
   int failures_ = 0, vain_runs_ = 0;  // in a row
   MessagePtr probe_;

@@ -86,6 +86,7 @@ class Engine final : public Links {
   void tick() {
     constexpr int64_t kTickMs = 100, kStoppingTickMs = 5;
     constexpr int kStartsPerTick = 32;
+    constexpr size_t kLingeringMax = 1000;
     woken_ = false;
     if (state_ == State::stopped) return;
     if (monotonic_ms() >= next_reconcile_ms_) reconcile();
@@ -97,16 +98,25 @@ class Engine final : public Links {
       const auto successor = entry.second->gone() ? links_.find(entry.first) : links_.end();
       if (successor != links_.end()) successor->second->take_over(*entry.second);
     }
-    std::erase_if(leaving_, [this](const auto& entry) {
-      return entry.second->gone() || (state_ != State::running && shared_.runs.total() == 0);
+    size_t lingering = 0;
+    std::erase_if(leaving_, [&](const auto& entry) {
+      const Link& link = *entry.second;
+      return link.gone() || (state_ != State::running && shared_.runs.total() == 0) ||
+             (link.lingers() && ++lingering > kLingeringMax && !link.is_running());
     });
     for (const auto& [key, link] : links_) {
-      if (link->tick(now_ms, starts < kStartsPerTick && !leaving_.contains(key))) ++starts;
+      if (link->tick(now_ms, starts < kStartsPerTick && !has_predecessor(key))) ++starts;
     }
     if (state_ == State::running || shared_.runs.total() > 0)
       return timer_.set(state_ == State::running ? kTickMs : kStoppingTickMs, [this] { tick(); });
     state_ = State::stopped;
     stopped_.set_value();
+  }
+
+  /// One that lingers shares nothing with a new shovel of the same name.
+  bool has_predecessor(const Key& key) const {
+    const auto [first, end] = leaving_.equal_range(key);
+    return std::any_of(first, end, [](const auto& entry) { return !entry.second->lingers(); });
   }
 
   /// Closes the last connected link of a vhost. The first ones get the free sockets.

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/queue/keep_backlog.h"
 #include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/runtime/utf8.h"
 
@@ -12,19 +12,18 @@ namespace {
 
 constexpr uint64_t kMessageOverheadBytes = 400;
 
-std::string source_queue(const Run& run) {
-  if (run.status.source.place.queue) return *run.status.source.place.queue;
-  const std::string name =
-      "tarry.shovel." + run.shared.options.node_name + "." + run.link.vhost + "." + run.link.name;
-  return std::string(utf8_prefix(name, 240)) + "." + run.link.record.id;
-}
-
 }  // namespace
+
+std::string collecting_queue(const Shared& shared, const WantedLink& shovel) {
+  const std::string name =
+      "tarry.shovel." + shared.options.node_name + "." + shovel.vhost + "." + shovel.name;
+  return std::string(utf8_prefix(name, 240)) + "." + shovel.record.id;
+}
 
 Source::Source(Run& run)
     : Peer(run, "source", run.definition.source, run.status.source),
       definition_(run.definition),
-      queue_(source_queue(run)),
+      queue_(run.status.source.place.queue.value_or(collecting_queue(run.shared, run.link))),
       acks_at_once_(definition_.ack_mode == "no-ack"),
       gate_(run),
       demand_(run, [this] { follow_demand(); }),
@@ -44,14 +43,13 @@ void Source::start(Target& target) {
 
 void Source::clean_up(bool deletes) {
   cleanup_deletes_ = deletes;
-  probing_ = false;  // A queue that is missing is not to be declared.
   connect();
 }
 
 void Source::on_open() {
   const LinkPlace& place = definition_.source.place;
   const auto finish = [this](const Method&) {
-    run_.finishing = true;
+    run_.finishing = cleanup_answered_ = true;
     run_.wake();
   };
   const bool drains = (definition_.ends_after_queue_length || definition_.ends_after_count) &&
@@ -61,7 +59,10 @@ void Source::on_open() {
   else if (*cleanup_deletes_)
     client().call(method::QueueDelete{.queue = queue_}, finish);
   else
-    client().call(method::QueueUnbind{queue_, *place.exchange, *place.key}, finish);
+    client().call(method::QueueUnbind{queue_, *place.exchange, *place.key},
+                  [this, finish](const Method&) {
+                    client().call(method::QueueDelete{.queue = queue_, .if_empty = true}, finish);
+                  });
 }
 
 /// After a cut or a failover, the source holds messages for the earlier connection until it misses
@@ -96,6 +97,10 @@ void Source::on_closed() {
 void Source::on_channel_error(uint16_t code, const std::string& text) {
   constexpr int32_t kDayMs = 86'400'000;
   constexpr int64_t kMarkAgainMs = 2000, kUsualHeartbeatS = 30;
+  if (cleanup_deletes_) {
+    run_.finishing = cleanup_answered_ = true;
+    return code == reply::not_found ? run_.wake() : fail(text);
+  }
   if (std::exchange(marking_, false)) {
     if (code == reply::resource_locked) return wait_for_earlier_run(kMarkAgainMs, true);
     // It may not declare queues there, so only time shows that an earlier connection has ended.
@@ -105,6 +110,7 @@ void Source::on_channel_error(uint16_t code, const std::string& text) {
   }
   if (stream_.learns_from(code, text)) {
     consumer_.clear();
+    looking_ = false;
     if (!run_.finishing) consume(window_);
     return;
   }
@@ -115,6 +121,7 @@ void Source::on_channel_error(uint16_t code, const std::string& text) {
   if (was_probing && code == reply::access_refused && !definition_.source.place.exchange) {
     if (definition_.ends_after_queue_length)
       return fail(text + "; queue-length needs the right to look at the queue");
+    may_look_ = false;
     return on_declared(method::QueueDeclareOk{});
   }
   if (!missing || !was_probing) {
@@ -123,12 +130,15 @@ void Source::on_channel_error(uint16_t code, const std::string& text) {
     if (!unbinding_) return fail(text);
     return fail("an old binding cannot be removed; grant the right, or delete the shovel: " + text);
   }
-  FieldTable arguments = definition_.source.queue_arguments;
-  if (definition_.source.place.exchange) {
-    if (!arguments.find("x-expires")) arguments.set("x-expires", FieldValue::int32(kDayMs));
-  } else if (definition_.source.predeclared || run_.link.record.started_ms != 0) {
+  if (!definition_.source.place.exchange &&
+      (definition_.source.predeclared || run_.link.record.started_ms != 0))
     return fail("the queue '" + queue_ + "' is missing, and the link waits for it");
-  }
+  // A queue elsewhere has to outlast any outage. One here does not age while this broker is down,
+  // and an import of definitions can leave it without its shovel.
+  FieldTable arguments = definition_.source.queue_arguments;
+  if (definition_.source.place.exchange && uri().scheme == LinkUri::Scheme::local &&
+      !arguments.find("x-expires"))
+    arguments.set("x-expires", FieldValue::int32(kDayMs));
   const std::string table = arguments.encode();
   client().call(
       method::QueueDeclare{.queue = queue_, .durable = true, .arguments = as_bytes(table)},
@@ -205,7 +215,10 @@ void Source::consume(uint16_t window) {
   std::string tag = run_.status.consumer_tag;
   if (!consumer_.empty())
     tag = std::string(utf8_prefix(tag, 240)) + "." + std::to_string(++consumers_made_);
+  else
+    next_look_ms_ = 0;
   FieldTable arguments = definition_.consumer_arguments;
+  arguments.set(kKeepBacklogArgument, FieldValue::boolean(true));
   if (definition_.calls_url()) {
     arguments.set(kIdentifyArgument, FieldValue::boolean(true));
     // The target applies it, because only it knows which requests have been sent, and when.
@@ -305,19 +318,6 @@ void Source::hand_over(MessagePtr message) {
   if (run_.target_readers) flush();  // The window may have to grow.
 }
 
-/// Only a consumer whose prefetch is used up has no delivery on its way, which a quorum queue of
-/// RabbitMQ would take back and count as an attempt. So the window grows only then.
-void Source::follow_demand() {
-  if (!run_.target_readers || stream_.is_stream() || !started_ || !is_open() || run_.finishing)
-    return;
-  while (MessagePtr next = demand_.next()) target_->take(std::move(next));
-  demand_.ask_for_room(held_.size() - demand_.waiting());
-  const uint16_t wanted = demand_.window();
-  if (wanted == 0 || cancelling_) return cancel();
-  const bool grows = wanted > window_ && wanted >= std::min<int>(2 * window_, definition_.prefetch);
-  if (consumer_.empty() || wanted < window_ || (grows && held_.size() >= window_)) consume(wanted);
-}
-
 void Source::release(const Message& message) {
   const auto held = held_.front().tag == message.tag
                         ? held_.begin()
@@ -405,10 +405,10 @@ void Source::before_write() {
   move_bookmark();
   ask_for_room();
   follow_demand();
-  // Each acknowledgement lets the upstream deliver another message.
-  const bool withheld = definition_.is_federation() && !consumer_.empty() && !may_ack_;
+  const bool withheld = withholds_acks();
   may_ack_ = false;
-  if (withheld && !run_.finishing) return;
+  withheld_ms_ = withheld && !acks_.empty() ? std::min(withheld_ms_, now_ms_) : INT64_MAX;
+  if (withheld) return;
   const bool holds = !held_.empty() && !acks_at_once_;
   const uint64_t first_open = std::min(first_left_tag_, holds ? held_.front().tag : UINT64_MAX);
   uint64_t last_before = 0;
@@ -419,7 +419,7 @@ void Source::before_write() {
       client().send(method::BasicAck{tag, false});
   }
   if (last_before != 0) client().send(method::BasicAck{last_before, true});
-  if (definition_.as_is && !acks_.empty()) credit_ms_ = monotonic_ms();
+  if (!acks_.empty()) credit_ms_ = monotonic_ms();
   acks_.clear();
   prove_settled();
 }
@@ -506,46 +506,6 @@ void Source::end_if_empty(int64_t now_ms) {
   flush();
 }
 
-/// The queue here knows its room only when all that was fetched has arrived in it.
-void Source::ask_for_room() {
-  QueueHandle* queue = run_.link.queue.get();
-  if (!queue || !started_ || !may_ask_ || room_waiter_ || cancelling_ || !held_.empty() ||
-      run_.finishing || queue->figures()[Figure::consumers] == 0)
-    return;
-  room_waiter_ = std::make_shared<const std::function<void(uint32_t)>>(
-      [this, &loop = run_.shared.loop, alive = std::weak_ptr(alive_)](uint32_t room) {
-        loop.post([this, alive, room] {
-          if (!alive.expired()) on_room(room);
-        });
-      });
-  queue->await_room(room_waiter_);
-}
-
-/// A quorum queue of RabbitMQ takes back the deliveries that a cancel overtakes, and counts an
-/// attempt for each. A link that keeps this count first lets those come that it has asked for.
-void Source::stop_fetching() {
-  constexpr int64_t kOnTheirWayMs = 1000;
-  if (!definition_.as_is || held_.size() + acks_.size() >= window_ ||
-      (monotonic_ms() > credit_ms_ + kOnTheirWayMs && !client().awaits_reply()))
-    cancel();
-}
-
-void Source::on_room(uint32_t room) {
-  room_waiter_.reset();
-  // If messages have come meanwhile, it asks again when they are in the queue.
-  if (!is_open() || run_.finishing || cancelling_ || !held_.empty()) return;
-  const auto wanted = static_cast<uint16_t>(std::min<uint32_t>(room, definition_.prefetch));
-  room_ms_ = monotonic_ms();
-  may_ask_ = false;
-  if (consumer_.empty()) {
-    if (wanted > 0) consume(wanted);
-  } else if (wanted < window_ || wanted >= 2 * window_) {
-    return stop_fetching();
-  }
-  may_ack_ = true;
-  flush();
-}
-
 void Source::tick(int64_t now_ms) {
   constexpr int64_t kHoldMaxMs = 20 * 60'000, kNoRoomMs = 250;
   keep_alive(now_ms_ = now_ms);
@@ -559,7 +519,7 @@ void Source::tick(int64_t now_ms) {
   }
   if (now_ms >= next_bind_ms_) {
     next_bind_ms_ = INT64_MAX;
-    // A queue without a consumer expires unless it is declared now and then.
+    // A queue with x-expires and without a consumer ends unless it is declared now and then.
     started_ ? bind() : declare();
     flush();
   }
@@ -576,11 +536,12 @@ void Source::tick(int64_t now_ms) {
   if (gate_.has_waiting()) waiting_for = "the followers";
   demand_.tick(now_ms, held_.size() - demand_.waiting());
   follow_demand();
+  if (!acks_.empty() && !withholds_acks()) flush();
   if (demand_.waiting() > 0 || demand_.window() == 0) waiting_for = "readers";
   if (!definition_.is_federation()) return;
-  const bool consumed = run_.link.queue->figures()[Figure::consumers] > 0;
+  const bool consumed = has_readers();
   if (!consumed || now_ms > room_ms_ + kNoRoomMs) {
-    stop_fetching();
+    rest();
     if (held_.empty()) waiting_for = consumed ? "consumers with room" : "consumers";
   }
   may_ask_ = true;

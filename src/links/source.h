@@ -12,6 +12,9 @@
 
 namespace tarry::links {
 
+/// Returns the name of the queue in which a shovel from an exchange collects the events.
+std::string collecting_queue(const Shared& shared, const WantedLink& shovel);
+
 /// The end from which a link takes its messages. It decides how many to ask for, holds them until
 /// the target has reported their fate, and settles them.
 class Source final : public Peer {
@@ -21,10 +24,14 @@ class Source final : public Peer {
   /// Binds its queue to the exchange, so that events are collected even while the target is away.
   void collect();
   void start(Target& target);
-  /// Instead of consuming, deletes or unbinds the queue through which the link read an exchange.
+  /// Instead of consuming, removes the queue through which the link read an exchange. Without
+  /// `deletes`, one that has messages is only unbound.
   void clean_up(bool deletes);
+  /// Reports whether the server has done that, or has refused it.
+  bool cleanup_answered() const { return cleanup_answered_; }
   void tick(int64_t now_ms);
   bool started() const { return started_; }
+  bool consumes() const { return !consumer_.empty(); }
   /// Reports whether an answer that counts is still to come.
   bool busy() { return is_open() && to_take_ && (uncounted_ > 0 || client().awaits_reply()); }
   /// Reports whether collect() is still under way.
@@ -79,8 +86,13 @@ class Source final : public Peer {
   void check_stream();
   void end_if_empty(int64_t now_ms);
   void ask_for_room();
-  void stop_fetching();
   void on_room(uint32_t room);
+  bool has_readers() const;
+  bool has_credit() const { return held_.size() + acks_.size() < window_; }
+  bool withholds_acks() const;
+  bool awaits_deliveries();
+  void rest();
+  void leave_or_stay(bool has_other_consumers, bool has_backlog);
 
   const LinkDefinition& definition_;
   const std::string queue_;
@@ -89,6 +101,7 @@ class Source final : public Peer {
   DemandGate demand_;
   Target* target_ = nullptr;
   std::optional<bool> cleanup_deletes_;
+  bool cleanup_answered_ = false;
   bool probing_ = true, prepared_ = false, started_ = false;
   uint64_t found_length_ = 0;  // of the queue
 
@@ -130,9 +143,15 @@ class Source final : public Peer {
   // Of a federation link:
   std::shared_ptr<const std::function<void(uint32_t)>> room_waiter_;  // null unless it has asked
   const std::shared_ptr<int> alive_ = std::make_shared<int>();  // for an answer that comes late
-  bool may_ask_ = true, may_ack_ = false;
+  bool may_ask_ = true;
   int64_t room_ms_ = 0;  // when the queue last had room
-  int64_t credit_ms_ = 0;  // when the upstream was last allowed to deliver more
+
+  // Of that or a shovel on demand:
+  bool may_ack_ = false, had_readers_ = false;
+  bool may_look_ = true, looking_ = false;  // at the source's counts, with a passive declaration
+  int64_t next_look_ms_ = 0;
+  int64_t credit_ms_ = 0;            // when the source was last allowed to deliver more
+  int64_t withheld_ms_ = INT64_MAX;  // since when `acks_` have waited
 };
 
 }  // namespace tarry::links

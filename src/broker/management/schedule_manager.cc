@@ -53,10 +53,29 @@ Result<RoutedPublish, PeerError> route_turn(Core& core, const ScheduleSpec& spec
                             {spec.exchange, spec.routing_key, header, spec.payload});
 }
 
+/// Such a queue keeps what it refuses as a dead letter, and would add one at each attempt.
+bool dead_letters_refusals(Registry& registry, const QueueIdentity& queue) {
+  const std::shared_lock lock(registry.mutex);
+  const auto vhost = registry.find_vhost(queue.vhost);
+  const auto entry = vhost ? vhost->find_queue(queue.name) : nullptr;
+  if (!entry) return false;
+  const QueueSettings settings = registry.effective(entry->identity(), *entry);
+  return settings.overflow == Overflow::reject_publish_dlx && settings.dead_letter_exchange &&
+         !settings.dead_letters_only_failures;
+}
+
 // The caller of these two holds the registry's lock.
 
+/// A turn that is owed shows as the last one.
 ScheduleInfo schedule_info(const Schedule& one) {
-  return {one.spec, one.state, one.next_ms, one.cron ? "" : one.cron.error()};
+  ScheduleInfo info{one.spec, one.state, one.next_ms, one.cron ? "" : one.cron.error()};
+  if (!one.owed) return info;
+  info.state.done_ms = one.owed->time_ms;
+  info.state.last_result = one.owed->result;
+  info.state.refused_by_target = one.owed->refused_by_target;
+  info.next_ms = one.owed->next_ms;
+  if (info.next_ms == UINT64_MAX) info.next_ms.reset();
+  return info;
 }
 
 Result<void, PeerError> check_schedule_room(const Vhost& vhost, const ScheduleSpec& spec,
@@ -205,7 +224,8 @@ std::string ScheduleManager::problem_of(const ScheduleInfo& info, bool tries_rou
       (open_->count >= kOpenTurnsMax || publish_alarm(core_)))
     return "its run waits, because publishers are blocked or earlier runs are not stored yet";
   if (!info.state.refused_by_target) return "";
-  return "its last message was refused by a full queue or a deduplicating exchange";
+  return "its last message was refused by a full queue, which gets it when it has room before the "
+         "next run, or by a deduplicating exchange";
 }
 
 ScheduleOperations::TurnCounts ScheduleManager::turn_counts() {
@@ -264,6 +284,7 @@ void ScheduleManager::go_on() {
 
 std::shared_ptr<Schedule> ScheduleManager::next_due(Slice& slice) {
   const uint64_t now = now_ms();
+  const SteadyTime steady = core_.clock.steady_now();
   const std::shared_lock lock(core_.registry.mutex);
   const Registry::Vhosts& vhosts = *core_.registry.vhosts;
   for (auto vhost = vhosts.lower_bound(pass_->vhost); vhost != vhosts.end(); ++vhost) {
@@ -275,7 +296,8 @@ std::shared_ptr<Schedule> ScheduleManager::next_due(Slice& slice) {
       pass_->name = it->first;
       pass_->has_seen_any = true;
       const Schedule& one = *it->second;
-      if (!one.in_flight && !one.state.held && !one.state.paused &&
+      const bool rests = one.owed && now < one.owed->next_ms && steady < one.owed->retry_at;
+      if (!one.in_flight && !one.state.held && !one.state.paused && !rests &&
           (one.next_ms.value_or(UINT64_MAX) <= now || one.is_ahead_of(now)))
         return it->second;
       slice.spend(1);
@@ -309,37 +331,150 @@ void ScheduleManager::follow_clock_back(const std::shared_ptr<Schedule>& schedul
 
 void ScheduleManager::begin_turn(const std::shared_ptr<Schedule>& schedule, Slice& slice) {
   std::shared_lock lock(core_.registry.mutex);
-  const ScheduleInfo info = schedule_info(*schedule);
+  ScheduleInfo info{schedule->spec, schedule->state, {}, {}};
+  const auto owed = schedule->owed;
   lock.unlock();
   const uint64_t now = now_ms();
-  const Cron::Turns due = schedule->cron->turns_in(info.state.done_ms, now, kMissedTurnsMax + 1);
   slice.spend(Slice::kStepsOfQueue);
-  if (due.count == 0) return follow_clock_back(schedule);
-  const Turn turn{schedule, due.latest_ms,
-                  std::min(info.state.missed + due.count - 1, kMissedTurnsMax)};
+  Turn turn{schedule};
+  if (owed && owed->time_ms <= now && now < owed->next_ms) {
+    turn = {schedule, owed->time_ms, owed->missed, owed};
+  } else {
+    if (owed && owed->time_ms <= now) {
+      // Queues that have had the message have missed nothing.
+      info.state.done_ms = owed->time_ms;
+      info.state.missed = owed->lacking.empty() ? owed->missed + 1 : 0;
+      ++open_->count;
+      store_turn({schedule, owed->time_ms, owed->missed, owed}, owed->result,
+                 owed->refused_by_target);
+    }
+    const Cron::Turns due = schedule->cron->turns_in(info.state.done_ms, now, kMissedTurnsMax + 1);
+    if (due.count == 0) return follow_clock_back(schedule);
+    turn.time_ms = due.latest_ms;
+    turn.missed = std::min(info.state.missed + due.count - 1, kMissedTurnsMax);
+  }
   ++open_->count;
   if (now - turn.time_ms > info.spec->late_max_ms.value_or(UINT64_MAX))
     return store_turn(turn, "late");
-  std::string header;
-  auto way = route_turn(core_, *info.spec, info.state.owner, turn.time_ms, turn.missed, header);
-  if (!way) return store_turn(turn, way.error().code == 404 ? "unroutable" : "refused");
-  schedule->in_flight = true;
-  send_http_message(core_, std::move(*way),
-                    [this, turn](PublishOutcome outcome) { end_turn(turn, outcome); });
+  send_turn(turn, info);
 }
 
-void ScheduleManager::end_turn(const Turn& turn, PublishOutcome outcome) {
+/// One attempt of a turn. Each queue gets a publish of its own, because the answer to a common one
+/// does not say who has refused it.
+struct ScheduleManager::Sending {
+  Turn turn;
+  std::shared_ptr<const ScheduleSpec> spec;
+  std::string header{};
+  std::optional<RoutedPublish> way{};  // It borrows those two, and has no targets.
+  std::vector<std::shared_ptr<QueueHandle>> unsent{};
+  size_t open = 0;
+  std::vector<QueueId> lacking{};
+  std::string noted{};  // by a deduplicating exchange
+  bool is_taken = false, is_refused = false, is_sending = false;
+};
+
+void ScheduleManager::send_turn(const Turn& turn, const ScheduleInfo& info) {
+  const auto sending = std::make_shared<Sending>(Sending{turn, info.spec});
+  const std::vector<QueueId> lacking =
+      turn.earlier ? turn.earlier->lacking : std::vector<QueueId>();
+  auto way =
+      route_turn(core_, *info.spec, info.state.owner, turn.time_ms, turn.missed, sending->header);
+  if (!way) {
+    return owe_turn(
+        turn, {.result = way.error().code == 404 ? "unroutable" : "refused", .lacking = lacking});
+  }
+  sending->is_taken = !lacking.empty();
+  if (sending->is_taken) {
+    std::erase_if(way->targets, [&](const auto& queue) {
+      return !std::ranges::binary_search(lacking, queue->id);
+    });
+  } else if (way->targets.empty() || way->routed.nowhere) {
+    return owe_turn(turn, {.result = "unroutable"});
+  } else if (way->routed.deduplicates &&
+             way->vhost.seen_before(info.spec->exchange, way->checked.view, sending->noted)) {
+    return store_turn(turn, "refused", true);
+  } else if (way->routed.figures) {
+    way->routed.figures->add(1, way->targets.size());
+  }
+  way->routed.deduplicates = false;
+  way->routed.figures.reset();
+  sending->unsent = std::exchange(way->targets, {});
+  sending->way.emplace(std::move(*way));
+  turn.schedule->in_flight = true;
+  send_copies(sending);
+}
+
+void ScheduleManager::send_copies(const std::shared_ptr<Sending>& sending) {
+  constexpr size_t kOpenCopiesMax = 64;
+  if (std::exchange(sending->is_sending, true)) return;  // A queue may answer at once.
+  while (sending->open < kOpenCopiesMax && !sending->unsent.empty()) {
+    const auto queue = std::move(sending->unsent.back());
+    sending->unsent.pop_back();
+    RoutedPublish copy = *sending->way;
+    copy.targets = {queue};
+    ++sending->open;
+    send_http_message(core_, std::move(copy), [this, sending, queue](PublishOutcome outcome) {
+      --sending->open;
+      const bool is_refused = outcome == PublishOutcome::refused;
+      const bool is_taken =
+          outcome == PublishOutcome::stored ||
+          (is_refused && running_ && dead_letters_refusals(core_.registry, queue->identity));
+      if (!is_taken) sending->lacking.push_back(queue->id);
+      sending->is_taken = sending->is_taken || is_taken;
+      sending->is_refused = sending->is_refused || (is_refused && !is_taken);
+      send_copies(sending);
+    });
+  }
+  sending->is_sending = false;
+  if (sending->open == 0) end_turn(*sending);
+}
+
+void ScheduleManager::end_turn(Sending& sending) {
+  constexpr size_t kLackingMax = 1000;
+  const Turn& turn = sending.turn;
+  std::vector<QueueId>& lacking = sending.lacking;
   turn.schedule->in_flight = false;
-  if (outcome == PublishOutcome::stored) return store_turn(turn, "routed");
-  if (outcome == PublishOutcome::unroutable) return store_turn(turn, "unroutable");
-  if (outcome == PublishOutcome::refused && running_) return store_turn(turn, "refused", true);
-  open_->end_one();  // The disk or the stop is to blame, so the turn is still owed.
+  if (lacking.empty()) return store_turn(turn, "routed");
+  if (!sending.is_taken) {
+    if (!sending.noted.empty())
+      sending.way->vhost.forget_seen(sending.spec->exchange, sending.noted);
+    // The disk or the stop is to blame, so the turn is simply due again.
+    if (!sending.is_refused || !running_) return open_->end_one();
+    lacking.clear();
+  }
+  std::ranges::sort(lacking);
+  if (lacking.size() > kLackingMax) return store_turn(turn, "refused", true);
+  owe_turn(turn, {.result = "refused", .refused_by_target = true, .lacking = std::move(lacking)});
+}
+
+/// This and the next function end one of the open turns.
+void ScheduleManager::owe_turn(const Turn& turn, OwedTurn owed) {
+  constexpr uint32_t kPauseMinMs = 500, kPauseMaxMs = 8000;
+  Schedule& schedule = *turn.schedule;
+  owed.time_ms = turn.time_ms;
+  owed.missed = turn.missed;
+  owed.pause_ms = turn.earlier ? std::min(2 * turn.earlier->pause_ms, kPauseMaxMs) : kPauseMinMs;
+  owed.retry_at = core_.clock.steady_now().plus_ms(owed.pause_ms);
+  owed.next_ms = turn.earlier ? turn.earlier->next_ms
+                              : schedule.cron->next_after(turn.time_ms).value_or(UINT64_MAX);
+  const Registry::Lock lock(core_.registry.mutex);
+  if (!turn.earlier) count_turn(owed.result);
+  if (!turn.earlier && schedule.state.last_result != owed.result) {
+    log_for("broker")->warn(
+        "{} cannot publish its run of {}, which is {}; it tries again until the next run",
+        printable(named("schedule", schedule.spec->name, schedule.spec->vhost)),
+        instant_text(static_cast<int64_t>(turn.time_ms)), owed.result);
+  }
+  // The end of a pause may have left the turn out meanwhile.
+  if (schedule.state.done_ms < turn.time_ms)
+    schedule.owed = std::make_shared<const OwedTurn>(std::move(owed));
+  open_->end_one();
 }
 
 void ScheduleManager::store_turn(const Turn& turn, std::string_view result,
                                  bool refused_by_target) {
   const Registry::Lock lock(core_.registry.mutex);
-  ++counts_.at(static_cast<size_t>(std::ranges::find(kTurnResults, result) - kTurnResults));
+  if (!turn.earlier || turn.earlier->result != result) count_turn(result);
   Schedule& schedule = *turn.schedule;
   if (schedule_in(core_.registry, schedule.spec->vhost, schedule.spec->name) != turn.schedule)
     return open_->end_one();
@@ -349,13 +484,19 @@ void ScheduleManager::store_turn(const Turn& turn, std::string_view result,
         printable(named("schedule", schedule.spec->name, schedule.spec->vhost)),
         instant_text(static_cast<int64_t>(turn.time_ms)), result);
   }
+  const bool is_left_out =
+      turn.earlier ? result != "routed" && turn.earlier->lacking.empty() : result == "late";
   ScheduleState state = schedule.state;
   state.done_ms = turn.time_ms;
-  state.missed = result == "late" ? turn.missed + 1 : 0;
+  state.missed = is_left_out ? std::min(turn.missed + 1, kMissedTurnsMax) : 0;
   state.last_result = result;
   state.refused_by_target = refused_by_target;
   schedule.set_state(std::move(state));
   store_progress(schedule);
+}
+
+void ScheduleManager::count_turn(std::string_view result) {
+  ++counts_.at(static_cast<size_t>(std::ranges::find(kTurnResults, result) - kTurnResults));
 }
 
 /// This ends one of the open turns.

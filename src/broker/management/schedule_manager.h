@@ -38,7 +38,9 @@ class ScheduleManager final : public ScheduleOperations {
   struct Turn {
     std::shared_ptr<Schedule> schedule;
     uint64_t time_ms = 0, missed = 0;
+    std::shared_ptr<const OwedTurn> earlier{};  // null at the first attempt
   };
+  struct Sending;
   struct Pass {
     uint64_t second = 0;
     std::string vhost{}, name{};  // It has come this far.
@@ -54,8 +56,12 @@ class ScheduleManager final : public ScheduleOperations {
   std::shared_ptr<Schedule> next_due(Slice& slice);
   void follow_clock_back(const std::shared_ptr<Schedule>& schedule);
   void begin_turn(const std::shared_ptr<Schedule>& schedule, Slice& slice);
-  void end_turn(const Turn& turn, PublishOutcome outcome);
+  void send_turn(const Turn& turn, const ScheduleInfo& info);
+  void send_copies(const std::shared_ptr<Sending>& sending);
+  void end_turn(Sending& sending);
+  void owe_turn(const Turn& turn, OwedTurn owed);
   void store_turn(const Turn& turn, std::string_view result, bool refused_by_target = false);
+  void count_turn(std::string_view result);
   void store_progress(const Schedule& schedule);
 
   Core& core_;

@@ -18,6 +18,7 @@ void Schedule::set_spec(ScheduleSpec wanted) {
 
 void Schedule::set_state(ScheduleState progress) {
   state = std::move(progress);
+  owed.reset();
   if (cron) next_ms = cron->next_after(state.done_ms);
 }
 
@@ -25,6 +26,7 @@ void Schedule::set_paused(bool paused, uint64_t now_ms) {
   if (!std::exchange(state.paused, paused) || paused || !cron) return;
   const Cron::Turns passed = cron->turns_in(state.done_ms, now_ms, kMissedTurnsMax);
   if (passed.count == 0) return;
+  owed.reset();
   state.done_ms = passed.latest_ms;
   state.missed = std::min(state.missed + passed.count, kMissedTurnsMax);
   state.last_result = "late";

@@ -2,12 +2,25 @@
 
 #include "broker/registry/registry.h"
 #include "tarrymq/broker/schedule.h"
+#include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/cron.h"
 
 // The caller of each function holds the registry's lock, which is exclusive for a change.
 namespace tarry {
 
 inline constexpr uint64_t kMissedTurnsMax = 10'000;
+
+/// A turn that has been tried, and that no queue or not every queue has taken. It is not stored:
+/// the progress stays before it, so the next start finds it due.
+struct OwedTurn {
+  uint64_t time_ms = 0, missed = 0;
+  std::string_view result;  // from kTurnResults
+  bool refused_by_target = false;
+  std::vector<QueueId> lacking{};  // in order; if it is empty, no queue has the message
+  uint32_t pause_ms = 0;
+  SteadyTime retry_at{};
+  uint64_t next_ms = UINT64_MAX;  // It is given up at the next turn.
+};
 
 /// It is replaced if its turns change, so that a turn in flight cannot count for other ones.
 struct Schedule {
@@ -24,6 +37,7 @@ struct Schedule {
   std::shared_ptr<const ScheduleSpec> spec;
   ScheduleState state;
   std::optional<uint64_t> next_ms;
+  std::shared_ptr<const OwedTurn> owed;  // It may be null.
   bool in_flight = false;  // Only the first shard uses this, and needs no lock for it.
   MemoryClaim claim{process_memory.definitions};
 };

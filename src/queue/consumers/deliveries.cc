@@ -5,6 +5,8 @@
 
 #include "queue/consumers/passes.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/queue/keep_backlog.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/slices.h"
 
@@ -42,8 +44,16 @@ void Deliveries::remove_consumer(ConsumerId id) {
   Consumer* consumer = consumers_.find(id);
   if (!consumer) return;
   if (!consumer->batch.empty()) settlement_.take_back(id, consumer->batch);
+  const bool keeps_queue = queue_.identity.auto_delete &&
+                           lanes_.ready() + waiting_.count() + settlement_.unacked() > 0 &&
+                           find_field(as_bytes(consumer->request.arguments), kKeepBacklogArgument);
   consumers_.remove(id);
-  auto_deletion_.note_consumer_left();
+  if (keeps_queue) {
+    auto_deletion_.note_use();
+    auto_deletion_.watch();
+  } else {
+    auto_deletion_.note_consumer_left();
+  }
   queue_.schedule();
 }
 

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ctl/move/leases.h"
+
 namespace ctl {
 namespace {
 
@@ -53,7 +55,87 @@ bool leads_into(const Json& binding, const std::set<QueuePlace>& queues) {
          queues.contains({text_at(binding, "vhost"), text_at(binding, "destination")});
 }
 
+Json inventory_key(const std::string& kind, const Json& entry) {
+  const auto [vhost, name] = place_of(entry);
+  if (kind != "binding") return {kind, vhost, name};
+  const Json arguments = at_path(entry, "arguments");  // None is null, [] or {}.
+  return {kind,
+          vhost,
+          text_at(entry, "source"),
+          text_at(entry, "destination_type"),
+          text_at(entry, "destination"),
+          text_at(entry, "routing_key"),
+          arguments.empty() ? Json() : arguments};
+}
+
 }  // namespace
+
+Inventory inventory_of(const Json& definitions) {
+  Inventory all;
+  // A policy that has only the keys of retries becomes a retry rule.
+  for (const auto& [section, kind] : {std::pair{"exchanges", "exchange"},
+                                      {"queues", "queue"},
+                                      {"bindings", "binding"},
+                                      {"policies", "policy"},
+                                      {"retry_rules", "policy"},
+                                      {"operator_policies", "operator_policy"},
+                                      {"schedules", "schedule"},
+                                      {"parameters", ""}}) {
+    for (const Json& entry : at_path(definitions, section)) {
+      const std::string its = *kind != '\0' ? kind : text_at(entry, "component");
+      const auto [place, is_new] = all.emplace(inventory_key(its, entry), entry);
+      if (is_new && *kind == '\0') place->second["definition"] = at_path(entry, "value.definition");
+    }
+  }
+  return all;
+}
+
+Json with_listed(Json exported, const Survey& listed) {
+  Inventory known = inventory_of(exported);
+  const auto add = [&](const char* section, const char* kind, Json entry) {
+    if (known.emplace(inventory_key(kind, entry), Json()).second)
+      exported[section].push_back(std::move(entry));
+  };
+  std::set<QueuePlace> sources;
+  for (const Json& binding : listed.bindings)
+    sources.emplace(text_at(binding, "vhost"), text_at(binding, "source"));
+  for (const Json& one : listed.exchanges) {
+    // Plugins keep internal exchanges of their own types, which route nothing without a binding.
+    const bool is_idle = at_path(one, "internal") == true && !sources.contains(place_of(one)) &&
+                         !is_plain_exchange_type(text_at(one, "type"));
+    if (!is_brokers_name(text_at(one, "name")) && !is_idle)
+      add("exchanges", "exchange", declaration_of(one));
+  }
+  for (const auto& [place, one] : listed.queues) {
+    if (!is_brokers_name(place.second) && !is_private(one) && at_path(one, "internal") != true)
+      add("queues", "queue", declaration_of(one));
+  }
+  for (const Json& one : listed.bindings) {
+    const bool leads_nowhere =
+        at_path(one, "destination_type") == "queue" &&
+        !known.contains({"queue", text_at(one, "vhost"), text_at(one, "destination")});
+    if (text_at(one, "source").empty() || leads_nowhere) continue;
+    add("bindings", "binding",
+        fields_of(one, {"vhost", "source", "destination", "destination_type", "routing_key",
+                        "arguments"}));
+  }
+  const auto policy_of = [](const Json& one) {
+    return fields_of(one, {"vhost", "name", "pattern", "apply-to", "definition", "priority"});
+  };
+  for (const Json& one : listed.policies) add("policies", "policy", policy_of(one));
+  for (const Json& one : listed.operator_policies)
+    add("operator_policies", "operator_policy", policy_of(one));
+  return exported;
+}
+
+Json declaration_of(const Json& entry) {
+  return fields_of(entry,
+                   {"vhost", "name", "type", "durable", "auto_delete", "internal", "arguments"});
+}
+
+bool is_plain_exchange_type(const std::string& type) {
+  return type == "direct" || type == "fanout" || type == "topic" || type == "headers";
+}
 
 Json definitions_to_copy(const Json& there, const Json& wanted, const Json& here,
                          const VhostFilter& vhosts, std::vector<std::string>& remarks) {
@@ -85,7 +167,7 @@ Json definitions_to_copy(const Json& there, const Json& wanted, const Json& here
     if (component != "schedule" && component != "shovel" && !component.starts_with("federation"))
       return section != "policies" || !is_of_move(name);
     remarks.push_back(component + " " + entry_label(entry) +
-                      " is left out, because it would then run on both brokers");
+                      " is left out, because it would then run on both brokers; move it yourself");
     return false;
   };
   Json copy = Json::object();

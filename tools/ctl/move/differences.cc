@@ -203,6 +203,7 @@ std::optional<Prediction> predict(const BothSides& queues, const Json& copy, Cli
                                         json_line(without_policies_of_move(copy, here)));
   if (!answer) return std::nullopt;
   Prediction found;
+  found.skipped = at_path(*answer, "skipped");
   Queues after = queues.here;
   for (const Json& queue : answer->at("queues")) {
     after[place_of(queue)] = queue.at("after");

@@ -29,6 +29,7 @@ bool lacks_figures(const Queues& there);
 struct Prediction {
   Differences expected, endangered;
   std::string lost_limits;
+  Json skipped;  // the import's report
 };
 /// Asks this broker for a dry run of the import of `copy`, as if the policies of a move were gone.
 /// Returns nothing if the broker is too old for that.

@@ -3,18 +3,6 @@
 #include "ctl/move/definitions.h"
 
 namespace ctl {
-namespace {
-
-Json declaration_of(const Json& entry) {
-  Json fields = Json::object();
-  for (const char* key :
-       {"vhost", "name", "type", "durable", "auto_delete", "internal", "arguments"}) {
-    if (entry.contains(key)) fields[key] = entry.at(key);
-  }
-  return fields;
-}
-
-}  // namespace
 
 bool deletes_itself(const Json& queue) {
   return at_path(queue, "auto_delete") == true || setting_of(queue, "expires").is_number();

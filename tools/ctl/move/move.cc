@@ -6,9 +6,11 @@
 #include "ctl/display_text.h"
 #include "ctl/move/definitions.h"
 #include "ctl/move/leases.h"
+#include "ctl/move/leftovers.h"
 #include "ctl/move/planner.h"
 #include "ctl/move/progress.h"
 #include "ctl/move/retry_proposals.h"
+#include "tarrymq/runtime/shell_word.h"
 
 namespace ctl {
 namespace {
@@ -22,6 +24,18 @@ struct Stop {
 
 std::string line_about(const QueuePlace& place, const std::string& how) {
   return printable(queue_label(place) + ": " + how);
+}
+
+/// Names each leftover and ends the command, unless there are none. `outcome` says how things
+/// stand.
+void fail_for(const std::vector<Leftover>& leftovers, const std::string& outcome) {
+  if (leftovers.empty()) return;
+  for (const Leftover& one : leftovers)
+    std::cerr << printable(one.what + " (--leave " + tarry::shell_word(one.name) + ")") << "\n";
+  throw Failure{kExitRefused,
+                outcome + ", because " + counted(leftovers.size(), "thing") +
+                    " would be lost with the old broker; bring each here, remove it there or name "
+                    "it in --leave, and run the command again"};
 }
 
 class Move {
@@ -44,10 +58,13 @@ class Move {
       remove_federation(here_, vhosts_);
       compare();
       if (!differences_.empty()) throw Stop{differences_};
+      fail_for(left_, "the move has stopped");
     }
     act();
     if (!options_.dry_run) watch();
-    progress_.finish(balance_, retry_proposals(definitions_, survey_.queues, readers_));
+    progress_.finish(balance_, retry_proposals(definitions_, survey_.queues, readers_),
+                     !options_.dry_run && left_.empty());
+    fail_for(left_, "the move is not done");
   }
 
  private:
@@ -55,6 +72,8 @@ class Move {
   void look_at_old_broker() {
     try {
       overview_ = there_.get(path("overview"));
+      if (vhosts_.name && there_.try_call("GET", path("vhosts", *vhosts_.name)).status == 404)
+        throw Failure{kExitNotFound, "it has no vhost '" + *vhosts_.name + "'"};
       survey_ = Survey::of(there_, vhosts_);
       const auto patience_end = MoveClock::now() + seconds(15);
       while (lacks_figures(survey_.queues) && MoveClock::now() < patience_end) {
@@ -123,7 +142,7 @@ class Move {
     std::set<QueuePlace> due;
     for (const auto& [place, queue] : survey_.queues) {
       const Json& here = queue_at(queues_here_, place);
-      if (!why_it_stays(queue, here).empty() ||
+      if (!why_it_stays(queue, here, options_).empty() ||
           !(here.is_null() || (deletes_itself(here) && readers_.are_here(place))))
         continue;
       if (!copied_for_.contains(*reasons.emplace(place, here.is_null()).first)) due.insert(place);
@@ -135,7 +154,7 @@ class Move {
   /// Copies all definitions at first, and later those that the old broker has gained.
   void copy_definitions() {
     const bool first = definitions_.is_null();
-    Json now = there_.get(path("definitions"));
+    Json now = with_listed(there_.get(path("definitions")), survey_);
     const std::set<QueuePlace> again = first ? std::set<QueuePlace>() : due_for_a_copy();
     if (now == definitions_ && again.empty()) return;
     if (!first) queues_here_ = queues_of(here_, vhosts_);
@@ -151,6 +170,11 @@ class Move {
         session_.say("The old broker has changed, so this will " + import_plan(copy, {}) + ".");
       import(copy, first);
     }
+    if (!options_.dry_run) {
+      left_ = leftovers_.of_definitions(now, here_.get(path("definitions")), vhosts_, false);
+      for (const Leftover& one : first ? std::vector<Leftover>() : left_)
+        remark(printable(one.what));
+    }
     definitions_ = std::move(now);
   }
 
@@ -165,7 +189,11 @@ class Move {
       return import_plan(copy, std::nullopt) + ", and set up shovels for the queues of " +
              counted(copy.at("vhosts").size(), "vhost");
     };
-    if (options_.dry_run) return session_.say("This would " + plan() + ".");
+    if (options_.dry_run) {
+      for (const Json& line : found ? found->skipped : Json())
+        remark("skipped or changed: " + cell(line));
+      return session_.say("This would " + plan() + ".");
+    }
     if (first) session_.confirm(plan);
     for (const Json& line : at_path(here_.send("POST", path("definitions"), copy), "skipped"))
       remark("skipped or changed: " + cell(line));
@@ -190,7 +218,8 @@ class Move {
         unless_accepted(differences({overview_, survey_.queues, queues_here_}, only_there));
   }
 
-  /// Returns whether the move is done, and then has removed the links unless they are to stay.
+  /// Returns whether all has moved that can. If nothing is left, it has removed the links unless
+  /// they are to stay.
   /// Time counts only up to its `start`, because a slow step must not pass for a quiet one.
   bool step(MoveClock::time_point start) {
     survey_ = Survey::of(there_, vhosts_);
@@ -207,7 +236,9 @@ class Move {
     // Statistics lag, and whoever changes both brokers changes one of them first.
     if (is_hindered && MoveClock::now() - unhindered_at_ >= settle_) throw Stop{differences_};
     if (start - busy_at_ < settle_) return false;
-    if (!options_.keep_links) remove_links(here_, vhosts_);
+    left_ = leftovers_.of_definitions(definitions_, here_.get(path("definitions")), vhosts_, true);
+    std::ranges::move(leftovers_.of_messages(survey_, overview_), std::back_inserter(left_));
+    if (left_.empty() && !options_.keep_links) remove_links(here_, vhosts_);
     return true;
   }
 
@@ -249,7 +280,8 @@ class Move {
     shovels_.read_status();
     balance_.note_shovels(shovels_.status());
     for (const auto& [place, queue] : survey_.queues) {
-      balance_.note_queue(queue, why_it_stays(queue, queue_at(queues_here_, place)), readers_);
+      balance_.note_queue(queue, why_it_stays(queue, queue_at(queues_here_, place), options_),
+                          readers_);
       report_trouble(place);
     }
     balance_.note_deletions(survey_.queues);
@@ -282,6 +314,8 @@ class Move {
   Planner planner_{options_, there_};
   Balance balance_{settle_};
   Progress progress_{session_, options_};
+  Leftovers leftovers_{options_};
+  std::vector<Leftover> left_;
   Differences differences_;
   std::set<std::string> remarked_;
   std::set<std::pair<QueuePlace, bool>> copied_for_;  // and whether it was missing

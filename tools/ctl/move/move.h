@@ -2,6 +2,7 @@
 // keep no state outside this broker, so a move can be interrupted at any time.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <map>
 #include <string>
@@ -28,6 +29,11 @@ struct OldAddress {
 
 inline bool is_of_move(const std::string& name) {
   return name == kMoveName || name.starts_with(std::string(kMoveName) + ".");
+}
+
+/// Returns whether a queue or an exchange is one that each broker declares for itself.
+inline bool is_brokers_name(const std::string& name) {
+  return name.empty() || name.starts_with("amq.");
 }
 
 inline QueuePlace place_of(const Json& queue) {
@@ -66,9 +72,13 @@ constexpr int kSettleMs = 30'000;
 
 struct MoveOptions {
   std::string from, management;
-  std::vector<std::string> drain, wait;
+  std::vector<std::string> drain, wait, leave;
   int settle_ms = kSettleMs;
   bool dry_run = false, keep_links = false, remove_links = false, accept_differences = false;
+
+  bool leaves(const std::string& kind, const std::string& name) const {
+    return std::ranges::count(leave, kind + ":" + name) > 0;
+  }
 };
 
 /// Sets a move up, and watches the old broker, whose HTTP API is `api`, until nothing is left

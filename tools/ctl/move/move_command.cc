@@ -1,4 +1,5 @@
 // The options of `tarrymqctl move_from`.
+#include "ctl/move/leftovers.h"
 #include "ctl/move/move.h"
 #include "ctl/move/shovels.h"
 #include "ctl/terminal.h"
@@ -92,6 +93,13 @@ void add_move_command(CLI::App& app, Session& session) {
       ->add_option("--wait-queue", o->wait,
                    "Let this queue's messages fall due on the old broker, although it has had a "
                    "reader; repeat the option for several queues")
+      ->allow_extra_args(false);
+  command
+      ->add_option("--leave", o->leave,
+                   "Be done although this stays on the old broker, such as queue:events for its "
+                   "messages, exchange:NAME for its bindings, policy:NAME or shovel:NAME; repeat "
+                   "the option for several")
+      ->check(check_leftover_name)
       ->allow_extra_args(false);
   command->add_flag("--accept-differences", o->accept_differences,
                     "Go on although the settings of a queue here can lose messages");

@@ -31,9 +31,11 @@ bool is_named(const std::vector<std::string>& names, const Json& queue) {
 
 }  // namespace
 
-std::string why_it_stays(const Json& there, const Json& here) {
-  if (at_path(there, "arguments.x-queue-type") == "stream")
-    return "stream: it is declared here, but its messages stay there";
+std::string why_it_stays(const Json& there, const Json& here, const MoveOptions& options) {
+  if (options.leaves("queue", text_at(there, "name")))
+    return "--leave lets its messages stay there";
+  if (at_path(there, "arguments.x-queue-type") == "stream" || at_path(there, "type") == "stream")
+    return "stream: its messages stay there; copy them if you need them, and name it in --leave";
   if (at_path(there, "internal") == true) return "";
   // An export may leave out a queue that the server has named.
   if (at_path(there, "exclusive") == true || at_path(here, "exclusive") == true ||
@@ -53,7 +55,7 @@ bool Planner::is_published_to(const Json& queue) {
 
 /// No figure shows an expiration, so this fetches the first message and gives it back. Some queues
 /// count that as an attempt, so it looks again only when that message must be gone.
-bool Planner::waits_by_expiration(const Json& queue) {
+bool Planner::waits_by_expiration(const Json& queue, Readers& readers) {
   constexpr int kAttemptsMin = 3;
   const Json attempts = setting_of(queue, "delivery-limit");
   if (attempts.is_number() && attempts >= 0 && attempts < kAttemptsMin) return false;
@@ -66,6 +68,7 @@ bool Planner::waits_by_expiration(const Json& queue) {
   const Answer answer = there_.try_call("POST", path("queues", vhost, name, "get"), get.dump());
   if (answer.status != 200) return false;  // A shovel will say what is wrong.
   const Json messages = answer.json();
+  readers.note_own_get({vhost, name}, messages.empty());
   // The figures are old, or the message has just expired.
   const std::string text =
       messages.empty() ? "1000" : text_at(messages.front(), "properties.expiration");
@@ -96,7 +99,7 @@ std::string Planner::choose_pace(const Situation& now, const Json& queue, const 
   if (is_left_over && pace != Pace::all) {
     if (!fits) return "its messages exceed the length limit here; --drain moves them all the same";
     if (draining_.size() >= kDrainsMax) return kDrainNote;
-    if (may_wait && waits_by_expiration(queue)) return kWaitNote;
+    if (may_wait && waits_by_expiration(queue, now.readers)) return kWaitNote;
     draining_.insert(place);
     pace = Pace::all;
     return kDrainNote;
@@ -132,12 +135,12 @@ Planner::Plan Planner::plan(const Situation& now) {
     const bool is_published = is_published_to(queue);
     const bool is_used = messages_in(queue) > 0 || is_consumed || is_published ||
                          status.pending > 0 || !queue.contains("messages");
-    std::string note = why_it_stays(queue, here);
+    std::string note = why_it_stays(queue, here, options_);
     plan.is_busy = plan.is_busy || (is_used && note.empty());
     if (!note.empty()) {
       // The shovel has to be ready before the last consumer there leaves.
       if (is_consumed && at_path(queue, "auto_delete") == true && !is_private(queue) &&
-          here.is_null())
+          here.is_null() && !options_.leaves("queue", place.second))
         plan.wishes[place].need = Need::temporary;
     } else if (at_path(queue, "internal") == true) {
       note = "its messages fall due there";
@@ -164,7 +167,9 @@ Planner::Plan Planner::plan(const Situation& now) {
                          {"note", note}});
   }
   for (const Json& exchange : now.there.exchanges) {
-    if (number_at(exchange, "messages_delayed") == 0) continue;
+    if (number_at(exchange, "messages_delayed") == 0 ||
+        options_.leaves("exchange", text_at(exchange, "name")))
+      continue;
     plan.is_busy = true;
     plan.rows.push_back({{"vhost", exchange.at("vhost")},
                          {"queue", exchange.at("name")},

@@ -15,7 +15,7 @@ class Planner {
   struct Situation {
     const Survey& there;
     const Queues& here;
-    const Readers& readers;
+    Readers& readers;
     const Differences& held;
     const std::map<QueuePlace, Shovels::Status>& shovels;
     bool is_deserted;  // The old broker has had no client for some time.
@@ -39,7 +39,7 @@ class Planner {
   /// Returns the note for a queue whose shovel can run.
   std::string choose_pace(const Situation& now, const Json& queue, const Json& here,
                           bool is_published, Pace& pace);
-  bool waits_by_expiration(const Json& queue);
+  bool waits_by_expiration(const Json& queue, Readers& readers);
   bool is_published_to(const Json& queue);
 
   const MoveOptions& options_;
@@ -50,6 +50,6 @@ class Planner {
 };
 
 /// Returns why a queue's messages do not move, or "" if they do. `here` is null if it is missing.
-std::string why_it_stays(const Json& there, const Json& here);
+std::string why_it_stays(const Json& there, const Json& here, const MoveOptions& options);
 
 }  // namespace ctl

@@ -49,14 +49,16 @@ void Progress::show(Json::array_t rows, const Json& clients, bool is_busy) {
   std::cout << std::endl;
 }
 
-void Progress::finish(const Balance& balance, const std::vector<std::string>& proposals) const {
+void Progress::finish(const Balance& balance, const std::vector<std::string>& proposals,
+                      bool is_done) const {
   if (session_.format() == Format::json) {
-    Json result{{"done", !options_.dry_run}, {"proposals", proposals}};
+    Json result{{"done", is_done}, {"proposals", proposals}};
     if (!options_.dry_run) result["balance"] = balance.rows();
     std::cout << json_line(result) << "\n";
     return;
   }
   if (!options_.dry_run) balance.print();
+  if (!options_.dry_run && !is_done) return;
   std::cout << (options_.dry_run      ? "\nthis was a dry run, and nothing was changed\n"
                 : options_.keep_links ? "\ndone; move_from --remove-links removes the links\n"
                                       : "\ndone\n");

@@ -12,7 +12,8 @@ class Progress {
   /// Prints nothing if it is the same as before, or if that was only moments ago. A table in which
   /// only figures have changed waits longer.
   void show(Json::array_t rows, const Json& clients, bool is_busy);
-  void finish(const Balance& balance, const std::vector<std::string>& proposals) const;
+  void finish(const Balance& balance, const std::vector<std::string>& proposals,
+              bool is_done) const;
 
  private:
   Session& session_;

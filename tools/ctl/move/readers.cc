@@ -5,8 +5,14 @@ namespace ctl {
 /// Nobody knows how old the counts of the first look are, so that one goes by their rates.
 bool Readers::has_grown(Side& side, const Json& queue, const char* counter) const {
   const uint64_t count = stat_of(queue, counter);
-  if (std::exchange(side.counts[counter], count) >= count) return false;
+  const uint64_t growth = count - std::min(count, std::exchange(side.counts[counter], count));
+  uint64_t& own = side.own[counter];
+  if (growth <= std::exchange(own, own - std::min(own, growth))) return false;
   return began_at_ || has_rate(queue, counter);
+}
+
+void Readers::note_own_get(const QueuePlace& place, bool was_empty) {
+  ++histories_[place].there.own[was_empty ? "get_empty" : "get"];
 }
 
 void Readers::note(const Survey& there, const Queues& here) {

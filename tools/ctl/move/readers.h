@@ -13,6 +13,8 @@ class Readers {
   /// A reader counts as present for `pause` after its last sign.
   explicit Readers(std::chrono::milliseconds pause) : pause_(pause) {}
   void note(const Survey& there, const Queues& here);
+  /// The move has fetched a message there itself, or found none, which the counters will show.
+  void note_own_get(const QueuePlace& place, bool was_empty);
 
   bool are_there(const QueuePlace& place) const { return is_recent(of(place).there.read_at); }
   bool are_here(const QueuePlace& place) const { return is_recent(of(place).here.read_at); }
@@ -28,7 +30,7 @@ class Readers {
  private:
   using Time = std::optional<MoveClock::time_point>;
   struct Side {
-    std::map<std::string, uint64_t> counts;
+    std::map<std::string, uint64_t> counts, own;  // `own` is what the move has yet to see there
     Time read_at;
   };
   struct History {

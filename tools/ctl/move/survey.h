@@ -13,13 +13,15 @@ inline bool has_rate(const Json& queue, const std::string& counter) {
   return rate.is_number() && rate > 0;
 }
 
-/// What the old broker shows at one time. The move's own consumers and connections are left out.
+/// What the old broker's lists show at one time. The move's own consumers and connections are left
+/// out.
 struct Survey {
   static Survey of(Client& there, const VhostFilter& vhosts);
 
   Queues queues;
   std::map<QueuePlace, uint64_t> consumers;
-  Json exchanges, clients;
+  Json exchanges = Json::array(), clients = Json::array();
+  Json bindings = Json::array(), policies = Json::array(), operator_policies = Json::array();
 };
 
 /// Returns a counter of a queue's `message_stats`.
