@@ -73,18 +73,45 @@ def rig(broker: Broker) -> Iterator[Rig]:
     assert broker.stop() == 0
 
 
-def test_j5_a_time_that_cannot_be_read_means_now_and_needs_attention(rig: Rig) -> None:
-    harmless = {"none": None, "empty": "", "zero": 0, "past": in_ms(-HOUR_MS) // 1000}
-    mistaken = {"delay": 30000, "american": "5/1/2031 9:00:00 AM", "words": "tomorrow"}
-    for queue, eta in (harmless | mistaken).items():
+def test_j5_a_time_that_cannot_be_read_halts_its_job_and_needs_action(rig: Rig) -> None:
+    for queue, eta in {"none": None, "empty": "", "zero": 0, "past": in_ms(-HOUR_MS) // 1000}.items():
         rig.declare(queue)
         rig.publish(queue, "now", eta)
         rig.take(queue, "now")
-    found = rig.concerns("due_time")
-    assert found.keys() == mistaken.keys()
+    mistaken = dict(zip(KINDS, [3600000, "5/1/2031 9:00:00 AM", "Thu May 01 09:00:00 CST 2031", "soon"] * 2))
     for queue, eta in mistaken.items():
-        assert found[queue]["level"] == "action" and f"'{eta}'" in found[queue]["text"]
-        rig.broker.logged(f"{queue}.* does not hold a job back")
+        rig.declare(queue, KINDS[queue])
+        rig.publish(queue, "later", eta)
+        assert rig.channel.basic_get(queue)[0] is None
+    rig.declare("backlog", due=False)
+    rig.publish("backlog", "later", mistaken.setdefault("backlog", "tomorrow"))
+    rig.set_flow("backlog")
+    assert rig.channel.basic_get("backlog")[0] is None
+    rig.declare("reminders", {"x-job-due-by": "header:eta", "x-job-id-by": "message-id"}, False)
+    for job in "mended", "forced":
+        rig.publish("reminders", job, "tomorrow", message_id=job)
+    rig.broker.kill()
+    rig.start()
+    for queue, eta in mistaken.items():
+        assert rig.channel.basic_get(queue)[0] is None
+        rig.expect(queue, messages_halted=1)
+        assert f"'{eta}' in the header eta" in rig.listed(f"queue={queue}&halted=true")["later"]["last_error"]
+    found = rig.concerns("halted")
+    assert found.keys() == {*mistaken, "reminders"} and {one["level"] for one in found.values()} == {"action"}
+    rig.publish("reminders", "mended", in_ms(HOUR_MS), message_id="mended")
+    rig.expect("reminders", messages_halted=1, messages_planned=1)
+    assert "forced" in shell(rig.broker, example("due-unreadable"))
+    until(lambda: rig.channel.basic_get("reminders")[2] == b"forced", "the operator has sent the job")
+
+
+def test_a_dead_letter_does_not_skip_an_x_delay_that_cannot_be_read(rig: Rig) -> None:
+    rig.channel.exchange_declare("later", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
+    rig.declare("target", due=False)
+    rig.channel.queue_bind("target", "later")
+    rig.declare("source", {"x-message-ttl": 0, "x-dead-letter-exchange": "later"}, False)
+    rig.channel.basic_publish("", "source", b"job", pika.BasicProperties(headers={"x-delay": "soon"}))
+    until(lambda: "job" in rig.listed("state=dropped"), "the letter is in the trash")
+    assert rig.channel.basic_get("target")[0] is None
 
 
 def test_j5_forms_of_a_time(rig: Rig) -> None:
@@ -93,12 +120,13 @@ def test_j5_forms_of_a_time(rig: Rig) -> None:
     texts = re.findall(r"`([^`]*2101[^`]*)`", table)
     forms = {at + 7: at + 7, at // 1000: at, at * 10 ** 6: at, str(at): at, datetime.datetime(2101, 5, 1, 7): at,
              b"2101-05-01T07:00:00.250001Z": at + 251, last + 999: last, **dict.fromkeys(texts, at)}
-    others = [None, -1, 0, 1000, True, "soon", "in 5h", "2100-02-30T00:00:00Z", "2001-01-01T00:00:00Z", [at]]
+    past = [None, 0, "2001-01-01T00:00:00Z"]
+    others = [-1, 1000, True, "soon", "in 5h", "2100-02-30T00:00:00Z", [at]]
     rig.declare("q")
-    for eta in [*forms, *others]:
+    for eta in [*forms, *past, *others]:
         rig.publish("q", repr(eta), eta)
-    rig.expect("q", messages_ready=len(others), messages_planned=len(forms), messages_halted=0)
-    rig.expect("amq.retry-q", messages=len(forms))
+    rig.expect("q", messages_ready=len(past), messages_planned=len(forms), messages_halted=len(others))
+    rig.expect("amq.retry-q", messages=len(forms) + len(others))
     listed = rig.listed("state=planned")
     assert texts and {eta: listed[repr(eta)]["due_at"] for eta in forms} == pytest.approx(forms, abs=2)
 

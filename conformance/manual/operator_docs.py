@@ -37,7 +37,7 @@ OTHER_NAMES = {
     "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
     "auth_time", "extra_scope",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target", "older_rule",
-    "due_time", "standing_by", "failures_seen", "completed_by_protect",
+    "no_key", "standing_by", "failures_seen", "completed_by_protect",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms", "wait_p1_ms", "wait_p99_ms", "read_bytes_each",
     "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "error_queue",

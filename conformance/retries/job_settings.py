@@ -19,7 +19,7 @@ SETTINGS: dict[str, Any] = {"job_due_by": "header:eta", "job_deadline": 600_000,
 NEST = '{"pattern":"order.paid","data":{"items":[{"tenant":"no"}],"tenant":"acme"},"id":"5"}'
 DRAMATIQ = '{"queue_name":"default","actor_name":"charge","args":[1],"kwargs":{},"options":{}}'
 CELERY = '[[1, {"tenant": "no"}], {"tenant": 42}, {"callbacks": null, "errbacks": null, "chain": null, "chord": null}]'
-BOUND = 65536
+PIECE, LARGE = 65536, 200_001  # how much is read from a file at a time, and the size of a body in one
 # The source, the body and the key. Every message has the type "Mail" and the headers of send().
 KEYS = [
     ("type", "", "Mail"), ("json:pattern", NEST, "order.paid"), ("json:data.tenant", NEST, "acme"),
@@ -31,9 +31,11 @@ KEYS = [
     ("json:$type", '{"$type":"T"}', "T"), ("json:a", '\ufeff {"\\u0061":"gr\\u00fcn\\/"}', "grün/"),
     ("json:a", '{"a":"first","a":"second","cut', "first"), ("json:a", '{"a":"cut', None), ("json:a", '{"a":12', None),
     ("json:a", "<a>1</a>", None), ("json:a", '{"a":1.5}', None), ("json:a", '{"a":null}', None),
-    ("json:a,type", '{"a":"%s"}' % ("k" * 300), "k" * 255), ("json:a", '{"a":1,"b":"%s"}' % ("x" * BOUND), "1"),
-    ("json:a", '{"a":1234}'.rjust(BOUND), "1234"), ("json:a", '{"a":1234}'.rjust(BOUND + 2), None),
-    ("json:1", "[" * 64 + "]" * 63 + ",7]", "7"), ("json:1", "[" * 65 + "]" * 64 + ",7]", None)]
+    ("json:a,type", '{"a":"%s"}' % ("k" * 300), "k" * 255), ("json:a", '{"b":"%s","a":1}' % ("x" * 70_000), "1"),
+    ("json:a", '{"b":NaN,"c":"\\ud83d","d":{"a":"\\"}\\\\"},"a":%d}' % 10 ** 30, str(10 ** 30)),
+    ("json:1", "[" * 999 + "]" * 998 + ",7]", "7"), ("json:a", '{"a":1234}'.rjust(PIECE + 3).ljust(LARGE), "1234"),
+    ("json:b,type,json:a", '{"a":1,"c":"%s","b":"2"}' % ("\\" * 2 * LARGE), "2,Mail,1"),
+    ("json:a", "{}".rjust(LARGE), None)]
 
 
 @pytest.fixture
@@ -64,10 +66,11 @@ def test_f5_each_source_gives_the_same_key_after_a_crash(api: Api) -> None:
         assert "json:PATH" in refusal(api, {"x-group-by": wrong})
 
 
-def test_f5_a_key_from_a_body_halts_and_filters_but_is_not_logged(api: Api) -> None:
+@pytest.mark.parametrize("size", [0, LARGE])
+def test_f5_a_key_from_a_body_halts_and_filters_but_is_not_logged(api: Api, size: int) -> None:
     api.declare("q", {**RETRY, "x-group-by": "type,json:data.tenant", "x-group-order": "strict"})
     with channel_of(api) as channel:
-        send(channel, "q", NEST)
+        send(channel, "q", NEST.rjust(size))
         channel.basic_reject(channel.basic_get("q")[0].delivery_tag, requeue=False)
     api.broker.logged("has halted a group")
     assert "acme" not in api.broker.log()
@@ -75,12 +78,34 @@ def test_f5_a_key_from_a_body_halts_and_filters_but_is_not_logged(api: Api) -> N
         assert api("POST", "q/delayed/drop", {"filter": {"group": group}})["affected"] == affected
 
 
-def test_f5_a_body_in_a_file_gives_no_key_and_a_warning(api: Api) -> None:
-    api.declare("q", {"x-group-by": "json:pattern"})
+def level_of_keys(api: Api) -> Any:
+    return next((one["level"] for one in api.broker.api("attention")["items"] if one["kind"] == "no_key"), None)
+
+
+@pytest.mark.parametrize("paid, shipped, level", [
+    ('{"a":"%s","order":1}' % ("x" * 70_000), '{"order":1}', None),
+    ('{"order":1}', '{"a":"%s","order":1}' % ("x" * (17 << 20)), None),
+    ('{"a":"%s","order":1}' % ("x" * LARGE), '{"order":"1"}', None),
+    ("\x1f\x8b compressed", "<order>1</order>".ljust(LARGE), "action"),
+    ('{"order":{"$oid":"a"}}', '{"order":1.5}', "action")], ids=["late", "huge", "file", "no JSON", "other types"])
+def test_f5_no_body_lets_a_message_overtake(api: Api, paid: str, shipped: str, level: Any) -> None:
+    api.declare("q", {"x-group-by": "json:order", "x-group-order": "keep"})
     with channel_of(api) as channel:
-        send(channel, "q", NEST.ljust(200_001))
-    assert only_key(api, "q") is None
-    api.broker.logged("cannot read a key from a body of 200001 bytes")
+        for body in paid, shipped, '{"order":2}':
+            send(channel, "q", body)
+    for _ in "before a crash", "after it":
+        with channel_of(api) as channel:
+            assert {channel.basic_get("q")[2] for _ in range(2)} == {paid.encode(), b'{"order":2}'}
+            assert channel.basic_get("q")[0] is None
+            until(lambda: level_of_keys(api) == level, "the overview judges the keys")
+        api.crash()
+
+
+def test_f5_the_overview_tells_of_messages_that_have_no_key_and_so_no_order(api: Api) -> None:
+    api.declare("q", {"x-group-by": "header:misspelt", "x-group-order": "keep"})
+    with channel_of(api) as channel:
+        send(channel, "q", "")
+    until(lambda: level_of_keys(api) == "notice", "the overview has a notice")
 
 
 def test_j1_wrong_values_and_streams_are_refused_but_other_names_are_not(api: Api) -> None:

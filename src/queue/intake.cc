@@ -117,7 +117,7 @@ void Intake::publish(const PublishRequest& request) {
   // The confirm also covers the park event.
   if ((queue.settings().jobs || may_have_delivery_time(queue, request.header)) &&
       room == Room::enough) [[unlikely]] {
-    if (const DueTime due = due_time_of_arrival(queue, request.header); due.ms > queue.now_ms())
+    if (const DueTime due = due_time_of(queue, request.header); due.holds_back(queue.now_ms()))
       waiting_.plan_appended(*lane, *position, parts, due);
     if (queue.ids && !queue.ids->note_stored(*lane, *position, parts))
       return answers_.confirm(request, Answers::Verdict::no_room);

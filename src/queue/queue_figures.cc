@@ -131,19 +131,6 @@ void QueueFigures::publish(const ConsumerUse& use) {
   consumers_able_share_.store(use.share, std::memory_order_relaxed);
 }
 
-void QueueFigures::set_unreadable_due_time(std::string example) {
-  Rare& rare = made_rare();
-  const std::lock_guard lock(rare.mutex);
-  rare.unreadable_due_time = std::move(example);
-}
-
-std::string QueueFigures::unreadable_due_time() const {
-  Rare* rare = rare_.load(std::memory_order_acquire);
-  if (!rare) return "";
-  const std::lock_guard lock(rare->mutex);
-  return rare->unreadable_due_time;
-}
-
 inline uint64_t QueueFigures::load(size_t cell, const AllCells* rare) const {
   if (figure_cells::kLayout.is_common(cell))
     return common_[cell - kCommonBegin].load(std::memory_order_relaxed);

@@ -59,7 +59,7 @@ bool waits_first(const Exchange& exchange, const RouteQuery& query, Walk& walk, 
   if (query.ignore_delay || !query.properties || !query.properties->has_delay) return false;
   if (!walk.delay) walk.delay = delay_of(*query.properties);
   const Delay delay = *walk.delay;
-  if (!delay.is_readable) out.bad_delay = true;
+  if (!delay.is_readable) return out.bad_delay = true;
   const QueueId queue = exchange.holding_queue();
   if (delay.ms == 0 || queue == QueueId{}) return false;
   out.queues.push_back(queue);

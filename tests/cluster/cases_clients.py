@@ -153,15 +153,16 @@ def every_port_of_a_node_listens_on_all_its_addresses(cluster: Cluster) -> None:
 def a_planned_message_is_a_first_delivery_after_a_failover(cluster: Cluster) -> None:
     leader = cluster.form()[0]
     connect(leader).declare(1, "q", {"x-job-due-by": "header:eta", "x-delayed-retry-min": 1000})
-    for eta in ("2100-01-01T00:00:00Z", "now"):
+    for body, eta in ("later", "2100-01-01T00:00:00Z"), ("halted", "soon"), ("now", None):
         leader.api("exchanges/%2F/amq.default/publish",
-                   {"routing_key": "q", "payload": eta, "payload_encoding": "string",
+                   {"routing_key": "q", "payload": body, "payload_encoding": "string",
                     "properties": {"delivery_mode": 2, "headers": {"eta": eta}}})
     leader.kill()
     leader = cluster.start()[0]
     wire = connect(leader)
     wire.consume(1, "q")
-    check(receive(wire, 1)[0].body == b"now", "the planned message came early")
+    check(receive(wire, 1)[0].body == b"now", "a planned or halted message came early")
+    check(leader.api("queues/%2F/q")["messages_halted"] == 1, "the unreadable time is not halted")
     check(leader.api("messages/%2F/retry", {"filter": {"state": "planned"}})["affected"] == 1, "it is not planned")
     got = receive(wire, 1)[0]
     check(not got.redelivered and not got.headers.get("x-delivery-count"), f"it is no first delivery: {got}")

@@ -5,7 +5,6 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
-#include <mutex>
 #include <span>
 #include <string>
 
@@ -180,14 +179,11 @@ class QueueFigures {
   }
   void publish(const QueueCounters& counters);
   void publish(const ConsumerUse& use);
-  void set_unreadable_due_time(std::string example);
 
   /// Reads one figure with the shape single.
   uint64_t operator[](Figure figure) const;
   QueueNumbers read() const;
   QueueCounters counters() const;
-  /// Describes the latest value that counted in Figure::unreadable_due_times.
-  std::string unreadable_due_time() const;
 
   // Sessions and listings need this state of the queue.
   std::atomic<uint64_t> consumer_timeout_ms{0};  // The effective setting; 0 means none.
@@ -211,14 +207,10 @@ class QueueFigures {
  private:
   static constexpr size_t kCommonBegin = figure_cells::kLayout.common_begin;
   using AllCells = std::array<std::atomic<uint64_t>, figure_cells::kLayout.all>;
-  struct Rare : AllCells {
-    std::mutex mutex;
-    std::string unreadable_due_time;  // guarded by mutex
-  };
 
-  Rare& made_rare() {
+  AllCells& made_rare() {
     if (rare_.load(std::memory_order_relaxed) == nullptr) [[unlikely]]
-      rare_.store(new Rare{}, std::memory_order_release);
+      rare_.store(new AllCells{}, std::memory_order_release);
     return *rare_.load(std::memory_order_relaxed);
   }
   uint64_t load(size_t cell, const AllCells* rare) const;
@@ -229,7 +221,7 @@ class QueueFigures {
   std::atomic<int64_t> consumers_able_since_ns_{0};
   std::atomic<double> consumers_able_share_{0};
   std::array<std::atomic<uint64_t>, figure_cells::kLayout.common_end - kCommonBegin> common_{};
-  std::atomic<Rare*> rare_{nullptr};  // It is owned, and its common cells are unused.
+  std::atomic<AllCells*> rare_{nullptr};  // It is owned, and its common cells are unused.
 };
 
 }  // namespace tarry

@@ -45,7 +45,7 @@ struct RouteResult {
   bool cacheable = true;  // depends on exchange and routing key alone, until the topology changes
   bool held = false;      // at least one of the queues holds it for an x-delayed-message exchange
   bool bad_delay =
-      false;  // it came to such an exchange with an x-delay that is no number; taken as none
+      false;  // it came to such an exchange with an x-delay that is no number, and ends there
   bool deduplicates = false;  // the query's own exchange does
 };
 

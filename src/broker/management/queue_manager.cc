@@ -232,7 +232,6 @@ class QueueManager final : public QueueOperations {
     auto entry = found->find_queue(meant);
     if (!entry) return std::nullopt;
     QueueInfo info = queue_info(core_.registry, *entry);
-    info.unreadable_due_time = entry->handle->figures().unreadable_due_time();
     info.argument_hints = ignored_argument_hints(core_, entry->identity(), *entry);
     lock.unlock();
     std::ranges::move(argument_hints(info.arguments), std::back_inserter(info.argument_hints));

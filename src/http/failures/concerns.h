@@ -33,7 +33,7 @@ enum class ConcernKind : uint8_t {
   no_stream,
   feed_stopped,
   no_target,
-  due_time,
+  no_key,
   planned,
   paused,
   dead_letters,
@@ -48,7 +48,7 @@ inline const char* name_of(ConcernKind kind) {
   constexpr std::array kNames{
       "alarm",      "cluster",      "notifications", "link",      "schedule", "dropped",
       "lost",       "losing",       "unroutable",    "breaker",   "stuck",    "halted",
-      "overtaken",  "no_stream",    "feed_stopped",  "no_target", "due_time", "planned",
+      "overtaken",  "no_stream",    "feed_stopped",  "no_target", "no_key",   "planned",
       "paused",     "dead_letters", "no_consumer",   "backlog",   "failing",  "unrecorded",
       "older_rule", "hidden"};
   return kNames.at(static_cast<size_t>(kind));

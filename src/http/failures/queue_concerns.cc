@@ -116,7 +116,7 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
     }
     if (!queue.stream_source.empty()) add_source(queue);
     if (numbers[Figure::dead_lettering] > 0) add_missing_target(queue);
-    add_due_times(queue);
+    add_keys(queue);
     add_halted(queue);
     QueueFailures none;
     const auto found = failures_.find({queue.vhost, queue.name});
@@ -207,20 +207,24 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
                             held});
   }
 
-  void add_due_times(const QueueSummary& queue) {
-    const QueueNumbers& numbers = queue.numbers;
-    const uint64_t count = numbers[Figure::unreadable_due_times];
-    if (count == 0) return;
-    const auto info = context_.broker.queues->find(queue.vhost, queue.name);
-    if (!info || !may_read(queue)) return;
-    const uint64_t last_ms = numbers[Figure::unreadable_due_time_ms];
-    add({queue.vhost, queue.name},
-        {ConcernKind::due_time, last_ms + kRecentMs > now_ms_,
-         counted(count, "job was not held back, because its due time",
-                 "jobs were not held back, because their due times") +
-             " could not be read. The latest was " + info->unreadable_due_time +
-             ". Send a time such as 2031-05-01T09:00:00Z, or milliseconds since 1970.",
-         count, nullptr, 0, last_ms});
+  /// A publisher may leave a key out on purpose, but not send one that cannot be read.
+  void add_keys(const QueueSummary& queue) {
+    const uint64_t missing_ms = queue.numbers[Figure::missing_key_ms];
+    const uint64_t unreadable_ms = queue.numbers[Figure::unreadable_key_ms];
+    const auto is_recent = [&](uint64_t ms) { return ms != 0 && ms + kRecentMs > now_ms_; };
+    if (is_recent(unreadable_ms)) {
+      add_if_readable(queue, {.kind = ConcernKind::no_key,
+                              .needs_action = true,
+                              .text = "The key of some messages cannot be read, so they keep their "
+                                      "order only among themselves. A key is a text or an integer, "
+                                      "and json: needs a body of plain JSON.",
+                              .until_ms = unreadable_ms});
+    } else if (is_recent(missing_ms)) {
+      add_if_readable(queue, {.kind = ConcernKind::no_key,
+                              .text = "Some messages have no key, and so no order. If they should "
+                                      "have one, check the spelling in group_by.",
+                              .until_ms = missing_ms});
+    }
   }
 
   void add_halted(const QueueSummary& queue) {

@@ -11,6 +11,8 @@
 namespace tarry {
 namespace {
 
+constexpr size_t kSearchedBytesMax = size_t{64} << 10;  // of a body, for what a framework has sent
+
 std::string_view text_in(ByteSpan headers, std::string_view name) {
   const auto field = find_field(headers, name);
   return field && (field->type == 'S' || field->type == 'x') ? as_text(field->value) : "";
@@ -19,8 +21,10 @@ std::string_view text_in(ByteSpan headers, std::string_view name) {
 /// Parses only a body that has the word `sign`.
 std::string text_in_body(const RecordView& record, std::string_view sign,
                          const std::vector<std::string>& path) {
-  const std::string_view body = as_text(record.body.bytes()).substr(0, kJsonBytesMax);
-  return body.find(sign) == std::string_view::npos ? "" : json_field(body, path);
+  const std::string_view body = as_text(record.body.bytes()).substr(0, kSearchedBytesMax);
+  JsonField field(path);
+  if (body.find(sign) != std::string_view::npos) field.read(body);
+  return field.text();
 }
 
 /// Returns the error as .NET prints it.
@@ -203,7 +207,7 @@ std::string task_name(const RecordView& record) {
   if (name.empty()) name = text_in_body(record, "job\"", {"displayName"});        // Laravel
   if (name.empty()) name = text_in_body(record, "{\"pattern\"", {"pattern"});     // NestJS
   if (name.empty()) name = text_in_body(record, "{\"pattern\"", {"pattern", "cmd"});
-  if (name.empty()) name = symfony_class(as_text(record.body.bytes()).substr(0, kJsonBytesMax));
+  if (name.empty()) name = symfony_class(as_text(record.body.bytes()).substr(0, kSearchedBytesMax));
   if (constexpr std::string_view kUrn = "urn:message:"; name.starts_with(kUrn)) {
     name.erase(0, kUrn.size());
     std::ranges::replace(name, ':', '.');

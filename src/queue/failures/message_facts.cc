@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <utility>
 
 #include "queue/dead_letters/removed_letter.h"
 #include "queue/failures/attempt_history.h"
@@ -80,6 +81,7 @@ Fetch MessageFacts::load(Lane& lane, const SegmentView& segment, Position positi
 
 void MessageFacts::describe_ready(Lane& lane, const Fetched& read, bool with_fault) {
   fetched = read;
+  if (std::exchange(lane_, lane.number) != lane.number) next_ = {};
   attempts.clear();
   stored_error_ = read.has_error ? lane.log->park_error(read.position) : std::string();
   describe(Standing::ready, with_fault);

@@ -55,6 +55,8 @@ class MessageFacts {
     describe(Standing::ready, false);
   }
 
+  /// Says which message it is, if its record has been read.
+  uint64_t message() const { return message_id(lane_, fetched.position); }
   bool has_died() const { return state == letter_state(home_); }
   bool is_snoozed() const;
   /// Returns "" for a message that is not known to have failed. For a waiting one without an error

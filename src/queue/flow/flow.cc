@@ -474,6 +474,12 @@ uint64_t Flow::breakers_since_ms() const {
   return counts.breakers_open > 0 ? counts.breakers_since_ms : 0;
 }
 
+std::string Flow::key_of(uint64_t message, const RecordView& record) {
+  std::optional<std::string> key;
+  if (record.body.in_file()) with_groups([&](Groups& groups) { key = groups.key_of(message); });
+  return key ? std::move(*key) : std::string(GroupKey(settings(), record).text());
+}
+
 FlowLook Flow::look() const {
   FlowLook look{.rate_reached = rate_wait_ms() != 0 && lanes_.ready() > 0};
   if (groups_) look.without_key = groups_->turns().counts().without_key;

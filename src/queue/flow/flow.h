@@ -90,6 +90,8 @@ class Flow {
   // -- For operators
 
   FlowLook look() const;
+  /// The queue must have groups. Only their index knows a key that is in the file of a body.
+  std::string key_of(uint64_t message, const RecordView& record);
   /// Returns since when the queue's breaker has been open, or else that of some group, or 0.
   uint64_t breakers_since_ms() const;
   /// Passes the groups to `use`. Returns false if there are none, or if their index had to start

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 #include <charconv>
+#include <utility>
 
-#include "queue/core/json_field.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
@@ -26,7 +26,10 @@ ByteSpan table_of_stored(ByteSpan header) {
 
 }  // namespace
 
-GroupKey::GroupKey(const GroupBy& by, const RecordView& record) {
+GroupKey::GroupKey(const FlowSettings& settings, const RecordView& record,
+                   std::span<const JsonField> from_file)
+    : from_file_(from_file), ordered_(settings.group_order != GroupOrder::none) {
+  const GroupBy& by = *settings.group_by;
   if (by.size() == 1) {
     text_ = value_of(by.front(), record).substr(0, kGroupKeyBytesMax);
     return;
@@ -44,11 +47,24 @@ std::string_view GroupKey::value_of(const KeySource& source, const RecordView& r
   if (source.kind == Kind::header) return field_of(source.header, record.header);
   if (source.kind == Kind::queue) return "*";
   if (source.kind == Kind::routing_key) return split_route(record.route).routing_key;
-  if (source.kind == Kind::json) {
-    lacks_body_ = record.body.in_file();
-    return keep(json_field(as_text(record.body.bytes()), source.path));
+  if (source.kind != Kind::json) return property_of(source, record.header);
+  if (!record.body.in_file()) {
+    JsonField field(source.path);
+    field.read(as_text(record.body.bytes()));
+    return text_of(field);
   }
-  return property_of(source, record.header);
+  if (from_file_.empty()) return unreadable();
+  return text_of(std::exchange(from_file_, from_file_.subspan(1)).front());
+}
+
+[[gnu::noinline]] std::string_view GroupKey::text_of(const JsonField& field) {
+  return field.is_unreadable() ? unreadable() : keep(field.text());
+}
+
+/// Such messages may belong together, so a queue with order makes them one group.
+std::string_view GroupKey::unreadable() {
+  unreadable_ = true;
+  return ordered_ ? "?" : "";
 }
 
 std::string_view GroupKey::property_of(const KeySource& source, ByteSpan header) {
@@ -66,12 +82,16 @@ std::string_view GroupKey::property_of(const KeySource& source, ByteSpan header)
   if (!field) return {};
   if (field->type == 'S' || field->type == 'x') return as_text(field->value);
   const auto number = field_integer(*field);
-  if (!number) return {};
+  if (!number) return field->type == 'V' ? "" : unreadable();
   return {digits_.data(), std::to_chars(digits_.begin(), digits_.end(), *number).ptr};
 }
 
+bool reads_body(const GroupBy& by) {
+  return std::ranges::count(by, KeySource::Kind::json, &KeySource::kind) > 0;
+}
+
 std::string group_in_log(const GroupBy& by, std::string_view key) {
-  if (std::ranges::count(by, KeySource::Kind::json, &KeySource::kind) > 0) return "a group";
+  if (reads_body(by)) return "a group";
   return "group '" + std::string(key) + "'";
 }
 

@@ -4,6 +4,7 @@
 #include <array>
 #include <utility>
 
+#include "queue/flow/file_fields.h"
 #include "queue/flow/group_key.h"
 #include "queue/shard/queue_shard_impl.h"
 
@@ -31,6 +32,7 @@ void Groups::sort() {
   for (size_t i = lanes_.all().size(); i-- > 0;) {
     if (!sort_lane(*lanes_.all()[i])) return;
   }
+  file_fields_.reset();  // Its message may have ended.
   all_sorted_ = std::exchange(deliveries_counted_, true);
   if (all_sorted_) return;
   sorted_.clear();
@@ -47,8 +49,13 @@ bool Groups::sort_lane(Lane& lane) {
     if (stalled_) queue_.watch_disk();
     if (stalled_ || !work_.may_step()) return false;
     Fetched fetched;
+    const Position before = from;
     const Fetch fetch = lane.log->next_live(from, !deliveries_counted_, fetched);
     if (fetch != Fetch::ok) return fetch == Fetch::none;
+    if (fetched.record.body.in_file() && !has_read_file(lane, fetched)) [[unlikely]] {
+      from = before;
+      return false;
+    }
     const uint64_t loads = pages_.loads();
     add(lane, fetched);
     work_.count_steps(1 + (pages_.loads() - loads) * kStepsPerScratchLoad,
@@ -57,14 +64,32 @@ bool Groups::sort_lane(Lane& lane) {
   return true;
 }
 
+/// The messages behind this one wait while its key is being read, because they may have the same.
+[[gnu::noinline]] bool Groups::has_read_file(const Lane& lane, const Fetched& fetched) {
+  const uint64_t message = message_id(lane.number, fetched.position);
+  const auto& settings = queue_.settings().flow;
+  if (!reads_body(*settings->group_by) || index_.find_member(message) != 0) return true;
+  if (!file_fields_ || file_fields_->message() != message)
+    file_fields_ = std::make_shared<FileFields>(settings, message, fetched.record.body.file());
+  const FileFields::Progress progress = file_fields_->advance(queue_);
+  stalled_ = progress == FileFields::Progress::failed;
+  if (stalled_) queue_.watch_disk();
+  return progress == FileFields::Progress::done;
+}
+
 /// If add() were flattened with the JSON parser in it, compiling it would take minutes.
 [[gnu::noinline]] Ref Groups::group_of(const RecordView& record) {
-  const GroupKey key(*queue_.settings().flow->group_by, record);
-  if (key.lacks_body() && !std::exchange(warned_of_files_, true)) {
-    queue_.home.impl().log->warn(
-        "{} cannot read a key from a body of {} bytes, which went to a file; raise "
-        "large_message_bytes or memory_limit_bytes, or put the key in a header",
-        queue_.label(), record.body.size());
+  const FlowSettings& settings = *queue_.settings().flow;
+  const bool from_file = record.body.in_file() && file_fields_;
+  const GroupKey key(settings, record,
+                     from_file ? file_fields_->fields() : std::span<const JsonField>());
+  if (from_file) file_fields_.reset();
+  if (settings.group_order != GroupOrder::none) {
+    if (key.is_unreadable()) {
+      queue_.figures().set(Figure::unreadable_key_ms, queue_.now_ms());
+    } else if (key.text().empty()) {
+      queue_.figures().set(Figure::missing_key_ms, queue_.now_ms());
+    }
   }
   return turns_.group_for(key.text(), unsorted_ends_);
 }
@@ -93,6 +118,12 @@ bool Groups::sort_lane(Lane& lane) {
   const bool ordered = turns_.is_ordered(index_.see_group(index_.see_member(ref).group));
   if (ordered && deliveries_counted_) index_.link(ref, 0, true);
   update(lane, fetched.position, ref);
+}
+
+std::optional<std::string> Groups::key_of(uint64_t message) {
+  const Ref ref = index_.find_member(message);
+  if (ref == 0) return std::nullopt;
+  return index_.key_of(index_.see_group(index_.see_member(ref).group));
 }
 
 // -- Following the lanes

@@ -1,7 +1,10 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
+#include <optional>
 #include <span>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -10,6 +13,8 @@
 #include "queue/flow/group_turns.h"
 
 namespace tarry {
+
+class FileFields;
 
 /// Keeps the GroupIndex in step with the lanes, which stay the only truth about each message. It
 /// sorts new records into their groups (flow-spec 42), follows the changes that the logs report,
@@ -24,10 +29,13 @@ class Groups {
   /// Returns true if the latest sort() has reached the end of every log.
   bool all_sorted() const { return all_sorted_; }
   bool deliveries_counted() const { return deliveries_counted_; }
-  /// Returns true while the disk keeps the index from growing.
+  /// Returns true while the disk keeps the index from growing, or a key from being read.
   bool stalled() const { return stalled_; }
   /// Limits and order hold only when the deliveries from before the index have been counted.
   bool may_deliver() const { return deliveries_counted_ && turns_.has_turn(); }
+
+  /// Returns nothing if the message has not been sorted yet.
+  std::optional<std::string> key_of(uint64_t message);
 
   /// Each of these does a bounded part, and asks for a turn if there is more.
   void sort();
@@ -50,6 +58,7 @@ class Groups {
 
  private:
   bool sort_lane(Lane& lane);
+  bool has_read_file(const Lane& lane, const Fetched& fetched);
   void add(Lane& lane, const Fetched& fetched);
   Ref group_of(const RecordView& record);
   void follow(Lane& lane, const Run& run);
@@ -73,7 +82,7 @@ class Groups {
   bool was_at_cursor_ = false;  // the latest message of next_fresh()
   Ticket unsorted_ends_;  // covers the ends of messages whose groups are not known
   bool deliveries_counted_ = false, all_sorted_ = false, stalled_ = false;
-  bool warned_of_files_ = false;
+  std::shared_ptr<FileFields> file_fields_;  // of the record at which sorting has paused
 };
 
 }  // namespace tarry

@@ -5,7 +5,7 @@
 #include <cstring>
 
 #include "queue/failures/attempt_history.h"
-#include "queue/flow/group_key.h"
+#include "queue/flow/flow.h"
 #include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
@@ -117,10 +117,10 @@ bool has_route(const MessageFilter& filter, const MessageFacts& facts) {
          (facts.has_died() && matches(facts.death));
 }
 
-bool has_group(const MessageFilter& filter, const QueueContext& queue, const RecordView& record) {
+bool has_group(const MessageFilter& filter, const QueueContext& queue, const MessageFacts& facts) {
   return !filter.group ||
-         (queue.has_groups() && !filter.group->empty() &&
-          GroupKey(*queue.settings().flow->group_by, record).text() == filter.group);
+         (queue.flow && queue.has_groups() && !filter.group->empty() &&
+          queue.flow->key_of(facts.message(), facts.fetched.record) == filter.group);
 }
 
 /// A letter that has failed again in its dead-letter queue still belongs to the queue before it.
@@ -170,8 +170,7 @@ bool facts_match(const MessageFilter& filter, const QueueContext& queue, Message
       !is_equal(filter.message_id, facts.properties.message_id) ||
       !is_equal(filter.correlation_id, facts.properties.correlation_id) ||
       !has_header(filter, facts.properties.headers) || !has_route(filter, facts) ||
-      !has_group(filter, queue, record) ||
-      (filter.error && !has_part(facts.error, *filter.error)) ||
+      !has_group(filter, queue, facts) || (filter.error && !has_part(facts.error, *filter.error)) ||
       (filter.body && !has_part(as_text(record.body.bytes()), *filter.body)) ||
       (filter.text && !mentions(facts, *filter.text)) ||
       (!filter.cause_ids.empty() && !has_cause(filter, facts.cause_id())))

@@ -9,7 +9,6 @@
 #include "tarrymq/runtime/calendar_text.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/spaces.h"
-#include "tarrymq/runtime/throttled_log.h"
 #include "tarrymq/runtime/time_of_day.h"
 
 namespace tarry {
@@ -43,52 +42,21 @@ std::optional<uint64_t> time_of_day_in_text(std::string_view text) {
   return std::clamp<int64_t>(*ms, 0, kDueTimeMsMax);
 }
 
-/// As in RabbitMQ, an integer always has milliseconds, and what is no time means now.
-uint64_t delivery_time_in(const FieldView& field) {
+/// As in RabbitMQ, an integer always has milliseconds, and a small timestamp is long past.
+std::optional<uint64_t> delivery_time_in(const FieldView& field) {
   if (field.type == 'T') return time_of_day_in(field).value_or(0);
-  return std::clamp<int64_t>(field_integer(field).value_or(0), 0, kDueTimeMsMax);
+  const auto ms = field_integer(field);
+  return ms ? std::optional<uint64_t>(std::clamp<int64_t>(*ms, 0, kDueTimeMsMax))
+            : time_of_day_in(field);
 }
 
-/// Returns the later of the two times that a message may ask for, or 0. `unreadable` is called if
-/// the header that the queue's setting names has no time.
-template <class Unreadable>
-uint64_t time_of_day_asked(const QueueContext& queue, ByteSpan header, Unreadable unreadable) {
-  if (!may_have_due_time(queue, header)) return 0;
-  const auto view = PropertiesView::parse(header);
-  if (!view) return 0;
-  constexpr std::string_view kDeliveryTime = kEncodedDeliveryTime.substr(1);
-  uint64_t ms = 0;
-  if (has_due_times(queue)) {
-    const std::string& name = queue.settings().jobs->job_due_by->header;
-    if (const auto field = find_field(view->headers, name)) {
-      const auto read = time_of_day_in(*field);
-      if (!read) unreadable(*field);
-      ms = read.value_or(0);
-    }
-    if (name == kDeliveryTime || !may_have_delivery_time(queue, header)) return ms;
-  }
-  const auto field = find_field(view->headers, kDeliveryTime);
-  return field ? std::max(ms, delivery_time_in(*field)) : ms;
-}
-
-DueTime due_time_at(const QueueContext& queue, uint64_t time_of_day_ms) {
-  if (time_of_day_ms == 0) return {};
-  const TimeOfDay day = TimeOfDayMeter().read(queue.shard.clock());
-  return {day.to_broker_ms(time_of_day_ms), day.ahead_ms};
-}
-
-[[gnu::cold]] void report_unreadable(QueueContext& queue, const FieldView& field) {
+[[gnu::cold]] DueTime unreadable_time(const FieldView& field) {
   constexpr size_t kValueBytesMax = 100;
   const FieldValue value = field_value(field);
-  queue.counts.add(Figure::unreadable_due_times);
-  queue.figures().set(Figure::unreadable_due_time_ms, queue.now_ms());
-  queue.figures().set_unreadable_due_time(
-      "'" + printable(value.to_text().substr(0, kValueBytesMax), kValueBytesMax) + "' of type " +
-      std::string(value.type_name()));
-  thread_local ThrottledLog log("queue");
-  log.warn(queue.label(" does not hold a job back, because it cannot read its due time; the "
-                       "overview shows the value"),
-           queue.identity.vhost);
+  return {.error = "The due time '" +
+                   printable(value.to_text().substr(0, kValueBytesMax), kValueBytesMax) +
+                   "' in the header " + printable(field.name) +
+                   " cannot be read; send a date in ISO format, or epoch milliseconds"};
 }
 
 }  // namespace
@@ -109,12 +77,23 @@ std::optional<uint64_t> time_of_day_in(const FieldView& field) {
 }
 
 DueTime due_time_of(const QueueContext& queue, ByteSpan header) {
-  return due_time_at(queue, time_of_day_asked(queue, header, [](const FieldView&) {}));
-}
-
-DueTime due_time_of_arrival(QueueContext& queue, ByteSpan header) {
-  const auto report = [&queue](const FieldView& field) { report_unreadable(queue, field); };
-  return due_time_at(queue, time_of_day_asked(queue, header, report));
+  if (!may_have_due_time(queue, header)) return {};
+  const auto view = PropertiesView::parse(header);
+  if (!view) return {};
+  constexpr std::string_view kDeliveryTime = kEncodedDeliveryTime.substr(1);
+  const std::string_view name =
+      has_due_times(queue) ? std::string_view(queue.settings().jobs->job_due_by->header) : "";
+  const auto own = name.empty() ? std::nullopt : find_field(view->headers, name);
+  const auto rabbit = name != kDeliveryTime && may_have_delivery_time(queue, header)
+                          ? find_field(view->headers, kDeliveryTime)
+                          : std::nullopt;
+  const std::optional<uint64_t> own_ms = own ? time_of_day_in(*own) : 0;
+  const std::optional<uint64_t> rabbit_ms = rabbit ? delivery_time_in(*rabbit) : 0;
+  if (!own_ms || !rabbit_ms) return unreadable_time(own_ms ? *rabbit : *own);
+  const uint64_t time_of_day_ms = std::max(*own_ms, *rabbit_ms);
+  if (time_of_day_ms == 0) return {};
+  const TimeOfDay day = TimeOfDayMeter().read(queue.shard.clock());
+  return {day.to_broker_ms(time_of_day_ms), day.ahead_ms};
 }
 
 }  // namespace tarry

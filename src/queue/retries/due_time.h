@@ -2,6 +2,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <string>
 #include <string_view>
 
 #include "queue/core/queue_context.h"
@@ -41,11 +42,12 @@ struct DueTime {
   uint64_t ms = 0;  // in broker time; 0 if the message or its queue has none
   /// How far the time of day was ahead of broker time. Without it, `ms` follows no clock.
   std::optional<int64_t> clock_ahead_ms{};
+  std::string error{};  // says which value cannot be read; `ms` is then 0
+
+  bool holds_back(uint64_t now_ms) const { return ms > now_ms || !error.empty(); }
 };
 
 /// Returns the time that a content header asks for.
 DueTime due_time_of(const QueueContext& queue, ByteSpan header);
-/// Does the same for a message that arrives, and reports a value that cannot be read.
-DueTime due_time_of_arrival(QueueContext& queue, ByteSpan header);
 
 }  // namespace tarry

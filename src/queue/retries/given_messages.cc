@@ -14,8 +14,9 @@ namespace {
 /// Returns no time unless the message is planned. One whose due time has not come cannot have
 /// failed, whatever count a migration has guessed for it (job-spec 6).
 DueTime planned_until(const QueueContext& queue, const GivenMessage& message) {
-  const DueTime due = due_time_of(queue, as_bytes(message.header));
+  DueTime due = due_time_of(queue, as_bytes(message.header));
   const bool has_failed = message.delivery_count > 0 || !message.last_error.empty();
+  if (!due.error.empty() && !has_failed) return due;
   if (due.ms <= queue.now_ms() && (has_failed || !has_due_times(queue))) return {};
   const uint64_t delayed_ms = std::min(queue.now_ceil_ms() + message.delay_ms, kDueTimeMsMax);
   return due.ms >= delayed_ms ? due : DueTime{delayed_ms};
@@ -56,7 +57,7 @@ Result<Position> store_given(const QueueParts& parts, Lane& lane, const GivenMes
   if (!position) return position;
   parts.lanes.note_appended(persistent);
   parts.lanes.note_priority(lane, message.priority);
-  if (planned.ms != 0) {
+  if (planned.ms != 0 || !planned.error.empty()) {
     parts.waiting.plan_appended(lane, *position, record, planned);
   } else {
     park_appended(parts, lane, *position, message);

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "queue/flow/flow.h"
-#include "queue/flow/group_key.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/retry/policy.h"
 
@@ -96,7 +95,7 @@ void Retries::decide(Lane& lane, Rejection rejection) {
                          rejection.end.counter, rejection.word.get());
   }
   if (verdict.fate == Fate::halt && record && queue_.flow)
-    queue_.flow->note_halt(GroupKey(*settings.flow->group_by, *record).text());
+    queue_.flow->note_halt(key_of(rejection, *record));
   park(lane, rejection, record, verdict.fate == Fate::halt);
 }
 
@@ -111,7 +110,11 @@ RecordFacts Retries::facts_of(Rejection& rejection, const RecordView& record) co
   return {copied,
           now_ms - std::min(now_ms, born_ms) > settings.retry.max_age_ms.value_or(UINT64_MAX),
           now_ms >= record.expires_ms(queue_.ttl_ms()),
-          halts(settings) && !GroupKey(*settings.flow->group_by, record).text().empty()};
+          halts(settings) && queue_.flow && !key_of(rejection, record).empty()};
+}
+
+std::string Retries::key_of(const Rejection& rejection, const RecordView& record) const {
+  return queue_.flow->key_of(message_id(rejection.lane, rejection.position), record);
 }
 
 void Retries::end_delivered(Lane& lane, const Run& run, EndCause cause, uint32_t counter,

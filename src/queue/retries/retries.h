@@ -80,6 +80,7 @@ class Retries {
   void decide(Lane& lane, Rejection rejection);
   void decide_again();
   RecordFacts facts_of(Rejection& rejection, const RecordView& record) const;
+  std::string key_of(const Rejection& rejection, const RecordView& record) const;
   uint32_t delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms);
   void park(Lane& lane, const Rejection& rejection, const RecordView* record, bool halt);
   void forget_undecided(Answers::Verdict verdict);

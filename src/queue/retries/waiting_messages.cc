@@ -126,7 +126,7 @@ WaitingMessages::Timing WaitingMessages::plan_if_early(Lane& lane, Head& head) {
   const Fetched& fetched = head.fetched;
   if (FailureLog(*lane.log).has_waited(fetched.position)) return Timing::due;
   const DueTime due = due_time_of(queue_, fetched.record.header);
-  if (due.ms <= queue_.now_ms()) return Timing::due;
+  if (!due.holds_back(queue_.now_ms())) return Timing::due;
   // Consumers must get past it to free a full disk, but its event then stays in memory.
   if (queue_.disk_refuses() && process_memory.reached(MemoryLevel::shedding)) {
     queue_.watch_disk();
@@ -146,6 +146,7 @@ uint32_t WaitingMessages::mark_of(const DueTime& due) {
 
 void WaitingMessages::plan(Lane& lane, const Position& position, const RecordView& record,
                            uint32_t counter, const DueTime& due) {
+  if (!due.error.empty()) return halt(lane, position, record, counter, due.error);
   ParkEvent event{due.ms, kNeverRejectedMs, counter, mark_of(due), {}};
   describe_record(event, record);
   event.entry_body_bytes = event.body_bytes;
@@ -165,6 +166,28 @@ void WaitingMessages::plan(Lane& lane, const Position& position, const RecordVie
   note_expiry(expires_ms);
   has_planned_ = true;
   park(entry);
+}
+
+/// Any time that the queue chose could be too early, so the message waits for an operator.
+[[gnu::cold]] void WaitingMessages::halt(Lane& lane, const Position& position,
+                                         const RecordView& record, uint32_t counter,
+                                         std::string_view error) {
+  const uint64_t now_ms = queue_.now_ceil_ms(), expires_ms = record.expires_ms(queue_.ttl_ms());
+  ParkEvent event{due_after(now_ms, kHaltedMs), now_ms, counter, 0, error};
+  describe_record(event, record);
+  event.entry_body_bytes = event.body_bytes;
+  lane.log->park(position, event);
+  DueEntry entry{.position = position,
+                 .counter = counter,
+                 .body_bytes = event.body_bytes,
+                 .lane = lane.number};
+  set_wait(entry, event.due_ms, expires_ms);
+  note_expiry(expires_ms);
+  park(entry);
+  thread_local ThrottledLog log("queue");
+  log.warn(queue_.label(" has halted a job, because it cannot read its due time; tarrymqctl "
+                        "list_messages --halted shows the value"),
+           queue_.identity.vhost);
 }
 
 // -- Draining

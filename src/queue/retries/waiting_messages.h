@@ -77,7 +77,7 @@ class WaitingMessages {
 
   // -- Planned messages (job-spec 5)
 
-  /// Makes a record that has just been appended wait until `due`.
+  /// Makes a record that has just been appended wait until `due`, or halts it if that has an error.
   void plan_appended(Lane& lane, const Position& position, const RecordParts& parts,
                      const DueTime& due);
   enum class Timing : uint8_t {
@@ -139,6 +139,8 @@ class WaitingMessages {
   Timing plan_if_early(Lane& lane, Head& head);
   void plan(Lane& lane, const Position& position, const RecordView& record, uint32_t counter,
             const DueTime& due);
+  void halt(Lane& lane, const Position& position, const RecordView& record, uint32_t counter,
+            std::string_view error);
   uint32_t mark_of(const DueTime& due);
   void resume();
   bool others_keep_up() const;

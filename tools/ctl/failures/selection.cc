@@ -48,7 +48,7 @@ constexpr FilterOption kFilterOptions[] = {
     {"exchange", FilterValue::text, "The exchange to which it was published"},
     {"routing_key", FilterValue::text, "The routing key with which it was published"},
     {"group", FilterValue::text, "The key of its group"},
-    {"halted", FilterValue::flag, "It has halted its group, or with =false it has not"}};
+    {"halted", FilterValue::flag, "It is halted and waits for an operator, or with =false it is not"}};
 
 template <class Value>
 CLI::Option* add_stored(CLI::App& command, const std::string& name, Json& filter,

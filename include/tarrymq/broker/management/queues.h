@@ -26,7 +26,6 @@ struct QueueInfo {
   std::string dead_letter_queue{};            // of the override or a rule, if that is in effect
   std::vector<std::string> argument_hints{};  // Only find() fills them in.
   std::shared_ptr<const FlowSettings> flow{};  // It may be null.
-  std::string unreadable_due_time{};           // an example, which only find() fills in
   RetrySettings retry{};                       // only meaningful with retry_enabled
   std::vector<std::string_view> effective_arguments{};  // Their names are static.
 };

@@ -39,7 +39,7 @@ const KINDS = {
   unroutable: ['Unroutable', () => link(['exchanges'])],
   dropped: ['Dropped', queue_tab('trash')],
   no_target: ['No target', queue_tab('dead')],
-  due_time: ['Unreadable time', queue_tab('flow')],
+  no_key: ['No key', queue_tab('flow')],
   planned: ['Held up', (item) => link(['queues', item.vhost, item.queue], { tab: 'groups', state: 'planned' })],
   dead_letters: ['Dead letters', cause_page],
   no_consumer: ['No consumer', queue_tab('')],
@@ -50,7 +50,7 @@ const KINDS = {
   older_rule: ['Older rule', () => link(['retries'], { tab: 'rules' })],
 };
 
-export const kind_label = (kind) => KINDS[kind][0];
+export const kind_label = (kind) => KINDS[kind]?.[0] ?? kind;
 
 function Since({ at }) {
   const minutes = Math.floor((useNow() - at) / 60000);

@@ -42,7 +42,7 @@ function History({ m }) {
         <div class="below">No queue took it, so the trash keeps it for a limited time.</div><//>`}
       ${m.state === 'discarded' && html`<${Step} at=${m.failed_at}><b>Discarded</b>: ${REASONS[m.reason] ?? visible(m.reason)}
         <div class="below">A user asked for that. The trash keeps it while it has room, for a limited time.</div><//>`}
-      ${m.state === 'waiting' && (m.halted ? html`<${Step} kind="next"><b>Halted</b>: it is never due, and its group waits behind it.<//>`
+      ${m.state === 'waiting' && (m.halted ? html`<${Step} kind="next"><b>Halted</b>: it is never due, and an ordered group waits behind it.<//>`
         : html`<${Step} at=${m.due_at} kind="next"><b>Attempt ${count(m.attempt + 1)}</b> is due <${Countdown} at=${m.due_at} />${m.last_attempt && ', and is the last'}<//>`)}
       ${m.state === 'planned' && html`<${Step} at=${m.due_at} kind="next"><b>Planned</b>, and due <${Countdown} at=${m.due_at} /><//>`}
       ${m.state === 'ready' && html`<${Step} kind="next"><b>Ready</b> for a consumer<//>`}

@@ -48,5 +48,5 @@ export const QueueWaiting = ({ vhost, name, retries, group_by, halted, planned, 
     ${!retries && html`<p>Retries are off for this queue. These messages were rejected earlier and still come back at their due time.</p>`}
     ${!planned && html`<${Due} vhost=${vhost} name=${name} />`}
     ${halted > 0 && html`<p><a href=${link(['queues', vhost, name], { tab: 'waiting', halted: true })}>${many(halted, 'message is', 'messages are')} halted.</a>
-      ${' '}A halted message is never due, and its group waits behind it.</p>`}
+      ${' '}A halted message is never due, and an ordered group waits behind it.</p>`}
   <//>`;

@@ -55,15 +55,23 @@ TEST_F(Grouped, F5_MessagesWithoutAKeyShareOneTurnAndNoGroupSettingApplies) {
   flow_.group_rate = Rate{1, 60'000};
   apply();
   publish({.body = "0"});
-  for (const FieldValue& value :
-       {FieldValue::text(""), FieldValue::boolean(true), FieldValue::timestamp(5),
-        FieldValue{'d', 1.0}, FieldValue::array({}), FieldValue{}})
-    send_with(value);
+  send_with(FieldValue::text(""));
+  send_with(FieldValue{});
   send("a1 b1");
   EXPECT_EQ(keys(), "a b");
-  EXPECT_EQ(gets(), "0 a1 b1 1 2 3 4 5 6");
+  EXPECT_EQ(gets(), "0 a1 b1 1 2");
   drop("1");
   EXPECT_EQ(dead(), "1:rejected");
+}
+
+TEST_F(Grouped, F5_KeysThatCannotBeReadAreOneOrderedGroup) {
+  use_groups(GroupOrder::strict);
+  apply();
+  for (const FieldValue& value : {FieldValue::boolean(true), FieldValue::timestamp(5),
+                                  FieldValue{'d', 1.0}, FieldValue::array({})})
+    send_with(value);
+  EXPECT_EQ(keys(), "?");
+  EXPECT_EQ(gets(), "1");
 }
 
 TEST_F(Grouped, F5_EachSourceGivesItsKey) {

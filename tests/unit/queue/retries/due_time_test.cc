@@ -80,15 +80,22 @@ class PlannedJobs : public FlowWorld {
   uint64_t minutes_left() { return (figure(Figure::next_due_ms) - now() + 30'000) / 60'000; }
 };
 
-TEST_F(PlannedJobs, J5_AnUnreadableTimeMeansNowAndIsKeptAsAnExample) {
+TEST_F(PlannedJobs, J5_AnUnreadableTimeHaltsTheJobUntilAnOperatorSendsIt) {
   apply();
   FieldTable headers;
   headers.set("at", FieldValue::text("next\nweek" + std::string(1000, 'k')));
   send("a b", {.headers = headers});
-  EXPECT_EQ(drain(), "a b");
-  EXPECT_EQ(figure(Figure::unreadable_due_times), 2U);
-  const std::string example = queue_->figures().unreadable_due_time();
-  EXPECT_TRUE(example.starts_with("'next\\x0") && example.size() < 150) << example;
+  send("c");
+  EXPECT_EQ(drain(), "c");
+  settle_down();
+  crash();
+  advance(1000 * kHourMs);
+  EXPECT_EQ(drain(), "");
+  EXPECT_EQ(figure(Figure::halted), 2U);
+  act({.act = WaitingAct::redeliver});
+  crash();
+  wait_until([&] { return figure(Figure::ready) == 2; });
+  EXPECT_EQ(drain(), "a/0 b/0");
 }
 
 TEST_F(PlannedJobs, J8_AGroupCountsWhileOthersWaitBehindItsPlannedJob) {
@@ -196,18 +203,27 @@ TEST_F(DeliveryTimes, J29_IntegersHaveMillisecondsAndTimestampsSeconds) {
   send_for("c", FieldValue::int64(INT64_MAX));
   for (const FieldValue& value :
        {FieldValue::int64(in_ms(-1)), FieldValue::int64(-1), FieldValue::int32(INT32_MAX),
-        FieldValue::int64(in_ms(kHourMs) / 1000), FieldValue::timestamp(1), FieldValue{},
-        FieldValue{'d', static_cast<double>(in_ms(kHourMs))},
-        FieldValue::text(std::to_string(in_ms(kHourMs)))}) {
+        FieldValue::int64(in_ms(kHourMs) / 1000), FieldValue::timestamp(1), FieldValue{}}) {
     send_for("d", value);
     EXPECT_EQ(drain(), "d") << value.to_text();
   }
-  EXPECT_EQ(figure(Figure::unreadable_due_times), 0U);
   crash();
   pass_an_hour(2);
   EXPECT_EQ(drain(), "a");
   pass_an_hour(1);
   EXPECT_EQ(drain(), "b");
+}
+
+TEST_F(DeliveryTimes, J29_NoOtherValueMeansNow) {
+  apply();
+  send_for("a", FieldValue{'d', static_cast<double>(in_ms(kHourMs))});
+  send_for("b", FieldValue::text(std::to_string(in_ms(kHourMs) + 1)));
+  send_for("c", FieldValue::text("in an hour"));
+  EXPECT_EQ(drain(), "");
+  advance(kHourMs + 1000);
+  wait_until([&] { return figure(Figure::planned) == 0; });
+  EXPECT_EQ(drain(), "a b");
+  EXPECT_EQ(figure(Figure::halted), 1U);
 }
 
 TEST_F(DeliveryTimes, J29_AClassicQueueIgnoresThem) {
