@@ -222,7 +222,7 @@ def test_a_purge_says_how_many_fit_and_keeps_the_waiting_and_the_newest(broker):
     answer = broker.api("queues/%2F/q/contents?count=true", method="DELETE")
     assert answer["message_count"] == 3000 and 600 < answer["kept"] < 1000
     assert stored(broker, "q", "discarded") == [0, 1, *range(3002 - answer["kept"], 3000)]
-    assert alarms(broker) == []
+    assert alarms(broker) == [("lost", "q")]
 
 
 @pytest.mark.parametrize("flags", [[], ["--large-message-bytes=1000"]], ids=["in a segment", "in a file"])
@@ -244,7 +244,9 @@ def test_discarded_messages_are_the_first_to_leave_a_full_trash(broker):
     await_trash(broker, "failed", 600)
     until(lambda: figures(broker, "q")["trash_bytes"] + figures(broker, "failed")["trash_bytes"] <= MIB,
           "the trash is too large")
-    assert stored(broker, "q", "discarded")[-1] == 1999 and alarms(broker) == [("dropped", "failed")]
+    assert stored(broker, "q", "discarded")[-1] == 1999
+    assert [(item["kind"], item["queue"], item["level"]) for item in broker.api("attention")["items"]
+            if item["kind"] in ("dropped", "lost")] == [("dropped", "failed", "action"), ("lost", "q", "notice")]
 
 
 @pytest.mark.parametrize("way", ["purge_queue", "delete_queue", "vhost", "setting"])

@@ -100,6 +100,8 @@ def test_each_mode_of_deduplication(reader: Reader, capsys: pytest.CaptureFixtur
     assert capsys.readouterr().out == "1\n"
     reader.expect("payments", messages=1, duplicates_dropped=1)
     reader.expect("indexing", messages_planned=1, replaced=2)
+    reader.shell(example("job-duplicate"))
+    reader.expect("payments", messages=2, discarded_messages=0)
     shown = reader.shell(example("job-unique") + example("job-latest"))
     assert [text in shown for text in ("first click", "second click", "9.90", "8.50")] == [True, False, False, True]
 

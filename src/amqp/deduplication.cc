@@ -39,6 +39,7 @@ Result<std::optional<Deduplication>, ArgumentComplaint> deduplication_of(
       if (is_size) allowed += " and at most " + std::to_string(kCacheSizeMax);
       return ArgumentComplaint{name, allowed + ", got " + value_in_words(value)};
     }
+    out.asks_for_cache = true;
     if (is_size)
       out.cache_size = static_cast<size_t>(number);
     else
@@ -48,14 +49,15 @@ Result<std::optional<Deduplication>, ArgumentComplaint> deduplication_of(
   return std::optional<Deduplication>(std::move(out));
 }
 
-std::optional<std::string> Deduplicator::value_of(ByteSpan headers) const {
-  const auto field = find_field(headers, settings_.header);
+std::optional<std::string> Deduplication::key_in(ByteSpan headers) const {
+  const auto field = find_field(headers, header);
   if (!field) return std::nullopt;
+  const std::string_view bytes = as_text(field->value);
+  if (field->type == 'S' && !bytes.empty() && bytes.front() != '\0') return std::string(bytes);
   // Clients write a number in as few bytes as it needs, or always in eight.
-  if (const auto number = field_integer(*field)) return "i" + std::to_string(*number);
-  std::string value(1, field->type);
-  value.append(as_text(field->value));
-  return value;
+  const auto number = field_integer(*field);
+  std::string key{'\0', number ? 'i' : field->type};
+  return number ? key.append(std::to_string(*number)) : key.append(bytes);
 }
 
 void Deduplicator::forget(const std::string& value) {

@@ -186,8 +186,7 @@ void AwakeQueue::purge(Requester from, uint64_t token, const std::function<void(
     const EndCause cause = erase ? EndCause::erased : EndCause::purged;
     const uint64_t trash_before = dead_letters_.trash_count();
     const uint64_t in_lanes = lanes_.ready() + waiting_.count() - waiting_.moving_count();
-    // Finding the room of the trash is not worth it for an empty queue.
-    const uint64_t rescued = dead_letters_.purge(in_lanes > 0 ? cause : EndCause::erased);
+    const uint64_t rescued = dead_letters_.purge(cause, in_lanes);
     queue_.balance.ended[size_t(cause)] += static_cast<uint32_t>(in_lanes - rescued);
     waiting_.purge();
     expiry_.purge();

@@ -35,7 +35,7 @@ Intake::Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answ
       waiting_(waiting),
       consumers_(consumers),
       deliveries_(deliveries) {
-  if (queue.identity.deduplication)
+  if (queue.identity.deduplication && queue.identity.deduplication->asks_for_cache)
     deduplicator_ =
         std::make_unique<Deduplicator>(*queue.identity.deduplication, queue.identity.vhost);
 }
@@ -72,12 +72,9 @@ void Intake::publish(const PublishRequest& request) {
   Lane* lane = lanes_.for_priority(request.priority);
   if (!lane) [[unlikely]]
     return answers_.confirm(request, Answers::Verdict::no_room);
-  // The first copy may not be on the disk yet, so the confirm of a duplicate waits for it too.
   const bool seen = deduplicator_ && seen_before(request);
-  if (seen && !has_been_in_a_queue(request)) [[unlikely]] {
-    queue.counts.add(Figure::duplicates_dropped);
-    return accept(request);
-  }
+  if (seen && !has_been_in_a_queue(request)) [[unlikely]]
+    return dead_letters_.discard_duplicate(request, answers_.when_stored(request.persistent));
 
   RecordParts parts;
   parts.published_ms = queue.now_ceil_ms();

@@ -90,7 +90,10 @@ void AwakeQueue::continue_ending() {
   if (queue_.emptying()) {
     dead_letters_.try_held();
     dead_letters_.send_letters();
-    if (dead_letters_.count() == 0 || lanes_.disk_error()) leave();
+    if (dead_letters_.count() == 0 || lanes_.disk_error()) {
+      dead_letters_.lose_deleted(dead_letters_.count());
+      leave();
+    }
   } else {
     retries_.begin_turn();
     if (Companion* companion = waiting_.companion()) companion->pause();
@@ -115,6 +118,7 @@ void AwakeQueue::continue_ending() {
 /// From here on, the queue is gone for its clients. Its name stays taken until it leaves.
 void AwakeQueue::end() {
   const bool fills_trash = fills_trash_at_end();
+  const uint64_t messages = held().all();
   queue_.mark_gone();
   queue_.figures().set(Figure::deleted_ms, queue_.now_ms());
   queue_.set_emptying(fills_trash);
@@ -126,6 +130,7 @@ void AwakeQueue::end() {
   settlement_.end();
   close_parts();
   const uint64_t kept = fills_trash ? dead_letters_.rescue_all(expires_by_policy_) : 0;
+  dead_letters_.lose_deleted(messages - std::min(messages, kept));
   if (kept == 0) return leave();
   queue_.figures().set(Figure::kept_by_deletion, kept);
   queue_.schedule();

@@ -16,7 +16,7 @@ void recover_lane(const QueueParts& parts, uint8_t number, std::unique_ptr<Messa
   if (log.segment_count() == 0) return;
   // The first request after a start may come before the first turn.
   if (parts.queue.is_trash())
-    parts.queue.trashes()->report(parts.queue.id,
+    parts.queue.trashes()->report(parts.queue.id, number,
                                   {log.fresh_count(), FailureLog(log).held_bytes()});
   parts.lanes.adopt_recovered(number, std::move(opened));
   for (const ParkedBatch& batch : batches) parts.waiting.recover_batch(number, batch);

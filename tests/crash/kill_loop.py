@@ -20,6 +20,7 @@ everything is drained. It must hold that
   - what a committed transaction has taken does not come back;
   - a key of the ordered queue may repeat its last delivery, but never an earlier one (flow-spec 14);
   - no job of harness/id_book.py is lost or stored twice, and none is back after a confirmed replacement or cancel;
+  - each of its confirmed duplicates is in the trash, which reports no loss;
   - each confirmed message of harness/trash.py is in its queue or in the trash, and not in both;
   - each confirmed job of harness/rescue_book.py is done or can be found, whatever purges, deletions and policies do;
   - the daemon calls nothing damaged;
@@ -392,6 +393,9 @@ def kill_loop(broker, kills, *flags):
         t.join(20)
     order.check_all_done(ledger.fault)
     ids.check_all_done(ledger.fault)
+    ids.check_duplicates(broker, ledger.fault)
+    if "cannot be brought back" in broker.log():
+        ledger.fault("the trash reports a loss")
     print(ids.summary())
     journal.check_drained()
     if cleaning.missing():

@@ -26,6 +26,7 @@ TABLE = {
 KEY = {"x-deduplication-header": "4711"}
 MESSAGE = {"payload": "m", "payload_encoding": "string", "properties": {"delivery_mode": 2, "headers": KEY}}
 FULL = {"x-max-length": 1, "x-overflow": "reject-publish"}
+CACHE = {"x-message-deduplication": True, "x-cache-size": 10}
 
 
 class Scene:
@@ -57,7 +58,7 @@ class Scene:
 
     def prepare(self):
         if self.answer != "missing":
-            arguments = {"duplicate": {"x-message-deduplication": True}, "full": FULL, "one_full": FULL, "disk": FULL}
+            arguments = {"duplicate": CACHE, "full": FULL, "one_full": FULL, "disk": FULL}
             self.declare_target(arguments.get(self.answer, {}), bound=self.answer != "unroutable")
             if self.answer in arguments:
                 self.publish("target", "earlier")

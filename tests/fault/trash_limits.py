@@ -59,17 +59,35 @@ def test_a_large_purge_and_a_large_deletion_are_undone_in_128_mib(broker):
             assert figures(broker, "q")["messages_ready"] == count
 
 
-def test_the_trashes_of_deleted_queues_are_bounded_in_128_mib(broker):
-    with SmallMachine(broker, 128):
-        wire = connect(broker.start())
-        for number in range(1050):
-            wire.declare(1, f"q{number}", {"x-delayed-retry-min": 1000})
+def delete_tiny_queues(broker, numbers, arguments, size=1):
+    wire = connect(broker)
+    for number in numbers:
+        wire.declare(1, f"q{number}", {"x-delayed-retry-min": 1000, **arguments})
+        for _ in range(size):
             wire.publish(1, "", f"q{number}", b"%d" % number)
-            wire.call(1, 50, 40, b"\0\0" + short(f"q{number}") + b"\0", (50, 41))
-        until(lambda: broker.api("messages?state=discarded&limit=0")["matched"]["discarded"] == 1000,
-              "there are too many")
+        wire.call(1, 50, 40, b"\0\0" + short(f"q{number}") + b"\0", (50, 41))
+
+
+def await_discarded(broker, count):
+    until(lambda: broker.api("messages?state=discarded&limit=0")["matched"]["discarded"] == count, "there are too many")
+
+
+def test_the_trashes_of_deleted_queues_are_bounded_in_128_mib(broker):
+    """The smallest go first, then the oldest, and temporary queues push out only each other."""
+    with SmallMachine(broker, 128):
+        publish_jobs(broker.start(), "large", 5000)
+        broker.api("queues/%2F/large", method="DELETE")
+        connect(broker).declare(1, "q9999", {"x-delayed-retry-min": 1000})   # Its id is low, but its trash is young.
+        delete_tiny_queues(broker, [*range(1048), 9999], {})
+        await_discarded(broker, 5999)
+        broker.logged("at most 1000 deleted queues")
+        assert any(item["kind"] == "lost" and item["level"] == "action" for item in broker.api("attention")["items"])
         broker.stop()
         assert (stored(broker.start(), "q49", "discarded"), stored(broker, "q50", "discarded")) == ([], [50])
+        delete_tiny_queues(broker, range(2000, 2550), {"x-expires": 3_600_000}, 2)
+        await_discarded(broker, 5000 + 499 + 2 * 500)
+        assert [len(stored(broker, name, "discarded")) for name in ("q549", "q550", "q9999", "q2049", "large")] == [
+            0, 1, 1, 0, 5000]
 
 
 def test_many_queues_with_a_trash_fit_into_128_mib(broker):

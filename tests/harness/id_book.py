@@ -9,6 +9,7 @@ TARRY_TEST_JOB_WINDOW_MS=0 leaves out the window, and the ledgers must then fail
 """
 import dataclasses
 import functools
+import json
 import random
 import threading
 import time
@@ -61,6 +62,7 @@ class Job:
     acked_after: int = 0   # the number of sendings before its first acknowledgement
     delivered: set[int] = dataclasses.field(default_factory=set)
     stored: set[int] = dataclasses.field(default_factory=set)
+    promised: set[int] = dataclasses.field(default_factory=set)   # all marks that were confirmed
 
 
 @dataclasses.dataclass
@@ -117,9 +119,10 @@ class IdBook:
     def _send(self, channel: Channel, job: Job) -> None:
         def confirmed() -> None:
             job.confirmed = job.confirmed or job.sendings
+            job.promised.add(mark)
             self.unconfirmed.discard(job.number)
 
-        job.sendings += 1
+        mark = job.sendings = job.sendings + 1
         channel.send(ONCE[job.number % 2], {"id": f"{job.number}", "mark": job.sendings}, confirmed)
 
     def _change_a_reminder(self, channel: Channel) -> None:
@@ -201,6 +204,15 @@ class IdBook:
         for what, found in findings.items():
             if found:
                 fault(f"{len(found)} {what}, such as {found[:3]}")
+
+    def check_duplicates(self, broker: Any, fault: Callable[[str], None]) -> None:
+        """Like check_all_done(), for a broker whose trash has always had room: no confirmed sending has vanished."""
+        export = broker.request("GET", "/api/messages?format=jsonl&payload_bytes=0&state=discarded&reason=duplicate")
+        headers = [json.loads(line)["properties"]["headers"] for line in export.raw.splitlines()]
+        kept = {(int(one["id"]), one["mark"]) for one in headers}
+        owed = {(job.number, mark) for job in self.jobs for mark in job.promised - job.delivered}
+        if owed - kept:
+            fault(f"{len(owed - kept)} of {len(owed)} duplicates are not in the trash, such as {min(owed - kept)}")
 
     def summary(self) -> str:
         repeated = [job for job in self.jobs if job.confirmed > 1]

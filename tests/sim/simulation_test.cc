@@ -50,7 +50,7 @@ TEST_P(Simulation, NothingIsLostDoubledEarlyOrStalled) {
        {"replaced messages", "cancelled messages", "duplicates", "repeated publishes",
         "cancels in transactions", "mandatory cancels that hit", "mandatory cancels that missed",
         "changes of id settings", "withdrawals that were demanded", "duplicates that were demanded",
-        "discarded messages", "deletions"})
+        "duplicates that were owed to the trash", "discarded messages", "deletions"})
     EXPECT_GT(counts[what], 10U) << "The seeds reach too few " << what;
 }
 INSTANTIATE_TEST_SUITE_P(Seeds, Simulation, testing::Range<uint64_t>(1, 801, kSeedsATest));

@@ -21,6 +21,13 @@ struct Deduplication {
   std::optional<uint64_t> cache_ttl_ms;  // x-cache-ttl, at least 1; none: until others push it out
   std::string header =
       "x-deduplication-header";  // x-deduplication-header: the name of the message's header
+  /// One of x-cache-size and x-cache-ttl is given. Otherwise a queue takes the keys for job ids, so
+  /// that each ends with its message. An exchange has no messages, and always a cache.
+  bool asks_for_cache = false;
+
+  /// Returns what of a message is compared, or nothing if it lacks the header. A text is mostly
+  /// its own key. Values of different types have different keys, except for integers.
+  std::optional<std::string> key_in(ByteSpan headers) const;
 };
 
 /// What goes wrong: the argument's name, and what was expected and came instead.
@@ -53,9 +60,7 @@ class Deduplicator {
     return value && seen_before(std::move(*value), headers, now_ms);
   }
   bool seen_before(std::string value, ByteSpan headers, uint64_t now_ms);
-  /// What of a message is compared: its header as bytes, integers of all types alike. None: it has
-  /// no such header.
-  std::optional<std::string> value_of(ByteSpan headers) const;
+  std::optional<std::string> value_of(ByteSpan headers) const { return settings_.key_in(headers); }
   /// The message was not taken after all: its publisher will come again with it.
   void forget(const std::string& value);
   size_t size() const { return by_age_.size(); }

@@ -7,7 +7,7 @@ namespace tarry {
 
 /// Why a message is dead-lettered. `unused` fills the field for a message that leaves a holding
 /// queue, which has not died. If that finds no route, the trash calls it "unroutable".
-/// The last two lead only to the trash, and are in no x-death header.
+/// The last three lead only to the trash, and are in no x-death header.
 enum class DeathReason : uint8_t {
   rejected,
   expired,
@@ -17,6 +17,7 @@ enum class DeathReason : uint8_t {
   unused,
   purged,
   deleted,
+  duplicate,
 };
 constexpr bool is_removal(DeathReason reason) { return reason >= DeathReason::purged; }
 

@@ -10,15 +10,18 @@ namespace tarry {
 enum class TrashKind : uint8_t {
   dropped,    ///< Nobody has asked for its end.
   discarded,  ///< A user has asked for it, for example with a purge or a TTL.
+  duplicate,  ///< Users see it as discarded, and its log is a second lane of theirs.
 };
+inline constexpr uint8_t kDuplicatesLane = 1;
 
 /// The id of a trash follows from that of the queue that first used it.
 inline constexpr uint64_t kTrashIdBit = uint64_t{1} << 62, kDiscardedIdBit = uint64_t{1} << 61;
 constexpr bool is_trash_id(QueueId id) { return (id.value & kTrashIdBit) != 0; }
 constexpr QueueId trash_id(QueueId owner, TrashKind kind = TrashKind::dropped) {
-  return QueueId{owner.value | kTrashIdBit | (kind == TrashKind::discarded ? kDiscardedIdBit : 0)};
+  return QueueId{owner.value | kTrashIdBit | (kind == TrashKind::dropped ? 0 : kDiscardedIdBit)};
 }
-constexpr TrashKind trash_kind(QueueId trash) {
+constexpr TrashKind trash_kind(QueueId trash, uint8_t lane = 0) {
+  if (lane == kDuplicatesLane) return TrashKind::duplicate;
   return (trash.value & kDiscardedIdBit) != 0 ? TrashKind::discarded : TrashKind::dropped;
 }
 /// Returns any other id as it is.

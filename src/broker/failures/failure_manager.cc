@@ -361,6 +361,7 @@ class FailureManager final : public FailureOperations {
     const auto round = std::make_shared<QueueRound<CauseCensus>>();
     ChosenQueues chosen = queues_for(login, vhost, failed, false);
     sum->list.unreadable = chosen.unreadable;
+    if (stored_in.empty()) sum->list.trash = trash_findings(login, vhost);
     round->queues = std::move(chosen.queues);
     round->at_once = 16;
     round->ask = [](const Handle& queue, auto done) { queue->count_causes(std::move(done)); };
@@ -533,6 +534,17 @@ class FailureManager final : public FailureOperations {
       const std::shared_lock lock(core_.registry.mutex);
       const auto vhost = core_.registry.find_vhost(its.vhost);
       return !vhost || !check_right(*vhost, &login, Right::read, "queue", its.name);
+    });
+  }
+
+  std::vector<TrashFinding> trash_findings(const Login& login, const std::string& vhost_name) {
+    return gather<TrashFinding>(core_, [&](RegistryReader& reader, std::vector<TrashFinding>& out) {
+      reader.each_vhost(scope_of(login, vhost_name), [&](const Vhost& vhost) {
+        for (TrashFinding& one : core_.trashes->findings_in(vhost.name)) {
+          if (one.queue.empty() || check_right(vhost, &login, Right::read, "queue", one.queue))
+            out.push_back(std::move(one));
+        }
+      });
     });
   }
 

@@ -8,8 +8,14 @@
 
 namespace tarry {
 
-void TrashRoom::set(QueueId trash, const std::string& vhost, uint64_t bytes) {
-  Kind& kind = kinds_[size_t(trash_kind(trash))];
+uint64_t TrashRoom::used() const {
+  uint64_t bytes = 0;
+  for (const Kind& kind : kinds_) bytes += kind.used.total();
+  return bytes;
+}
+
+void TrashRoom::set(QueueId trash, TrashKind which, const std::string& vhost, uint64_t bytes) {
+  Kind& kind = kinds_[size_t(which)];
   auto& sizes = kind.sizes[vhost];
   const uint64_t before = std::exchange(sizes[trash.value].bytes, bytes);
   kind.used.set(vhost, kind.used.of(vhost) - before + bytes);
@@ -17,8 +23,8 @@ void TrashRoom::set(QueueId trash, const std::string& vhost, uint64_t bytes) {
   if (sizes.empty()) kind.sizes.erase(vhost);
 }
 
-TrashRoom::Size TrashRoom::size_of(QueueId trash, std::string_view vhost) const {
-  const auto& all = kind_of(trash).sizes;
+TrashRoom::Size TrashRoom::size_of(QueueId trash, const Kind& kind, std::string_view vhost) {
+  const auto& all = kind.sizes;
   const auto sizes = all.find(vhost);
   if (sizes == all.end()) return {};
   const auto own = sizes->second.find(trash.value);
@@ -26,14 +32,14 @@ TrashRoom::Size TrashRoom::size_of(QueueId trash, std::string_view vhost) const 
 }
 
 uint64_t TrashRoom::room_of(TrashKind kind, uint64_t room) const {
-  const uint64_t dropped = kinds_[size_t(TrashKind::dropped)].used.total();
-  return kind == TrashKind::dropped ? room : room - std::min(room, dropped);
+  for (size_t i = 0; i < size_t(kind); ++i) room -= std::min(room, kinds_[i].used.total());
+  return room;
 }
 
-uint64_t TrashRoom::bound_of(QueueId trash, std::string_view vhost) const {
-  const Kind& kind = kind_of(trash);
-  const Size own = size_of(trash, vhost);
-  const uint64_t room = room_of(trash_kind(trash), room_), share = std::min(kind.share, room);
+uint64_t TrashRoom::bound_of(QueueId trash, TrashKind which, std::string_view vhost) const {
+  const Kind& kind = kinds_[size_t(which)];
+  const Size own = size_of(trash, kind, vhost);
+  const uint64_t room = room_of(which, room_), share = std::min(kind.share, room);
   // The shares are as old as the last division, so room that is free by now counts too.
   const auto left_by = [&own](uint64_t all, uint64_t used) {
     return all - std::min(all, used - own.bytes);
@@ -42,11 +48,11 @@ uint64_t TrashRoom::bound_of(QueueId trash, std::string_view vhost) const {
                    left_by(room, kind.used.total())});
 }
 
-uint64_t TrashRoom::potential_of(QueueId trash, std::string_view vhost) const {
+uint64_t TrashRoom::potential_of(QueueId trash, TrashKind which, std::string_view vhost) const {
   constexpr uint64_t kNearlyEmpty = 16;
-  const Kind& kind = kind_of(trash);
-  const uint64_t room = room_of(trash_kind(trash), room_on(store_.poll_free_bytes()));
-  const uint64_t others = kind.used.total() - size_of(trash, vhost).bytes;
+  const Kind& kind = kinds_[size_t(which)];
+  const uint64_t room = room_of(which, room_on(store_.poll_free_bytes()));
+  const uint64_t others = kind.used.total() - size_of(trash, kind, vhost).bytes;
   if (others <= room / kNearlyEmpty) return room - others;
   std::vector<uint64_t> of_vhosts{room}, in_vhost{room};
   for (const auto& [name, sizes] : kind.sizes) {
@@ -78,7 +84,7 @@ bool TrashRoom::divide() {
   used_lately_ = {used(), used_lately_[0], used_lately_[1]};
   if (used() == 0) used_lately_ = {};
   room_ = room_on(free_bytes);
-  for (const TrashKind one : {TrashKind::dropped, TrashKind::discarded}) {
+  for (const TrashKind one : kTrashKinds) {
     Kind& kind = kinds_[size_t(one)];
     kind.share = kind.used.share_of(room_of(one, room_));
     for (auto& [vhost, sizes] : kind.sizes) {

@@ -9,22 +9,37 @@
 #include "broker/wording.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
-#include "tarrymq/runtime/throttled_log.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
 namespace {
 
-constexpr std::array kTrashKinds{TrashKind::dropped, TrashKind::discarded};
+constexpr std::array kTrashParts{TrashKind::dropped, TrashKind::discarded};
 constexpr uint32_t kCalmSweepMs = 1000, kBusySweepMs = 50, kTrashesPerSweepMs = 100;
 // Each has files of its own, however few its messages are.
 constexpr size_t kTrashesWithoutQueueMax = 1000;
+constexpr const char* kTooManyTrashes =
+    "the trash keeps the messages of at most 1000 deleted queues";
+constexpr const char* kTrashNeedsUpgrade = "the trash needs tarrymqctl cluster finish-upgrade";
 // A message that is on its way into an empty trash, or a redrive out of it, is done long before.
 constexpr uint64_t kEmptyTrashMs = 60'000;
 
 bool uses_format(const Core& core, std::atomic<uint32_t>& known, const Feature& wanted) {
   if (known < wanted.format && may_use_format(core, wanted.format)) known = wanted.format;
   return known >= wanted.format;
+}
+
+QueueIdentity identity_of_part(QueueIdentity trash, TrashKind kind) {
+  if (kind != TrashKind::dropped) trash.max_priority = kDuplicatesLane;
+  return trash;
+}
+
+std::optional<definition::StoredTrash> stored_trash_of(const QueueIdentity& trash,
+                                                       const std::string& value) {
+  const auto table = definition::open_value(value);
+  if (!table) return std::nullopt;
+  return definition::object_from<definition::StoredTrash>(std::array{trash.vhost, trash.name},
+                                                          *table);
 }
 
 /// Returns nothing if they are too many to be stored. It needs the registry's lock.
@@ -61,8 +76,8 @@ std::vector<Trashes::Handle> Trashes::find(const std::string& vhost,
   std::vector<Handle> found;
   const auto entry = entries_.find({vhost, name});
   if (entry == entries_.end()) return found;
-  for (const Part& part : entry->second.parts) {
-    if (part.queue) found.push_back(part.queue);
+  for (const Handle& part : entry->second.parts) {
+    if (part) found.push_back(part);
   }
   return found;
 }
@@ -72,9 +87,10 @@ std::vector<Trashes::Handle> Trashes::stored_in(const std::string& vhost) const 
   std::vector<Handle> found;
   for (auto it = stored_.lower_bound({vhost, ""}); it != stored_.end() && it->first.first == vhost;
        ++it) {
-    for (const Part& part : it->second->parts) {
-      if (part.content.messages > 0) found.push_back(part.queue);
-    }
+    const Entry& entry = *it->second;
+    const uint64_t dropped = entry.count(TrashKind::dropped);
+    if (dropped > 0) found.push_back(entry.parts[0]);
+    if (entry.messages() > dropped) found.push_back(entry.parts[1]);
   }
   return found;
 }
@@ -84,9 +100,26 @@ std::optional<definition::StoredTrash> Trashes::deleted_queue(const std::string&
   const std::lock_guard lock(mutex_);
   const auto entry = stored_.find({vhost, name});
   if (entry == stored_.end()) return std::nullopt;
-  const auto table = definition::open_value(entry->second->stored);
-  if (!table) return std::nullopt;
-  return definition::object_from<definition::StoredTrash>(std::array{vhost, name}, *table);
+  return stored_trash_of(entry->second->identity, entry->second->stored);
+}
+
+std::optional<BegunDeletion> Trashes::interrupted_deletion(const QueueIdentity& queue) const {
+  const std::lock_guard lock(mutex_);
+  return entries_.contains({queue.vhost, queue.name}) ? deletions_.interrupted(queue)
+                                                      : std::nullopt;
+}
+
+std::vector<TrashFinding> Trashes::findings_in(const std::string& vhost) const {
+  const std::lock_guard lock(mutex_);
+  std::vector<TrashFinding> found;
+  deletions_.list(vhost, found);
+  // The crash may have come before any message had left its queue.
+  std::erase_if(found, [&](const TrashFinding& one) {
+    const auto entry = entries_.find({vhost, one.queue});
+    return entry == entries_.end() || entry->second.count(TrashKind::discarded) == 0;
+  });
+  losses_.list(vhost, found);
+  return found;
 }
 
 Trashes::Entry* Trashes::find_by_id(QueueId id) const {
@@ -112,6 +145,9 @@ Trashes::Entry& Trashes::add(QueueId id, const QueueIdentity& owner) {
 void Trashes::set_stored(Entry& entry, std::string value) {
   entry.stored = std::move(value);
   entry.claim.set(entry.stored.size());
+  const auto trash = stored_trash_of(entry.identity, entry.stored);
+  entry.was_temporary = trash && (trash->queue.declare.auto_delete ||
+                                  trash->queue.declare.arguments.find("x-expires") != nullptr);
   stored_[{entry.identity.vhost, entry.identity.name}] = &entry;
 }
 
@@ -125,10 +161,11 @@ Trashes::Handle Trashes::open(const Vhost& vhost, QueueId trash) {
     entry->owner = owner->second;
   }
   if (!entry->stored.empty()) entry->used_ms = core_.clock.wall_now().floor_ms();
-  Handle& part = entry->parts[size_t(trash_kind(trash))].queue;
+  const TrashKind kind = trash_kind(trash);
+  Handle& part = entry->part(kind);
   if (!part) {
     QueueShard& home = *core_.queue_shards[core_.shard_index_of(entry->id)];
-    part = home.create(trash_id(entry->id, trash_kind(trash)), entry->identity, {});
+    part = home.create(trash_id(entry->id, kind), identity_of_part(entry->identity, kind), {});
   }
   return part;
 }
@@ -138,20 +175,20 @@ void Trashes::recover(QueueId id, const QueueIdentity& of, const Handle& owner, 
   const auto exists = [&](TrashKind kind) {
     return std::ranges::binary_search(directories, trash_id(id, kind).value, {}, &QueueId::value);
   };
-  if (stored.empty() && std::ranges::none_of(kTrashKinds, exists)) return;
+  if (stored.empty() && std::ranges::none_of(kTrashParts, exists)) return;
   std::unique_lock lock(mutex_);
   Entry& entry = add(id, of);
   entry.owner = owner;
   if (!stored.empty()) set_stored(entry, std::move(stored));
-  for (const TrashKind kind : kTrashKinds) {
+  for (const TrashKind kind : kTrashParts) {
     if (!exists(kind)) continue;
     lock.unlock();  // The trash reports what it finds.
     Handle part = core_.queue_shards[core_.shard_index_of(id)]->recover(
-        trash_id(id, kind), entry.identity, {}, origins);
+        trash_id(id, kind), identity_of_part(entry.identity, kind), {}, origins);
     lock.lock();
-    entry.parts[size_t(kind)].queue = std::move(part);
+    entry.part(kind) = std::move(part);
   }
-  if (!std::exchange(sweeping_, true)) core_.desk()->run_later(kBusySweepMs, [this] { sweep(); });
+  begin_sweeping(lock);
 }
 
 void Trashes::pass_failed_jobs(const QueueIdentity& heir, QueueId id) {
@@ -173,19 +210,21 @@ void Trashes::adopt(const Handle& queue) {
   entry.owner = queue;
   entry.owner_is_told = false;
   by_id_[queue->id.value] = &entry;
-  for (const Part& part : entry.parts) {
+  for (const Handle& part : entry.parts) {
     // It reports at the end of the turn that this asks for.
-    if (part.queue) part.queue->shard().post([trash = part.queue] { trash->trim_trash(); });
+    if (part) part->shard().post([part] { part->trim_trash(); });
   }
 }
 
 void Trashes::release(const Vhost& vhost, const QueueEntry& queue, DefinitionBatch& batch) {
   const std::lock_guard lock(mutex_);
+  const bool is_erased = vhost.deleted || queue.handle->figures().erased;
+  if (is_erased) losses_.forget(vhost.name, queue.identity().name);
+  deletions_.end(queue.identity(), batch);
   Entry* entry = find_by_id(queue.handle->id);
   if (!entry) return;
   if (entry->id != queue.handle->id) by_id_.erase(queue.handle->id.value);
   entry->owner = nullptr;
-  const bool is_erased = vhost.deleted || queue.handle->figures().erased;
   const bool is_stored = !entry->stored.empty();
   if (!is_erased && queue.stored() && entry->messages() > 0 && outlives_queues()) {
     set_stored(*entry, definition::trash_value(entry->id, queue, bindings_of(vhost, queue)));
@@ -193,12 +232,19 @@ void Trashes::release(const Vhost& vhost, const QueueEntry& queue, DefinitionBat
     core_.failed_jobs.move(queue.handle->id, trash_id(entry->id), batch);
     entry->used_ms = core_.clock.wall_now().floor_ms();
   } else if (is_erased || !is_stored) {
+    if (!is_erased && queue.stored()) {
+      lose_all(*entry, kTrashNeedsUpgrade);
+    } else if (const uint64_t dropped = entry->count(TrashKind::dropped)) {
+      log_for("broker")->warn("{} is deleted, and with it {} message(s) in its trash",
+                              queue_named(entry->identity.name, vhost.name), dropped);
+    }
     erase(*entry, batch);
   }
 }
 
 bool Trashes::erase_one(const std::string& vhost, DefinitionBatch& batch) {
   const std::lock_guard lock(mutex_);
+  losses_.forget(vhost);
   const auto first = stored_.lower_bound({vhost, ""});
   if (first == stored_.end() || first->first.first != vhost) return false;
   erase(*first->second, batch);
@@ -207,21 +253,15 @@ bool Trashes::erase_one(const std::string& vhost, DefinitionBatch& batch) {
 
 void Trashes::erase(Entry& entry, DefinitionBatch& batch) {
   const Name name{entry.identity.vhost, entry.identity.name};
-  if (const uint64_t dropped = entry.parts[size_t(TrashKind::dropped)].content.messages) {
-    log_for("broker")->warn("{} is deleted, and with it {} message(s) in its trash",
-                            queue_named(name.second, name.first), dropped);
-  }
   core_.failed_jobs.move(trash_id(entry.id), {}, batch);
   if (stored_.erase(name) > 0)
     batch.erases.push_back(definition::trash_key(name.first, name.second));
-  for (Part& part : entry.parts) {
-    if (!part.queue) continue;
-    if (entry.identity.durable) {
-      batch.puts.emplace_back(definition::tombstone_key(part.queue->id),
-                              definition::tombstone_value());
-    }
-    room_.set(part.queue->id, name.first, 0);
-    end_internal_queue(core_, std::move(part.queue), true);
+  for (const TrashKind kind : kTrashKinds) room_.set(trash_id(entry.id, kind), kind, name.first, 0);
+  for (Handle& part : entry.parts) {
+    if (!part) continue;
+    if (entry.identity.durable)
+      batch.puts.emplace_back(definition::tombstone_key(part->id), definition::tombstone_value());
+    end_internal_queue(core_, std::move(part), true);
   }
   by_id_.erase(entry.id.value);
   if (entry.owner) by_id_.erase(entry.owner->id.value);
@@ -232,11 +272,10 @@ void Trashes::erase(Entry& entry, DefinitionBatch& batch) {
 
 /// While writes fail on a disk that has room, the queues hold their messages for the trash.
 const char* Trashes::why_closed(TrashKind kind) {
-  if (bounds_.bytes == 0 || (kind == TrashKind::discarded && !bounds_.keeps_discarded))
-    return "the trash is turned off; to keep such messages, give the queue a dead-letter queue";
-  if (!uses_format(core_, format_,
-                   kind == TrashKind::dropped ? feature::kTrash : feature::kDiscarded))
-    return "the trash needs tarrymqctl cluster finish-upgrade";
+  if (bounds_.bytes == 0 || (kind != TrashKind::dropped && !bounds_.keeps_discarded))
+    return kTrashIsOff;
+  constexpr std::array kFeatures{feature::kTrash, feature::kDiscarded, feature::kDuplicates};
+  if (!uses_format(core_, format_, kFeatures.at(size_t(kind)))) return kTrashNeedsUpgrade;
   Store& store = core_.store;
   if (store.refuses_appends() &&
       store.poll_free_bytes() < std::max(store.options().disk_free_min_bytes, kTrashRoomBytesMin))
@@ -250,50 +289,89 @@ uint64_t Trashes::room_for(const QueueIdentity& queue, TrashKind kind) {
   const std::lock_guard lock(mutex_);
   const auto entry = entries_.find({queue.vhost, queue.name});
   const QueueId id = entry == entries_.end() ? QueueId{} : entry->second.id;
-  return room_.potential_of(trash_id(id, kind), queue.vhost);
+  return room_.potential_of(trash_id(id, kind), kind, queue.vhost);
 }
 
-TrashBounds Trashes::bounds_of(QueueId trash) {
+TrashBounds Trashes::bounds_of(QueueId trash, uint8_t lane) {
   const std::lock_guard lock(mutex_);
   const Entry* entry = find_by_id(trash);
-  return {entry ? room_.bound_of(trash, entry->identity.vhost) : room_.total(), bounds_.age_ms};
+  if (!entry) return {room_.total(), bounds_.age_ms};
+  return {room_.bound_of(trash, trash_kind(trash, lane), entry->identity.vhost), bounds_.age_ms};
 }
 
-void Trashes::report(QueueId trash, const TrashReport& report) {
+void Trashes::report(QueueId trash, uint8_t lane, const TrashReport& report) {
   std::unique_lock lock(mutex_);
   Entry* entry = find_by_id(trash);
   if (!entry || entry->id != owner_id(trash)) return;
-  const bool is_dropped = trash_kind(trash) == TrashKind::dropped;
-  TrashReport& content = entry->parts[size_t(trash_kind(trash))].content;
+  const TrashKind kind = trash_kind(trash, lane);
+  TrashReport& content = entry->contents[size_t(kind)];
   if (std::exchange(entry->owner_is_told, true) && content == report) return;
-  room_.set(trash, entry->identity.vhost, report.bytes);
+  const QueueIdentity& its = entry->identity;
+  DefinitionBatch batch{.puts = {}, .erases = {}, .is_expendable = true};
+  if (kind == TrashKind::discarded && deletions_.interrupted(its)) {
+    // Somebody has seen to these messages, or they are gone.
+    const bool is_taken = report.messages + report.too_old + report.pushed_out < content.messages;
+    const bool is_over =
+        report.too_old > 0 && deletions_.interrupted(its)->removed_ms + bounds_.age_ms <=
+                                  core_.clock.wall_now().floor_ms();
+    if (is_taken || is_over || (report.messages == 0 && content.messages > 0))
+      deletions_.end(its, batch);
+  }
+  room_.set(trash, kind, its.vhost, report.bytes);
   content = {report.messages, report.bytes, report.oldest_ms};
   if (!entry->stored.empty() && report.messages == 0)
     entry->used_ms = core_.clock.wall_now().floor_ms();
-  const auto& [dropped, discarded] = entry->parts;
-  // To lose what a user has asked to remove is no harm.
-  const TrashReport whole{.messages = dropped.content.messages,
-                          .bytes = dropped.content.bytes + discarded.content.bytes,
-                          .too_old = is_dropped ? report.too_old : 0,
-                          .pushed_out = is_dropped ? report.pushed_out : 0,
-                          .discarded = discarded.content.messages};
-  const bool begins = room_.used() > 0 && !std::exchange(sweeping_, true);
+  TrashReport whole{.messages = entry->count(TrashKind::dropped)};
+  whole.discarded = entry->messages() - whole.messages;
+  for (const TrashReport& one : entry->contents) whole.bytes += one.bytes;
   const Handle owner = entry->owner;
-  if (const uint64_t lost = whole.too_old + whole.pushed_out; lost > 0 && !owner) {
-    thread_local ThrottledLog log("broker");
-    log.warn("the trash of the deleted " +
-                 queue_named(entry->identity.name, entry->identity.vhost) +
-                 " has lost messages to its bounds",
-             entry->identity.vhost);
+  if (kind != TrashKind::dropped) {  // To have kept these for the whole time is all that was owed.
+    lose(its, TrashLoss::removed, report.removed_out, kTrashIsFull);
+    lose(its, kind == TrashKind::discarded ? TrashLoss::discarded : TrashLoss::duplicate,
+         report.pushed_out - report.removed_out, kTrashIsFull);
+  } else if (owner) {
+    whole.too_old = report.too_old;
+    whole.pushed_out = report.pushed_out;
+  } else {
+    lose(its, TrashLoss::dropped, report.too_old, kTooOldForTrash);
+    lose(its, TrashLoss::dropped, report.pushed_out, kTrashIsFull);
   }
-  lock.unlock();
-  if (begins) core_.desk()->run_later(kBusySweepMs, [this] { sweep(); });
+  if (!batch.empty()) core_.write(std::move(batch), {});
+  begin_sweeping(lock);
   if (owner) owner->note_trash(whole);
+}
+
+void Trashes::note_loss(const QueueIdentity& queue, TrashLoss loss, uint64_t count,
+                        const char* why) {
+  std::unique_lock lock(mutex_);
+  lose(queue, loss, count, why);
+  begin_sweeping(lock);
+}
+
+void Trashes::store_deletion(QueueId id, const QueueIdentity& queue, BegunDeletion deletion,
+                             bool was_interrupted, std::function<void()> then) {
+  DefinitionBatch batch{.puts = {}, .erases = {}, .is_expendable = true};
+  const std::lock_guard lock(mutex_);  // It keeps the order of the writes.
+  deletions_.begin(id, queue, deletion, was_interrupted, batch);
+  core_.write(std::move(batch), std::move(then));
 }
 
 // -- Keeping the bounds
 
-/// Returns the stored trashes that are empty, and those that are too many.
+void Trashes::lose(const QueueIdentity& queue, TrashLoss loss, uint64_t count, const char* why) {
+  losses_.add(queue.vhost, queue.name, loss, count, why, core_.clock.wall_now().floor_ms());
+}
+
+void Trashes::lose_all(const Entry& entry, const char* why) {
+  lose(entry.identity, TrashLoss::dropped, entry.count(TrashKind::dropped), why);
+  lose(entry.identity, entry.was_temporary ? TrashLoss::discarded : TrashLoss::removed,
+       entry.count(TrashKind::discarded), why);
+  lose(entry.identity, TrashLoss::duplicate, entry.count(TrashKind::duplicate), why);
+}
+
+/// Returns the stored trashes that are empty, and those that are too many. The small ones go first.
+/// The temporary queues of a vhost count like a vhost of their own, so that however many of them
+/// expire, they leave a share to the queues that somebody has deleted.
 std::vector<Trashes::Entry*> Trashes::obsolete() {
   const uint64_t now_ms = core_.clock.wall_now().floor_ms();
   std::vector<Entry*> found, alone;
@@ -306,12 +384,19 @@ std::vector<Trashes::Entry*> Trashes::obsolete() {
   if (alone.size() <= kTrashesWithoutQueueMax) return found;
   std::vector<Entry*> kept = alone;
   const auto rank = [](const Entry* entry) {
-    return std::tuple(entry->parts[size_t(TrashKind::dropped)].content.messages > 0,
-                      entry->messages() > 0, entry->used_ms, entry->id.value);
+    // The age comes from the messages, so it survives a restart. It is unknown while they are read.
+    uint64_t since_ms = UINT64_MAX;
+    for (const TrashReport& one : entry->contents) {
+      if (one.oldest_ms != 0) since_ms = std::min(since_ms, one.oldest_ms);
+    }
+    return std::tuple(entry->jobs(), entry->count(TrashKind::dropped), entry->messages() > 0,
+                      since_ms, entry->id.value);
   };
   keep_fairly(
       kept, kTrashesWithoutQueueMax,
-      [](const Entry* entry) { return std::string_view(entry->identity.vhost); },
+      [](const Entry* entry) {
+        return std::pair(std::string_view(entry->identity.vhost), entry->was_temporary);
+      },
       [&](const Entry* one, const Entry* other) { return rank(one) > rank(other); });
   std::ranges::sort(kept);
   std::ranges::copy_if(alone, std::back_inserter(found),
@@ -319,19 +404,29 @@ std::vector<Trashes::Entry*> Trashes::obsolete() {
   return found;
 }
 
+/// It must run on a shard, and unlocks.
+void Trashes::begin_sweeping(std::unique_lock<std::mutex>& lock) {
+  const bool begins = needs_sweeps() && !std::exchange(sweeping_, true);
+  lock.unlock();
+  if (begins) core_.desk()->run_later(kBusySweepMs, [this] { sweep(); });
+}
+
 /// Runs for as long as any trash has messages or is stored, so that a trash needs no timer and can
 /// sleep.
 void Trashes::sweep() {
   std::unique_lock lock(mutex_);
-  const bool is_calm = room_.divide();
-  sweeping_ = room_.used() > 0 || !stored_.empty();
-  if (!sweeping_) return;
   const uint64_t now_ms = core_.clock.wall_now().floor_ms();
+  losses_.tidy(now_ms);
+  const bool is_calm = room_.divide();
+  sweeping_ = needs_sweeps();
+  if (!sweeping_) return;
   std::vector<Handle> beyond;
-  for (const auto& [name, entry] : entries_) {
-    for (const auto& [trash, content] : entry.parts) {
+  for (auto& [name, entry] : entries_) {
+    for (const TrashKind kind : kTrashKinds) {
+      const Handle& trash = entry.part(kind);
+      const TrashReport& content = entry.contents[size_t(kind)];
       if (trash && content.bytes > 0 &&
-          (content.bytes > room_.bound_of(trash->id, name.first) ||
+          (content.bytes > room_.bound_of(trash->id, kind, name.first) ||
            (content.oldest_ms != 0 && content.oldest_ms + bounds_.age_ms <= now_ms)))
         beyond.push_back(trash);
     }
@@ -346,7 +441,10 @@ void Trashes::sweep() {
   Registry::Lock names(core_.registry.mutex);
   DefinitionBatch batch;
   lock.lock();
-  for (Entry* entry : obsolete()) erase(*entry, batch);
+  for (Entry* entry : obsolete()) {
+    lose_all(*entry, kTooManyTrashes);
+    erase(*entry, batch);
+  }
   lock.unlock();
   core_.commit(names, std::move(batch));
 }

@@ -11,6 +11,8 @@
 #include <utility>
 #include <vector>
 
+#include "broker/moves/begun_deletions.h"
+#include "broker/moves/trash_losses.h"
 #include "broker/moves/trash_room.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/queue/queue_handle.h"
@@ -42,6 +44,12 @@ class Trashes final : public TrashKeeper {
                                                        const std::string& name) const;
   /// A message that is larger than all the room would push out the others and then itself.
   bool could_keep(uint64_t bytes) const { return bytes < room_.total(); }
+  /// Returns the deletion of this queue that a crash has interrupted, if it has a trash.
+  std::optional<BegunDeletion> interrupted_deletion(const QueueIdentity& queue) const;
+  /// Returns the vhost's interrupted deletions and losses.
+  std::vector<TrashFinding> findings_in(const std::string& vhost) const;
+  /// Only the start may use this, before any queue runs.
+  BegunDeletions& stored_deletions() { return deletions_; }
 
   // -- These need the registry's lock, and an exclusive one if they take a batch.
 
@@ -65,32 +73,42 @@ class Trashes final : public TrashKeeper {
   const char* why_closed(TrashKind kind) override;
   bool outlives_queues() override;
   uint64_t room_for(const QueueIdentity& queue, TrashKind kind) override;
-  TrashBounds bounds_of(QueueId trash) override;
-  void report(QueueId trash, const TrashReport& report) override;
+  TrashBounds bounds_of(QueueId trash, uint8_t lane) override;
+  void report(QueueId trash, uint8_t lane, const TrashReport& report) override;
+  void note_loss(const QueueIdentity& queue, TrashLoss loss, uint64_t count,
+                 const char* why) override;
+  void store_deletion(QueueId id, const QueueIdentity& queue, BegunDeletion deletion,
+                      bool was_interrupted, std::function<void()> then) override;
 
  private:
   using Name = std::pair<std::string, std::string>;  // of a vhost and a queue
-  struct Part {
-    Handle queue;
-    TrashReport content{};
-  };
   struct Entry {
     QueueId id;
     QueueIdentity identity;
     Handle owner;
-    std::array<Part, 2> parts;  // by TrashKind
+    std::array<Handle, 2> parts;  // of the dropped messages, and of all others
+    std::array<TrashReport, kTrashKinds.size()> contents{};
     std::string stored;         // the value of its definition, or ""
     MemoryClaim claim{process_memory.definitions};
-    uint64_t used_ms = 0;  // when it last had a message or was opened
+    uint64_t used_ms = 0;  // when it last had a message or was opened, since the start
     bool owner_is_told = true;
+    bool was_temporary = false;  // The queue that was stored with it could end by itself.
 
-    uint64_t messages() const { return parts[0].content.messages + parts[1].content.messages; }
+    Handle& part(TrashKind kind) { return parts[kind == TrashKind::dropped ? 0 : 1]; }
+    uint64_t count(TrashKind kind) const { return contents[size_t(kind)].messages; }
+    /// Leaves out the duplicates.
+    uint64_t jobs() const { return count(TrashKind::dropped) + count(TrashKind::discarded); }
+    uint64_t messages() const { return jobs() + count(TrashKind::duplicate); }
   };
 
   Entry& add(QueueId id, const QueueIdentity& owner);
   Entry* find_by_id(QueueId id) const;
   void set_stored(Entry& entry, std::string value);
   void erase(Entry& entry, DefinitionBatch& batch);
+  void lose(const QueueIdentity& queue, TrashLoss loss, uint64_t count, const char* why);
+  void lose_all(const Entry& entry, const char* why);
+  bool needs_sweeps() const { return room_.used() > 0 || !stored_.empty() || !losses_.empty(); }
+  void begin_sweeping(std::unique_lock<std::mutex>& lock);
   void sweep();
   std::vector<Entry*> obsolete();
 
@@ -103,6 +121,8 @@ class Trashes final : public TrashKeeper {
   std::map<uint64_t, Entry*> by_id_;  // by their own id and that of their owner
   std::map<Name, Entry*> stored_;
   TrashRoom room_;
+  TrashLosses losses_;
+  BegunDeletions deletions_;
   bool sweeping_ = false;
 };
 

@@ -390,6 +390,13 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   // A fed queue is nearly always full, so it would drop a message whenever another came back.
   if (entry.stream_source()) own.overflow = Overflow::hold_feed;
   decide_keeping(identity, entry, own);
+  // This comes last, because these ids do not make the queue keep jobs (job-spec 1).
+  if (identity.deduplication && !identity.deduplication->asks_for_cache) {
+    FlowSettings jobs = own.jobs ? *own.jobs : FlowSettings();
+    jobs.job_id_by = KeySource{KeySource::Kind::header, identity.deduplication->header};
+    jobs.job_keep = JobKeep::first;
+    own.jobs = std::make_shared<const FlowSettings>(std::move(jobs));
+  }
   return own;
 }
 

@@ -1,6 +1,7 @@
 #include "broker/stored/hidden_parameters.h"
 
 #include "broker/audit_port.h"
+#include "broker/moves/trashes.h"
 
 namespace tarry {
 
@@ -20,6 +21,8 @@ bool restore_hidden_parameter(Core& core, const std::string& key, const definiti
     core.stored_records[name] = value();
     return true;
   }
+  if (component == BegunDeletions::kComponent)
+    return core.trashes->stored_deletions().restore(name, value());
   return component == StoredFailedJobs::kComponent && core.failed_jobs.restore(name, value());
 }
 

@@ -100,6 +100,7 @@ class Recovery {
     for (const Returning& r : returning_) core_.failed_jobs.note_queue(r.id);
     for (const auto& trash : trashes_.all()) core_.failed_jobs.note_queue(trash_id(trash.id));
     core_.failed_jobs.erase_unused(cleanup_);
+    core_.trashes->stored_deletions().erase_unused(cleanup_);
     const bool went_back = is_copy(core_.store) || core_.options.after_recovery;
     if (went_back) places_.leave_out_lost_offsets(core_.clock.system_now(), cleanup_);
     bring_queues_back();

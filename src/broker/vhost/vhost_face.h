@@ -69,7 +69,14 @@ class VhostFace final : public VhostPort {
     void note(const QueueHandle& queue, DeathReason reason, uint64_t count, uint64_t removed_ms) {
       if (!erase && queue.figures().keeps_jobs) kept = count;
       if (count > 0)
-        undo = undo_command(queue.identity.vhost, queue.identity.name, reason, removed_ms);
+        undo = undo_command(queue.identity.vhost, queue.identity.name, reason, removed_ms, count);
+    }
+    /// The undo also covers a deletion that a crash has interrupted, and its count is not exact.
+    void note_earlier(const QueueHandle& queue, const BegunDeletion& earlier) {
+      undo = undo_command(queue.identity.vhost, queue.identity.name, DeathReason::deleted,
+                          kept > 0U ? 0 : earlier.removed_ms);
+      kept = std::min(kept.value_or(0) + earlier.messages,
+                      queue.figures()[Figure::trash_discarded] + kept.value_or(0));
     }
   };
   void delete_queue_as(const Actor&, std::string name, bool if_unused, bool if_empty,

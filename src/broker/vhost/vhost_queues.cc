@@ -469,9 +469,20 @@ void VhostFace::delete_queue_as(const Actor& actor, std::string queue, bool if_u
   ShardDesk* desk = core_.desk();
   TARRY_INVARIANT(desk != nullptr);
   std::shared_ptr<QueueHandle> handle = (*entry)->handle;
-  uint64_t token =
-      desk->expect([self = core_.face(vhost_), handle, keys = std::move(keys), deleted = *entry,
-                    kept = KeptActor(actor), how, answer](const QueueReply& reply) {
+  const QueueFigures& figures = handle->figures();
+  // Its messages go to the trash long before the entry can be written.
+  const bool may_fill_trash = actor.login && figures.keeps_jobs && !how->erase && !if_empty &&
+                              figures[Figure::ready] + figures[Figure::delayed] > 0;
+  const uint64_t intent =
+      may_fill_trash ? core_.audit->intend(*actor.login, {ObjectChange::Action::remove, "queue",
+                                                          name(), queue, Lifetime::durable})
+                     : 0;
+  const auto earlier =
+      how->erase ? std::nullopt : core_.trashes->interrupted_deletion(handle->identity);
+  uint64_t token = desk->expect(
+      [self = core_.face(vhost_), handle, keys = std::move(keys), deleted = *entry,
+       kept = KeptActor(actor), how, intent, earlier, answer](const QueueReply& reply) {
+        if (reply.error) self->core_.audit->withdraw(intent);
         if (reply.error && reply.error->code != 404) {
           answer(*reply.error);
           return;
@@ -481,10 +492,12 @@ void VhostFace::delete_queue_as(const Actor& actor, std::string queue, bool if_u
         if (reply.error) return self->answer_deleted(its_name, 0, keys, Stored::yes, answer);
         how->note(*handle, DeathReason::deleted, handle->figures()[Figure::kept_by_deletion],
                   handle->figures()[Figure::deleted_ms]);
+        if (earlier) how->note_earlier(*handle, *earlier);
         const Stored noted = self->core_.audit->note(
             kept.actor().login,
             {ObjectChange::Action::remove, "queue", self->name(), its_name, lifetime_of(*deleted),
              reply.message_count, audit_details(*deleted), how->kept, how->undo});
+        self->core_.audit->withdraw(intent);
         self->answer_deleted(its_name, reply.message_count, keys, noted, answer);
       });
   handle->remove(if_unused, if_empty, desk->me(), token, how->erase);

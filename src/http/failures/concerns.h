@@ -24,6 +24,7 @@ enum class ConcernKind : uint8_t {
   schedule,
   dropped,
   lost,
+  deletion,
   losing,
   unroutable,
   breaker,
@@ -46,11 +47,11 @@ enum class ConcernKind : uint8_t {
 };
 inline const char* name_of(ConcernKind kind) {
   constexpr std::array kNames{
-      "alarm",      "cluster",      "notifications", "link",      "schedule", "dropped",
-      "lost",       "losing",       "unroutable",    "breaker",   "stuck",    "halted",
-      "overtaken",  "no_stream",    "feed_stopped",  "no_target", "no_key",   "planned",
-      "paused",     "dead_letters", "no_consumer",   "backlog",   "failing",  "unrecorded",
-      "older_rule", "hidden"};
+      "alarm",      "cluster",    "notifications", "link",         "schedule",  "dropped",
+      "lost",       "deletion",   "losing",        "unroutable",   "breaker",   "stuck",
+      "halted",     "overtaken",  "no_stream",     "feed_stopped", "no_target", "no_key",
+      "planned",    "paused",     "dead_letters",  "no_consumer",  "backlog",   "failing",
+      "unrecorded", "older_rule", "hidden"};
   return kNames.at(static_cast<size_t>(kind));
 }
 

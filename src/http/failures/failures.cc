@@ -176,6 +176,9 @@ std::string why_no_match(const FailureOrder& order, uint64_t unreadable) {
     text += " A job that waits for its due time needs the state planned.";
   if (filter.names(MessageState::dropped) && !filter.names(MessageState::discarded))
     text += " What a user has purged, deleted or let expire needs the state discarded.";
+  if (filter.names(MessageState::discarded) && order.act == WaitingAct::redeliver &&
+      !filter.reason && filter.ids.empty())
+    text += " A duplicate needs its id or the reason duplicate.";
   if (!filter.cause_ids.empty()) text += " A cause needs its whole id or name.";
   if (filter.error)
     text += " An error is a text that a consumer has sent; a crash has only a cause.";

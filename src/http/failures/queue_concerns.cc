@@ -47,6 +47,7 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
                                  });
     // Dead letters outlive the queue in which they failed, so each() does not lead to all of them.
     for (const auto& [name, failures] : failures_) add_deaths(name, failures);
+    for (const TrashFinding& finding : causes_.trash) add_of_trash(finding);
     find_exchange_concerns(context_, survey_, take_);
     if (survey_.learns) context_.watches->end_survey();
     look_at_readers(context_.broker, responder, std::move(overtaking_),
@@ -306,6 +307,20 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
                          " gone for good, because the trash was off or at its bounds. A "
                          "dead-letter queue would keep such messages.",
                      lost, nullptr, 0, queue.numbers[Figure::trash_lost_ms]});
+  }
+
+  /// A queue with a TTL, a limit or many duplicates may keep its trash full, and that is no alarm.
+  void add_of_trash(const TrashFinding& finding) {
+    constexpr std::array kSubjects{"dropped", "removed", "discarded", "duplicate"};
+    Concern concern{ConcernKind::deletion, true, finding.text, finding.messages};
+    if (finding.loss) {
+      concern.kind = ConcernKind::lost;
+      concern.needs_action =
+          *finding.loss <= TrashLoss::removed && finding.time_ms + kRecentMs > now_ms_;
+      concern.last_ms = finding.time_ms;
+      concern.subject = kSubjects.at(static_cast<size_t>(*finding.loss));
+    }
+    add({finding.vhost, finding.queue}, std::move(concern));
   }
 
   Context& context_;

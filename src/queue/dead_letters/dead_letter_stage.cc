@@ -18,6 +18,12 @@ constexpr const char* kHeldByBreaker = "they had not failed, but a breaker was o
 constexpr const char* kHarmedByPolicy =
     "a policy's TTL or length limit has removed planned jobs, retries or dead letters";
 
+/// The answer to a deletion must not promise messages that have not reached the trash.
+void uncount_kept(const QueueContext& queue, uint64_t count) {
+  const uint64_t kept = queue.figures()[Figure::kept_by_deletion];
+  if (kept > 0) queue.figures().set(Figure::kept_by_deletion, kept - std::min(kept, count));
+}
+
 }  // namespace
 
 /// The queues that wait to send letters share the memory that one of them may use alone.
@@ -88,8 +94,10 @@ void DeadLetterStage::end_without_exchange(DyingRun dying, TrashKind kind, const
     return drop(std::move(dying), kind == TrashKind::dropped ? why : kHarmedByPolicy);
   }
   drops_.discarded(dying.reason, dying.run.count, why);
-  if (!keeps_jobs || !drops_.is_trash_open(kind))
+  if (!keeps_jobs || !drops_.is_trash_open(kind)) {
+    drops_.not_kept(dying.reason, dying.run.count);
     return lanes_.at(dying.lane).settle(dying.run, cause_of(dying.reason));
+  }
   dying.dropped = dying.discarded = true;
   if (error) log_death(dying, *error);
   to_trash_.enter(dying.run.count);
@@ -113,16 +121,21 @@ uint64_t DeadLetterStage::room_in_trash(TrashKind kind) const {
   return queue_.trashes()->room_for(queue_.identity, kind);
 }
 
-uint64_t DeadLetterStage::purge(EndCause cause) {
-  const bool keeps = rule_of(cause).trash.has_value();
-  return to_trash_.purge_lanes(DeathReason::purged,
-                               keeps ? room_in_trash(TrashKind::discarded) : 0);
+uint64_t DeadLetterStage::purge(EndCause cause, uint64_t count) {
+  // Finding the room of the trash is not worth it for an empty queue.
+  if (count == 0 || !rule_of(cause).trash) return to_trash_.purge_lanes(DeathReason::purged, 0);
+  const uint64_t room_bytes = room_in_trash(TrashKind::discarded);
+  const uint64_t kept = to_trash_.purge_lanes(DeathReason::purged, room_bytes);
+  drops_.not_kept(DeathReason::purged, count - std::min(count, kept));
+  return kept;
 }
 
 /// A job purges many messages one by one, and does not wait for room in the stage.
 void DeadLetterStage::purge_run(Lane& lane, const Run& run, uint64_t removed_ms) {
-  if (!queue_.settings().keeps_jobs || !drops_.is_trash_open(TrashKind::discarded))
+  if (!queue_.settings().keeps_jobs || !drops_.is_trash_open(TrashKind::discarded)) {
+    drops_.not_kept(DeathReason::purged, run.count);
     return lane.settle(run, EndCause::purged);
+  }
   const LoggedLetter first{lane.number, run.first, DeathReason::purged, 0, false,
                            true,        true,      removed_ms};
   DyingRun dying = dying_run_of(first, false);
@@ -271,7 +284,8 @@ void DeadLetterStage::send_letters() {
 /// The backlog leaves most of the stage to the queue's other messages. It waits while writes fail,
 /// and a full disk closes the trash.
 bool DeadLetterStage::may_take_backlog() {
-  if (!queue_.disk_refuses() || !drops_.is_trash_open(TrashKind::discarded))
+  if (!drops_.is_trash_open(TrashKind::discarded) ||
+      (!queue_.disk_refuses() && to_trash_.may_leave()))
     return moving_count_ < kMovesMax / 4;
   queue_.watch_disk();
   return false;
@@ -285,6 +299,7 @@ void DeadLetterStage::take_from_backlog() {
     // A job that was cancelled or replaced while it was out ends here instead.
     if (!lane.log->live(letter.position) || lane.release_withdrawn(letter.position)) {
       to_trash_.leave();
+      if (letter.reason == DeathReason::deleted) uncount_kept(queue_, 1);
       continue;
     }
     letter.discarded = letter.reason != DeathReason::deleted ||
@@ -347,6 +362,7 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
   std::optional<OutgoingLetter> out;
   const bool dropped = move.letter.dropped;
   if (dropped && !drops_.trash_takes(1, *move.letter.trash())) {
+    miss_trash(move.letter);
     end_try(move, true);
     return end_move(move);
   }
@@ -392,6 +408,7 @@ void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
   while (!moves_.empty() && !moves_.front()) moves_.pop_front();
   --moving_count_;
   moving_bytes_ -= move.bytes;
+  if (move.duplicate) return end_duplicate(*move.duplicate, result);
   if (result == DeadLetterResult::several_targets) return begin_storing_reasons(move);
   end_try(move, !must_hold(move, result));
   if (move.has_source && !queue_.has_ended() && must_hold(move, result))
@@ -401,6 +418,7 @@ void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
   const bool delayed = queue_.serves_delayed_exchange();
   if (move.letter.dropped) {
     if (!stored && !move.letter.discarded) drops_.lost(1, kTrashIsFull);
+    if (!stored) miss_trash(move.letter);
   } else if (!stored) {
     return drop(move, dead_letter_failure(delayed ? DeadLetterResult::no_route : result));
   } else if (!delayed) {
@@ -416,6 +434,16 @@ void DeadLetterStage::end_move(const Move& move) {
   if (move.has_source)
     lanes_.at(move.letter.lane).settle({move.letter.position, 1}, cause_of(move.letter.reason));
   queue_.schedule();
+}
+
+void DeadLetterStage::miss_trash(const LoggedLetter& letter) {
+  if (letter.discarded) drops_.not_kept(letter.reason, 1);
+  if (letter.reason == DeathReason::deleted) uncount_kept(queue_, 1);
+}
+
+void DeadLetterStage::lose_deleted(uint64_t count) {
+  drops_.not_kept(DeathReason::deleted, count);
+  uncount_kept(queue_, count);
 }
 
 // -- Holding
@@ -502,72 +530,6 @@ void DeadLetterStage::close() {
   dying_.clear();
   dying_count_ = 0;
   to_trash_.close();
-}
-
-// -- Recovery
-
-void DeadLetterStage::recover_held(uint8_t lane, const RecoveredDying& dying) {
-  if ((dying.reason & kDiscardedBit) == 0) return held_.add_recovered(lane, dying);
-  const auto reason = static_cast<DeathReason>(dying.reason & ~kDiscardedBit);
-  // The counters begin anew, and a dropped message also counts in the run that finishes its move.
-  if (!is_removal(reason)) queue_.counts.add(Figure::dropped, reason);
-  to_trash_.add_to_backlog({lane, dying.position, reason, dying.delivery_count, false, true, true,
-                            is_removal(reason) ? dying.died_ms : 0});
-}
-
-std::optional<HeldLetters::Letter> DeadLetterStage::claim_recovered(uint8_t lane,
-                                                                    const Position& position) {
-  const auto letter = to_trash_.take(lane, position);
-  if (letter) to_trash_.leave();
-  return letter ? letter : held_.claim_recovered(lane, position);
-}
-
-void DeadLetterStage::recover_refused(uint8_t lane, MessageLog& log) {
-  // A crash may have lost the dying event of a refused publish. The event is written again before
-  // the broker closes the record's origin, as it does for any source that does not exist.
-  constexpr auto kReason = static_cast<uint8_t>(DeathReason::maxlen);
-  for (const RecoveredOrigin& found : log.recovered_origins()) {
-    if (found.origin.queue != QueueId{} || !log.take_fresh(found.position, found.origin.body_bytes))
-      continue;
-    log.mark_dying(found.position, {kReason, 0, queue_.now_ms(), {}});
-    held_.add_recovered(lane,
-                        {found.position, kReason, 0, queue_.now_ms(), found.origin.body_bytes});
-  }
-}
-
-bool DeadLetterStage::resume_move(Lane& lane, const Position& position,
-                                  const std::optional<HeldLetters::Letter>& logged,
-                                  std::vector<QueueId> holders) {
-  const bool has_exchange =
-      (queue_.settings().dead_letter_exchange || queue_.serves_delayed_exchange()) &&
-      !(logged && logged->discarded);
-  if (!has_exchange || !queue_.letter_sink()) {
-    lane.settle({position, 1}, EndCause::moved);
-    return false;
-  }
-  // The ticket waits until the followers of a new leader have the copies too.
-  push_dying({.lane = lane.number,
-              .run = {position, 1},
-              .reason = logged ? logged->reason : DeathReason::rejected,
-              .delivery_count = logged ? logged->delivery_count : 0,
-              .holders = std::move(holders),
-              .guessed = !logged,
-              .logged = logged.has_value(),
-              .ticket = queue_.store.ticket()});
-  queue_.schedule();
-  return true;
-}
-
-/// The reason is not on the disk, so it is derived from the record and the settings.
-void DeadLetterStage::guess_death(DyingRun& dying, const Fetched& fetched) const {
-  if (queue_.now_ms() >= fetched.record.expires_ms(queue_.ttl_ms())) {
-    dying.reason = DeathReason::expired;
-    dying.delivery_count = lanes_.at(dying.lane).last_shown(fetched.position, fetched.counter);
-    return;
-  }
-  const auto& limit = queue_.settings().delivery_limit;
-  if (limit && fetched.counter >= *limit) dying.reason = DeathReason::delivery_limit;
-  dying.delivery_count = queue_.counts_deliveries() ? fetched.counter : 0;
 }
 
 }  // namespace tarry

@@ -79,13 +79,15 @@ class DeadLetterStage {
   /// Ends a ready or waiting message. `counter` is the count that its next delivery would carry.
   void end_undelivered(Lane& lane, const Position& position, EndCause cause, uint32_t counter);
   /// Ends all ready and waiting messages in the lanes, as `purged` or `erased`. Returns how many of
-  /// them go to the trash.
-  uint64_t purge(EndCause cause);
+  /// these `count` go to the trash.
+  uint64_t purge(EndCause cause, uint64_t count);
   /// Is end() for a part of a purge that has begun at `removed_ms`.
   void purge_run(Lane& lane, const Run& run, uint64_t removed_ms);
   /// Sends all messages of a queue that is gone to the trash, as far as it has room, and returns
   /// how many. No move may be open. `by_policy` is for an expiry that a policy has set.
   uint64_t rescue_all(bool by_policy);
+  /// Reports messages that a deletion cannot keep after all.
+  void lose_deleted(uint64_t count);
   /// Returns how many bytes of new messages the trash would keep if the queue sent them now.
   uint64_t room_in_trash(TrashKind kind) const;
   bool sends_refused() const {
@@ -94,6 +96,9 @@ class DeadLetterStage {
   /// Dead-letters a publish that the full queue has refused. Returns true if the letter was
   /// appended to the log. `header` replaces the request's.
   bool kill_refused(const PublishRequest& request, ByteSpan header);
+  /// Counts a duplicate, sends it to the trash, and confirms it when it is there. The first copy
+  /// may not be on the disk yet, so the confirm then waits for `first_is_stored` too.
+  void discard_duplicate(const PublishRequest& request, Answers::When first_is_stored);
   /// Takes over a letter that an operator's action has sent and that the disk has refused.
   void hold_for_disk(const HeldLetters::Letter& letter);
   /// Counts and logs a move, of this stage or of a job, that has left out a target.
@@ -145,12 +150,22 @@ class DeadLetterStage {
     uint64_t removed_ms = 0;            // as in LoggedLetter
     Ticket ticket = 0;                  // must pass before the letters are sent; 0 if none
   };
+  /// What Answers::confirm() needs of a duplicate.
+  struct Duplicate {
+    Requester from;
+    uint64_t publish_number;
+    decltype(PublishRequest::channel) channel;
+    decltype(PublishRequest::channel_serial) channel_serial;
+    Answers::When when;
+    bool may_be_refused;
+  };
   struct Move {
     HeldLetters::Letter letter;
     uint64_t bytes = 0;
     bool logged = false;
-    bool has_source = true;  // false for a refused publish, which is in no log
-    std::shared_ptr<const OwnedPublish> refused{};  // a copy of that, in case no queue takes it
+    bool has_source = true;  // false for a refused publish or a duplicate, which is in no log
+    std::shared_ptr<const OwnedPublish> refused{};  // a copy of the first, for the trash
+    std::shared_ptr<const Duplicate> duplicate{};
   };
 
   static DyingRun dying_run_of(const HeldLetters::Letter& letter, bool logged);
@@ -171,6 +186,8 @@ class DeadLetterStage {
                    std::vector<QueueId> holders);
   void send(OutgoingLetter& out, Move move);
   void end_move(const Move& move);
+  void miss_trash(const LoggedLetter& letter);
+  void end_duplicate(const Duplicate& duplicate, DeadLetterResult result);
   void end_try(const Move& move, bool got_through);
   bool must_hold(const Move& move, DeadLetterResult result) const;
   void hold(const Move& move, const char* why, bool for_disk);

@@ -20,6 +20,8 @@ const char* death_reason_name(DeathReason reason) {
       return "purged";
     case DeathReason::deleted:
       return "deleted";
+    case DeathReason::duplicate:
+      return "duplicate";
   }
   return "unknown";
 }

@@ -30,11 +30,12 @@ std::string trash_remedy(std::string_view vhost, std::string_view queue) {
 }
 
 std::string undo_command(std::string_view vhost, std::string_view queue, DeathReason reason,
-                         std::optional<uint64_t> removed_ms) {
+                         uint64_t removed_ms, uint64_t count) {
   // A bound in the time of day would miss them after a step of the clock or a failover.
-  const std::string which = removed_ms ? " --header " + std::string(kRemovedAtHeader) +
-                                             " --value " + std::to_string(*removed_ms)
-                                       : "";
+  std::string which;
+  if (removed_ms != 0)
+    which = " --header " + std::string(kRemovedAtHeader) + " --value " + std::to_string(removed_ms);
+  if (count > 1) which += " --expect " + std::to_string(count);
   return trash_command("retry_messages", vhost, queue,
                        shell_option(" --queue", queue) + " --state discarded --reason " +
                            death_reason_name(reason) + which + " --wait");
@@ -96,12 +97,27 @@ void DropLog::lost(uint64_t count, const char* why) {
   log_soon(true);
 }
 
+void DropLog::not_kept(DeathReason reason, uint64_t count) {
+  TrashKeeper* trashes = queue_.trashes();
+  const bool is_duplicate = reason == DeathReason::duplicate;
+  const bool is_owed = is_duplicate ? queue_.identity.durable : queue_.settings().keeps_jobs;
+  if (count == 0 || !is_owed || !trashes || queue_.identity.exclusive || queue_.figures().erased)
+    return;
+  const char* why = trashes->why_closed(TrashKind::discarded);
+  if (why == kTrashIsOff) return;
+  if (!why) why = queue_.disk_refuses() ? "writes to the disk fail" : kTrashIsFull;
+  const TrashLoss loss = is_duplicate         ? TrashLoss::duplicate
+                         : is_removal(reason) ? TrashLoss::removed
+                                              : TrashLoss::discarded;
+  trashes->note_loss(queue_.identity, loss, count, why);
+}
+
 void DropLog::note_trash(const TrashReport& report) {
   queue_.refresh_time();
   queue_.figures().set(Figure::trash_messages, report.messages);
   queue_.figures().set(Figure::trash_discarded, report.discarded);
   queue_.figures().set(Figure::trash_bytes, report.bytes);
-  lost(report.too_old, "they were in the trash for longer than trash_max_age_ms");
+  lost(report.too_old, kTooOldForTrash);
   if (report.pushed_out == 0) return;
   const char* why = why_no_trash();
   lost(report.pushed_out, why ? why : kTrashIsFull);

@@ -7,10 +7,6 @@
 
 namespace tarry {
 
-inline constexpr const char* kTrashIsFull =
-    "the trash has no room for them; see trash_max_bytes, trash_max_disk_percent and the free "
-    "space of the disk";
-
 /// Counts the messages that a queue drops, and logs them at most once a second (retry-spec 32).
 class DropLog {
  public:
@@ -30,6 +26,8 @@ class DropLog {
   [[nodiscard]] bool trash_takes(uint64_t count, TrashKind kind = TrashKind::dropped);
   /// Reports dropped messages that the trash does not keep.
   void lost(uint64_t count, const char* why);
+  /// Reports discarded messages that it does not take, unless it is not meant to.
+  void not_kept(DeathReason reason, uint64_t count);
   void note_trash(const TrashReport& report);
   /// Logs the drops that have not been logged yet.
   void flush();

@@ -59,6 +59,7 @@ OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& rec
                                    trash.has_value());
   if (trash) {
     out.letter.target = trash_id(queue.id, *trash);
+    out.letter.priority = trash == TrashKind::duplicate ? kDuplicatesLane : 0;
     out.letter.shown_route = record.route;
   }
   out.letter.reason = reason;

@@ -39,7 +39,7 @@ OutgoingLetter make_removed_letter(const QueueContext& queue, const RecordView& 
 std::string_view removal_reason(ByteSpan headers) {
   const auto mark = find_field(headers, kRemovedHeader);
   const std::string_view text = mark && mark->type == 'S' ? as_text(mark->value) : "";
-  return text == "purged" || text == "deleted" ? text : std::string_view();
+  return text == "purged" || text == "deleted" || text == "duplicate" ? text : std::string_view();
 }
 
 void restore_removed(const QueueContext& trash, ByteSpan stored, TableWriter& headers) {

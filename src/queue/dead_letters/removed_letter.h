@@ -5,8 +5,8 @@
 #include "queue/dead_letters/outgoing_letter.h"
 #include "tarrymq/amqp/table_writer.h"
 
-// A message that was purged, or deleted with its queue, has not died. The trash keeps it with a
-// mark in place of x-death, and the mark goes when it comes back.
+// A message that was purged, deleted with its queue or taken for a duplicate has not died. The
+// trash keeps it with a mark in place of x-death, and the mark goes when it comes back.
 namespace tarry {
 
 /// The broker time of the purge or deletion, by which its undo finds the messages.
@@ -17,7 +17,7 @@ OutgoingLetter make_removed_letter(const QueueContext& queue, const RecordView& 
                                    DeathReason reason, uint64_t removed_ms,
                                    std::string_view last_error, std::string_view attempts);
 
-/// Returns "purged", "deleted" or "" for the headers of a message in a trash.
+/// Returns "purged", "deleted", "duplicate" or "" for the headers of a message in a trash.
 std::string_view removal_reason(ByteSpan headers);
 
 /// Erases the mark from `headers`, which was made from `stored`. The message of a delayed exchange

@@ -33,22 +33,40 @@ void TrashWay::add_to_backlog(const LoggedLetter& letter, uint32_t count) {
   if (!backlog_) backlog_ = std::make_unique<LetterSet>();
   backlog_->add(letter, count);
   enter(count);
+  // A start finishes the deletion of a delayed exchange by itself.
+  if (letter.reason == DeathReason::deleted && !queue_.serves_delayed_exchange())
+    deletion_ = {letter.removed_ms, deletion_.messages + count};
+}
+
+bool TrashWay::may_leave() {
+  if (deletion_.messages > 0) {
+    stores_deletion_ = true;
+    queue_.trashes()->store_deletion(queue_.id, queue_.identity, std::exchange(deletion_, {}),
+                                     !queue_.gone(), queue_.while_alive([this] {
+                                       stores_deletion_ = false;
+                                       queue_.schedule();
+                                     }));
+  }
+  return !stores_deletion_;
 }
 
 LoggedLetter TrashWay::take_first() {
   LoggedLetter letter = backlog_->take_first();
-  if (backlog_->count() == 0) backlog_.reset();
+  if (backlog_->count() == 0) forget_backlog();
   letter.was_held = false;
   return letter;
 }
 
 std::optional<LoggedLetter> TrashWay::take(uint8_t lane, const Position& position) {
-  return backlog_ ? backlog_->take(lane, position) : std::nullopt;
+  const auto letter = backlog_ ? backlog_->take(lane, position) : std::nullopt;
+  if (backlog() == 0) forget_backlog();
+  return letter;
 }
 
 void TrashWay::forget_backlog() {
   count_ -= backlog();
   backlog_.reset();
+  deletion_ = {};
 }
 
 void TrashWay::await(std::function<void(bool)> done) {

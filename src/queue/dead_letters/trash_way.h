@@ -35,6 +35,9 @@ class TrashWay {
   LoggedLetter take_first();
   std::optional<LoggedLetter> take(uint8_t lane, const Position& position);
   void forget_backlog();
+  /// The backlog of a deletion may leave only when the broker has stored a note of that. This asks
+  /// for the note if need be, and a turn follows when it is durable.
+  bool may_leave();
 
   /// See QueueHandle::await_trash().
   void await(std::function<void(bool)> done);
@@ -54,6 +57,8 @@ class TrashWay {
   Lanes& lanes_;
   std::unique_ptr<LetterSet> backlog_;
   uint64_t count_ = 0, left_ = 0;
+  BegunDeletion deletion_;  // The broker has not been told of these messages in the backlog.
+  bool stores_deletion_ = false;
   uint64_t progress_ms_ = 0;  // when a message last left, or the first waiter came
   Fifo<Waiter> waiters_;
 };

@@ -166,6 +166,7 @@ std::string_view MessageFacts::cause_without_text() const {
   if (reason == "unroutable") return "No route";
   if (reason == "purged") return "Purged";
   if (reason == "deleted") return "Queue was deleted";
+  if (reason == "duplicate") return "Duplicate";
   const auto kind =
       has_died() ? last_attempt_kind(properties.headers, {}) : last_attempt_kind({}, attempts);
   if (kind == AttemptKind::snooze) return {};
@@ -194,8 +195,8 @@ uint64_t MessageFacts::failed_attempts() const {
   if (!dead) return fetched.counter;
   if (death.delivery_count)
     return static_cast<uint64_t>(std::max<int64_t>(*death.delivery_count, 0)) + 1;
-  constexpr std::array<std::string_view, 5> kNoFailures{"expired", "maxlen", "unroutable", "purged",
-                                                        "deleted"};
+  constexpr std::array<std::string_view, 6> kNoFailures{"expired", "maxlen",  "unroutable",
+                                                        "purged",  "deleted", "duplicate"};
   return std::ranges::count(kNoFailures, reason) > 0 ? 0 : 1;
 }
 

@@ -21,6 +21,11 @@ inline MessageState letter_state(const QueueContext& queue) {
   return trash_kind(queue.id) == TrashKind::dropped ? MessageState::dropped
                                                     : MessageState::discarded;
 }
+/// Most duplicates must not run, so a retry or a redrive leaves those that it does not name.
+inline bool leaves_duplicates(const QueueContext& queue, uint8_t lane,
+                              const MessageFilter& filter) {
+  return queue.is_trash() && lane == kDuplicatesLane && filter.ids.empty() && !filter.reason;
+}
 
 /// What the newest entry of x-death says. Without one, the names are "".
 struct LastDeath {

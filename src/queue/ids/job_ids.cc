@@ -76,11 +76,11 @@ JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHas
     if (!index.walk(id, true, judge)) index.walk(id, false, judge);
   });
   if (looked && (!taken || copied_ || says_it_returns(request.header))) return Check::store;
-  const bool dropped = looked && keep_origin(request);
-  queue_.counts.add(Figure::duplicates_dropped, dropped);
-  // The first copy may not be on the disk yet.
-  answers_.confirm(request, dropped ? Answers::Verdict::accepted : Answers::Verdict::no_room,
-                   answers_.when_stored(persistent));
+  if (looked && keep_origin(request)) {
+    dead_letters_.discard_duplicate(request, answers_.when_stored(persistent));
+  } else {
+    answers_.confirm(request, Answers::Verdict::no_room);
+  }
   return Check::answered;
 }
 
@@ -89,13 +89,16 @@ bool JobIds::has_live_copy(uint64_t message) const {
   return copy != copies_.end() && known_.is_live({.message = copy->second});
 }
 
-/// After a crash, a feed or a delayed exchange sends again what the queue has no open move for. The
-/// first copy may have ended by then, and the duplicate would arrive behind later messages. So the
-/// move gets an empty record. It is transient, which keeps a start from ever delivering it.
+/// After a crash, a feed sends again what the queue has no open move for. The first copy may have
+/// ended by then, and the duplicate would arrive behind later messages. So the move gets an empty
+/// record. It is transient, which keeps a start from ever delivering it. A delayed exchange has no
+/// order to keep, and gets none: it would give up its copy even if the trash had lost its own.
 bool JobIds::keep_origin(const PublishRequest& duplicate) {
-  if (!duplicate.origin || !duplicate.persistent || !queue_.identity.durable) return true;
+  if (!duplicate.origin || duplicate.convoy == 0 || !duplicate.persistent ||
+      !queue_.identity.durable)
+    return true;
   Lane* lane = lanes_.for_priority(duplicate.priority);
-  if (!lane) return false;
+  if (!lane || queue_.disk_refuses()) return false;
   RecordParts parts;
   parts.published_ms = queue_.now_ceil_ms();
   parts.origin = duplicate.origin;
@@ -105,7 +108,7 @@ bool JobIds::keep_origin(const PublishRequest& duplicate) {
   const auto position = lane->log->append(parts);
   if (!position) return false;
   ++queue_.balance.stored;
-  dead_letters_.end(*lane, lane->take(*position, 0)->run, EndCause::duplicate);
+  lane->settle(lane->take(*position, 0)->run, EndCause::duplicate);
   return true;
 }
 

@@ -6,6 +6,7 @@
 
 #include "queue/flow/group_key.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/amqp/properties.h"
 #include "tarrymq/storage/job_log.h"
 
 namespace tarry {
@@ -62,6 +63,11 @@ void KnownIds::warn(const std::string& text) {
 
 std::optional<IdHash> KnownIds::id_in(ByteSpan header) const {
   if (!source_) return std::nullopt;
+  if (const auto& deduplication = queue_.identity.deduplication) {
+    const auto view = PropertiesView::parse(header);
+    const auto key = view ? deduplication->key_in(view->headers) : std::nullopt;
+    return key ? std::optional(index_.hash_of(*key)) : std::nullopt;
+  }
   const GroupKey id(*source_, header);
   return id.text().empty() ? std::nullopt : std::optional(index_.hash_of(id.text()));
 }

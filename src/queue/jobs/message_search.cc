@@ -124,6 +124,9 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
              Standing standing) override {
     if (std::exchange(entered_, false)) only_counts_ = has_newer(lane.number, position.segment);
     if (only_counts_ && !query_.counts) return Next::lane;
+    if (query_.act == WaitingAct::redeliver &&
+        leaves_duplicates(queue_, lane.number, query_.filter))
+      return Next::lane;
     const MessageState state = walked_state();
     if (standing == Standing::waiting || standing == Standing::planned ||
         (standing == Standing::dying && state == MessageState::dead))

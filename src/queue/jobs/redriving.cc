@@ -219,6 +219,8 @@ Fetch Redriving::next(Candidate& out) {
 bool Redriving::match(const Candidate& candidate) {
   if (!id_matches(order_.filter, queue_.id, candidate.lane->number, candidate.fetched.position))
     return false;
+  if (!order_.discard && leaves_duplicates(queue_, candidate.lane->number, order_.filter))
+    return false;
   // The plan of an older release has not counted any faults, whatever its filter.
   facts_.describe_ready(*candidate.lane, candidate.fetched, !has_plan() || plan_.has_faults);
   FaultsLeft left = faults_left_;

@@ -36,7 +36,7 @@ struct EndRule {
   /// takes it there. It counts under that reason as dead-lettered or dropped.
   std::optional<DeathReason> reason{};
   /// Says where it goes instead if there is no exchange or no reason. Only a queue that keeps jobs
-  /// puts discarded messages into its trash.
+  /// puts discarded messages into its trash, but any queue its duplicates.
   std::optional<TrashKind> trash{};
 };
 
@@ -55,7 +55,7 @@ constexpr EndRule rule_of(EndCause cause) {
     case EndCause::acked:          return {};
     case EndCause::moved:          return {};
     case EndCause::withdrawn:      return {};
-    case EndCause::duplicate:      return {};
+    case EndCause::duplicate:      return {std::nullopt, TrashKind::duplicate};
     case EndCause::purged:         return {std::nullopt, TrashKind::discarded};
     case EndCause::deleted:        return {std::nullopt, TrashKind::discarded};
     case EndCause::erased:         return {};
@@ -69,6 +69,7 @@ constexpr EndRule rule_of(EndCause cause) {
 
 /// A letter keeps only its reason, so `given_up` is `rejected` from then on.
 constexpr EndCause cause_of(DeathReason reason) {
+  if (reason == DeathReason::duplicate) return EndCause::duplicate;
   if (is_removal(reason))
     return reason == DeathReason::purged ? EndCause::purged : EndCause::deleted;
   auto cause = EndCause::rejected;

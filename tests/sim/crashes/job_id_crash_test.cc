@@ -281,6 +281,27 @@ TEST(DeadlineCrash, J24_ACommittedLateAcknowledgementLasts) {
   }
 }
 
+TEST(JobIdCrash, J13_AConfirmedDuplicateIsInTheTrashAndNeverInTheQueue) {
+  const auto prepare = [](JobMachine& machine) {
+    FieldTable arguments;
+    arguments.set("x-job-keep", FieldValue::text("first"));
+    machine.declare_jobs(arguments);
+    machine.publish_job("first try");
+  };
+  const auto request = [](JobMachine& machine) { machine.publish_job("second try", 1); };
+  crash_during(prepare, request, [](JobMachine& machine, bool confirmed) {
+    machine.drain();
+    EXPECT_TRUE(machine.has_received("first try"));
+    EXPECT_FALSE(machine.has_received("second try"));
+    machine.management().failures->act(
+        machine.login(), "/",
+        {.filter = *MessageFilter::parse({{"state", "discarded"}, {"reason", "duplicate"}})},
+        [](const auto&) {});
+    machine.run();
+    EXPECT_TRUE(!confirmed || machine.has_received("second try"));
+  });
+}
+
 TEST(JobIdCrash, J14_ARepeatedPublishIsStoredOnceEvenIfTheFirstHasEnded) {
   for (const std::string_view fate : {"ready", "consumed", "cancelled"}) {
     SCOPED_TRACE(fate);

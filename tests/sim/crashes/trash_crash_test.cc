@@ -212,7 +212,23 @@ TEST(TrashCrash, Rule50_APurgedJobIsInItsQueueOrInTheTrash) {
 }
 
 TEST(TrashCrash, Rule50_ADeletedJobIsInItsQueueOrInTheTrash) {
-  crash_trash_everywhere(fill_job_queue, delete_job_queue, expect_all_jobs);
+  const auto count_findings = [](Machine& machine) {
+    size_t count = SIZE_MAX;
+    machine.management().failures->causes(
+        machine.login(), "/", "", [&count](const auto& list) { count = list->trash.size(); });
+    machine.run();
+    return count;
+  };
+  size_t interruptions = 0;
+  crash_trash_everywhere(fill_job_queue, delete_job_queue, [&](Machine& machine) {
+    const bool is_interrupted = machine.management().queues->find("/", "jobs").has_value() &&
+                                !stored_bodies(machine, "discarded").empty();
+    interruptions += is_interrupted ? 1 : 0;
+    EXPECT_EQ(count_findings(machine), size_t{is_interrupted});
+    expect_all_jobs(machine);
+    EXPECT_EQ(count_findings(machine), 0u);
+  });
+  EXPECT_GT(interruptions, 0u);
 }
 
 TEST(TrashCrash, Rule50_AnUndoneDeletionBringsEachJobBackOnce) {

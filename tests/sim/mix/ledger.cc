@@ -183,6 +183,7 @@ void Ledger::restoring(size_t queue) {
 
 void Ledger::set_disk_trouble(bool trouble) {
   disk_trouble_ = trouble;
+  has_had_disk_trouble_ |= trouble;
   if (!trouble) return discarding_.clear();
   for (const size_t queue : discarding_) doubt(Doubt::presence, queue);
 }

@@ -124,6 +124,9 @@ class Ledger {
   void cancel_answered(uint64_t number, Answer answer, std::optional<bool> returned);
   /// Returns true if a retry may leave this failed copy where it is (job-spec 28).
   bool may_be_superseded(const CopyId& id) const;
+  /// Takes the duplicates out of a census, and looks for those that must be among them.
+  void check_duplicates(std::vector<FoundMessage>& listed);
+  bool has_had_disk_trouble() const { return has_had_disk_trouble_; }
   /// Compares a queue's figures with the census that has just been checked.
   void check_counts(size_t queue, const std::vector<FoundMessage>& listed,
                     const QueueNumbers& numbers);
@@ -240,7 +243,8 @@ class Ledger {
   std::vector<Request> cancels_;
   std::set<Moment> alarms_;
   std::set<size_t> discarding_;  // since the last rest
-  bool disk_trouble_ = false;
+  bool disk_trouble_ = false, has_had_disk_trouble_ = false;
+  std::set<CopyId> owed_duplicates_;  // They were confirmed, and must be in the trash.
 };
 
 }  // namespace tarry::sim::mix

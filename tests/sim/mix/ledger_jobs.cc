@@ -194,6 +194,7 @@ void Ledger::publish_answered(const CopyId& id, Answer answer) {
       fault(id, "is not taken for a duplicate of " + std::to_string(first_id.second));
     change(copy, State::gone);
     copy.durable = true;
+    if (request.persistent && !has_had_disk_trouble_) owed_duplicates_.insert(id);
     return;
   }
 }
@@ -337,6 +338,25 @@ void Ledger::check_counts(size_t queue, const std::vector<FoundMessage>& listed,
       "replaced, cancelled or duplicate",
       numbers[Figure::replaced] + numbers[Figure::cancelled] + numbers[Figure::duplicates_dropped],
       least, most);
+}
+
+/// The operator never names a duplicate, so each stays in the trash.
+void Ledger::check_duplicates(std::vector<FoundMessage>& listed) {
+  std::set<CopyId> kept;
+  std::erase_if(listed, [&](const FoundMessage& found) {
+    if (found.reason == "duplicate") kept.insert(copy_of(found));
+    return found.reason == "duplicate";
+  });
+  for (const CopyId& id : kept) {
+    const Request& request = copies_.at(id).arrival;
+    if (!any_setting(id.first, {request.period.from},
+                     [](const IdPlan& ids) { return ids.keeps_first; }))
+      fault(id, "is in the trash as a duplicate, but its queue has none");
+  }
+  for (const CopyId& id : owed_duplicates_) {
+    report_.count("duplicates that were owed to the trash");
+    if (!kept.contains(id)) fault(id, "is a confirmed duplicate, but not in the trash");
+  }
 }
 
 void Ledger::end_requests() {

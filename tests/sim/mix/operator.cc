@@ -286,6 +286,15 @@ bool Operator::redrives_run() const {
                              [](const RedriveInfo& info) { return info.state == "running"; });
 }
 
+void Operator::expect_no_loss() {
+  management_->failures->causes(login_, "/", "", answer(false, [this](const auto& list) {
+                                  for (const TrashFinding& one : list->trash) {
+                                    if (one.loss)
+                                      scene_.report.fault(one.queue + " reports: " + one.text);
+                                  }
+                                }));
+}
+
 void Operator::list_all(std::vector<FoundMessage>& listed) {
   const SearchQuery query{
       .filter = *MessageFilter::parse({{"state", "any"}}), .limit = 10'000, .payload_bytes = 4};

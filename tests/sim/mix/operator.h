@@ -33,6 +33,8 @@ class Operator {
   void remove(size_t queue);
   /// Without a definition, it removes the queue's policy.
   void put_policy(size_t queue, FieldTable definition);
+  /// Only a bad disk keeps anything out of the trash.
+  void expect_no_loss();
   void list_all(std::vector<FoundMessage>& listed);
 
  private:

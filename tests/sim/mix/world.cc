@@ -232,6 +232,8 @@ std::vector<uint64_t> World::figures() const {
 void World::take_census() {
   for (int attempt = 0; attempt < 10 && goes_on(); ++attempt) {
     const std::vector<uint64_t> before = figures();
+    if (!ledger_.has_had_disk_trouble()) operator_.expect_no_loss();
+    await_operator();
     operator_.list_all(listed_);
     await_operator();
     if (goes_on() && figures() == before) return check_census();
@@ -239,6 +241,7 @@ void World::take_census() {
 }
 
 void World::check_census() {
+  ledger_.check_duplicates(listed_);
   ledger_.check_census(listed_);
   for (size_t i = 0; plan_.job_ids > 0 && i < plan_.queues.size() && !failed(); ++i)
     ledger_.check_counts(i, listed_,

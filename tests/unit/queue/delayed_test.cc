@@ -135,8 +135,14 @@ TEST_F(Holding, APurgeTakesWhatWaitsHoweverLong) {
   EXPECT_EQ(sent(), (Strings{"c"}));
 }
 
+std::shared_ptr<Deduplication> cached_keys() {
+  auto deduplication = std::make_shared<Deduplication>();
+  deduplication->asks_for_cache = true;
+  return deduplication;
+}
+
 TEST_F(QueueWorld, ADuplicateIsConfirmedAndNotKept) {
-  identity_.deduplication = std::make_shared<Deduplication>();
+  identity_.deduplication = cached_keys();
   declare();
   auto with = [](const char* value, uint64_t number) {
     Message m;
@@ -158,7 +164,7 @@ TEST_F(QueueWorld, ADuplicateIsConfirmedAndNotKept) {
 }
 
 TEST_F(QueueWorld, WhatTheDiskRefusedIsNoDuplicateWhenItComesAgain) {
-  identity_.deduplication = std::make_shared<Deduplication>();
+  identity_.deduplication = cached_keys();
   declare();
   auto with = [](const char* value, uint64_t number) {
     Message m;

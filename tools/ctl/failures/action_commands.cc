@@ -36,6 +36,7 @@ constexpr Action kDropAction{
 struct ActionOptions {
   std::vector<std::string> ids;
   Json filter = Json::object(), body = Json::object();
+  uint64_t expect = 0;
   bool all = false, dry_run = false, wait = false;
 };
 
@@ -80,6 +81,23 @@ void say_what_is_left(Session& session, const Json& redrive) {
   const size_t end = reason.find(". ");
   if (text_at(redrive, "state") == "completed" && end != std::string::npos)
     session.say(cell(reason.substr(end + 2)));
+}
+
+/// An undo fails if it finds none of its messages, even without --expect.
+void require_expected(const Action& action, const ActionOptions& o, uint64_t matched) {
+  const std::string reason = text_at(o.filter, "reason");
+  const bool is_undo = action.route == std::string_view(kRetryAction.route) &&
+                       (reason == "purged" || reason == "deleted");
+  if (matched >= std::max<uint64_t>(o.expect, is_undo ? 1 : 0)) return;
+  std::string text = o.expect == 0 ? "found none of the messages"
+                                   : "found " + std::to_string(matched) + " of " +
+                                         counted(o.expect, "expected message");
+  if (is_undo) {
+    text +=
+        "; the missing ones were brought back or erased before, or the trash could not keep "
+        "them (tarrymqctl timeline shows which)";
+  }
+  throw Failure{kExitRefused, text};
 }
 
 void act(Session& session, const std::string& vhost, const Action& action, const ActionOptions& o) {
@@ -129,6 +147,7 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   for (const Json& end : ends) require_completed(end);
   if (!problems.empty()) throw Failure{kExitRefused, problems};
   if (!o.ids.empty() && matched_in(answer) == 0) throw none_found();
+  require_expected(action, o, matched_in(answer));
 }
 
 void add_retry_options(CLI::App& command, ActionOptions& o) {
@@ -145,6 +164,8 @@ void add_retry_options(CLI::App& command, ActionOptions& o) {
              "Count the attempts from 0 again, which is the default for dead and dropped messages")
       ->excludes(add_budget("--keep-budget", false,
                             "Go on counting, which is the default for waiting messages"));
+  command.add_option("--expect", o.expect,
+                     "Fail if fewer messages than this match, after retrying those that do");
   command.add_flag("--wait", o.wait,
                    "Wait until all dead and dropped messages are back in their queues");
 }

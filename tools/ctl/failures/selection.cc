@@ -28,7 +28,8 @@ constexpr FilterOption kFilterOptions[] = {
      "An id or a whole name from list_failures; repeat it for several"},
     {"error", FilterValue::text, "Part of the last error; upper and lower case differ"},
     {"reason", FilterValue::text,
-     "Why it is dead or dropped, such as rejected, delivery_limit, max_age, purged or error_queue"},
+     "Why it has ended, such as rejected, delivery_limit, max_age, purged, duplicate or "
+     "error_queue"},
     {"attempt_min", FilterValue::number, "At least this many attempts have failed"},
     {"attempt_max", FilterValue::number, "At most this many attempts have failed"},
     {"age_min", FilterValue::duration, "It last failed at least this long ago, such as 30m"},
@@ -48,7 +49,8 @@ constexpr FilterOption kFilterOptions[] = {
     {"exchange", FilterValue::text, "The exchange to which it was published"},
     {"routing_key", FilterValue::text, "The routing key with which it was published"},
     {"group", FilterValue::text, "The key of its group"},
-    {"halted", FilterValue::flag, "It is halted and waits for an operator, or with =false it is not"}};
+    {"halted", FilterValue::flag,
+     "It is halted and waits for an operator, or with =false it is not"}};
 
 template <class Value>
 CLI::Option* add_stored(CLI::App& command, const std::string& name, Json& filter,

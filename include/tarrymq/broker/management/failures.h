@@ -8,6 +8,7 @@
 
 #include "tarrymq/broker/management.h"
 #include "tarrymq/queue/failures.h"
+#include "tarrymq/queue/trash.h"
 
 namespace tarry {
 
@@ -31,6 +32,7 @@ struct CauseList {
   uint64_t unreadable = 0;  // queues that were left out, because the user lacks the permission
   /// The snoozed messages whose delay is running, by the name of their queue. Most have no cause.
   std::map<std::string, uint64_t> snoozed{};
+  std::vector<TrashFinding> trash{};  // The causes of one queue come without them.
 };
 
 /// A page of the messages in several queues that match a filter.

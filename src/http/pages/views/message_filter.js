@@ -23,7 +23,7 @@ export function failed_states(filter) {
 export const sum_of = (counts, states = [...FAILED, 'discarded', 'planned', 'ready', 'unacked']) => states.reduce((sum, state) => sum + (counts[state] ?? 0), 0);
 
 export const REASONS = { delivery_limit: 'no attempts left', rejected: 'rejected for good', expired: 'expired', maxlen: 'queue was full', max_age: 'too old', unroutable: 'no route',
-  error_queue: 'its framework gave up', purged: 'purged', deleted: 'deleted with its queue' };
+  error_queue: 'its framework gave up', purged: 'purged', deleted: 'deleted with its queue', duplicate: 'a duplicate' };
 
 const FIELDS = {
   text: { label: 'Contains', placeholder: 'id, body or error', 'data-filter': true },

@@ -220,6 +220,7 @@ TEST_F(WithIds, J13_ACrashDoesNotBringAFedDuplicateBack) {
   fed.body = as_bytes(body);
   fed.persistent = true;
   fed.origin = &origin;
+  fed.convoy = 1;
   use_ids(JobKeep::first);
   send("a1");
   on_shard([&] { queue_->publish(fed); });
